@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use palisade_types::Mutant;
+
 /// A crate: its folder, whether it is pure, and which of our crates it may import.
 struct Layer {
     name: &'static str,
@@ -328,8 +330,7 @@ fn every_fault_of_the_catalogue_is_held_or_left_out_with_a_reason() {
 /// Every "rule X" must be one of the simulator's, every "mutant X" one that is hunted.
 fn rules_and_mutants_are_there(text: &str) {
     let read = |file: &str| fs::read_to_string(root().join(file)).unwrap_or_else(|e| panic!("{file}: {e}"));
-    let (simulation, hunts, enumerated) =
-        (read("tests/SIMULATION.md"), read("tests/sim/tests/mutants.rs"), read("src/types/src/mutant.rs"));
+    let (simulation, hunts) = (read("tests/SIMULATION.md"), read("tests/sim/tests/mutants.rs"));
     let (_, rules) = simulation.split_once("## The rules").expect("the rules");
     let (rules, _) = rules.split_once("## Mutants").expect("what follows them");
     let rules: BTreeSet<&str> = rules
@@ -346,8 +347,7 @@ fn rules_and_mutants_are_there(text: &str) {
         match pair[0] {
             "rule" => assert!(rules.contains(pair[1]), "there is no rule {}", pair[1]),
             "mutant" => assert!(
-                enumerated.contains(&format!("    {} = ", pair[1]))
-                    && hunts.contains(&format!("hunt(Mutant::{});", pair[1])),
+                Mutant::parse(pair[1]).is_some_and(|m| hunts.contains(&format!("hunt(Mutant::{m:?});"))),
                 "mutant {} is hunted nowhere",
                 pair[1]
             ),

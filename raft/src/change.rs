@@ -150,7 +150,7 @@ impl Raft {
         if !self.takes_proposals() {
             return Err(ChangeError::HandingOver);
         }
-        if !self.has_committed_in_term() && !self.config.mutants.has(Mutant::B23) {
+        if !self.has_committed_in_term() && !self.config.mutants.has(Mutant::ChangeBeforeOwnCommit) {
             return Err(ChangeError::NotReady);
         }
         if self.changes.is_open(self.commit) || self.members().is_some_and(Members::is_joint) {
@@ -158,7 +158,7 @@ impl Raft {
         }
         let before: Vec<NodeId> = members.voters_before().collect();
         assert_eq!(before, self.membership.voters(), "a change begins with the voters in force");
-        let members = match self.config.mutants.has(Mutant::B27) {
+        let members = match self.config.mutants.has(Mutant::NoJointConsensus) {
             true => &members.settled(),
             false => members,
         };
@@ -178,7 +178,7 @@ impl Raft {
     /// The log was cut: the members before what is gone are in force again.
     pub(crate) fn take_members_back(&mut self, keep: LogIndex) {
         let before = self.changes.records.len();
-        if self.config.mutants.has(Mutant::B28) {
+        if self.config.mutants.has(Mutant::CutMembersStay) {
             return;
         }
         self.changes.records.retain(|change| change.at <= keep);

@@ -35,7 +35,7 @@ impl Raft {
             State::Follower(f) => {
                 assert!(f.verified <= last.index, "verified <= last");
                 let durable = self.ledger.log_durable();
-                let hasty = self.config.mutants.has(Mutant::B1);
+                let hasty = self.config.mutants.has(Mutant::AckBeforeDurable);
                 assert!(hasty || f.claimed <= f.verified.min(durable), "claims are proved and durable");
                 assert!(self.leader != Some(self.config.id), "nobody follows itself");
             }

@@ -43,7 +43,11 @@ impl Raft {
 
     /// Up to here the log is known to be committed, whether this start has handed it out yet or not.
     pub(crate) fn known_committed(&self) -> LogIndex {
-        if self.config.mutants.has(Mutant::N1) { self.commit } else { self.commit.max(self.floor) }
+        if self.config.mutants.has(Mutant::CutBelowCommit) {
+            self.commit
+        } else {
+            self.commit.max(self.floor)
+        }
     }
 
     /// Whether a state that was committed at this edge cannot have come from what was committed here.

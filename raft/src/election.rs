@@ -138,7 +138,7 @@ impl Raft {
 
     /// The candidate's vote for itself, once the disk has it.
     pub(crate) fn count_own_vote(&mut self) {
-        let hasty = self.config.mutants.has(Mutant::B3);
+        let hasty = self.config.mutants.has(Mutant::VoteBeforeDurable);
         if hasty || self.ledger.is_hard_durable(self.ledger.hard()) {
             self.note_answer(self.config.id, true);
             self.close_vote();
@@ -163,9 +163,9 @@ impl Raft {
         (last_term, last_index) >= (own.term, own.index)
     }
 
-    /// Mutant B49: by its own log this node has no vote, and it says so to a candidate that counts on it.
+    /// Mutant `PromotedLearnerAbstains`: by its own log this node has no vote, and it says so to a candidate that counts on it.
     fn withholds_vote(&self) -> bool {
-        self.config.mutants.has(Mutant::B49) && !self.is_voter(self.config.id)
+        self.config.mutants.has(Mutant::PromotedLearnerAbstains) && !self.is_voter(self.config.id)
     }
 
     pub(crate) fn on_pre_vote(&mut self, from: NodeId, m: PreVote) {

@@ -30,7 +30,11 @@ impl Raft {
         }
         let round_is_new = self.note_round(m.round);
         let is_heartbeat = m.blocks.is_empty();
-        let m = if self.config.mutants.has(Mutant::B36) { Some(m) } else { self.behind_start(m) };
+        let m = if self.config.mutants.has(Mutant::CompactedIndexIsConflict) {
+            Some(m)
+        } else {
+            self.behind_start(m)
+        };
         let Some(m) = m else { return self.contradict(from) };
         let prev = self.log.edge(m.prev_index).filter(|e| e.term == m.prev_term);
         let Some(prev) = prev else {
@@ -84,7 +88,7 @@ impl Raft {
         self.leader = Some(from);
         self.heard_at = Some(self.now);
         self.draw_election_at();
-        if self.config.mutants.has(Mutant::M3) {
+        if self.config.mutants.has(Mutant::RepairEndsAtContact) {
             self.end_repair();
         }
         if !matches!(self.state, State::Follower(_)) {
@@ -113,7 +117,7 @@ impl Raft {
     /// proven conflict cuts, and nothing behind what is sent is touched. False: they contradict what is committed, or
     /// are another history under the same term; the log is as it was.
     fn merge(&mut self, prev: Edge, blocks: alloc::vec::Vec<Block>) -> bool {
-        if self.config.mutants.has(Mutant::B4) {
+        if self.config.mutants.has(Mutant::AppendCutsMatchingTail) {
             self.cut_bluntly(prev.index);
         }
         let mut at = prev;
@@ -149,7 +153,7 @@ impl Raft {
         self.ledger.on_truncated(keep);
     }
 
-    /// Mutant B4: the request is taken for the whole rest of the log.
+    /// Mutant `AppendCutsMatchingTail`: the request is taken for the whole rest of the log.
     fn cut_bluntly(&mut self, prev: LogIndex) {
         let keep = prev.max(self.commit);
         if self.log.last().index > keep {
@@ -176,7 +180,7 @@ impl Raft {
     /// Up to here the log is both proved and on disk: what may be claimed.
     pub(crate) fn durable_claim(&self) -> LogIndex {
         let State::Follower(f) = &self.state else { return LogIndex(0) };
-        if self.config.mutants.has(Mutant::B1) {
+        if self.config.mutants.has(Mutant::AckBeforeDurable) {
             return f.verified;
         }
         f.verified.min(self.ledger.log_durable())

@@ -74,7 +74,7 @@ impl Raft {
         });
         self.log.push(block.clone());
         self.note_members(&block);
-        if self.config.mutants.has(Mutant::B13) {
+        if self.config.mutants.has(Mutant::LeaderCountsUnsynced) {
             self.advance_commit();
         }
         block
@@ -252,7 +252,7 @@ impl Raft {
 
     /// Up to here a quorum's disks hold the log, the own disk counted like any other.
     pub(crate) fn quorum_index(&self, lead: &Leadership) -> LogIndex {
-        let own = if self.config.mutants.has(Mutant::B13) {
+        let own = if self.config.mutants.has(Mutant::LeaderCountsUnsynced) {
             self.log.last().index
         } else {
             self.ledger.log_durable()
@@ -269,7 +269,7 @@ impl Raft {
             return;
         }
         let own_term = self.log.term_at(reached) == Some(self.term);
-        if own_term || self.config.mutants.has(Mutant::B6) {
+        if own_term || self.config.mutants.has(Mutant::CommitOldTermByCount) {
             self.commit = reached;
             let tell_at = self.now + COMMIT_TOLD_WITHIN;
             if let State::Leader(lead) = &mut self.state {

@@ -55,13 +55,13 @@ impl Lease {
         }
     }
 
-    /// Mutant F2: the lease runs from when the answers came.
+    /// Mutant `LeaseFromAckTime`: the lease runs from when the answers came.
     pub(crate) fn on_sent_late(&mut self, round: u64, now: Time) {
         self.on_confirmed(round);
         self.since = Some(now);
     }
 
-    /// Mutant H3: what was given up for the rest of the term comes back.
+    /// Mutant `LeaseAfterFailedTransfer`: what was given up for the rest of the term comes back.
     pub(crate) fn take_back(&mut self) {
         self.forgone = false;
     }
@@ -97,7 +97,7 @@ impl Raft {
         if gap <= allowed {
             return;
         }
-        if self.config.mutants.has(Mutant::F3) {
+        if self.config.mutants.has(Mutant::StallExtendsLease) {
             lead.lease.since = lead.lease.since.map(|since| since + gap);
             return;
         }

@@ -37,7 +37,7 @@ pub(crate) struct Ledger {
     /// Numbers given out so far.
     numbered: PersistNumber,
     flights: VecDeque<Flight>,
-    /// Mutant B8: flights keep what they said when they were submitted.
+    /// Mutant `StaleSyncCounts`: flights keep what they said when they were submitted.
     keep_stale: bool,
 }
 

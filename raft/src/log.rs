@@ -129,7 +129,7 @@ impl Log {
         *self = Log::new(self.shard, start);
     }
 
-    /// Mutant B24: what lay behind the index stays, though it belongs to another history.
+    /// Mutant `InstallKeepsConflictingTail`: what lay behind the index stays, though it belongs to another history.
     pub(crate) fn begin_behind_and_keep_tail(&mut self, start: Edge) {
         let tail: VecDeque<Block> = self.blocks.iter().filter(|b| b.first() > start.index).cloned().collect();
         self.begin_behind(start);

@@ -19,7 +19,7 @@ struct Held {
 pub(crate) struct Mail {
     out: Vec<(NodeId, Message)>,
     held: Vec<Held>,
-    /// Mutant B3: answers to votes do not wait.
+    /// Mutant `VoteBeforeDurable`: answers to votes do not wait.
     hasty_votes: bool,
 }
 

@@ -152,8 +152,8 @@ impl Raft {
             election_at: now,
             stands_first: false,
             heard_at: None,
-            ledger: Ledger::new(last.index, config.mutants.has(Mutant::B8)),
-            mail: Mail::new(config.mutants.has(Mutant::B3)),
+            ledger: Ledger::new(last.index, config.mutants.has(Mutant::StaleSyncCounts)),
+            mail: Mail::new(config.mutants.has(Mutant::VoteBeforeDurable)),
             log,
             commit: applied.index,
             // What a replica in repair has lost it cannot cut off.
@@ -506,7 +506,7 @@ impl Raft {
         let after = self.ledger.log_submitted();
         let blocks: Vec<Block> =
             self.log.after(after).take_while(|b| b.last() <= upto && install.is_none()).cloned().collect();
-        let late = self.config.mutants.has(Mutant::B9) && !blocks.is_empty();
+        let late = self.config.mutants.has(Mutant::EntriesBeforeTerm) && !blocks.is_empty();
         let hard = hard && !late;
         let (number, truncate_after) = self.ledger.submit(self.now, upto, hard);
         let hard_state = hard.then_some(HardState {

@@ -84,7 +84,7 @@ impl Raft {
             if receiving.term == term && receiving.id.last >= id.last {
                 return false;
             }
-            if self.config.mutants.has(Mutant::B40) && receiving.next < id.chunks {
+            if self.config.mutants.has(Mutant::MixSnapshotChunks) && receiving.next < id.chunks {
                 (receiving.id, receiving.term) = (id, term);
                 return true;
             }

@@ -85,7 +85,7 @@ impl Raft {
 
     /// Whether a vote may be given to whoever has a log that ends so.
     pub(crate) fn may_vote_for(&self, last_term: Term, last_index: LogIndex) -> bool {
-        if self.config.mutants.has(Mutant::M1) {
+        if self.config.mutants.has(Mutant::VoteInRepair) {
             return true;
         }
         match self.in_doubt() {
@@ -97,7 +97,7 @@ impl Raft {
 
     /// Whether this node may stand for election.
     pub(crate) fn may_stand(&self) -> bool {
-        let forgets_tails = self.config.mutants.has(Mutant::M4);
+        let forgets_tails = self.config.mutants.has(Mutant::StandWithLostTail);
         match self.in_doubt() {
             None => true,
             Some(InDoubt::Tail { .. }) => forgets_tails,
@@ -107,7 +107,7 @@ impl Raft {
 
     /// Sends an answer to a leader, marked if it does not count.
     pub(crate) fn post_append_reply(&mut self, to: NodeId, reply: AppendReply) {
-        let counts = self.repair.is_none() || self.config.mutants.has(Mutant::M2);
+        let counts = self.repair.is_none() || self.config.mutants.has(Mutant::AckCountsInRepair);
         let message = match counts {
             true => Message::AppendReply(reply),
             false => Message::Mending(Mending { start: self.config.boot, reply }),
@@ -163,7 +163,7 @@ impl Raft {
 
     pub(crate) fn on_doubt_reply(&mut self, from: NodeId, m: DoubtReply) {
         let witnesses = self.witnesses();
-        let (boot, hasty) = (self.config.boot, self.config.mutants.has(Mutant::M5));
+        let (boot, hasty) = (self.config.boot, self.config.mutants.has(Mutant::OneWitnessClearsTail));
         let Some(repair) = &mut self.repair else { return };
         if !witnesses.contains(&from) || m.start != boot || !matches!(repair.in_doubt, InDoubt::Tail { .. }) {
             return;

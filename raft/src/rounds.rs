@@ -80,7 +80,7 @@ impl Raft {
             self.membership.reached(|v| lead.peers.get(&v).map_or(started, Progress::counted_round));
         if reached > lead.rounds.confirmed {
             lead.rounds.confirmed = reached;
-            match self.lease_now.filter(|_| self.config.mutants.has(Mutant::F2)) {
+            match self.lease_now.filter(|_| self.config.mutants.has(Mutant::LeaseFromAckTime)) {
                 Some(now) => lead.lease.on_sent_late(reached, now),
                 None => lead.lease.on_confirmed(reached),
             }

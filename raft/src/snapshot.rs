@@ -97,7 +97,7 @@ impl Raft {
             keep = keep.max(f.verified);
             f.verified = id.last;
         }
-        if self.config.mutants.has(Mutant::B24) {
+        if self.config.mutants.has(Mutant::InstallKeepsConflictingTail) {
             self.log.begin_behind_and_keep_tail(id.edge());
         } else {
             self.log.begin_behind(id.edge());
@@ -107,7 +107,7 @@ impl Raft {
         self.snapshot = Some(id);
         self.install_persist = Some(id);
         self.install_state = Some(id);
-        if !self.config.mutants.has(Mutant::S1) {
+        if !self.config.mutants.has(Mutant::InstallKeepsCommit) {
             self.commit = id.last;
             self.delivered = id.last;
         }

@@ -74,7 +74,7 @@ impl Raft {
             None if lead.peers.is_empty() => return Err(TransferError::Alone),
             Some(_) | None => {}
         }
-        if !self.config.mutants.has(Mutant::H1) {
+        if !self.config.mutants.has(Mutant::LeaseDuringTransfer) {
             self.forgo_lease();
         }
         let until = self.now + self.config.election_min;
@@ -103,7 +103,7 @@ impl Raft {
 
     /// Whether this node leads and is not handing its leadership over: [`Raft::propose`] takes blocks.
     pub fn takes_proposals(&self) -> bool {
-        self.leads() && (!self.is_transferring() || self.config.mutants.has(Mutant::H4))
+        self.leads() && (!self.is_transferring() || self.config.mutants.has(Mutant::ProposeDuringTransfer))
     }
 
     /// Who was invited to lead in the place of this leader, once somebody was.
@@ -151,7 +151,7 @@ impl Raft {
         if lead.transfer.take_if(|transfer| now >= transfer.until).is_none() {
             return;
         }
-        if self.config.mutants.has(Mutant::H3) {
+        if self.config.mutants.has(Mutant::LeaseAfterFailedTransfer) {
             lead.lease.take_back();
         }
         if self.is_voter(self.config.id) {
@@ -173,7 +173,7 @@ impl Raft {
     /// has all that the leader had, and has a disk that works.
     pub(crate) fn on_timeout_now(&mut self, from: NodeId, m: TimeoutNow) {
         let is_present = m.term == self.term && self.leader == Some(from);
-        let late = self.config.mutants.has(Mutant::H2) && m.term <= self.term;
+        let late = self.config.mutants.has(Mutant::InvitationOfAnyTerm) && m.term <= self.term;
         let State::Follower(following) = &self.state else { return };
         let holds_all = following.verified.min(self.ledger.log_durable()) >= m.last_index;
         let can_lead = self.is_voter(self.config.id) && !self.disk_is_stalled() && self.may_stand();

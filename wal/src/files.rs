@@ -174,7 +174,7 @@ impl Files {
         if self.best.is_some() {
             return Ok(());
         }
-        let checked = if mutants.has(Mutant::C5) {
+        let checked = if mutants.has(Mutant::TrustSnapshotHeader) {
             check_length(source, &file, &header)
         } else {
             read_chunks(source, &self.owner, &file, &header, &mut |_| ())
@@ -208,7 +208,7 @@ impl Files {
         } else if let Some(missing) = self.gap_from(1).filter(|_| !self.segments.is_empty()) {
             return Err(RecoverError::Missing { file: segment_file(self.owner.shard, missing) });
         }
-        if mutants.has(Mutant::C14)
+        if mutants.has(Mutant::RecoverLeftoverSegments)
             && let Some(place) = self.guess(source)?
         {
             self.place = place;

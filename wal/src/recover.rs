@@ -296,7 +296,7 @@ fn join(
         return Err(damaged.fault.clone());
     }
     notes.extend(files.damaged.iter().map(|d| Note::SnapshotDamaged { fault: d.fault.clone() }));
-    if log.has(&edge) || (edge.index < log.base.index && mutants.has(Mutant::C13)) {
+    if log.has(&edge) || (edge.index < log.base.index && mutants.has(Mutant::RecoverAcrossGap)) {
         return Ok(None);
     }
     if edge.index < log.base.index {
@@ -304,7 +304,11 @@ fn join(
     }
     notes.push(Note::Restarted { snapshot: edge.index, log: log.last() });
     let tail = log.blocks.partition_point(|b| b.last() <= edge.index);
-    let kept = log.blocks.split_off(if mutants.has(Mutant::C12) { tail } else { log.blocks.len() });
+    let kept = log.blocks.split_off(if mutants.has(Mutant::RecoverContradictedTail) {
+        tail
+    } else {
+        log.blocks.len()
+    });
     (log.base, log.blocks) = (edge, kept);
     Ok(Some(edge))
 }

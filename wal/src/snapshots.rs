@@ -168,7 +168,7 @@ impl Snapshots {
         };
         match self.kept.last() {
             // The bug to be found: what goes before the newest is durable is what it replaces.
-            Some(newest) if self.mutants.has(Mutant::C10) => newest.place.segment,
+            Some(newest) if self.mutants.has(Mutant::DeleteBeforeRenameDurable) => newest.place.segment,
             _ => needed,
         }
     }
@@ -315,7 +315,7 @@ impl Snapshots {
             Step::Header => {
                 let page = w.header.as_ref().map(|h| h.encode(&owner)).expect("the header was made");
                 let (file, parts) = (w.temporary.clone(), vec![(0, vec![Bytes::from(page)])]);
-                if self.mutants.has(Mutant::C31) {
+                if self.mutants.has(Mutant::RenameBeforeSync) {
                     // The bug to be found: a name that outlives what it names.
                     DiskOp::Fill { id, file, parts }
                 } else {
@@ -369,7 +369,7 @@ impl Snapshots {
 
     fn step_done(&mut self, bytes: &Bytes) {
         let owner = self.owner;
-        let early = self.mutants.has(Mutant::C10);
+        let early = self.mutants.has(Mutant::DeleteBeforeRenameDurable);
         let Some(w) = &mut self.writing else { return };
         match w.step {
             Step::Create => w.step = Step::Chunks,
@@ -430,7 +430,10 @@ impl Snapshots {
         let shard = self.owner.shard;
         let file = snapshot_file(shard, header.id.last);
         self.kept.push(header);
-        let surplus = self.kept.len().saturating_sub(if self.mutants.has(Mutant::C10) { 1 } else { KEPT });
+        let surplus = self
+            .kept
+            .len()
+            .saturating_sub(if self.mutants.has(Mutant::DeleteBeforeRenameDurable) { 1 } else { KEPT });
         for old in self.kept.drain(..surplus) {
             self.removals.push_back(Removal::Snapshot(snapshot_file(shard, old.id.last)));
         }

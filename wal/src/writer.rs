@@ -421,7 +421,7 @@ impl Wal {
             flight.staged = Some(self.hard.stage(record));
             flight.steps.extend([Step::HardFirst, Step::HardSecond]);
         }
-        if batch && self.config.mutants.has(Mutant::B9) {
+        if batch && self.config.mutants.has(Mutant::EntriesBeforeTerm) {
             flight.steps.push_front(Step::Batch);
         } else if batch {
             flight.steps.push_back(Step::Batch);

@@ -64,7 +64,10 @@ fn what_was_known_to_be_committed_before_a_start_is_not_cut_off_after_it() {
     };
     for committed in 0..=4 {
         assert_eq!(cuts_below(committed, Mutants::NONE), committed <= 2, "{committed} are committed");
-        assert!(cuts_below(committed, Mutants::only(Mutant::N1)), "the bug is there when switched on");
+        assert!(
+            cuts_below(committed, Mutants::only(Mutant::CutBelowCommit)),
+            "the bug is there when switched on"
+        );
     }
 }
 

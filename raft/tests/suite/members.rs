@@ -211,7 +211,11 @@ fn a_new_leader_changes_nobody_before_it_has_committed_in_its_term() {
         vote(&mut cluster, 3, Some(4), None).map(drop)
     };
     assert_eq!(first_change(Mutants::NONE), Err(ChangeError::NotReady));
-    assert_eq!(first_change(Mutants::only(Mutant::B23)), Ok(()), "the bug is there when switched on");
+    assert_eq!(
+        first_change(Mutants::only(Mutant::ChangeBeforeOwnCommit)),
+        Ok(()),
+        "the bug is there when switched on"
+    );
 }
 
 /// A record that only the old leader has is cut off: those before it are in force again.
@@ -229,7 +233,7 @@ fn take_back(mutants: Mutants) {
 #[test]
 fn a_record_that_is_cut_off_is_in_force_no_more() {
     take_back(Mutants::NONE);
-    assert!(catch_unwind(|| take_back(Mutants::only(Mutant::B28))).is_err(), "the bug is found");
+    assert!(catch_unwind(|| take_back(Mutants::only(Mutant::CutMembersStay))).is_err(), "the bug is found");
 }
 
 /// Of three voters and a learner, the learner becomes the fourth and does not hear of it; then a voter is gone, and
@@ -246,7 +250,7 @@ fn elected_with_the_new_voter(mutants: Mutants) -> bool {
 #[test]
 fn a_learner_that_has_not_heard_that_it_votes_gives_its_vote() {
     assert!(elected_with_the_new_voter(Mutants::NONE));
-    assert!(!elected_with_the_new_voter(Mutants::only(Mutant::B49)));
+    assert!(!elected_with_the_new_voter(Mutants::only(Mutant::PromotedLearnerAbstains)));
 }
 
 /// Two of five are replaced while the cluster is cut in two. With the bug each side has a quorum of its own.
@@ -276,7 +280,7 @@ fn replaced_across_a_partition(mutants: Mutants) {
 #[test]
 fn voters_that_change_in_one_step_are_found_to_decide_twice() {
     replaced_across_a_partition(Mutants::NONE);
-    assert!(catch_unwind(|| replaced_across_a_partition(Mutants::only(Mutant::B27))).is_err());
+    assert!(catch_unwind(|| replaced_across_a_partition(Mutants::only(Mutant::NoJointConsensus))).is_err());
 }
 
 /// A command is on the disks of two, and the leader has not heard of it when voter 4 takes the place of voter 2.

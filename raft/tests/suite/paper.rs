@@ -313,7 +313,7 @@ fn s5_4_2_figure_8_blocks_of_older_terms_are_not_committed_by_counting() {
 
 #[test]
 fn s5_4_2_figure_8_goes_wrong_when_they_are() {
-    let outcome = std::panic::catch_unwind(|| figure_8(Mutants::only(Mutant::B6)));
+    let outcome = std::panic::catch_unwind(|| figure_8(Mutants::only(Mutant::CommitOldTermByCount)));
     assert!(outcome.is_err());
 }
 

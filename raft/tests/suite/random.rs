@@ -273,18 +273,18 @@ fn killed_by(mutant: Mutant, seeds: u64) -> Option<u64> {
 #[test]
 fn every_bug_switched_on_is_found() {
     let all = [
-        Mutant::B1,
-        Mutant::B3,
-        Mutant::B4,
-        Mutant::B6,
-        Mutant::B8,
-        Mutant::B9,
-        Mutant::B13,
-        Mutant::B27,
-        Mutant::B28,
-        Mutant::B40,
-        Mutant::S1,
-        Mutant::H4,
+        Mutant::AckBeforeDurable,
+        Mutant::VoteBeforeDurable,
+        Mutant::AppendCutsMatchingTail,
+        Mutant::CommitOldTermByCount,
+        Mutant::StaleSyncCounts,
+        Mutant::EntriesBeforeTerm,
+        Mutant::LeaderCountsUnsynced,
+        Mutant::NoJointConsensus,
+        Mutant::CutMembersStay,
+        Mutant::MixSnapshotChunks,
+        Mutant::InstallKeepsCommit,
+        Mutant::ProposeDuringTransfer,
     ];
     for mutant in all {
         assert!(killed_by(mutant, 2_000).is_some(), "{mutant:?} lives");

@@ -198,16 +198,19 @@ fn mutants_of_repair_are_found() {
             cluster.run(&[2, 3], 10_000);
         }
     };
-    assert!(!loses(Mutant::W1, lost(ALL)) && !loses(Mutant::W1, lost(tail(1, 5))));
-    assert!(loses(Mutant::M1, lost(ALL)));
-    assert!(loses(Mutant::M4, lost(tail(1, 5))));
-    assert!(loses(Mutant::M5, lost(tail(1, 5))));
+    assert!(
+        !loses(Mutant::ResumeSkipsRevision, lost(ALL))
+            && !loses(Mutant::ResumeSkipsRevision, lost(tail(1, 5)))
+    );
+    assert!(loses(Mutant::VoteInRepair, lost(ALL)));
+    assert!(loses(Mutant::StandWithLostTail, lost(tail(1, 5))));
+    assert!(loses(Mutant::OneWitnessClearsTail, lost(tail(1, 5))));
     let stuck = |cluster: &mut Cluster| {
         cluster.damage(2, 0, ALL);
         cluster.run(&[1, 2, 3], 2_000);
         assert_eq!(cluster.node(2).memory(), cluster.node(1).memory());
     };
-    assert!(!loses(Mutant::W1, stuck) && loses(Mutant::M2, stuck));
+    assert!(!loses(Mutant::ResumeSkipsRevision, stuck) && loses(Mutant::AckCountsInRepair, stuck));
     let early = |cluster: &mut Cluster| {
         cluster.propose(1, "d").unwrap();
         cluster.settle(&[1, 2]);
@@ -221,7 +224,7 @@ fn mutants_of_repair_are_found() {
         }
         cluster.run(&[2, 3], 10_000);
     };
-    assert!(!loses(Mutant::W1, early) && loses(Mutant::M3, early));
+    assert!(!loses(Mutant::ResumeSkipsRevision, early) && loses(Mutant::RepairEndsAtContact, early));
 }
 
 #[test]

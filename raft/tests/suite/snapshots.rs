@@ -308,7 +308,8 @@ fn another_leader_goes_on_with_the_same_snapshot() {
 #[test]
 fn an_append_from_before_the_log_is_no_conflict() {
     takes_late_appends(Mutants::NONE);
-    let conflict = std::panic::catch_unwind(|| takes_late_appends(Mutants::only(Mutant::B36)));
+    let conflict =
+        std::panic::catch_unwind(|| takes_late_appends(Mutants::only(Mutant::CompactedIndexIsConflict)));
     assert!(conflict.is_err(), "B36 lives");
 }
 
@@ -400,7 +401,9 @@ fn s7_a_log_that_holds_the_edge_keeps_what_follows_and_any_other_is_dropped() {
     for terms in [&[1, 1, 2][..], &[1, 1, 2, 2, 2]] {
         assert!(log_survives(terms, Mutants::NONE), "{terms:?}");
     }
-    let tail_stays = std::panic::catch_unwind(|| log_survives(&[1, 1, 1, 1, 1], Mutants::only(Mutant::B24)));
+    let tail_stays = std::panic::catch_unwind(|| {
+        log_survives(&[1, 1, 1, 1, 1], Mutants::only(Mutant::InstallKeepsConflictingTail))
+    });
     assert!(tail_stays.is_err(), "B24 lives");
 }
 

@@ -146,7 +146,7 @@ impl Machine {
     fn may_enter(&self, lock: &Lock, flags: u8) -> bool {
         let joins = || {
             let alike = flags & flag::SHARED != 0 && self.claims.records[lock.holder].is_shared();
-            alike && (lock.queue.len == 0 || self.mutants.has(Mutant::L4))
+            alike && (lock.queue.len == 0 || self.mutants.has(Mutant::SharedOvertakesExclusive))
         };
         lock.holder == NONE || joins()
     }

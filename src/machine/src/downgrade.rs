@@ -59,7 +59,7 @@ impl Machine {
         record.ticket = ticket;
         record.flags |= flag::SHARED | flag::DOWNGRADED;
         self.locks.records[lock].holder = NONE;
-        if self.mutants.has(Mutant::L2) {
+        if self.mutants.has(Mutant::DowngradeKeepsEpoch) {
             self.locks.records[lock].epoch.0 -= 1;
         }
         let owner = &mut self.sessions.records[owner];

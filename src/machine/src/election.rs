@@ -165,7 +165,7 @@ impl Machine {
             Ok(claim) => claim,
             Err(refusal) => return self.refuse_ticket(owner, ticket, refusal),
         };
-        if !self.mutants.has(Mutant::E1) {
+        if !self.mutants.has(Mutant::ProclamationNotKept) {
             self.candidates.proclaim(claim, value);
             self.tell_proclaimed(claim);
         }

@@ -103,14 +103,14 @@ impl Machine {
         self.sessions.bury(slot, cause);
         self.roll.strike_off(session.opened);
         self.ended.push(EndedSession { opened: session.opened, token, cause });
-        if !self.mutants.has(Mutant::B22) {
+        if !self.mutants.has(Mutant::GrantToEndedSession) {
             for lock in self.withdraw_waits(slot) {
                 self.admit(at, lock, effects);
             }
         }
         self.quarantine(slot, cause);
         let budget = self.let_go(at, slot, cause, release_now, effects);
-        if !self.mutants.has(Mutant::V1) {
+        if !self.mutants.has(Mutant::KeyOutlivesSession) {
             self.drop_values(session.opened, cause, budget);
         }
     }
@@ -136,7 +136,9 @@ impl Machine {
 
     /// Closes the keys of a dead session that asked for that, until somebody who knows says otherwise.
     fn quarantine(&mut self, slot: Slot, cause: Cause) {
-        if !matches!(cause, Cause::Expired { .. } | Cause::Evicted { .. }) || self.mutants.has(Mutant::L3) {
+        if !matches!(cause, Cause::Expired { .. } | Cause::Evicted { .. })
+            || self.mutants.has(Mutant::SkipQuarantine)
+        {
             return;
         }
         let Machine { sessions, claims, .. } = self;

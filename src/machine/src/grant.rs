@@ -18,7 +18,10 @@ impl Machine {
         let record = &mut self.claims.records[claim];
         let by = record.session;
         let owner = &mut self.sessions.records[by];
-        assert!(owner.is_live() || self.mutants.has(Mutant::B22), "a grant only ever goes to a live session");
+        assert!(
+            owner.is_live() || self.mutants.has(Mutant::GrantToEndedSession),
+            "a grant only ever goes to a live session"
+        );
         owner.open.held += 1;
         record.state = State::Held;
         record.since = at.when();
@@ -59,7 +62,7 @@ impl Machine {
         }
         let (hold, barrier) = self.holders.join(held.beside, claim, held.epoch);
         self.claims.records[claim].beside = hold;
-        if self.mutants.has(Mutant::L1) { held.epoch } else { barrier }
+        if self.mutants.has(Mutant::SharedGrantRaisesBarrier) { held.epoch } else { barrier }
     }
 
     /// The epoch and the barrier of a claim that holds its key.

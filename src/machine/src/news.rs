@@ -285,7 +285,7 @@ impl Machine {
 
     /// A leader has proclaimed something.
     pub(crate) fn tell_proclaimed(&mut self, claim: Slot) {
-        if self.mutants.has(Mutant::W4) {
+        if self.mutants.has(Mutant::ProclamationNotWatched) {
             return;
         }
         let record = &self.claims.records[claim];

@@ -210,7 +210,7 @@ impl Machine {
         if lock.holder == NONE {
             return None;
         }
-        if self.mutants.has(Mutant::O1) {
+        if self.mutants.has(Mutant::ForceIgnoresEpoch) {
             return Some(lock.holder);
         }
         if !self.claims.records[lock.holder].is_shared() {
@@ -262,7 +262,7 @@ impl Machine {
         self.tell_retired(key, self.locks.records[slot].epoch);
         self.locks.reclaim(slot);
         self.withdraw_claims(key);
-        if self.mutants.has(Mutant::O2) {
+        if self.mutants.has(Mutant::RetiredKeyReusesEpoch) {
             self.locks.epoch_floor = floor;
         }
         Ok(at.index)

@@ -87,7 +87,7 @@ impl Machine {
     /// Why a session may not put a key.
     fn no_put(&self, owner: Slot, key: &str, value: &[u8]) -> Option<Refusal> {
         if let Some(refusal) = self.owned_by_other(owner, key)
-            && !self.mutants.has(Mutant::V2)
+            && !self.mutants.has(Mutant::PutOverwritesForeignKey)
         {
             return Some(refusal);
         }
@@ -164,7 +164,7 @@ impl Machine {
     /// Removes a key whose session has ended.
     fn vanish(&mut self, key: &Key, cause: Cause) {
         if let Some(value) = self.remove_value(key)
-            && !self.mutants.has(Mutant::W5)
+            && !self.mutants.has(Mutant::SessionKeyLossNotWatched)
         {
             self.tell_value(key, &value, Happened::Vanished { cause });
         }

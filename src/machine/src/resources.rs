@@ -259,7 +259,7 @@ impl Machine {
     /// Forgets all claims of a key; says whether there were any.
     pub(crate) fn withdraw_claims(&mut self, key: &Key) -> bool {
         let Some(resources) = self.resources.by_key.get(key).cloned() else { return false };
-        if !self.mutants.has(Mutant::R1) {
+        if !self.mutants.has(Mutant::RetiredKeyKeepsResources) {
             resources.iter().for_each(|resource| self.resources.remove(resource, key));
         }
         true

@@ -77,10 +77,10 @@ impl Machine {
         let held = self.held_keys();
         let waits = self.drop_queues(at);
         self.end_all(at);
-        if self.mutants.has(Mutant::K2) {
+        if self.mutants.has(Mutant::RestoreLiftsQuarantine) {
             self.open_quarantine(at);
         }
-        if !self.mutants.has(Mutant::K1) {
+        if !self.mutants.has(Mutant::RestoreKeepsEpochs) {
             self.raise_epochs(floor);
         }
         let act = OperatorAct::Restore { floor };

@@ -194,7 +194,9 @@ impl Shard {
         let (index, place) = (report.index, (report.index, report.what));
         let Some(told) = self.agreement.told.get(&place) else { return };
         let own = told.iter().find(|(node, _)| *node == self.config.node);
-        let Some(&(_, own)) = own.filter(|_| !self.config.mutants.has(Mutant::G1)) else { return };
+        let Some(&(_, own)) = own.filter(|_| !self.config.mutants.has(Mutant::DivergedReplicaGoesOn)) else {
+            return;
+        };
         match judge(self.raft.membership(), told, own) {
             Verdict::Open => {}
             Verdict::Agrees => {

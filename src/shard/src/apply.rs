@@ -18,7 +18,7 @@ impl Shard {
         assert_eq!(block.first(), self.applied.next(), "blocks are applied in order, each once");
         assert_eq!(block.prev_chain(), self.applied_chain, "a committed block follows another history");
         self.clock.observe(now, block.clock_ms());
-        let by_index_only = self.config.mutants.has(Mutant::B14);
+        let by_index_only = self.config.mutants.has(Mutant::ReplyByIndexOnly);
         let mut lost = alloc::vec::Vec::new();
         let origins = self
             .pending

@@ -65,8 +65,8 @@ impl Shard {
         self.snapshots.lent.until = now + LENT_FOR;
         // The bugs to be found.
         let upto = match &self.config.mutants {
-            m if m.has(Mutant::K3) => start.index,
-            m if m.has(Mutant::K4) => self.raft.status().last,
+            m if m.has(Mutant::BackupLacksLog) => start.index,
+            m if m.has(Mutant::BackupHoldsUncommitted) => self.raft.status().last,
             // A leader's snapshot may be here whose state has not taken the place of this one's.
             _ => self.applied.max(start.index),
         };
@@ -101,7 +101,11 @@ impl Shard {
         if after < oldest {
             return Reply::Refused(Refusal::Compacted { oldest });
         }
-        let upto = if self.config.mutants.has(Mutant::K4) { upto } else { upto.min(self.applied) };
+        let upto = if self.config.mutants.has(Mutant::BackupHoldsUncommitted) {
+            upto
+        } else {
+            upto.min(self.applied)
+        };
         let mut blocks: Vec<Bytes> = Vec::new();
         let mut room = BACKUP_BLOCKS_BYTES;
         for block in self.raft.blocks_after(after).take_while(|block| block.last() <= upto) {
@@ -133,7 +137,7 @@ impl Shard {
         let loan = Loan { conn: read.conn, request: read.id, mark, id };
         self.snapshots.lent.chunks.insert(tag, loan);
         // The bug to be found: whatever is the newest will do.
-        let newest = self.wal.snapshot().filter(|_| self.config.mutants.has(Mutant::K5));
+        let newest = self.wal.snapshot().filter(|_| self.config.mutants.has(Mutant::BackupMixesSnapshots));
         self.wal.read_chunk(tag, newest.unwrap_or(id), chunk);
         Ok(())
     }

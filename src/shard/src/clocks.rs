@@ -250,7 +250,7 @@ impl Shard {
     /// A new leader: silence counts from now, or from the leadership after the last under which a session was heard.
     pub(crate) fn begin_clocks(&mut self, now: Time) {
         let mut before = self.leaderships.ages(now);
-        if self.config.mutants.has(Mutant::Q5) {
+        if self.config.mutants.has(Mutant::SilenceFromLastHeardTerm) {
             before.iter_mut().for_each(|(began, _)| *began = began.next());
         }
         self.clocks.begin(now, self.applied, before);

@@ -135,7 +135,7 @@ impl Shard {
         if self.ends.takes_more() {
             let due = self.clocks.take_due(now, LOOKS_PER_TURN);
             self.ends.suspects += due.len();
-            if self.config.mutants.has(Mutant::D1) && !due.is_empty() {
+            if self.config.mutants.has(Mutant::ExpireWithoutDrain) && !due.is_empty() {
                 self.rounds.join(Item::Expire(due));
                 return;
             }
@@ -154,7 +154,7 @@ impl Shard {
         while self.has_share(self.own.ends)
             && let Some(suspect) = self.ends.take(now)
         {
-            let deaf = self.config.mutants.has(Mutant::D2);
+            let deaf = self.config.mutants.has(Mutant::ExpireRenewedSession);
             let Some(silent) = self.clocks.silence(now, suspect, deaf) else { continue };
             let session = suspect.session;
             let release_now = self.releases_of(now, session);

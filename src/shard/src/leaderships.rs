@@ -47,7 +47,7 @@ impl Leaderships {
             let ago = Duration::from_millis(told.ago_ms);
             match known.next_if(|known| known.began == told.began) {
                 Some(known) if known.ago(now) >= ago => known,
-                Some(known) if mutants.has(Mutant::Q4) => Known { ago, ..known },
+                Some(known) if mutants.has(Mutant::LeadershipAgeCountedTwice) => Known { ago, ..known },
                 _ => Known { began: told.began, at: now, ago },
             }
         }));

@@ -61,7 +61,7 @@ impl Shard {
         if self.remote.len() >= self.config.in_hand_max {
             return Err(Refusal::Busy { retry_after_ms: RETRY_AFTER_MS });
         }
-        match self.config.mutants.has(Mutant::F1) {
+        match self.config.mutants.has(Mutant::FollowerReadsOwnCommit) {
             true => self.remote.join_unasked(read, now, self.raft.commit()),
             false => self.remote.join(read, now),
         }

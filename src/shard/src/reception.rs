@@ -187,12 +187,13 @@ impl Reception {
     pub fn admit(&mut self, now: Time) -> Option<Admission> {
         // For each that is turned away one is let in: otherwise a crowd that comes again and again would keep the
         // node busy with turning it away.
-        let is_next = core::mem::take(&mut self.has_turned_away) && !self.mutants.has(Mutant::A1);
+        let is_next =
+            core::mem::take(&mut self.has_turned_away) && !self.mutants.has(Mutant::RejectLongestWaiting);
         if !is_next && let Some(late) = self.take_late(now) {
             self.has_turned_away = true;
             return Some(late);
         }
-        let next = match self.mutants.has(Mutant::A2) {
+        let next = match self.mutants.has(Mutant::AdmitSessionsLast) {
             true => self.line.last_key_value(),
             false => self.line.first_key_value(),
         };
@@ -226,7 +227,7 @@ impl Reception {
     /// Who has to leave for such a client: whoever can do as well with another node. Clients of earlier versions do not
     /// say what they come for, and may have a session to keep.
     fn makes_room(&self, now: Time, rank: Rank) -> Option<ConnId> {
-        if self.mutants.has(Mutant::A4) || !matches!(rank, Rank::Keeper(_) | Rank::Unknown) {
+        if self.mutants.has(Mutant::VisitorsKeepPlaces) || !matches!(rank, Rank::Keeper(_) | Rank::Unknown) {
             return None;
         }
         let silent = || {
@@ -240,7 +241,7 @@ impl Reception {
     fn take_late(&mut self, now: Time) -> Option<Admission> {
         while let Some(&(since, conn)) = self.arrivals.front() {
             let is_waiting = self.waiting.contains_key(&conn);
-            let is_crowd = self.mutants.has(Mutant::A1) && self.line.len() > 4;
+            let is_crowd = self.mutants.has(Mutant::RejectLongestWaiting) && self.line.len() > 4;
             if is_waiting && now < since + PATIENCE && !is_crowd {
                 return None;
             }
@@ -250,7 +251,7 @@ impl Reception {
                 self.leave_line(conn);
                 let (since, count) = self.pace;
                 let each = self.each.max(now.since(since) / count.max(1));
-                let each = if self.mutants.has(Mutant::A1) { Duration::ZERO } else { each };
+                let each = if self.mutants.has(Mutant::RejectLongestWaiting) { Duration::ZERO } else { each };
                 let pause = (each * ahead).clamp(Duration::from_millis(50), FULL_RETRY);
                 return Some(Admission::TurnAway { conn, retry_after_ms: millis(pause) as u32 });
             }
@@ -327,7 +328,7 @@ impl Reception {
     /// Takes note of who leads. Clients are told when there is a new leader, and when this node no longer is one: what
     /// was attached here is void then.
     pub fn note_leader(&mut self, term: Term, leader: Option<NodeId>) {
-        if self.mutants.has(Mutant::A3) {
+        if self.mutants.has(Mutant::LeaderNotAnnounced) {
             return;
         }
         let before = self.leader;

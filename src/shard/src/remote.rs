@@ -40,7 +40,7 @@ impl Remote {
         self.gathering.push(Waiting { read, arrived });
     }
 
-    /// Mutant F1: the index is this node's own.
+    /// Mutant `FollowerReadsOwnCommit`: the index is this node's own.
     pub(crate) fn join_unasked(&mut self, read: Read, arrived: Time, index: LogIndex) {
         self.answered.push((index, alloc::vec![Waiting { read, arrived }]));
     }

@@ -301,7 +301,7 @@ impl Shard {
     ) -> Result<(), Refusal> {
         let mut accepted = Vec::with_capacity(sessions.len());
         let mut refused = Vec::new();
-        let undead = self.config.mutants.has(Mutant::Q2);
+        let undead = self.config.mutants.has(Mutant::RenewEndingSession);
         for &session in sessions {
             self.start_clock_of(session);
             if let Some(cause) = self.machine.ended(session) {

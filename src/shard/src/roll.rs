@@ -51,14 +51,14 @@ impl Shard {
 
     /// Renewals have arrived. They join the next round of confirmation once all their sessions were heard.
     pub(crate) fn hear(&mut self, item: Item) {
-        if self.config.mutants.has(Mutant::Q1) {
+        if self.config.mutants.has(Mutant::RenewWithoutRound) {
             return self.rounds.skip(item);
         }
         let sessions = if let Item::Renew { sessions, .. } = &item { &sessions[..] } else { &[] };
         let before = self.roll.called.len();
         let new = sessions.iter().filter(|session| !self.machine.is_heard(**session));
         self.roll.called.extend(new.map(|session| session.opened.0.to_le_bytes()));
-        if self.roll.called.len() == before || self.config.mutants.has(Mutant::Q3) {
+        if self.roll.called.len() == before || self.config.mutants.has(Mutant::RenewBeforeHeard) {
             self.rounds.join(item);
         } else {
             self.roll.gathering.push(item);

@@ -20,7 +20,7 @@ impl Shard {
         match item {
             Item::Read(read) => self.answer_read(now, Consistency::Linearizable, &read, out),
             Item::Renew { conn, id, sessions, mut refused, arrived } => {
-                let undead = self.config.mutants.has(Mutant::Q2);
+                let undead = self.config.mutants.has(Mutant::RenewEndingSession);
                 for session in sessions {
                     if self.clocks.renew(session, arrived, undead) {
                         self.counters.renewals += 1;

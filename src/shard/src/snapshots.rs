@@ -133,7 +133,8 @@ impl Shard {
             self.snapshots.since = 0;
         }
         if (is_mark || self.snapshots.overdue) && self.may_take_snapshot(now) {
-            let label = if self.config.mutants.has(Mutant::B25) { before } else { block.edge() };
+            let label =
+                if self.config.mutants.has(Mutant::SnapshotLabelledEarly) { before } else { block.edge() };
             self.begin_snapshot(now, label);
         }
     }
@@ -156,7 +157,7 @@ impl Shard {
         self.wal.snapshot_begin(edge.index, edge.term, edge.chain, edge.clock_ms);
         self.wal.snapshot_is_behind_mark(self.snapshots.since);
         self.snapshots.taking = Some(edge.index);
-        if self.config.mutants.has(Mutant::S3) {
+        if self.config.mutants.has(Mutant::CompactBeforeDurable) {
             let Edge { index: last, term, chain, clock_ms } = edge;
             let id = SnapshotId { last, term, chain, clock_ms, bytes: 1, chunks: 1, digest: 0 };
             self.raft.on_snapshot_durable(now, id);

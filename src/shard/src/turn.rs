@@ -254,7 +254,7 @@ impl Shard {
         for origin in core::mem::take(&mut self.open_origins) {
             refuse_origin(origin, Refusal::NotLeader { leader }, out);
         }
-        if !self.config.mutants.has(Mutant::B14) {
+        if !self.config.mutants.has(Mutant::ReplyByIndexOnly) {
             for origin in self.pending.take_all() {
                 refuse_origin(origin, Refusal::Interrupted { leader }, out);
             }
@@ -263,11 +263,11 @@ impl Shard {
             refuse_item(&item, leader, out);
         }
         self.leases.take_all().iter().for_each(|read| refuse_read(read, leader, out));
-        if !self.config.mutants.has(Mutant::B20) {
+        if !self.config.mutants.has(Mutant::InheritSessionClocks) {
             self.clocks.clear(&mut self.remains);
         }
         self.drains.clear();
-        if !self.config.mutants.has(Mutant::D3) {
+        if !self.config.mutants.has(Mutant::InheritExpiries) {
             self.ends.clear();
         }
         self.waits.clear(&mut self.remains);

@@ -56,7 +56,7 @@ impl Shard {
     /// [`Refusal::NotYet`], with the members that hold it back, if this node leads.
     pub fn requires(&self, needed: ClusterVersion) -> Result<(), Refusal> {
         let present = self.machine.version();
-        if present >= needed || self.config.mutants.has(Mutant::U2) {
+        if present >= needed || self.config.mutants.has(Mutant::SkipVersionCheck) {
             return Ok(());
         }
         Err(Refusal::NotYet { needed, present, held_by: self.held_back_by(needed) })
@@ -82,7 +82,7 @@ impl Shard {
         let mut common = self.config.supports;
         for node in self.raft.others() {
             match self.versions.of(node) {
-                _ if self.config.mutants.has(Mutant::U1) => {}
+                _ if self.config.mutants.has(Mutant::RaiseWithoutSupport) => {}
                 Some(version) => common = common.min(version),
                 None => return,
             }

@@ -351,12 +351,12 @@ pub struct Options {
 impl Options {
     /// How the clocks of clients are drawn.
     pub fn client_clocks(&self) -> Rates {
-        self.clocks(Mutant::T1)
+        self.clocks(Mutant::ClientUsesSlewedClock)
     }
 
     /// How the clocks of nodes are drawn.
     pub fn node_clocks(&self) -> Rates {
-        self.clocks(Mutant::T2)
+        self.clocks(Mutant::ServerUsesSlewedClock)
     }
 
     fn clocks(&self, by_timers: Mutant) -> Rates {

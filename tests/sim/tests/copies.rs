@@ -85,6 +85,6 @@ fn who_alone_holds_what_was_acknowledged_keeps_it_and_ends_however_often_it_is_s
 
 #[test]
 fn a_node_that_forgets_at_a_start_what_was_committed_is_found() {
-    let found = last_holder(1, Away::Killed, Mutants::only(Mutant::N1));
+    let found = last_holder(1, Away::Killed, Mutants::only(Mutant::CutBelowCommit));
     assert_eq!(found, (false, false), "it follows the others and cuts off what it alone held");
 }

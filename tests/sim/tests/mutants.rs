@@ -14,65 +14,89 @@ const SEEDS_MAX: u64 = 150;
 /// The profile whose seeds hunt this bug.
 fn profile(mutant: Mutant) -> Profile {
     match mutant {
-        Mutant::B8 => Profile::SlowDisk,
-        Mutant::A1 | Mutant::A2 | Mutant::A3 | Mutant::A4 => Profile::Crowds,
-        Mutant::B6 | Mutant::B14 | Mutant::Q3 | Mutant::Q4 => Profile::Elections,
-        Mutant::B20 | Mutant::D1 | Mutant::D2 | Mutant::D3 | Mutant::Q1 | Mutant::Q2 => Profile::Pauses,
-        Mutant::Q5 => Profile::Relays,
-        Mutant::M1 | Mutant::M2 | Mutant::M3 | Mutant::M4 | Mutant::M5 => Profile::Rot,
-        Mutant::F2 | Mutant::F3 | Mutant::H1 | Mutant::H2 | Mutant::H3 => Profile::Leases,
-        Mutant::W1 | Mutant::W2 | Mutant::W3 | Mutant::W4 | Mutant::W5 | Mutant::S2 => Profile::Watches,
-        Mutant::B1
-        | Mutant::B3
-        | Mutant::B4
-        | Mutant::B9
-        | Mutant::B12
-        | Mutant::B13
-        | Mutant::B22
-        | Mutant::B23
-        | Mutant::B24
-        | Mutant::B25
-        | Mutant::B27
-        | Mutant::B28
-        | Mutant::B49
-        | Mutant::B36
-        | Mutant::B40
-        | Mutant::P1
-        | Mutant::P2
-        | Mutant::P3
-        | Mutant::P4
-        | Mutant::S1
-        | Mutant::S3
-        | Mutant::O1
-        | Mutant::O2
-        | Mutant::F1
-        | Mutant::H4
-        | Mutant::L1
-        | Mutant::L2
-        | Mutant::L3
-        | Mutant::L4
-        | Mutant::E1
-        | Mutant::R1
-        | Mutant::V1
-        | Mutant::V2
-        | Mutant::C5
-        | Mutant::C10
-        | Mutant::C12
-        | Mutant::C13
-        | Mutant::C14
-        | Mutant::U1
-        | Mutant::U2
-        | Mutant::U3
-        | Mutant::C31
-        | Mutant::N1
-        | Mutant::G1
-        | Mutant::K1
-        | Mutant::K2
-        | Mutant::K3
-        | Mutant::K4
-        | Mutant::K5
-        | Mutant::T1
-        | Mutant::T2 => Profile::Swarm,
+        Mutant::StaleSyncCounts => Profile::SlowDisk,
+        Mutant::RejectLongestWaiting
+        | Mutant::AdmitSessionsLast
+        | Mutant::LeaderNotAnnounced
+        | Mutant::VisitorsKeepPlaces => Profile::Crowds,
+        Mutant::CommitOldTermByCount
+        | Mutant::ReplyByIndexOnly
+        | Mutant::RenewBeforeHeard
+        | Mutant::LeadershipAgeCountedTwice => Profile::Elections,
+        Mutant::InheritSessionClocks
+        | Mutant::ExpireWithoutDrain
+        | Mutant::ExpireRenewedSession
+        | Mutant::InheritExpiries
+        | Mutant::RenewWithoutRound
+        | Mutant::RenewEndingSession => Profile::Pauses,
+        Mutant::SilenceFromLastHeardTerm => Profile::Relays,
+        Mutant::VoteInRepair
+        | Mutant::AckCountsInRepair
+        | Mutant::RepairEndsAtContact
+        | Mutant::StandWithLostTail
+        | Mutant::OneWitnessClearsTail => Profile::Rot,
+        Mutant::LeaseFromAckTime
+        | Mutant::StallExtendsLease
+        | Mutant::LeaseDuringTransfer
+        | Mutant::InvitationOfAnyTerm
+        | Mutant::LeaseAfterFailedTransfer => Profile::Leases,
+        Mutant::ResumeSkipsRevision
+        | Mutant::ResumeHidesGap
+        | Mutant::ResumeRepeatsEvents
+        | Mutant::ProclamationNotWatched
+        | Mutant::SessionKeyLossNotWatched
+        | Mutant::InstallHiddenFromWatchers => Profile::Watches,
+        Mutant::AckBeforeDurable
+        | Mutant::VoteBeforeDurable
+        | Mutant::AppendCutsMatchingTail
+        | Mutant::EntriesBeforeTerm
+        | Mutant::SnapshotLacksTickets
+        | Mutant::LeaderCountsUnsynced
+        | Mutant::GrantToEndedSession
+        | Mutant::ChangeBeforeOwnCommit
+        | Mutant::InstallKeepsConflictingTail
+        | Mutant::SnapshotLabelledEarly
+        | Mutant::NoJointConsensus
+        | Mutant::CutMembersStay
+        | Mutant::PromotedLearnerAbstains
+        | Mutant::CompactedIndexIsConflict
+        | Mutant::MixSnapshotChunks
+        | Mutant::SnapshotLacksEpochFloor
+        | Mutant::SnapshotReversesQueues
+        | Mutant::SnapshotLacksEndedSessions
+        | Mutant::SnapshotNotFrozen
+        | Mutant::InstallKeepsCommit
+        | Mutant::CompactBeforeDurable
+        | Mutant::ForceIgnoresEpoch
+        | Mutant::RetiredKeyReusesEpoch
+        | Mutant::FollowerReadsOwnCommit
+        | Mutant::ProposeDuringTransfer
+        | Mutant::SharedGrantRaisesBarrier
+        | Mutant::DowngradeKeepsEpoch
+        | Mutant::SkipQuarantine
+        | Mutant::SharedOvertakesExclusive
+        | Mutant::ProclamationNotKept
+        | Mutant::RetiredKeyKeepsResources
+        | Mutant::KeyOutlivesSession
+        | Mutant::PutOverwritesForeignKey
+        | Mutant::TrustSnapshotHeader
+        | Mutant::DeleteBeforeRenameDurable
+        | Mutant::RecoverContradictedTail
+        | Mutant::RecoverAcrossGap
+        | Mutant::RecoverLeftoverSegments
+        | Mutant::RaiseWithoutSupport
+        | Mutant::SkipVersionCheck
+        | Mutant::SnapshotLacksVersion
+        | Mutant::RenameBeforeSync
+        | Mutant::CutBelowCommit
+        | Mutant::DivergedReplicaGoesOn
+        | Mutant::RestoreKeepsEpochs
+        | Mutant::RestoreLiftsQuarantine
+        | Mutant::BackupLacksLog
+        | Mutant::BackupHoldsUncommitted
+        | Mutant::BackupMixesSnapshots
+        | Mutant::ClientUsesSlewedClock
+        | Mutant::ServerUsesSlewedClock => Profile::Swarm,
     }
 }
 
@@ -96,219 +120,224 @@ fn hunt_with(mutant: Mutant, job: fn(Profile, u64) -> Job) {
 
 #[test]
 fn an_acknowledgement_before_the_disk_is_found() {
-    hunt(Mutant::B1);
+    hunt(Mutant::AckBeforeDurable);
 }
 
 #[test]
 fn a_vote_before_the_disk_is_found() {
-    hunt(Mutant::B3);
+    hunt(Mutant::VoteBeforeDurable);
 }
 
 #[test]
 fn deleting_what_matches_is_found() {
-    hunt(Mutant::B4);
+    hunt(Mutant::AppendCutsMatchingTail);
 }
 
 #[test]
 fn committing_older_terms_by_counting_is_found() {
-    hunt(Mutant::B6);
+    hunt(Mutant::CommitOldTermByCount);
 }
 
 #[test]
 fn a_stale_disk_completion_is_found() {
-    hunt(Mutant::B8);
+    hunt(Mutant::StaleSyncCounts);
 }
 
 #[test]
 fn entries_durable_before_their_term_are_found() {
-    hunt(Mutant::B9);
+    hunt(Mutant::EntriesBeforeTerm);
 }
 
 #[test]
 fn a_leader_that_counts_itself_too_early_is_found() {
-    hunt(Mutant::B13);
+    hunt(Mutant::LeaderCountsUnsynced);
 }
 
 #[test]
 fn success_reported_for_another_s_entry_is_found() {
-    hunt(Mutant::B14);
+    hunt(Mutant::ReplyByIndexOnly);
 }
 
 #[test]
 fn deadlines_kept_from_an_earlier_term_are_found() {
-    hunt(Mutant::B20);
+    hunt(Mutant::InheritSessionClocks);
 }
 
 #[test]
 fn an_expiry_beside_a_renewal_that_nobody_has_read_is_found() {
-    hunt(Mutant::D1);
+    hunt(Mutant::ExpireWithoutDrain);
 }
 
 #[test]
 fn an_end_in_spite_of_a_renewal_that_came_while_it_waited_is_found() {
-    hunt(Mutant::D2);
+    hunt(Mutant::ExpireRenewedSession);
 }
 
 #[test]
 fn ends_that_survive_their_leadership_are_found() {
-    hunt(Mutant::D3);
+    hunt(Mutant::InheritExpiries);
 }
 
 #[test]
 fn a_grant_to_the_dead_is_found() {
-    hunt(Mutant::B22);
+    hunt(Mutant::GrantToEndedSession);
 }
 
 #[test]
 fn a_conflicting_tail_behind_an_installed_snapshot_is_found() {
-    hunt_in_raft(Mutant::B24);
+    hunt_in_raft(Mutant::InstallKeepsConflictingTail);
 }
 
 #[test]
 fn chunks_of_two_snapshots_taken_for_one_are_found() {
-    hunt_in_raft(Mutant::B40);
+    hunt_in_raft(Mutant::MixSnapshotChunks);
 }
 
 #[test]
 fn an_installation_that_raises_nothing_is_found() {
-    hunt_in_raft(Mutant::S1);
+    hunt_in_raft(Mutant::InstallKeepsCommit);
 }
 
 #[test]
 fn a_forced_release_of_another_grant_is_found() {
-    hunt(Mutant::O1);
+    hunt(Mutant::ForceIgnoresEpoch);
 }
 
 #[test]
 fn a_retired_key_that_forgets_its_epoch_is_found() {
-    hunt(Mutant::O2);
+    hunt(Mutant::RetiredKeyReusesEpoch);
 }
 
 #[test]
 fn a_retirement_that_leaves_the_claims_is_found() {
-    hunt(Mutant::R1);
+    hunt(Mutant::RetiredKeyKeepsResources);
 }
 
 #[test]
 fn a_value_that_outlives_its_session_is_found() {
-    hunt(Mutant::V1);
+    hunt(Mutant::KeyOutlivesSession);
 }
 
 #[test]
 fn a_put_over_another_s_key_is_found() {
-    hunt(Mutant::V2);
+    hunt(Mutant::PutOverwritesForeignKey);
 }
 
 #[test]
 fn a_follower_that_does_not_ask_the_leader_is_found() {
-    hunt(Mutant::F1);
+    hunt(Mutant::FollowerReadsOwnCommit);
 }
 
 #[test]
 fn a_lease_that_runs_from_its_answers_is_found() {
-    hunt(Mutant::F2);
+    hunt(Mutant::LeaseFromAckTime);
 }
 
 #[test]
 fn a_lease_that_outlives_a_stall_is_found() {
-    hunt(Mutant::F3);
+    hunt(Mutant::StallExtendsLease);
 }
 
 #[test]
 fn a_watch_that_misses_what_follows_its_cursor_is_found() {
-    hunt(Mutant::W1);
+    hunt(Mutant::ResumeSkipsRevision);
 }
 
 #[test]
 fn a_forgotten_history_that_is_not_admitted_is_found() {
-    hunt(Mutant::W2);
+    hunt(Mutant::ResumeHidesGap);
 }
 
 #[test]
 fn a_node_that_takes_a_watch_back_in_time_is_found() {
-    hunt(Mutant::W3);
+    hunt(Mutant::ResumeRepeatsEvents);
 }
 
 #[test]
 fn a_proclamation_that_is_told_to_nobody_is_found() {
-    hunt(Mutant::W4);
+    hunt(Mutant::ProclamationNotWatched);
 }
 
 #[test]
 fn an_ephemeral_key_that_vanishes_in_silence_is_found() {
-    hunt(Mutant::W5);
+    hunt(Mutant::SessionKeyLossNotWatched);
 }
 
 #[test]
 fn a_snapshot_without_finished_tickets_is_found() {
-    hunt(Mutant::B12);
+    hunt(Mutant::SnapshotLacksTickets);
 }
 
 #[test]
 fn a_snapshot_that_is_named_one_block_too_early_is_found() {
-    hunt(Mutant::B25);
+    hunt(Mutant::SnapshotLabelledEarly);
 }
 
 #[test]
 fn a_snapshot_without_the_floor_of_the_epochs_is_found() {
-    hunt(Mutant::P1);
+    hunt(Mutant::SnapshotLacksEpochFloor);
 }
 
 #[test]
 fn a_snapshot_with_its_queues_backwards_is_found() {
-    hunt(Mutant::P2);
+    hunt(Mutant::SnapshotReversesQueues);
 }
 
 #[test]
 fn a_snapshot_without_ended_sessions_is_found() {
-    hunt(Mutant::P3);
+    hunt(Mutant::SnapshotLacksEndedSessions);
 }
 
 #[test]
 fn a_snapshot_in_which_later_commands_show_is_found() {
-    hunt(Mutant::P4);
+    hunt(Mutant::SnapshotNotFrozen);
 }
 
 #[test]
 fn watchers_who_are_not_told_of_an_installation_are_found() {
-    hunt(Mutant::S2);
+    hunt(Mutant::InstallHiddenFromWatchers);
 }
 
 #[test]
 fn a_log_that_is_cut_behind_a_snapshot_that_is_not_durable_is_found() {
-    hunt(Mutant::S3);
+    hunt(Mutant::CompactBeforeDurable);
 }
 
 #[test]
 fn a_door_that_turns_away_who_has_waited_longest_is_found() {
-    hunt(Mutant::A1);
+    hunt(Mutant::RejectLongestWaiting);
 }
 
 #[test]
 fn a_leader_that_nobody_is_told_of_is_found() {
-    hunt(Mutant::A3);
+    hunt(Mutant::LeaderNotAnnounced);
 }
 
 #[test]
 fn visitors_that_keep_their_places_are_found() {
-    hunt(Mutant::A4);
+    hunt(Mutant::VisitorsKeepPlaces);
 }
 
 #[test]
 fn a_client_that_measures_its_lease_by_a_slewed_clock_is_found() {
-    hunt(Mutant::T1);
+    hunt(Mutant::ClientUsesSlewedClock);
 }
 
 #[test]
 fn a_server_that_measures_silence_by_a_slewed_clock_is_found() {
-    hunt(Mutant::T2);
+    hunt(Mutant::ServerUsesSlewedClock);
 }
 
 #[test]
 fn every_mutant_has_its_test() {
     // They have theirs in the tests of Raft itself: here whatever they do is soon set right. N1 takes a disk that goes back
     // in time, which is a story of its own (`copies.rs`).
-    let elsewhere = [Mutant::B36, Mutant::M4, Mutant::M5, Mutant::N1];
+    let elsewhere = [
+        Mutant::CompactedIndexIsConflict,
+        Mutant::StandWithLostTail,
+        Mutant::OneWitnessClearsTail,
+        Mutant::CutBelowCommit,
+    ];
     let source = include_str!("mutants.rs");
     let beside = [
         &Mutant::OF_THE_LOG[..],
@@ -327,82 +356,82 @@ fn every_mutant_has_its_test() {
 
 #[test]
 fn a_version_that_not_all_members_support_is_found() {
-    hunt(Mutant::U1);
+    hunt(Mutant::RaiseWithoutSupport);
 }
 
 #[test]
 fn a_snapshot_without_the_version_of_its_cluster_is_found() {
-    hunt(Mutant::U3);
+    hunt(Mutant::SnapshotLacksVersion);
 }
 
 #[test]
 fn sharers_that_shut_each_other_out_are_found() {
-    hunt(Mutant::L1);
+    hunt(Mutant::SharedGrantRaisesBarrier);
 }
 
 #[test]
 fn a_downgrade_without_a_new_epoch_is_found() {
-    hunt(Mutant::L2);
+    hunt(Mutant::DowngradeKeepsEpoch);
 }
 
 #[test]
 fn a_quarantine_that_nobody_keeps_is_found() {
-    hunt(Mutant::L3);
+    hunt(Mutant::SkipQuarantine);
 }
 
 #[test]
 fn a_reader_that_overtakes_a_writer_is_found() {
-    hunt(Mutant::L4);
+    hunt(Mutant::SharedOvertakesExclusive);
 }
 
 #[test]
 fn a_proclamation_that_is_lost_is_found() {
-    hunt(Mutant::E1);
+    hunt(Mutant::ProclamationNotKept);
 }
 
 #[test]
 fn a_lease_that_is_kept_while_leadership_is_handed_over_is_found() {
-    hunt(Mutant::H1);
+    hunt(Mutant::LeaseDuringTransfer);
 }
 
 #[test]
 fn an_invitation_that_counts_in_any_term_is_found() {
-    hunt(Mutant::H2);
+    hunt(Mutant::InvitationOfAnyTerm);
 }
 
 #[test]
 fn a_lease_that_comes_back_when_a_hand_over_is_given_up_is_found() {
-    hunt(Mutant::H3);
+    hunt(Mutant::LeaseAfterFailedTransfer);
 }
 
 #[test]
 fn a_leader_that_proposes_while_it_hands_over_is_found() {
-    hunt(Mutant::H4);
+    hunt(Mutant::ProposeDuringTransfer);
 }
 
 #[test]
 fn a_node_in_repair_that_votes_is_found() {
-    hunt(Mutant::M1);
+    hunt(Mutant::VoteInRepair);
 }
 
 #[test]
 fn a_node_in_repair_whose_word_counts_is_found() {
-    hunt(Mutant::M2);
+    hunt(Mutant::AckCountsInRepair);
 }
 
 #[test]
 fn a_repair_that_ends_too_early_is_found() {
-    hunt(Mutant::M3);
+    hunt(Mutant::RepairEndsAtContact);
 }
 
 #[test]
 fn a_renewal_without_a_round_of_its_own_is_found() {
-    hunt(Mutant::Q1);
+    hunt(Mutant::RenewWithoutRound);
 }
 
 #[test]
 fn silence_that_counts_from_the_last_roll_call_of_a_session_is_found() {
-    hunt(Mutant::Q5);
+    hunt(Mutant::SilenceFromLastHeardTerm);
 }
 
 /// Nodes of an older build have none, and each of their leaders gives every session a full TTL.

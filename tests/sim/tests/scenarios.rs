@@ -260,7 +260,7 @@ fn outlives_its_deadline(mutants: Mutants) -> Result<bool, Violation> {
 #[test]
 fn a_renewal_in_the_buffer_of_a_socket_holds_expiry_back() {
     assert_eq!(outlives_its_deadline(Mutants::NONE), Ok(true));
-    let broken = outlives_its_deadline(Mutants::only(Mutant::D1)).unwrap_err();
+    let broken = outlives_its_deadline(Mutants::only(Mutant::ExpireWithoutDrain)).unwrap_err();
     assert_eq!(broken.rule, "S11", "{broken}");
 }
 

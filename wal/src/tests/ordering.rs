@@ -47,7 +47,7 @@ fn a_new_term_is_durable_in_both_copies_before_its_blocks_are_submitted() {
 #[test]
 fn the_mutant_writes_blocks_before_their_term_and_recovery_says_so() {
     let recovered = recover(&formatted()).unwrap();
-    let config = WalConfig { mutants: Mutants::only(Mutant::B9), ..config(1) };
+    let config = WalConfig { mutants: Mutants::only(Mutant::EntriesBeforeTerm), ..config(1) };
     let mut run = Run::start(formatted(), 1);
     run.wal = Wal::open(config, recovered.tail, Time::ZERO);
     run.settle();

@@ -295,7 +295,7 @@ mod mutants {
 
     #[test]
     fn a_snapshot_taken_by_its_length_is_found() {
-        assert!(flip_bits(19, Mutants::only(Mutant::C5)).is_err());
+        assert!(flip_bits(19, Mutants::only(Mutant::TrustSnapshotHeader)).is_err());
     }
 
     fn is_found_by_histories(mutant: Mutant) -> bool {
@@ -307,27 +307,27 @@ mod mutants {
 
     #[test]
     fn removal_before_the_name_is_durable_is_found() {
-        assert!(is_found_by_histories(Mutant::C10));
+        assert!(is_found_by_histories(Mutant::DeleteBeforeRenameDurable));
     }
 
     #[test]
     fn a_name_that_outlives_its_chunks_is_found() {
-        assert!(is_found_by_histories(Mutant::C31));
+        assert!(is_found_by_histories(Mutant::RenameBeforeSync));
     }
 
     #[test]
     fn a_conflicting_tail_that_is_kept_is_found() {
-        assert!(combinations(Mutants::only(Mutant::C12)).is_err());
+        assert!(combinations(Mutants::only(Mutant::RecoverContradictedTail)).is_err());
     }
 
     #[test]
     fn a_hole_that_is_bridged_is_found() {
-        assert!(combinations(Mutants::only(Mutant::C13)).is_err());
+        assert!(combinations(Mutants::only(Mutant::RecoverAcrossGap)).is_err());
     }
 
     #[test]
     fn a_leftover_that_is_read_is_found() {
-        assert!(!leftover_is_no_part(Mutants::only(Mutant::C14)));
+        assert!(!leftover_is_no_part(Mutants::only(Mutant::RecoverLeftoverSegments)));
     }
 }
 

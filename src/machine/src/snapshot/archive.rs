@@ -40,7 +40,7 @@ impl Machine {
     /// When it is frozen already.
     pub fn freeze(&mut self) {
         assert!(!self.is_frozen(), "one snapshot at a time");
-        let is_leaky = self.mutants.has(Mutant::P4);
+        let is_leaky = self.mutants.has(Mutant::SnapshotNotFrozen);
         let head = self.snapshot_head();
         let due: Vec<Slot> = self.due.iter().copied().collect();
         let (section, roll) = (section::HEAD, self.frozen_roll());
@@ -109,8 +109,12 @@ impl Machine {
         v1::Head {
             shard: u64::from(self.shard.0),
             applied: self.applied.0,
-            version: if is_missing(Mutant::U3) { 1 } else { u64::from(self.version.0) },
-            epoch_floor: if is_missing(Mutant::P1) { 0 } else { self.locks.epoch_floor.0 },
+            version: if is_missing(Mutant::SnapshotLacksVersion) { 1 } else { u64::from(self.version.0) },
+            epoch_floor: if is_missing(Mutant::SnapshotLacksEpochFloor) {
+                0
+            } else {
+                self.locks.epoch_floor.0
+            },
             resources_last: self.resources.last(),
             wanted: records::list(&self.wanted),
             unwanted: records::list(&self.unwanted),
@@ -123,7 +127,7 @@ impl Machine {
 
     fn snapshot_counts(&self) -> [u64; section::COUNTED] {
         let (holds, groups) = (self.holders.holds(), self.holders.groups_slab());
-        let ended = if self.mutants.has(Mutant::P3) { 0 } else { self.ended.len() };
+        let ended = if self.mutants.has(Mutant::SnapshotLacksEndedSessions) { 0 } else { self.ended.len() };
         [
             self.sessions.records.free_len(),
             self.locks.records.free_len(),
@@ -181,7 +185,7 @@ impl Machine {
 
     fn session_chunk(&mut self) -> Option<Vec<u8>> {
         let mut sessions = self.sessions.records.give(BYTES, PLACES, records::session_size)?;
-        if self.mutants.has(Mutant::B12) {
+        if self.mutants.has(Mutant::SnapshotLacksTickets) {
             for session in &mut sessions {
                 (session.low, session.newest) = (0, v1::Run { last: 0, len: 0, outcome: 0 });
                 session.ranges.clear();
@@ -193,7 +197,7 @@ impl Machine {
 
     fn lock_chunk(&mut self) -> Option<Vec<u8>> {
         let mut locks = self.locks.records.give(BYTES, PLACES, records::lock_size)?;
-        if self.mutants.has(Mutant::P2) {
+        if self.mutants.has(Mutant::SnapshotReversesQueues) {
             let queues = locks.iter_mut().map(|lock| &mut lock.queue);
             queues.for_each(|queue| core::mem::swap(&mut queue.head, &mut queue.tail));
         }
@@ -202,7 +206,7 @@ impl Machine {
 
     fn claim_chunk(&mut self) -> Option<Vec<u8>> {
         let mut claims = self.claims.records.give(BYTES, PLACES, records::claim_size)?;
-        if self.mutants.has(Mutant::P2) {
+        if self.mutants.has(Mutant::SnapshotReversesQueues) {
             let queued = claims.iter_mut().filter(|claim| claim.state == 0);
             queued.for_each(|claim| core::mem::swap(&mut claim.prev, &mut claim.next));
         }
@@ -212,7 +216,7 @@ impl Machine {
     /// Of what is no slab.
     fn plain_chunk(&mut self, at: u16) -> Option<Vec<u8>> {
         match at {
-            section::ENDED if self.mutants.has(Mutant::P3) => None,
+            section::ENDED if self.mutants.has(Mutant::SnapshotLacksEndedSessions) => None,
             section::ENDED => {
                 let ended = self.ended.give(BYTES)?;
                 let archived = ended.into_iter().map(|ended| {

@@ -214,7 +214,8 @@ fn a_waiter_of_a_dying_session_in_front_of_an_ending_key_leaves_it_consistent() 
 /// A machine with the bug, in the state that provokes it: the holder is about to release, and who
 /// waits for the key is dead.
 fn dead_waiter() -> (Machine, SessionId, SessionId) {
-    let mut machine = Machine::new(ClusterLimits::default(), SHARD, 1, Mutants::only(Mutant::B22));
+    let mut machine =
+        Machine::new(ClusterLimits::default(), SHARD, 1, Mutants::only(Mutant::GrantToEndedSession));
     let id = |n| SessionId { shard: SHARD, opened: LogIndex(n) };
     let end = Command::EndSession { session: id(2), cause: EXPIRED, release_now: 50 };
     let commands = [open(1, 0), open(2, 0), acquire(id(1), 1, "k", true), acquire(id(2), 1, "k", true), end];

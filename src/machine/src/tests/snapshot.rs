@@ -185,8 +185,14 @@ fn no_chunk_is_too_long_when_every_name_is_as_long_as_may_be() {
 
 #[test]
 fn what_is_left_out_or_taken_too_late_is_found() {
-    for mutant in [Mutant::B12, Mutant::P1, Mutant::P2, Mutant::P3, Mutant::U3] {
+    for mutant in [
+        Mutant::SnapshotLacksTickets,
+        Mutant::SnapshotLacksEpochFloor,
+        Mutant::SnapshotReversesQueues,
+        Mutant::SnapshotLacksEndedSessions,
+        Mutant::SnapshotLacksVersion,
+    ] {
         assert!(!same_after_restores(Mutants::only(mutant)), "{mutant:?}");
     }
-    assert!(!same_meanwhile(Mutants::only(Mutant::P4)));
+    assert!(!same_meanwhile(Mutants::only(Mutant::SnapshotNotFrozen)));
 }

@@ -48,7 +48,7 @@ fn operators_come_first_then_whose_lease_ends_first_and_visitors_last() {
 
 #[test]
 fn visitors_that_are_let_in_first_are_found() {
-    let mut r = Reception::new(OWN, 10).with_mutants(Mutants::only(Mutant::A2));
+    let mut r = Reception::new(OWN, 10).with_mutants(Mutants::only(Mutant::AdmitSessionsLast));
     r.arrive(at(0), ConnId(1), 4, keep(700));
     r.arrive(at(0), ConnId(2), 4, Some(Errand::Visit));
     assert_eq!(entering(&mut r, at(0)), [2, 1]);

@@ -205,7 +205,7 @@ impl Watches {
     /// revision is not known here. Whoever watches, and has not been told up to there, is overtaken:
     /// its watch ends with `Resync`; a cursor before it is answered `Compacted`.
     pub(crate) fn begin_behind(&mut self, revision: LogIndex) {
-        if self.mutants.has(Mutant::S2) {
+        if self.mutants.has(Mutant::InstallHiddenFromWatchers) {
             return;
         }
         self.history.begin_behind(revision);
@@ -230,7 +230,7 @@ impl Watches {
         self.watchers.insert(number, watcher);
         self.conns.entry(conn).or_default().watches.insert(watch, number);
         self.checks.push_back((now + self.config.progress / 2, number));
-        let waits = upto > applied && !self.mutants.has(Mutant::W3);
+        let waits = upto > applied && !self.mutants.has(Mutant::ResumeRepeatsEvents);
         match (waits, present) {
             (true, _) => {
                 self.set_state(number, State::Waiting(upto, present));
@@ -274,7 +274,7 @@ impl Watches {
             return bad("the cursor names no revision of this shard");
         };
         let oldest = self.history.floor();
-        if !present && revision < oldest && !self.mutants.has(Mutant::W2) {
+        if !present && revision < oldest && !self.mutants.has(Mutant::ResumeHidesGap) {
             return Err(Refusal::Compacted { oldest });
         }
         Ok(Some(revision))
@@ -353,8 +353,9 @@ impl Watches {
     /// Goes on behind a revision that has been applied here. What followed it may be forgotten already,
     /// if it was long waited for: then the watch is overtaken.
     fn go_on(&mut self, number: u64, revision: LogIndex) {
-        let off_by_one = if self.mutants.has(Mutant::W1) { revision.next() } else { revision };
-        let next = match revision < self.history.floor() && !self.mutants.has(Mutant::W2) {
+        let off_by_one =
+            if self.mutants.has(Mutant::ResumeSkipsRevision) { revision.next() } else { revision };
+        let next = match revision < self.history.floor() && !self.mutants.has(Mutant::ResumeHidesGap) {
             true => self.history.start() - 1,
             false => self.history.after(off_by_one),
         };

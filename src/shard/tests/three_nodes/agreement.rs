@@ -127,7 +127,7 @@ fn where_nothing_has_a_quorum_all_stop_and_say_who_had_what() {
 #[test]
 fn a_replica_that_differs_and_goes_on_is_found() {
     let mut c = harmed(|config| {
-        config.mutants = Mutants::only(Mutant::G1);
+        config.mutants = Mutants::only(Mutant::DivergedReplicaGoesOn);
         config.harm_at = (config.node == NodeId(2)).then_some(LogIndex(20));
     });
     assert_eq!(work(&mut c, 1, 60), [], "nobody notices");

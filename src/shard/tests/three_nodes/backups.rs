@@ -104,7 +104,8 @@ fn complaint(mutants: Mutants) -> Option<String> {
 #[test]
 fn what_was_acknowledged_before_is_in_it_whoever_is_asked_for_which_piece() {
     assert_eq!(complaint(Mutants::NONE), None);
-    let killed = complaint(Mutants::only(Mutant::K3)).expect("what came behind the snapshot is missed");
+    let killed =
+        complaint(Mutants::only(Mutant::BackupLacksLog)).expect("what came behind the snapshot is missed");
     assert!(killed.contains("highest epoch"), "{killed}");
 }
 
@@ -126,7 +127,7 @@ fn what_is_not_committed_is_in_no_backup() {
         plan.end.index == applied && blocks.is_empty()
     };
     assert!(end_of(Mutants::NONE));
-    assert!(!end_of(Mutants::only(Mutant::K4)));
+    assert!(!end_of(Mutants::only(Mutant::BackupHoldsUncommitted)));
 }
 
 #[test]
@@ -152,7 +153,7 @@ fn a_snapshot_that_is_gone_is_refused_and_never_replaced_by_another() {
         (is_gone(chunk), is_gone(blocks))
     };
     assert_eq!(answers(Mutants::NONE), (true, true));
-    assert_eq!(answers(Mutants::only(Mutant::K5)), (false, true));
+    assert_eq!(answers(Mutants::only(Mutant::BackupMixesSnapshots)), (false, true));
 }
 
 #[test]

@@ -197,10 +197,10 @@ fn lives_on_under_who_was_told(mutants: Mutants) -> bool {
 #[test]
 fn no_session_ends_early_and_would_without_any_of_the_rules() {
     for (lives_on, without) in [
-        (lives_on_after_a_long_leadership as fn(Mutants) -> bool, Mutant::Q5),
-        (lives_on_after_a_lost_entry, Mutant::Q3),
-        (dies_unrenewed, Mutant::Q2),
-        (lives_on_under_who_was_told, Mutant::Q4),
+        (lives_on_after_a_long_leadership as fn(Mutants) -> bool, Mutant::SilenceFromLastHeardTerm),
+        (lives_on_after_a_lost_entry, Mutant::RenewBeforeHeard),
+        (dies_unrenewed, Mutant::RenewEndingSession),
+        (lives_on_under_who_was_told, Mutant::LeadershipAgeCountedTwice),
     ] {
         assert!(lives_on(Mutants::NONE), "{without:?} is off");
         assert!(!lives_on(Mutants::only(without)), "{without:?}");

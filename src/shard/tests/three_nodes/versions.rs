@@ -114,6 +114,6 @@ fn a_version_that_is_raised_too_early_or_not_asked_for_is_found() {
         versions == [OLD; 3] && c.nodes[leader].shard.requires(NEW).is_err()
     };
     assert!(held_back(Mutants::NONE));
-    assert!(!held_back(Mutants::only(Mutant::U1)));
-    assert!(!held_back(Mutants::only(Mutant::U2)));
+    assert!(!held_back(Mutants::only(Mutant::RaiseWithoutSupport)));
+    assert!(!held_back(Mutants::only(Mutant::SkipVersionCheck)));
 }

@@ -1,8 +1,8 @@
 //! `sim`: runs seeds of the simulator, replays one with its story, hunts a bug.
 //!
 //! ```text
-//! sim --seed N [--profile P] [--raft] [--mutant Bx] [--trace]
-//! sim --seeds A..B [--profile P] [--raft] [--mutant Bx] [--threads T] [--outcomes]
+//! sim --seed N [--profile P] [--raft] [--mutant M] [--trace]
+//! sim --seeds A..B [--profile P] [--raft] [--mutant M] [--threads T] [--outcomes]
 //! ```
 //! Exit code: 0 no rule broken, 64 usage, 127 something panicked, 128 no progress, 129 a wrong result.
 
@@ -14,8 +14,8 @@ use palisade_sim::runner::{Job, Scope, run, run_all};
 use palisade_sim::trace::Story;
 use palisade_types::Mutant;
 
-const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile swarm|slow-disk|elections|pauses|replays|leases|watches|rough|rot|crowds] \
-                     [--raft] [--mutant B1] [--trace] [--threads N] [--outcomes]";
+const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile swarm|slow-disk|elections|pauses|replays|leases|watches|rough|rot|crowds|relays] \
+                     [--raft] [--mutant NAME] [--trace] [--threads N] [--outcomes]";
 
 struct Args {
     from: u64,
@@ -52,10 +52,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
                 (args.from, args.to) = (from.parse().ok()?, to.parse().ok()?);
             }
             "--profile" => args.profile = Profile::parse(&words.next()?)?,
-            "--mutant" => {
-                let name = words.next()?;
-                args.mutant = Some(Mutant::ALL.into_iter().find(|m| format!("{m:?}") == name)?);
-            }
+            "--mutant" => args.mutant = Some(Mutant::parse(&words.next()?)?),
             "--threads" => args.threads = words.next()?.parse().ok()?,
             "--raft" => args.scope = Scope::Raft,
             "--trace" => args.trace = true,

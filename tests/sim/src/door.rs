@@ -216,7 +216,7 @@ impl World {
         let ways: Vec<Way> = (0..self.options.workload.clients).map(|c| self.way(c, leader)).collect();
         self.keeping.look(self.now, serving, &ways);
         for node in self.nodes.iter_mut().filter(|node| !node.paused) {
-            let Some(leader) = node.shard.as_ref().map(Shard::leader) else { continue };
+            let Some(leader) = node.shard.as_deref().map(Shard::leader) else { continue };
             let misled = node.door.misled(self.now, leader);
             demand(misled.is_none(), "L8", || {
                 format!("node {} has told {misled:?} nothing of its leader {leader:?}", node.id)

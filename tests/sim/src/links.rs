@@ -304,7 +304,7 @@ impl World {
         pushes: Vec<(ConnId, Push)>,
     ) -> Checked {
         let life = self.nodes[node].life;
-        let leads = self.nodes[node].shard.as_ref().is_some_and(palisade_shard::Shard::is_serving);
+        let leads = self.nodes[node].shard.as_deref().is_some_and(palisade_shard::Shard::is_serving);
         let mut gathered: BTreeMap<ConnId, Vec<u8>> = BTreeMap::new();
         for (conn, id, reply) in replies {
             let c = self.links.get_mut(conn);

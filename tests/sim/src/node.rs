@@ -36,8 +36,10 @@ pub(crate) const WATCH_CLUSTER: ClusterIdentity = ClusterIdentity(0xc105);
 pub(crate) const TURN_MIN: Duration = Duration::from_micros(20);
 /// More turns at one instant than any healthy node needs.
 const TURNS_AT_ONCE: u32 = 2_000;
-/// Every so many turns with something applied, all invariants of a shard are asserted.
-const CHECK_EVERY: u64 = 8;
+/// The state is looked at after each turn that applied something, and after so many that did not.
+const LOOK_WHEN_IDLE: u64 = 64;
+/// At every so many of these looks, all invariants of the shard are asserted.
+const CHECK_EVERY: u64 = 4;
 /// Every so many completed writes, the log is recovered from the platter while the node runs.
 const PLATTER_EVERY: u64 = 400;
 /// An input/output error, as Linux numbers it.
@@ -63,7 +65,7 @@ pub struct Node {
     pub id: NodeId,
     pub(crate) identity: Identity,
     /// The process; `None` while it is down.
-    pub shard: Option<Shard>,
+    pub shard: Option<Box<Shard>>,
     /// The disk, which outlives the process.
     pub disk: SimDisk,
     pub(crate) clock: Clock,
@@ -88,7 +90,8 @@ pub struct Node {
     pub(crate) die_in_turn: Option<Duration>,
     /// Operations under way, as the checkers read them.
     pending_ops: BTreeMap<OpId, DiskOp>,
-    applied_turns: u64,
+    idle_turns: u64,
+    looks: u64,
     writes: u64,
 }
 
@@ -126,7 +129,8 @@ impl Node {
             failed: false,
             die_in_turn: None,
             pending_ops: BTreeMap::new(),
-            applied_turns: 0,
+            idle_turns: 0,
+            looks: 0,
             writes: 0,
         }
     }
@@ -209,7 +213,7 @@ impl World {
     /// A snapshot that a node has is on its platter, whole.
     fn look_at_snapshot(&mut self, node: usize) -> Checked {
         let n = &self.nodes[node];
-        let Some(id) = n.shard.as_ref().and_then(Shard::snapshot) else { return Ok(()) };
+        let Some(id) = n.shard.as_deref().and_then(Shard::snapshot) else { return Ok(()) };
         if self.raft.snapshot(node) == Some(id) {
             return Ok(());
         }
@@ -268,7 +272,7 @@ impl World {
             self.watched.on_begun_behind(id.last);
         }
         let shard = Shard::new(config, recovered, state, seed, n.clock.local(now));
-        n.shard = Some(shard.map_err(|e| Violation::new("config", e.to_string()))?);
+        n.shard = Some(shard.map(Box::new).map_err(|e| Violation::new("config", e.to_string()))?);
         self.introduce(node);
         self.sessions.on_start();
         self.run_turn(node)
@@ -350,7 +354,6 @@ impl World {
     /// Looks at a node after a turn: its log, its status, what it applied, its state.
     fn look(&mut self, node: usize, before: LogIndex, installed: Vec<SnapshotId>) -> Checked {
         self.look_at_snapshot(node)?;
-        let is_harmed = self.is_harmed(node);
         let Node { shard: Some(shard), ears, .. } = &mut self.nodes[node] else { return Ok(()) };
         let (shard, raft) = (&*shard, shard.raft());
         let status = raft.status();
@@ -383,6 +386,7 @@ impl World {
         self.trace.event(self.now, 5, &numbers);
         raft.check();
         let applied = shard.applied();
+        let has_moved = applied != before;
         let mut before = before;
         for id in installed {
             self.raft.on_installed(node, id)?;
@@ -393,19 +397,30 @@ impl World {
             let blocks: Vec<Block> =
                 raft.blocks_after(before).take_while(|b| b.last() <= applied).cloned().collect();
             self.raft.on_applied(node, &blocks)?;
-            if !is_harmed {
-                self.raft.on_state(node, applied, shard.machine().digest())?;
-            }
-            self.nodes[node].applied_turns += 1;
-            if self.nodes[node].applied_turns.is_multiple_of(CHECK_EVERY)
-                && let Some(shard) = &self.nodes[node].shard
-            {
-                shard.check();
-            }
+            self.look_at_state(node, has_moved)?;
             self.witness.replay(self.now, self.raft.committed_blocks(), &mut self.sessions)?;
             if !self.watchers.is_empty() {
                 self.watched.replay(self.raft.committed_blocks())?;
             }
+        }
+        Ok(())
+    }
+
+    /// Compares a node's state with that of the others, and asserts its invariants. Both walk the whole state, so
+    /// most turns that applied nothing are passed over. What such a turn has spoilt shows at the next look.
+    fn look_at_state(&mut self, node: usize, has_moved: bool) -> Checked {
+        let is_harmed = self.is_harmed(node);
+        let Node { shard: Some(shard), idle_turns, looks, .. } = &mut self.nodes[node] else { return Ok(()) };
+        *idle_turns = if has_moved { 0 } else { *idle_turns + 1 };
+        if !idle_turns.is_multiple_of(LOOK_WHEN_IDLE) {
+            return Ok(());
+        }
+        if !is_harmed {
+            self.raft.on_state(node, shard.applied(), shard.machine().digest())?;
+        }
+        *looks += 1;
+        if looks.is_multiple_of(CHECK_EVERY) {
+            shard.check();
         }
         Ok(())
     }

@@ -246,7 +246,8 @@ impl World {
 
     /// The node that leads and serves.
     pub fn serving(&self) -> Option<usize> {
-        self.leader().filter(|n| self.nodes[*n].shard.as_ref().is_some_and(palisade_shard::Shard::is_serving))
+        self.leader()
+            .filter(|n| self.nodes[*n].shard.as_deref().is_some_and(palisade_shard::Shard::is_serving))
     }
 
     /// The highest term any node is in.

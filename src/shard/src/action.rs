@@ -3,6 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
 
 use palisade_raft::{Contradiction, Message};
 use palisade_types::{
@@ -11,9 +12,8 @@ use palisade_types::{
 use palisade_wal::DiskOp;
 use palisade_wire::Push;
 
-use crate::agreement::StateReport;
-use crate::drains::DrainId;
-use crate::stages::Passed;
+use crate::input::DrainId;
+use crate::replica::agreement::StateReport;
 
 /// What is to be done, in any order but for `disk`, whose operations are started in order.
 #[derive(Debug, Default)]
@@ -197,4 +197,28 @@ impl fmt::Display for Told<'_> {
             write!(f, "{}node {node} has {hash:032x}", if at > 0 { ", " } else { "" })
         })
     }
+}
+
+/// A part of the way of a command through a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// From the first command of a block to its sealing.
+    Queue,
+    /// From the sealing to the end of this node's own sync.
+    Disk,
+    /// From the sealing until a quorum's disks hold the block.
+    Replicate,
+    /// From there until it is applied here.
+    Apply,
+}
+
+/// A block went through a stage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Passed {
+    /// Which stage.
+    pub stage: Stage,
+    /// How long it took, to the beginning of the turn that saw its end.
+    pub took: Duration,
+    /// How many commands went through.
+    pub commands: u32,
 }

@@ -2,9 +2,8 @@
 
 use core::time::Duration;
 
-use palisade_types::{ClusterLimits, ClusterVersion, LogIndex, Mutants, NodeId, ShardId};
+use palisade_types::{Charter, ClusterLimits, ClusterVersion, LogIndex, Members, Mutants, NodeId, ShardId};
 
-use crate::members::Founding;
 use crate::watch::WatchConfig;
 
 /// The configuration of a shard. All sizes and times are this node's own, but for `limits`.
@@ -30,7 +29,7 @@ pub struct ShardConfig {
     /// Beyond so many bytes of log on this node's disk, new sessions and acquires are refused with `QuotaExceeded`. Snapshots
     /// are taken early enough for that not to happen, and at once when it is near.
     pub log_bytes_max: u64,
-    /// Within the TTL, 1 % and this a silent session is gone (DESIGN section 2). It falls due after half
+    /// Within the TTL, 1 % and this a silent session is gone. It falls due after half
     /// of it; the other half is for reading what has arrived, for the confirmation and for the log.
     /// Default 1 s.
     pub expiry_slack: Duration,
@@ -87,7 +86,7 @@ impl ShardConfig {
         self.snapshot_bytes.max(state_bytes / 2).min(self.log_bytes_max / INTERVALS_OF_LOG)
     }
 
-    /// A configuration with the defaults of DESIGN.
+    /// A configuration with the defaults.
     pub fn new(
         node: NodeId,
         raft: palisade_raft::Config,
@@ -126,4 +125,13 @@ impl ShardConfig {
             mutants: Mutants::NONE,
         }
     }
+}
+
+/// The cluster as it was formed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Founding {
+    /// What never changes.
+    pub charter: Charter,
+    /// The members it began with. None at a node that has joined later: it learns from the log who they are.
+    pub members: Members,
 }

@@ -1,4 +1,4 @@
-//! The formation of a cluster (DESIGN section 17): a formatted node neither votes nor stands until
+//! The formation of a cluster: a formatted node neither votes nor stands until
 //! it has met every initial member and durably stored all their incarnations. Afterwards it accepts
 //! only these, or those the log names, so that a node wiped and formatted anew is a stranger.
 //!

@@ -5,8 +5,7 @@ use palisade_types::{ClusterVersion, ConnId, NodeId, RequestId};
 use palisade_wal::{DiskResult, OpId};
 use palisade_wire::Request;
 
-use crate::agreement::StateReport;
-use crate::drains::{CoreId, DrainId};
+use crate::replica::agreement::StateReport;
 
 /// An input. Nothing else reaches a shard.
 #[derive(Debug)]
@@ -77,3 +76,11 @@ pub enum Input {
         result: DiskResult,
     },
 }
+
+/// The number of a mark; rises with each of a shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DrainId(pub u64);
+
+/// A core that owns sockets of clients, counted from 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CoreId(pub u16);

@@ -4,11 +4,15 @@
 //! A [`Shard`] is what production and the simulator both run: [`Input`]s in, [`Actions`] out, time
 //! as an argument. It knows no socket, no file, no clock and no thread.
 //!
+//! Read `shard.rs`, `turn.rs` and `apply.rs` first. They drive `lead/`, which exists while this node leads, and
+//! `replica/`, which every node has. `reads/` and `watch/` serve clients at any node. `formation.rs`, `starts.rs`,
+//! `floors.rs` and `reception.rs` decide which peers and clients a driver lets in.
+//!
 //! What it holds to:
 //! - An answer that says something took effect leaves only from apply, found by index *and* term.
 //! - A renewal, a read or an attachment is answered only after a confirmation of the leadership that
-//!   began after it arrived; but reads that ask for less: `reads.rs`. A node that does not lead asks the
-//!   leader how new its answer must be (`remote.rs`).
+//!   began after it arrived; but reads that ask for less: `reads/`. A node that does not lead asks the
+//!   leader how new its answer must be (`reads/follower.rs`).
 //! - The first renewal of a session under a leadership is acknowledged only once an entry of that leadership says that the
 //!   session was heard, and is applied. So who was not heard since a leadership began has been silent since.
 //! - The end of a session is proposed only by a leader that has applied an entry of its own term,
@@ -22,59 +26,37 @@ extern crate alloc;
 extern crate std;
 
 mod action;
-mod agreement;
 mod apply;
-mod backups;
-mod budget;
-mod clock;
-mod clocks;
 mod config;
-mod drains;
-mod ends;
+mod counters;
 mod floors;
 pub mod formation;
-mod handover;
 mod input;
-mod leaderships;
-mod leases;
-mod links;
-mod members;
-mod pace;
+mod lead;
 pub mod peer_codec;
-mod pending;
 mod reads;
-mod receiving;
 pub mod reception;
-mod remote;
+mod refusals;
+mod replica;
 mod request;
-mod resources;
 mod restored;
-mod roll;
-mod room;
-mod rounds;
-mod serve;
 mod shard;
-mod snapshots;
-mod stages;
 pub mod starts;
+mod status;
 mod table;
 mod turn;
-mod versions;
-mod waits;
 mod watch;
 
-pub use action::{Actions, Note, Stop};
-pub use agreement::{Compared, StateReport};
-pub use config::ShardConfig;
-pub use drains::{CoreId, DrainId};
+pub use action::{Actions, Note, Passed, Stage, Stop};
+pub use config::{Founding, ShardConfig};
+pub use counters::Counters;
 pub use formation::{Formation, Stranger, Verdict};
-pub use input::Input;
-pub use members::Founding;
+pub use input::{CoreId, DrainId, Input};
 pub use palisade_machine::{Machine, Restored};
+pub use replica::agreement::{Compared, StateReport};
+pub use replica::snapshot::{StateError, read_state};
+pub use replica::versions::version_needed;
 pub use restored::{FirstState, RestoreError, first_state};
-pub use shard::{Counters, Shard};
-pub use snapshots::{StateError, read_state};
-pub use stages::{Passed, Stage};
+pub use shard::Shard;
 pub use starts::{Astray, Showing};
-pub use versions::version_needed;
 pub use watch::{WatchConfig, WatchCounters};

@@ -13,8 +13,8 @@ use palisade_types::{
     DecodeError, LogIndex, NodeId, Reader, SNAPSHOT_CHUNK_MAX, ShardId, SnapshotId, Term, Writer,
 };
 
-use crate::agreement::{Compared, StateReport};
 use crate::input::Input;
+use crate::replica::agreement::{Compared, StateReport};
 
 const PRE_VOTE: u8 = 1;
 const PRE_VOTE_REPLY: u8 = 2;

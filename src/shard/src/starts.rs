@@ -1,5 +1,5 @@
 //! Which start of a member is let in: so that a directory that went back in time, or of which there are two,
-//! does not take part (DESIGN section 11).
+//! does not take part.
 //!
 //! Every start of a node draws a nonce and stores it, with the number of the start, before anything is sent. The
 //! node shows its last [`palisade_types::STARTS_MAX`] nonces; each peer stores the start it lets in before it lets it

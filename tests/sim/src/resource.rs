@@ -1,4 +1,4 @@
-//! The protected resource: for each key one stored floor and the rule of DESIGN section 1, and a
+//! The protected resource: for each key one stored floor and the fencing rule, and a
 //! record of every write that was shown to it.
 
 use std::collections::BTreeMap;

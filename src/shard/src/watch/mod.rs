@@ -1,4 +1,4 @@
-//! Watches (DESIGN section 6): who watches what, what they have been told, and what is still known.
+//! Watches: who watches what, what they have been told, and what is still known.
 //!
 //! Every replica serves them from what it applies itself. All watchers share one history; each has
 //! but a place in it. A watcher is in one of these states:

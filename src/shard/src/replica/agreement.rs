@@ -1,4 +1,4 @@
-//! Whether replicas come to the same state (DESIGN section 10): each tells all others hashes of what it came
+//! Whether replicas come to the same state: each tells all others hashes of what it came
 //! to, and judges itself by theirs. Damaged memory and commands that do not do the same everywhere show here.
 //!
 //! Two things are compared, each at places that follow from the log alone:
@@ -19,7 +19,7 @@ use palisade_types::hash::hash128;
 use palisade_types::{Block, LogIndex, Mutant, NodeId, Outcome, Reply, SessionId, SnapshotId, Ticket};
 
 use crate::action::{Actions, Stop};
-use crate::shard::Shard;
+use crate::replica::Replica;
 
 /// Places of which hashes are kept until there are enough of them: more than a node in step ever needs.
 const PLACES_MAX: usize = 64;
@@ -169,7 +169,7 @@ impl Agreement {
     }
 }
 
-impl Shard {
+impl Replica {
     /// Another replica has told what it came to.
     pub(crate) fn on_report(&mut self, from: NodeId, report: StateReport, out: &mut Actions) {
         self.agreement.tell(from, report);

@@ -3,7 +3,6 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::mem::take;
 
 use palisade_machine::Remains;
 use palisade_types::{SessionId, Ticket, Time};
@@ -64,9 +63,9 @@ impl Waits {
         self.by_time.first().map_or(Time::FAR, |(at, _)| *at)
     }
 
-    /// Forgets all: this node no longer leads.
-    pub(crate) fn clear(&mut self, remains: &mut Remains) {
-        remains.add(take(&mut self.by_time));
-        remains.add(take(&mut self.by_claim));
+    /// Leaves the tables to be freed in steps.
+    pub(crate) fn discard(self, remains: &mut Remains) {
+        remains.add(self.by_time);
+        remains.add(self.by_claim);
     }
 }

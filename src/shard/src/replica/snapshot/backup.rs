@@ -1,4 +1,4 @@
-//! Backups of a running cluster (DESIGN section 8). No node keeps a transfer in mind: a plan names a
+//! Backups of a running cluster. No node keeps a transfer in mind: a plan names a
 //! snapshot and the committed blocks behind it, and then each piece is asked for by itself, of any node.
 //! Snapshots and blocks are the same bytes on all of them, so a backup goes on where another node has the
 //! same, and begins anew where it has not.
@@ -19,9 +19,9 @@ use palisade_types::{
 use palisade_wal::DiskResult;
 
 use crate::action::{Actions, Note};
-use crate::request::RETRY_AFTER_MS;
-use crate::rounds::Read;
-use crate::shard::Shard;
+use crate::refusals::BUSY;
+use crate::replica::Replica;
+use crate::replica::queries::Read;
 
 /// Chunks that are read for backups at a time: other nodes, who are behind, wait for the same disk.
 const LENT_MAX: usize = 32;
@@ -53,7 +53,7 @@ impl Lent {
     }
 }
 
-impl Shard {
+impl Replica {
     /// What a backup is to hold to be as new as the state here.
     pub(crate) fn plan_backup(&mut self, now: Time, read: ReadMark, out: &mut Actions) -> Reply {
         let snapshot = self.raft.snapshot();
@@ -130,7 +130,7 @@ impl Shard {
     ) -> Result<(), Refusal> {
         let lent = &mut self.snapshots.lent;
         if lent.chunks.len() >= LENT_MAX {
-            return Err(Refusal::Busy { retry_after_ms: RETRY_AFTER_MS });
+            return Err(BUSY);
         }
         lent.until = now + LENT_FOR;
         let tag = self.snapshots.next_read();

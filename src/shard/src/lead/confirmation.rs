@@ -1,5 +1,5 @@
 //! What waits for a confirmation of the leadership: reads, renewals, attachments, claims to resources that
-//! are on record, and sessions that are due (DESIGN sections 2 and 7). One round serves all that had arrived when it started; at most
+//! are on record, and sessions that are due. One round serves all that had arrived when it started; at most
 //! one is under way and the next gathers meanwhile.
 
 use alloc::collections::VecDeque;
@@ -8,25 +8,15 @@ use core::mem::take;
 
 use palisade_raft::{AskId, RoundId};
 use palisade_types::{
-    ConnId, Key, LogIndex, Name, NodeId, Refusal, RequestId, SessionId, SessionToken, Time,
+    ConnId, Key, LogIndex, Name, NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, Time,
 };
-use palisade_wire::Query;
 
-use crate::ends::Suspect;
+use crate::action::Actions;
+use crate::lead::expiry::Suspect;
+use crate::replica::queries::Read;
 
 /// Items served in a turn, each session of a renewal counted: all others wait for the next.
 const SERVED_PER_TURN: usize = 4_000;
-
-/// A read that waits for its answer.
-#[derive(Clone, Debug)]
-pub(crate) struct Read {
-    /// Who asks.
-    pub(crate) conn: ConnId,
-    /// Its number there.
-    pub(crate) id: RequestId,
-    /// What.
-    pub(crate) query: Query,
-}
 
 /// What a round is for.
 #[derive(Clone, Debug)]
@@ -70,6 +60,20 @@ pub(crate) enum Item {
     },
     /// Sessions are due: does this node still lead?
     Expire(Vec<Suspect>),
+}
+
+impl Item {
+    /// Sends the client that waits for this to the leader.
+    pub(crate) fn redirect(&self, leader: Option<NodeId>, out: &mut Actions) {
+        let (conn, id): (ConnId, RequestId) = match self {
+            Item::Read(Read { conn, id, .. })
+            | Item::Renew { conn, id, .. }
+            | Item::Attach { conn, id, .. }
+            | Item::Claim { conn, id, .. } => (*conn, *id),
+            Item::Expire(_) => return,
+        };
+        out.replies.push((conn, id, Reply::Refused(Refusal::NotLeader { leader })));
+    }
 }
 
 /// A round under way.

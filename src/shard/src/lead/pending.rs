@@ -4,7 +4,9 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use palisade_types::{ConnId, LogIndex, NodeId, RequestId, SessionId, Term, Ticket, Time};
+use palisade_types::{ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, SessionId, Term, Ticket, Time};
+
+use crate::action::Actions;
 
 /// Where a command came from, and so where its answer goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +59,14 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    /// The request that waits for the answer, if a client's does.
-    pub(crate) fn asker(self) -> Option<(ConnId, RequestId)> {
+    /// Refuses the request that waits for the answer, if a client's does.
+    pub(crate) fn refuse(self, refusal: Refusal, out: &mut Actions) {
+        if let Some((conn, id)) = self.asker() {
+            out.replies.push((conn, id, Reply::Refused(refusal)));
+        }
+    }
+
+    fn asker(self) -> Option<(ConnId, RequestId)> {
         match self {
             Origin::Client { conn, id, .. }
             | Origin::Transfer { conn, id, .. }

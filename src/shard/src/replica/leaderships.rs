@@ -1,4 +1,4 @@
-//! How long ago leaderships began, by this node's clock (DESIGN section 2). A session that was not heard since one began has
+//! How long ago leaderships began, by this node's clock. A session that was not heard since one began has
 //! been silent for so long: see `palisade_machine::Leadership`.
 //!
 //! Each node counts from when it applied the first entry of a leadership, whoever leads. A leader writes with its own first entry

@@ -1,5 +1,5 @@
 //! Linearizable reads at a node that does not lead: they wait until the leader has said how new their
-//! answers must be, and then until this node has applied that much (DESIGN section 7). One question
+//! answers must be, and then until this node has applied that much. One question
 //! covers all that waited when it was asked; at most one is open, and the next reads gather meanwhile.
 
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use core::time::Duration;
 use palisade_raft::{AskId, ReadAnswer};
 use palisade_types::{LogIndex, Time};
 
-use crate::rounds::Read;
+use crate::replica::queries::Read;
 
 #[derive(Debug)]
 struct Waiting {
@@ -27,14 +27,14 @@ struct Flight {
 
 /// The reads in hand, by how far they are. In each stage the oldest come first.
 #[derive(Debug, Default)]
-pub(crate) struct Remote {
+pub(crate) struct FollowerReads {
     gathering: Vec<Waiting>,
     flight: Option<Flight>,
     /// Their index is known, and not applied here yet.
     answered: Vec<(LogIndex, Vec<Waiting>)>,
 }
 
-impl Remote {
+impl FollowerReads {
     /// Joins the next question.
     pub(crate) fn join(&mut self, read: Read, arrived: Time) {
         self.gathering.push(Waiting { read, arrived });
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn one_question_serves_all_that_waited_and_who_comes_later_waits_for_the_next() {
-        let mut r = Remote::default();
+        let mut r = FollowerReads::default();
         r.join(read(1), at(0));
         r.join(read(2), at(0));
         assert!(r.wants_ask(at(0)));
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn the_answer_to_a_question_given_up_serves_nobody() {
-        let mut r = Remote::default();
+        let mut r = FollowerReads::default();
         r.join(read(1), at(0));
         r.asked(ask(1), at(200));
         r.join(read(2), at(100));
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn another_leader_is_asked_for_all_and_who_does_not_lead_helps_nobody() {
-        let mut r = Remote::default();
+        let mut r = FollowerReads::default();
         r.join(read(1), at(0));
         r.asked(ask(1), at(200));
         r.ask_again();
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn whoever_has_waited_too_long_is_let_go_in_every_stage() {
-        let mut r = Remote::default();
+        let mut r = FollowerReads::default();
         r.join(read(1), at(0));
         r.asked(ask(1), at(200));
         assert!(r.answered(answer(1, 50)).is_empty());

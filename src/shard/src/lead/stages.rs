@@ -3,33 +3,10 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use palisade_types::{LogIndex, Time};
 
-/// A part of the way of a command through a leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    /// From the first command of a block to its sealing.
-    Queue,
-    /// From the sealing to the end of this node's own sync.
-    Disk,
-    /// From the sealing until a quorum's disks hold the block.
-    Replicate,
-    /// From there until it is applied here.
-    Apply,
-}
-
-/// A block went through a stage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Passed {
-    /// Which stage.
-    pub stage: Stage,
-    /// How long it took, to the beginning of the turn that saw its end.
-    pub took: Duration,
-    /// How many commands went through.
-    pub commands: u32,
-}
+use crate::action::{Passed, Stage};
 
 #[derive(Debug)]
 struct Under {
@@ -93,11 +70,6 @@ impl Stages {
         self.durable -= done;
         self.committed -= done;
         self.applied -= done;
-    }
-
-    /// The leadership is over.
-    pub(crate) fn clear(&mut self) {
-        *self = Stages::default();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Room for the log, which needs it on the disk and below its limit (DESIGN section 11).
+//! Room for the log, which needs it on the disk and below its limit.
 //!
 //! What makes room is the same for both. Two new snapshots let all of the log go that is older than the first of them: where a
 //! disk is full, or a log comes near its limit, they are taken at once, mark or not. Each node looks after its own log. Where
@@ -11,11 +11,10 @@
 
 use core::time::Duration;
 
-use palisade_types::{NodeId, SessionId, Ticket, Time};
+use palisade_types::{NodeId, Time};
 
 use crate::action::{Actions, Note};
-use crate::request::Room;
-use crate::shard::Shard;
+use crate::replica::Replica;
 
 /// What did not help is tried again after this long.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
@@ -41,8 +40,17 @@ pub(crate) struct Space {
     blocks: u32,
 }
 
-impl Shard {
-    /// Looks how much room there is, once a turn, and does about it what can be done.
+/// What a leader can do about full disks.
+#[derive(Debug, Default)]
+pub(crate) struct Remedy {
+    /// Propose a block that changes nothing, so that a full voter can take a snapshot behind it.
+    pub(crate) empty_block: bool,
+    /// Hand the leadership to this voter, which has room.
+    pub(crate) hand_over_to: Option<NodeId>,
+}
+
+impl Replica {
+    /// Looks how much room there is, once a turn.
     pub(crate) fn look_for_room(&mut self, now: Time, out: &mut Actions) {
         let is_full = self.wal.is_out_of_space();
         if is_full != self.space.is_full {
@@ -55,23 +63,26 @@ impl Shard {
             self.space = Space { blocks: 0, again_at: now, ..self.space };
         }
         self.space.short_at = short_at;
-        self.shorten_log(now);
-        if now < self.space.again_at || !self.serving {
-            return;
+    }
+
+    /// What a leader should do now about full disks. Each remedy is named again only after a while.
+    pub(crate) fn take_remedy(&mut self, now: Time, is_handing_over: bool) -> Remedy {
+        if now < self.space.again_at {
+            return Remedy::default();
         }
-        if short_at.is_some() && self.space.blocks < BLOCKS {
-            self.space.blocks += 1;
+        let empty_block = self.space.short_at.is_some() && self.space.blocks < BLOCKS;
+        let should_leave = self.space.is_full && !is_handing_over;
+        let hand_over_to = should_leave.then(|| self.raft.voter_with_room()).flatten();
+        self.space.blocks += u32::from(empty_block);
+        if empty_block || hand_over_to.is_some() {
             self.space.again_at = now + AGAIN_AFTER;
-            self.sweep(0);
         }
-        if is_full
-            && !self.is_handing_over()
-            && let Some(to) = self.raft.voter_with_room()
-        {
-            self.space.again_at = now + AGAIN_AFTER;
-            // It leads, is not handing over, and knows that voter: this begins.
-            let _ = self.begin_hand_over(now, Some(to), out);
-        }
+        Remedy { empty_block, hand_over_to }
+    }
+
+    /// Whether the log has reached its limit, so that what needs room is refused.
+    pub(crate) fn is_log_full(&self) -> bool {
+        self.wal.log_bytes() >= self.config.log_bytes_max
     }
 
     /// Whether the log has room for lists that grow with the number of sessions. Else what is left of it is for those who free
@@ -81,15 +92,16 @@ impl Shard {
         !is_short && !self.is_log_full()
     }
 
-    /// Takes snapshots, mark or not, as long as the own log is in the way.
-    fn shorten_log(&mut self, now: Time) {
+    /// Takes snapshots, mark or not, as long as the own log is in the way. True if one waits for a block to be
+    /// taken behind.
+    pub(crate) fn shorten_log(&mut self, now: Time) -> bool {
         let is_long = self.wal.log_bytes() >= self.config.log_bytes_max / 4 * 3;
         if is_long != self.space.is_long {
             self.space = Space { is_long, snapshots: 0, ..self.space };
         }
         let is_full = self.space.is_full;
         if !is_full && !is_long {
-            return;
+            return false;
         }
         // A full disk is others' to free, and what is left of it is not used up by trying. A log at its limit is this
         // node's alone.
@@ -100,15 +112,6 @@ impl Shard {
         if self.space.snapshots < SNAPSHOTS && self.take_snapshot_soon() {
             self.space.snapshots += 1;
         }
-        if !is_full && self.awaits_block(now) {
-            self.sweep(0);
-        }
-    }
-
-    /// Whether giving a ticket up frees something. One that was never seen holds nothing: on a full disk its end waits
-    /// with the rest, or whoever asks again and again would use up what is kept for releases.
-    pub(crate) fn room_of_end(&self, session: SessionId, ticket: Ticket) -> Room {
-        let waits = self.space.short_at.is_some() && !self.machine.has_seen(session, ticket);
-        if waits { Room::Grows } else { Room::Frees }
+        !is_full && self.awaits_block(now)
     }
 }

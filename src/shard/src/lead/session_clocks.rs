@@ -1,8 +1,8 @@
-//! The session clocks of a leader (DESIGN section 2). They exist only while this node leads and has
+//! The session clocks of a leader. They exist only while this node leads and has
 //! applied an entry of its own term.
 //!
 //! A new leader knows of each session under which leadership it was last heard. Since the next one began it has been silent, and
-//! that counts ([`crate::leaderships`]): so however often leaders change, the dead go. Nothing else is left of earlier leaderships.
+//! that counts ([`crate::replica::leaderships`]): so however often leaders change, the dead go. Nothing else is left of earlier leaderships.
 //!
 //! Deadlines are kept on *session time*: this node's clock less all stalls credited. Crediting a
 //! stall thus moves every deadline at once. Session time stands still during a stall and never goes
@@ -15,14 +15,14 @@
 use alloc::collections::BTreeSet;
 use alloc::collections::btree_map::{BTreeMap, Entry};
 use alloc::vec::Vec;
-use core::mem::take;
 use core::time::Duration;
 
 use palisade_machine::Remains;
 use palisade_types::{LogIndex, Mutant, SessionId, Time};
 
-use crate::ends::Suspect;
-use crate::shard::Shard;
+use crate::lead::Lead;
+use crate::lead::expiry::Suspect;
+use crate::replica::Replica;
 
 /// Clocks that a new leader starts in one turn.
 const STARTS_PER_TURN: usize = 1_000;
@@ -83,15 +83,6 @@ pub(crate) fn span(ttl_ms: u32, slack: Duration) -> Duration {
 impl Clocks {
     fn session_time(&self, now: Time) -> Time {
         now - self.credited
-    }
-
-    /// Forgets all clocks: this node no longer leads.
-    pub(crate) fn clear(&mut self, remains: &mut Remains) {
-        self.unstarted = None;
-        self.before.clear();
-        remains.add(take(&mut self.clocks));
-        remains.add(take(&mut self.due));
-        remains.add(take(&mut self.overdue));
     }
 
     /// A leadership begins, with sessions opened up to this: their clocks count from now, and what they have been silent
@@ -244,44 +235,51 @@ impl Clocks {
     pub(crate) fn runs(&self, session: SessionId) -> bool {
         self.clocks.contains_key(&session)
     }
+
+    /// Leaves the tables to be freed in steps.
+    pub(crate) fn discard(self, remains: &mut Remains) {
+        remains.add(self.clocks);
+        remains.add(self.due);
+        remains.add(self.overdue);
+    }
 }
 
-impl Shard {
+impl Lead {
     /// A new leader: silence counts from now, or from the leadership after the last under which a session was heard.
-    pub(crate) fn begin_clocks(&mut self, now: Time) {
-        let mut before = self.leaderships.ages(now);
-        if self.config.mutants.has(Mutant::SilenceFromLastHeardTerm) {
+    pub(crate) fn begin_clocks(&mut self, replica: &Replica, now: Time) {
+        let mut before = replica.leaderships.ages(now);
+        if replica.config.mutants.has(Mutant::SilenceFromLastHeardTerm) {
             before.iter_mut().for_each(|(began, _)| *began = began.next());
         }
-        self.clocks.begin(now, self.applied, before);
-        self.start_clocks();
+        self.clocks.begin(now, replica.applied, before);
+        self.start_clocks(replica);
     }
 
     /// Starts some of the clocks that a new leader has still to start.
-    pub(crate) fn start_clocks(&mut self) {
+    pub(crate) fn start_clocks(&mut self, replica: &Replica) {
         let Some(left) = self.clocks.unstarted else { return };
         let mut last = None;
-        for session in self.machine.sessions_after(left.behind).take(STARTS_PER_TURN) {
-            let heard = self.machine.last_heard(session.session);
-            self.clocks.start_late(session.session, span(session.ttl_ms, self.config.expiry_slack), heard);
+        for session in replica.machine.sessions_after(left.behind).take(STARTS_PER_TURN) {
+            let heard = replica.machine.last_heard(session.session);
+            self.clocks.start_late(session.session, span(session.ttl_ms, replica.config.expiry_slack), heard);
             last = Some(session.session.opened);
         }
         self.clocks.unstarted = last.filter(|at| *at < left.upto).map(|behind| Unstarted { behind, ..left });
     }
 
     /// A session is heard of: its clock runs from here on, if it has not come to that yet.
-    pub(crate) fn start_clock_of(&mut self, session: SessionId) {
+    pub(crate) fn start_clock_of(&mut self, replica: &Replica, session: SessionId) {
         if self.clocks.awaits_start(session)
-            && let Some(view) = self.machine.session(session)
+            && let Some(view) = replica.machine.session(session)
         {
-            let heard = self.machine.last_heard(session);
-            self.clocks.start_late(session, span(view.ttl_ms, self.config.expiry_slack), heard);
+            let heard = replica.machine.last_heard(session);
+            self.clocks.start_late(session, span(view.ttl_ms, replica.config.expiry_slack), heard);
         }
     }
 
     /// The end of a session is appended, whoever ends it: it is renewed no more.
-    pub(crate) fn mark_ending(&mut self, session: SessionId) {
-        self.start_clock_of(session);
+    pub(crate) fn mark_ending(&mut self, replica: &Replica, session: SessionId) {
+        self.start_clock_of(replica, session);
         self.clocks.mark_ending(session);
     }
 }

@@ -1,4 +1,4 @@
-//! The version of the cluster: who supports which, and when it rises (DESIGN section 8).
+//! The version of the cluster: who supports which, and when it rises.
 //!
 //! A leader raises it as soon as it and all members that it sends its log to have said that they support a
 //! higher one: in the order of the log, as the first thing after a new leadership or as soon as the last
@@ -10,15 +10,12 @@ use alloc::vec::Vec;
 use palisade_machine::{Command, Machine};
 use palisade_types::{Block, ClusterVersion, Mutant, NodeId, Refusal};
 
-use crate::pending::Origin;
-use crate::shard::Shard;
+use crate::replica::Replica;
 
 /// What the other members support, as far as they are there.
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
     said: BTreeMap<NodeId, ClusterVersion>,
-    /// A raise is on its way through the log.
-    pub(crate) raising: bool,
 }
 
 impl Versions {
@@ -43,18 +40,10 @@ pub fn version_needed(state: Option<&Machine>, blocks: &[Block]) -> ClusterVersi
     raises.fold(of_state, ClusterVersion::max)
 }
 
-impl Shard {
-    /// The highest version that this node supports.
-    pub fn supports(&self) -> ClusterVersion {
-        self.config.supports
-    }
-
+impl Replica {
     /// Whether the cluster has reached a version, as everything must ask that proposes what only later
     /// versions understand.
-    ///
-    /// # Errors
-    /// [`Refusal::NotYet`], with the members that hold it back, if this node leads.
-    pub fn requires(&self, needed: ClusterVersion) -> Result<(), Refusal> {
+    pub(crate) fn requires(&self, needed: ClusterVersion) -> Result<(), Refusal> {
         let present = self.machine.version();
         if present >= needed || self.config.mutants.has(Mutant::SkipVersionCheck) {
             return Ok(());
@@ -73,23 +62,18 @@ impl Shard {
         nodes
     }
 
-    /// Proposes the highest version that all members support, if the cluster is not there yet.
-    pub(crate) fn raise_version(&mut self) {
+    /// The highest version that all members support, if the cluster is not there yet.
+    pub(crate) fn next_version(&self) -> Option<ClusterVersion> {
         let present = self.machine.version();
-        if present >= self.config.supports || self.versions.raising || !self.serving || !self.has_room() {
-            return;
+        if present >= self.config.supports {
+            return None;
         }
         let mut common = self.config.supports;
-        for node in self.raft.others() {
-            match self.versions.of(node) {
-                _ if self.config.mutants.has(Mutant::RaiseWithoutSupport) => {}
-                Some(version) => common = common.min(version),
-                None => return,
+        if !self.config.mutants.has(Mutant::RaiseWithoutSupport) {
+            for node in self.raft.others() {
+                common = common.min(self.versions.of(node)?);
             }
         }
-        if common > present {
-            self.versions.raising = true;
-            self.push(&Command::RaiseVersion { version: common }, Origin::Raise);
-        }
+        (common > present).then_some(common)
     }
 }

@@ -1,5 +1,5 @@
 //! How many keys a second the end of sessions may release: one budget for `EndSession` and `Sweep`
-//! (DESIGN section 2), so that thousands of sessions that die together delay releases a little and
+//!, so that thousands of sessions that die together delay releases a little and
 //! never stall replication.
 
 use core::time::Duration;

@@ -1,8 +1,8 @@
-//! How silence ends sessions, however many fall silent at once (DESIGN section 2).
+//! How silence ends sessions, however many fall silent at once.
 //!
 //! A session whose deadline has passed is a *suspect*. On its way from its clock to the log it waits for
-//! marks of all cores that own sockets ([`crate::drains`]), then for a round of confirmation that begins
-//! after them ([`crate::rounds`]), then in a queue of its own here for its place in a block. Each step is
+//! marks of all cores that own sockets ([`crate::lead::socket_drains`]), then for a round of confirmation that begins
+//! after them ([`crate::lead::confirmation`]), then in a queue of its own here for its place in a block. Each step is
 //! taken once. Only some thousands are on this way at a time; all others that are due stay with their
 //! clocks, in the order of their deadlines, so that no turn has to do with more than some thousands.
 //! Ends join the log at a steady rate and fill no more than a share of a block: the rest is for clients.
@@ -28,23 +28,23 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use palisade_machine::Command;
+use palisade_machine::CommandRef;
 use palisade_types::block::COMMANDS_MAX;
 use palisade_types::time::millis;
 use palisade_types::{Cause, Mutant, SessionId, Time};
 
 use crate::action::Actions;
-use crate::budget::Budget;
-use crate::pending::Origin;
-use crate::rounds::Item;
-use crate::shard::Shard;
+use crate::input::{CoreId, DrainId};
+use crate::lead::Lead;
+use crate::lead::confirmation::Item;
+use crate::lead::pending::Origin;
+use crate::replica::Replica;
+use crate::replica::budget::Budget;
 
 /// Of the commands of a block, the most that a leader fills by itself with ends of sessions; and as many
 /// with ends of waits.
 const OWN_PER_BLOCK: usize = COMMANDS_MAX / 4;
 
-/// The rate of ends, which leaves the nodes most of their time for others. As many as keys are released.
-const ENDS_PER_SECOND: u64 = 20_000;
 /// So many join the log together rather than a few in each of many blocks.
 const TOGETHER: usize = 250;
 
@@ -63,21 +63,15 @@ pub(crate) struct Suspect {
 }
 
 /// The suspects of a leader.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Ends {
     /// On their way, in all stages.
     suspects: usize,
     /// The leadership was confirmed since they were due: they wait for their place in a block.
     queue: VecDeque<Suspect>,
-    rate: Budget,
 }
 
 impl Ends {
-    /// Nobody is suspected.
-    pub(crate) fn new(now: Time) -> Ends {
-        Ends { suspects: 0, queue: VecDeque::new(), rate: Budget::new(ENDS_PER_SECOND, now) }
-    }
-
     /// Whether more may set out.
     fn takes_more(&self) -> bool {
         self.suspects + LOOKS_PER_TURN <= SUSPECTS_MAX
@@ -89,23 +83,17 @@ impl Ends {
     }
 
     /// When the rate allows the next ends.
-    fn next(&self) -> Time {
-        self.rate.reaches(self.queue.len().min(TOGETHER) as u64)
+    fn next(&self, rate: &Budget) -> Time {
+        rate.reaches(self.queue.len().min(TOGETHER) as u64)
     }
 
     /// The next one, if the rate allows it.
-    fn take(&mut self, now: Time) -> Option<Suspect> {
-        if self.queue.is_empty() || self.rate.take(now, 1) == 0 {
+    fn take(&mut self, rate: &mut Budget, now: Time) -> Option<Suspect> {
+        if self.queue.is_empty() || rate.take(now, 1) == 0 {
             return None;
         }
         self.suspects -= 1;
         self.queue.pop_front()
-    }
-
-    /// The leadership is over.
-    pub(crate) fn clear(&mut self) {
-        self.suspects = 0;
-        self.queue.clear();
     }
 
     /// Whether nobody is on the way.
@@ -123,53 +111,61 @@ pub(crate) struct Own {
     pub(crate) waits: u32,
 }
 
-impl Shard {
+impl Lead {
     /// Whether one more of so many commands that the leader has proposed by itself may join the open block.
-    pub(crate) fn has_share(&self, own: u32) -> bool {
-        let most = OWN_PER_BLOCK.min(self.config.in_hand_max / 4).max(1);
+    pub(crate) fn has_share(&self, replica: &Replica, own: u32) -> bool {
+        let most = OWN_PER_BLOCK.min(replica.config.in_hand_max / 4).max(1);
         (own as usize) < most && self.has_room()
     }
 
     /// Whoever is due is suspected, and no more: what has arrived from it may not have been read.
-    pub(crate) fn suspect_due(&mut self, now: Time, out: &mut Actions) {
+    pub(crate) fn suspect_due(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
         if self.ends.takes_more() {
             let due = self.clocks.take_due(now, LOOKS_PER_TURN);
             self.ends.suspects += due.len();
-            if self.config.mutants.has(Mutant::ExpireWithoutDrain) && !due.is_empty() {
+            if replica.config.mutants.has(Mutant::ExpireWithoutDrain) && !due.is_empty() {
                 self.rounds.join(Item::Expire(due));
                 return;
             }
             self.drains.suspect(due);
         }
-        if let Some(drain) = self.drains.start() {
+        if let Some(drain) = self.drains.start(&mut replica.last_drain) {
             out.drain = Some(drain);
         }
     }
 
     /// Proposes ends of those who wait for nothing else, as many as their share and their rate allow.
-    pub(crate) fn end_silent(&mut self, now: Time) {
-        if now < self.ends.next() {
+    pub(crate) fn end_silent(&mut self, replica: &mut Replica, now: Time) {
+        if now < self.ends.next(&replica.expiry_budget) {
             return;
         }
-        while self.has_share(self.own.ends)
-            && let Some(suspect) = self.ends.take(now)
+        while self.has_share(replica, self.own.ends)
+            && let Some(suspect) = self.ends.take(&mut replica.expiry_budget, now)
         {
-            let deaf = self.config.mutants.has(Mutant::ExpireRenewedSession);
+            let deaf = replica.config.mutants.has(Mutant::ExpireRenewedSession);
             let Some(silent) = self.clocks.silence(now, suspect, deaf) else { continue };
             let session = suspect.session;
-            let release_now = self.releases_of(now, session);
+            let release_now = self.releases_of(replica, now, session);
             let cause = Cause::Expired { silent_ms: millis(silent) };
-            self.push(&Command::EndSession { session, cause, release_now }, Origin::Expiry);
-            self.mark_ending(session);
+            self.push(replica, CommandRef::EndSession { session, cause, release_now }, Origin::Expiry);
+            self.mark_ending(replica, session);
             self.own.ends += 1;
-            self.counters.expiries += 1;
+            replica.counters.expiries += 1;
         }
     }
 
     /// When there is something to do about silent sessions that no other event brings.
-    pub(crate) fn next_end(&self) -> Time {
+    pub(crate) fn next_end(&self, replica: &Replica) -> Time {
         let due = if self.ends.takes_more() { self.clocks.next() } else { Time::FAR };
-        let waits = !self.ends.queue.is_empty() && self.has_share(self.own.ends);
-        due.min(if waits { self.ends.next() } else { Time::FAR })
+        let waits = !self.ends.queue.is_empty() && self.has_share(replica, self.own.ends);
+        due.min(if waits { self.ends.next(&replica.expiry_budget) } else { Time::FAR })
+    }
+
+    /// A core has read all that had arrived when this mark was asked for.
+    pub(crate) fn drained(&mut self, core: CoreId, drain: DrainId) {
+        let suspects = self.drains.drained(core, drain);
+        if !suspects.is_empty() {
+            self.rounds.join(Item::Expire(suspects));
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads by lease (DESIGN section 7). Whether the lease holds is looked up once a turn, with a time
+//! Reads by lease. Whether the lease holds is looked up once a turn, with a time
 //! that was read after all of them had arrived: a pause between a look at the clock and the arrival of
 //! a read would otherwise make an old leader answer a new question.
 
@@ -6,11 +6,14 @@ use alloc::vec::Vec;
 use core::mem::take;
 
 use palisade_types::reply::Consistency;
-use palisade_types::{LogIndex, Time};
+use palisade_types::{LogIndex, Refusal, Time};
 
 use crate::action::Actions;
-use crate::rounds::{Item, Read};
-use crate::shard::Shard;
+use crate::lead::Lead;
+use crate::lead::confirmation::Item;
+use crate::refusals::BUSY;
+use crate::replica::Replica;
+use crate::replica::queries::Read;
 
 /// Reads that asked for the lease, at a node that leads.
 #[derive(Debug, Default)]
@@ -45,38 +48,40 @@ fn take_applied(applying: &mut Vec<(LogIndex, Vec<Read>)>, applied: LogIndex) ->
     applying.drain(..ready).collect()
 }
 
-impl Shard {
-    /// What the clock of leases shows ([`palisade_types::LeaseClock`]), read before anything is sent that follows.
-    pub fn lease_time(&mut self, at: Time) {
-        self.raft.lease_time(at);
-    }
-
+impl Lead {
     /// Whether reads by lease have arrived in this turn.
-    pub fn has_lease_reads(&self) -> bool {
+    pub(crate) fn has_lease_reads(&self) -> bool {
         !self.leases.arrived.is_empty()
     }
 
-    /// Answers the reads by lease that have arrived, if the lease holds at `at`, which was read from the
-    /// clock of leases after the last of them arrived. If it does not, they wait for a round like others.
-    pub fn serve_leases(&mut self, now: Time, at: Time, out: &mut Actions) {
+    /// See [`crate::Shard::serve_leases`].
+    pub(crate) fn serve_leases(&mut self, replica: &mut Replica, now: Time, at: Time, out: &mut Actions) {
         let reads = take(&mut self.leases.arrived);
         if reads.is_empty() {
             return;
         }
-        if self.serving && self.raft.holds_lease(at) {
-            self.leases.applying.push((self.raft.commit(), reads));
-            self.serve_leased(now, out);
+        if self.serving && replica.raft.holds_lease(at) {
+            self.leases.applying.push((replica.raft.commit(), reads));
+            self.serve_leased(replica, now, out);
         } else {
             reads.into_iter().for_each(|read| self.rounds.join(Item::Read(read)));
         }
     }
 
     /// Answers those that waited only for apply.
-    pub(crate) fn serve_leased(&mut self, now: Time, out: &mut Actions) {
-        let applied = self.applied;
+    pub(crate) fn serve_leased(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        let applied = replica.applied;
         for (_, reads) in take_applied(&mut self.leases.applying, applied) {
-            self.counters.lease_reads += reads.len() as u64;
-            reads.iter().for_each(|read| self.answer_read(now, Consistency::Lease, read, out));
+            replica.counters.lease_reads += reads.len() as u64;
+            reads.iter().for_each(|read| replica.answer_read(now, Consistency::Lease, read, out));
         }
+    }
+
+    pub(crate) fn join_leases(&mut self, replica: &Replica, read: Read) -> Result<(), Refusal> {
+        if self.leases.len() >= replica.config.in_hand_max {
+            return Err(BUSY);
+        }
+        self.leases.join(read);
+        Ok(())
     }
 }

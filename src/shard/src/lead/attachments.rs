@@ -14,7 +14,7 @@ const FORGET: usize = 1_000;
 
 /// The attachments of a leader. Gone with its leadership.
 #[derive(Debug)]
-pub(crate) struct Links {
+pub(crate) struct Attachments {
     /// Asked by every request.
     conn_of: Table<SessionId, ConnId>,
     sessions_of: BTreeMap<ConnId, BTreeSet<SessionId>>,
@@ -22,18 +22,16 @@ pub(crate) struct Links {
     closed: VecDeque<(ConnId, btree_set::IntoIter<SessionId>)>,
     /// How many sessions have a connection that is not closed.
     sessions: usize,
-    hash_seed: u64,
 }
 
-impl Links {
+impl Attachments {
     /// Nothing attached. The seed of the hash changes nothing that can be seen.
-    pub(crate) fn new(hash_seed: u64) -> Links {
-        Links {
+    pub(crate) fn new(hash_seed: u64) -> Attachments {
+        Attachments {
             conn_of: Table::new(hash_seed),
             sessions_of: BTreeMap::new(),
             closed: VecDeque::new(),
             sessions: 0,
-            hash_seed,
         }
     }
 
@@ -104,9 +102,9 @@ impl Links {
         self.sessions
     }
 
-    /// Forgets all: this node no longer leads.
-    pub(crate) fn clear(&mut self, remains: &mut Remains) {
-        let Links { conn_of, sessions_of, closed, .. } = core::mem::replace(self, Links::new(self.hash_seed));
+    /// Leaves the tables to be freed in steps.
+    pub(crate) fn discard(self, remains: &mut Remains) {
+        let Attachments { conn_of, sessions_of, closed, .. } = self;
         remains.add(conn_of.into_entries());
         // One connection may have a hundred thousand sessions.
         remains.add(sessions_of.into_values().flatten());
@@ -125,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_connection_with_many_sessions_is_gone_at_once_and_forgotten_in_steps() {
-        let (many, mut links) = (10 * FORGET as u64, Links::new(1));
+        let (many, mut links) = (10 * FORGET as u64, Attachments::new(1));
         (0..many).for_each(|n| links.attach(ConnId(1), session(n)));
         links.close(ConnId(1));
         assert!(links.conn_of.len() > many as usize / 2, "all were forgotten in one step");

@@ -1,4 +1,4 @@
-//! The first renewal of each session under a leadership (DESIGN section 2): it is acknowledged only once the log says that the
+//! The first renewal of each session under a leadership: it is acknowledged only once the log says that the
 //! session was heard. All others never touch the log.
 //!
 //! After a change of leader all sessions come within moments, so those of a turn go into the log together, and before everything
@@ -10,12 +10,13 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::mem::take;
 
-use palisade_machine::{Command, HEARD_MAX, Leadership};
+use palisade_machine::{Command, CommandRef, HEARD_MAX, Leadership};
 use palisade_types::{Mutant, Time};
 
-use crate::pending::Origin;
-use crate::rounds::Item;
-use crate::shard::Shard;
+use crate::lead::Lead;
+use crate::lead::confirmation::Item;
+use crate::lead::pending::Origin;
+use crate::replica::Replica;
 
 /// What a leader has still to write of sessions and leaderships, and who waits for it.
 #[derive(Debug, Default)]
@@ -43,22 +44,22 @@ impl Roll {
     }
 }
 
-impl Shard {
+impl Lead {
     /// This leader serves from here on.
-    pub(crate) fn begin_roll(&mut self) {
-        self.roll.owes_ages = self.machine.leaderships().len() > 1;
+    pub(crate) fn begin_roll(&mut self, replica: &Replica) {
+        self.roll.owes_ages = replica.machine.leaderships().len() > 1;
     }
 
     /// Renewals have arrived. They join the next round of confirmation once all their sessions were heard.
-    pub(crate) fn hear(&mut self, item: Item) {
-        if self.config.mutants.has(Mutant::RenewWithoutRound) {
+    pub(crate) fn hear(&mut self, replica: &Replica, item: Item) {
+        if replica.config.mutants.has(Mutant::RenewWithoutRound) {
             return self.rounds.skip(item);
         }
         let sessions = if let Item::Renew { sessions, .. } = &item { &sessions[..] } else { &[] };
         let before = self.roll.called.len();
-        let new = sessions.iter().filter(|session| !self.machine.is_heard(**session));
+        let new = sessions.iter().filter(|session| !replica.machine.is_heard(**session));
         self.roll.called.extend(new.map(|session| session.opened.0.to_le_bytes()));
-        if self.roll.called.len() == before || self.config.mutants.has(Mutant::RenewBeforeHeard) {
+        if self.roll.called.len() == before || replica.config.mutants.has(Mutant::RenewBeforeHeard) {
             self.rounds.join(item);
         } else {
             self.roll.gathering.push(item);
@@ -66,22 +67,23 @@ impl Shard {
     }
 
     /// Puts into the open block what is owed, as far as there is room.
-    pub(crate) fn call_roll(&mut self, now: Time) {
+    pub(crate) fn call_roll(&mut self, replica: &Replica, now: Time) {
         if self.roll.owes_ages && self.has_room_for_roll() {
             self.roll.owes_ages = false;
-            let began = self.leaderships.to_tell(now).into_iter().map(Leadership::to_bytes).collect();
-            self.push(&Command::Leaderships { began }, Origin::Roll { is_last: false });
+            let began: Vec<_> =
+                replica.leaderships.to_tell(now).into_iter().map(Leadership::to_bytes).collect();
+            self.push(replica, CommandRef::Leaderships { began: &began }, Origin::Roll { is_last: false });
         }
         while !self.roll.called.is_empty() && self.has_room_for_roll() {
             let rest = self.roll.called.split_off(HEARD_MAX.min(self.roll.called.len()));
             let mut sessions = core::mem::replace(&mut self.roll.called, rest);
-            if !self.has_room_for_lists() {
+            if !replica.has_room_for_lists() {
                 // Nobody named: all of them.
                 sessions.clear();
                 self.roll.called.clear();
             }
             let is_last = self.roll.called.is_empty();
-            self.push(&Command::Heard { sessions }, Origin::Roll { is_last });
+            self.push(replica, CommandRef::Heard { sessions: &sessions }, Origin::Roll { is_last });
             if is_last {
                 let gathered = take(&mut self.roll.gathering);
                 self.roll.waiting.push_back(gathered);

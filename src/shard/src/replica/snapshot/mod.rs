@@ -1,5 +1,5 @@
 //! Snapshots of the shard: when one is taken, and how it gets onto the disk in slices between requests.
-//! How a leader's is received, checked and put in the place of the state is in `receiving.rs`.
+//! How a leader's is received, checked and put in the place of the state is in `receive.rs`.
 //!
 //! The log on disk says how a snapshot is written, the machine what is in it, Raft what it means for
 //! the log and when which chunk is sent. Here is what joins them:
@@ -8,9 +8,12 @@
 //!   last mark reaches [`ShardConfig::snapshot_every`]. All nodes count alike, from the blocks and the state
 //!   alone, and go on counting after a start, so they take theirs at the same places; who cannot take one at a
 //!   mark takes the next.
-//! - One is taken between marks where the log must be let go at once ([`crate::room`]), and after the newest
+//! - One is taken between marks where the log must be let go at once ([`crate::replica::disk_full`]), and after the newest
 //!   has turned out to be unreadable.
 //! - A leader's snapshot goes before an own one.
+
+mod backup;
+mod receive;
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -21,10 +24,10 @@ use palisade_types::{Block, Edge, LogIndex, Mutant, SnapshotId, Time};
 use palisade_wal::{DiskFault, Identity, RecoverError, Source, batch_span, read_snapshot};
 
 use crate::action::{Actions, Note};
-use crate::backups::Lent;
 use crate::config::ShardConfig;
-use crate::receiving::{Ready, Receiving};
-use crate::shard::Shard;
+use crate::replica::Replica;
+use crate::replica::snapshot::backup::Lent;
+use crate::replica::snapshot::receive::{Ready, Receiving};
 
 /// Why no state could be made of a snapshot on the own disk.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,7 +53,7 @@ pub enum StateError {
     },
 }
 
-/// The state that a snapshot holds which recovery has named: what [`Shard::new`] starts from.
+/// The state that a snapshot holds which recovery has named: what [`crate::Shard::new`] starts from.
 ///
 /// # Errors
 /// [`StateError`]; the node must not start.
@@ -106,7 +109,7 @@ impl Snapshots {
     }
 }
 
-impl Shard {
+impl Replica {
     /// Takes one with the next block, mark or not. False if one is due already, or under way.
     pub(crate) fn take_snapshot_soon(&mut self) -> bool {
         let is_free = !self.machine.is_frozen() && !self.wal.is_writing_snapshot();

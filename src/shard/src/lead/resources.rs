@@ -1,4 +1,4 @@
-//! Claims of keys to resources (DESIGN section 1, "one lock per resource").
+//! Claims of keys to resources.
 //!
 //! A claim is admitted as an open is, from any connection that has greeted, and needs no session: it gives
 //! nothing to whoever makes it, making it again is harmless, and how many there are is bounded by limits that
@@ -13,56 +13,65 @@
 //! comes from apply. What is looked at on arrival only chooses between the two: the answer does not rest on
 //! it.
 
-use palisade_machine::Command;
+use palisade_machine::CommandRef;
 use palisade_types::{ConnId, Key, Name, Refusal, Reply, RequestId};
 
 use crate::action::Actions;
-use crate::pending::Origin;
-use crate::request::Room;
-use crate::rounds::Item;
-use crate::shard::Shard;
+use crate::lead::Lead;
+use crate::lead::admission::Priority;
+use crate::lead::confirmation::Item;
+use crate::lead::pending::Origin;
+use crate::replica::Replica;
 
-impl Shard {
+impl Lead {
     pub(crate) fn take_claim(
         &mut self,
+        replica: &Replica,
         conn: ConnId,
         id: RequestId,
         resource: Name,
         key: Key,
     ) -> Result<(), Refusal> {
-        match self.machine.fresh_claim(&resource, &key) {
-            Some(_) => self.join(Item::Claim { conn, id, resource, key }),
-            None => self.propose_claim(conn, id, resource, key),
+        match replica.machine.fresh_claim(&resource, &key) {
+            Some(_) => self.join(replica, Item::Claim { conn, id, resource, key }),
+            None => self.propose_claim(replica, conn, id, resource, key),
         }
     }
 
     /// The leadership was confirmed after the claim arrived.
     pub(crate) fn serve_claim(
         &mut self,
+        replica: &Replica,
         conn: ConnId,
         id: RequestId,
         resource: Name,
         key: Key,
         out: &mut Actions,
     ) {
-        if let Some(reply) = self.machine.fresh_claim(&resource, &key) {
+        if let Some(reply) = replica.machine.fresh_claim(&resource, &key) {
             out.replies.push((conn, id, reply));
             return;
         }
         // Withdrawn or grown old since it arrived.
-        if let Err(refusal) = self.propose_claim(conn, id, resource, key) {
+        if let Err(refusal) = self.propose_claim(replica, conn, id, resource, key) {
             out.replies.push((conn, id, Reply::Refused(refusal)));
         }
     }
 
     fn propose_claim(
         &mut self,
+        replica: &Replica,
         conn: ConnId,
         id: RequestId,
         resource: Name,
         key: Key,
     ) -> Result<(), Refusal> {
         let origin = Origin::Client { conn, id, wait_until: None };
-        self.submit(Command::ClaimResource { resource, key }, origin, Room::Grows)
+        self.submit(
+            replica,
+            CommandRef::ClaimResource { resource: &resource, key: &key },
+            origin,
+            Priority::Growth,
+        )
     }
 }

@@ -12,7 +12,7 @@ use palisade_raft::ChunkReceived;
 use palisade_types::{SnapshotId, Time};
 
 use crate::action::{Actions, Note};
-use crate::shard::Shard;
+use crate::replica::Replica;
 
 /// A leader's snapshot on its way here.
 pub(crate) struct Receiving {
@@ -47,7 +47,7 @@ pub(crate) struct Ready {
     pub(crate) id: SnapshotId,
     pub(crate) machine: Machine,
 }
-impl Shard {
+impl Replica {
     /// Chunks of a leader's snapshot arrived.
     pub(crate) fn receive_chunks(&mut self, received: alloc::vec::Vec<ChunkReceived>) {
         for ChunkReceived { id, chunk, data } in received {
@@ -175,10 +175,8 @@ impl Shard {
         self.give_up_snapshot(why, out);
     }
 
-    /// The snapshot takes the place of the state. What was known of the old one is void: clocks and
-    /// attachments are a leader's, watchers are told that they missed something.
+    /// The snapshot takes the place of the state.
     pub(crate) fn install_snapshot(&mut self, now: Time, id: SnapshotId, out: &mut Actions) {
-        assert!(self.leading.is_none(), "a leader has what is committed");
         assert!(id.last > self.applied, "a state never goes back");
         let ready = self.snapshots.ready.take().filter(|ready| ready.id == id);
         let ready = ready.expect("a snapshot is adopted once a state was made of it");
@@ -187,8 +185,7 @@ impl Shard {
         (self.applied, self.applied_chain) = (id.last, id.chain);
         self.applied_term = id.term;
         self.clock.observe(now, id.clock_ms);
-        self.leaderships.learn(now, self.machine.leaderships(), self.config.mutants);
-        self.watches.begin_behind(id.last);
+        self.learn_leaderships(now);
         self.snapshots.since = 0;
         self.agreement.restart();
         self.counters.snapshots_installed += 1;

@@ -1,0 +1,149 @@
+//! The open block: which commands may join it, and when it is sealed and proposed.
+
+use alloc::string::String;
+
+use palisade_machine::{Command, CommandRef};
+use palisade_types::block::{BODY_BYTES_MAX, COMMANDS_MAX};
+use palisade_types::limits::THE_LOG;
+use palisade_types::{Refusal, SessionId, Ticket, Time};
+
+use crate::action::Actions;
+use crate::lead::Lead;
+use crate::lead::pending::Origin;
+use crate::refusals::BUSY;
+use crate::replica::Replica;
+
+/// What values leave free of the open block, in bytes: nobody who releases or ends something waits for
+/// them.
+const VALUES_LEAVE: usize = BODY_BYTES_MAX / 2;
+
+/// What commands that grow the state leave free of it, in bytes and in commands: room for those who
+/// release or end something, and for the leader's own expiries and sweeps.
+const GROWTH_LEAVES: (usize, u32) = (BODY_BYTES_MAX / 8, COMMANDS_MAX as u32 / 8);
+
+/// What all others leave free of it for roll calls: after a change of leader, who wants to renew waits for nobody.
+const ROLL_LEAVES: (usize, u32) = (2 * Command::ROLL_BYTES_MAX, 8);
+
+/// How a command competes for room. Under load, values are refused first and releases last.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Priority {
+    /// It carries a value.
+    Value,
+    /// It makes the state or the log grow.
+    Growth,
+    /// It frees something.
+    Release,
+}
+
+/// Whether giving a ticket up frees something. One that was never seen holds nothing: on a full disk its end waits
+/// with the rest, or whoever asks again and again would use up what is kept for releases.
+pub(crate) fn priority_of_end(replica: &Replica, session: SessionId, ticket: Ticket) -> Priority {
+    let waits = replica.space.short_at.is_some() && !replica.machine.has_seen(session, ticket);
+    if waits { Priority::Growth } else { Priority::Release }
+}
+
+impl Lead {
+    /// Appends a command to the open block.
+    pub(crate) fn submit(
+        &mut self,
+        replica: &Replica,
+        command: CommandRef<'_>,
+        origin: Origin,
+        priority: Priority,
+    ) -> Result<(), Refusal> {
+        self.admit(replica, priority)?;
+        self.push(replica, command, origin);
+        Ok(())
+    }
+
+    /// Whether a command may join the open block.
+    pub(crate) fn admit(&self, replica: &Replica, priority: Priority) -> Result<(), Refusal> {
+        let in_hand = self.pending.len() + self.open.count() as usize;
+        let most = match priority {
+            Priority::Growth | Priority::Value => replica.config.in_hand_max,
+            Priority::Release => replica.config.in_hand_max * 2,
+        };
+        let bytes = match priority {
+            Priority::Value => Command::BYTES_MAX + VALUES_LEAVE,
+            Priority::Growth => Command::PLAIN_BYTES_MAX + GROWTH_LEAVES.0,
+            Priority::Release => Command::PLAIN_BYTES_MAX + ROLL_LEAVES.0,
+        };
+        let leaves = if priority == Priority::Release { ROLL_LEAVES.1 } else { GROWTH_LEAVES.1 };
+        let is_full = self.open.count() + leaves >= COMMANDS_MAX as u32 || !self.open.fits(bytes);
+        if in_hand >= most || is_full {
+            return Err(BUSY);
+        }
+        if priority == Priority::Release {
+            return Ok(());
+        }
+        if let Some(node) = replica.space.short_at {
+            return Err(Refusal::DiskFull { node });
+        }
+        if replica.is_log_full() {
+            return Err(Refusal::QuotaExceeded {
+                what: String::from(THE_LOG),
+                limit: replica.config.log_bytes_max,
+            });
+        }
+        Ok(())
+    }
+
+    pub(crate) fn push(&mut self, replica: &Replica, command: CommandRef<'_>, origin: Origin) {
+        if self.open.is_empty() {
+            self.opened_at = replica.seen;
+        }
+        self.open.push(|bytes| command.encode(bytes));
+        self.open_origins.push(origin);
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.open.fits(Command::PLAIN_BYTES_MAX)
+    }
+
+    /// The open block waits for a busy disk for one heartbeat at most. After that it is proposed anyway: Raft notices
+    /// a hung disk only by a block that does not become durable, and the followers can commit it without this node.
+    pub(crate) fn patience(&self, replica: &Replica) -> Time {
+        self.opened_at + replica.config.raft.heartbeat
+    }
+
+    /// Proposes the open block once the disk is free, or has not been for too long, and the pace lets it.
+    pub(crate) fn seal_open_block(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        if self.open.is_empty() {
+            return;
+        }
+        if !replica.wal.is_idle() && now < self.patience(replica) {
+            return;
+        }
+        let all_in = self.pending.len() + self.open_origins.len() >= self.attachments.sessions();
+        if replica.raft.takes_proposals() && replica.pace.may_seal(now, self.open.count(), all_in) {
+            self.propose_open_block(replica, now, out);
+        }
+    }
+
+    /// Proposes what is in the open block, whatever the disk and the pace say.
+    pub(crate) fn propose_open_block(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        if self.open.is_empty() {
+            return;
+        }
+        let own = core::mem::take(&mut self.own);
+        let builder = core::mem::take(&mut self.open);
+        let origins = core::mem::take(&mut self.open_origins);
+        match replica.raft.propose(builder, replica.clock.now_ms(now)) {
+            Ok(block) => {
+                assert_eq!(block.term(), self.term, "proposed in the term this shard leads in");
+                // Silent sessions are in no hurry, and no load for which others should wait.
+                replica.pace.sealed(now, block.count() - own.ends);
+                self.stages.sealed(now, self.opened_at, block.last(), block.count(), &mut out.passed);
+                replica.counters.blocks_sealed += 1;
+                self.pending.proposed(block.term(), block.first(), origins);
+            }
+            // Raft stepped down and the shard has not read it yet: none of these was proposed.
+            Err(_) => {
+                let leader = replica.leader_hint();
+                for origin in origins {
+                    origin.refuse(Refusal::NotLeader { leader }, out);
+                }
+            }
+        }
+    }
+}

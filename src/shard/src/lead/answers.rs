@@ -1,0 +1,136 @@
+//! What a leader does with the effects of applied commands. Only from here does a client learn that something
+//! took effect.
+
+use alloc::vec::Vec;
+
+use palisade_machine::Effect;
+use palisade_types::{Block, Mutant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket, Time};
+use palisade_wire::Push;
+
+use crate::action::Actions;
+use crate::lead::Lead;
+use crate::lead::pending::Origin;
+use crate::lead::session_clocks::{bound, span};
+use crate::replica::Replica;
+
+impl Lead {
+    /// The origins of a committed block's commands, if this leader proposed it. Commands that it replaced are refused.
+    pub(crate) fn origins_of(
+        &mut self,
+        replica: &Replica,
+        block: &Block,
+        out: &mut Actions,
+    ) -> Option<Vec<Origin>> {
+        let by_index_only = replica.config.mutants.has(Mutant::ReplyByIndexOnly);
+        let lost = |origin: Origin| origin.refuse(Refusal::NotLeader { leader: replica.leader_hint() }, out);
+        self.pending.committed(block.term(), block.first(), block.last(), by_index_only, lost)
+    }
+
+    /// A command of this leader is applied, with all its effects.
+    pub(crate) fn on_applied(&mut self, origin: Origin) {
+        match origin {
+            Origin::Sweep => self.sweeping = false,
+            Origin::Raise => self.raising = false,
+            Origin::Roll { is_last: true } => self.roll_called(),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn act_on_effect(
+        &mut self,
+        replica: &mut Replica,
+        now: Time,
+        origin: Option<Origin>,
+        effect: Effect,
+        out: &mut Actions,
+    ) {
+        match effect {
+            Effect::Reply(reply) => self.answer(replica, now, origin, reply, out),
+            Effect::Granted { session, ticket, fence } => {
+                self.waits.stop(session, ticket);
+                if let Some(conn) = self.attachments.conn_of(session) {
+                    out.pushes.push((conn, Push::Granted { session, ticket, fence }));
+                }
+            }
+            Effect::Forced { session, ticket } => {
+                if let Some(conn) = self.attachments.conn_of(session) {
+                    out.pushes.push((conn, Push::Finished { session, ticket, outcome: Outcome::Forced }));
+                }
+            }
+            Effect::SessionOpened { session, ttl_ms } => {
+                if self.serving {
+                    self.clocks.start(now, session, span(ttl_ms, replica.config.expiry_slack));
+                }
+            }
+            Effect::Leaderships => {}
+            Effect::SessionEnded { session, cause } => {
+                self.clocks.remove(session);
+                self.waits.stop_session(session);
+                if let Some(conn) = self.attachments.conn_of(session) {
+                    out.pushes.push((conn, Push::SessionEnded { session, cause }));
+                }
+                self.attachments.detach(session);
+            }
+        }
+    }
+
+    fn answer(
+        &mut self,
+        replica: &mut Replica,
+        now: Time,
+        origin: Option<Origin>,
+        reply: Reply,
+        out: &mut Actions,
+    ) {
+        match origin {
+            Some(Origin::Client { conn, id, wait_until }) => {
+                let reply = complete(replica, reply);
+                match &reply {
+                    Reply::Opened { session, .. } => self.attachments.attach(conn, *session),
+                    Reply::Queued { session, ticket, .. } => {
+                        if let Some(deadline) = wait_until {
+                            self.waits.start(*session, *ticket, deadline);
+                        }
+                    }
+                    Reply::Finished { session, ticket, .. } => self.waits.stop(*session, *ticket),
+                    Reply::OperatorDone { .. } => replica.counters.operator_acts += 1,
+                    _ => {}
+                }
+                out.replies.push((conn, id, reply));
+            }
+            Some(Origin::Transfer { conn, id, term, to }) => {
+                self.transfer_recorded(
+                    replica,
+                    now,
+                    (conn, id),
+                    OperatorAct::Transfer { term, to },
+                    reply,
+                    out,
+                );
+            }
+            Some(Origin::Members { conn, id }) => self.members_recorded(replica, now, conn, id, reply, out),
+            Some(Origin::WaitOver { session, ticket }) => self.push_wait_over(session, ticket, reply, out),
+            Some(Origin::Expiry | Origin::Sweep | Origin::Raise | Origin::Roll { .. }) | None => {}
+        }
+    }
+
+    /// A claim's time to wait ran out: it gets what apply decided, be it that the grant came first.
+    fn push_wait_over(&mut self, session: SessionId, ticket: Ticket, reply: Reply, out: &mut Actions) {
+        let Some(conn) = self.attachments.conn_of(session) else { return };
+        match reply {
+            Reply::Finished { outcome, .. } => {
+                out.pushes.push((conn, Push::Finished { session, ticket, outcome }));
+            }
+            Reply::Granted { fence, .. } => out.pushes.push((conn, Push::Granted { session, ticket, fence })),
+            _ => {}
+        }
+    }
+}
+
+/// Adds what only the leader knows to an answer of the state machine.
+fn complete(replica: &Replica, reply: Reply) -> Reply {
+    let Reply::Opened { session, ttl_ms, .. } = reply else { return reply };
+    let gone_within_ms = bound(ttl_ms, replica.config.expiry_slack).as_millis() as u64;
+    let three_elections = replica.config.raft.election_max.as_millis() as u64 * 3;
+    Reply::Opened { session, ttl_ms, gone_within_ms, short_ttl: u64::from(ttl_ms) < three_elections }
+}

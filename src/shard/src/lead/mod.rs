@@ -1,0 +1,194 @@
+//! One leadership, as a value. [`Lead`] is made when this node wins an election and consumed when it is deposed, so
+//! nothing that was decided in one leadership can be proposed in another. What must outlive it is in [`Replica`].
+//!
+//! A command goes through `requests`, `admission`, `pending` and `answers`. A renewal goes through `roll_call`,
+//! `confirmation`, `confirmed` and `session_clocks`. A silent session goes through `expiry`, which explains its way.
+//! The rules of sessions are in `docs/internals/sessions.md`.
+
+mod admission;
+mod answers;
+mod attachments;
+pub(crate) mod confirmation;
+mod confirmed;
+mod expiry;
+mod lease_reads;
+pub(crate) mod leftovers;
+mod members;
+mod pending;
+mod requests;
+mod resources;
+mod roll_call;
+mod session_clocks;
+mod socket_drains;
+mod stages;
+mod transfer;
+mod upkeep;
+mod wait_timers;
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use palisade_machine::Remains;
+use palisade_raft::Role;
+use palisade_types::{BlockBuilder, NodeId, Refusal, Term, Time};
+
+use self::attachments::Attachments;
+use self::confirmation::Rounds;
+use self::expiry::{Ends, Own};
+use self::lease_reads::Leases;
+use self::members::Ordered;
+use self::pending::{Origin, Pending};
+use self::roll_call::Roll;
+use self::session_clocks::Clocks;
+use self::socket_drains::Drains;
+use self::stages::Stages;
+use self::transfer::HandOver;
+use self::wait_timers::Waits;
+use crate::action::{Actions, Note};
+use crate::replica::Replica;
+
+/// How often a leader looks at its backlog of sweeps.
+const SWEEP_EVERY: Duration = Duration::from_millis(5);
+
+/// All that means something only while this node leads.
+pub(crate) struct Lead {
+    term: Term,
+    /// An entry of `term` is applied: session clocks run, and rounds may start.
+    serving: bool,
+    /// Commands of this turn and those that wait for the disk, not yet in the log.
+    open: BlockBuilder,
+    open_origins: Vec<Origin>,
+    /// When the first command joined the open block.
+    opened_at: Time,
+    /// What this leader has put into the open block by itself.
+    own: Own,
+    pending: Pending,
+    stages: Stages,
+    pub(crate) attachments: Attachments,
+    pub(crate) rounds: Rounds,
+    leases: Leases,
+    roll: Roll,
+    pub(crate) clocks: Clocks,
+    drains: Drains,
+    ends: Ends,
+    waits: Waits,
+    handover: HandOver,
+    /// Operators that wait for members to change.
+    orders: Vec<Ordered>,
+    /// A sweep is on its way through the log.
+    sweeping: bool,
+    /// A raise of the cluster's version is on its way through the log.
+    raising: bool,
+}
+
+impl Lead {
+    /// This node has won the election of `term`.
+    pub(crate) fn begin(replica: &mut Replica, term: Term, out: &mut Actions) -> Lead {
+        replica.successor = None;
+        replica.pace.restart();
+        replica.counters.leader_changes += 1;
+        out.notes.push(Note::Leading { term });
+        Lead {
+            term,
+            serving: false,
+            open: BlockBuilder::new(),
+            open_origins: Vec::new(),
+            opened_at: replica.seen,
+            own: Own::default(),
+            pending: Pending::default(),
+            stages: Stages::default(),
+            attachments: Attachments::new(replica.config.hash_seed),
+            rounds: Rounds::default(),
+            leases: Leases::default(),
+            roll: Roll::default(),
+            clocks: Clocks::default(),
+            drains: Drains::new(replica.config.client_cores),
+            ends: Ends::default(),
+            waits: Waits::default(),
+            handover: HandOver::default(),
+            orders: Vec::new(),
+            sweeping: false,
+            raising: false,
+        }
+    }
+
+    /// A block is applied. With the first of its own term a leader knows all that was committed before, and serves.
+    pub(crate) fn on_block_applied(&mut self, replica: &Replica, now: Time, out: &mut Actions) {
+        if self.serving || replica.applied_term != self.term {
+            return;
+        }
+        assert!(self.ends.is_empty(), "ends decided in a leadership that is over");
+        self.serving = true;
+        self.begin_clocks(replica, now);
+        self.begin_roll(replica);
+        self.raise_version(replica);
+        out.notes.push(Note::Serving { term: self.term, sessions: replica.machine.counts().sessions });
+    }
+
+    /// This node no longer leads, and answers all requests in hand. A command that is in its log may or may not take
+    /// effect. One that is not in the log will not.
+    pub(crate) fn end(mut self, leader: Option<NodeId>, remains: &mut Remains, out: &mut Actions) {
+        self.end_hand_over(leader, out);
+        self.refuse_orders(leader, out);
+        for origin in self.open_origins {
+            origin.refuse(Refusal::NotLeader { leader }, out);
+        }
+        for origin in self.pending.take_all() {
+            origin.refuse(Refusal::Interrupted { leader }, out);
+        }
+        for item in self.rounds.take_all().into_iter().chain(self.roll.take_all()) {
+            item.redirect(leader, out);
+        }
+        self.leases.take_all().iter().for_each(|read| read.redirect(leader, out));
+        self.clocks.discard(remains);
+        self.waits.discard(remains);
+        self.attachments.discard(remains);
+        out.notes.push(Note::Deposed { term: self.term });
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        self.serving
+    }
+
+    /// Reports the stages that blocks have passed since the last call.
+    pub(crate) fn note_stages(&mut self, replica: &Replica, now: Time, out: &mut Actions) {
+        let (durable, commit) = (replica.raft.durable(), replica.raft.commit());
+        self.stages.reached(now, durable, commit, replica.applied, &mut out.passed);
+    }
+
+    /// When the leader needs a turn if nothing happens before.
+    pub(crate) fn next_deadline(&self, replica: &Replica) -> Time {
+        let mut next = Time::FAR;
+        if self.serving {
+            next = next.min(self.next_end(replica));
+            if self.roll.is_owed() && self.has_room_for_roll() {
+                next = next.min(replica.seen);
+            }
+            if self.has_share(replica, self.own.waits) {
+                next = next.min(self.waits.next());
+            }
+            if replica.machine.has_backlog() && !self.sweeping {
+                next = next.min(replica.seen + SWEEP_EVERY);
+            }
+        }
+        if self.clocks.are_starting() || self.rounds.is_ready(replica.applied) {
+            next = next.min(replica.seen);
+        }
+        if !self.open.is_empty() && replica.raft.takes_proposals() {
+            let disk = if replica.wal.is_idle() { Time::ZERO } else { self.patience(replica) };
+            next = next.min(replica.pace.next().max(disk));
+        }
+        next
+    }
+
+    /// See [`crate::Shard::check`].
+    pub(crate) fn check(&self, replica: &Replica) {
+        assert_eq!(self.open.count() as usize, self.open_origins.len(), "every command has an origin");
+        if self.serving {
+            assert_eq!(replica.raft.status().role, Role::Leader, "only a leader serves");
+            let has_clock = |session| self.clocks.awaits_start(session) || self.clocks.runs(session);
+            let lacks = replica.machine.sessions_iter().find(|live| !has_clock(live.session));
+            assert!(lacks.is_none(), "a live session without a clock: {lacks:?}");
+        }
+    }
+}

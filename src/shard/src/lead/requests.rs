@@ -1,0 +1,212 @@
+//! Requests at a leader: each is refused at once, joins the open block, or joins a round.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use palisade_machine::CommandRef;
+use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
+use palisade_types::{Cause, Class, ConnId, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId, Time};
+use palisade_wire::{Request, Wait};
+
+use crate::lead::Lead;
+use crate::lead::admission::{Priority, priority_of_end};
+use crate::lead::confirmation::Item;
+use crate::lead::pending::Origin;
+use crate::refusals::bad;
+use crate::replica::Replica;
+
+impl Lead {
+    pub(crate) fn take_request(
+        &mut self,
+        replica: &mut Replica,
+        now: Time,
+        conn: ConnId,
+        id: RequestId,
+        request: Request,
+    ) -> Result<(), Refusal> {
+        let origin = Origin::Client { conn, id, wait_until: None };
+        match request {
+            Request::OpenSession { token, ttl_ms, owner, incarnation } => {
+                let ttl_ms = granted_ttl(ttl_ms)?;
+                let (owner, incarnation) = (owner.as_deref(), incarnation.as_deref());
+                let command = CommandRef::OpenSession { token, ttl_ms, owner, incarnation };
+                self.submit(replica, command, origin, Priority::Growth)
+            }
+            // It is how a session is kept, so it always passes, as a renewal does.
+            Request::Attach { token, session } => {
+                self.rounds.join(Item::Attach { conn, id, token, session });
+                Ok(())
+            }
+            Request::Renew { sessions } => self.take_renewal(replica, now, conn, id, &sessions),
+            Request::CloseSession { session } => {
+                self.must_own(replica, conn, session)?;
+                self.admit(replica, Priority::Release)?;
+                let release_now = self.releases_of(replica, now, session);
+                self.push(
+                    replica,
+                    CommandRef::EndSession { session, cause: Cause::Closed, release_now },
+                    origin,
+                );
+                self.mark_ending(replica, session);
+                Ok(())
+            }
+            Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
+                self.must_own(replica, conn, session)?;
+                if class == Class::Fenced && resource.is_none() {
+                    return Err(bad("a fenced acquire names the resource it protects"));
+                }
+                let (wait, wait_until) = until(now, wait);
+                let origin = Origin::Client { conn, id, wait_until };
+                let (key, resource) = (key.as_bytes(), resource.as_ref().map(|name| name.as_bytes()));
+                let command =
+                    CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death };
+                self.submit(replica, command, origin, Priority::Growth)
+            }
+            Request::Campaign { session, ticket, key, value, wait } => {
+                self.must_own(replica, conn, session)?;
+                let (wait, wait_until) = until(now, wait);
+                let origin = Origin::Client { conn, id, wait_until };
+                let command =
+                    CommandRef::Campaign { session, ticket, key: key.as_bytes(), value: &value, wait };
+                self.submit(replica, command, origin, Priority::Value)
+            }
+            Request::Proclaim { session, ticket, leads, value } => {
+                self.must_own(replica, conn, session)?;
+                let command = CommandRef::Proclaim { session, ticket, leads, value: &value };
+                self.submit(replica, command, origin, Priority::Value)
+            }
+            Request::Downgrade { session, ticket, holds } => {
+                self.must_own(replica, conn, session)?;
+                self.submit(
+                    replica,
+                    CommandRef::Downgrade { session, ticket, holds },
+                    origin,
+                    Priority::Growth,
+                )
+            }
+            Request::Release { session, ticket } => {
+                self.must_own(replica, conn, session)?;
+                let priority = priority_of_end(replica, session, ticket);
+                self.submit(replica, CommandRef::Release { session, ticket }, origin, priority)
+            }
+            Request::Cancel { session, ticket } => {
+                self.must_own(replica, conn, session)?;
+                let priority = priority_of_end(replica, session, ticket);
+                self.submit(replica, CommandRef::Cancel { session, ticket, timeout: false }, origin, priority)
+            }
+            Request::Put { session, ticket, key, value } => {
+                self.must_own(replica, conn, session)?;
+                let command = CommandRef::Put { session, ticket, key: &key, value: &value };
+                self.submit(replica, command, origin, Priority::Value)
+            }
+            Request::Delete { session, ticket, key } => {
+                self.must_own(replica, conn, session)?;
+                let command = CommandRef::Delete { session, ticket, key: &key };
+                self.submit(replica, command, origin, Priority::Release)
+            }
+            Request::ClaimResource { resource, key } => self.take_claim(replica, conn, id, resource, key),
+            Request::Operate { by, reason, act } => {
+                let origin = match act {
+                    OperatorAct::Transfer { term, to } => Origin::Transfer { conn, id, term, to },
+                    _ if act.is_of_members() => Origin::Members { conn, id },
+                    _ => origin,
+                };
+                self.take_order(replica, now, origin, by, reason, act)
+            }
+            Request::Status | Request::Read { .. } | Request::Watch { .. } | Request::Unwatch { .. } => {
+                Err(bad("that is answered by any node"))
+            }
+        }
+    }
+
+    /// An operator's action that frees something, as the state stands, passes when others do not. Any
+    /// other only makes the log grow; its answer still comes from the log.
+    fn take_order(
+        &mut self,
+        replica: &mut Replica,
+        now: Time,
+        origin: Origin,
+        by: Name,
+        reason: Name,
+        act: OperatorAct,
+    ) -> Result<(), Refusal> {
+        let ends = act.ends();
+        if ends.is_some_and(|session| session.shard != replica.config.shard) {
+            return Err(bad("that session lives in another shard"));
+        }
+        if matches!(act, OperatorAct::Restore { .. }) {
+            return Err(bad("a backup is restored by `palisade restore`, into new directories"));
+        }
+        self.check_transfer(replica, &act)?;
+        self.check_members(replica, &act)?;
+        // A leader that has no room is one to hand over, or to replace.
+        let is_of_nodes = matches!(act, OperatorAct::Transfer { .. }) || act.is_of_members();
+        let passes = replica.machine.frees(&act) || is_of_nodes;
+        self.admit(replica, if passes { Priority::Release } else { Priority::Growth })?;
+        let release_now = ends.map_or(0, |session| self.releases_of(replica, now, session));
+        let command = CommandRef::Operator { by: &by, reason: &reason, act: act.as_ref(), release_now };
+        self.push(replica, command, origin);
+        if let Some(session) = ends {
+            self.mark_ending(replica, session);
+        }
+        Ok(())
+    }
+
+    fn must_own(&self, replica: &Replica, conn: ConnId, session: SessionId) -> Result<(), Refusal> {
+        if session.shard != replica.config.shard {
+            return Err(bad("that session lives in another shard"));
+        }
+        if !self.attachments.owns(conn, session) {
+            return Err(Refusal::NotAttached { session });
+        }
+        Ok(())
+    }
+
+    /// Renewals always pass: they join the next round and cost no entry, but for the first of a session under this leadership.
+    fn take_renewal(
+        &mut self,
+        replica: &Replica,
+        now: Time,
+        conn: ConnId,
+        id: RequestId,
+        sessions: &[SessionId],
+    ) -> Result<(), Refusal> {
+        let mut accepted = Vec::with_capacity(sessions.len());
+        let mut refused = Vec::new();
+        let undead = replica.config.mutants.has(Mutant::RenewEndingSession);
+        for &session in sessions {
+            self.start_clock_of(replica, session);
+            if let Some(cause) = replica.machine.ended(session) {
+                refused.push(Refusal::SessionEnded { session, cause });
+            } else if !self.attachments.owns(conn, session) {
+                refused.push(Refusal::NotAttached { session });
+            } else if self.clocks.renewal_arrived(session, undead) {
+                accepted.push(session);
+            } else {
+                // Its end is appended: attaching again will tell.
+                refused.push(Refusal::NotAttached { session });
+            }
+        }
+        self.hear(replica, Item::Renew { conn, id, sessions: accepted, refused, arrived: now });
+        Ok(())
+    }
+}
+
+fn granted_ttl(asked_ms: u32) -> Result<u32, Refusal> {
+    if asked_ms == 0 {
+        return Ok(TTL_DEFAULT.as_millis() as u32);
+    }
+    if !(TTL_MIN..=TTL_MAX).contains(&Duration::from_millis(u64::from(asked_ms))) {
+        return Err(bad("a TTL lies between 500 ms and 1 h"));
+    }
+    Ok(asked_ms)
+}
+
+/// Whether a claim is ready to wait, and until when.
+fn until(now: Time, wait: Wait) -> (bool, Option<Time>) {
+    match wait {
+        Wait::No => (false, None),
+        Wait::Forever => (true, None),
+        Wait::Millis(ms) => (true, Some(now + Duration::from_millis(u64::from(ms)))),
+    }
+}

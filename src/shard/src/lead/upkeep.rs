@@ -1,0 +1,97 @@
+//! What a leader proposes by itself: ends of waits, sweeps, raises of the version, and blocks that make room.
+
+use palisade_machine::CommandRef;
+use palisade_types::limits::RELEASES_PER_ENTRY;
+use palisade_types::{SessionId, Ticket, Time};
+
+use crate::action::Actions;
+use crate::lead::Lead;
+use crate::lead::pending::Origin;
+use crate::replica::Replica;
+
+impl Lead {
+    /// What the leader proposes by itself, when it is due: expiries, ends of waits, sweeps.
+    pub(crate) fn act_on_due(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        if !self.serving {
+            return;
+        }
+        self.call_roll(replica, now);
+        self.raise_version(replica);
+        self.suspect_due(replica, now, out);
+        self.end_silent(replica, now);
+        while self.has_share(replica, self.own.waits) {
+            let Some(&(session, ticket)) = self.waits.take_due(now, 1).first() else { break };
+            self.propose_wait_over(replica, session, ticket);
+        }
+        self.sweep_backlog(replica, now);
+    }
+
+    /// Takes from the budget what the end of a session is to release at once: no more than it holds, and
+    /// nothing when another end of it is on its way.
+    pub(crate) fn releases_of(&mut self, replica: &mut Replica, now: Time, session: SessionId) -> u32 {
+        if self.clocks.is_ending(session) {
+            return 0;
+        }
+        replica.release_budget.take(now, replica.machine.keys_to_free(session).min(RELEASES_PER_ENTRY))
+    }
+
+    /// Proposes to release what ended sessions have left, unless that is on its way: at once all that the
+    /// budget gives, so that its rate holds however long a block takes.
+    fn sweep_backlog(&mut self, replica: &mut Replica, now: Time) {
+        if !replica.machine.has_backlog() || self.sweeping {
+            return;
+        }
+        let mut left = replica.machine.backlog_len() as u32;
+        while self.has_room() {
+            let releases = replica.release_budget.take(now, left.min(RELEASES_PER_ENTRY));
+            if releases == 0 && left > 0 {
+                return;
+            }
+            self.sweeping = true;
+            self.push(replica, CommandRef::Sweep { releases }, Origin::Sweep);
+            left -= releases;
+            if left == 0 {
+                return;
+            }
+        }
+    }
+
+    fn propose_wait_over(&mut self, replica: &Replica, session: SessionId, ticket: Ticket) {
+        let command = CommandRef::Cancel { session, ticket, timeout: true };
+        self.push(replica, command, Origin::WaitOver { session, ticket });
+        self.own.waits += 1;
+    }
+
+    /// Proposes the highest version that all members support, if the cluster is not there yet.
+    pub(crate) fn raise_version(&mut self, replica: &Replica) {
+        if !self.raising
+            && self.has_room()
+            && let Some(version) = replica.next_version()
+        {
+            self.raising = true;
+            self.push(replica, CommandRef::RaiseVersion { version }, Origin::Raise);
+        }
+    }
+
+    /// Helps nodes whose disks are full. `awaits_block`: a snapshot of this node waits for a block.
+    pub(crate) fn make_room(
+        &mut self,
+        replica: &mut Replica,
+        now: Time,
+        awaits_block: bool,
+        out: &mut Actions,
+    ) {
+        if !self.serving {
+            return;
+        }
+        let remedy = replica.take_remedy(now, self.is_handing_over());
+        if (awaits_block || remedy.empty_block) && !self.sweeping {
+            self.sweeping = true;
+            self.push(replica, CommandRef::Sweep { releases: 0 }, Origin::Sweep);
+        }
+        if let Some(to) = remedy.hand_over_to {
+            // This node leads, is not handing over, and knows that voter: nothing can refuse it.
+            let _ = self.begin_hand_over(replica, now, Some(to), out);
+        }
+    }
+}

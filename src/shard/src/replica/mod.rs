@@ -1,0 +1,142 @@
+//! What every node has, whether it leads or not: consensus, log and state, and the facts that outlive a leadership.
+//!
+//! Nothing here knows of [`crate::lead`].
+
+pub(crate) mod agreement;
+pub(crate) mod budget;
+mod cluster_clock;
+pub(crate) mod disk_full;
+mod leaderships;
+pub(crate) mod members;
+mod pace;
+pub(crate) mod queries;
+pub(crate) mod snapshot;
+pub(crate) mod versions;
+
+use palisade_machine::Machine;
+use palisade_raft::{ConfigError, InDoubt, Raft, Restored};
+use palisade_types::{Edge, LogIndex, NodeId, Term, Time};
+use palisade_wal::{Recovered, Repair, RepairKind, Wal};
+
+use self::agreement::Agreement;
+use self::budget::Budget;
+use self::cluster_clock::ClusterClock;
+use self::disk_full::Space;
+use self::leaderships::Leaderships;
+use self::pace::{Bounds, Pace};
+use self::snapshot::Snapshots;
+use self::versions::Versions;
+use crate::config::ShardConfig;
+use crate::counters::Counters;
+use crate::input::DrainId;
+
+/// Sessions that may expire in a second, which leaves the nodes most of their time for the living.
+const EXPIRIES_PER_SECOND: u64 = 20_000;
+
+/// One node's copy of the shard.
+pub(crate) struct Replica {
+    pub(crate) config: ShardConfig,
+    pub(crate) raft: Raft,
+    pub(crate) wal: Wal,
+    pub(crate) machine: Machine,
+    pub(crate) applied: LogIndex,
+    pub(crate) applied_chain: u128,
+    pub(crate) applied_term: Term,
+    pub(crate) clock: ClusterClock,
+    pub(crate) leaderships: Leaderships,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) space: Space,
+    pub(crate) versions: Versions,
+    pub(crate) agreement: Agreement,
+    /// What this replica may have lost, until a leader has repaired it.
+    pub(crate) repair: Option<Repair>,
+    pub(crate) counters: Counters,
+    /// The latest time that the driver has handed in.
+    pub(crate) seen: Time,
+
+    // Only a leader changes the following, but each must outlive its leadership.
+    /// The number of the last socket mark. If a new leadership counted from 1 again, a late answer to a mark of the
+    /// old one would pass for its own, and a session could expire while its renewal lies unread.
+    pub(crate) last_drain: DrainId,
+    /// The node that was invited to lead. Clients are sent there until a leader is known.
+    pub(crate) successor: Option<NodeId>,
+    /// Remembers how fast this node's disk is.
+    pub(crate) pace: Pace,
+    /// Keys that ended sessions may release. An election does not refill it.
+    pub(crate) release_budget: Budget,
+    /// Sessions that may expire. An election does not refill it.
+    pub(crate) expiry_budget: Budget,
+}
+
+impl Replica {
+    /// See [`crate::Shard::new`].
+    pub(crate) fn new(
+        config: ShardConfig,
+        recovered: Recovered,
+        state: Option<Machine>,
+        seed: u64,
+        now: Time,
+    ) -> Result<Replica, ConfigError> {
+        let start = recovered.snapshot.map_or(Edge::default(), |id| id.edge());
+        let machine = state
+            .unwrap_or_else(|| Machine::new(config.limits, config.shard, config.hash_seed, config.mutants));
+        assert_eq!(machine.applied(), start.index, "the state is that of the snapshot");
+        let restored = Restored {
+            hard_state: recovered.hard_state,
+            snapshot: recovered.snapshot,
+            base: recovered.base,
+            blocks: recovered.blocks,
+            in_doubt: recovered.repair.as_ref().map(|repair| match repair.kind {
+                RepairKind::Damaged | RepairKind::Whole => InDoubt::Everything,
+                RepairKind::Suspect { term, index } => InDoubt::Tail { term, index },
+            }),
+            members: machine.members().cloned(),
+        };
+        let bounds =
+            Bounds { light: config.light_commands, full: config.block_commands, gap: config.block_gap };
+        let mut replica = Replica {
+            raft: Raft::new(config.raft.clone(), restored, seed, now)?,
+            wal: Wal::open(config.wal.clone(), recovered.tail, now),
+            machine,
+            applied: start.index,
+            applied_chain: start.chain,
+            applied_term: start.term,
+            clock: ClusterClock::default(),
+            leaderships: Leaderships::default(),
+            snapshots: Snapshots::default(),
+            space: Space::default(),
+            versions: Versions::default(),
+            agreement: Agreement::default(),
+            repair: recovered.repair,
+            counters: Counters::default(),
+            seen: now,
+            last_drain: DrainId::default(),
+            successor: None,
+            pace: Pace::new(bounds, now),
+            release_budget: Budget::new(config.releases_per_second, now),
+            expiry_budget: Budget::new(EXPIRIES_PER_SECOND, now),
+            config,
+        };
+        replica.snapshots.since = replica.wal.snapshot_behind_mark();
+        replica.learn_leaderships(now);
+        if start.index > LogIndex(0) {
+            replica.clock.observe(now, start.clock_ms);
+        }
+        Ok(replica)
+    }
+
+    /// Takes over what the applied state says about the ages of leaderships.
+    pub(crate) fn learn_leaderships(&mut self, now: Time) {
+        self.leaderships.learn(now, self.machine.leaderships(), self.config.mutants);
+    }
+
+    /// Whether nothing that this replica holds is to be shown to anybody.
+    pub(crate) fn shows_nothing(&self) -> bool {
+        self.repair.as_ref().is_some_and(Repair::is_anew)
+    }
+
+    /// The leader, or whoever was invited to lead as long as none is known: where clients should ask.
+    pub(crate) fn leader_hint(&self) -> Option<NodeId> {
+        self.raft.leader().or(self.successor)
+    }
+}

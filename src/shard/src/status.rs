@@ -1,0 +1,162 @@
+//! What a shard shows of itself to drivers, metrics and checkers. Nothing here changes it.
+
+use core::time::Duration;
+
+use palisade_machine::Machine;
+use palisade_raft::{Raft, Role};
+use palisade_types::reply::{NodeStatus, REPAIR_ROLE};
+use palisade_types::{ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, SnapshotId};
+use palisade_wal::{Repair, Wal};
+
+use crate::counters::Counters;
+use crate::lead::Lead;
+use crate::shard::Shard;
+use crate::watch::WatchCounters;
+
+impl Shard {
+    /// What this node says of itself.
+    pub fn status(&self) -> NodeStatus {
+        let raft = self.replica.raft.status();
+        let counts = self.replica.machine.counts();
+        NodeStatus {
+            node: self.replica.config.node,
+            role: self
+                .replica
+                .repair
+                .as_ref()
+                .map_or_else(|| role_name(raft.role).into(), |r| alloc::format!("{REPAIR_ROLE}{r}")),
+            term: raft.term,
+            leader: raft.leader,
+            last: raft.last,
+            durable: raft.durable,
+            commit: raft.commit,
+            applied: self.replica.applied,
+            sessions: counts.sessions,
+            keys: counts.keys,
+            log_bytes: self.replica.wal.log_bytes(),
+            snapshot: self.replica.wal.snapshot().map(|id| id.last).unwrap_or_default(),
+            boot: self.replica.config.boot,
+            cluster: Some(self.replica.config.watch.cluster),
+            version: self.replica.machine.version(),
+            supports: self.replica.config.supports,
+        }
+    }
+
+    /// What another member must at least hold when it is started again, by all that this node has heard of it.
+    pub fn floor_of(&self, node: NodeId) -> Holding {
+        self.floors.of(node)
+    }
+
+    /// Applied up to here.
+    pub fn applied(&self) -> LogIndex {
+        self.replica.applied
+    }
+
+    /// The chain hash of the last block applied.
+    pub fn applied_chain(&self) -> u128 {
+        self.replica.applied_chain
+    }
+
+    /// The newest snapshot on the own disk.
+    pub fn snapshot(&self) -> Option<SnapshotId> {
+        self.replica.wal.snapshot()
+    }
+
+    /// What this replica may have lost. Until a leader has made it whole its word does not count.
+    pub fn repair(&self) -> Option<&Repair> {
+        self.replica.repair.as_ref()
+    }
+
+    /// The state machine, for checkers and reads of this node's own state.
+    pub fn machine(&self) -> &Machine {
+        &self.replica.machine
+    }
+
+    /// The consensus, for checkers.
+    pub fn raft(&self) -> &Raft {
+        &self.replica.raft
+    }
+
+    /// Whether a session is attached to this connection.
+    pub fn has_sessions(&self, conn: ConnId) -> bool {
+        self.lead.as_ref().is_some_and(|lead| lead.attachments.has_sessions(conn))
+    }
+
+    /// Whether the log has reached its limit, so that what needs room is refused.
+    pub fn is_log_full(&self) -> bool {
+        self.replica.is_log_full()
+    }
+
+    /// The log, for checkers and metrics.
+    pub fn wal(&self) -> &Wal {
+        &self.replica.wal
+    }
+
+    /// Counts since the start.
+    pub fn counters(&self) -> Counters {
+        self.replica.counters
+    }
+
+    /// Counts of watches since the start.
+    pub fn watch_counters(&self) -> WatchCounters {
+        self.watches.counters()
+    }
+
+    /// How far this leader is behind with ending silent sessions: the age of the oldest deadline that has
+    /// passed while its session lives. Zero when all is in time, and at a node that does not lead.
+    pub fn expiry_lag(&self) -> Duration {
+        self.lead.as_ref().map_or(Duration::ZERO, |lead| lead.clocks.lag(self.replica.seen))
+    }
+
+    /// The leader this node knows.
+    pub fn leader(&self) -> Option<NodeId> {
+        self.replica.raft.leader()
+    }
+
+    /// Whether this node leads and has applied an entry of its own term.
+    pub fn is_serving(&self) -> bool {
+        self.lead.as_ref().is_some_and(Lead::is_serving)
+    }
+
+    /// Whether this node leads.
+    pub fn is_leading(&self) -> bool {
+        self.lead.is_some()
+    }
+
+    /// Whether this leader is handing its leadership over.
+    pub fn is_handing_over(&self) -> bool {
+        self.lead.as_ref().is_some_and(Lead::is_handing_over)
+    }
+
+    /// The members in force, be they committed or not.
+    pub fn members(&self) -> Option<&Members> {
+        self.replica.members()
+    }
+
+    /// Changes whenever [`Shard::members`] or the members that are committed may have.
+    pub fn members_version(&self) -> (u64, LogIndex) {
+        (self.replica.raft.members_version(), self.replica.machine.members_at())
+    }
+
+    /// The highest version that this node supports.
+    pub fn supports(&self) -> ClusterVersion {
+        self.replica.config.supports
+    }
+
+    /// Whether the cluster has reached a version.
+    ///
+    /// # Errors
+    /// [`Refusal::NotYet`], with the members that hold it back, if this node leads.
+    pub fn requires(&self, needed: ClusterVersion) -> Result<(), Refusal> {
+        self.replica.requires(needed)
+    }
+}
+
+fn role_name(role: Role) -> &'static str {
+    match role {
+        Role::Leader => "leader",
+        Role::Follower => "follower",
+        Role::Candidate => "candidate",
+        Role::PreCandidate => "pre-candidate",
+    }
+}

@@ -32,7 +32,7 @@ impl Shard {
         }
         let taken = match (request, &mut self.lead) {
             (Request::Read { consistency, query }, _) => {
-                self.take_read(now, consistency, Read { conn, id, query }, out)
+                self.take_read(now, consistency, Read { conn, id, query, arrived: now }, out)
             }
             (request, Some(lead)) => lead.take_request(&mut self.replica, now, conn, id, request),
             (_, None) => Err(Refusal::NotLeader { leader: self.replica.leader_hint() }),

@@ -15,6 +15,7 @@ use crate::input::Input;
 use crate::lead::Lead;
 use crate::lead::leftovers::Leftovers;
 use crate::reads::follower::FollowerReads;
+use crate::reads::queue::ReadQueue;
 use crate::replica::Replica;
 use crate::watch::Watches;
 
@@ -33,6 +34,7 @@ pub struct Shard {
     /// Present while this node leads.
     pub(crate) lead: Option<Lead>,
     pub(crate) follower_reads: FollowerReads,
+    pub(crate) reads: ReadQueue,
     pub(crate) watches: Watches,
     /// What each other member must at least hold.
     pub(crate) floors: Floors,
@@ -77,6 +79,7 @@ impl Shard {
             replica,
             lead: None,
             follower_reads: FollowerReads::default(),
+            reads: ReadQueue::default(),
             watches,
             floors: Floors::default(),
             remains: Remains::default(),
@@ -143,6 +146,8 @@ impl Shard {
             lead.serve_rounds(&mut self.replica, now, out);
             lead.act_on_due(&mut self.replica, now, out);
         }
+        self.reads.begin_turn();
+        self.serve_reads(now, out);
         self.give_up_reads(now, out);
         self.run_urgent(now, out);
         self.floors.committed(self.replica.raft.commit(), self.replica.raft.acknowledged());
@@ -159,10 +164,10 @@ impl Shard {
         next = next.min(self.watches.next_deadline(self.replica.seen));
         if self.replica.raft.has_committed() {
             // Nobody waits for what a follower applies: the turn that ends the disk's work will do.
-            let patience = self.deferred && self.lead.is_none() && self.follower_reads.applying() == 0;
+            let patience = self.deferred && self.lead.is_none() && self.reads.len() == 0;
             next = next.min(if patience { self.replica.seen + APPLY_WITHIN } else { self.replica.seen });
         }
-        next = next.min(self.follower_reads.next(self.read_patience()));
+        next = next.min(self.next_read_deadline());
         if self.replica.has_slices() || !self.remains.is_empty() {
             next = next.min(self.replica.seen);
         }

@@ -11,7 +11,6 @@ use palisade_types::{Block, NodeId, Term, Time};
 
 use crate::action::{Actions, Note};
 use crate::lead::Lead;
-use crate::lead::confirmation::Item;
 use crate::shard::Shard;
 use crate::watch::Turn;
 
@@ -127,19 +126,14 @@ impl Shard {
                 return;
             }
         }
-        if let Some(lead) = &mut self.lead {
-            lead.on_rounds(&mut self.replica, ready.confirmed, ready.questions);
-        }
+        self.on_rounds(ready.confirmed, ready.questions);
         if let Some(answer) = ready.read_answer {
             self.on_read_answer(answer, out);
         }
         if let Some(lead) = &mut self.lead {
             lead.serve_rounds(&mut self.replica, now, out);
         }
-        self.serve_remote(now, out);
-        if let Some(lead) = &mut self.lead {
-            lead.serve_leased(&mut self.replica, now, out);
-        }
+        self.serve_reads(now, out);
         self.note_hand_over(out);
         if let Some(change) = change
             && change.role != Role::Leader
@@ -156,9 +150,7 @@ impl Shard {
     fn begin_lead(&mut self, term: Term, out: &mut Actions) {
         let lead = self.lead.insert(Lead::begin(&mut self.replica, term, out));
         self.leftovers.exchange(lead, self.replica.config.mutants);
-        for read in self.follower_reads.take_unanswered() {
-            lead.rounds.join(Item::Read(read));
-        }
+        lead.rounds.join_reads(self.follower_reads.take_all());
     }
 
     fn depose(&mut self, leader: Option<NodeId>, out: &mut Actions) {

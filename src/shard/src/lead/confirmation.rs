@@ -18,11 +18,9 @@ use crate::replica::queries::Read;
 /// Items served in a turn, each session of a renewal counted: all others wait for the next.
 const SERVED_PER_TURN: usize = 4_000;
 
-/// What a round is for.
+/// What only the leader that a round confirmed may serve.
 #[derive(Clone, Debug)]
 pub(crate) enum Item {
-    /// A read.
-    Read(Read),
     /// Renewals of sessions attached to the connection.
     Renew {
         /// Who asks.
@@ -66,10 +64,9 @@ impl Item {
     /// Sends the client that waits for this to the leader.
     pub(crate) fn redirect(&self, leader: Option<NodeId>, out: &mut Actions) {
         let (conn, id): (ConnId, RequestId) = match self {
-            Item::Read(Read { conn, id, .. })
-            | Item::Renew { conn, id, .. }
-            | Item::Attach { conn, id, .. }
-            | Item::Claim { conn, id, .. } => (*conn, *id),
+            Item::Renew { conn, id, .. } | Item::Attach { conn, id, .. } | Item::Claim { conn, id, .. } => {
+                (*conn, *id)
+            }
             Item::Expire(_) => return,
         };
         out.replies.push((conn, id, Reply::Refused(Refusal::NotLeader { leader })));
@@ -82,16 +79,24 @@ struct Flight {
     id: RoundId,
     read_index: LogIndex,
     items: Vec<Item>,
+    reads: Vec<Read>,
     asks: Vec<(NodeId, AskId)>,
 }
 
-/// What followers asked, and the read index to answer them with.
-pub(crate) type Answers = (LogIndex, Vec<(NodeId, AskId)>);
+/// The part of a confirmed round that needs the leader no longer.
+pub(crate) struct Confirmed {
+    pub(crate) read_index: LogIndex,
+    pub(crate) reads: Vec<Read>,
+    /// Followers that asked for the index.
+    pub(crate) asks: Vec<(NodeId, AskId)>,
+}
 
 /// The rounds of a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
     gathering: Vec<Item>,
+    /// Reads that wait for the next round.
+    reads: Vec<Read>,
     /// Followers that ask for a read index, each with its newest question.
     asks: Vec<(NodeId, AskId)>,
     flight: Option<Flight>,
@@ -104,6 +109,11 @@ impl Rounds {
     /// Joins the next round to start.
     pub(crate) fn join(&mut self, item: Item) {
         self.gathering.push(item);
+    }
+
+    /// The same for reads.
+    pub(crate) fn join_reads(&mut self, reads: impl IntoIterator<Item = Read>) {
+        self.reads.extend(reads);
     }
 
     /// A bug for the simulator: this is served without a round.
@@ -119,31 +129,33 @@ impl Rounds {
 
     /// How many items wait, in all stages.
     pub(crate) fn len(&self) -> usize {
-        let flight = self.flight.as_ref().map_or(0, |flight| flight.items.len());
-        self.gathering.len() + flight + self.confirmed.iter().map(|(_, items)| items.len()).sum::<usize>()
+        let flight = self.flight.as_ref().map_or(0, |flight| flight.items.len() + flight.reads.len());
+        self.gathering.len()
+            + self.reads.len()
+            + flight
+            + self.confirmed.iter().map(|(_, items)| items.len()).sum::<usize>()
     }
 
     /// Whether a round should start now.
     pub(crate) fn wants_start(&self) -> bool {
-        self.flight.is_none() && !(self.gathering.is_empty() && self.asks.is_empty())
+        self.flight.is_none() && !(self.gathering.is_empty() && self.reads.is_empty() && self.asks.is_empty())
     }
 
     /// A round started: it serves all that has gathered.
     pub(crate) fn started(&mut self, id: RoundId, read_index: LogIndex) {
         assert!(self.flight.is_none(), "one round at a time");
         let (items, asks) = (take(&mut self.gathering), take(&mut self.asks));
-        self.flight = Some(Flight { id, read_index, items, asks });
+        self.flight = Some(Flight { id, read_index, items, reads: take(&mut self.reads), asks });
     }
 
-    /// A quorum confirmed this round and all before it. Returns what can be answered to followers:
-    /// they, and not this node, must have applied the index.
-    pub(crate) fn confirmed(&mut self, id: RoundId) -> Option<Answers> {
+    /// A quorum confirmed this round and all before it.
+    pub(crate) fn confirmed(&mut self, id: RoundId) -> Option<Confirmed> {
         let covers = |flight: &Flight| flight.id.term == id.term && flight.id.counter <= id.counter;
-        let Flight { read_index, items, asks, .. } = self.flight.take_if(|flight| covers(flight))?;
+        let Flight { read_index, items, reads, asks, .. } = self.flight.take_if(|flight| covers(flight))?;
         if !items.is_empty() {
             self.confirmed.push_back((read_index, items.into_iter()));
         }
-        Some((read_index, asks))
+        Some(Confirmed { read_index, reads, asks })
     }
 
     /// A turn begins.
@@ -173,13 +185,12 @@ impl Rounds {
         item
     }
 
-    /// Leadership was lost: everything in hand. Followers that asked learn it from whoever leads now.
-    pub(crate) fn take_all(&mut self) -> Vec<Item> {
-        self.asks.clear();
-        let mut all = take(&mut self.gathering);
-        all.extend(self.flight.take().into_iter().flat_map(|flight| flight.items));
-        all.extend(take(&mut self.confirmed).into_iter().flat_map(|(_, items)| items));
-        all
+    /// Leadership was lost: sends all clients to the next leader. Followers that asked learn of it by themselves.
+    pub(crate) fn redirect_all(self, leader: Option<NodeId>, out: &mut Actions) {
+        let (items, reads) = self.flight.map(|flight| (flight.items, flight.reads)).unwrap_or_default();
+        let confirmed = self.confirmed.into_iter().flat_map(|(_, items)| items);
+        confirmed.chain(items).chain(self.gathering).for_each(|item| item.redirect(leader, out));
+        reads.iter().chain(&self.reads).for_each(|read| read.redirect(leader, out));
     }
 }
 

@@ -1,18 +1,12 @@
-//! Starts confirmation rounds, and serves what they confirm: reads of the applied state, renewals, attachments, expiries.
+//! Starts confirmation rounds, and serves what they confirm: renewals, attachments, expiries.
 
-use alloc::vec::Vec;
-
-use palisade_raft::{AskId, RoundError, RoundId};
-use palisade_types::reply::Consistency;
-use palisade_types::{
-    ConnId, Mutant, NodeId, Outcome, Refusal, Reply, RequestId, SessionId, SessionToken, Time,
-};
+use palisade_raft::RoundError;
+use palisade_types::{ConnId, Mutant, Outcome, Refusal, Reply, RequestId, SessionId, SessionToken, Time};
 use palisade_wire::Push;
 
 use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::confirmation::Item;
-use crate::refusals::BUSY;
 use crate::replica::Replica;
 
 impl Lead {
@@ -25,7 +19,6 @@ impl Lead {
 
     fn serve(&mut self, replica: &mut Replica, now: Time, item: Item, out: &mut Actions) {
         match item {
-            Item::Read(read) => replica.answer_read(now, Consistency::Linearizable, &read, out),
             Item::Renew { conn, id, sessions, mut refused, arrived } => {
                 let undead = replica.config.mutants.has(Mutant::RenewEndingSession);
                 for session in sessions {
@@ -79,15 +72,6 @@ impl Lead {
         out.replies.push((conn, id, reply));
     }
 
-    /// Joins the next confirmation round.
-    pub(crate) fn join(&mut self, replica: &Replica, item: Item) -> Result<(), Refusal> {
-        if self.rounds.len() >= replica.config.in_hand_max {
-            return Err(BUSY);
-        }
-        self.rounds.join(item);
-        Ok(())
-    }
-
     pub(crate) fn start_round(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
         if !self.serving || !self.rounds.wants_start() {
             return;
@@ -99,23 +83,8 @@ impl Lead {
             }
             Err(RoundError::NotReady) => {}
             Err(RoundError::NotLeader { leader }) => {
-                for item in self.rounds.take_all() {
-                    item.redirect(leader, out);
-                }
+                core::mem::take(&mut self.rounds).redirect_all(leader, out);
             }
         }
-    }
-
-    /// Raft has news of rounds: one is confirmed, or followers ask for a read index.
-    pub(crate) fn on_rounds(
-        &mut self,
-        replica: &mut Replica,
-        confirmed: Option<RoundId>,
-        questions: Vec<(NodeId, AskId)>,
-    ) {
-        if let Some((index, asks)) = confirmed.and_then(|id| self.rounds.confirmed(id)) {
-            asks.into_iter().for_each(|(node, ask)| replica.raft.answer_read_index(node, ask, index));
-        }
-        questions.into_iter().for_each(|(node, ask)| self.rounds.ask(node, ask));
     }
 }

@@ -8,10 +8,9 @@
 mod admission;
 mod answers;
 mod attachments;
-pub(crate) mod confirmation;
+mod confirmation;
 mod confirmed;
 mod expiry;
-mod lease_reads;
 pub(crate) mod leftovers;
 mod members;
 mod pending;
@@ -35,7 +34,6 @@ use palisade_types::{BlockBuilder, NodeId, Refusal, Term, Time};
 use self::attachments::Attachments;
 use self::confirmation::Rounds;
 use self::expiry::{Ends, Own};
-use self::lease_reads::Leases;
 use self::members::Ordered;
 use self::pending::{Origin, Pending};
 use self::roll_call::Roll;
@@ -46,6 +44,7 @@ use self::transfer::HandOver;
 use self::wait_timers::Waits;
 use crate::action::{Actions, Note};
 use crate::replica::Replica;
+use crate::replica::queries::Read;
 
 /// How often a leader looks at its backlog of sweeps.
 const SWEEP_EVERY: Duration = Duration::from_millis(5);
@@ -66,7 +65,8 @@ pub(crate) struct Lead {
     stages: Stages,
     pub(crate) attachments: Attachments,
     pub(crate) rounds: Rounds,
-    leases: Leases,
+    /// Reads by lease that arrived in this turn.
+    pub(crate) lease_reads: Vec<Read>,
     roll: Roll,
     pub(crate) clocks: Clocks,
     drains: Drains,
@@ -99,7 +99,7 @@ impl Lead {
             stages: Stages::default(),
             attachments: Attachments::new(replica.config.hash_seed),
             rounds: Rounds::default(),
-            leases: Leases::default(),
+            lease_reads: Vec::new(),
             roll: Roll::default(),
             clocks: Clocks::default(),
             drains: Drains::new(replica.config.client_cores),
@@ -136,10 +136,11 @@ impl Lead {
         for origin in self.pending.take_all() {
             origin.refuse(Refusal::Interrupted { leader }, out);
         }
-        for item in self.rounds.take_all().into_iter().chain(self.roll.take_all()) {
+        self.rounds.redirect_all(leader, out);
+        for item in self.roll.take_all() {
             item.redirect(leader, out);
         }
-        self.leases.take_all().iter().for_each(|read| read.redirect(leader, out));
+        self.lease_reads.iter().for_each(|read| read.redirect(leader, out));
         self.clocks.discard(remains);
         self.waits.discard(remains);
         self.attachments.discard(remains);

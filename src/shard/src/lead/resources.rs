@@ -21,6 +21,7 @@ use crate::lead::Lead;
 use crate::lead::admission::Priority;
 use crate::lead::confirmation::Item;
 use crate::lead::pending::Origin;
+use crate::refusals::BUSY;
 use crate::replica::Replica;
 
 impl Lead {
@@ -33,7 +34,11 @@ impl Lead {
         key: Key,
     ) -> Result<(), Refusal> {
         match replica.machine.fresh_claim(&resource, &key) {
-            Some(_) => self.join(replica, Item::Claim { conn, id, resource, key }),
+            Some(_) if self.rounds.len() >= replica.config.in_hand_max => Err(BUSY),
+            Some(_) => {
+                self.rounds.join(Item::Claim { conn, id, resource, key });
+                Ok(())
+            }
             None => self.propose_claim(replica, conn, id, resource, key),
         }
     }

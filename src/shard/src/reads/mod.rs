@@ -1,16 +1,19 @@
 //! Reads: how each is admitted by the consistency it asks for. See `docs/internals/reads.md`.
 
 pub(crate) mod follower;
+pub(crate) mod queue;
+#[cfg(test)]
+mod samples;
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
-use palisade_raft::{NotLeader, ReadAnswer};
+use palisade_raft::{AskId, NotLeader, ReadAnswer, RoundId};
 use palisade_types::reply::Consistency;
 use palisade_types::{Mutant, NodeId, Refusal, Time};
 
+use self::queue::Via;
 use crate::action::Actions;
-use crate::lead::Lead;
-use crate::lead::confirmation::Item;
 use crate::refusals::{BUSY, bad};
 use crate::replica::queries::Read;
 use crate::shard::Shard;
@@ -32,38 +35,83 @@ impl Shard {
         if self.replica.shows_nothing() {
             return Err(Refusal::NotLeader { leader: self.leader() });
         }
-        match (consistency, &mut self.lead) {
-            (Consistency::Stale, _) => {
-                self.replica.counters.stale_reads += 1;
-                self.replica.answer_read(now, Consistency::Stale, &read, out);
-                Ok(())
-            }
-            (Consistency::Lease, Some(lead)) if self.replica.config.lease_reads => {
-                lead.join_leases(&self.replica, read)
-            }
-            (_, Some(lead)) => lead.join(&self.replica, Item::Read(read)),
-            (_, None) => self.join_remote(now, read),
+        if consistency == Consistency::Stale {
+            self.replica.counters.stale_reads += 1;
+            self.replica.answer_read(now, consistency, &read, out);
+            return Ok(());
         }
-    }
-
-    /// A read for which the leader is to be asked.
-    fn join_remote(&mut self, now: Time, read: Read) -> Result<(), Refusal> {
-        if self.leader().is_none() {
-            return Err(Refusal::NotLeader { leader: None });
-        }
-        if self.follower_reads.len() >= self.replica.config.in_hand_max {
+        let without_index = match &self.lead {
+            Some(lead) => lead.rounds.len() + lead.lease_reads.len(),
+            None if self.leader().is_some() => self.follower_reads.len(),
+            None => return Err(Refusal::NotLeader { leader: None }),
+        };
+        let config = &self.replica.config;
+        if without_index + self.reads.len() >= config.in_hand_max {
             return Err(BUSY);
         }
-        match self.replica.config.mutants.has(Mutant::FollowerReadsOwnCommit) {
-            true => self.follower_reads.join_unasked(read, now, self.replica.raft.commit()),
-            false => self.follower_reads.join(read, now),
+        match &mut self.lead {
+            Some(lead) if consistency == Consistency::Lease && config.lease_reads => {
+                lead.lease_reads.push(read)
+            }
+            Some(lead) => lead.rounds.join_reads([read]),
+            None if config.mutants.has(Mutant::FollowerReadsOwnCommit) => {
+                self.reads.push(self.replica.raft.commit(), Via::Leader, alloc::vec![read]);
+            }
+            None => self.follower_reads.join(read),
         }
         Ok(())
     }
 
+    /// Raft has news of rounds: one is confirmed, or followers ask for a read index.
+    pub(crate) fn on_rounds(&mut self, confirmed: Option<RoundId>, questions: Vec<(NodeId, AskId)>) {
+        let Some(lead) = &mut self.lead else { return };
+        if let Some(round) = confirmed.and_then(|id| lead.rounds.confirmed(id)) {
+            self.reads.push(round.read_index, Via::Round, round.reads);
+            for (node, ask) in round.asks {
+                self.replica.raft.answer_read_index(node, ask, round.read_index);
+            }
+        }
+        questions.into_iter().for_each(|(node, ask)| lead.rounds.ask(node, ask));
+    }
+
+    /// The node that was asked for a read index has answered. It names none if it does not lead.
+    pub(crate) fn on_read_answer(&mut self, answer: ReadAnswer, out: &mut Actions) {
+        let reads = self.follower_reads.answered(answer.ask);
+        match answer.index {
+            Some(index) => self.reads.push(index, Via::Leader, reads),
+            None => reads.iter().for_each(|read| read.redirect(None, out)),
+        }
+    }
+
+    /// Answers the reads whose index is applied, as many as a turn may.
+    pub(crate) fn serve_reads(&mut self, now: Time, out: &mut Actions) {
+        while let Some((via, read)) = self.reads.pop(self.replica.applied) {
+            self.replica.counters.lease_reads += u64::from(via == Via::Lease);
+            self.replica.counters.follower_reads += u64::from(via == Via::Leader);
+            let consistency = if via == Via::Lease { Consistency::Lease } else { Consistency::Linearizable };
+            self.replica.answer_read(now, consistency, &read, out);
+        }
+    }
+
+    /// Sends the reads to the leader that have waited here for too long.
+    pub(crate) fn give_up_reads(&mut self, now: Time, out: &mut Actions) {
+        let (leader, patience) = (self.leader(), self.read_patience());
+        let overdue =
+            [self.reads.take_overdue(now, patience), self.follower_reads.take_overdue(now, patience)];
+        overdue.iter().flatten().for_each(|read| read.redirect(leader, out));
+    }
+
+    /// When reads need a turn if nothing happens before.
+    pub(crate) fn next_read_deadline(&self) -> Time {
+        if self.reads.is_ready(self.replica.applied) {
+            return self.replica.seen;
+        }
+        self.reads.next(self.read_patience()).min(self.follower_reads.next(self.read_patience()))
+    }
+
     /// How long a read waits here for the leader and for this node to catch up, before it is sent to
     /// the leader: a leader that is silent for so long is taken for dead anyway.
-    pub(crate) fn read_patience(&self) -> Duration {
+    fn read_patience(&self) -> Duration {
         self.replica.config.raft.election_min
     }
 
@@ -78,36 +126,16 @@ impl Shard {
             // Elected a moment ago: they join its rounds when this shard has read that.
             Err(NotLeader { leader }) if leader == Some(self.replica.config.node) => {}
             Err(NotLeader { leader }) => {
-                self.follower_reads.take_unanswered().iter().for_each(|read| read.redirect(leader, out));
+                self.follower_reads.take_all().iter().for_each(|read| read.redirect(leader, out));
             }
         }
-    }
-
-    pub(crate) fn on_read_answer(&mut self, answer: ReadAnswer, out: &mut Actions) {
-        self.follower_reads.answered(answer).iter().for_each(|read| read.redirect(None, out));
     }
 
     /// This node follows another leader, or none: with none there is nobody to ask.
     pub(crate) fn follow_reads(&mut self, leader: Option<NodeId>, out: &mut Actions) {
         match leader {
             Some(_) => self.follower_reads.ask_again(),
-            None => self.follower_reads.take_unanswered().iter().for_each(|read| read.redirect(None, out)),
-        }
-    }
-
-    /// Answers the reads whose index is applied.
-    pub(crate) fn serve_remote(&mut self, now: Time, out: &mut Actions) {
-        for read in self.follower_reads.take_applied(self.replica.applied) {
-            self.replica.counters.follower_reads += 1;
-            self.replica.answer_read(now, Consistency::Linearizable, &read, out);
-        }
-    }
-
-    /// Sends those on that have waited for too long.
-    pub(crate) fn give_up_reads(&mut self, now: Time, out: &mut Actions) {
-        let leader = self.leader();
-        for read in self.follower_reads.take_overdue(now, self.read_patience()) {
-            read.redirect(leader, out);
+            None => self.follower_reads.take_all().iter().for_each(|read| read.redirect(None, out)),
         }
     }
 
@@ -118,14 +146,21 @@ impl Shard {
 
     /// Whether reads by lease have arrived in this turn.
     pub fn has_lease_reads(&self) -> bool {
-        self.lead.as_ref().is_some_and(Lead::has_lease_reads)
+        self.lead.as_ref().is_some_and(|lead| !lead.lease_reads.is_empty())
     }
 
     /// Answers the reads by lease that have arrived, if the lease holds at `at`, which was read from the
     /// clock of leases after the last of them arrived. If it does not, they wait for a round like others.
+    ///
+    /// With a time read before a read arrived, a pause between the two would let an old leader answer a new question.
     pub fn serve_leases(&mut self, now: Time, at: Time, out: &mut Actions) {
-        if let Some(lead) = &mut self.lead {
-            lead.serve_leases(&mut self.replica, now, at, out);
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.lease_reads.is_empty()) else { return };
+        let reads = core::mem::take(&mut lead.lease_reads);
+        if lead.is_serving() && self.replica.raft.holds_lease(at) {
+            self.reads.push(self.replica.raft.commit(), Via::Lease, reads);
+            self.serve_reads(now, out);
+        } else {
+            lead.rounds.join_reads(reads);
         }
     }
 }

@@ -19,6 +19,7 @@ pub(crate) struct Read {
     pub(crate) id: RequestId,
     /// What.
     pub(crate) query: Query,
+    pub(crate) arrived: Time,
 }
 
 impl Read {

@@ -2,7 +2,7 @@
 //! is finished, and what the shard asks for is carried out. One task, bounded turns, one place where
 //! it sleeps: an epoll set of all sockets and the log's ring. The executor's own rings, which make
 //! files and carry messages of other threads, get their turn now and then; to turn them at every
-//! wake cost more than the work of a block (RESULTS.md).
+//! wake cost more than the work of a block (docs/benchmarks.md).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

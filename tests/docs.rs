@@ -295,7 +295,7 @@ fn every_call_that_the_page_of_the_client_names_is_there() {
 
 #[test]
 fn every_answer_of_the_gate_is_explained() {
-    let page = read("docs/fencing.md");
+    let page = read("docs/gate.md");
     let code = read("net/gate/src/answers.rs");
     let errors: Vec<&str> =
         code.split("answer(StatusCode::").skip(1).filter_map(|call| call.split('"').nth(1)).collect();

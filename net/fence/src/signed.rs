@@ -67,7 +67,7 @@ pub struct Unverified {
 pub struct NoKeys;
 
 /// Tells fences of one cluster from all others, by its public keys. While the cluster's key is replaced it has two: see
-/// `net/fence/FENCING.md`.
+/// `docs/security.md`.
 #[derive(Clone, Debug)]
 pub struct Verifier {
     cluster: ClusterIdentity,

@@ -82,11 +82,16 @@ fn the_readme_and_the_pages_are_short_and_so_are_their_lines() {
 }
 
 #[test]
-fn the_readme_lists_every_page() {
-    let readme = read("README.md");
+fn every_page_is_in_a_table_of_contents() {
+    let (readme, development) = (read("README.md"), read("docs/development.md"));
     for page in manual() {
-        let link = page.strip_prefix(root()).expect("below the root").display().to_string();
-        assert!(readme.contains(&format!("]({link}) |")), "{link}");
+        let page = page.strip_prefix(root().join("docs")).expect("below docs/");
+        let link = page.display();
+        if page.starts_with("internals") {
+            assert!(development.contains(&format!("]({link}) |")), "docs/development.md lacks {link}");
+        } else {
+            assert!(readme.contains(&format!("](docs/{link}) |")), "README.md lacks {link}");
+        }
     }
 }
 

@@ -6,12 +6,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use palisade::config;
-use palisade_types::NodeId;
 use palisade_types::limits::ClusterLimits;
+use palisade_types::{Mutant, NodeId};
 
-/// The most lines of the README, and of a page below docs/.
+/// The most lines of the README, and of any other Markdown file.
 const README_LINES_MAX: usize = 110;
 const PAGE_LINES_MAX: usize = 250;
+/// References that are searched rather than read, and so may be longer.
+const LONG_PAGES: [&str; 2] = ["net/PROTOCOL.md", "docs/benchmarks.md"];
 /// The most characters of a line of prose.
 const LINE_CHARS_MAX: usize = 120;
 
@@ -29,6 +31,14 @@ fn manual() -> Vec<PathBuf> {
     let mut pages = Vec::new();
     markdown(&root().join("docs"), &mut pages);
     assert!(pages.len() >= 12, "{pages:?}");
+    pages
+}
+
+/// Every Markdown file of the repository.
+fn all_pages() -> Vec<PathBuf> {
+    let mut pages = Vec::new();
+    markdown(&root(), &mut pages);
+    assert!(pages.len() > manual().len(), "{pages:?}");
     pages
 }
 
@@ -65,12 +75,10 @@ fn prose(text: &str) -> Vec<(usize, &str)> {
 #[test]
 fn the_readme_and_the_pages_are_short_and_so_are_their_lines() {
     let mut wrong = Vec::new();
-    let mut pages = manual();
-    pages.push(root().join("README.md"));
-    for page in pages {
+    for page in all_pages() {
         let text = read(&page);
-        let most = if page.ends_with("README.md") { README_LINES_MAX } else { PAGE_LINES_MAX };
-        if text.lines().count() > most {
+        let most = if page == root().join("README.md") { README_LINES_MAX } else { PAGE_LINES_MAX };
+        if text.lines().count() > most && !LONG_PAGES.iter().any(|long| page.ends_with(long)) {
             wrong.push(format!("{}: more than {most} lines", page.display()));
         }
         let is_long = |line: &str| !line.starts_with('|') && line.chars().count() > LINE_CHARS_MAX;
@@ -79,6 +87,22 @@ fn the_readme_and_the_pages_are_short_and_so_are_their_lines() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn no_page_cites_a_design_that_is_not_in_the_repository() {
+    let citing: Vec<_> = all_pages().into_iter().filter(|page| read(page).contains("DESIGN")).collect();
+    assert!(citing.is_empty(), "{citing:#?}");
+}
+
+#[test]
+fn every_mutant_has_its_row_with_number_and_name() {
+    let page = read("tests/MUTANTS.md");
+    for mutant in Mutant::ALL {
+        let name = format!(" | `{mutant:?}` |");
+        let row = page.lines().find_map(|line| line.strip_prefix("| ")?.split_once(name.as_str()));
+        assert_eq!(row.and_then(|(number, _)| Mutant::parse(number)), Some(mutant));
+    }
 }
 
 #[test]
@@ -111,10 +135,8 @@ fn links(text: &str) -> Vec<String> {
 
 #[test]
 fn every_link_leads_to_a_file_and_a_heading() {
-    let mut files = Vec::new();
-    markdown(&root(), &mut files);
     let (mut wrong, mut followed) = (Vec::new(), 0);
-    for file in files {
+    for file in all_pages() {
         for link in links(&read(&file)) {
             if link.contains("://") {
                 continue;

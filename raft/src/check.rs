@@ -29,7 +29,7 @@ impl Raft {
         self.check_snapshots();
         assert!(last.term <= self.term, "no block is of a later term");
         self.ledger.check(last.index);
-        self.mail.check(&self.ledger);
+        self.outbox.check(&self.ledger);
         assert!(self.next_deadline() < Time::FAR, "something is always due some day");
         match &self.state {
             State::Follower(f) => {
@@ -41,7 +41,7 @@ impl Raft {
             }
             State::PreCandidate(_) => {
                 assert!(self.leader.is_none(), "who stands knows no leader");
-                assert!(self.asking.is_empty(), "who stands has nobody to ask");
+                assert!(self.follower_reads.is_empty(), "who stands has nobody to ask");
             }
             State::Candidate(c) => {
                 assert!(self.leader.is_none(), "who stands knows no leader");

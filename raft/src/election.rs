@@ -55,7 +55,7 @@ impl Raft {
     fn start_pre_vote(&mut self) {
         self.draw_election_at();
         self.leader = None;
-        self.asking.clear();
+        self.follower_reads.clear();
         self.state = State::PreCandidate(self.candidacy());
         self.note_answer(self.config.id, true);
         self.ask_for_votes();
@@ -95,7 +95,7 @@ impl Raft {
         let leaving = candidacy.invited.filter(|leader| !self.is_voter(*leader));
         for voter in self.membership.voters().into_iter().chain(leaving) {
             if voter != self.config.id && candidacy.answers.get(&voter) != Some(&true) {
-                self.mail.post(&self.ledger, voter, message.clone());
+                self.outbox.send_when_term_durable(&self.ledger, voter, message.clone());
             }
         }
     }
@@ -178,7 +178,7 @@ impl Raft {
             && self.is_as_new(m.last_term, m.last_index)
             && self.may_vote_for(m.last_term, m.last_index);
         let reply = PreVoteReply { term: self.term, asked: m.term, granted };
-        self.mail.post(&self.ledger, from, Message::PreVoteReply(reply));
+        self.outbox.send_when_term_durable(&self.ledger, from, Message::PreVoteReply(reply));
     }
 
     pub(crate) fn on_pre_vote_reply(&mut self, from: NodeId, m: PreVoteReply) {
@@ -213,7 +213,7 @@ impl Raft {
             self.draw_election_at();
         }
         let reply = VoteReply { term: self.term, granted };
-        self.mail.post(&self.ledger, from, Message::VoteReply(reply));
+        self.outbox.send_when_term_durable(&self.ledger, from, Message::VoteReply(reply));
     }
 
     pub(crate) fn on_vote_reply(&mut self, from: NodeId, m: VoteReply) {

@@ -193,7 +193,7 @@ impl Raft {
         f.claimed = durable;
         let result = AppendResult::Accepted { verified: f.verified, durable };
         let reply = AppendReply { term: self.term, round: f.round, full: self.full, result };
-        self.post_append_reply(leader, reply);
+        self.send_append_reply(leader, reply);
     }
 
     /// The disk has caught up: says so without being asked, or an idle cluster would never hear it.
@@ -215,6 +215,6 @@ impl Raft {
         let result =
             AppendResult::Rejected { prev_index: m.prev_index, hint_index: hint.index, hint_term: hint.term };
         let reply = AppendReply { term: self.term, round, full: self.full, result };
-        self.post_append_reply(from, reply);
+        self.send_append_reply(from, reply);
     }
 }

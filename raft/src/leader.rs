@@ -44,7 +44,7 @@ impl Raft {
         assert_eq!(self.vote, Some(self.config.id), "a leader voted for itself");
         let peers = self.peers();
         let heartbeat_at = self.now + self.config.heartbeat;
-        self.asking.clear();
+        self.follower_reads.clear();
         self.state = State::Leader(Leadership {
             peers,
             heartbeat_at,
@@ -102,9 +102,11 @@ impl Raft {
         lead.heartbeat_at.min(lead.tell_at).min(self.quorum_deadline()).min(stall).min(given_up)
     }
 
-    /// When the leader steps down unless more voters are heard from: a quorum, itself included,
-    /// was last in contact one long election timeout before. Who is in repair is in contact too: it gives no other a
-    /// vote that this leader's log does not deserve, and needs a leader to become whole.
+    /// When the leader steps down unless it hears from more voters: `election_max` after a quorum, itself
+    /// included, was last in contact.
+    ///
+    /// A follower in repair counts as contact. It votes for nobody, or only for a log that covers what it may
+    /// have lost, and it needs a leader to be repaired.
     fn quorum_deadline(&self) -> Time {
         let State::Leader(lead) = &self.state else { return Time::FAR };
         let contact = self.membership.reached(|v| lead.peers.get(&v).map_or(self.now, |p| p.contact));
@@ -129,7 +131,7 @@ impl Raft {
         let commit = self.commit;
         let State::Leader(lead) = &mut self.state else { return };
         lead.tell_at = Time::FAR;
-        let untold = |progress: &Progress| progress.told < commit && progress.next.prev() >= commit;
+        let untold = |progress: &Progress| progress.commit_sent < commit && progress.next.prev() >= commit;
         let peers: Vec<NodeId> = lead.peers.iter().filter(|(_, p)| untold(p)).map(|(&id, _)| id).collect();
         for peer in peers {
             self.send_append(peer, false);
@@ -193,8 +195,8 @@ impl Raft {
             progress.on_sent(proved, bytes);
         }
         let commit = self.commit.min(proved);
-        progress.told = progress.told.max(commit);
-        if lead.tell_at != Time::FAR && lead.peers.values().all(|p| p.told >= self.commit) {
+        progress.commit_sent = progress.commit_sent.max(commit);
+        if lead.tell_at != Time::FAR && lead.peers.values().all(|p| p.commit_sent >= self.commit) {
             lead.tell_at = Time::FAR;
         }
         let append = Append {
@@ -205,7 +207,7 @@ impl Raft {
             round: lead.rounds.started(),
             blocks,
         };
-        self.mail.post(&self.ledger, peer, Message::Append(append));
+        self.outbox.send_when_term_durable(&self.ledger, peer, Message::Append(append));
     }
 
     pub(crate) fn on_append_reply(&mut self, from: NodeId, m: AppendReply) {
@@ -215,7 +217,7 @@ impl Raft {
         if let State::Leader(lead) = &mut self.state
             && let Some(progress) = lead.peers.get_mut(&from)
         {
-            progress.mending = None;
+            progress.repair = None;
         }
         self.take_append_reply(from, m);
     }

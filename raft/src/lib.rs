@@ -45,29 +45,29 @@
 
 extern crate alloc;
 
-mod asking;
 mod change;
 mod check;
 mod config;
 mod contradiction;
+mod disk_full;
 mod election;
 mod follower;
+mod follower_reads;
 mod leader;
 mod lease;
 mod ledger;
 mod log;
-mod mail;
 mod membership;
 mod message;
 mod node;
+mod outbox;
 mod progress;
 mod ready;
-mod receiving;
 mod repair;
-mod room;
 mod rounds;
-mod sending;
 mod snapshot;
+mod snapshot_receive;
+mod snapshot_send;
 mod transfer;
 
 pub use change::ChangeError;

@@ -30,11 +30,11 @@ pub enum Message {
     SnapshotReply(SnapshotReply),
     /// "Stand at once, in my place." (thesis, section 3.10)
     TimeoutNow(TimeoutNow),
-    /// The answer to [`Message::Append`] of a node in repair: it counts for nothing.
+    /// The append reply of a node in repair. It counts for no commit and no round.
     Mending(Mending),
-    /// "You hold again all that your word was needed for."
+    /// The repair target: "Your repair ends once your disk holds my log up to this index."
     Mended(Mended),
-    /// "I may have lost this. Do you have it?"
+    /// The lost-tail query: "I may have lost a tail that ended here. Does your log reach that far?"
     Doubt(Doubt),
     /// The answer.
     DoubtReply(DoubtReply),
@@ -220,7 +220,7 @@ pub struct Mending {
     pub reply: AppendReply,
 }
 
-/// A leader says what ends a repair.
+/// The repair target: the leader names the index at which a repair ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mended {
     /// The leader's term.
@@ -231,7 +231,7 @@ pub struct Mended {
     pub index: LogIndex,
 }
 
-/// Asks a voter whether its log reaches a place. Changes nobody's term.
+/// The lost-tail query: asks a voter whether its log reaches a term and index. Changes nobody's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubt {
     /// Which start of the sender asks.
@@ -242,7 +242,7 @@ pub struct Doubt {
     pub index: LogIndex,
 }
 
-/// Answers [`Doubt`]. A node in repair gives no answer.
+/// Answers [`Doubt`]. A node that may have lost anything ([`crate::InDoubt::Everything`]) does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DoubtReply {
     /// The start of the node that asked.

@@ -9,23 +9,23 @@ use palisade_types::{
     Block, BlockBuilder, Edge, HardState, LogIndex, Members, Mutant, NodeId, Rng, SnapshotId, Term, Time,
 };
 
-use crate::asking::Asking;
 use crate::change::Changes;
 use crate::config::{Config, ConfigError};
 use crate::contradiction::Contradiction;
 use crate::follower::Following;
+use crate::follower_reads::FollowerReads;
 use crate::leader::Leadership;
 use crate::ledger::Ledger;
 use crate::log::Log;
-use crate::mail::Mail;
 use crate::membership::Membership;
 use crate::message::Message;
+use crate::outbox::Outbox;
 use crate::ready::{
     ChunkReceived, ChunkWanted, NotLeader, PeerStatus, Persist, PersistNumber, ProposeError, Ready, Role,
     RoleChange, RoundId, Status,
 };
-use crate::receiving::Receiving;
 use crate::repair::{InDoubt, Repair};
+use crate::snapshot_receive::Receiving;
 
 /// What a node finds on its disk at start.
 #[derive(Clone, Debug, Default)]
@@ -88,7 +88,7 @@ pub struct Raft {
     pub(crate) heard_at: Option<Time>,
     pub(crate) log: Log,
     pub(crate) ledger: Ledger,
-    pub(crate) mail: Mail,
+    pub(crate) outbox: Outbox,
     pub(crate) commit: LogIndex,
     /// Up to here the log was known to be committed before this start.
     pub(crate) floor: LogIndex,
@@ -96,7 +96,7 @@ pub struct Raft {
     pub(crate) delivered: LogIndex,
     /// A round confirmed and not yet handed out.
     pub(crate) confirmed: Option<RoundId>,
-    pub(crate) asking: Asking,
+    pub(crate) follower_reads: FollowerReads,
     /// The newest snapshot that is durable here.
     pub(crate) snapshot: Option<SnapshotId>,
     /// The log was cut as far as could be up to here.
@@ -112,7 +112,8 @@ pub struct Raft {
     pub(crate) repair: Option<Repair>,
     /// The disk is full.
     pub(crate) full: bool,
-    told: RoleChange,
+    /// The role, term and leader that the driver last got in a [`Ready`].
+    reported_role: RoleChange,
 }
 
 impl Raft {
@@ -153,7 +154,7 @@ impl Raft {
             stands_first: false,
             heard_at: None,
             ledger: Ledger::new(last.index, config.mutants.has(Mutant::StaleSyncCounts)),
-            mail: Mail::new(config.mutants.has(Mutant::VoteBeforeDurable)),
+            outbox: Outbox::new(config.mutants.has(Mutant::VoteBeforeDurable)),
             log,
             commit: applied.index,
             // What a replica in repair has lost it cannot cut off.
@@ -161,7 +162,7 @@ impl Raft {
             contradiction: None,
             delivered: applied.index,
             confirmed: None,
-            asking: Asking::default(),
+            follower_reads: FollowerReads::default(),
             snapshot: restored.snapshot,
             compacted: restored.base.index,
             receiving: None,
@@ -171,7 +172,7 @@ impl Raft {
             chunks_received: Vec::new(),
             repair: restored.in_doubt.map(|in_doubt| Repair::new(in_doubt, now)),
             full: false,
-            told: RoleChange { role: Role::Follower, term, leader: None },
+            reported_role: RoleChange { role: Role::Follower, term, leader: None },
             config,
         };
         if last.term > term {
@@ -273,7 +274,7 @@ impl Raft {
     pub fn on_persisted(&mut self, now: Time, number: PersistNumber) {
         self.advance(now);
         self.ledger.on_durable(number);
-        self.mail.release(&self.ledger);
+        self.outbox.release(&self.ledger);
         self.compact();
         match self.state {
             State::Follower(_) => self.acknowledge_again(),
@@ -295,14 +296,14 @@ impl Raft {
 
     /// Whether [`Raft::take_urgent`] has anything to give.
     pub fn has_urgent(&self) -> bool {
-        !self.mail.is_empty()
+        !self.outbox.is_empty()
             || self.confirmed.is_some()
-            || !self.asking.is_empty()
+            || !self.follower_reads.is_empty()
             || self.install_state.is_some()
             || !self.chunks_wanted.is_empty()
             || !self.chunks_received.is_empty()
             || self.repair.as_ref().is_some_and(|r| r.tell)
-            || self.told != self.standing()
+            || self.reported_role != self.current_role()
             || self.must_persist()
     }
 
@@ -322,25 +323,25 @@ impl Raft {
     /// applying them can go on while disks and networks work. Only before a change of role they come
     /// along, so that a leader that steps down has given the answers it could.
     pub fn take_urgent(&mut self) -> Ready {
-        if self.told != self.standing() {
+        if self.reported_role != self.current_role() {
             return self.take_ready();
         }
         self.take_others()
     }
 
     fn take_others(&mut self) -> Ready {
-        let standing = self.standing();
-        let role_change = (self.told != standing).then_some(standing);
-        self.told = standing;
+        let current = self.current_role();
+        let role_change = (self.reported_role != current).then_some(current);
+        self.reported_role = current;
         let persist = self.must_persist().then(|| self.submit());
         Ready {
-            messages: self.mail.take(),
+            messages: self.outbox.take(),
             persist,
             install: take(&mut self.install_state),
             committed: Vec::new(),
             confirmed: take(&mut self.confirmed),
-            questions: take(&mut self.asking.questions),
-            read_answer: take(&mut self.asking.answer),
+            questions: take(&mut self.follower_reads.questions),
+            read_answer: take(&mut self.follower_reads.answer),
             role_change,
             chunks_wanted: take(&mut self.chunks_wanted),
             chunks_received: take(&mut self.chunks_received),
@@ -394,7 +395,7 @@ impl Raft {
                     match_index: p.match_index,
                     next: p.next,
                     state: p.state,
-                    in_repair: p.mending.is_some(),
+                    in_repair: p.repair.is_some(),
                     begun_anew: p.begun_anew,
                     answers: self.now < p.contact + patience,
                 })
@@ -433,7 +434,7 @@ impl Raft {
         }
     }
 
-    fn standing(&self) -> RoleChange {
+    fn current_role(&self) -> RoleChange {
         RoleChange { role: self.role(), term: self.term, leader: self.leader }
     }
 
@@ -442,8 +443,8 @@ impl Raft {
         assert!(term >= self.term, "terms never go back");
         assert!(term > self.term || self.vote.is_none() || self.vote == vote, "one vote a term");
         if term > self.term {
-            self.mail.drop_held();
-            self.asking.clear();
+            self.outbox.drop_waiting();
+            self.follower_reads.clear();
             self.leader = None;
             self.heard_at = None;
             self.chunks_wanted.clear();
@@ -469,7 +470,7 @@ impl Raft {
         assert!(matches!(self.state, State::Leader(_)), "only a leader steps down");
         self.leader = None;
         self.confirmed = None;
-        self.asking.clear();
+        self.follower_reads.clear();
         self.chunks_wanted.clear();
         self.state = State::Follower(Following::default());
         self.draw_election_at();

@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 
 use palisade_types::{LogIndex, SnapshotId, Time};
 
-use crate::repair::MendingPeer;
+use crate::repair::PeerRepair;
 
 /// How a follower is being sent to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub(crate) struct Progress {
     /// The newest round the follower has echoed.
     pub(crate) round: u64,
     /// The highest commit index it has been sent in this term.
-    pub(crate) told: LogIndex,
+    pub(crate) commit_sent: LogIndex,
     /// When it last answered in this term.
     pub(crate) contact: Time,
     /// Last index and bytes of each unacknowledged message with blocks, oldest first.
@@ -79,8 +79,8 @@ pub(crate) struct Progress {
     pub(crate) sending: Option<Sending>,
     /// Its disk is full.
     pub(crate) full: bool,
-    /// It is in repair: nothing it says counts.
-    pub(crate) mending: Option<MendingPeer>,
+    /// Set while the follower is in repair: its answers count for no commit and no round.
+    pub(crate) repair: Option<PeerRepair>,
     /// How often it was found in repair in this term: what it had acknowledged before is forgotten then.
     pub(crate) begun_anew: u32,
 }
@@ -93,25 +93,25 @@ impl Progress {
             next: last.next(),
             state: ProgressState::Probe { paused: false },
             round: 0,
-            told: LogIndex(0),
+            commit_sent: LogIndex(0),
             contact: now,
             inflight: VecDeque::new(),
             inflight_bytes: 0,
             sending: None,
             full: false,
-            mending: None,
+            repair: None,
             begun_anew: 0,
         }
     }
 
     /// Up to here its disk counts for a commit.
     pub(crate) fn counted_index(&self) -> LogIndex {
-        if self.mending.is_some() { LogIndex(0) } else { self.match_index }
+        if self.repair.is_some() { LogIndex(0) } else { self.match_index }
     }
 
     /// The newest round it has confirmed.
     pub(crate) fn counted_round(&self) -> u64 {
-        if self.mending.is_some() { 0 } else { self.round }
+        if self.repair.is_some() { 0 } else { self.round }
     }
 
     /// Whether another message with blocks may be sent.

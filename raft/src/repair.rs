@@ -52,7 +52,7 @@ pub(crate) struct Repair {
 
 /// A leader's view of a follower in repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MendingPeer {
+pub(crate) struct PeerRepair {
     /// Which start of it.
     start: u64,
     /// The end of the leader's log when it first heard of the repair in this start.
@@ -106,13 +106,13 @@ impl Raft {
     }
 
     /// Sends an answer to a leader, marked if it does not count.
-    pub(crate) fn post_append_reply(&mut self, to: NodeId, reply: AppendReply) {
+    pub(crate) fn send_append_reply(&mut self, to: NodeId, reply: AppendReply) {
         let counts = self.repair.is_none() || self.config.mutants.has(Mutant::AckCountsInRepair);
         let message = match counts {
             true => Message::AppendReply(reply),
             false => Message::Mending(Mending { start: self.config.boot, reply }),
         };
-        self.mail.post(&self.ledger, to, message);
+        self.outbox.send_when_term_durable(&self.ledger, to, message);
     }
 
     /// When others are asked about a tail in doubt.
@@ -138,7 +138,7 @@ impl Raft {
             return self.end_repair();
         }
         for node in witnesses {
-            self.mail.post(&self.ledger, node, message.clone());
+            self.outbox.send_when_term_durable(&self.ledger, node, message.clone());
         }
     }
 
@@ -158,7 +158,11 @@ impl Raft {
         }
         let own = self.log.last();
         let holds = (own.term, own.index) >= (m.term, m.index);
-        self.mail.post(&self.ledger, from, Message::DoubtReply(DoubtReply { start: m.start, holds }));
+        self.outbox.send_when_term_durable(
+            &self.ledger,
+            from,
+            Message::DoubtReply(DoubtReply { start: m.start, holds }),
+        );
     }
 
     pub(crate) fn on_doubt_reply(&mut self, from: NodeId, m: DoubtReply) {
@@ -200,20 +204,20 @@ impl Raft {
         let (last, now) = (self.log.last().index, self.now);
         let State::Leader(lead) = &mut self.state else { return };
         let Some(progress) = lead.peers.get_mut(&from) else { return };
-        if progress.mending.is_none_or(|p| p.start != m.start) {
+        if progress.repair.is_none_or(|p| p.start != m.start) {
             let begun_anew = progress.begun_anew + 1;
             *progress = Progress::new(last, now);
             progress.begun_anew = begun_anew;
-            progress.mending = Some(MendingPeer { start: m.start, upto: last });
+            progress.repair = Some(PeerRepair { start: m.start, upto: last });
             self.chunks_wanted.retain(|w| w.to != from);
         }
         self.take_append_reply(from, m.reply);
         let State::Leader(lead) = &self.state else { return };
         let Some(progress) = lead.peers.get(&from) else { return };
-        let Some(MendingPeer { start, upto }) = progress.mending else { return };
+        let Some(PeerRepair { start, upto }) = progress.repair else { return };
         if progress.match_index >= upto {
             let message = Message::Mended(Mended { term: self.term, start, index: upto });
-            self.mail.post(&self.ledger, from, message);
+            self.outbox.send_when_term_durable(&self.ledger, from, message);
         }
     }
 

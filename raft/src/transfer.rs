@@ -141,7 +141,7 @@ impl Raft {
             return;
         };
         let message = Message::TimeoutNow(TimeoutNow { term: self.term, last_index });
-        self.mail.post(&self.ledger, to, message);
+        self.outbox.send_when_term_durable(&self.ledger, to, message);
     }
 
     /// Gives a hand-over up that takes too long: proposals are taken again.

@@ -28,7 +28,7 @@ use crate::segment::{DATA_START, Opening, SegmentHeader, segment_file};
 use crate::slots::Slots;
 use crate::snapshots::{Removal, Snapshots};
 
-mod behind;
+mod snapshot_api;
 
 /// How long after the last batch an idle log writes the seal that proves it durable.
 const SEAL_AFTER: Duration = Duration::from_millis(10);

@@ -1,4 +1,4 @@
-//! Snapshots as the log's caller sees them, and what they let go of the log.
+//! The snapshot half of `Wal`: write, read and install snapshots, and delete the segments they cover.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

@@ -1,6 +1,6 @@
-//! Room on the voters' disks. A follower says in each answer to an Append whether its disk is full, so the leader knows
-//! whether a quorum can take in more than is frugal, and who could lead in its place. Nothing here decides what is
-//! committed, and nothing is refused: whoever proposes is to heed it.
+//! Full disks among the voters. A follower says in each answer to an Append whether its disk is full. So the
+//! leader knows whether a quorum has space left, and which follower could lead in its place. Nothing here
+//! decides a commit or refuses a proposal: the driver must ask before it proposes.
 
 use palisade_types::NodeId;
 
@@ -32,7 +32,7 @@ impl Raft {
     pub fn voter_with_room(&self) -> Option<NodeId> {
         let State::Leader(lead) = &self.state else { return None };
         let keeps_up = |peer: &Progress| {
-            peer.state == ProgressState::Replicate && peer.mending.is_none() && self.is_present(peer)
+            peer.state == ProgressState::Replicate && peer.repair.is_none() && self.is_present(peer)
         };
         let able =
             lead.peers.iter().filter(|(node, peer)| !peer.full && keeps_up(peer) && self.is_voter(**node));

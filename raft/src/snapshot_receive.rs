@@ -106,7 +106,7 @@ impl Raft {
             _ => 0,
         };
         let reply = SnapshotReply { term: self.term, round, id, have };
-        self.mail.post(&self.ledger, to, Message::SnapshotReply(reply));
+        self.outbox.send_when_term_durable(&self.ledger, to, Message::SnapshotReply(reply));
     }
 
     /// The driver has written the chunks of this snapshot before number `have`. They need not be

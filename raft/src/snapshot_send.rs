@@ -58,7 +58,7 @@ impl Raft {
         let sending = lead.peers.get(&to).and_then(|p| p.sending.as_ref());
         if sending.is_some_and(|s| s.id == id && chunk < s.asked) {
             let message = Snapshot { term: self.term, round: lead.rounds.started(), id, chunk, data };
-            self.mail.post(&self.ledger, to, Message::Snapshot(message));
+            self.outbox.send_when_term_durable(&self.ledger, to, Message::Snapshot(message));
         }
     }
 

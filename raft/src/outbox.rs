@@ -1,4 +1,4 @@
-//! Outgoing messages, those that may leave and those that wait for the ledger.
+//! Outgoing messages. A message waits here until the term and vote it was made under are durable.
 
 use alloc::vec::Vec;
 use core::mem::{discriminant, take};
@@ -9,27 +9,27 @@ use crate::ledger::{HardVersion, Ledger};
 use crate::message::Message;
 
 #[derive(Debug)]
-struct Held {
+struct Waiting {
     version: HardVersion,
     to: NodeId,
     message: Message,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Mail {
+pub(crate) struct Outbox {
     out: Vec<(NodeId, Message)>,
-    held: Vec<Held>,
+    waiting_for_disk: Vec<Waiting>,
     /// Mutant `VoteBeforeDurable`: answers to votes do not wait.
     hasty_votes: bool,
 }
 
-impl Mail {
-    pub(crate) fn new(hasty_votes: bool) -> Mail {
-        Mail { out: Vec::new(), held: Vec::new(), hasty_votes }
+impl Outbox {
+    pub(crate) fn new(hasty_votes: bool) -> Outbox {
+        Outbox { out: Vec::new(), waiting_for_disk: Vec::new(), hasty_votes }
     }
 
     /// Sends a message once the hard state in memory is durable. A pre-vote depends on none.
-    pub(crate) fn post(&mut self, ledger: &Ledger, to: NodeId, message: Message) {
+    pub(crate) fn send_when_term_durable(&mut self, ledger: &Ledger, to: NodeId, message: Message) {
         let version = ledger.hard();
         let free = match message {
             Message::PreVote(_) => true,
@@ -42,27 +42,27 @@ impl Mail {
         }
         // What waits is superseded by the next of its kind, as if it had been lost: so no more
         // waits than one of each kind for each peer, however long the disk takes.
-        self.held.retain(|h| h.to != to || discriminant(&h.message) != discriminant(&message));
-        self.held.push(Held { version, to, message });
+        self.waiting_for_disk.retain(|w| w.to != to || discriminant(&w.message) != discriminant(&message));
+        self.waiting_for_disk.push(Waiting { version, to, message });
     }
 
-    /// Lets go what the ledger now covers.
+    /// Sends the waiting messages whose term and vote have become durable.
     pub(crate) fn release(&mut self, ledger: &Ledger) {
-        if self.held.is_empty() {
+        if self.waiting_for_disk.is_empty() {
             return;
         }
-        for held in take(&mut self.held) {
-            if ledger.is_hard_durable(held.version) {
-                self.out.push((held.to, held.message));
+        for waiting in take(&mut self.waiting_for_disk) {
+            if ledger.is_hard_durable(waiting.version) {
+                self.out.push((waiting.to, waiting.message));
             } else {
-                self.held.push(held);
+                self.waiting_for_disk.push(waiting);
             }
         }
     }
 
-    /// A new term began: what waits would speak of the old one.
-    pub(crate) fn drop_held(&mut self) {
-        self.held.clear();
+    /// Drops the waiting messages when a new term begins: they belong to the old one.
+    pub(crate) fn drop_waiting(&mut self) {
+        self.waiting_for_disk.clear();
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -75,6 +75,9 @@ impl Mail {
 
     /// Asserts that nothing waits for what has happened.
     pub(crate) fn check(&self, ledger: &Ledger) {
-        assert!(self.held.iter().all(|h| !ledger.is_hard_durable(h.version)), "a message waits in vain");
+        assert!(
+            self.waiting_for_disk.iter().all(|w| !ledger.is_hard_durable(w.version)),
+            "a message waits in vain"
+        );
     }
 }

@@ -10,7 +10,7 @@ use crate::ready::{NotLeader, ReadAnswer};
 
 /// Questions and answers that wait to be handed out, and the question that is open.
 #[derive(Debug, Default)]
-pub(crate) struct Asking {
+pub(crate) struct FollowerReads {
     /// Questions asked since the start.
     count: u64,
     /// The newest question, while it has no answer: no other answer is taken.
@@ -20,7 +20,7 @@ pub(crate) struct Asking {
     pub(crate) questions: alloc::vec::Vec<(NodeId, AskId)>,
 }
 
-impl Asking {
+impl FollowerReads {
     /// Term or role changed: what was asked and answered in the old one is void.
     pub(crate) fn clear(&mut self) {
         self.open = None;
@@ -45,12 +45,12 @@ impl Raft {
         self.now = self.now.max(now);
         let leader = self.leader.filter(|_| matches!(self.state, State::Follower(_)));
         let Some(leader) = leader else { return Err(NotLeader { leader: self.leader }) };
-        self.asking.count += 1;
-        let ask = AskId { boot: self.config.boot, count: self.asking.count };
-        self.asking.open = Some(ask);
-        self.asking.answer = None;
+        self.follower_reads.count += 1;
+        let ask = AskId { boot: self.config.boot, count: self.follower_reads.count };
+        self.follower_reads.open = Some(ask);
+        self.follower_reads.answer = None;
         let message = Message::ReadIndex(ReadIndex { term: self.term, ask });
-        self.mail.post(&self.ledger, leader, message);
+        self.outbox.send_when_term_durable(&self.ledger, leader, message);
         Ok(ask)
     }
 
@@ -65,7 +65,7 @@ impl Raft {
 
     fn post_read_index(&mut self, to: NodeId, ask: AskId, index: Option<LogIndex>) {
         let reply = ReadIndexReply { term: self.term, ask, index };
-        self.mail.post(&self.ledger, to, Message::ReadIndexReply(reply));
+        self.outbox.send_when_term_durable(&self.ledger, to, Message::ReadIndexReply(reply));
     }
 
     pub(crate) fn on_read_index(&mut self, from: NodeId, m: ReadIndex) {
@@ -76,16 +76,16 @@ impl Raft {
         // One that was asked before is late or repeated: whoever asked waits for the newer.
         if lead.asked.get(&from).is_none_or(|newest| *newest < m.ask) {
             lead.asked.insert(from, m.ask);
-            self.asking.questions.retain(|(node, _)| *node != from);
-            self.asking.questions.push((from, m.ask));
+            self.follower_reads.questions.retain(|(node, _)| *node != from);
+            self.follower_reads.questions.push((from, m.ask));
         }
     }
 
     pub(crate) fn on_read_index_reply(&mut self, from: NodeId, m: ReadIndexReply) {
         let is_leaders = m.term == self.term && self.leader == Some(from);
-        if is_leaders && self.asking.open == Some(m.ask) {
-            self.asking.open = None;
-            self.asking.answer = Some(ReadAnswer { ask: m.ask, index: m.index });
+        if is_leaders && self.follower_reads.open == Some(m.ask) {
+            self.follower_reads.open = None;
+            self.follower_reads.answer = Some(ReadAnswer { ask: m.ask, index: m.index });
         }
     }
 }

@@ -39,6 +39,8 @@ impl Machine {
             let outcome = record.tickets.outcome(ticket);
             return effects.push(Effect::Reply(Reply::Refused(Refusal::TicketFinished { ticket, outcome })));
         }
+        // An acquire's ticket may stay open, and then takes an entry of its own whatever its number. So one
+        // entry must be free. `new_ticket` asks for less, because a put's ticket finishes at once.
         if record.tickets.count() + record.open.len() >= TICKET_RANGES_MAX {
             return effects.push(Effect::Reply(tickets_full()));
         }

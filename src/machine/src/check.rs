@@ -67,7 +67,7 @@ impl Machine {
         let lock = &self.locks.records[slot];
         let is_shared = self.claims.records[lock.holder].is_shared();
         if is_shared {
-            self.holders.check(lock.beside);
+            self.holders.check(lock.holder_group());
         }
         let (mut count, mut ending) = (0, 0);
         for claim in self.holders_of(slot) {
@@ -79,7 +79,7 @@ impl Machine {
             count += 1;
             ending += u32::from(holder.state == State::Ending);
         }
-        assert!(!is_shared || self.holders.group(lock.beside).ending == ending);
+        assert!(!is_shared || self.holders.group(lock.holder_group()).ending == ending);
         count
     }
 

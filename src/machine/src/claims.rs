@@ -52,8 +52,9 @@ pub(crate) struct Claim {
     /// Neighbours on the queue or on the list of the backlog.
     pub(crate) prev: Slot,
     pub(crate) next: Slot,
-    /// In a queue: its chunk. Held with others: its place among them.
-    pub(crate) beside: Slot,
+    /// Two links in one field, so that the record fits a cache line: see [`Claim::queue_chunk`] and
+    /// [`Claim::shared_hold`]. `NONE` for an exclusive holder. Only snapshots read it directly.
+    pub(crate) chunk_or_hold: Slot,
     /// When it was queued or granted.
     pub(crate) since: When,
     pub(crate) resource: Option<Name>,
@@ -76,7 +77,7 @@ impl Claim {
             flags,
             prev: NONE,
             next: NONE,
-            beside: NONE,
+            chunk_or_hold: NONE,
             since,
             resource,
         }
@@ -85,6 +86,20 @@ impl Claim {
     #[inline]
     pub(crate) fn is_shared(&self) -> bool {
         self.flags & flag::SHARED != 0
+    }
+
+    /// The chunk of its key's queue in which a waiting claim is counted.
+    #[inline]
+    fn queue_chunk(&self) -> Slot {
+        debug_assert!(self.state == State::Queued, "only a waiting claim has a chunk");
+        self.chunk_or_hold
+    }
+
+    /// The place of a shared holder in its key's group of holders.
+    #[inline]
+    pub(crate) fn shared_hold(&self) -> Slot {
+        debug_assert!(self.state != State::Queued && self.is_shared(), "only a shared holder has a hold");
+        self.chunk_or_hold
     }
 
     pub(crate) fn mode(&self) -> Mode {
@@ -174,7 +189,7 @@ impl Claims {
                 chunk = new;
             }
             self.chunks[chunk].count += 1;
-            self.records[at].beside = chunk;
+            self.records[at].chunk_or_hold = chunk;
             at = self.records[at].next;
         }
     }
@@ -236,7 +251,7 @@ impl Claims {
     pub(crate) fn enqueue(&mut self, queue: &mut List, claim: Slot) {
         let last = match queue.tail {
             NONE => NONE,
-            tail => self.records[tail].beside,
+            tail => self.records[tail].queue_chunk(),
         };
         let chunk = match last {
             NONE => self.chunks.insert(Chunk { count: 0, prev: NONE, next: NONE }),
@@ -248,16 +263,16 @@ impl Claims {
             }
         };
         self.chunks[chunk].count += 1;
-        self.records[claim].beside = chunk;
+        self.records[claim].chunk_or_hold = chunk;
         self.link(queue, claim);
     }
 
     /// Takes a claim out of a queue, wherever it stands.
     pub(crate) fn dequeue(&mut self, queue: &mut List, claim: Slot) {
         let record = &mut self.records[claim];
-        let (chunk, before, after) = (record.beside, record.prev, record.next);
+        let (chunk, before, after) = (record.queue_chunk(), record.prev, record.next);
         assert!(chunk != NONE, "who queues is in a chunk");
-        record.beside = NONE;
+        record.chunk_or_hold = NONE;
         self.unlink(queue, claim);
         self.chunks[chunk].count -= 1;
         let Chunk { count, prev, next } = self.chunks[chunk];
@@ -265,7 +280,8 @@ impl Claims {
             self.drop_chunk(chunk);
             return;
         }
-        let member = if before != NONE && self.records[before].beside == chunk { before } else { after };
+        let member =
+            if before != NONE && self.records[before].queue_chunk() == chunk { before } else { after };
         for neighbour in [prev, next] {
             if neighbour != NONE && count + self.chunks[neighbour].count <= CHUNK_MAX / 2 {
                 self.merge(chunk, neighbour, member);
@@ -277,13 +293,13 @@ impl Claims {
     /// Moves the few members of a chunk, of which one is given, to a neighbouring chunk.
     fn merge(&mut self, chunk: Slot, into: Slot, member: Slot) {
         let mut at = member;
-        while at != NONE && self.records[at].beside == chunk {
-            self.records[at].beside = into;
+        while at != NONE && self.records[at].queue_chunk() == chunk {
+            self.records[at].chunk_or_hold = into;
             at = self.records[at].prev;
         }
         at = self.records[member].next;
-        while at != NONE && self.records[at].beside == chunk {
-            self.records[at].beside = into;
+        while at != NONE && self.records[at].queue_chunk() == chunk {
+            self.records[at].chunk_or_hold = into;
             at = self.records[at].next;
         }
         self.chunks[into].count += self.chunks[chunk].count;
@@ -302,11 +318,11 @@ impl Claims {
 
     /// How many are ahead in the queue.
     pub(crate) fn place(&self, claim: Slot) -> u32 {
-        let chunk = self.records[claim].beside;
+        let chunk = self.records[claim].queue_chunk();
         assert!(chunk != NONE, "who queues is in a chunk");
         let mut place = 0;
         let mut at = self.records[claim].prev;
-        while at != NONE && self.records[at].beside == chunk {
+        while at != NONE && self.records[at].queue_chunk() == chunk {
             place += 1;
             at = self.records[at].prev;
         }
@@ -337,16 +353,16 @@ impl Claims {
         for (slot, claim) in self.iter(list) {
             assert_eq!(claim.prev, before, "links go both ways");
             if is_queue {
-                let chunk = &self.chunks[claim.beside];
+                let chunk = &self.chunks[claim.queue_chunk()];
                 assert!(chunk.count <= CHUNK_MAX);
-                let ahead = if before == NONE { NONE } else { self.records[before].beside };
-                assert!(ahead == claim.beside || ahead == chunk.prev, "chunks follow the queue");
+                let ahead = if before == NONE { NONE } else { self.records[before].queue_chunk() };
+                assert!(ahead == claim.queue_chunk() || ahead == chunk.prev, "chunks follow the queue");
             }
             (before, len) = (slot, len + 1);
         }
         assert!(list.tail == before && list.len == len, "a list knows its end and its length");
         if is_queue && before != NONE {
-            assert_eq!(self.chunks[self.records[before].beside].next, NONE);
+            assert_eq!(self.chunks[self.records[before].queue_chunk()].next, NONE);
             assert_eq!(self.place(before) + 1, len, "the counts of the chunks add up");
         }
     }

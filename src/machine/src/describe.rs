@@ -153,7 +153,7 @@ impl Machine {
         let lock = &self.locks.records[slot];
         match lock.holder {
             NONE => (None, NONE),
-            holder if self.claims.records[holder].is_shared() => (None, lock.beside),
+            holder if self.claims.records[holder].is_shared() => (None, lock.holder_group()),
             holder => (Some(holder), NONE),
         }
     }

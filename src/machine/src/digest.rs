@@ -219,7 +219,7 @@ impl Machine {
             d.u64(epoch.0);
             d.u64(barrier.0);
             let record = &self.claims.records[claim];
-            d.u64(if record.is_shared() { self.holders.hold(record.beside).was.0 } else { 0 });
+            d.u64(if record.is_shared() { self.holders.hold(record.shared_hold()).was.0 } else { 0 });
             self.digest_claim(d, claim);
         }
         self.digest_list(d, &lock.queue);

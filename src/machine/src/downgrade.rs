@@ -45,7 +45,7 @@ impl Machine {
         let lock = self.claims.records[claim].lock;
         self.convert(at, owner, claim, ticket);
         let fence = self.grant(at, lock, claim);
-        self.holders.hold_mut(self.claims.records[claim].beside).was = holds;
+        self.holders.hold_mut(self.claims.records[claim].shared_hold()).was = holds;
         effects.push(Effect::Reply(Reply::Granted { session, ticket, fence }));
         self.admit(at, lock, effects);
     }
@@ -78,7 +78,8 @@ impl Machine {
         let owner = &self.sessions.records[self.find_session(session)?];
         let claim = owner.open.find(ticket)?;
         let record = &self.claims.records[claim];
-        let was_it = record.flags & flag::DOWNGRADED != 0 && self.holders.hold(record.beside).was == holds;
+        let was_it =
+            record.flags & flag::DOWNGRADED != 0 && self.holders.hold(record.shared_hold()).was == holds;
         was_it.then(|| Reply::Granted { session, ticket, fence: self.fence(claim) })
     }
 

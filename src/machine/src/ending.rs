@@ -100,7 +100,7 @@ impl Machine {
         effects.push(Effect::SessionEnded { session, cause });
         self.tell_session(slot, Happened::SessionEnded { cause });
         let token = self.sessions.records[slot].token;
-        self.sessions.bury(slot, cause);
+        self.sessions.mark_ended(slot, cause);
         self.roll.strike_off(session.opened);
         self.ended.push(EndedSession { opened: session.opened, token, cause });
         if !self.mutants.has(Mutant::GrantToEndedSession) {
@@ -109,7 +109,7 @@ impl Machine {
             }
         }
         self.quarantine(slot, cause);
-        let budget = self.let_go(at, slot, cause, release_now, effects);
+        let budget = self.release_some(at, slot, cause, release_now, effects);
         if !self.mutants.has(Mutant::KeyOutlivesSession) {
             self.drop_values(session.opened, cause, budget);
         }
@@ -175,12 +175,12 @@ impl Machine {
                 claim.state = State::Held;
             }
         }
-        self.let_go(at, slot, cause, release_now, effects);
+        self.release_some(at, slot, cause, release_now, effects);
     }
 
     /// Releases some of the keys of a session that has ended, at most 50; the rest joins the backlog.
     /// Returns how many more it might have released.
-    fn let_go(
+    fn release_some(
         &mut self,
         at: Applied,
         slot: Slot,
@@ -203,9 +203,9 @@ impl Machine {
         for claim in wanted.into_iter().chain(unwanted) {
             if budget > 0 {
                 budget -= 1;
-                self.vacate(at, claim, TransitionKind::SessionEnded(cause), effects);
+                self.end_hold(at, claim, TransitionKind::SessionEnded(cause), effects);
             } else {
-                self.put_off(claim);
+                self.defer_release(claim);
             }
         }
         budget
@@ -231,7 +231,7 @@ impl Machine {
             self.claims.unlink(list, claim);
             let owner = &self.sessions.records[self.claims.records[claim].session];
             let cause = owner.ended().expect("only keys of ended sessions are in the backlog");
-            self.vacate(at, claim, TransitionKind::SessionEnded(cause), effects);
+            self.end_hold(at, claim, TransitionKind::SessionEnded(cause), effects);
         }
     }
 }

@@ -56,12 +56,12 @@ impl Machine {
         let held = &mut self.locks.records[lock];
         if held.holder == NONE {
             held.holder = claim;
-            held.beside = self.holders.create();
+            held.chunk_or_group = self.holders.create();
         } else {
             assert!(self.claims.records[held.holder].is_shared(), "nobody joins who holds exclusively");
         }
-        let (hold, barrier) = self.holders.join(held.beside, claim, held.epoch);
-        self.claims.records[claim].beside = hold;
+        let (hold, barrier) = self.holders.join(held.holder_group(), claim, held.epoch);
+        self.claims.records[claim].chunk_or_hold = hold;
         if self.mutants.has(Mutant::SharedGrantRaisesBarrier) { held.epoch } else { barrier }
     }
 
@@ -69,7 +69,7 @@ impl Machine {
     pub(crate) fn tenure_of(&self, claim: Slot) -> (Epoch, Epoch) {
         let record = &self.claims.records[claim];
         if record.is_shared() {
-            let hold = self.holders.hold(record.beside);
+            let hold = self.holders.hold(record.shared_hold());
             assert!(hold.claim == claim && record.state != State::Queued, "only a holder has a fence");
             return (hold.epoch, hold.barrier);
         }
@@ -88,7 +88,7 @@ impl Machine {
 
     /// Ends the claim that holds a key, and lets in whoever is next in the same step. The claim is on no
     /// list; its ticket has been dealt with.
-    pub(crate) fn vacate(
+    pub(crate) fn end_hold(
         &mut self,
         at: Applied,
         claim: Slot,
@@ -121,11 +121,11 @@ impl Machine {
             return;
         }
         if claim.state == State::Ending {
-            self.holders.group_mut(lock.beside).ending -= 1;
+            self.holders.group_mut(lock.holder_group()).ending -= 1;
         }
-        lock.holder = self.holders.leave(lock.beside, claim.beside);
+        lock.holder = self.holders.leave(lock.holder_group(), claim.shared_hold());
         if lock.holder == NONE {
-            lock.beside = NONE;
+            lock.chunk_or_group = NONE;
         }
     }
 
@@ -182,16 +182,15 @@ impl Machine {
         }
     }
 
-    /// What the dead hold stands in the backlog's list for keys that somebody waits for, or in the other.
-    /// To be called when a key's queue begins or is gone: moves what the dead hold of it to where it
-    /// belongs now.
+    /// Keys of ended sessions are on one of two lists: `wanted` if somebody queues for the key, else
+    /// `unwanted`. Call this when a key's queue becomes empty or non-empty: it moves the key's claims over.
     pub(crate) fn sort_backlog(&mut self, lock: Slot) {
         let record = &self.locks.records[lock];
         let state = |claim: Slot| self.claims.records[claim].state;
         let ending: Vec<Slot> = if !self.claims.records[record.holder].is_shared() {
             [record.holder].into_iter().filter(|&claim| state(claim) == State::Ending).collect()
-        } else if self.holders.group(record.beside).ending > 0 {
-            let claims = self.holders.iter(record.beside).map(|hold| hold.claim);
+        } else if self.holders.group(record.holder_group()).ending > 0 {
+            let claims = self.holders.iter(record.holder_group()).map(|hold| hold.claim);
             claims.filter(|&claim| state(claim) == State::Ending).collect()
         } else {
             return;
@@ -204,14 +203,14 @@ impl Machine {
         }
     }
 
-    /// Puts a key of a dead session in the backlog.
-    pub(crate) fn put_off(&mut self, claim: Slot) {
+    /// Puts a key of an ended session in the backlog, for a later sweep to release.
+    pub(crate) fn defer_release(&mut self, claim: Slot) {
         let record = &mut self.claims.records[claim];
         record.state = State::Ending;
         let is_shared = record.is_shared();
         let lock = &self.locks.records[record.lock];
         if is_shared {
-            self.holders.group_mut(lock.beside).ending += 1;
+            self.holders.group_mut(lock.holder_group()).ending += 1;
         }
         let list = if lock.queue.len > 0 { &mut self.wanted } else { &mut self.unwanted };
         self.claims.link(list, claim);

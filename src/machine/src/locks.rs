@@ -29,15 +29,32 @@ pub(crate) struct Lock {
     /// queue either.
     pub(crate) holder: Slot,
     pub(crate) queue: List,
-    /// Of an idle key: its chunk in the order of the idle ones. Of one that is held in shared mode: its
-    /// group of holders.
-    pub(crate) beside: Slot,
+    /// Two links in one field, so that the record fits a cache line: see [`Lock::take_idle_chunk`] and
+    /// [`Lock::holder_group`]. `NONE` while the key is held exclusively. Only snapshots and prefetching read it
+    /// directly, because they take records in any state.
+    pub(crate) chunk_or_group: Slot,
     pub(crate) class: Class,
     /// The first of its queue may enter, but the entry had no room: a sweep goes on.
     pub(crate) is_due: bool,
 }
 
 const _: () = assert!(size_of::<Option<Lock>>() == 64);
+
+impl Lock {
+    /// The group of holders of a key that is held in shared mode.
+    #[inline]
+    pub(crate) fn holder_group(&self) -> Slot {
+        debug_assert!(self.holder != NONE && self.chunk_or_group != NONE, "only a shared key has a group");
+        self.chunk_or_group
+    }
+
+    /// Clears and returns the chunk of an idle key in the order of idle keys.
+    #[inline]
+    fn take_idle_chunk(&mut self) -> Slot {
+        debug_assert!(self.holder == NONE && self.chunk_or_group != NONE, "only an idle key has a chunk");
+        core::mem::replace(&mut self.chunk_or_group, NONE)
+    }
+}
 
 /// The point in the log, and on the cluster's clock, at which something happened.
 #[derive(Clone, Copy)]
@@ -162,18 +179,19 @@ impl Locks {
 
     /// Puts a record from a snapshot in its place. False if that is taken, or its key has another.
     pub(crate) fn restore(&mut self, slot: Slot, lock: Lock) -> bool {
-        let beside = if lock.holder == NONE { NONE } else { lock.beside };
-        self.records.restore(slot, Lock { beside, ..lock }) && self.list(slot)
+        let chunk_or_group = if lock.holder == NONE { NONE } else { lock.chunk_or_group };
+        self.records.restore(slot, Lock { chunk_or_group, ..lock }) && self.list(slot)
     }
 
     /// Puts the next of a snapshot's idle keys at the end of their order. False if somebody holds it, or awaits
     /// it, or it is there already.
     pub(crate) fn restore_idle(&mut self, slot: Slot) -> bool {
-        let is_free = |lock: &&Lock| lock.holder == NONE && lock.beside == NONE && lock.queue.is_empty();
+        let is_free =
+            |lock: &&Lock| lock.holder == NONE && lock.chunk_or_group == NONE && lock.queue.is_empty();
         if self.records.get(slot).filter(is_free).is_none() {
             return false;
         }
-        self.records[slot].beside = self.idle.push(slot);
+        self.records[slot].chunk_or_group = self.idle.push(slot);
         true
     }
 
@@ -207,7 +225,7 @@ impl Locks {
 
     /// Reads from an idle key's place in the order, for the sake of reading.
     pub(crate) fn look_idle(&self, lock: &Lock) -> u64 {
-        u64::from(self.idle.look(lock.beside))
+        u64::from(self.idle.look(lock.chunk_or_group))
     }
 
     pub(crate) fn history(&self, slot: Slot) -> &History {
@@ -231,12 +249,12 @@ impl Locks {
             epoch: self.epoch_floor,
             holder: NONE,
             queue: List::EMPTY,
-            beside: NONE,
+            chunk_or_group: NONE,
             class,
             is_due: false,
         });
-        let beside = self.histories.insert(History::EMPTY);
-        assert_eq!(beside, slot, "records and histories come and go together");
+        let history = self.histories.insert(History::EMPTY);
+        assert_eq!(history, slot, "records and histories come and go together");
         let is_new = self.list(slot);
         assert!(is_new, "a key has one record");
         slot
@@ -257,7 +275,7 @@ impl Locks {
     pub(crate) fn make_idle(&mut self, slot: Slot) {
         let lock = &mut self.records[slot];
         assert!(lock.holder == NONE && lock.queue.len == 0 && !lock.is_due, "idle is free and not awaited");
-        lock.beside = self.idle.push(slot);
+        lock.chunk_or_group = self.idle.push(slot);
         if self.idle.len() > self.idle_max {
             let oldest = self.idle.iter().next();
             self.reclaim(oldest.expect("one at least is idle"));
@@ -267,7 +285,7 @@ impl Locks {
 
     /// Takes a key out of the idle ones, to be granted.
     pub(crate) fn wake(&mut self, slot: Slot) {
-        let chunk = core::mem::replace(&mut self.records[slot].beside, NONE);
+        let chunk = self.records[slot].take_idle_chunk();
         self.idle.remove(chunk, slot);
     }
 

@@ -514,10 +514,17 @@ impl Model {
             return effects.push(Effect::Reply(reply));
         };
         effects.push(Effect::Reply(Reply::SessionClosed { session }));
-        self.bury(at, place, cause, now, effects);
+        self.end_session_at(at, place, cause, now, effects);
     }
 
-    fn bury(&mut self, at: Applied, place: usize, cause: Cause, now: u32, effects: &mut Vec<Effect>) {
+    fn end_session_at(
+        &mut self,
+        at: Applied,
+        place: usize,
+        cause: Cause,
+        now: u32,
+        effects: &mut Vec<Effect>,
+    ) {
         let session = self.sessions[place].id;
         effects.push(Effect::SessionEnded { session, cause });
         let dead = self.sessions.remove(place);
@@ -549,7 +556,7 @@ impl Model {
             self.quarantined.push(dead);
             self.quarantined.sort_by_key(|s| s.id);
         }
-        let left = self.let_go(at, session, cause, now, effects);
+        let left = self.release_some(at, session, cause, now, effects);
         for row in self.values.end(session, cause, left) {
             self.tell(Some(&row.key), session, row.owner.as_ref(), Happened::Vanished { cause });
         }
@@ -557,7 +564,7 @@ impl Model {
 
     /// Frees what a dead session holds, but what is in quarantine or waits for a sweep already. Returns
     /// how many more it might have freed.
-    fn let_go(
+    fn release_some(
         &mut self,
         at: Applied,
         session: SessionId,

@@ -200,7 +200,7 @@ impl Machine {
                 effects.push(Effect::Forced { session, ticket });
             }
         }
-        self.vacate(at, claim, TransitionKind::Forced, effects);
+        self.end_hold(at, claim, TransitionKind::Forced, effects);
         Ok(at.index)
     }
 
@@ -216,7 +216,7 @@ impl Machine {
         if !self.claims.records[lock.holder].is_shared() {
             return (lock.epoch == epoch).then_some(lock.holder);
         }
-        self.holders.iter(lock.beside).find(|hold| hold.epoch == epoch).map(|hold| hold.claim)
+        self.holders.iter(lock.holder_group()).find(|hold| hold.epoch == epoch).map(|hold| hold.claim)
     }
 
     /// One claim of a dead session is no longer in quarantine; perhaps it was the last.

@@ -73,6 +73,8 @@ impl Machine {
             let outcome = record.tickets.outcome(ticket);
             return Err(Reply::Refused(Refusal::TicketFinished { ticket, outcome }));
         }
+        // A put's ticket finishes in this step, so it may join a range and need no entry: with 1..=4
+        // finished, ticket 5 fits even a full record. An acquire's ticket may stay open and cannot count on that.
         if record.tickets.count_with(ticket) + record.open.len() > TICKET_RANGES_MAX {
             return Err(tickets_full());
         }

@@ -30,7 +30,7 @@ impl Machine {
         self.sessions.records[owner].tickets.finish(ticket, Outcome::Released);
         let outcome = Outcome::Released;
         effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
-        self.vacate(at, claim, TransitionKind::Released, effects);
+        self.end_hold(at, claim, TransitionKind::Released, effects);
     }
 
     /// Gives a claim up unless it holds: if the grant came first, the answer is the grant.

@@ -176,7 +176,7 @@ impl Sessions {
     }
 
     /// Takes a session out of the live set; its record stays.
-    pub(crate) fn bury(&mut self, slot: Slot, cause: Cause) {
+    pub(crate) fn mark_ended(&mut self, slot: Slot, cause: Cause) {
         self.tag_bytes -= self.records[slot].tag_bytes();
         let Sessions { records, by_id, by_token, order, hasher, .. } = self;
         let session = &mut records[slot];

@@ -174,7 +174,9 @@ impl Tickets {
     /// The last to finish in the order of their finishing, number and outcome in one word.
     pub(crate) fn outcomes(&self) -> impl Iterator<Item = u64> {
         let older = self.rest.iter().flat_map(|rest| rest.older.iter());
-        let word = |run: Run| run.tickets().map(move |ticket| ticket << OUTCOME_BITS | code(run.outcome));
+        let code = |outcome| u64::from(snapshot::code::outcome(outcome));
+        let word =
+            move |run: Run| run.tickets().map(move |ticket| ticket << OUTCOME_BITS | code(run.outcome));
         older.chain([&self.newest]).flat_map(move |&run| word(run))
     }
 
@@ -246,20 +248,6 @@ impl Tickets {
             assert!(rest.older.iter().all(|run| run.len > 0));
             assert_eq!(rest.older.iter().map(|run| usize::from(run.len)).sum::<usize>(), rest.older_len);
         }
-    }
-}
-
-fn code(outcome: Outcome) -> u64 {
-    match outcome {
-        Outcome::Unknown => 0,
-        Outcome::Released => 1,
-        Outcome::Cancelled => 2,
-        Outcome::TimedOut => 3,
-        Outcome::Denied => 4,
-        Outcome::Refused => 5,
-        Outcome::Forced => 6,
-        Outcome::Downgraded => 7,
-        Outcome::Done => 8,
     }
 }
 

@@ -23,7 +23,7 @@ impl Model {
                         OperatorAct::Evict { .. } => Cause::Evicted { action },
                         _ => Cause::ReportedDead { action },
                     };
-                    self.bury(at, place, cause, now, effects);
+                    self.end_session_at(at, place, cause, now, effects);
                     return Ok(action);
                 }
                 let is_report = matches!(act, OperatorAct::ReportDead { .. });
@@ -42,7 +42,7 @@ impl Model {
                             left.cause = cause;
                         }
                     });
-                    self.let_go(at, session, cause, now, effects);
+                    self.release_some(at, session, cause, now, effects);
                     return Ok(action);
                 }
                 if is_report && let Some(action) = self.done_before(act) {

@@ -87,7 +87,10 @@ impl Machine {
             let first = found(self.claims.records.get(lock.holder), "a key's holder is no claim")?;
             require(first.lock == slot && first.state != State::Queued, "a key's holder does not hold it")?;
             if !first.is_shared() {
-                require(lock.beside == NONE && first.beside == NONE, "who holds alone is in a group")?;
+                require(
+                    lock.chunk_or_group == NONE && first.chunk_or_hold == NONE,
+                    "who holds alone is in a group",
+                )?;
                 holders += 1;
                 continue;
             }
@@ -114,7 +117,7 @@ impl Machine {
     /// How many share a key.
     async fn link_group(&self, slot: Slot, pace: &mut Pace) -> Result<usize, SnapshotFault> {
         let lock = &self.locks.records[slot];
-        let group = found(self.holders.groups_slab().get(lock.beside), "a shared key has no group")?;
+        let group = found(self.holders.groups_slab().get(lock.chunk_or_group), "a shared key has no group")?;
         let (mut at, tail) = group.ends();
         let (mut before, mut len, mut ending, mut last) = (NONE, 0, 0, 0);
         let lowest = self.holders.holds().get(at).map_or(0, |hold| hold.epoch.0);
@@ -122,7 +125,7 @@ impl Machine {
             pace.one().await;
             let hold = found(self.holders.holds().get(at), "a group has a holder that is not there")?;
             let claim = found(self.claims.records.get(hold.claim), "a holder has no claim")?;
-            let is_its = claim.lock == slot && claim.beside == at && claim.state != State::Queued;
+            let is_its = claim.lock == slot && claim.chunk_or_hold == at && claim.state != State::Queued;
             require(is_its && claim.is_shared(), "a holder's claim is not its own")?;
             require(before != NONE || hold.claim == lock.holder, "the first holder is not the key's")?;
             let (prev, next) = hold.links();

@@ -64,7 +64,7 @@ impl Record for Lock {
             epoch: self.epoch.0,
             holder: self.holder,
             queue: list(&self.queue),
-            group: if self.holder == NONE { NONE } else { self.beside },
+            group: if self.holder == NONE { NONE } else { self.chunk_or_group },
             class: code::class(self.class),
             is_due: self.is_due,
         }
@@ -112,7 +112,7 @@ impl Record for Claim {
             flags: self.flags,
             prev: self.prev,
             next: self.next,
-            hold: if self.state == State::Queued { NONE } else { self.beside },
+            hold: if self.state == State::Queued { NONE } else { self.chunk_or_hold },
             since: when(self.since),
             resource: self.resource.clone(),
         }

@@ -380,7 +380,7 @@ fn lock(l: &v1::ArchivedLock) -> Option<(Slot, Lock)> {
         epoch,
         holder: l.holder.to_native(),
         queue: list(&l.queue),
-        beside: l.group.to_native(),
+        chunk_or_group: l.group.to_native(),
         class: code::to_class(l.class)?,
         is_due: l.is_due,
     };
@@ -420,7 +420,7 @@ fn claim(c: &v1::ArchivedClaim) -> Option<(Slot, Claim)> {
         flags: c.flags,
         prev: c.prev.to_native(),
         next: c.next.to_native(),
-        beside: c.hold.to_native(),
+        chunk_or_hold: c.hold.to_native(),
         since: when(&c.since),
         resource: maybe(&c.resource)?,
     };

@@ -19,8 +19,11 @@ use palisade_wal::{
 use crate::config;
 use crate::server::directory::{self, DirectoryError, failed, write_new};
 
-/// The most members a cluster starts with.
-pub const MEMBERS_MAX: usize = 15;
+/// The most members a cluster starts with. All of them vote.
+pub const INITIAL_MEMBERS_MAX: usize = palisade_types::members::VOTERS_MAX;
+/// The former name of [`INITIAL_MEMBERS_MAX`].
+#[deprecated(note = "use `INITIAL_MEMBERS_MAX`")]
+pub const MEMBERS_MAX: usize = INITIAL_MEMBERS_MAX;
 
 /// What a node is to be.
 #[derive(Clone, Debug)]
@@ -72,8 +75,11 @@ impl FormatSpec {
 
     fn check(&self) -> Result<(), FormatError> {
         let bad = |why: String| Err(FormatError::Spec(why));
-        if self.peers.is_empty() || self.peers.len() > MEMBERS_MAX {
-            return bad(format!("a cluster has 1 to {MEMBERS_MAX} members, not {}", self.peers.len()));
+        if self.peers.is_empty() || self.peers.len() > INITIAL_MEMBERS_MAX {
+            return bad(format!(
+                "a cluster has 1 to {INITIAL_MEMBERS_MAX} members, not {}",
+                self.peers.len()
+            ));
         }
         if self.peers.contains_key(&NodeId(0)) {
             return bad("node ids start at 1".into());

@@ -8,7 +8,7 @@ use std::path::Path;
 use palisade_types::{Charter, NodeId};
 use palisade_wal::Identity;
 
-use crate::format::{Cluster, FormatError, FormatSpec, MEMBERS_MAX, make_new};
+use crate::format::{Cluster, FormatError, FormatSpec, INITIAL_MEMBERS_MAX, make_new};
 use crate::server::directory;
 
 /// Who joins.
@@ -36,7 +36,7 @@ pub fn join(
     newcomer: &Newcomer,
 ) -> Result<Identity, FormatError> {
     let Newcomer { node, address, listen, insecure } = newcomer;
-    let known = voters.iter().take(MEMBERS_MAX - 1).map(|(node, address)| (*node, address.clone()));
+    let known = voters.iter().take(INITIAL_MEMBERS_MAX - 1).map(|(node, address)| (*node, address.clone()));
     let spec = FormatSpec {
         shards: charter.shards,
         limits: charter.limits,

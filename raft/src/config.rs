@@ -3,10 +3,8 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use palisade_types::members::VOTERS_MAX;
 use palisade_types::{LogIndex, Mutants, NodeId, ShardId};
-
-/// The most voters of a shard.
-pub const VOTERS_MAX: usize = 15;
 
 /// The configuration of one node of one shard. [`Config::new`] gives the defaults.
 #[derive(Clone, Debug)]

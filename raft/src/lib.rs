@@ -71,7 +71,7 @@ mod snapshot_send;
 mod transfer;
 
 pub use change::ChangeError;
-pub use config::{Config, ConfigError, VOTERS_MAX};
+pub use config::{Config, ConfigError};
 pub use contradiction::Contradiction;
 pub use lease::LEASE_DRIFT_PERCENT;
 pub use membership::{Membership, Tally};
@@ -80,6 +80,7 @@ pub use message::{
     PreVoteReply, ReadIndex, ReadIndexReply, Snapshot, SnapshotReply, TimeoutNow, Vote, VoteReply,
 };
 pub use node::{Raft, Restored};
+pub use palisade_types::members::VOTERS_MAX;
 pub use progress::ProgressState;
 pub use ready::{
     ChunkReceived, ChunkWanted, NotLeader, PeerStatus, Persist, PersistNumber, ProposeError, ReadAnswer,

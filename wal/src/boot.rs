@@ -7,7 +7,7 @@ use palisade_types::{
 };
 
 use crate::error::RecoverError;
-use crate::identity::{Identity, VOTERS_MAX};
+use crate::identity::{Identity, STORED_NODES_MAX};
 use crate::page::WHOLE_NODE;
 use crate::slots::{SlotValue, Slots};
 use crate::source::Source;
@@ -34,7 +34,7 @@ impl SlotValue for BootRecord {
 
     fn encode(&self, w: &mut Writer<'_>) {
         assert!(
-            self.members.len() <= VOTERS_MAX && self.known.len() <= VOTERS_MAX,
+            self.members.len() <= STORED_NODES_MAX && self.known.len() <= STORED_NODES_MAX,
             "more members than voters"
         );
         assert!(self.starts.nonces.len() <= STARTS_MAX, "more starts than are kept");
@@ -59,7 +59,7 @@ impl SlotValue for BootRecord {
     fn decode(r: &mut Reader<'_>) -> Result<BootRecord, DecodeError> {
         let number = r.u64()?;
         let mut members = Vec::new();
-        for _ in 0..count(r, "members", VOTERS_MAX)? {
+        for _ in 0..count(r, "members", STORED_NODES_MAX)? {
             members.push((NodeId(r.u32()?), Incarnation(r.u128()?)));
         }
         let mut nonces = Vec::new();
@@ -67,7 +67,7 @@ impl SlotValue for BootRecord {
             nonces.push(StartNonce(r.u128()?));
         }
         let mut known = Vec::new();
-        for _ in 0..count(r, "known starts", VOTERS_MAX)? {
+        for _ in 0..count(r, "known starts", STORED_NODES_MAX)? {
             let node = NodeId(r.u32()?);
             known
                 .push(Acquaintance { node, start: Start { number: r.u64()?, nonce: StartNonce(r.u128()?) } });

@@ -11,8 +11,11 @@ use crate::page::{self, Owner, PAGE, PageFault, WHOLE_NODE};
 
 /// The file's name.
 pub const IDENTITY_FILE: &str = "IDENTITY";
-/// The most voters an identity can name.
-pub const VOTERS_MAX: usize = 64;
+/// The most nodes in a list within `IDENTITY` or `BOOT`. This bounds the format, not the cluster.
+pub const STORED_NODES_MAX: usize = 64;
+/// The former name of [`STORED_NODES_MAX`].
+#[deprecated(note = "use `STORED_NODES_MAX`")]
+pub const VOTERS_MAX: usize = STORED_NODES_MAX;
 
 const MAGIC: [u8; 4] = *b"PIDN";
 const COPIES: usize = 2;
@@ -51,9 +54,9 @@ impl Identity {
 /// The bytes of a new `IDENTITY` file.
 ///
 /// # Panics
-/// With more than [`VOTERS_MAX`] voters: the caller has checked them.
+/// With more than [`STORED_NODES_MAX`] voters: the caller has checked them.
 pub fn identity_file(identity: &Identity) -> Vec<u8> {
-    assert!(identity.voters.len() <= VOTERS_MAX, "more voters than an identity can name");
+    assert!(identity.voters.len() <= STORED_NODES_MAX, "more voters than an identity can name");
     let owner = identity.owner(WHOLE_NODE);
     let copies: Vec<Vec<u8>> = (0..COPIES)
         .map(|copy| {
@@ -131,8 +134,8 @@ fn decode(owner: Owner, r: &mut Reader<'_>) -> Result<Identity, DecodeError> {
     let cluster_name = r.name()?;
     let shards = r.u32()?;
     let count = r.u32()? as usize;
-    if count > VOTERS_MAX {
-        return Err(DecodeError::TooLong { what: "voters", max: VOTERS_MAX });
+    if count > STORED_NODES_MAX {
+        return Err(DecodeError::TooLong { what: "voters", max: STORED_NODES_MAX });
     }
     let mut voters = Vec::with_capacity(count);
     for _ in 0..count {

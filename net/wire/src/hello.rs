@@ -10,7 +10,7 @@ use palisade_types::{
 
 use crate::frame::{Frame, begin};
 use crate::parts::{opt_incarnation, plain, put_opt_incarnation, put_text, text};
-use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, MEMBERS_MAX, MessageError};
+use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, MessageError};
 
 /// The first field of every hello: the bytes `PLSD`.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
@@ -84,7 +84,7 @@ pub struct ServerHello {
     pub shards: u32,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// All nodes; at most [`MEMBERS_MAX`].
+    /// All nodes; at most [`LISTED_NODES_MAX`].
     pub members: Vec<Member>,
     /// The longest frame this server takes, header included, in bytes.
     pub frame_bytes_max: u32,
@@ -115,7 +115,7 @@ pub struct PeerHello {
     /// The incarnation it knows of the node it talks to, if it has met it.
     pub expects: Option<Incarnation>,
     /// The latest start that it has let in of each member, that of the node it talks to among them; at most
-    /// [`MEMBERS_MAX`].
+    /// [`LISTED_NODES_MAX`].
     pub known: Vec<Acquaintance>,
     /// What its directory held when it was started. A node of an earlier version does not say.
     pub holds: Option<Holding>,
@@ -296,7 +296,7 @@ fn errand(r: &mut Reader<'_>) -> Result<Option<Errand>, DecodeError> {
 }
 
 impl ServerHello {
-    /// Appends the message as one frame. At most [`MEMBERS_MAX`] members; more is a bug and panics.
+    /// Appends the message as one frame. At most [`LISTED_NODES_MAX`] members; more is a bug and panics.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let open = begin(out, Kind::ServerHello, RequestId(0));
         let mut w = Writer(out);
@@ -343,7 +343,7 @@ impl ServerHello {
 }
 
 pub(crate) fn put_members(w: &mut Writer<'_>, members: &[Member]) {
-    assert!(members.len() <= MEMBERS_MAX, "{} members", members.len());
+    assert!(members.len() <= LISTED_NODES_MAX, "{} members", members.len());
     w.u16(members.len() as u16);
     for member in members {
         w.u32(member.node.0);
@@ -353,8 +353,8 @@ pub(crate) fn put_members(w: &mut Writer<'_>, members: &[Member]) {
 
 pub(crate) fn members(r: &mut Reader<'_>) -> Result<Vec<Member>, DecodeError> {
     let count = usize::from(r.u16()?);
-    if count > MEMBERS_MAX {
-        return Err(DecodeError::TooLong { what: "the list of members", max: MEMBERS_MAX });
+    if count > LISTED_NODES_MAX {
+        return Err(DecodeError::TooLong { what: "the list of members", max: LISTED_NODES_MAX });
     }
     let mut members = Vec::with_capacity(count);
     for _ in 0..count {
@@ -373,8 +373,8 @@ fn nonces(r: &mut Reader<'_>) -> Result<Vec<StartNonce>, DecodeError> {
 
 fn known(r: &mut Reader<'_>) -> Result<Vec<Acquaintance>, DecodeError> {
     let count = usize::from(r.u16()?);
-    if count > MEMBERS_MAX {
-        return Err(DecodeError::TooLong { what: "the list of known starts", max: MEMBERS_MAX });
+    if count > LISTED_NODES_MAX {
+        return Err(DecodeError::TooLong { what: "the list of known starts", max: LISTED_NODES_MAX });
     }
     let one = |r: &mut Reader<'_>| {
         let node = NodeId(r.u32()?);

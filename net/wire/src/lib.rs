@@ -53,8 +53,12 @@ pub const RENEW_SESSIONS_MAX: usize = 1_000;
 pub const TEXT_BYTES_MAX: usize = 512;
 /// The longest credentials a client shows, in bytes.
 pub const CREDENTIALS_BYTES_MAX: usize = 8 * 1024;
-/// The most members a server names.
-pub const MEMBERS_MAX: usize = 64;
+/// The most nodes in a list within a message. This bounds the format; a cluster has at most
+/// [`palisade_types::members::MEMBERS_MAX`].
+pub const LISTED_NODES_MAX: usize = 64;
+/// The former name of [`LISTED_NODES_MAX`].
+#[deprecated(note = "use `LISTED_NODES_MAX`")]
+pub const MEMBERS_MAX: usize = LISTED_NODES_MAX;
 /// The longest address of a member (`host:port`), in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 300;
 

@@ -63,7 +63,7 @@ pub enum Push {
     /// Other nodes belong to the cluster, from protocol version 3 on: a connection may outlast all nodes that were
     /// there when it was made.
     MembersChanged {
-        /// All of them; at most [`crate::MEMBERS_MAX`].
+        /// All of them; at most [`crate::LISTED_NODES_MAX`].
         members: Vec<Member>,
     },
     /// Something that a watch selects: changes, or rows of the present state.

@@ -4,7 +4,7 @@ use palisade_types::{
     Cause, ClusterVersion, DecodeError, Epoch, LogIndex, NodeId, Reader, Refusal, Term, Ticket, Writer,
 };
 
-use crate::MEMBERS_MAX;
+use crate::LISTED_NODES_MAX;
 use crate::members::{members_error, put_members_error};
 use crate::parts::{class, outcome, put_class, put_outcome, put_text, text};
 
@@ -117,8 +117,8 @@ fn put_not_yet(w: &mut Writer<'_>, needed: ClusterVersion, present: ClusterVersi
     w.u16(40);
     w.u16(needed.0);
     w.u16(present.0);
-    w.u16(held_by.len().min(MEMBERS_MAX) as u16);
-    held_by.iter().take(MEMBERS_MAX).for_each(|node| w.u32(node.0));
+    w.u16(held_by.len().min(LISTED_NODES_MAX) as u16);
+    held_by.iter().take(LISTED_NODES_MAX).for_each(|node| w.u32(node.0));
 }
 
 pub(crate) fn refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
@@ -154,8 +154,8 @@ pub(crate) fn refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
         40 => {
             let (needed, present) = (ClusterVersion(r.u16()?), ClusterVersion(r.u16()?));
             let count = usize::from(r.u16()?);
-            if count > MEMBERS_MAX {
-                return Err(DecodeError::TooLong { what: "the list of members", max: MEMBERS_MAX });
+            if count > LISTED_NODES_MAX {
+                return Err(DecodeError::TooLong { what: "the list of members", max: LISTED_NODES_MAX });
             }
             let held_by = (0..count).map(|_| Ok(NodeId(r.u32()?))).collect::<Result<_, DecodeError>>()?;
             Refusal::NotYet { needed, present, held_by }

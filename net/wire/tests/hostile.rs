@@ -14,7 +14,7 @@ use palisade_types::{
 };
 use palisade_wire::{
     ADDRESS_BYTES_MAX, BODY_BYTES_MAX, CREDENTIALS_BYTES_MAX, ClientHello, Errand, Frame, FrameError, Frames,
-    HEADER_BYTES, Kind, MEMBERS_MAX, Member, MessageError, RENEW_SESSIONS_MAX, REQUEST_BODY_BYTES_MAX,
+    HEADER_BYTES, Kind, LISTED_NODES_MAX, Member, MessageError, RENEW_SESSIONS_MAX, REQUEST_BODY_BYTES_MAX,
     Request, ServerHello, TEXT_BYTES_MAX, VERSION_MAX, Wait, common_version, decode_reply, encode_peer,
     encode_reply, take_frame,
 };
@@ -274,7 +274,7 @@ fn what_a_hello_carries_is_bounded() {
         election_timeout_ms: 1_000,
     };
     let mut bytes = Vec::new();
-    let most = server(MEMBERS_MAX, ADDRESS_BYTES_MAX);
+    let most = server(LISTED_NODES_MAX, ADDRESS_BYTES_MAX);
     most.encode(&mut bytes);
     assert_eq!(ServerHello::decode(&only_frame(&bytes)), Ok(most));
     // As a stranger would write it: one number in the body is larger by one.
@@ -288,7 +288,7 @@ fn what_a_hello_carries_is_bounded() {
         ServerHello::decode(&frame).unwrap_err()
     };
     let member = 4 + 2 + ADDRESS_BYTES_MAX;
-    too_long(MEMBERS_MAX, one_more(&bytes, MEMBERS_MAX * member + 2, MEMBERS_MAX));
+    too_long(LISTED_NODES_MAX, one_more(&bytes, LISTED_NODES_MAX * member + 2, LISTED_NODES_MAX));
     too_long(ADDRESS_BYTES_MAX, one_more(&bytes, ADDRESS_BYTES_MAX + 2, ADDRESS_BYTES_MAX));
 }
 

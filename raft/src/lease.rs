@@ -1,14 +1,29 @@
-//! The lease of a leader (thesis, section 6.4.1): for how long after a round that a quorum answered no
-//! other leader can have been elected, so that reads need no round of their own.
+//! The leader's lease (thesis, section 6.4.1): the time after a confirmed round in which no other leader can
+//! be elected, so that reads need no round of their own.
 //!
-//! Whoever answers a round has heard this leader after the round was sent, and neither stands nor
-//! votes for [`crate::Config::election_min`] from then. A quorum of them, and no other leader has one
-//! before that time is over. So the lease runs from when the round was *sent*, for that long less a
-//! tenth for clocks that differ. It is measured on the clock of leases, which the driver hands in
-//! ([`Raft::lease_time`]): one that goes on while the machine sleeps.
+//! A follower that hears its leader neither stands nor votes for [`crate::Config::election_min`]. Every
+//! election needs one voter of the quorum that answered the round. The leader does not know when that voter
+//! heard the round, only that it was after the sending. So the lease runs from when the round was *sent*, for
+//! `election_min` less a tenth for clock drift. With an `election_min` of 1000 ms:
+//! ```text
+//!   ms  A (leader)                        B                           C (cut off from A)
+//!    0  sends a round
+//!   10                                    hears it, answers
+//!  400  gets the answer, is then cut off
+//!  900  the lease ends
+//! 1010                                    may vote again
+//! 1050                                    votes for C                 leads, commits a write
+//! 1200  a read arrives: needs a round
+//! ```
+//! Counted from the answer, the lease would last until 1300, and the read would miss C's write.
 //!
-//! A voter that restarts has forgotten whom it heard. With leases, a node that has just started
-//! therefore grants no vote for [`crate::Config::election_min`].
+//! Three more cases each force a rule:
+//! - B restarts at 500 and forgets that it heard A. So with leases, a node grants no vote for `election_min`
+//!   after its start.
+//! - A's machine sleeps from 500 to 1200. So the driver hands in a clock that runs on during sleep, and a long
+//!   gap between two readings ends the lease ([`Raft::lease_time`]).
+//! - A invites a successor, for which voters do not wait. The invitation may arrive after A has given the
+//!   transfer up. So A has no lease for the rest of its term ([`Raft::forgo_lease`]).
 
 use alloc::collections::VecDeque;
 use core::time::Duration;

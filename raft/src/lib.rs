@@ -14,6 +14,36 @@
 //! acknowledgement, commit and truncation fall on their edges. Two logs with a block of the same
 //! term and last index are equal up to there, and the chain hash in each block's header proves it.
 //!
+//! # Positions in the log
+//! Two chains of indexes end at `accepted`. One follows the cluster's agreement, the other this node's disk.
+//! ```text
+//! agreement   base <= snapshot <= applied <= delivered <= committed <= accepted
+//! log      ....|=========================================================|---> index
+//! own disk    base      <=      durable      <=      submitted      <= accepted
+//! ```
+//! | Position | Field | Up to here the blocks are |
+//! |---|---|---|
+//! | base | `Log::start` | dropped from memory; a follower that needs them gets a snapshot |
+//! | snapshot | `Raft::snapshot` | covered by the newest durable snapshot |
+//! | applied | the driver's `Machine::applied` | executed by the state machine |
+//! | delivered | `Raft::delivered` | handed to the driver in [`Ready::committed`] |
+//! | committed | `Raft::commit` | known to be in the log of every future leader |
+//! | durable | `Ledger::log_durable` | synced to this node's disk |
+//! | submitted | `Ledger::log_submitted` | handed to the driver in a [`Persist`] |
+//! | accepted | the end of `Log::blocks` | taken into the log in memory |
+//!
+//! Neither chain waits for the other. Two followers of three nodes can commit a block that the leader's disk
+//! still lacks, and a durable block that is not committed can be truncated. So compaction stops at the least
+//! of snapshot, delivered and durable (`Raft::compacted`), and the base stays up to
+//! [`Config::log_keep_bytes`] before that.
+//!
+//! A follower has two more positions. Up to `Following::verified` its log is proved equal to the leader's.
+//! It acknowledges the lesser of verified and durable (`Following::claimed`), which the leader keeps as
+//! `Progress::match_index`.
+//!
+//! A snapshot received from a leader is the exception to the drawing. It can put snapshot ahead of applied
+//! and delivered, and base ahead of durable, until the driver and the disk have caught up.
+//!
 //! # What must be durable before what
 //! One ledger (`ledger.rs`) keeps `accepted >= submitted >= durable` for the log, and the same for
 //! the hard state. From it follows:
@@ -42,6 +72,15 @@
 //!
 //! Messages may be lost, delayed, repeated and reordered. They must come from who they say
 //! they come from; links authenticate cluster, shard, node and incarnation.
+//!
+//! # Reading order
+//! 1. The interface: `config`, `message`, `ready`, then `node`, which holds the state and dispatches events.
+//! 2. The bookkeeping: `log`, `ledger`, `outbox`, `membership`.
+//! 3. Basic Raft: `election`, `follower`, `leader`, `progress`. `check` asserts the invariants.
+//! 4. Reads: `rounds`, `follower_reads`, `lease`.
+//! 5. Snapshots: `snapshot`, `snapshot_send`, `snapshot_receive`.
+//! 6. Changes of leader and members: `transfer`, `change`.
+//! 7. Failing disks: `disk_full`, `repair`, `contradiction`.
 
 extern crate alloc;
 

@@ -2,6 +2,22 @@
 //!
 //! While the voters change there are two sets of them, and every answer is needed from both (joint
 //! consensus; thesis, section 4.3). Nothing outside this module counts votes or compares with a majority.
+//!
+//! Nodes learn of a change at different times. Suppose one record replaced the voters A B C by C D E:
+//! ```text
+//! 1  C leads and writes the record. It reaches D and E, but not A and B.
+//! 2  C commits a block with D: two of C D E.
+//! 3  A is elected by A and B, two of A B C, and commits another block at the same index.
+//! ```
+//! So `change.rs` writes two records. A node counts by the newest in its log, committed or not:
+//! ```text
+//!    the leader                                   `before`   `voters`   a quorum is
+//! 1  sends its log to the learners D and E        -          A B C      two of A B C
+//! 2  writes the joint record                      A B C      C D E      two of each set
+//! 3  commits it, then writes the final record     -          C D E      two of C D E
+//! ```
+//! In step 2, C commits nothing without A or B. By step 3 one of them holds the joint record, and refuses its
+//! vote to a log without it. So the old voters can no longer decide alone when the new ones begin to.
 
 use alloc::vec::Vec;
 

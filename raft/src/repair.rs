@@ -1,16 +1,42 @@
-//! A replica that may have lost what it acknowledged. Its term and vote are intact, so whoever it has
-//! acknowledged anything to was a leader of its term or an earlier one; and a leader of that term or a
-//! later one holds all of it that was committed (Raft paper, section 5.4). So once such a leader has
-//! brought this replica up to what was the end of its own log when it first heard of the repair, it holds
-//! again all that its word was ever needed for. Until then its word does not count: no vote, no
-//! standing, and acknowledgements that say so, by which a leader knows what to send and nothing else.
+//! Repair of a replica that may have lost blocks it acknowledged.
 //!
-//! A *tail in doubt* is lighter. Of one last batch it is not known whether it was acknowledged. The node
-//! votes, but only for those whose log reaches as far as if it held the batch; and when every other voter
-//! says that it has nothing there, nothing of it can have been committed, and nobody need wait. So a
-//! cluster heals by itself whose nodes all lost power in the midst of a write.
+//! Raft assumes that an acknowledged block stays on the disk. Without repair, one bad disk loses a commit:
+//! ```text
+//!    A (leader)             B                           C
+//! 1  writes 8               cut off, log ends at 7      writes 8, acknowledges
+//! 2  commits 8, answers
+//! 3                                                     restarts; 8 is damaged, log ends at 7
+//! 4  cut off                asks for votes              grants its vote
+//! 5                         leads, writes another 8: the committed 8 is lost
+//! ```
+//! So from step 3 on C is in repair. It does not vote or stand, and its acknowledgements count for no commit
+//! and no round. They only tell the leader what to send:
+//! ```text
+//!    leader, log ends at 9                              C
+//! 1                                     <- Mending      answers an Append
+//! 2  forgets C's progress; target = 9
+//! 3  sends what C lacks                 Append ->       makes it durable
+//! 4                                     <- Mending      durable up to 9
+//! 5  C has reached the target           Mended(9) ->    sets `Ready::repaired`
+//! 6                                                     the driver records it: `on_repair_recorded`
+//! 7  counts C again                     <- AppendReply  votes again
+//! ```
+//! The target is enough because C's term and vote are intact. C has acknowledged blocks only to leaders of its
+//! term or an earlier one, and a leader of that term or a later one holds all of them that were committed (Raft
+//! paper, section 5.4). The messages name C's start, so a late `Mended` cannot end the repair of a later start.
+//! The driver keeps the repair on record over restarts until step 6.
 //!
-//! A driver keeps the doubt on record over restarts and forgets it when [`crate::Ready::repaired`] says so.
+//! # A tail in doubt
+//! If only the last batch is unreadable, the node cannot tell a torn write from an acknowledged batch that was
+//! damaged. A power cut in the middle of a write can leave all nodes so, and then none could lead the repair.
+//! So this case has two lighter rules:
+//! - The node votes, but only for a log that reaches as far as its own would with the batch.
+//! - It asks the other voters whether their logs reach the end of the batch (`Doubt`). If all say no, it takes
+//!   the batch as never committed and ends the repair without a leader. One no is not enough: in the first
+//!   time line B says no, although 8 is committed.
+//!
+//! The second rule has a gap. A voter that holds only the first blocks of the batch also says no, although
+//! those blocks may be committed.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -42,11 +68,12 @@ pub enum InDoubt {
 #[derive(Debug)]
 pub(crate) struct Repair {
     in_doubt: InDoubt,
-    /// Other voters that hold nothing of the tail.
+    /// The witnesses whose logs do not reach the end of the tail.
     without: BTreeSet<NodeId>,
     ask_at: Time,
-    /// It is over, as far as this crate is concerned; to be told, and told.
+    /// The repair is complete, and waits for the driver to record that.
     over: bool,
+    /// The next `Ready` must report that it is complete.
     pub(crate) tell: bool,
 }
 
@@ -142,16 +169,15 @@ impl Raft {
         }
     }
 
-    /// Who may hold what this node has lost, if it was committed: the other voters. Where there are none it may have
-    /// been the record by which a learner votes.
+    /// The nodes to ask about a lost tail: the other voters. A sole voter asks the learners, because the tail
+    /// may have held the record that made one of them a voter.
     fn witnesses(&self) -> Vec<NodeId> {
         let own = self.config.id;
         let voters: Vec<NodeId> = self.membership.voters().into_iter().filter(|node| *node != own).collect();
         if voters.is_empty() { self.others().collect() } else { voters }
     }
 
-    /// Another node asks what is held here of a tail it may have lost. Who may have lost anything itself
-    /// does not know.
+    /// Answers a lost-tail query. A node that may have lost anything cannot know what it held, and stays silent.
     pub(crate) fn on_doubt(&mut self, from: NodeId, m: Doubt) {
         if self.in_doubt() == Some(InDoubt::Everything) {
             return;
@@ -195,8 +221,8 @@ impl Raft {
         }
     }
 
-    /// An answer that does not count. The first of a start says that what was known of this follower is
-    /// void: it is looked for anew what it holds.
+    /// Takes the append reply of a follower in repair. The first reply of each start resets its progress,
+    /// because it may no longer hold what it acknowledged.
     pub(crate) fn on_mending(&mut self, from: NodeId, m: Mending) {
         if m.reply.term != self.term {
             return;

@@ -29,6 +29,19 @@
 //! - Term and vote are durable, twice, before any block of that term is submitted.
 //! - What a start has dropped never comes back: its new segment says where the old ones end.
 //! - A failed write or sync is final. Only the creation of a segment is tried again, for lack of space.
+//!
+//! # Reading order
+//!
+//! 1. The interface to the driver: `config`, `op`, `source`.
+//! 2. The bytes: `page`, `batch`, `segment`; then the small files: `identity`, `slots`, `hard`, `boot`.
+//! 3. Writing: `writer`, `flight`.
+//! 4. Recovery: `recover`, with `files`, `scan` and `verdict`. It reports through `note` and `error`.
+//! 5. Snapshots: `archive`, `snapshots`, `writer/snapshot_api`.
+//! 6. Damage: `scrub`, `repair`, `inspect`.
+//! 7. Backups: `backup`, `first`.
+//!
+//! `disk` is the simulated disk of the tests.
+
 extern crate alloc;
 #[cfg(test)]
 extern crate std;

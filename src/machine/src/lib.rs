@@ -42,18 +42,23 @@
 //! no room for it (`QuotaExceeded`) · it is put on record, and the one not made again for longest goes if
 //! there are too many.
 //!
-//! Layout: `machine` is the way in; `acquire`, `release`, `downgrade`, `election`, `ending`
-//! and `put` are the commands; `grant` and `holders` are who holds a key; `session`,
-//! `open`, `tickets`, `ended`, `locks`, `idle`, `claims` and `values` keep the records, in `slab`, `index`
-//! and `queue`, which grow in parts; `describe` reads them; `operate` is what operators do; `restored` makes a
-//! new cluster's state of a backup's; `resources` is the registry of what keys protect; `roll` is who was heard under which leadership; `news` is what watchers
-//! learn; `account` counts bytes; `warm` fetches records ahead of their use; `steps` does long work in parts, and
-//! `remains` drops in parts what is no longer needed; `check` and `digest` go over everything. With the feature
-//! `model` there is also a second, naive machine that tests compare this one with.
-//!
 //! Applying a command costs what it waits for memory. So what a command touches is small and stands
 //! together (one cache line of a key, one of a claim, one of a session), what only reads want stands
 //! elsewhere, and nothing is allocated while no record comes or goes.
+//!
+//! # Reading order
+//!
+//! 1. The way in: `command`, `machine`.
+//! 2. The main records: `session`, `locks`, `claims`; a session's tickets are in `open` and `tickets`.
+//! 3. The life of a lock: `acquire`, `grant`, `release`, then `idle`. Shared mode adds `holders` and `downgrade`.
+//! 4. The end of a session: `ending`, `ended`. `roll` records under which leadership a session was heard.
+//! 5. The other commands: `election`, `put` with `values`, `resources` (what keys protect), `operate` (operators).
+//! 6. What comes out: `describe` for reads, `news` for watchers, `account` for the count of bytes.
+//! 7. The whole state: `check`, `digest`, `snapshot`, and `restored`, which starts a new cluster from a backup.
+//! 8. Bounded latency: `slab`, `index` and `queue` grow in parts, `steps` does long work in parts, `remains`
+//!    frees memory in parts, and `warm` prefetches records.
+//!
+//! The feature `model` adds a second, naive machine that tests compare this one with.
 
 extern crate alloc;
 #[cfg(test)]

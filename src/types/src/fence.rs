@@ -1,4 +1,23 @@
-//! Fences, and the one rule a protected resource applies (DESIGN section 1).
+//! Fences, and the one rule a protected resource applies (`docs/concepts.md`, "Fences and epochs").
+//!
+//! A holder can pause, lose its lock and then write. Only the resource can refuse that write. It stores a
+//! [`Floor`], accepts a fence if `epoch >= floor`, and then raises the floor to the fence's *barrier*.
+//!
+//! The barrier is the lowest epoch among the key's holders at the time of the grant, so all grants below it
+//! have ended. For an exclusive grant it equals the epoch. Shared grants are why it is a number of its own:
+//! ```text
+//!    the service                          the resource              floor
+//! 1  grants A shared: k@5/5               accepts A                 5
+//! 2  grants B shared: k@6/5               accepts B                 5
+//! 3                                       accepts A: 5 >= 5         5
+//! 4  B releases; A pauses and expires
+//! 5  grants C exclusive: k@7/7            accepts C                 7
+//! 6                                       refuses A: 5 < 7          7
+//! ```
+//! If step 2 raised the floor to B's epoch, step 3 would refuse A while it still holds the key.
+//!
+//! The resource learns only from the fences it is shown. It would accept A between steps 4 and 5. The rule
+//! promises that A gets nothing through *after* C has.
 
 use alloc::string::{String, ToString};
 use core::cmp::Ordering;

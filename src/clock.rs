@@ -1,6 +1,6 @@
-//! The one place of the server and of the command line that asks a clock. What decides on a lease is measured by
-//! CLOCK_MONOTONIC_RAW, which nobody slews. It stands still while the host is suspended, so that a suspended server
-//! expires nobody (DESIGN section 2); who holds something counts that time too (section 7).
+//! The one place where the server and the command line read a clock. Leases are measured by
+//! CLOCK_MONOTONIC_RAW, which is never slewed. It stops while the host is suspended, so a suspended server
+//! expires no session. The holder of a lease counts the suspended time too.
 
 use std::sync::OnceLock;
 

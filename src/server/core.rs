@@ -2,7 +2,7 @@
 //! is finished, and what the shard asks for is carried out. One task, bounded turns, one place where
 //! it sleeps: an epoll set of all sockets and the log's ring. The executor's own rings, which make
 //! files and carry messages of other threads, get their turn now and then; to turn them at every
-//! wake cost more than the work of a block (RESULTS.md).
+//! wake cost more than the work of a block (`bench/RESULTS.md`).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -50,9 +50,9 @@ const VISIT: Duration = PULSE;
 const VISIT_LATER: Duration = Duration::from_millis(1);
 /// … and while the log waits for a file.
 const VISIT_NOW: Duration = Duration::from_micros(100);
-/// The executor turns its rings when all tasks wait, so the loop waits for a timer: one that is over
-/// when the executor first looks at it, but not yet when it is made.
-const A_MOMENT: Duration = Duration::from_micros(5);
+/// glommio turns its rings only when all tasks are pending. A zero timer is ready at once and never
+/// yields, so the loop waits 5 us: long enough to yield, and over when the executor first looks.
+const YIELD_TO_EXECUTOR: Duration = Duration::from_micros(5);
 /// Looks after a pause, at most: others wait too.
 const DRAIN_LOOKS_MAX: usize = 1_000;
 
@@ -277,7 +277,7 @@ impl Core {
             let now = clock::now();
             self.heartbeat.beat(now);
             if now >= self.next_visit() {
-                Timer::new(A_MOMENT).await;
+                Timer::new(YIELD_TO_EXECUTOR).await;
                 self.visited = clock::now();
             }
             let deadline = self.next_deadline();

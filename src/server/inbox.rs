@@ -1,5 +1,9 @@
-//! What reaches a core's loop from elsewhere: finished disk operations from tasks of the same
-//! executor, and messages of other threads. The loop looks into it before and after every sleep.
+//! Events that wait for the next turn of a core's loop: finished disk operations and messages of other threads.
+//! The loop looks here before and after every sleep.
+//!
+//! File operations finish in other tasks of the executor. Writes finish in the loop's own task, but wait here
+//! too: they are reaped during the sleep, and the shard must not see them before the turn has read its clocks.
+//! One queue also keeps both kinds in order, and counts what a stopping node must wait for.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
-//! The mark of this core that its sockets are drained (DESIGN section 2): what was readable when the
-//! shard asked has been read, so that nobody is ended for silence whose renewal lies in a buffer here.
-//! Bounded in looks and in time: who never stops sending, or never reads, holds up nobody.
+//! Confirms to the shard that this core's sockets are drained: all that was readable when it asked has been
+//! read. Otherwise a session could expire while its renewal lies in a buffer here. The work is bounded in polls
+//! and in time, so a client that never stops sending, or never reads, cannot hold it up.
 
 use std::time::Duration;
 

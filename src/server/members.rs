@@ -1,5 +1,5 @@
-//! Who belongs to the cluster: what this node says of itself to peers, whom it lets in, and the
-//! formation (DESIGN section 17), whose result is stored in BOOT before anybody votes.
+//! The cluster's members as this node sees them: how it introduces itself, which peers it admits, and how the
+//! cluster forms. The result of the formation is stored in BOOT before the node votes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! All sockets of one core, clients and peers, in one epoll set (SOCKETS.md). One task works them in
+//! All sockets of one core, clients and peers, in one epoll set. One task works them in
 //! bounded turns: one receive and one send per connection and turn, all that a turn has to say to a
 //! connection in one buffer. Connections live in a slab; a name that outlived its connection finds
 //! nothing. Nothing here understands frames beyond what bounds the memory of strangers.

@@ -1,6 +1,6 @@
-//! How a core stops: one that leads hands over first (DESIGN section 8), so that nobody waits for an
-//! election timeout. That takes no longer than the shortest of these, and is not tried, or given up, where
-//! there is nobody to take over: a node alone stops at once, and so does one whose peers stop with it.
+//! How a core stops. A leader hands over first, so that the cluster need not wait for an election timeout.
+//! The handover lasts the shortest election timeout at most. It is skipped or given up if no node can take
+//! over: a single node stops at once, and so does one whose peers stop with it.
 
 use std::time::Duration;
 

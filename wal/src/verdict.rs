@@ -1,5 +1,5 @@
-//! The decision table: what a batch is that cannot be read (RELIABILITY of storage: a torn tail is
-//! dropped, damage is refused; the two are told apart by what was written around the batch).
+//! The decision table for a batch that cannot be read. A torn tail is dropped, and damage is refused.
+//! What was written around the batch tells the two apart.
 
 /// What surrounds batch N, the first that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

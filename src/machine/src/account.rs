@@ -1,4 +1,4 @@
-//! The account of the state: how many bytes it has, and the quota on them (DESIGN section 9).
+//! The account of the state: how many bytes it has, and the quota on them.
 //!
 //! Each kind of record counts a fixed cost and the bytes of its names and values
 //! ([`palisade_types::limits`]). What is fixed follows from the numbers of records, so that acquires keep

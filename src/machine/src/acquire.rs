@@ -1,4 +1,4 @@
-//! Acquire: granted, queued, denied or refused, in one step (DESIGN section 3).
+//! Acquire: granted, queued, denied or refused, in one step.
 
 use alloc::boxed::Box;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! Downgrade: an exclusive grant becomes a shared one in one step (DESIGN section 3). There is no way
+//! Downgrade: an exclusive grant becomes a shared one in one step. There is no way
 //! back: two holders that wait for each other to leave would wait for ever.
 
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! Elections (DESIGN section 4): a campaign is an exclusive claim with a value, and a proclamation
+//! Elections: a campaign is an exclusive claim with a value, and a proclamation
 //! changes the value of whoever leads. Resigning is a release.
 
 use alloc::boxed::Box;

@@ -1,4 +1,4 @@
-//! How sessions open and end, and what becomes of the keys of those that ended (DESIGN section 2).
+//! How sessions open and end, and what becomes of the keys of those that ended.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! Who holds a key: granting it, leaving it, and letting the next in line in (DESIGN sections 1 and 3).
+//! Granting a key, ending a hold, and admitting the next waiters (`docs/concepts.md`, "Locks").
 
 use alloc::vec::Vec;
 

@@ -1,8 +1,7 @@
-//! The holders of keys that are held in shared mode: per key a list in the order of the grants, so that
-//! the first has the lowest epoch, which is the barrier of whoever joins (DESIGN section 1).
+//! The holders of keys in shared mode. Each key has a list in the order of the grants. The first holder has the
+//! lowest epoch, which is the barrier of the next grant (`docs/concepts.md`, "Fences and epochs").
 //!
-//! A key that is held by one alone has no group: its record and its claim say all, and it pays nothing
-//! for the others.
+//! A key that is held exclusively has no group, so it pays nothing for shared mode.
 
 use palisade_types::{Epoch, Ticket};
 

@@ -1,5 +1,4 @@
-//! The records of keys: found by hash, listed in order, reclaimed when idle for longest (DESIGN
-//! sections 1 and 3).
+//! The records of keys: found by hash, listed in order, reclaimed when idle for longest.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

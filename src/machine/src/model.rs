@@ -1,4 +1,4 @@
-//! A second machine, written from the design alone and as plainly as can be: vectors, searched from
+//! A second machine, written from the rules alone and as plainly as can be: vectors, searched from
 //! the front. Tests and the simulator apply the same commands to both and compare what they say.
 //! It shares no code with the first but the command's decoder and the types of the answers.
 

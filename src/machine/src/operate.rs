@@ -1,4 +1,4 @@
-//! What operators do to other people's sessions and keys (DESIGN section 8), and the record of it.
+//! What operators do to other people's sessions and keys, and the record of it.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! Put and delete, what becomes of a session's keys when it ends, and the reads (DESIGN section 5).
+//! Put and delete, what becomes of a session's keys when it ends, and the reads.
 
 use alloc::boxed::Box;
 use alloc::string::String;

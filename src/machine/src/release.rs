@@ -1,4 +1,4 @@
-//! Release and cancel: giving a claim up, and handing the key to the next in line (DESIGN section 3).
+//! Release and cancel: giving a claim up, and handing the key to the next in line.
 
 use alloc::vec::Vec;
 

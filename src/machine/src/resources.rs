@@ -1,4 +1,4 @@
-//! The registry of resources (DESIGN section 1): which keys claim to protect which resource, so that two
+//! The registry of resources: which keys claim to protect which resource, so that two
 //! locks for one thing are noticed. A claim decides nothing and belongs to no session; it stays until its key
 //! is retired, or until it is the one that was not made again for longest and there are too many.
 //!

@@ -1,10 +1,9 @@
-//! The state of a new cluster from that of another's backup (DESIGN sections 1 and 8).
+//! Makes the state of a new cluster from the backup of another (`docs/backup.md`).
 //!
-//! A backup knows nothing of what was granted after it. So no holder of the old cluster counts as one
-//! here, none of its sessions lives on, and every epoch is raised to a floor that the old cluster cannot
-//! have reached: whoever holds a fence of the old cluster is refused as soon as anybody of the new one has
-//! written. What a fence cannot protect stays closed: a key whose holder asked for quarantine is in it,
-//! for the old holder may be at work, and nobody here can know that it is not.
+//! A backup knows nothing of later grants. So all sessions and holds of the old cluster end, and every epoch is
+//! raised to a floor that the old cluster cannot have reached. A resource then refuses the old fences as soon
+//! as it has seen a new one. A key whose holder asked for quarantine goes into quarantine: no fence protects
+//! its resource, and the old holder may still be at work.
 
 use alloc::vec::Vec;
 

@@ -1,13 +1,12 @@
-//! The roll call: who was heard under which leadership (DESIGN section 2).
+//! The roll call: the last leadership under which each session was heard.
 //!
-//! Renewals do not enter the log, so a new leader knows nothing of them. But a leader acknowledges the first renewal of a
-//! session only once the log says that the session was heard under this leadership. So whoever was not heard since a
-//! leadership began has been silent since then, whoever led; and the first entry of a leadership, which is always there, is
-//! the mark for everybody. Renewals behind the first say nothing here: silence counts from the leadership *after* the last in
-//! which a session was heard.
+//! Renewals do not enter the log, so a new leader knows nothing of them. But a leader acknowledges a session's
+//! first renewal only once the log says that the session was heard under this leadership. A session without
+//! such a record has therefore been silent since the leadership's first entry, under any leader since. Later
+//! renewals leave no record, so silence counts from the leadership *after* the last that heard the session.
 //!
-//! How long ago a leadership began is for each replica to know, by its own clock. What the leader writes of that is the least
-//! it can have been, for those who start anew.
+//! Each replica measures by its own clock how long ago a leadership began. The leader logs a lower bound of
+//! that time, for replicas that restart.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Sessions (DESIGN section 2). Their clocks are not here: expiry arrives as a command.
+//! Sessions. Their clocks are not here: expiry arrives as a command.
 
 use alloc::collections::BTreeMap;
 use core::hash::BuildHasher;

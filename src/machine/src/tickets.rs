@@ -1,5 +1,4 @@
-//! The finished tickets of a session, as ranges, with the outcomes of the last ones (DESIGN
-//! section 3).
+//! The finished tickets of a session, as ranges, with the outcomes of the last ones.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! Ephemeral keys and their values (DESIGN section 5): found and listed in the order of the keys, and by
+//! Ephemeral keys and their values: found and listed in the order of the keys, and by
 //! the session that put them. Their names are a space of their own, apart from those of locks.
 //!
 //! Puts are rare beside acquires, so these are plain maps, and nothing of them stands in the records that

@@ -1,7 +1,7 @@
 //! Writes of the log and of snapshots on a ring of their own: all parts of a batch at once, and when the last has
 //! arrived, one fdatasync. A ring apart because its descriptor can be waited for beside the sockets,
 //! and a step costs one system call; through the executor's rings the same took two to three times
-//! the CPU (RESULTS.md).
+//! the CPU (`bench/RESULTS.md`).
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};

@@ -1,5 +1,5 @@
-//! What a backup of a running cluster is made of (DESIGN section 8): named by a node, then fetched from it,
-//! or from any other that still has it.
+//! The parts of a backup of a running cluster. One node names them. They are then fetched from that node, or
+//! from any other that still has them.
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::ids::{ClusterId, LogIndex, NodeId, ShardId};

@@ -1,4 +1,4 @@
-//! The block: the unit of replication, of the log and of apply (DESIGN section 10).
+//! The block: the unit of replication, of the log and of apply.
 //!
 //! One contiguous buffer of encoded commands, encoded once by the leader. The same bytes go to its
 //! disk, to every peer, onto the followers' disks and into apply. A log is a sequence of blocks;

@@ -1,4 +1,4 @@
-//! Events: what watchers are told (DESIGN section 6). An event is encoded once, when its command is
+//! Events: what watchers are told. An event is encoded once, when its command is
 //! applied, and the same bytes are kept in the history and sent to every watcher.
 
 use alloc::vec::Vec;

@@ -46,8 +46,10 @@ pub(crate) fn grant_in(kind: u8, fields: &[u8]) -> Option<(Epoch, Epoch)> {
     }
 }
 
-/// What happened to a key or a session; or, in the present state that a watch begins with, how it is.
+/// The kind of an event: a change to a key or a session, or a part of the present state that a watch
+/// begins with.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[doc(alias = "EventKind")]
 pub enum Happened {
     /// Present state: the session holds the key.
     Held {
@@ -79,7 +81,7 @@ pub enum Happened {
         /// Why. Never [`TransitionKind::Granted`].
         how: TransitionKind,
     },
-    /// Present state: the session leads the election. Its barrier is its epoch: there is one leader.
+    /// Present state: the session is the election's leader. Its barrier is its epoch: there is one leader.
     Leads {
         /// The epoch of its grant.
         epoch: Epoch,
@@ -122,7 +124,7 @@ pub enum Happened {
         /// Why.
         cause: Cause,
     },
-    /// Present state: the ephemeral key stands.
+    /// Present state: the ephemeral key exists.
     Stands {
         /// The revision of its first put.
         created: LogIndex,
@@ -142,7 +144,7 @@ pub enum Happened {
     },
     /// The session deleted the ephemeral key.
     Deleted,
-    /// The ephemeral key went with its session.
+    /// The ephemeral key was removed because its session ended.
     Vanished {
         /// Why the session ended.
         cause: Cause,

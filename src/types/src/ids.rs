@@ -42,7 +42,7 @@ number! {
     LogIndex(u64)
 }
 number! {
-    /// The number of a claim within its session, from 1. See DESIGN section 3.
+    /// The number of a claim within its session, from 1.
     Ticket(u64)
 }
 number! {
@@ -78,7 +78,7 @@ impl Term {
 }
 
 impl Epoch {
-    /// Epochs stay below this (DESIGN section 1).
+    /// Epochs stay below this.
     pub const MAX: Epoch = Epoch((1 << 63) - 1);
 }
 

@@ -17,17 +17,17 @@ pub const VOTERS_MAX: usize = 15;
 /// The first byte of the command that a block of members holds; those of all other commands differ.
 pub const MEMBERS_COMMAND: u8 = 15;
 
-/// Whose votes and disks a member's are counted among.
+/// How a member counts in elections and commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Suffrage {
-    /// Nobody's: it is sent the log, and neither votes nor stands.
+    /// Does not count: it receives the log, and neither votes nor stands.
     Learner = 1,
-    /// All voters'.
+    /// Counts always; during a change, among both the old and the new voters.
     Voter = 2,
-    /// Those of the voters after the change that is under way.
+    /// Counts only among the new voters of the change that is under way.
     Incoming = 3,
-    /// Those of the voters before the change that is under way: it leaves with that.
+    /// Counts only among the old voters, and leaves when the change ends.
     Outgoing = 4,
 }
 

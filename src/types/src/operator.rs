@@ -1,4 +1,4 @@
-//! What operators do to other people's sessions and keys, and to the cluster (DESIGN section 8).
+//! What operators do to other people's sessions and keys, and to the cluster.
 
 use core::fmt;
 

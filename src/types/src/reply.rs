@@ -21,7 +21,7 @@ use crate::value::Value;
 use crate::version::ClusterVersion;
 use crate::watch::ClusterIdentity;
 
-/// What a lock is for, told apart by type (DESIGN section 1). A key has one class while its record
+/// What a lock is for, told apart by type. A key has one class while its record
 /// lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
@@ -29,7 +29,7 @@ pub enum Class {
     Fenced,
     /// Efficiency: running twice is waste, not corruption.
     Advisory,
-    /// An election: its claims are campaigns, each with a value (DESIGN section 4).
+    /// An election: its claims are campaigns, each with a value.
     Election,
 }
 
@@ -43,7 +43,7 @@ impl fmt::Display for Class {
     }
 }
 
-/// How a claim holds its key (DESIGN section 3).
+/// How a claim holds its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Mode {
     /// Alone.
@@ -62,7 +62,7 @@ impl fmt::Display for Mode {
     }
 }
 
-/// What becomes of a key whose holder's session expires or is evicted (DESIGN section 3). One that
+/// What becomes of a key whose holder's session expires or is evicted. One that
 /// is closed or reported dead frees its keys in either case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum OnDeath {
@@ -365,7 +365,7 @@ pub struct ReadMark {
     pub revision: LogIndex,
 }
 
-/// What a read asks for, and what its answer promises (DESIGN section 7).
+/// What a read asks for, and what its answer promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Consistency {
     /// It holds everything acknowledged to anybody before the read was sent.

@@ -1,4 +1,4 @@
-//! The name of a snapshot (DESIGN section 12).
+//! The name of a snapshot.
 //!
 //! A snapshot is the state of a shard's machine at an *edge*: the last index of a block. It is a
 //! sequence of chunks which only the machine understands. The same state gives the same chunks on

@@ -1,4 +1,4 @@
-//! The version of a cluster: which commands and which ways of applying them are in use (DESIGN section 8).
+//! The version of a cluster: which commands and which ways of applying them are in use.
 //!
 //! It is part of the replicated state and only rises, by a command that the leader proposes once every
 //! member has said that it supports the next one. So nodes of two builds form one cluster, and what an

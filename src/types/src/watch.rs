@@ -1,4 +1,4 @@
-//! What a watch is of, and where it goes on: selectors and cursors (DESIGN section 6).
+//! Selectors say what a watch covers, and cursors where it resumes (`docs/concepts.md`, "Watches").
 
 use alloc::vec::Vec;
 use core::fmt;

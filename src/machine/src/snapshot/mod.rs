@@ -1,4 +1,4 @@
-//! Snapshots: the replicated state as a sequence of chunks, and back (DESIGN section 12; bytes in
+//! Snapshots: the replicated state as a sequence of chunks, and back (bytes in
 //! [SNAPSHOT.md](../../SNAPSHOT.md)).
 //!
 //! Records are archived with their places, and so is the order in which free places are used next. So a

@@ -1,4 +1,4 @@
-//! Elections: campaigns, proclamations, resigning (DESIGN section 4).
+//! Elections: campaigns, proclamations, resigning.
 
 use super::*;
 use palisade_types::{Epoch, Happened, Value};

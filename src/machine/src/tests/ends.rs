@@ -1,4 +1,4 @@
-//! DESIGN section 2: how sessions open and end, and what becomes of their keys.
+//! How sessions open and end, and what becomes of their keys.
 
 use super::*;
 use palisade_types::{Epoch, Mutant};

@@ -1,4 +1,4 @@
-//! DESIGN section 9: every limit answers with itself, and finishes the ticket of the claim.
+//! A refusal at a limit names the limit, and finishes the claim's ticket.
 
 use super::*;
 

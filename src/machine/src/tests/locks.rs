@@ -1,4 +1,4 @@
-//! DESIGN sections 1 and 3: fences, epochs, classes, the queue, describe.
+//! Fences, epochs, classes, the queue, describe.
 
 use super::*;
 use crate::CommandRef;

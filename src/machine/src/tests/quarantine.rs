@@ -1,5 +1,4 @@
-//! Quarantine: a key whose holder fell silent stays closed until somebody knows that it is dead (DESIGN
-//! section 3).
+//! Quarantine: a key whose holder fell silent stays closed until somebody knows that it is dead.
 
 use super::*;
 use palisade_types::{Epoch, OperatorAct, TransitionKind};

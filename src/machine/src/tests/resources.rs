@@ -1,4 +1,4 @@
-//! The registry of resources: DESIGN section 1, "one lock per resource".
+//! The registry of resources: one lock per resource.
 
 use super::*;
 use palisade_types::limits::RESOURCE_KEYS_SHOWN;

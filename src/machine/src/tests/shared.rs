@@ -1,4 +1,4 @@
-//! Shared mode, barriers, downgrade (DESIGN sections 1 and 3).
+//! Shared mode, barriers, downgrade.
 
 use super::*;
 use palisade_types::{TransitionKind, limits::SHARED_GRANTS_PER_ENTRY};

@@ -1,4 +1,4 @@
-//! DESIGN section 3: tickets make every retry harmless.
+//! Tickets make every retry harmless.
 
 use super::*;
 use palisade_types::Epoch;

@@ -1,4 +1,4 @@
-//! DESIGN section 5: ephemeral keys.
+//! Ephemeral keys.
 
 use super::*;
 use palisade_types::OperatorAct;

@@ -1,16 +1,42 @@
-//! A replica that may have lost what it acknowledged. Its term and vote are intact, so whoever it has
-//! acknowledged anything to was a leader of its term or an earlier one; and a leader of that term or a
-//! later one holds all of it that was committed (Raft paper, section 5.4). So once such a leader has
-//! brought this replica up to what was the end of its own log when it first heard of the repair, it holds
-//! again all that its word was ever needed for. Until then its word does not count: no vote, no
-//! standing, and acknowledgements that say so, by which a leader knows what to send and nothing else.
+//! Repair of a replica that may have lost blocks it acknowledged.
 //!
-//! A *tail in doubt* is lighter. Of one last batch it is not known whether it was acknowledged. The node
-//! votes, but only for those whose log reaches as far as if it held the batch; and when every other voter
-//! says that it has nothing there, nothing of it can have been committed, and nobody need wait. So a
-//! cluster heals by itself whose nodes all lost power in the midst of a write.
+//! Raft assumes that an acknowledged block stays on the disk. Without repair, one bad disk loses a commit:
+//! ```text
+//!    A (leader)             B                           C
+//! 1  writes 8               cut off, log ends at 7      writes 8, acknowledges
+//! 2  commits 8, answers
+//! 3                                                     restarts; 8 is damaged, log ends at 7
+//! 4  cut off                asks for votes              grants its vote
+//! 5                         leads, writes another 8: the committed 8 is lost
+//! ```
+//! So from step 3 on C is in repair. It does not vote or stand, and its acknowledgements count for no commit
+//! and no round. They only tell the leader what to send:
+//! ```text
+//!    leader, log ends at 9                              C
+//! 1                                     <- Mending      answers an Append
+//! 2  forgets C's progress; target = 9
+//! 3  sends what C lacks                 Append ->       makes it durable
+//! 4                                     <- Mending      durable up to 9
+//! 5  C has reached the target           Mended(9) ->    sets `Ready::repaired`
+//! 6                                                     the driver records it: `on_repair_recorded`
+//! 7  counts C again                     <- AppendReply  votes again
+//! ```
+//! The target is enough because C's term and vote are intact. C has acknowledged blocks only to leaders of its
+//! term or an earlier one, and a leader of that term or a later one holds all of them that were committed (Raft
+//! paper, section 5.4). The messages name C's start, so a late `Mended` cannot end the repair of a later start.
+//! The driver keeps the repair on record over restarts until step 6.
 //!
-//! A driver keeps the doubt on record over restarts and forgets it when [`crate::Ready::repaired`] says so.
+//! # A tail in doubt
+//! If only the last batch is unreadable, the node cannot tell a torn write from an acknowledged batch that was
+//! damaged. A power cut in the middle of a write can leave all nodes so, and then none could lead the repair.
+//! So this case has two lighter rules:
+//! - The node votes, but only for a log that reaches as far as its own would with the batch.
+//! - It asks the other voters whether their logs reach the end of the batch (`Doubt`). If all say no, it takes
+//!   the batch as never committed and ends the repair without a leader. One no is not enough: in the first
+//!   time line B says no, although 8 is committed.
+//!
+//! The second rule has a gap. A voter that holds only the first blocks of the batch also says no, although
+//! those blocks may be committed.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -42,17 +68,18 @@ pub enum InDoubt {
 #[derive(Debug)]
 pub(crate) struct Repair {
     in_doubt: InDoubt,
-    /// Other voters that hold nothing of the tail.
+    /// The witnesses whose logs do not reach the end of the tail.
     without: BTreeSet<NodeId>,
     ask_at: Time,
-    /// It is over, as far as this crate is concerned; to be told, and told.
+    /// The repair is complete, and waits for the driver to record that.
     over: bool,
+    /// The next `Ready` must report that it is complete.
     pub(crate) tell: bool,
 }
 
 /// A leader's view of a follower in repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MendingPeer {
+pub(crate) struct PeerRepair {
     /// Which start of it.
     start: u64,
     /// The end of the leader's log when it first heard of the repair in this start.
@@ -106,13 +133,13 @@ impl Raft {
     }
 
     /// Sends an answer to a leader, marked if it does not count.
-    pub(crate) fn post_append_reply(&mut self, to: NodeId, reply: AppendReply) {
+    pub(crate) fn send_append_reply(&mut self, to: NodeId, reply: AppendReply) {
         let counts = self.repair.is_none() || self.config.mutants.has(Mutant::AckCountsInRepair);
         let message = match counts {
             true => Message::AppendReply(reply),
             false => Message::Mending(Mending { start: self.config.boot, reply }),
         };
-        self.mail.post(&self.ledger, to, message);
+        self.outbox.send_when_term_durable(&self.ledger, to, message);
     }
 
     /// When others are asked about a tail in doubt.
@@ -138,27 +165,30 @@ impl Raft {
             return self.end_repair();
         }
         for node in witnesses {
-            self.mail.post(&self.ledger, node, message.clone());
+            self.outbox.send_when_term_durable(&self.ledger, node, message.clone());
         }
     }
 
-    /// Who may hold what this node has lost, if it was committed: the other voters. Where there are none it may have
-    /// been the record by which a learner votes.
+    /// The nodes to ask about a lost tail: the other voters. A sole voter asks the learners, because the tail
+    /// may have held the record that made one of them a voter.
     fn witnesses(&self) -> Vec<NodeId> {
         let own = self.config.id;
         let voters: Vec<NodeId> = self.membership.voters().into_iter().filter(|node| *node != own).collect();
         if voters.is_empty() { self.others().collect() } else { voters }
     }
 
-    /// Another node asks what is held here of a tail it may have lost. Who may have lost anything itself
-    /// does not know.
+    /// Answers a lost-tail query. A node that may have lost anything cannot know what it held, and stays silent.
     pub(crate) fn on_doubt(&mut self, from: NodeId, m: Doubt) {
         if self.in_doubt() == Some(InDoubt::Everything) {
             return;
         }
         let own = self.log.last();
         let holds = (own.term, own.index) >= (m.term, m.index);
-        self.mail.post(&self.ledger, from, Message::DoubtReply(DoubtReply { start: m.start, holds }));
+        self.outbox.send_when_term_durable(
+            &self.ledger,
+            from,
+            Message::DoubtReply(DoubtReply { start: m.start, holds }),
+        );
     }
 
     pub(crate) fn on_doubt_reply(&mut self, from: NodeId, m: DoubtReply) {
@@ -191,8 +221,8 @@ impl Raft {
         }
     }
 
-    /// An answer that does not count. The first of a start says that what was known of this follower is
-    /// void: it is looked for anew what it holds.
+    /// Takes the append reply of a follower in repair. The first reply of each start resets its progress,
+    /// because it may no longer hold what it acknowledged.
     pub(crate) fn on_mending(&mut self, from: NodeId, m: Mending) {
         if m.reply.term != self.term {
             return;
@@ -200,20 +230,20 @@ impl Raft {
         let (last, now) = (self.log.last().index, self.now);
         let State::Leader(lead) = &mut self.state else { return };
         let Some(progress) = lead.peers.get_mut(&from) else { return };
-        if progress.mending.is_none_or(|p| p.start != m.start) {
+        if progress.repair.is_none_or(|p| p.start != m.start) {
             let begun_anew = progress.begun_anew + 1;
             *progress = Progress::new(last, now);
             progress.begun_anew = begun_anew;
-            progress.mending = Some(MendingPeer { start: m.start, upto: last });
+            progress.repair = Some(PeerRepair { start: m.start, upto: last });
             self.chunks_wanted.retain(|w| w.to != from);
         }
         self.take_append_reply(from, m.reply);
         let State::Leader(lead) = &self.state else { return };
         let Some(progress) = lead.peers.get(&from) else { return };
-        let Some(MendingPeer { start, upto }) = progress.mending else { return };
+        let Some(PeerRepair { start, upto }) = progress.repair else { return };
         if progress.match_index >= upto {
             let message = Message::Mended(Mended { term: self.term, start, index: upto });
-            self.mail.post(&self.ledger, from, message);
+            self.outbox.send_when_term_durable(&self.ledger, from, message);
         }
     }
 

@@ -14,19 +14,19 @@ use crate::error::CallError;
 /// Chunks asked for ahead of the one that is handed out: so a disk is read while another is written.
 const AHEAD: usize = 8;
 
-/// A piece of a backup.
+/// One piece from [`Backup::next`]. Store the pieces in the order in which they arrive.
 #[derive(Clone, Debug)]
 pub enum BackupPiece {
     /// The next chunk of the snapshot.
     Chunk(Bytes),
-    /// The next block behind it.
+    /// The next block of the log after the snapshot.
     Block(Block),
 }
 
 /// A backup that is being fetched. Made by [`Client::backup`].
 ///
-/// The pieces come from whichever node this client is connected to. When that goes away, another one goes
-/// on if it has the same snapshot and log, which is the rule.
+/// The connected node sends the pieces. If it fails, another node continues, provided that it has the same
+/// snapshot and log. It usually does.
 pub struct Backup {
     client: Client,
     plan: BackupPlan,
@@ -39,6 +39,7 @@ pub struct Backup {
 
 impl Client {
     /// Begins a backup of the cluster: everything acknowledged to anybody before this was called is in it.
+    /// Use it to store backups your own way; `palisade backup` writes them to a file.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -69,12 +70,12 @@ impl Client {
 }
 
 impl Backup {
-    /// What it is made of.
+    /// The snapshot and the range of the log that this backup consists of.
     pub fn plan(&self) -> &BackupPlan {
         &self.plan
     }
 
-    /// The next piece, in order: first the chunks, then the blocks; `None` behind the last.
+    /// Fetches the next piece: first the chunks, then the blocks. Call it until it returns `None`.
     ///
     /// # Errors
     /// [`Refusal::Compacted`] when no node that can be reached has the rest any more: begin another

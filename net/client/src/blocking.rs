@@ -30,7 +30,7 @@
 //! heard of it; [`Session::close`] waits for that.
 //!
 //! # Panics
-//! No call here may be made from a thread that runs an executor: it would stand still. They panic there.
+//! Blocking calls panic inside an async task on tokio, because they would stall its thread.
 
 mod reads;
 mod set;
@@ -90,7 +90,7 @@ impl Thread {
     }
 }
 
-/// A client of one cluster whose calls wait. Cheap to clone. See [`crate::Client`].
+/// The entry point for programs without an async runtime. Cheap to clone. See [`crate::Client`].
 #[derive(Clone)]
 pub struct Client {
     inner: crate::Client,
@@ -128,29 +128,36 @@ impl Client {
         }
     }
 
-    /// A session to be opened.
+    /// Starts building a [`Session`], which you need to hold locks, campaign or put ephemeral keys.
     pub fn session(&self) -> SessionBuilder {
         SessionBuilder { inner: self.inner.session(), thread: self.thread.clone() }
     }
 
-    /// See [`crate::Client::status`].
+    /// Reads the connected node's status, for monitoring. See [`crate::Client::status`].
     ///
     /// # Errors
-    /// As there.
+    /// As [`crate::Client::status`].
     pub fn status(&self) -> Result<NodeStatus, CallError> {
         self.thread.block_on(self.inner.status())
     }
 
-    /// See [`crate::Client::list`].
+    /// Reads all ephemeral keys under `prefix`, for service discovery. See [`crate::Client::list`].
     ///
     /// # Errors
-    /// As there.
+    /// As [`crate::Client::list`].
     pub fn list(&self, prefix: &str) -> Result<Vec<ValueRow>, CallError> {
         self.thread.block_on(self.inner.list(prefix))
     }
 
-    /// Waits for anything that the async client offers beyond this front, such as what an
-    /// [`crate::Operator`] does.
+    /// Blocks on a call of the async client. Use it for calls that have no blocking form, such as those of
+    /// [`crate::Operator`].
+    ///
+    /// ```no_run
+    /// # fn example(client: palisade_client::blocking::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let as_of = client.wait_for(async |client| client.operator("admin")?.as_of().await)?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn wait_for<T>(&self, call: impl AsyncFnOnce(&crate::Client) -> T) -> T {
         self.thread.block_on(call(&self.inner))
     }
@@ -158,7 +165,7 @@ impl Client {
 
 pub use reads::{LeaseReader, Reader, StaleReader};
 
-/// What a session is to be like. Made by [`Client::session`].
+/// Sets a session's TTL and tags before it is opened. Made by [`Client::session`].
 #[must_use = "a builder opens nothing until `open` is called"]
 pub struct SessionBuilder {
     inner: crate::SessionBuilder,
@@ -166,17 +173,17 @@ pub struct SessionBuilder {
 }
 
 impl SessionBuilder {
-    /// See [`crate::SessionBuilder::ttl`].
+    /// Sets how long the session lives without a renewal. See [`crate::SessionBuilder::ttl`].
     pub fn ttl(self, ttl: Duration) -> SessionBuilder {
         SessionBuilder { inner: self.inner.ttl(ttl), ..self }
     }
 
-    /// See [`crate::SessionBuilder::owner`].
+    /// Names the owner, for listings and death reports. See [`crate::SessionBuilder::owner`].
     pub fn owner(self, owner: impl Into<String>) -> SessionBuilder {
         SessionBuilder { inner: self.inner.owner(owner), ..self }
     }
 
-    /// See [`crate::SessionBuilder::incarnation`].
+    /// Tags this run of the owner, for death reports. See [`crate::SessionBuilder::incarnation`].
     pub fn incarnation(self, incarnation: impl Into<String>) -> SessionBuilder {
         SessionBuilder { inner: self.inner.incarnation(incarnation), ..self }
     }
@@ -191,7 +198,7 @@ impl SessionBuilder {
     }
 }
 
-/// An open session: see [`crate::Session`], whose methods it also has.
+/// A lease that owns your locks, leaderships and ephemeral keys. It dereferences to [`crate::Session`].
 #[derive(Clone)]
 pub struct Session {
     inner: crate::Session,
@@ -207,25 +214,25 @@ impl Deref for Session {
 }
 
 impl Session {
-    /// A lock for correctness: see [`crate::Session::fenced`].
+    /// Prepares a fenced lock, for data that two writers would corrupt. See [`crate::Session::fenced`].
     pub fn fenced(&self, key: impl Into<String>, resource: impl Into<String>) -> FencedRequest {
         FencedRequest { inner: self.inner.fenced(key, resource), thread: self.thread.clone() }
     }
 
-    /// A lock for efficiency: see [`crate::Session::advisory`].
+    /// Prepares an advisory lock, for work that may safely run twice. See [`crate::Session::advisory`].
     pub fn advisory(&self, key: impl Into<String>) -> AdvisoryRequest {
         AdvisoryRequest { inner: self.inner.advisory(key), thread: self.thread.clone() }
     }
 
-    /// A campaign to lead an election: see [`crate::Session::campaign`].
+    /// Prepares a campaign, for when one instance must lead. See [`crate::Session::campaign`].
     pub fn campaign(&self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> CampaignRequest {
         CampaignRequest { inner: self.inner.campaign(election, value), thread: self.thread.clone() }
     }
 
-    /// Gives an ephemeral key a value: see [`crate::Session::put`].
+    /// Sets an ephemeral key, for example to announce an address. See [`crate::Session::put`].
     ///
     /// # Errors
-    /// As there.
+    /// As [`crate::Session::put`].
     pub fn put(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), CallError> {
         self.thread.block_on(self.inner.put(key, value))
     }
@@ -233,7 +240,7 @@ impl Session {
     /// Removes an ephemeral key: see [`crate::Session::delete`].
     ///
     /// # Errors
-    /// As there.
+    /// As [`crate::Session::delete`].
     pub fn delete(&self, key: &str) -> Result<(), CallError> {
         self.thread.block_on(self.inner.delete(key))
     }
@@ -242,16 +249,16 @@ impl Session {
     /// session: see [`crate::Session::shut_down`].
     ///
     /// # Errors
-    /// As there.
+    /// As [`crate::Session::shut_down`].
     pub fn shut_down(&self, within: Duration) -> Result<(), ShutDownError> {
         self.thread.block_on(self.inner.shut_down(within))
     }
 
-    /// Does so when this process gets SIGTERM or SIGINT, and then calls `tell`, on the client's own thread,
-    /// which must not be kept: see [`crate::Session::shut_down_at_signal`].
+    /// Runs [`Session::shut_down`] on SIGTERM or SIGINT, so that a service stops gracefully. `tell` gets the
+    /// result on the client's thread and must not block. See [`crate::Session::shut_down_at_signal`].
     ///
     /// # Errors
-    /// As there.
+    /// As [`crate::Session::shut_down_at_signal`].
     pub fn shut_down_at_signal(
         &self,
         within: Duration,
@@ -263,7 +270,7 @@ impl Session {
         Ok(())
     }
 
-    /// Ends the session and waits until the cluster has confirmed it.
+    /// Ends the session and waits until the cluster has confirmed it. Call it before the program exits.
     ///
     /// # Errors
     /// As [`crate::Session::close`].
@@ -281,17 +288,18 @@ macro_rules! waiting {
         }
 
         impl $name {
-            /// Wait at most so long. Without this or [`Self::no_wait`], it waits for ever.
+            /// Limits the wait. Without this or [`Self::no_wait`], the request waits for ever.
             pub fn wait(self, time: Duration) -> $name {
                 $name { inner: self.inner.wait(time), ..self }
             }
 
-            /// Do not wait: [`AcquireError::Held`] at once when somebody holds the key.
+            /// Fails at once with [`AcquireError::Held`] instead of waiting, for work that you can skip.
             pub fn no_wait(self) -> $name {
                 $name { inner: self.inner.no_wait(), ..self }
             }
 
-            /// Calls this, on the caller's thread, each time it is said to stand in the queue.
+            /// Calls `tell` on the caller's thread each time the cluster reports the request as queued. Use
+            /// it to log why the program waits.
             pub fn on_queued(self, tell: impl FnMut(Queued) + Send + 'static) -> $name {
                 $name { inner: self.inner.on_queued(tell), ..self }
             }
@@ -308,29 +316,30 @@ macro_rules! request {
         }
 
         impl $name {
-            /// Hold the lock together with others of this mode, as the async request says.
+            /// Requests shared mode, for readers. See [`crate::FencedRequest::shared`].
             pub fn shared(self) -> $name {
                 $name { inner: self.inner.shared(), ..self }
             }
 
-            /// Keep the key closed should this session fall silent, as the async request says.
+            /// Keeps the key blocked if this session expires, for a resource that cannot check a fence. See
+            /// [`crate::FencedRequest::quarantine`].
             pub fn quarantine(self) -> $name {
                 $name { inner: self.inner.quarantine(), ..self }
             }
 
-            /// Acquires.
+            /// Sends the request and blocks until the lock is granted.
             ///
             /// # Errors
-            /// As the async request.
+            /// As [`crate::FencedRequest::acquire`].
             pub fn acquire(self) -> Result<Guard, AcquireError> {
                 let inner = self.thread.block_on(self.inner.acquire())?;
                 Ok(Guard { watchers: Watchers::default(), inner, thread: self.thread })
             }
 
-            /// Acquires if nobody holds the key; `None` if not, as the async request says.
+            /// Acquires without waiting, for work that you can skip; `None` if the lock is not available.
             ///
             /// # Errors
-            /// As the async request.
+            /// As [`crate::FencedRequest::try_acquire`].
             pub fn try_acquire(self) -> Result<Option<Guard>, CallError> {
                 let inner = self.thread.block_on(self.inner.try_acquire())?;
                 Ok(inner.map(|inner| Guard { watchers: Watchers::default(), inner, thread: self.thread }))
@@ -340,16 +349,16 @@ macro_rules! request {
 }
 
 request! {
-    /// A lock for correctness, not yet acquired. Made by [`Session::fenced`].
+    /// Sets the mode and wait of a fenced lock, then acquires it. Made by [`Session::fenced`].
     FencedRequest
 }
 
 request! {
-    /// A lock for efficiency, not yet acquired. Made by [`Session::advisory`].
+    /// Sets the mode and wait of an advisory lock, then acquires it. Made by [`Session::advisory`].
     AdvisoryRequest
 }
 
-/// A held lock, released when it is dropped: see [`crate::Guard`], whose methods it also has.
+/// A held lock. Keep it while the work runs: dropping it releases. It dereferences to [`crate::Guard`].
 #[must_use = "a guard releases its lock when it is dropped"]
 #[derive(Debug)]
 pub struct Guard {
@@ -379,16 +388,27 @@ impl Deref for Guard {
 }
 
 impl Guard {
-    /// Does the work if at least this much is left for it: see [`crate::Guard::protect`].
+    /// Runs `work` only if enough of the lease is left to finish it. See [`crate::Guard::protect`].
     ///
     /// # Errors
-    /// As there.
+    /// As [`crate::Guard::protect`].
     pub fn protect<T>(&self, needs: Duration, work: impl FnOnce(&Fence) -> T) -> Result<T, TooLate> {
         self.inner.in_time(needs)?;
         Ok(work(self.inner.fence()))
     }
 
-    /// Waits until the lock is lost, but no longer than this; `None` if it is held still.
+    /// Waits up to `time` for the lock to be lost; `None` if it is still held. Use it in place of a sleep
+    /// between rounds of work.
+    ///
+    /// ```no_run
+    /// # fn example(guard: palisade_client::blocking::Guard) -> Result<(), Box<dyn std::error::Error>> {
+    /// # fn flush(_: &palisade_client::Fence) {}
+    /// while guard.lost_within(std::time::Duration::from_secs(1)).is_none() {
+    ///     flush(guard.fence());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn lost_within(&self, time: Duration) -> Option<LostReason> {
         if self.thread.is_missing() {
             return Some(LostReason::Stopped);
@@ -396,19 +416,19 @@ impl Guard {
         self.thread.block_on(async { tokio::time::timeout(time, self.inner.lost()).await.ok() })
     }
 
-    /// Calls this once if the lock is lost before the guard is released or dropped, on the client's own
-    /// thread, which must not be kept: set a flag, send a signal.
+    /// Calls `tell` once if the lock is lost before the guard is released or dropped. Use it to interrupt
+    /// work with a flag or a signal. It runs on the thread that renews the sessions, so it must not block.
     pub fn on_lost(&self, tell: impl FnOnce(LostReason) + Send + 'static) {
         let lost = self.inner.lost();
         let watcher = self.thread.spawn(async move { tell(lost.await) }).abort_handle();
         self.watchers.0.lock().unwrap_or_else(PoisonError::into_inner).push(watcher);
     }
 
-    /// Turns an exclusive lock into a shared one: see [`crate::Guard::downgrade`]. Whoever was to be told of
-    /// its loss by [`Guard::on_lost`] is not told any more: ask again of the guard returned.
+    /// Turns an exclusive lock into a shared one: see [`crate::Guard::downgrade`]. This cancels the
+    /// [`Guard::on_lost`] callbacks, even on failure. Register them again on the returned guard.
     ///
     /// # Errors
-    /// As there.
+    /// As [`crate::Guard::downgrade`].
     pub fn downgrade(self) -> Result<Guard, NotDowngraded> {
         let Guard { watchers, inner, thread } = self;
         drop(watchers);
@@ -422,7 +442,7 @@ impl Guard {
         }
     }
 
-    /// Releases and waits until the cluster has confirmed it.
+    /// Releases and waits until the cluster has confirmed it. Unlike `drop`, it reports a lost lock.
     ///
     /// # Errors
     /// As [`crate::Guard::release`].
@@ -433,32 +453,32 @@ impl Guard {
     }
 }
 
-/// A lock was not downgraded: see [`crate::NotDowngraded`].
+/// The error of [`Guard::downgrade`]. Take the guard out of it to keep the lock.
 #[derive(Debug, thiserror::Error)]
 #[error("not downgraded: {error}")]
 pub struct NotDowngraded {
     /// The guard, if it still holds its lock as before.
     pub guard: Option<Box<Guard>>,
-    /// Why not.
+    /// Why the downgrade failed.
     #[source]
     pub error: CallError,
 }
 
 impl NotDowngraded {
-    /// Whether the same downgrade can never succeed: it cannot without the guard.
+    /// Whether a retry is pointless: the guard is gone, or the error is final.
     pub fn is_final(&self) -> bool {
         self.guard.is_none() || self.error.is_final()
     }
 }
 
 waiting! {
-    /// A campaign, not yet begun. Made by [`Session::campaign`]; see [`crate::CampaignRequest`].
+    /// Sets how long a candidate waits, then enters the election. Made by [`Session::campaign`].
     #[must_use = "nothing is asked before `lead` is called"]
     CampaignRequest
 }
 
 impl CampaignRequest {
-    /// Campaigns until it leads.
+    /// Blocks until this candidate is the leader.
     ///
     /// # Errors
     /// As [`crate::CampaignRequest::lead`].
@@ -468,7 +488,7 @@ impl CampaignRequest {
     }
 }
 
-/// A leadership, resigned when it is dropped: see [`crate::Leadership`], whose methods it also has.
+/// A won election. Keep it while you lead: dropping it resigns. It dereferences to [`crate::Leadership`].
 #[must_use = "a leadership is resigned when it is dropped"]
 #[derive(Debug)]
 pub struct Leadership {
@@ -488,12 +508,13 @@ impl Leadership {
     /// Changes the value that observers are shown: see [`crate::Leadership::proclaim`].
     ///
     /// # Errors
-    /// As there.
+    /// As [`crate::Leadership::proclaim`].
     pub fn proclaim(&self, said: impl AsRef<[u8]>) -> Result<(), CallError> {
         self.thread.block_on(self.inner.proclaim(said))
     }
 
-    /// Waits until the leadership is lost, but no longer than this; `None` if it lasts still.
+    /// Waits up to `time` for the leadership to be lost; `None` if you still lead. Use it in place of a
+    /// sleep.
     pub fn lost_within(&self, time: Duration) -> Option<LostReason> {
         if self.thread.is_missing() {
             return Some(LostReason::Stopped);

@@ -167,7 +167,7 @@ impl Shared {
     }
 }
 
-/// An answer and what it promises.
+/// The result of a read, with a mark that tells you how fresh it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer<T> {
     /// What was asked for.
@@ -176,20 +176,22 @@ pub struct Answer<T> {
     pub read: ReadMark,
 }
 
-/// A page of a listing.
+/// One page of a listing such as [`Client::locks`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
     /// The rows, in order.
     pub rows: Vec<T>,
-    /// There are more behind the last of these.
+    /// More rows follow. To get them, call again with `after` set from the last row.
     pub more: bool,
     /// The consistency of this page, and the revision it describes. Pages of one listing are read
     /// one after the other and may describe different revisions.
     pub read: ReadMark,
 }
 
-/// A client of one cluster: finds the leader, reconnects, retries. Cheap to clone. Its task ends
-/// when the last clone, session and guard is gone.
+/// The entry point: create one per cluster, then open sessions and read through it.
+///
+/// It finds the leader, reconnects and retries. It is cheap to clone. Its background task ends when the last
+/// clone, session and guard are dropped.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -243,8 +245,10 @@ impl Client {
         self.shared.gone.clone()
     }
 
-    /// Waits as long as a call may take, or less where no waiting helps, and says what went wrong last on the way to the
-    /// cluster. For whoever waits beside it for the first item of a stream, which itself never gives up.
+    /// Waits for [`ClientConfig::call_timeout`], then returns the last connection problem as an error.
+    ///
+    /// A watch or an observer retries for ever. Race its first item against this to report an unreachable
+    /// cluster. It returns early if every endpoint answers in HTTP, which means that the ports are wrong.
     pub async fn unavailable(&self) -> CallError {
         let (_nobody, answer) = oneshot::channel::<Result<Infallible, CallError>>();
         match self.shared.answer(answer).await {
@@ -253,12 +257,13 @@ impl Client {
         }
     }
 
-    /// A session to be opened.
+    /// Starts building a [`Session`], which you need to hold locks, campaign or put ephemeral keys.
     pub fn session(&self) -> SessionBuilder {
         SessionBuilder::new(self.shared.clone())
     }
 
-    /// All about a key: who holds it, who waits, what happened to it last. Linearizable, from the leader.
+    /// Reads a key's holders, waiters and recent history, for example to find out why an acquire waits. The
+    /// leader answers, and the read is linearizable.
     ///
     /// # Errors
     /// [`CallError::Unavailable`], [`CallError::Name`], [`CallError::Refused`].
@@ -266,8 +271,9 @@ impl Client {
         self.read().describe(key).await
     }
 
-    /// A page of the keys that have a record, in order, behind `after`. At most `rows` rows, and at
-    /// most 1,000. Linearizable, from the leader.
+    /// Lists the lock keys that have a record, for an overview of what is held. Returns the keys after
+    /// `after`, in order: at most `rows`, and at most 1,000. The leader answers, and the read is
+    /// linearizable.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -291,7 +297,7 @@ impl Client {
         self.read().locks(after, rows).await
     }
 
-    /// A page of the live sessions, in order, behind `after`; otherwise as [`Client::locks`].
+    /// Lists the live sessions, for example to find one to evict. Paging works as in [`Client::locks`].
     ///
     /// # Errors
     /// As [`Client::describe`].
@@ -299,9 +305,10 @@ impl Client {
         self.read().sessions(after, rows).await
     }
 
-    /// A page of the resources that locks name, in order, behind `after`, each with the keys that protect it:
-    /// more than one are a conflict, for their locks do not exclude each other. `conflicts`: only those.
-    /// Otherwise as [`Client::locks`].
+    /// Lists the resources that locks name, each with the keys that protect it.
+    ///
+    /// Set `conflicts` to list only resources with more than one key: those locks do not exclude each other.
+    /// Paging works as in [`Client::locks`].
     ///
     /// # Errors
     /// As [`Client::describe`].
@@ -314,8 +321,8 @@ impl Client {
         self.read().resources(conflicts, after, rows).await
     }
 
-    /// What the node that this client is connected to says of itself: local, and no statement about
-    /// the cluster. To ask a certain node, give a client that endpoint alone.
+    /// Reads the local status of the connected node, for monitoring. It may differ from the state of the
+    /// cluster. To ask a particular node, create a client with only that endpoint.
     ///
     /// # Errors
     /// [`CallError::Unavailable`], [`CallError::Refused`].
@@ -326,8 +333,8 @@ impl Client {
         }
     }
 
-    /// A page of what operators did to sessions and keys, oldest first, behind a revision
-    /// (`LogIndex(0)` begins at the oldest of the last 1,000); otherwise as [`Client::locks`].
+    /// Lists the operator actions after a revision, oldest first, for an audit. The last 1,000 are kept, and
+    /// `LogIndex(0)` starts at the oldest. Paging works as in [`Client::locks`].
     ///
     /// # Errors
     /// As [`Client::describe`].
@@ -335,8 +342,8 @@ impl Client {
         self.read().operator_acts(after, rows).await
     }
 
-    /// Who belongs to the cluster, whether they vote, and how far behind they are; otherwise as
-    /// [`Client::locks`].
+    /// Lists the cluster's members, whether they vote and how far they lag. Check it before you change the
+    /// membership. The leader answers, and the read is linearizable.
     ///
     /// # Errors
     /// As [`Client::describe`].
@@ -344,7 +351,7 @@ impl Client {
         self.read().members().await
     }
 
-    /// A watch of keys or sessions, not yet begun.
+    /// Prepares a [`Watch`] of keys or sessions. Use it to react to changes without polling.
     pub fn watch(&self, selector: Selector) -> WatchRequest {
         WatchRequest::new(self.shared.clone(), selector)
     }

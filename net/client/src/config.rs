@@ -6,14 +6,21 @@ use palisade_client_core::CoreConfig;
 use palisade_types::{ClusterId, address};
 
 /// How to reach a cluster. Start from [`ClientConfig::new`] and change what differs.
+///
+/// ```
+/// use palisade_client::ClientConfig;
+///
+/// let mut config = ClientConfig::new(["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]);
+/// config.call_timeout = std::time::Duration::from_secs(30);
+/// ```
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ClientConfig {
-    /// Nodes, as `HOST:PORT`. One is enough to find the others; all are better, since any may be
-    /// down. Ports are the nodes' own, not those of their administration. A text may also hold several, with commas,
-    /// blanks or ends of lines between and around them, as a file or an environment variable has them.
+    /// The nodes, as `HOST:PORT`. One is enough to find the others, but list all, since any may be down. Do
+    /// not use the administration ports. An entry may hold several endpoints separated by commas, spaces or
+    /// newlines, so you can pass the content of a file or an environment variable.
     pub endpoints: Vec<String>,
-    /// Refuse any other cluster. `None` takes the cluster that answers.
+    /// Set this to refuse every other cluster, in case an endpoint is wrong. `None` accepts any cluster.
     pub cluster: Option<ClusterId>,
     /// How long opening a session, reading, releasing and closing wait for a usable cluster before
     /// they fail as unavailable. 10 s by default. A failover takes about 3 s: a shorter time makes
@@ -22,8 +29,8 @@ pub struct ClientConfig {
     /// How long to wait for a TCP connection before the next node is tried. 1 s by default; a node that was just
     /// named as the leader gets twice as long, and so do all when none has answered in time.
     pub dial_timeout: Duration,
-    /// A node that is silent for so long while something is asked of it is left for another. 2 s by
-    /// default. Shorter finds a hung node sooner, and leaves a slow one needlessly.
+    /// How long a node may stay silent during a request before the client tries another. 2 s by default. A
+    /// shorter time detects a hung node sooner, but may abandon one that is only slow.
     pub silence_timeout: Duration,
     /// The shortest pause between two tries. 25 ms by default; doubled up to
     /// [`ClientConfig::backoff_max`], with jitter.

@@ -16,7 +16,7 @@ use crate::lock::{Guard, Queued, Request, waiting_methods};
 use crate::session::Session;
 use crate::values::{Asked, value};
 
-/// A campaign, not yet begun. Made by [`Session::campaign`].
+/// Sets how long a candidate waits, then enters the election. Made by [`Session::campaign`].
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -34,8 +34,10 @@ use crate::values::{Asked, value};
 pub struct CampaignRequest(Request);
 
 impl Session {
-    /// A campaign to lead an election, with a value of at most 16 KiB for observers. Elections share their
-    /// names with locks: a key is one or the other while it is in use.
+    /// Prepares a campaign in an election. Use it when one instance must lead and others need to find it.
+    ///
+    /// Observers see the leader's `value` (at most 16 KiB), such as its address. Elections and locks share a
+    /// namespace: a key in use is one or the other.
     pub fn campaign(&self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> CampaignRequest {
         CampaignRequest(Request::campaign(self.handle.clone(), election.into(), value.into()))
     }
@@ -44,8 +46,8 @@ impl Session {
 waiting_methods!(CampaignRequest, "the candidate");
 
 impl CampaignRequest {
-    /// Campaigns until it leads. Dropping the future withdraws the candidacy, and resigns a leadership
-    /// that came meanwhile.
+    /// Waits until this candidate is the leader. Dropping the future withdraws it, and resigns if it won
+    /// meanwhile.
     ///
     /// # Errors
     /// As an acquire; [`CallError::Refused`] when the value is too long.
@@ -54,7 +56,7 @@ impl CampaignRequest {
     }
 }
 
-/// A leadership: a guard that resigns when it is dropped, wherever that is.
+/// A won election. Keep it for as long as you lead: dropping it resigns, on any thread.
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -66,8 +68,7 @@ impl CampaignRequest {
 /// # }
 /// ```
 ///
-/// What it cannot do, and why it has a fence, is
-/// said at [`Guard`], whose methods it has.
+/// It dereferences to a [`Guard`] and has the same limits, so send its fence with every write.
 #[must_use = "a leadership is resigned when it is dropped"]
 #[derive(Debug)]
 pub struct Leadership {
@@ -83,8 +84,8 @@ impl Deref for Leadership {
 }
 
 impl Leadership {
-    /// Changes the value that observers are shown. Of several, make the next when the one before is
-    /// answered. Dropping the future leaves it open whether it took effect.
+    /// Changes the value that observers see, for example to announce readiness. Await each call before you
+    /// start the next. If the future is dropped, the change may or may not take effect.
     ///
     /// # Errors
     /// [`CallError::SessionLost`] when the leadership is over; [`CallError::Refused`] when the value is
@@ -105,8 +106,8 @@ impl Leadership {
         }
     }
 
-    /// Resigns and waits for the cluster to confirm it: the next candidate leads. Whoever campaigns again
-    /// goes to the end of the queue.
+    /// Resigns so that the next candidate can lead, and waits for the cluster to confirm it. A new campaign
+    /// joins the end of the queue.
     ///
     /// # Errors
     /// As [`Guard::release`].
@@ -116,7 +117,7 @@ impl Leadership {
 }
 
 impl Client {
-    /// Who leads an election at this moment, if anybody does. To follow it: [`Client::observe`].
+    /// Looks up the current leader of an election, if any. To follow changes, use [`Client::observe`].
     ///
     /// # Errors
     /// As any read; [`CallError::Refused`] with `ClassMismatch` when the key is a lock.

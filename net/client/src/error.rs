@@ -9,7 +9,7 @@ use palisade_types::{
     Cause, HolderInfo, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing,
 };
 
-/// Why a session, and every lock it held, is gone.
+/// Why a session or a lock was lost. Stop the work that depended on it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LostReason {
@@ -27,9 +27,8 @@ pub enum LostReason {
     /// granted the lock before that, or before the lease ends ([`crate::Guard::grace`]).
     #[error("the session is being shut down here")]
     ShuttingDown,
-    /// The cluster is gone: it was restored from a backup, or another one stands where it was. Others may hold
-    /// its locks by now, under fences above all old ones. The same client works on with the new cluster:
-    /// open another session there.
+    /// The cluster was restored from a backup or replaced. Others may hold the locks by now, under fences
+    /// above all old ones. Open a new session; the same client works with the new cluster.
     #[error(
         "the cluster was restored from a backup, or is another one: its sessions and locks are void; begin anew"
     )]
@@ -37,7 +36,7 @@ pub enum LostReason {
     /// The cluster refuses the session for good.
     #[error(transparent)]
     Refused(Refusal),
-    /// The cluster ended this lock alone.
+    /// The cluster ended this lock but not its session.
     #[error("the cluster ended the lock: {0}")]
     Finished(Outcome),
     /// The client's task no longer runs, so nobody renews the session.
@@ -46,8 +45,7 @@ pub enum LostReason {
 }
 
 impl LostReason {
-    /// Always: what is lost does not come back. Work that is to go on needs a new session or a new
-    /// grant, with a new fence.
+    /// Always true. To continue, you need a new session or a new grant, with a new fence.
     pub fn is_final(&self) -> bool {
         true
     }
@@ -66,11 +64,11 @@ impl LostReason {
     }
 }
 
-/// Why there is no client.
+/// Why [`crate::Client::connect`] failed. An unreachable cluster shows only later, as a [`CallError`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
-    /// The configuration makes no sense.
+    /// The configuration is invalid. The text says what to fix.
     #[error("bad configuration: {0}")]
     Config(String),
     /// The kernel gives no timer on CLOCK_BOOTTIME, or no random number.
@@ -79,7 +77,7 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    /// Whether the same configuration can never do: not so when the system lacked something.
+    /// Whether a retry is pointless: true for a bad configuration, false for a system error.
     pub fn is_final(&self) -> bool {
         match self {
             ConnectError::Config(_) => true,
@@ -88,7 +86,7 @@ impl ConnectError {
     }
 }
 
-/// Why a call failed.
+/// Why a call failed. Check [`CallError::is_final`] before you retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
@@ -98,7 +96,7 @@ pub enum CallError {
     Unavailable {
         /// How long it was tried.
         waited: Duration,
-        /// What happened last, for people.
+        /// The last connection problem, for logs.
         last: String,
     },
     /// The session is gone. Final.
@@ -110,9 +108,9 @@ pub enum CallError {
     /// A key, resource or tag breaks the rules for names. Final.
     #[error("{what}: {error}")]
     Name {
-        /// Which.
+        /// The argument that is invalid.
         what: &'static str,
-        /// Which rule.
+        /// The rule that it breaks.
         error: NameError,
     },
     /// A revision was given that the log has not reached: it is a mistake, or another cluster's. Final.
@@ -147,7 +145,7 @@ impl CallError {
     }
 }
 
-/// Why a session that was shut down is not closed.
+/// Why [`crate::Session::shut_down`] did not close the session.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShutDownError {
@@ -159,7 +157,7 @@ pub enum ShutDownError {
          or {gone_within:?} after the last renewal at the latest"
     )]
     GuardsRemain {
-        /// How many.
+        /// The number of guards not yet dropped.
         left: usize,
         /// Once silent, the session is gone within this time.
         gone_within: Duration,
@@ -171,7 +169,7 @@ pub enum ShutDownError {
 }
 
 impl ShutDownError {
-    /// Whether shutting down once more cannot end better.
+    /// Whether calling `shut_down` again is pointless.
     pub fn is_final(&self) -> bool {
         match self {
             ShutDownError::GuardsRemain { .. } => false,
@@ -180,26 +178,26 @@ impl ShutDownError {
     }
 }
 
-/// Why work under a lock was not begun.
+/// [`crate::Guard::protect`] did not start the work, because too little of the lease was left.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not begun: it may take {needs:?}, and {left:?} are left; {}", crate::protect::Why(lost))]
 pub struct TooLate {
-    /// How much it was to have.
+    /// The time that the work needs.
     pub needs: Duration,
-    /// How much was left.
+    /// The time that was left.
     pub left: Duration,
     /// Why the lock is lost, if it is.
     pub lost: Option<LostReason>,
 }
 
 impl TooLate {
-    /// Whether it can never be begun under this lock: so when that is lost.
+    /// Whether the lock is lost, which makes a retry pointless.
     pub fn is_final(&self) -> bool {
         self.lost.is_some()
     }
 }
 
-/// Why a report about an owner failed, and how far it came.
+/// Why [`crate::Operator::report_owner_dead`] failed, with what you need to retry it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{error}; the report, as of revision {as_of}, had ended {} sessions by then", ended.len())]
 pub struct ReportError {
@@ -220,7 +218,20 @@ impl ReportError {
     }
 }
 
-/// Why an acquire ended without a grant.
+/// Why an acquire ended without a grant. Match on it to tell a busy lock from a failure.
+///
+/// ```no_run
+/// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
+/// use palisade_client::AcquireError;
+///
+/// match session.advisory("reindex").wait(std::time::Duration::from_secs(5)).acquire().await {
+///     Ok(guard) => guard.release().await?,
+///     Err(AcquireError::TimedOut) => println!("still busy after 5 s"),
+///     Err(error) => return Err(error.into()),
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcquireError {
@@ -236,11 +247,11 @@ pub enum AcquireError {
     /// trying again.
     #[error("the time to wait ran out")]
     TimedOut,
-    /// The lock was granted, and an operator took it away before the grant was heard of. It holds
-    /// nothing; the key has had another epoch. Worth trying again.
+    /// An operator revoked the grant before it reached this client. The grant used up an epoch, and nothing
+    /// is held. Worth trying again.
     #[error("an operator took the lock away before its grant was heard of (`palisade acts` says why)")]
     Taken,
-    /// For a reason that any call can fail for.
+    /// The call itself failed.
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -255,19 +266,19 @@ impl AcquireError {
     }
 }
 
-/// A lock was not downgraded.
+/// The error of [`crate::Guard::downgrade`]. Take the guard out of it to keep the lock.
 #[derive(Debug, thiserror::Error)]
 #[error("not downgraded: {error}")]
 pub struct NotDowngraded {
     /// The guard, if it still holds its lock as before.
     pub guard: Option<Box<crate::Guard>>,
-    /// Why not.
+    /// Why the downgrade failed.
     #[source]
     pub error: CallError,
 }
 
 impl NotDowngraded {
-    /// Whether the same downgrade can never succeed: it cannot without the guard.
+    /// Whether a retry is pointless: the guard is gone, or the error is final.
     pub fn is_final(&self) -> bool {
         self.guard.is_none() || self.error.is_final()
     }

@@ -31,8 +31,8 @@
 //! its parent's client: it connects by itself ([`blocking`]).
 //!
 //! # Errors
-//! Every error says by `is_final()` whether the same thing can still succeed. An outage
-//! ([`CallError::Unavailable`]) is never taken for the loss of a session ([`CallError::SessionLost`]).
+//! Call `is_final()` on an error to learn whether a retry can succeed. An outage ([`CallError::Unavailable`])
+//! is never reported as the loss of a session ([`CallError::SessionLost`]).
 
 mod backup;
 pub mod blocking;

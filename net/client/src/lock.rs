@@ -14,7 +14,7 @@ use crate::renewals::Renewals;
 use crate::session::{Handle, lost, lost_now};
 use crate::values::value;
 
-/// An acquire stands in the queue.
+/// The position of a waiting acquire, as passed to [`FencedRequest::on_queued`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Queued {
@@ -144,20 +144,21 @@ pub(crate) fn wait_of(time: Duration) -> Wait {
 macro_rules! waiting_methods {
     ($name:ident, $acquire:literal) => {
         impl $name {
-            #[doc = concat!("Wait at most so long. Without this or [`Self::no_wait`], ", $acquire, " waits for ever.")]
+            #[doc = concat!("Limits the wait. Without this or [`Self::no_wait`], ", $acquire, " waits for ever.")]
             pub fn wait(mut self, time: Duration) -> $name {
                 self.0.wait = $crate::lock::wait_of(time);
                 self
             }
 
-            /// Do not wait: [`AcquireError::Held`](crate::AcquireError::Held) at once when somebody holds
-            /// the key.
+            /// Fails at once with [`AcquireError::Held`](crate::AcquireError::Held) if the request would have
+            /// to wait. Use it to skip the work and report the holder.
             pub fn no_wait(mut self) -> $name {
                 self.0.wait = Wait::No;
                 self
             }
 
-            /// Calls this each time the cluster says that it stands in the queue.
+            /// Calls `tell` each time the cluster reports the request as queued. Use it to log why the
+            /// program waits.
             pub fn on_queued(mut self, tell: impl FnMut(Queued) + Send + 'static) -> $name {
                 self.0.on_queued = Some(Box::new(tell));
                 self
@@ -172,42 +173,42 @@ macro_rules! request_methods {
         waiting_methods!($name, "it");
 
         impl $name {
-            /// Hold the lock together with others that ask for it in this mode: they exclude only whoever
-            /// wants it alone. Who waits for it alone is not overtaken, so readers do not starve writers.
-            /// A shared lock cannot become exclusive (two that tried would wait for each other): release
-            /// it and acquire anew.
+            /// Requests shared mode, for readers: shared holders exclude only exclusive ones.
+            ///
+            /// A waiting exclusive request is not overtaken, so readers do not starve writers. A shared lock
+            /// cannot be upgraded, because two upgrades would deadlock. Release it and acquire again.
             pub fn shared(mut self) -> $name {
                 self.0.mode = Mode::Shared;
                 self
             }
 
-            /// Keep the key closed should this session fall silent: nobody is granted it until the
-            /// session's death is reported or the grant is released by force. At most once, for a resource
-            /// that cannot check a fence: the price is that somebody must come and look.
+            /// Keeps the key blocked if this session expires, until its death is reported or the grant is
+            /// released by force. Use it for at-most-once work on a resource that cannot check a fence. The
+            /// price is that an operator must step in after a crash.
             pub fn quarantine(mut self) -> $name {
                 self.0.on_death = OnDeath::Quarantine;
                 self
             }
 
-            /// Acquires. Dropping the future withdraws the wait, and releases a grant that came
-            /// meanwhile.
+            /// Sends the request and waits for the lock. Dropping the future cancels the wait, and releases a
+            /// grant that arrived meanwhile.
             ///
             /// An outage of the cluster is waited out as long as the session lives.
             ///
             /// # Errors
-            /// [`AcquireError::Held`] without a wait, [`AcquireError::TimedOut`] after one,
-            /// [`AcquireError::Taken`] when an operator was quicker, and what can go wrong with any call. One of that does
-            /// not wait either: a session holds, awaits and puts 1,000 keys at most, unless the cluster was formatted
-            /// with another number, and is refused the next with `SessionFull`, for only its owner can make room.
+            /// [`AcquireError::Held`] with `no_wait`, [`AcquireError::TimedOut`] with `wait`,
+            /// [`AcquireError::Taken`], or any [`CallError`]. A session may hold, await and put 1,000 keys in
+            /// all, unless the cluster was formatted with another limit. The next is refused at once with
+            /// `SessionFull`, since only the session's owner can make room.
             pub async fn acquire(self) -> Result<Guard, AcquireError> {
                 self.0.acquire().await
             }
 
-            /// Acquires if nobody holds the key; `None` if somebody does, or if an operator took it
-            /// away before the grant was heard of.
+            /// Acquires without waiting, for work that you can skip. Returns `None` if the lock is not
+            /// available, or if an operator revoked the grant before it arrived.
             ///
             /// # Errors
-            /// What can go wrong with any call.
+            /// Any [`CallError`].
             pub async fn try_acquire(self) -> Result<Option<Guard>, CallError> {
                 match self.no_wait().acquire().await {
                     Ok(guard) => Ok(Some(guard)),
@@ -219,7 +220,7 @@ macro_rules! request_methods {
     };
 }
 
-/// A lock for correctness, not yet acquired. Made by [`crate::Session::fenced`].
+/// Sets the mode and wait of a fenced lock, then acquires it. Made by [`crate::Session::fenced`].
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -245,7 +246,7 @@ impl FencedRequest {
 
 request_methods!(FencedRequest);
 
-/// A lock for efficiency, not yet acquired. Made by [`crate::Session::advisory`].
+/// Sets the mode and wait of an advisory lock, then acquires it. Made by [`crate::Session::advisory`].
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -264,7 +265,7 @@ impl AdvisoryRequest {
         AdvisoryRequest(Request::new(handle, key, Class::Advisory))
     }
 
-    /// Names the resource all the same, for people who look at the key.
+    /// Names the resource that the lock is for, so that people who inspect the key can see it.
     pub fn resource(mut self, resource: impl Into<String>) -> AdvisoryRequest {
         self.0.resource = Some(resource.into());
         self
@@ -273,7 +274,7 @@ impl AdvisoryRequest {
 
 request_methods!(AdvisoryRequest);
 
-/// A held lock. Released when it is dropped.
+/// A held lock. Keep it for as long as the work runs: dropping it releases the lock.
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -290,10 +291,9 @@ request_methods!(AdvisoryRequest);
 /// # }
 /// ```
 ///
-/// It belongs to its session and to no thread, task or runtime: whoever has it may use, release or drop it
-/// anywhere. Dropping it only leaves word for the client's task, so it never waits and never panics. When
-/// that task has ended with its runtime, nobody renews any more: the guard says that it is lost
-/// ([`LostReason::Stopped`]), dropping it does nothing, and the key is free when the session has expired.
+/// A guard may be used, released or dropped on any thread, task or runtime. Dropping it only notifies the
+/// client's task, so it never blocks or panics. If that task's runtime has shut down, the guard reports
+/// [`LostReason::Stopped`], dropping it does nothing, and the key is free once the session expires.
 ///
 /// What a guard cannot do: a process that is stopped (SIGSTOP, a paused virtual machine) runs
 /// nothing, so it cannot notice that its lease runs out, and between a check and the write that
@@ -311,25 +311,34 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// What to show the resource with every write.
+    /// The fencing token of this grant. Send it with every write, so that the resource can refuse this holder
+    /// once a newer one has written.
+    ///
+    /// ```no_run
+    /// # async fn example(guard: palisade_client::Guard) -> Result<(), Box<dyn std::error::Error>> {
+    /// let header = format!("Palisade-Fence: {}", guard.fence().to_ascii());
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn fence(&self) -> &Fence {
         &self.shown.0
     }
 
-    /// What the cluster has signed the fence with; `None` where it signs nothing, and for an advisory lock. A resource that wants
-    /// signatures is shown it with the fence. Whoever has both can show them: keep them as you would a password that is good
-    /// for this epoch.
+    /// The cluster's signature of the fence. Send it with the fence to a resource that requires signatures.
+    ///
+    /// It is `None` for an advisory lock, and if the cluster does not sign. Anyone with the fence and its
+    /// signature can use them, so treat them as a password for this epoch.
     pub fn signature(&self) -> Option<Signature> {
         self.shown.1
     }
 
-    /// Fence and signature as one, if the fence is signed.
+    /// The fence and its [signature](Guard::signature) in the form that a verifier takes; `None` if unsigned.
     pub fn signed_fence(&self) -> Option<SignedFence> {
         let (fence, signature) = self.shown.clone();
         Some(SignedFence { fence, signature: signature? })
     }
 
-    /// What the lock is for.
+    /// Whether this is a fenced lock, an advisory lock or a leadership.
     pub fn class(&self) -> Class {
         self.class
     }
@@ -344,8 +353,8 @@ impl Guard {
         self.claim.handle.opened().session
     }
 
-    /// Whether the lock may still be relied upon. Asks the clock, so the answer is right even if
-    /// this process was stopped a moment ago; it can be stopped again right after.
+    /// Whether the lock may still be relied upon. Check it between steps of long work. It reads the clock, so
+    /// it is right even after a pause of this process, but another pause can follow the check.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
@@ -360,28 +369,44 @@ impl Guard {
         lost_now(&self.lost)
     }
 
-    /// How long nobody else can be granted the lock, even if nothing is renewed any more: longer
-    /// than [`Guard::remaining`] by the margin, for cleaning up after [`Guard::lost`]. Zero once the
-    /// cluster has said that the session ended.
+    /// The time left to clean up after [`Guard::lost`], before the session's lease can expire.
+    ///
+    /// It exceeds [`Guard::remaining`] by the safety margin, and is zero once the cluster has reported the
+    /// session's end. It does not apply to a lock that an operator has released by force.
     pub fn grace(&self) -> Duration {
         self.claim.handle.lease.until_end()
     }
 
-    /// Completes when the lock is lost, with the reason, a margin (a tenth of the TTL, at most 1 s)
-    /// before silence can end the lease elsewhere. May be awaited any number of times.
+    /// Completes with the reason when the lock is lost. Await it beside your work to know when to stop.
+    ///
+    /// If renewals fail, it completes a tenth of the TTL (at most 1 s) before the cluster can expire the
+    /// lease. It may be awaited any number of times.
+    ///
+    /// ```no_run
+    /// # async fn example(guard: palisade_client::Guard) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn work() {}
+    /// tokio::select! {
+    ///     reason = guard.lost() => eprintln!("work cancelled: {reason}"),
+    ///     () = work() => guard.release().await?,
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
         lost(self.lost.clone())
     }
 
-    /// A warning: another key protects the resource that this lock names, so that the two locks do not
-    /// exclude each other. `None` while the registry of resources has not answered (which it does at about
-    /// the time of the grant, and later when it is out of reach), and for a lock that names no resource.
+    /// Reports another key that protects the same resource. Check it to catch a naming mistake: the two locks
+    /// do not exclude each other.
+    ///
+    /// It is also `None` if the lock names no resource, and until the resource registry answers. That happens
+    /// at about the time of the grant, or later if the registry is unreachable.
     pub fn conflict(&self) -> Option<Conflict> {
         self.conflict.as_ref().and_then(|conflict| conflict.borrow().clone())
     }
 
-    /// Completes with the warning of [`Guard::conflict`] as soon as it is there, or with `None` once the lock
-    /// is over without one. Holds neither the lock nor the session.
+    /// Waits for a [`Guard::conflict`], for example in a task that logs it. Returns `None` if the lock ends
+    /// without one. The future keeps neither the lock nor the session alive.
     pub fn conflicted(&self) -> impl Future<Output = Option<Conflict>> + Send + use<> {
         let conflict = self.conflict.clone();
         async move {
@@ -411,15 +436,17 @@ impl Guard {
         lost_now(&self.lost).unwrap_or(reason)
     }
 
-    /// Turns an exclusive lock into a shared one in one step, without a moment in which it is not held,
-    /// and lets in those who wait to share it. It is a new grant: the guard returned has another fence,
-    /// by which exclusive writes still under way are refused once anybody acts. There is no way back.
+    /// Atomically turns an exclusive lock into a shared one and admits waiting readers. Use it when you have
+    /// finished writing but still need to read.
+    ///
+    /// The returned guard has a new fence. Once the resource has seen that or a later fence, it refuses
+    /// exclusive writes that are still in flight. A downgrade cannot be undone.
     ///
     /// An outage of the cluster is waited out as long as the session lives. Dropping the future releases
     /// the lock.
     ///
     /// # Errors
-    /// [`NotDowngraded`], with the guard when it still holds what it held: a shared lock is shared already.
+    /// [`NotDowngraded`]. It returns the guard if the lock is still held, as when it was shared already.
     pub async fn downgrade(mut self) -> Result<Guard, NotDowngraded> {
         let (reply, answer) = oneshot::channel();
         let order = Command::Downgrade { tag: self.claim.tag, reply };
@@ -441,8 +468,8 @@ impl Guard {
         }
     }
 
-    /// Releases and waits for the cluster to confirm it. Dropping the future, like dropping the
-    /// guard, releases without waiting.
+    /// Releases the lock and waits for the cluster to confirm it. Use it instead of `drop` to learn whether
+    /// the lock was held to the end. Dropping the future releases without waiting.
     ///
     /// # Errors
     /// [`CallError::SessionLost`] when the lock was lost before: somebody else may have held it

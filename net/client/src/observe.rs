@@ -11,7 +11,7 @@ use crate::watch::{Watch, WatchError, WatchRequest};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ObserveError {
-    /// The watch under it is over.
+    /// The underlying watch has ended.
     #[error(transparent)]
     Watch(#[from] WatchError),
     /// A lock is held under this name.
@@ -20,7 +20,7 @@ pub enum ObserveError {
 }
 
 impl Client {
-    /// An observer of an election, not yet begun: who leads, and every change of it.
+    /// Prepares an [`Observer`]. Use it to follow an election's leader without campaigning.
     ///
     /// # Errors
     /// [`NameError`] when no election can have this name.
@@ -29,19 +29,19 @@ impl Client {
     }
 }
 
-/// An observer that has not begun. Made by [`Client::observe`].
+/// Chooses where an observer starts. Made by [`Client::observe`].
 #[must_use = "nothing is observed before `start` is called"]
 pub struct ObserveRequest {
     watch: WatchRequest,
 }
 
 impl ObserveRequest {
-    /// Go on behind what is known already, instead of beginning with the present state.
+    /// Resumes after a saved [`Observer::cursor`] instead of starting with the current state.
     pub fn after(self, cursor: Cursor) -> ObserveRequest {
         ObserveRequest { watch: self.watch.after(cursor) }
     }
 
-    /// Begins, on the current tokio runtime. It does not wait for the cluster.
+    /// Starts the observer on the current tokio runtime. It does not wait for the cluster.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -50,13 +50,14 @@ impl ObserveRequest {
     }
 }
 
-/// A stream of who leads an election: first the present state, a leader or a vacancy, and then every change
-/// in order, with the leader's fence and with what it says. It goes on at another node by itself, as a
-/// [`Watch`] does; where changes are left out or may have been missed, it says so. Where one leader follows
-/// another in one step no vacancy is told: there was none. Dropping it ends it.
+/// A stream of an election's leaders, for clients that must know where to send work.
 ///
-/// What is told is what was: by the time it is read the leadership may be over. Who acts on what a leader
-/// wrote compares fences.
+/// It yields the current leader or vacancy, then every change in order, with the leader's fence and value. A
+/// direct handover yields no vacancy. Like a [`Watch`], it reconnects by itself and reports when changes were
+/// skipped or may have been missed. Dropping it ends it.
+///
+/// A leadership may be over by the time you read about it. Compare fences before you act on what a leader
+/// wrote.
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -76,11 +77,10 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// What is told next: the present state at first, then each change as it comes. Dropping the future
-    /// loses nothing.
+    /// Waits for the next item: first the current state, then each change. Dropping the future loses nothing.
     ///
     /// # Errors
-    /// [`ObserveError`], and again whenever it is called.
+    /// [`ObserveError`]. Every later call returns the same error.
     pub async fn next(&mut self) -> Result<Observed, ObserveError> {
         loop {
             if let Some(told) = self.seen.poll() {
@@ -97,8 +97,8 @@ impl Observer {
         }
     }
 
-    /// Where to go on behind what [`Observer::next`] has given. It moves on also while nothing happens to
-    /// the election, as long as somebody waits for the next change.
+    /// The position after the last item. Save it to resume with [`ObserveRequest::after`]. It also advances
+    /// while [`Observer::next`] waits on an idle election.
     pub fn cursor(&self) -> Option<&Cursor> {
         self.seen.cursor()
     }

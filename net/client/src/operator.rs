@@ -16,9 +16,11 @@ const TERMS_TRIED: u32 = 3;
 /// Reports under way at once.
 const REPORTS_AT_ONCE: usize = 64;
 
-/// Acts on other people's sessions and locks; made by [`Client::operator`]. Everything done is kept on
-/// record with who did it and why ([`Client::operator_acts`]). Each names a session, or a grant by its
-/// epoch, and so never meets a successor when it is repeated.
+/// Administrative actions on sessions, locks and members, for orchestrators and operator tools. Made by
+/// [`Client::operator`].
+///
+/// Every action is recorded with its author and reason ([`Client::operator_acts`]). Actions name a session by
+/// id or a grant by epoch, so a retry never hits a successor.
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -36,18 +38,18 @@ pub struct Operator {
     by: Name,
 }
 
-/// What became of an order to hand leadership over.
+/// The result of [`Operator::transfer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandedOver {
-    /// Who leads now; none, should that have changed again and be open.
+    /// The current leader; `None` if leadership has changed again and none is known.
     pub leader: Option<NodeId>,
-    /// In this term.
+    /// The current Raft term.
     pub term: Term,
-    /// The revision of the order on record; none where nothing was to be done.
+    /// The revision of the recorded action; `None` if no transfer was needed.
     pub action: Option<LogIndex>,
 }
 
-/// What became of a report about an owner.
+/// The result of [`Operator::report_owner_dead`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnerReport {
     /// Only sessions opened up to this revision were meant.
@@ -57,7 +59,7 @@ pub struct OwnerReport {
 }
 
 impl Client {
-    /// An operator's hands; `by` says whose, and is kept on record.
+    /// Returns an [`Operator`] for administrative actions. `by` is recorded as their author.
     ///
     /// # Errors
     /// [`CallError::Name`] when `by` is no name.
@@ -67,9 +69,8 @@ impl Client {
 }
 
 impl Operator {
-    /// Reports that the owner of a session is dead, as somebody who knows for certain: the session
-    /// ends at once, instead of after its TTL. A wrong report is a premature end, which fences make
-    /// harmless and nothing else does. Returns the revision of the action on record.
+    /// Ends a session at once instead of after its TTL. Use it when you are certain that its process is dead.
+    /// If the process is alive, only fences stop its writes. Returns the revision of the recorded action.
     ///
     /// # Errors
     /// [`CallError::Refused`] with `SessionEnded` when it ended otherwise, with `QuotaExceeded` when the
@@ -78,9 +79,8 @@ impl Operator {
         self.act(OperatorAct::ReportDead { session }, evidence).await
     }
 
-    /// Fixes which sessions of an owner a report is about: those opened up to now. To be taken when the
-    /// owner's death is known and before the first try of [`Operator::report_owner_dead`]; every repeat
-    /// gives the same again, so that none meets a successor.
+    /// Reads the current revision, the cutoff for [`Operator::report_owner_dead`]. Call it once when you
+    /// learn of the death. Reuse the value in every retry, so that sessions opened later are spared.
     ///
     /// # Errors
     /// As [`Client::describe`].
@@ -88,8 +88,8 @@ impl Operator {
         Ok(self.client.sessions(None, 1).await?.read.revision)
     }
 
-    /// Reports an owner dead: every session with this owner tag, and this incarnation where one is
-    /// given, that was opened up to `as_of`, which [`Operator::as_of`] fixes.
+    /// Ends every session of `owner` opened up to `as_of` (see [`Operator::as_of`]). Use it when a host or
+    /// pod has died. If `incarnation` is given, only sessions with that tag end.
     ///
     /// # Errors
     /// [`ReportError`]: what went wrong, and which sessions were ended before; with
@@ -121,8 +121,8 @@ impl Operator {
         }
     }
 
-    /// The sessions that such a report is about, of which it ends those that still live. They may be of several
-    /// incarnations where none is given: whoever knows of one death only should look first.
+    /// Previews the sessions that [`Operator::report_owner_dead`] would end. Check it before a report without
+    /// `incarnation`, which may cover several runs of the owner.
     ///
     /// # Errors
     /// [`CallError::Beyond`] when `as_of` is beyond the end of the log; as [`Client::describe`].
@@ -185,8 +185,8 @@ impl Operator {
         failed.map_or(Ok(()), Err)
     }
 
-    /// Ends a session whose owner may well be alive: it learns so, and loses all it holds. Returns the
-    /// revision of the action on record.
+    /// Ends a session whose owner may be alive, for example a stuck one. The owner is told, and loses all it
+    /// holds. Returns the revision of the recorded action.
     ///
     /// # Errors
     /// As [`Operator::report_dead`].
@@ -194,9 +194,10 @@ impl Operator {
         self.act(OperatorAct::Evict { session }, reason).await
     }
 
-    /// Takes a key from the grant with this epoch, and from no other; the session lives on. Safe
-    /// *because of fencing*: what the lock protects refuses the old holder once the next one has acted.
-    /// An advisory lock's work may then run twice. Returns the revision of the action on record.
+    /// Revokes the grant with this epoch. Use it to free one stuck lock without ending its session.
+    ///
+    /// This is safe only with fencing: the resource refuses the old holder once the next has written. An
+    /// advisory lock's work may run twice. Returns the revision of the recorded action.
     ///
     /// # Errors
     /// [`CallError::Refused`] with `NotHeld` when that grant does not hold the key; as [`Client::describe`].
@@ -204,9 +205,11 @@ impl Operator {
         self.act(OperatorAct::ForceRelease { key: name("key", key)?, epoch }, reason).await
     }
 
-    /// Forgets the record of a key that nobody holds or awaits, and with it the key's class, if its last
-    /// grant has this epoch, which [`Client::describe`] shows; its next grant has a higher one all the
-    /// same. Returns the revision of the action on record.
+    /// Deletes the record of a key with no holders or waiters, for example to reuse the key with another
+    /// class.
+    ///
+    /// `epoch` must be that of its last grant, which [`Client::describe`] shows. The next grant still gets a
+    /// higher epoch. Returns the revision of the recorded action.
     ///
     /// # Errors
     /// [`CallError::Refused`] with `InUse`, or with `NotAtEpoch` when there is no record or a later one,
@@ -215,9 +218,11 @@ impl Operator {
         self.act(OperatorAct::Retire { key: name("key", key)?, epoch }, reason).await
     }
 
-    /// Hands leadership over: to a node, or to whichever is able. Returns once somebody else leads, or at
-    /// once if that node leads already. Nothing that was acknowledged is lost, and clients go on at the new
-    /// leader. Bound to the term that is found at first, so that a repeat moves nothing a second time.
+    /// Moves the cluster's leadership to `to`, or to any able node. Use it before maintenance on the leader.
+    ///
+    /// It returns once another node leads, or at once if `to` already does. Nothing acknowledged is lost, and
+    /// clients follow the new leader. The request names a term, so a resent request does not move leadership
+    /// twice.
     ///
     /// # Errors
     /// [`CallError::Refused`] with `NotAVoter`, with `NotHandedOver` when nobody took it within one
@@ -254,10 +259,13 @@ impl Operator {
         }
     }
 
-    /// Adds a member that learns: it is sent everything and does not vote. `node` is higher than any number that a
-    /// member ever had, `incarnation` that of its directory, `address` where the others reach it (`host:port`).
-    /// `palisade member add` makes the directory too. A member that is there already with this incarnation keeps its vote and is
-    /// reached at `address` from then on. Returns the revision of the action on record.
+    /// Adds a learner, which receives the log but does not vote. This is the first step in adding or
+    /// replacing a node.
+    ///
+    /// `node` must be higher than any id used before. `incarnation` is that of its data directory, which
+    /// `palisade member add` also creates. `address` is the `host:port` at which the other nodes reach it. An
+    /// existing member with this incarnation keeps its vote and moves to `address`. Returns the revision of
+    /// the recorded action.
     ///
     /// # Errors
     /// [`CallError::Refused`] with `Members`; as [`Client::describe`].
@@ -272,8 +280,8 @@ impl Operator {
         self.act(OperatorAct::AddMember { node, incarnation, address }, reason).await
     }
 
-    /// Changes who votes: a learner comes in, a member goes for ever, or one takes the place of the other in one
-    /// step. Returns the revision of the action on record, once the change has come to its end. Repeating it is harmless.
+    /// Promotes the learner `come`, permanently removes the member `go`, or does both in one step to replace
+    /// a node. Returns the revision of the recorded action once the change is complete. A retry is harmless.
     ///
     /// # Errors
     /// [`CallError::Refused`] with `NotCaughtUp` while the learner lacks much of the log, with `Members` when there is

@@ -1,5 +1,5 @@
-//! Work under a lock that does not begin when too little of the lease is left (DESIGN section 15). What makes it
-//! safe is the fence that it shows; this keeps work that cannot be done in time from being begun.
+//! Refuses to start work when too little of the lease is left to finish it. Safety still comes from the
+//! fence.
 
 use std::time::Duration;
 
@@ -9,16 +9,17 @@ use crate::error::{LostReason, TooLate};
 use crate::lock::Guard;
 
 impl Guard {
-    /// How long a write that begins now may take at the most, to be handed to the resource as the write's own
-    /// timeout: nine tenths of [`Guard::remaining`], so that its end is heard of before the lock is given up. Zero once it
-    /// is lost. A resource that gives up in time narrows the window in which a late write can arrive; only the fence
-    /// closes it.
+    /// The timeout to give the resource for a write that starts now; zero once the lock is lost.
+    ///
+    /// It is nine tenths of [`Guard::remaining`], which leaves time for the answer. A timeout narrows the
+    /// window for a late write; only the fence closes it.
     pub fn write_deadline(&self) -> Duration {
         self.remaining() / 10 * 9
     }
 
-    /// Begins the work if at least this much is left for it ([`Guard::write_deadline`]), with the fence to show
-    /// with every write. Work that has begun goes on to its end: watch [`Guard::lost`] in it if it can stop.
+    /// Runs `work` with the fence if [`Guard::write_deadline`] is at least `needs`. Use it to avoid starting
+    /// work that could outlast the lease. Started work is not cancelled: watch [`Guard::lost`] in it if it
+    /// can stop.
     ///
     /// ```no_run
     /// # async fn example(guard: palisade_client::Guard) -> Result<(), palisade_client::TooLate> {

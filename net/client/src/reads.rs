@@ -24,10 +24,10 @@ macro_rules! reader {
         }
 
         impl $name {
-            /// See [`Client::describe`].
+            /// Reads a key's holders, waiters and history. See [`Client::describe`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`Client::describe`].
             pub async fn describe(&self, key: &str) -> Result<Answer<Description>, CallError> {
                 let query = Query::Describe { key: name("key", key)? };
                 match self.client.call((self.ask)(query)).await? {
@@ -36,7 +36,7 @@ macro_rules! reader {
                 }
             }
 
-            /// See [`Client::locks`].
+            /// Lists lock keys, to see what is held. See [`Client::locks`].
             ///
             /// # Errors
             /// As [`Client::describe`].
@@ -48,7 +48,7 @@ macro_rules! reader {
                 }
             }
 
-            /// See [`Client::sessions`].
+            /// Lists the live sessions. See [`Client::sessions`].
             ///
             /// # Errors
             /// As [`Client::describe`].
@@ -63,7 +63,7 @@ macro_rules! reader {
                 }
             }
 
-            /// See [`Client::operator_acts`].
+            /// Lists operator actions, for an audit. See [`Client::operator_acts`].
             ///
             /// # Errors
             /// As [`Client::describe`].
@@ -78,7 +78,7 @@ macro_rules! reader {
                 }
             }
 
-            /// See [`Client::resources`].
+            /// Lists resources and their keys, to find conflicts. See [`Client::resources`].
             ///
             /// # Errors
             /// As [`Client::describe`].
@@ -95,7 +95,7 @@ macro_rules! reader {
                 }
             }
 
-            /// See [`Client::members`].
+            /// Lists the cluster's members and their lag. See [`Client::members`].
             ///
             /// # Errors
             /// As [`Client::describe`].
@@ -106,7 +106,7 @@ macro_rules! reader {
                 }
             }
 
-            /// See [`Client::get`].
+            /// Looks up one ephemeral key. See [`Client::get`].
             ///
             /// # Errors
             /// As [`Client::describe`].
@@ -117,7 +117,7 @@ macro_rules! reader {
                 }
             }
 
-            /// See [`Client::values`].
+            /// Reads one page of the ephemeral keys under `prefix`. See [`Client::values`].
             ///
             /// # Errors
             /// As [`Client::describe`].
@@ -136,10 +136,10 @@ macro_rules! reader {
                 }
             }
 
-            /// See [`Client::leader`].
+            /// Looks up an election's current leader. See [`Client::leader`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`Client::leader`].
             pub async fn leader(&self, election: &str) -> Result<Answer<Option<Leader>>, CallError> {
                 let Answer { read, value } = self.describe(election).await?;
                 Ok(Answer { read, value: leader_of(value)? })
@@ -149,7 +149,7 @@ macro_rules! reader {
 }
 
 reader! {
-    /// Reads that hold everything acknowledged to anybody before they were asked. Made by
+    /// Linearizable reads, for when you must see everything acknowledged before the call. Made by
     /// [`Client::read`] and [`Client::read_anywhere`].
     ///
     /// ```no_run
@@ -165,8 +165,8 @@ reader! {
 }
 
 reader! {
-    /// Reads that the leader may answer by its lease: made by [`Client::read_by_lease`]. Each answer
-    /// says whether it did ([`crate::Consistency::Lease`]) or confirmed its leadership first.
+    /// Faster reads that rely on the leader's clock. Made by [`Client::read_by_lease`]. Each answer says
+    /// whether the leader used its lease ([`crate::Consistency::Lease`]) or confirmed its leadership first.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -179,38 +179,42 @@ reader! {
 }
 
 reader! {
-    /// Reads of the past: made by [`Client::read_stale`]. Each answer says which revision it shows and
-    /// nothing of what has happened since.
+    /// Possibly outdated reads that work without a quorum. Made by [`Client::read_stale`]. Each answer names
+    /// the revision that it shows.
     StaleReader
 }
 
 impl Client {
-    /// Linearizable reads from the leader: what [`Client::describe`] and its like do.
+    /// Reads linearizably from the leader, as [`Client::describe`] does. Use it where code takes a
+    /// [`Reader`].
     pub fn read(&self) -> Reader {
         let ask = |query| CallRequest::Read { query, from: ReadFrom::Leader };
         Reader { client: self.clone(), ask }
     }
 
-    /// Linearizable reads from whichever node this client is connected to. A follower asks the leader
-    /// how new its answer must be and looks it up itself: work taken off the leader, for a little more
-    /// time. A client with a session is connected to the leader, and so are its reads.
+    /// Reads linearizably from the connected node. Use it to take load off the leader.
+    ///
+    /// A follower first asks the leader which revision it must reach, which adds a little latency. A client
+    /// with a session is connected to the leader, so its reads still go there.
     pub fn read_anywhere(&self) -> Reader {
         let ask = |query| CallRequest::Read { query, from: ReadFrom::Any };
         Reader { client: self.clone(), ask }
     }
 
-    /// Reads that the leader answers at once while its lease lasts, if its configuration allows that
-    /// (`lease_reads`); otherwise they are linearizable, at the price of a round among the nodes. They
-    /// are as good as the clocks: a pause that a hypervisor hides from the leader's clock can make one
-    /// show the past.
+    /// Reads under the leader's lease. Use it to save a round trip between the nodes, if you trust their
+    /// clocks.
+    ///
+    /// Without `lease_reads` in the leader's configuration, or without a current lease, the reads are
+    /// linearizable. A pause that a hypervisor hides from the leader's clock can make a lease read stale.
     pub fn read_by_lease(&self) -> LeaseReader {
         LeaseReader { client: self.clone(), ask: |query| CallRequest::ReadByLease { query } }
     }
 
-    /// Reads of what whichever node answers has applied. They need neither a leader nor a quorum, and
-    /// promise nothing but that what they show was true once. A node that has just started and found no
-    /// leader knows nothing yet: it answers with revision 0. To ask a certain node, give a client that
-    /// endpoint alone.
+    /// Reads the connected node's local state, which may be outdated. Use it when there is no leader or
+    /// quorum.
+    ///
+    /// A node that has just started and found no leader answers with revision 0. To ask a particular node,
+    /// create a client with only that endpoint.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {

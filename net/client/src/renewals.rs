@@ -8,16 +8,16 @@ use palisade_types::Time;
 use crate::clock::as_boottime;
 use crate::command::Lease;
 
-/// How far the acknowledged renewals reach. Both times are nanoseconds of this host's CLOCK_BOOTTIME, and
-/// mean nothing on another host or in another time namespace. They hold as long as that clock is not slewed:
-/// whoever sleeps until the deadline by it does so in several steps, and asks again after each of them
-/// ([`Renewals::now`]).
+/// The deadlines of a lease, in a form that you can pass to a watchdog process on this host.
+///
+/// Both are nanoseconds of `CLOCK_BOOTTIME`, and mean nothing on another host or in another time namespace.
+/// That clock can be slewed, so sleep in several steps and call [`Renewals::now`] after each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseTimes {
     /// Until then the session and what it holds may be relied upon.
     pub deadline: Time,
-    /// Before that silence ends it nowhere: nobody else is granted what it holds. Later than the deadline by
-    /// a tenth of the TTL, at most 1 s.
+    /// The earliest time at which the cluster can expire the session and grant its locks to others. It is a
+    /// tenth of the TTL, at most 1 s, after `deadline`.
     pub end: Time,
 }
 
@@ -27,8 +27,8 @@ impl LeaseTimes {
     }
 }
 
-/// Tells how far the lease of a session reaches, again after each renewal. Made by
-/// [`crate::Session::renewals`] and [`crate::Guard::renewals`]; keeps no session alive.
+/// Reports a lease's deadlines after each renewal, for feeding a watchdog. Made by
+/// [`crate::Session::renewals`] and [`crate::Guard::renewals`]. It does not keep the session alive.
 #[derive(Debug)]
 pub struct Renewals {
     lease: Arc<Lease>,
@@ -41,14 +41,14 @@ impl Renewals {
         Renewals { lease, told: None }
     }
 
-    /// How far the lease reaches now; `None` once it is lost.
+    /// The current deadlines; `None` once the lease is lost.
     pub fn now(&self) -> Option<LeaseTimes> {
         self.lease.times().map(LeaseTimes::of)
     }
 
-    /// How far the lease reaches: the first time at once, then whenever that has changed. Renewals nobody
-    /// asked about meanwhile are told as one. Never completes once the session is lost: `lost()` says that.
-    /// May be dropped at any point without missing a renewal.
+    /// Waits until the deadlines change and returns the latest. The first call returns at once. It never
+    /// completes once the session is lost, so also await [`crate::Session::lost`]. Dropping the future loses
+    /// nothing.
     pub async fn next(&mut self) -> LeaseTimes {
         loop {
             // From here on no renewal is missed.

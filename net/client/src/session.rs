@@ -14,7 +14,7 @@ use crate::error::{CallError, LostReason, name};
 use crate::lock::{AdvisoryRequest, FencedRequest};
 use crate::renewals::Renewals;
 
-/// What a session is to be like. Made by [`crate::Client::session`].
+/// Sets a session's TTL and tags before it is opened. Made by [`crate::Client::session`].
 #[derive(Clone)]
 #[must_use = "a builder opens nothing until `open` is awaited"]
 pub struct SessionBuilder {
@@ -29,21 +29,23 @@ impl SessionBuilder {
         SessionBuilder { shared, ttl: None, owner: None, incarnation: None }
     }
 
-    /// For how long a silent session lives: 500 ms to 1 h, 30 s by default. Shorter frees the locks
-    /// of a dead process sooner; below three election timeouts (6 s) a change of leader may end a
-    /// session whose owner is well.
+    /// Sets how long the session lives without a renewal: 500 ms to 1 h, 30 s by default. A shorter TTL frees
+    /// the locks of a dead process sooner. Below three election timeouts (6 s), a change of leader may end
+    /// the session of a healthy process.
     pub fn ttl(mut self, ttl: Duration) -> SessionBuilder {
         self.ttl = Some(ttl);
         self
     }
 
-    /// A tag for people and for death reports, such as a host name. Shown to whoever is denied.
+    /// Names the session's owner, such as a host. Clients that are denied a lock see the name, and
+    /// [`crate::Operator::report_owner_dead`] selects sessions by it.
     pub fn owner(mut self, owner: impl Into<String>) -> SessionBuilder {
         self.owner = Some(owner.into());
         self
     }
 
-    /// A tag that tells this life of the owner from its earlier ones, such as a pod's uid.
+    /// Tags this run of the owner, for example with a pod's uid, so that a death report can tell it from
+    /// other runs.
     pub fn incarnation(mut self, incarnation: impl Into<String>) -> SessionBuilder {
         self.incarnation = Some(incarnation.into());
         self
@@ -119,9 +121,10 @@ pub(crate) async fn lost(mut lost: LostReceiver) -> LostReason {
     }
 }
 
-/// An open session. Cheap to clone; it renews itself at a third of its TTL, undisturbed by what the
-/// application does, and is closed when the last clone and the last guard are dropped, on whatever thread.
-/// A program that is told to end calls [`Session::shut_down`].
+/// A lease that owns your locks, leaderships and ephemeral keys. They end when it ends.
+///
+/// It renews itself in the background every third of its TTL. It is cheap to clone, and closes when the last
+/// clone and the last guard are dropped, on any thread. To stop gracefully, call [`Session::shut_down`].
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -141,7 +144,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Its id: in listings, and to ask why it ended.
+    /// The session's id. Log it to find the session in listings, or to ask later why it ended.
     pub fn id(&self) -> SessionId {
         self.handle.opened().session
     }
@@ -156,7 +159,7 @@ impl Session {
         self.handle.opened().gone_within
     }
 
-    /// Whether the TTL is so short that a change of leader may outlast it.
+    /// Whether the TTL is so short that a change of leader may outlast it. If so, warn or raise the TTL.
     pub fn is_short(&self) -> bool {
         self.handle.opened().short_ttl
     }
@@ -172,31 +175,33 @@ impl Session {
         if self.handle.lost_now().is_some() { Duration::ZERO } else { self.handle.lease.remaining() }
     }
 
-    /// Completes when the session is lost, a margin (a tenth of the TTL, at most 1 s) before silence
-    /// can end the lease elsewhere. May be awaited any number of times.
+    /// Completes when the session is lost. Await it beside your work to know when to stop.
+    ///
+    /// If renewals fail, it completes a tenth of the TTL (at most 1 s) before the cluster can expire the
+    /// lease. It may be awaited any number of times.
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
         lost(self.handle.lost.clone())
     }
 
-    /// Its renewals as they are acknowledged: for a process beside this one that is to end with the lease
-    /// although this one is stopped, hung or dead.
+    /// Follows the acknowledged renewals. Use it to feed a watchdog process that must enforce the lease even
+    /// when this process is stopped, hung or dead.
     pub fn renewals(&self) -> Renewals {
         Renewals::of(self.handle.lease.clone())
     }
 
-    /// A lock for correctness: names the resource it protects, and its guard's fence is to be shown
-    /// to that resource with every write.
+    /// Prepares a fenced lock on `key` that protects `resource`. Use it when two writers would corrupt data.
+    /// Send [`crate::Guard::fence`] with every write, and have the resource check it.
     pub fn fenced(&self, key: impl Into<String>, resource: impl Into<String>) -> FencedRequest {
         FencedRequest::new(self.handle.clone(), key.into(), resource.into())
     }
 
-    /// A lock for efficiency: running twice would be waste, not corruption.
+    /// Prepares an advisory lock on `key`. Use it when running twice would waste work but corrupt nothing.
     pub fn advisory(&self, key: impl Into<String>) -> AdvisoryRequest {
         AdvisoryRequest::new(self.handle.clone(), key.into())
     }
 
-    /// Ends the session, and with it every lock and wait it still has: their guards are lost.
-    /// Dropping the future does not take the close back.
+    /// Ends the session with all its locks and waits. Remaining guards are lost. Await it before the program
+    /// exits, so that others need not wait for the TTL. Dropping the future does not cancel the close.
     ///
     /// # Errors
     /// [`CallError::Unavailable`] when no usable cluster confirmed it in time: it is still tried, and

@@ -23,27 +23,27 @@ pub enum SetError {
     /// The set names no key. Final.
     #[error("a set needs at least one key")]
     Empty,
-    /// The set names a key twice, of which the second would wait for the first. Final.
+    /// The set names a key twice, so it would wait for itself. Final.
     #[error("the set names key {key} twice")]
     Duplicate {
-        /// Which.
+        /// The repeated key.
         key: String,
     },
-    /// One of the keys was not to be had.
+    /// One of the keys could not be acquired.
     #[error("key {key} of the set: {error}")]
     Acquire {
-        /// Which: the first in the order of the keys' bytes.
+        /// The first key that failed, in byte order.
         key: String,
-        /// Why not.
+        /// Why it failed.
         #[source]
         error: AcquireError,
     },
     /// A lock of the set was lost while others of it were being waited for.
     #[error("key {key} of the set was lost while others were waited for: {reason}")]
     Lost {
-        /// Which.
+        /// The key that was lost.
         key: String,
-        /// Why.
+        /// Why it was lost.
         reason: LostReason,
     },
 }
@@ -59,17 +59,16 @@ impl SetError {
     }
 }
 
-/// Several locks, not yet acquired. Made by [`Session::set`].
+/// Collects several locks and acquires all or none of them. Made by [`Session::set`].
 ///
 /// The keys are acquired one after the other, in the order of their bytes, whatever the order in which
 /// they were named. So sets never wait for each other in a circle. For the caller it is all or nothing:
 /// there is a guard once every lock is held, and whenever that fails, or the future is dropped, what was
 /// granted so far is released.
 ///
-/// It is no transaction. While the set waits for one key it holds those before it, and anybody can see
-/// that and is kept out by it: a set that waits long makes others wait. And the order protects sets from
-/// sets only: whoever holds a lock and then asks for a set, or for a second set, can wait in a circle with
-/// somebody who does the same the other way round. Ask for all at once, or bound the wait.
+/// A set is not a transaction. While it waits for one key, it visibly holds the earlier ones and blocks other
+/// clients. A caller that already holds a lock or a set and then asks for another can still deadlock. Request
+/// all keys in one set, or limit the wait.
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -93,7 +92,7 @@ pub struct SetRequest {
 }
 
 impl Session {
-    /// Several locks that are acquired together. See [`SetRequest`].
+    /// Starts a [`SetRequest`]. Use it when work needs several locks: it orders them to avoid deadlock.
     pub fn set(&self) -> SetRequest {
         let (handle, requests) = (self.handle.clone(), Vec::new());
         SetRequest { handle, requests, mode: Mode::Exclusive, wait: Wait::Forever }
@@ -101,7 +100,7 @@ impl Session {
 }
 
 impl SetRequest {
-    /// Adds a lock for correctness, as [`Session::fenced`] makes it.
+    /// Adds a fenced lock, for data that two writers would corrupt. See [`Session::fenced`].
     pub fn fenced(mut self, key: impl Into<String>, resource: impl Into<String>) -> SetRequest {
         let mut request = Request::new(self.handle.clone(), key.into(), Class::Fenced);
         request.resource = Some(resource.into());
@@ -109,26 +108,25 @@ impl SetRequest {
         self
     }
 
-    /// Adds a lock for efficiency, as [`Session::advisory`] makes it.
+    /// Adds an advisory lock, for work that may safely run twice. See [`Session::advisory`].
     pub fn advisory(mut self, key: impl Into<String>) -> SetRequest {
         self.requests.push(Request::new(self.handle.clone(), key.into(), Class::Advisory));
         self
     }
 
-    /// Hold all of them together with others that ask for them in this mode, as
-    /// [`crate::FencedRequest::shared`] says.
+    /// Requests every lock in shared mode, for readers. See [`crate::FencedRequest::shared`].
     pub fn shared(mut self) -> SetRequest {
         self.mode = Mode::Shared;
         self
     }
 
-    /// Wait at most so long for all of them together. Without this or [`Self::no_wait`], it waits for ever.
+    /// Limits the total wait for all locks. Without this or [`Self::no_wait`], the set waits for ever.
     pub fn wait(mut self, time: Duration) -> SetRequest {
         self.wait = wait_of(time);
         self
     }
 
-    /// Do not wait for any of them.
+    /// Fails instead of waiting if any lock is unavailable. Use it for work that you can skip.
     pub fn no_wait(mut self) -> SetRequest {
         self.wait = Wait::No;
         self
@@ -189,15 +187,17 @@ impl SetRequest {
     }
 }
 
-/// A held set of locks, in the order of their keys' bytes. All are released when it is dropped. It is lost
-/// when one of them is lost; what a guard cannot do is said at [`Guard`].
+/// A held set of locks. Keep it for as long as the work runs: dropping it releases them all.
+///
+/// The locks are in the byte order of their keys. The set is lost when any one is lost. The limits of a
+/// [`Guard`] apply.
 #[must_use = "a set releases its locks when it is dropped"]
 pub struct SetGuard {
     guards: Vec<Guard>,
 }
 
 impl SetGuard {
-    /// What to show the resource with every write under this key; `None` if the set has no such key.
+    /// The fence to send with every write under `key`; `None` if the set has no such key.
     pub fn fence(&self, key: &str) -> Option<&Fence> {
         self.guards.iter().map(Guard::fence).find(|fence| &**fence.key() == key)
     }
@@ -232,7 +232,7 @@ impl SetGuard {
         })
     }
 
-    /// The guards one by one: from now on each is released and lost on its own.
+    /// Splits the set into independent guards, for example to release some locks early.
     pub fn into_guards(self) -> Vec<Guard> {
         self.guards
     }
@@ -241,7 +241,7 @@ impl SetGuard {
     /// releases without waiting.
     ///
     /// # Errors
-    /// As [`Guard::release`], of the first that failed; all the others are released all the same.
+    /// The first error of [`Guard::release`]. The other locks are still released.
     pub async fn release(self) -> Result<(), CallError> {
         let mut first = Ok(());
         for guard in self.guards.into_iter().rev() {

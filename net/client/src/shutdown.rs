@@ -15,8 +15,11 @@ use crate::session::{Handle, Session};
 /// How long the close may take when every guard is gone; what it does not reach expires.
 const CLOSE_WITHIN: Duration = Duration::from_secs(3);
 
-/// Hears of SIGTERM and SIGINT, from [`Termination::listen`] on. From then on these signals do not end the
-/// process any more, not even when this is dropped: the program must end by itself.
+/// Listens for SIGTERM and SIGINT. Use it instead of [`Session::shut_down_at_signal`] in a program that opens
+/// one session after another.
+///
+/// After [`Termination::listen`], these signals no longer end the process, even if this value is dropped. The
+/// program must exit by itself.
 #[derive(Debug)]
 pub struct Termination {
     terminate: Signal,
@@ -25,10 +28,10 @@ pub struct Termination {
 }
 
 impl Termination {
-    /// Begins to listen.
+    /// Installs the signal handlers. Call it at startup, before you take locks.
     ///
     /// # Errors
-    /// When the system lets nobody listen for signals.
+    /// When the signal handlers cannot be installed.
     ///
     /// # Panics
     /// Outside a tokio runtime with I/O enabled.
@@ -37,7 +40,7 @@ impl Termination {
         Ok(Termination { terminate, interrupt, came: false })
     }
 
-    /// Completes when one of them has come since, and from then on at once. Dropping the future loses
+    /// Waits for either signal. Once one has arrived, every call returns at once. Dropping the future loses
     /// nothing.
     pub async fn received(&mut self) {
         if !self.came {
@@ -51,10 +54,11 @@ impl Termination {
 }
 
 impl Session {
-    /// Shuts the session down. Every guard and leadership of it is lost at once, with
-    /// [`LostReason::ShuttingDown`]; whoever still waits for a lock gets that as an error, and nothing new
-    /// is granted. From here on the session is not renewed any more, so the locks stay taken until their
-    /// guards are dropped (each is released then), but no longer than the rest of the lease.
+    /// Asks the work under this session's locks to stop, then closes the session. Use it instead of
+    /// [`Session::close`] while other tasks hold guards.
+    ///
+    /// Every guard, leadership and waiting acquire gets [`LostReason::ShuttingDown`] at once, and nothing new
+    /// is granted. Renewals stop. Each lock stays held until its guard is dropped or the lease ends.
     ///
     /// Waits for the guards for at most `within`, then closes the session under a short deadline of its own
     /// (3 s, and no longer than calls may take). If guards remain, the session is left to expire.
@@ -87,11 +91,12 @@ impl Session {
         shut_down(&self.handle, within).await
     }
 
-    /// Shuts the session down when this process gets SIGTERM or SIGINT, as [`Session::shut_down`] says, and
-    /// tells the end of it. Listens from this call on, as [`Termination`] does; the future is to be spawned.
-    /// It does not keep the session open: of one that is closed or dropped by then there is nothing to shut
-    /// down. A program that opens one session after the other listens by a [`Termination`] of its own, lest a
-    /// signal come between two of them.
+    /// Returns a future that runs [`Session::shut_down`] on SIGTERM or SIGINT. Spawn it in a service that
+    /// must stop gracefully.
+    ///
+    /// Listening starts with this call, as with [`Termination`]. The future does not keep the session open,
+    /// and shuts nothing down if it was closed or dropped. A program that opens one session after another
+    /// needs its own [`Termination`], so that it misses no signal between them.
     ///
     /// ```no_run
     /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -111,7 +116,7 @@ impl Session {
     /// ```
     ///
     /// # Errors
-    /// When the system lets nobody listen for signals.
+    /// When the signal handlers cannot be installed.
     ///
     /// # Panics
     /// Outside a tokio runtime with I/O enabled.

@@ -12,9 +12,11 @@ use crate::error::{CallError, name};
 use crate::session::Session;
 
 impl Session {
-    /// Gives an ephemeral key a value of at most 16 KiB, or another one. The key is there from then on
-    /// until it is deleted or this session ends, however it ends. Keys have nothing to do with locks of
-    /// the same name. Of puts of one key, make the next when the one before is answered.
+    /// Sets an ephemeral key to a value of at most 16 KiB. Use it to announce a service's address or
+    /// presence.
+    ///
+    /// The key exists until it is deleted or this session ends. It is independent of a lock with the same
+    /// name. Await each put of a key before you start the next.
     ///
     /// A put that fails as unavailable, or whose future is dropped, may have taken effect or not, and does
     /// not take effect any more once a later one has.
@@ -39,7 +41,8 @@ impl Session {
         self.write(WriteSpec::Put { key, value }).await
     }
 
-    /// Removes an ephemeral key of this session; one that is not there is as good as removed.
+    /// Removes an ephemeral key of this session, to withdraw it before the session ends. A missing key is not
+    /// an error.
     ///
     /// # Errors
     /// [`CallError::Refused`] with `OwnedByOther`; otherwise as [`Session::put`].
@@ -83,8 +86,17 @@ impl Drop for Asked<'_> {
 }
 
 impl Client {
-    /// An ephemeral key and its value, if there is such a key. Linearizable. A key whose session has ended
-    /// may be there for a moment still: it then says `ending`.
+    /// Looks up one ephemeral key, such as a service's address. The read is linearizable. A key may briefly
+    /// outlive its session; its row then has `ending` set.
+    ///
+    /// ```no_run
+    /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// if let Some(row) = client.get("services/web/3").await?.value {
+    ///     println!("at {}", String::from_utf8_lossy(&row.value));
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// As [`Client::describe`].
@@ -92,8 +104,8 @@ impl Client {
         self.read().get(key).await
     }
 
-    /// A page of the ephemeral keys that begin with `prefix` (empty: all), in order, behind `after`. A page
-    /// also ends where its values grow large. Otherwise as [`Client::locks`].
+    /// Reads one page of the ephemeral keys under `prefix` (empty for all). Use it when [`Client::list`]
+    /// would return too much. Paging works as in [`Client::locks`], but large values can shorten a page.
     ///
     /// # Errors
     /// As [`Client::describe`].
@@ -106,8 +118,8 @@ impl Client {
         self.read().values(prefix, after, rows).await
     }
 
-    /// All ephemeral keys that begin with `prefix`, in order, page by page: where one page does not do,
-    /// what changes meanwhile may be seen or not.
+    /// Reads all ephemeral keys under `prefix`, in order, for example to discover a service's instances. A
+    /// result that needs several pages may miss changes made during the call.
     ///
     /// # Errors
     /// As [`Client::describe`].

@@ -41,8 +41,7 @@ pub enum WatchError {
 }
 
 impl WatchError {
-    /// Whether the same watch, begun again, can never go on. One of a cluster that was reset can be begun
-    /// from the present state.
+    /// Whether restarting the same watch is pointless. After a cluster reset, start one without a cursor.
     pub fn is_final(&self) -> bool {
         match self {
             WatchError::Refused(refusal) => refusal.is_final(),
@@ -51,7 +50,7 @@ impl WatchError {
     }
 }
 
-/// A watch that has not begun. Made by [`crate::Client::watch`].
+/// Chooses where a watch starts. Made by [`crate::Client::watch`].
 #[must_use = "nothing is watched before `start` is called"]
 pub struct WatchRequest {
     shared: Arc<Shared>,
@@ -64,12 +63,12 @@ impl WatchRequest {
         WatchRequest { shared, selector, from: WatchFrom::Present }
     }
 
-    /// Begin with what happens from now on, instead of with the present state.
+    /// Skips the listing of the current state. Use it when only future changes matter.
     pub fn from_now(self) -> WatchRequest {
         WatchRequest { from: WatchFrom::Now, ..self }
     }
 
-    /// Go on behind what is known already, instead of beginning with the present state.
+    /// Resumes after a cursor saved from a [`WatchItem`] instead of listing the current state.
     pub fn after(self, cursor: Cursor) -> WatchRequest {
         WatchRequest { from: WatchFrom::Cursor(cursor), ..self }
     }
@@ -86,9 +85,10 @@ impl WatchRequest {
     }
 }
 
-/// A stream of what changes: see [`WatchItem`]. It resumes by itself at another node when its connection
-/// breaks, with no gap and no repetition; where that cannot be, it begins anew with the present state
-/// and says why. Dropping it ends it.
+/// A stream of changes ([`WatchItem`]), for keeping a local view current without polling.
+///
+/// When its connection breaks, it resumes at another node with no gap or repetition. If it cannot, it lists
+/// the current state again and says why. Dropping it ends it.
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -114,11 +114,11 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// The next item. A mark of progress comes about every five seconds when nothing else does. Dropping
-    /// the future loses nothing.
+    /// Waits for the next item. An idle watch yields a progress mark about every five seconds. Dropping the
+    /// future loses nothing.
     ///
     /// # Errors
-    /// [`WatchError`], and again whenever it is called.
+    /// [`WatchError`]. Every later call returns the same error.
     pub async fn next(&mut self) -> Result<WatchItem, WatchError> {
         if let Some(error) = &self.over {
             return Err(error.clone());

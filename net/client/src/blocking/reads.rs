@@ -13,26 +13,26 @@ use crate::{Answer, Leader, Page};
 macro_rules! reads {
     ($name:ident) => {
         impl $name {
-            /// See [`crate::Client::describe`].
+            /// Reads a key's holders, waiters and history. See [`crate::Client::describe`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`crate::Client::describe`].
             pub fn describe(&self, key: &str) -> Result<Answer<Description>, CallError> {
                 self.thread.block_on(self.inner.describe(key))
             }
 
-            /// See [`crate::Client::locks`].
+            /// Lists lock keys, to see what is held. See [`crate::Client::locks`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`crate::Client::locks`].
             pub fn locks(&self, after: Option<&str>, rows: u32) -> Result<Page<LockRow>, CallError> {
                 self.thread.block_on(self.inner.locks(after, rows))
             }
 
-            /// See [`crate::Client::sessions`].
+            /// Lists the live sessions. See [`crate::Client::sessions`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`crate::Client::sessions`].
             pub fn sessions(
                 &self,
                 after: Option<SessionId>,
@@ -41,10 +41,10 @@ macro_rules! reads {
                 self.thread.block_on(self.inner.sessions(after, rows))
             }
 
-            /// See [`crate::Client::resources`].
+            /// Lists resources and their keys, to find conflicts. See [`crate::Client::resources`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`crate::Client::resources`].
             pub fn resources(
                 &self,
                 conflicts: bool,
@@ -54,34 +54,34 @@ macro_rules! reads {
                 self.thread.block_on(self.inner.resources(conflicts, after, rows))
             }
 
-            /// See [`crate::Client::members`].
+            /// Lists the cluster's members and their lag. See [`crate::Client::members`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`crate::Client::members`].
             pub fn members(&self) -> Result<Answer<ClusterReport>, CallError> {
                 self.thread.block_on(self.inner.members())
             }
 
-            /// See [`crate::Client::operator_acts`].
+            /// Lists operator actions, for an audit. See [`crate::Client::operator_acts`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`crate::Client::operator_acts`].
             pub fn operator_acts(&self, after: LogIndex, rows: u32) -> Result<Page<OperatorRow>, CallError> {
                 self.thread.block_on(self.inner.operator_acts(after, rows))
             }
 
-            /// See [`crate::Client::get`].
+            /// Looks up one ephemeral key. See [`crate::Client::get`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`crate::Client::get`].
             pub fn get(&self, key: &str) -> Result<Answer<Option<ValueRow>>, CallError> {
                 self.thread.block_on(self.inner.get(key))
             }
 
-            /// See [`crate::Client::values`].
+            /// Reads one page of the ephemeral keys under `prefix`. See [`crate::Client::values`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`crate::Client::values`].
             pub fn values(
                 &self,
                 prefix: &str,
@@ -91,10 +91,10 @@ macro_rules! reads {
                 self.thread.block_on(self.inner.values(prefix, after, rows))
             }
 
-            /// See [`crate::Client::leader`].
+            /// Looks up an election's current leader. See [`crate::Client::leader`].
             ///
             /// # Errors
-            /// As there.
+            /// As [`crate::Client::leader`].
             pub fn leader(&self, election: &str) -> Result<Answer<Option<Leader>>, CallError> {
                 self.thread.block_on(self.inner.leader(election))
             }
@@ -118,38 +118,40 @@ macro_rules! reader {
 reads!(Client);
 
 reader! {
-    /// Linearizable reads: made by [`Client::read`] and [`Client::read_anywhere`]. See [`crate::Reader`].
+    /// Linearizable reads, for when you must see every acknowledged change. Made by [`Client::read`] and
+    /// [`Client::read_anywhere`]. See [`crate::Reader`].
     Reader
 }
 
 reader! {
-    /// Reads that the leader may answer by its lease: made by [`Client::read_by_lease`]. See
+    /// Faster reads that rely on the leader's clock. Made by [`Client::read_by_lease`]. See
     /// [`crate::LeaseReader`].
     LeaseReader
 }
 
 reader! {
-    /// Reads of the past: made by [`Client::read_stale`]. See [`crate::StaleReader`].
+    /// Possibly outdated reads that work without a quorum. Made by [`Client::read_stale`]. See
+    /// [`crate::StaleReader`].
     StaleReader
 }
 
 impl Client {
-    /// Linearizable reads from the leader, as [`Client::describe`] and its like: see [`crate::Client::read`].
+    /// Reads linearizably from the leader, as [`Client::describe`] does. See [`crate::Client::read`].
     pub fn read(&self) -> Reader {
         Reader { inner: self.inner.read(), thread: self.thread.clone() }
     }
 
-    /// Linearizable reads from whichever node answers: see [`crate::Client::read_anywhere`].
+    /// Reads linearizably from any node, to take load off the leader. See [`crate::Client::read_anywhere`].
     pub fn read_anywhere(&self) -> Reader {
         Reader { inner: self.inner.read_anywhere(), thread: self.thread.clone() }
     }
 
-    /// Reads that the leader may answer by its lease: see [`crate::Client::read_by_lease`].
+    /// Reads under the leader's lease, to save a round trip. See [`crate::Client::read_by_lease`].
     pub fn read_by_lease(&self) -> LeaseReader {
         LeaseReader { inner: self.inner.read_by_lease(), thread: self.thread.clone() }
     }
 
-    /// Reads of what whichever node answers has applied: see [`crate::Client::read_stale`].
+    /// Reads a node's local state, for when there is no quorum. See [`crate::Client::read_stale`].
     ///
     /// ```no_run
     /// # fn example(client: palisade_client::blocking::Client) -> Result<(), palisade_client::CallError> {

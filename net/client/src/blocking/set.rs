@@ -7,7 +7,7 @@ use super::{Session, Thread};
 use crate::error::{CallError, LostReason};
 use crate::set::SetError;
 
-/// Several locks, not yet acquired. Made by [`Session::set`]; see [`crate::SetRequest`].
+/// Collects several locks and acquires all or none. Made by [`Session::set`]; see [`crate::SetRequest`].
 #[must_use = "nothing is asked before `acquire` is called"]
 pub struct SetRequest {
     inner: crate::SetRequest,
@@ -15,39 +15,39 @@ pub struct SetRequest {
 }
 
 impl Session {
-    /// Several locks that are acquired together: see [`crate::SetRequest`].
+    /// Starts a [`SetRequest`]. Use it when work needs several locks: it orders them to avoid deadlock.
     pub fn set(&self) -> SetRequest {
         SetRequest { inner: self.inner.set(), thread: self.thread.clone() }
     }
 }
 
 impl SetRequest {
-    /// See [`crate::SetRequest::fenced`].
+    /// Adds a fenced lock, for data that two writers would corrupt. See [`crate::SetRequest::fenced`].
     pub fn fenced(self, key: impl Into<String>, resource: impl Into<String>) -> SetRequest {
         SetRequest { inner: self.inner.fenced(key, resource), ..self }
     }
 
-    /// See [`crate::SetRequest::advisory`].
+    /// Adds an advisory lock, for work that may safely run twice. See [`crate::SetRequest::advisory`].
     pub fn advisory(self, key: impl Into<String>) -> SetRequest {
         SetRequest { inner: self.inner.advisory(key), ..self }
     }
 
-    /// See [`crate::SetRequest::shared`].
+    /// Requests every lock in shared mode, for readers. See [`crate::SetRequest::shared`].
     pub fn shared(self) -> SetRequest {
         SetRequest { inner: self.inner.shared(), ..self }
     }
 
-    /// See [`crate::SetRequest::wait`].
+    /// Limits the total wait for all locks. See [`crate::SetRequest::wait`].
     pub fn wait(self, time: Duration) -> SetRequest {
         SetRequest { inner: self.inner.wait(time), ..self }
     }
 
-    /// See [`crate::SetRequest::no_wait`].
+    /// Fails instead of waiting, for work that you can skip. See [`crate::SetRequest::no_wait`].
     pub fn no_wait(self) -> SetRequest {
         SetRequest { inner: self.inner.no_wait(), ..self }
     }
 
-    /// Acquires all of them.
+    /// Blocks until every lock of the set is held.
     ///
     /// # Errors
     /// As [`crate::SetRequest::acquire`].
@@ -74,7 +74,7 @@ impl Deref for SetGuard {
 }
 
 impl SetGuard {
-    /// Waits until one of them is lost, but no longer than this; `None` if all are held still.
+    /// Waits up to `time` for a lock to be lost; `None` if all are still held. Use it in place of a sleep.
     pub fn lost_within(&self, time: Duration) -> Option<(String, LostReason)> {
         if self.thread.is_missing() {
             let first = self.inner.fences().next().map(|fence| fence.key().to_string());

@@ -17,12 +17,12 @@ macro_rules! stream {
         }
 
         impl $request {
-            /// Go on behind a cursor, as the async request says.
+            /// Resumes after a saved cursor instead of starting with the current state.
             pub fn after(self, cursor: Cursor) -> $request {
                 $request { inner: self.inner.after(cursor), ..self }
             }
 
-            /// Begins. It does not wait for the cluster.
+            /// Starts the stream on the client's thread. It does not wait for the cluster.
             pub fn start(self) -> $stream {
                 let inside = self.thread.enter();
                 let inner = self.inner.start();
@@ -39,10 +39,11 @@ macro_rules! stream {
         }
 
         impl $stream {
-            /// What is told next, if it comes within this time.
+            /// Waits up to `time` for the next item; `None` on timeout. Use it instead of iterating when the
+            /// thread has other work.
             ///
             /// # Errors
-            /// As the async one.
+            /// When the stream has ended. Every later call fails too.
             pub fn next_within(&mut self, time: Duration) -> Result<Option<$item>, $error> {
                 if self.thread.is_missing() {
                     return Err(WatchError::Stopped.into());
@@ -71,7 +72,7 @@ macro_rules! stream {
 }
 
 stream! {
-    /// A watch that has not begun. Made by [`Client::watch`]; see [`crate::WatchRequest`].
+    /// Chooses where a watch starts. Made by [`Client::watch`]; see [`crate::WatchRequest`].
     #[must_use = "nothing is watched before `start` is called"]
     WatchRequest,
     /// A stream of what changes: see [`crate::Watch`]. The iteration waits for each item, and ends after the first
@@ -80,7 +81,7 @@ stream! {
 }
 
 stream! {
-    /// An observer that has not begun. Made by [`Client::observe`]; see [`crate::ObserveRequest`].
+    /// Chooses where an observer starts. Made by [`Client::observe`]; see [`crate::ObserveRequest`].
     #[must_use = "nothing is observed before `start` is called"]
     ObserveRequest,
     /// A stream of who leads an election: see [`crate::Observer`]. The iteration waits for each change, and ends
@@ -89,26 +90,26 @@ stream! {
 }
 
 impl WatchRequest {
-    /// See [`crate::WatchRequest::from_now`].
+    /// Skips the listing of the current state. Use it when only future changes matter.
     pub fn from_now(self) -> WatchRequest {
         WatchRequest { inner: self.inner.from_now(), ..self }
     }
 }
 
 impl Observer {
-    /// See [`crate::Observer::cursor`].
+    /// The position to save for [`ObserveRequest::after`]. See [`crate::Observer::cursor`].
     pub fn cursor(&self) -> Option<&Cursor> {
         self.inner.cursor()
     }
 }
 
 impl Client {
-    /// See [`crate::Client::watch`].
+    /// Prepares a [`Watch`] of keys or sessions. Use it to react to changes without polling.
     pub fn watch(&self, selector: Selector) -> WatchRequest {
         WatchRequest { inner: self.inner.watch(selector), thread: self.thread.clone() }
     }
 
-    /// See [`crate::Client::observe`].
+    /// Prepares an [`Observer`]. Use it to follow an election's leader without campaigning.
     ///
     /// # Errors
     /// As [`crate::Client::observe`].

@@ -12,9 +12,9 @@ use tokio::task::JoinSet;
 /// An address that has not answered for so long is not waited for alone.
 const STAGGER: Duration = Duration::from_millis(250);
 
-/// Connects to `HOST:PORT`. `within` is how long the caller has patience: every address gets its turn in that time. Each
-/// `attempt` begins with another address: behind one name there may be several servers, and whoever accepts a connection need
-/// not answer.
+/// Connects to `HOST:PORT`, trying every address of the host within the caller's timeout `within`. Each
+/// `attempt` starts with another address, because a server that accepts the connection may still never
+/// answer.
 ///
 /// # Errors
 /// When the name cannot be resolved, or as the last attempt.

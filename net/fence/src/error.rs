@@ -7,10 +7,10 @@ use palisade_types::{Key, Refused};
 
 use crate::record::RecordError;
 
-/// Why a write did not take place.
+/// Why a fenced write failed. Check [`Failed::is_final`] before you retry.
 #[derive(Debug, thiserror::Error)]
 pub enum Failed<E: std::error::Error + 'static> {
-    /// Somebody newer has acted under this key. Final: stop; a new attempt needs a new grant.
+    /// A newer holder has used this key. Final: a new attempt needs a new grant.
     #[error(transparent)]
     Refused(#[from] Refused),
     /// The fence belongs to another key than the one this resource is protected by. Final: two locks do not protect one
@@ -22,7 +22,7 @@ pub enum Failed<E: std::error::Error + 'static> {
         /// The key of the fence that was shown.
         shown: Key,
     },
-    /// The durable memory failed, so nobody is admitted. Worth a retry once its cause is mended.
+    /// The storage of the floor failed, so no write is admitted. Retry once the cause is fixed.
     #[error("the ledger of fences failed, and without it nobody is admitted: {0}")]
     Ledger(#[source] E),
 }
@@ -43,9 +43,9 @@ pub enum FileError {
     Io {
         /// What was tried.
         what: &'static str,
-        /// With which file.
+        /// The file involved.
         path: PathBuf,
-        /// Why not.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The state of the fence beside the file is damaged. Nothing is written until it is restored: without the floor a zombie
@@ -54,7 +54,7 @@ pub enum FileError {
         "{path} is damaged ({why}); restore it from a copy, or after making sure that no old holder is left, remove it"
     )]
     Damaged {
-        /// Which file.
+        /// The damaged file.
         path: PathBuf,
         /// What is wrong with it.
         why: RecordError,

@@ -21,7 +21,7 @@ use crate::shown::Shown;
 /// How many operations a file remembers, unless [`FencedFile::keep_operations`] says otherwise.
 const OPERATIONS_KEPT: usize = 10_000;
 
-/// What became of a write that shall be done once.
+/// The result of [`FencedFile::write_once`]: whether this call wrote the content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Written {
     /// It was done now.
@@ -33,14 +33,28 @@ pub enum Written {
     },
 }
 
-/// A file that is replaced as a whole by writers that show a fence of one key. All writers must use this type, on a
-/// local file system: where the lock of one host does not stop another (some network file systems) nothing is protected.
+/// A file that is replaced atomically and refuses superseded fences. Use it when a lock protects a local
+/// file.
 ///
-/// A symbolic link stays, and means the file it leads to, by whatever name that is written. The file keeps its mode, and its owner
-/// and group where the writer may give them away; what lies beside it is for those who may write it.
+/// All writers must use this type. It protects nothing on a network file system whose file locks do not work
+/// across hosts.
+///
+/// Symbolic links are followed and preserved. The file keeps its mode, and its owner and group if the writer
+/// may set them. The floor is stored in `<path>.fence`, accessible to the users that may write the file.
 ///
 /// A writer that is stopped in the middle of a write holds the others up until it goes on or ends; it cannot write after
 /// a newer one has.
+///
+/// ```
+/// use palisade_fence::{Failed, FencedFile, Key};
+///
+/// # let dir = tempfile::tempdir()?;
+/// let file = FencedFile::new(dir.path().join("report.csv"), Key::new("report")?);
+/// file.write(&"report@8/8".parse()?, b"new")?;
+/// assert!(matches!(file.write(&"report@7/7".parse()?, b"late"), Err(Failed::Refused(_))));
+/// assert_eq!(file.read()?, Some(b"new".to_vec()));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct FencedFile<F = Fence> {
     path: PathBuf,
@@ -55,8 +69,8 @@ impl FencedFile {
         FencedFile { path: path.into(), key, keep: OPERATIONS_KEPT, shown: PhantomData }
     }
 
-    /// The same file for writers whose fence's signature was verified, and no others. All writers must ask for this: the state
-    /// beside the file does not tell.
+    /// Accepts only verified fences. Use it when an epoch could be forged. The setting is not stored, so
+    /// every writer must call this.
     #[cfg(feature = "signed")]
     #[must_use]
     pub fn require_signed(self) -> FencedFile<crate::VerifiedFence> {
@@ -65,8 +79,8 @@ impl FencedFile {
 }
 
 impl<F: Shown> FencedFile<F> {
-    /// How many operations are remembered, 10,000 by default, the oldest forgotten first: a retry that comes after so many others
-    /// is done again. Each costs about its length in every write.
+    /// Sets how many operation ids are kept: the latest 10,000 by default. Raise it if retries come later
+    /// than that, since a forgotten operation runs again. Each id adds about its length to every write.
     #[must_use]
     pub fn keep_operations(mut self, most: usize) -> FencedFile<F> {
         self.keep = most;
@@ -82,7 +96,8 @@ impl<F: Shown> FencedFile<F> {
         self.replace(fence.as_fence(), None, content).map(|_| ())
     }
 
-    /// The same, unless an operation of this id was done before, under whatever epoch.
+    /// Like [`FencedFile::write`], but skips an operation that was already done, under any epoch. Use it when
+    /// a retry must not write again.
     ///
     /// # Errors
     /// As for [`FencedFile::write`]. A retry finds out whether it was done.
@@ -95,7 +110,8 @@ impl<F: Shown> FencedFile<F> {
         self.replace(fence.as_fence(), Some(operation), content)
     }
 
-    /// The content; `None` if nothing was written yet.
+    /// Reads the content; `None` if the file does not exist. Prefer it to a plain read, because it first
+    /// completes a committed write that a crash interrupted.
     ///
     /// # Errors
     /// When it cannot be read.

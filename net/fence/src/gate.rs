@@ -11,17 +11,17 @@ use crate::ledger::Ledger;
 use crate::operation::{Begun, OperationId, Past};
 use crate::shown::Shown;
 
-/// How an operation failed, which its register must know.
+/// The error that your closure returns to [`FenceGate::once`]. It decides whether a retry may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Undone<E> {
-    /// Certainly nothing has happened: a retry may do it.
+    /// The operation certainly had no effect, so a retry may run it.
     NotDone(E),
-    /// Nobody knows, for example because an answer did not come in time. A retry is told so
-    /// ([`Past::Unknown`]) until [`FenceGate::settle`].
+    /// The outcome is unknown, for example after a timeout. Retries get [`Past::Unknown`] until you call
+    /// [`FenceGate::settle`].
     Unknown(E),
 }
 
-/// What became of an operation that shall be done once.
+/// The result of [`FenceGate::once`]. Match on it to learn whether the operation ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Once<T, E> {
     /// It was done now.
@@ -32,11 +32,26 @@ pub enum Once<T, E> {
     Failed(Undone<E>),
 }
 
-/// Lets writes through that show a fence not yet superseded, one at a time for each key. It protects what nobody
-/// writes to but through it; writers in other processes need a rule at the resource itself, or `palisade gate`.
+/// Checks the fence of each write and runs one write at a time per key. Use it when all writes to a resource
+/// pass through one process.
+///
+/// Writers in other processes need a check at the resource itself, or `palisade gate`.
 ///
 /// The floor is raised durably *before* the write begins, and no other write of its key runs between: a crash in the middle
 /// leaves a floor that refuses more than it would have to, never less.
+///
+/// ```
+/// use palisade_fence::{Failed, FenceGate, Key, RedbLedger};
+///
+/// # let dir = tempfile::tempdir()?;
+/// let gate = FenceGate::of(Key::new("orders")?, RedbLedger::open(&dir.path().join("ledger"))?);
+/// let mut rows = Vec::new();
+/// gate.protect(&"orders@8/8".parse()?, || rows.push("new holder"))?;
+/// let late = gate.protect(&"orders@7/7".parse()?, || rows.push("old holder"));
+/// assert!(matches!(late, Err(Failed::Refused(_))));
+/// assert_eq!(rows, ["new holder"]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct FenceGate<L, F = Fence> {
     ledger: L,
@@ -57,8 +72,8 @@ impl<L: Ledger> FenceGate<L> {
         FenceGate { ledger, only: None, turns: Turns::default(), shown: PhantomData }
     }
 
-    /// The same gate for fences whose signature was verified, and no others: an epoch that somebody invented raises no floor,
-    /// and a program that forgets to verify does not compile.
+    /// Makes the gate accept only verified fences. Use it when a writer could forge an epoch and so raise the
+    /// floor. A program that forgets to verify does not compile.
     ///
     /// ```no_run
     /// # use palisade_fence::{FenceGate, Key, PublicKey, RedbLedger, Verifier};
@@ -87,13 +102,15 @@ impl<L: Ledger> FenceGate<L> {
 }
 
 impl<L: Ledger, F: Shown> FenceGate<L, F> {
-    /// What the gate remembers by.
+    /// The gate's ledger, for reading floors or removing old operations.
     pub fn ledger(&self) -> &L {
         &self.ledger
     }
 
-    /// Runs the write if the fence is not superseded. While it runs no other write of this key does; it blocks
-    /// until its turn comes. The write must be over when it returns: what it leaves running in the background is not protected.
+    /// Runs `write` unless the fence is superseded. Wrap every write to the resource in it.
+    ///
+    /// It blocks while another write of this key runs. Work that `write` leaves running in the background is
+    /// not protected.
     ///
     /// # Errors
     /// [`Failed::Refused`] and [`Failed::WrongKey`] are final. The write has not begun.
@@ -106,8 +123,22 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
         Ok(write())
     }
 
-    /// Runs the operation if the fence is not superseded and nobody has attempted it before, under whatever epoch. One that
-    /// panics, or whose process dies, is on record as of unknown outcome.
+    /// Like [`FenceGate::protect`], but skips an operation that is already recorded, under any epoch. Use it
+    /// for writes that are unsafe to repeat. If `write` panics or the process dies, the outcome is recorded
+    /// as unknown.
+    ///
+    /// ```
+    /// # use palisade_fence::{Epoch, FenceGate, Key, Name, Once, OperationId, Past, RedbLedger, Undone};
+    /// # let dir = tempfile::tempdir()?;
+    /// # let gate = FenceGate::of(Key::new("orders")?, RedbLedger::open(&dir.path().join("ledger"))?);
+    /// let (shop, id) = (Name::new("shop")?, OperationId::new("charge order 41")?);
+    /// let charge = || Ok::<_, Undone<String>>("receipt");
+    /// assert_eq!(gate.once(&"orders@7/7".parse()?, &shop, &id, charge)?, Once::Done("receipt"));
+    /// // The next holder retries the job, and the customer is not charged again.
+    /// let retry = gate.once(&"orders@8/8".parse()?, &shop, &id, charge)?;
+    /// assert_eq!(retry, Once::Before(Past::Done { epoch: Epoch(7) }));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     /// As for [`FenceGate::protect`]; and [`Failed::Ledger`] when the operation was done and that could not be recorded, so that
@@ -140,9 +171,12 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
         }
     }
 
-    /// Says what became of an operation of unknown outcome, after looking at the resource itself. The fence must not be
-    /// superseded: whoever settles acts. Answers with the epoch under which the operation is on record as done from now
-    /// on, if it is: what was done once stays so, whatever a look that came too late has seen.
+    /// Records the outcome of a [`Past::Unknown`] operation. Call it after you have checked the resource
+    /// itself.
+    ///
+    /// The fence is checked as for a write. An operation recorded as done stays done under its original
+    /// epoch. If `was_done` is true, this returns the fence's epoch. Otherwise it returns the recorded epoch
+    /// of a done operation, or `None` if a retry may now run.
     ///
     /// # Errors
     /// As for [`FenceGate::protect`].

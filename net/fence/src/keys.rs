@@ -2,16 +2,16 @@
 
 use ed25519_dalek::pkcs8::{DecodePrivateKey, DecodePublicKey};
 
-/// Why a text is no key.
+/// Why `from_pem` rejected a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// It is no private key of Ed25519.
+    /// The text is not an Ed25519 private key.
     #[error(
         "it holds no private Ed25519 key in PEM (PKCS#8, one block BEGIN PRIVATE KEY, not encrypted): make one with \
          `openssl genpkey -algorithm ed25519`"
     )]
     Private,
-    /// It is no public key of Ed25519.
+    /// The text is not an Ed25519 public key.
     #[error(
         "it holds no public Ed25519 key in PEM (one block BEGIN PUBLIC KEY): make it from the cluster's with `openssl \
          pkey -in PRIVATE -pubout`"
@@ -36,7 +36,7 @@ impl SigningKey {
         ed25519_dalek::SigningKey::from_pkcs8_pem(pem.trim()).map(SigningKey).map_err(|_| KeyError::Private)
     }
 
-    /// What verifies its signatures.
+    /// The public key to give to a [`crate::Verifier`].
     pub fn public(&self) -> PublicKey {
         PublicKey(self.0.verifying_key())
     }
@@ -48,7 +48,8 @@ impl std::fmt::Debug for SigningKey {
     }
 }
 
-/// The public part of a [`SigningKey`], which resources hold. Prints as 64 hexadecimal digits.
+/// The public half of a [`SigningKey`], needed to make a [`crate::Verifier`]. Prints as 64 hexadecimal
+/// digits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct PublicKey(pub(crate) ed25519_dalek::VerifyingKey);
 

@@ -5,8 +5,11 @@ use palisade_types::{Epoch, Fence, Key, Name};
 use crate::error::Failed;
 use crate::operation::{Begun, OperationId};
 
-/// The durable memory of a gate: a floor for each key, and the operations of each resource. A gate that forgets a floor lets
-/// the next zombie in, so what a call has recorded must be on stable storage when it returns.
+/// A gate's durable storage: a floor per key and the operations of each resource. Implement it to use your
+/// own store instead of `RedbLedger`.
+///
+/// Changes must be on stable storage when a call returns, because a lost floor lets a replaced holder write
+/// again.
 ///
 /// Calls may come from several threads; each must be atomic against the others.
 pub trait Ledger {
@@ -20,8 +23,8 @@ pub trait Ledger {
     /// admitted.
     fn admit(&self, fence: &Fence) -> Result<(), Failed<Self::Error>>;
 
-    /// The same, and in one step with it puts the operation on record as begun, unless it is on record already; then nothing of
-    /// it is changed.
+    /// Does [`Ledger::admit`] and atomically records the operation as begun. An existing record of the
+    /// operation stays unchanged. The gate calls this before it runs an operation.
     ///
     /// # Errors
     /// As for [`Ledger::admit`].
@@ -32,14 +35,14 @@ pub trait Ledger {
         operation: &OperationId,
     ) -> Result<Begun, Failed<Self::Error>>;
 
-    /// Puts on record that the operation was done under this epoch, unless it is on record as done already.
+    /// Records that the operation succeeded under `epoch`, unless it is already recorded as done.
     ///
     /// # Errors
     /// When the storage failed: the operation counts as begun, and its outcome as unknown.
     fn done(&self, resource: &Name, operation: &OperationId, epoch: Epoch) -> Result<(), Self::Error>;
 
-    /// Takes an operation off the record, which certainly was not done. One that is on record as done stays there, and the
-    /// answer is the epoch it was done under.
+    /// Removes the record of an operation that had no effect, so that a retry may run. If it is recorded as
+    /// done, this keeps the record and returns its epoch.
     ///
     /// # Errors
     /// When the storage failed.

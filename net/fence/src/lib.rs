@@ -1,5 +1,5 @@
-//! The half of a lock that makes a write safe: what the protected resource needs to refuse a holder
-//! that has been replaced. No async, no network.
+//! Fence checks for a resource that a Palisade lock protects. Use this crate where writes are applied, to
+//! refuse a holder that has been replaced. It needs no async runtime and no network.
 //!
 //! A lock service cannot stop a process that is paused past its lease, wakes up and writes. Every
 //! grant of Palisade therefore carries a [`Fence`] `key@epoch/barrier`, and the resource keeps one
@@ -12,8 +12,8 @@
 //! - Anything that only one process writes to: a [`FenceGate`] in that process.
 //! - A resource that cannot take part: `palisade gate`, a process that is its only writer.
 //!
-//! Where the cluster signs its fences, a [`Verifier`] tells a grant from an epoch that somebody invented, and what is made with
-//! [`FenceGate::require_signed`] takes nothing that was not verified.
+//! If the cluster signs its fences, a [`Verifier`] detects forged ones, and [`FenceGate::require_signed`]
+//! makes verification mandatory.
 //!
 //! [`OperationId`]s make a retried operation happen once, also when a successor under a newer fence
 //! retries it. `net/fence/FENCING.md` tells the whole story, and what a fence does not promise.

@@ -1,4 +1,4 @@
-//! Operation ids: so that a retried operation happens once (DESIGN section 16).
+//! Operation ids make a retried operation happen once.
 //!
 //! A fence says who may write, and accepts equal epochs, for a holder writes many times. Whether *this* write was done
 //! before is another question: a holder that got no answer, or the successor that takes over its job, asks again under
@@ -9,14 +9,16 @@ use std::fmt;
 use palisade_types::Epoch;
 use palisade_types::name::{Name, NameError};
 
-/// Names one operation upon a resource, whoever attempts it and how often: the number of the order it books, or the
-/// date of the report it writes. A name like any other, 1 to 512 bytes. Not drawn at random by whoever attempts it: a
-/// successor must come to the same.
+/// An idempotency key of 1 to 512 bytes, for [`crate::FenceGate::once`] and
+/// [`crate::FencedFile::write_once`].
+///
+/// Derive it from the work, such as an order number or a report's date. Do not choose it at random: a
+/// successor that retries the work must compute the same id.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct OperationId(Name);
 
 impl OperationId {
-    /// Checks a text.
+    /// Makes an id from `text`, which must be a valid name.
     ///
     /// # Errors
     /// See [`palisade_types::name::check`].
@@ -24,7 +26,7 @@ impl OperationId {
         Name::new(text).map(OperationId)
     }
 
-    /// The text.
+    /// The id as text, for example to bind in an SQL statement.
     pub fn as_str(&self) -> &str {
         self.0.as_str()
     }
@@ -44,18 +46,18 @@ pub enum Past {
         /// The epoch it was done under.
         epoch: Epoch,
     },
-    /// It was begun under the grant with this epoch, and nothing tells whether it was done: the process that did it
-    /// died, or got no answer. Only the resource itself can tell; [`crate::FenceGate::settle`] takes what it says.
+    /// It was begun, but its process died or got no answer. Check the resource, then pass the outcome to
+    /// [`crate::FenceGate::settle`].
     Unknown {
         /// The epoch it was begun under.
         epoch: Epoch,
     },
 }
 
-/// The answer to the beginning of an operation.
+/// The result of [`crate::Ledger::begin`]. You need it when you implement a ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begun {
-    /// Nobody has begun it before: it is on record now, and shall be done.
+    /// The operation was not on record. It is now, and the caller should run it.
     New,
     /// It was attempted before.
     Before(Past),

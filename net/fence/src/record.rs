@@ -18,23 +18,39 @@ use crate::operation::OperationId;
 
 const MAGIC: &str = "palisade-fence 1";
 
-/// Why bytes are no record.
+/// Why a stored [`Record`] could not be read. Do not write: the floor is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// They end too early or were changed.
+    /// The record is truncated or corrupt.
     #[error("the record of its fence is cut off or its checksum does not fit")]
     Damaged,
-    /// They are of another version of this format.
+    /// The record has another format version.
     #[error("the record of its fence is of another version")]
     Version,
-    /// They belong to another key: two locks do not protect one resource.
+    /// The record belongs to another key. Two locks cannot protect one resource.
     #[error("the record of its fence belongs to another key")]
     OtherKey,
 }
 
-/// The floor of a key, how often the resource was written, and the operations done. The number of writes makes two
-/// records differ always, also where the content is the same: who compares what he read with what is there, by a
-/// hash for example, is not deceived.
+/// Fence state to store together with the content. Use it for a store with compare-and-swap, such as an
+/// object store.
+///
+/// It holds the floor, the completed operations and a write count. The count makes every version differ, so a
+/// comparison by hash notices even a write of identical content.
+///
+/// ```
+/// use palisade_fence::{Fence, Record, Step};
+///
+/// let fence: Fence = "report@8/8".parse()?;
+/// let Step::Write(next) = Record::default().admit(&fence, None, 0)? else { unreachable!() };
+/// // Store this only if the object has not changed since you read it.
+/// let object = next.seal(fence.key(), b"totals");
+///
+/// let (record, content) = Record::open(&object, fence.key())?;
+/// assert_eq!(content, b"totals");
+/// assert!(record.admit(&"report@7/7".parse()?, None, 0).is_err());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     floor: u64,
@@ -43,7 +59,7 @@ pub struct Record {
     operations: Vec<(u64, String)>,
 }
 
-/// What is to be done about a write.
+/// What you must store after [`Record::admit`] has accepted a fence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Store this record together with the content, in one atomic step that fails if the record read is no longer there.
@@ -52,8 +68,8 @@ pub enum Step {
     Before {
         /// The epoch it was done under.
         epoch: Epoch,
-        /// What to store with that content all the same, in one atomic step, before the answer is given: whoever
-        /// is told that it was done has acted, and shuts out those before it. `None` if the floor is as high already.
+        /// A record with a higher floor. Store it atomically with the unchanged content before you answer, so
+        /// that older holders are refused. `None` if the floor is high enough already.
         raised: Option<Record>,
     },
 }
@@ -69,7 +85,8 @@ impl Record {
         self.number
     }
 
-    /// Applies the rule ([`Floor::admit`]) to a write, and remembers its operation, if it is one, among the last `keep`.
+    /// Checks the fence ([`Floor::admit`]) and returns what to store. Call it before each write. If
+    /// `operation` is given, the new record includes it and keeps the latest `keep` operations.
     ///
     /// # Errors
     /// [`Refused`] when the epoch is below the floor.
@@ -93,7 +110,7 @@ impl Record {
         Ok(Step::Write(next))
     }
 
-    /// The record as text.
+    /// Encodes the record as text, for storing it apart from the content.
     pub fn to_text(&self, key: &Key) -> String {
         let mut text = format!("{MAGIC}\nkey {key}\nfloor {}\nwrite {}\n", self.floor, self.number);
         for (epoch, id) in &self.operations {
@@ -105,14 +122,14 @@ impl Record {
         text
     }
 
-    /// Record and content in one piece, for resources that hold one piece of bytes each.
+    /// Joins the record and the content, for storing them as one object.
     pub fn seal(&self, key: &Key, content: &[u8]) -> Vec<u8> {
         let mut bytes = self.to_text(key).into_bytes();
         bytes.extend_from_slice(content);
         bytes
     }
 
-    /// Takes apart what [`Record::seal`] made.
+    /// Splits an object made by [`Record::seal`] into its record and content.
     ///
     /// # Errors
     /// When it is no record of this key.

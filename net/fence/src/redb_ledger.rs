@@ -30,8 +30,10 @@ impl<E: Into<redb::Error>> From<E> for LedgerError {
     }
 }
 
-/// A [`Ledger`] in one file. Only one process can have it open; a second is refused by [`RedbLedger::open`]. After a failure of
-/// the file, as of a disk that is full, it goes on by itself when its disk does.
+/// The ready-made [`Ledger`] for a [`crate::FenceGate`], stored in one file.
+///
+/// Only one process can have it open. After an I/O error, such as a full disk, it recovers by itself once the
+/// disk works again.
 pub struct RedbLedger(Store);
 
 impl std::fmt::Debug for RedbLedger {
@@ -62,7 +64,7 @@ impl RedbLedger {
         Ok(RedbLedger(store))
     }
 
-    /// Writes, as an admission does, and changes nothing: whether whoever comes next can be admitted.
+    /// Commits a write that changes nothing. Use it as a health check of the ledger's disk.
     ///
     /// # Errors
     /// When the file could not be read or written.
@@ -77,8 +79,9 @@ impl RedbLedger {
         Ok(write.commit()?)
     }
 
-    /// Forgets the operations of a resource that were begun longer ago than this, by the wall clock. How long ids are kept is how
-    /// long a retry may be late: one that comes later is done again. Returns how many are forgotten.
+    /// Removes a resource's operations that began more than `older_than` ago by the wall clock, and returns
+    /// their number. Call it periodically to limit the ledger's size. A retry of a removed operation runs
+    /// again.
     ///
     /// # Errors
     /// When the file could not be read or written.
@@ -107,8 +110,9 @@ impl RedbLedger {
         Ok(forgotten)
     }
 
-    /// As [`Ledger::admit`], and in the same durable step puts on record that a write of this key is on its way to
-    /// somebody who knows no fences. After a crash its outcome is unknown: [`RedbLedger::in_flight`].
+    /// Does [`Ledger::admit`] and, in the same durable step, marks a write of this key as in flight. A proxy
+    /// calls it before it forwards a write to a resource that cannot check fences. See
+    /// [`RedbLedger::in_flight`].
     ///
     /// # Errors
     /// As for [`Ledger::admit`].
@@ -123,7 +127,8 @@ impl RedbLedger {
         write.commit().map_err(failed)
     }
 
-    /// The outcome of the write on its way is known. Not synced by itself: to forget this is to be careful.
+    /// Clears the mark of [`RedbLedger::depart`]. Call it once the write's outcome is known. It does not
+    /// sync, because a mark that reappears after a crash is safe.
     ///
     /// # Errors
     /// When the file could not be read or written.
@@ -134,7 +139,8 @@ impl RedbLedger {
         Ok(write.commit()?)
     }
 
-    /// The keys of writes that were on their way when the process ended, with the epoch of each.
+    /// Lists the keys and epochs of writes marked as in flight. Call it after a restart: those writes may
+    /// still take effect.
     ///
     /// # Errors
     /// When the file could not be read.
@@ -151,15 +157,15 @@ impl RedbLedger {
     }
 }
 
-/// Why a floor is not lowered.
+/// Why [`RedbLedger::lower_floor`] changed nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum NotLowered {
-    /// It is not above what it should be lowered to.
+    /// The floor is already at or below the requested value.
     #[error("the floor of {key} is {floor}, which is not above {to}: there is nothing to lower")]
     NotAbove {
-        /// Of which key.
+        /// The key of the floor.
         key: Key,
-        /// As it is, and stays.
+        /// The current floor.
         floor: u64,
         /// What was asked for.
         to: u64,
@@ -170,9 +176,11 @@ pub enum NotLowered {
 }
 
 impl RedbLedger {
-    /// Lowers the floor of a key, against the rule, and returns what it was: the remedy for an epoch that somebody invented, which
-    /// shuts out all who were granted the key. To be used by people, when nobody writes: whoever has an epoch of `to` or later is
-    /// let in again, so `to` is at least the last epoch that the cluster has granted (`palisade describe KEY`).
+    /// Lowers a key's floor and returns the old value. Use it as a manual repair when a forged epoch has
+    /// locked out all real holders.
+    ///
+    /// Stop all writers first. Every epoch from `to` upwards is admitted again, so `to` must be at least the
+    /// last epoch that the cluster granted (`palisade describe KEY`).
     ///
     /// # Errors
     /// [`NotLowered`]; nothing has changed.

@@ -2,8 +2,8 @@
 
 use palisade_types::Fence;
 
-/// A [`Fence`], or a [`VerifiedFence`](crate::VerifiedFence): what a [`FenceGate`](crate::FenceGate) or
-/// [`FencedFile`](crate::FencedFile) is shown. There is no third.
+/// A [`Fence`] or a [`VerifiedFence`](crate::VerifiedFence). Use this sealed trait as a bound in code that
+/// takes either kind of [`FenceGate`](crate::FenceGate) or [`FencedFile`](crate::FencedFile).
 pub trait Shown: sealed::Sealed {
     /// The fence itself.
     fn as_fence(&self) -> &Fence;

@@ -9,13 +9,15 @@ use palisade_types::{ClusterIdentity, Fence, Signature, SignedFence};
 
 use crate::keys::{PublicKey, SigningKey};
 
-/// What every signed message begins with: nothing else that the same key might sign does, and another version of it will begin
-/// otherwise.
+/// The prefix of every signed [`message`], needed only to build one yourself. It separates fences from other
+/// uses of the key and from other versions of the format.
 pub const DOMAIN: &[u8; 16] = b"palisade-fence/1";
 
-/// The bytes that are signed: [`DOMAIN`], then the cluster's identity, the epoch and the barrier, 8 bytes each, the length of the
-/// key, 2 bytes, and the key in UTF-8. All numbers are little-endian. What has a fixed length comes first and the length of the
-/// rest before it, so no two fences have the same bytes.
+/// Builds the signed message, for use with another Ed25519 implementation.
+///
+/// The bytes that are signed: [`DOMAIN`], then the cluster's identity, the epoch and the barrier, 8 bytes
+/// each, the length of the key, 2 bytes, and the key in UTF-8. All numbers are little-endian. What has a
+/// fixed length comes first and the length of the rest before it, so no two fences have the same bytes.
 pub fn message(cluster: ClusterIdentity, fence: &Fence) -> Vec<u8> {
     let key = fence.key().as_bytes();
     let mut bytes = Vec::with_capacity(DOMAIN.len() + 3 * 8 + 2 + key.len());
@@ -29,7 +31,8 @@ pub fn message(cluster: ClusterIdentity, fence: &Fence) -> Vec<u8> {
     bytes
 }
 
-/// Signs the fences of one cluster. The same fence gets the same signature, whichever node signs it and however often.
+/// Signs the fences of one cluster. The same fence gets the same signature, whichever node signs it and
+/// however often. Applications need it only to make signed fences in tests.
 #[derive(Clone, Debug)]
 pub struct Signer {
     cluster: ClusterIdentity,
@@ -48,26 +51,40 @@ impl Signer {
     }
 }
 
-/// Why a fence is not taken for one of the cluster's. Final: stop; the same fence and signature will never do.
+/// [`Verifier::verify`] rejected the signature. Refuse the write; a retry cannot succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "no key that is accepted has signed {fence} for the cluster {cluster}: it is invented, of another cluster (or of this one \
      before it was restored), or was signed with a key that is no longer accepted"
 )]
 pub struct Unverified {
-    /// What was shown.
+    /// The rejected fence.
     pub fence: Fence,
     /// The cluster whose fences are accepted.
     pub cluster: ClusterIdentity,
 }
 
-/// A [`Verifier`] without a key would refuse everybody.
+/// [`Verifier::new`] was given no public key. Such a verifier would reject every fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("signatures are to be verified, and no public key is given")]
 pub struct NoKeys;
 
-/// Tells fences of one cluster from all others, by its public keys. While the cluster's key is replaced it has two: see
-/// `net/fence/FENCING.md`.
+/// Checks offline that the cluster signed a fence. Use it when a writer could forge an epoch. During a key
+/// rotation, give it both public keys: see `net/fence/FENCING.md`.
+///
+/// ```
+/// # use palisade_fence::{Fence, PublicKey, SignedFence, Signer, SigningKey, Verifier};
+/// # let pem = include_str!("../tests/data/one.pub.pem");
+/// let verifier = Verifier::new("77b1c0de00c0ffee".parse()?, [PublicKey::from_pem(pem)?])?;
+/// # let key = SigningKey::from_pem(include_str!("../tests/data/one.pem"))?;
+/// # let fence: Fence = "orders@8/8".parse()?;
+/// # let signature = Signer::new(verifier.cluster(), key).sign(&fence);
+/// // The writer sent `fence` and `signature`.
+/// assert!(verifier.verify(SignedFence { fence, signature }).is_ok());
+/// let forged = SignedFence { fence: "orders@99/99".parse()?, signature };
+/// assert!(verifier.verify(forged).is_err());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct Verifier {
     cluster: ClusterIdentity,
@@ -92,7 +109,8 @@ impl Verifier {
         self.cluster
     }
 
-    /// Verifies a fence, by the strict rules: a signature fits one message and one key.
+    /// Checks the signature with strict Ed25519 verification. Call it before you pass a fence to a gate or
+    /// file. It does not check whether the fence is superseded.
     ///
     /// # Errors
     /// [`Unverified`] when no key of the list has signed exactly this fence for this cluster.
@@ -107,8 +125,10 @@ impl Verifier {
     }
 }
 
-/// A fence that the cluster has granted: only a [`Verifier`] makes one. Which verifier it was is not told by the type: a program
-/// with verifiers of several clusters shows each gate what was verified for its own.
+/// A fence that passed a [`Verifier`]. Gates and files take it after `require_signed`.
+///
+/// The type does not record the cluster. With several clusters, give each gate only fences from its own
+/// verifier.
 ///
 /// ```compile_fail
 /// # use palisade_fence::{Fence, VerifiedFence};
@@ -120,7 +140,7 @@ impl Verifier {
 pub struct VerifiedFence(Fence);
 
 impl VerifiedFence {
-    /// The fence.
+    /// The plain fence, for a check of your own such as an SQL statement.
     pub fn fence(&self) -> &Fence {
         &self.0
     }

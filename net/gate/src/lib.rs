@@ -1,5 +1,4 @@
-//! `palisade gate`: a reverse proxy that is the only writer of an HTTP resource which cannot check a fence (DESIGN
-//! section 16).
+//! `palisade gate`: a reverse proxy that is the only writer of an HTTP resource which cannot check a fence.
 //!
 //! A request that changes something shows its fence in the header `Palisade-Fence`. Requests of one key go one after the
 //! other: the rule is applied and the floor raised durably, together with a mark that a write is on its way; then it is

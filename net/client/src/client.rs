@@ -257,7 +257,7 @@ impl Client {
         }
     }
 
-    /// Starts building a [`Session`], which you need to hold locks, campaign or put ephemeral keys.
+    /// Starts building a [`crate::Session`], which you need to hold locks, campaign or put ephemeral keys.
     pub fn session(&self) -> SessionBuilder {
         SessionBuilder::new(self.shared.clone())
     }
@@ -351,7 +351,7 @@ impl Client {
         self.read().members().await
     }
 
-    /// Prepares a [`Watch`] of keys or sessions. Use it to react to changes without polling.
+    /// Prepares a [`crate::Watch`] of keys or sessions. Use it to react to changes without polling.
     pub fn watch(&self, selector: Selector) -> WatchRequest {
         WatchRequest::new(self.shared.clone(), selector)
     }

@@ -6,7 +6,7 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::ids::LogIndex;
 use crate::time::Span;
 
-/// Why a session ended. "Why did I lose my lock?" has an answer.
+/// Why a session ended. Log it to explain a lost lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
     /// Its owner closed it.
@@ -74,7 +74,7 @@ impl Cause {
     }
 }
 
-/// What happened to a key.
+/// The kind of an entry in a key's history, which a description of the key includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransitionKind {
     /// It was granted.

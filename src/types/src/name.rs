@@ -8,7 +8,7 @@ use core::ops::Deref;
 /// The longest name, in bytes.
 pub const NAME_BYTES_MAX: usize = 512;
 
-/// Why a text is no name.
+/// The naming rule that a key, resource or tag breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// It is empty.
@@ -70,7 +70,7 @@ fn check_beyond_ascii(text: &str) -> Result<(), NameError> {
     Ok(())
 }
 
-/// A checked name (see [`check`]). Cheap to clone.
+/// A validated key, resource name or tag (see [`check`]). Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(Arc<str>);
 

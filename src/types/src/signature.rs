@@ -56,8 +56,10 @@ impl FromStr for Signature {
     }
 }
 
-/// A fence and what the cluster signed it with: all that a resource which wants signatures has to be shown. Prints and parses
-/// as the signature, one space, and the fence, which goes on to the end: a key may hold spaces, a signature none.
+/// A fence with the cluster's signature. Send it to a resource that requires signatures.
+///
+/// It prints and parses as the signature, one space, and the fence. The fence comes last because a key may
+/// contain spaces.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct SignedFence {
     /// The fence.

@@ -2,6 +2,6 @@
 
 use alloc::sync::Arc;
 
-/// Any bytes, at most [`crate::limits::VALUE_BYTES_MAX`] of them: whoever reads one from outside checks
-/// that. Cloning shares them.
+/// The value of an ephemeral key or of an election's leader. Cloning shares the bytes. Code that reads one
+/// from outside must check the limit of [`crate::limits::VALUE_BYTES_MAX`] bytes.
 pub type Value = Arc<[u8]>;

@@ -1,23 +1,42 @@
 //! The argument tree. Every global flag has an environment variable.
+//!
+//! Doc comments are the help texts: `-h` prints their first paragraph, `--help` all of them. A new command
+//! needs a variant of [`Verb`], its arguments in the module of its topic, and an entry in `topics`.
 
+mod generate;
+mod help;
 mod keep;
+mod node;
+mod operator;
+mod reads;
+mod topics;
 mod wrong;
 
 use std::ffi::{OsStr, OsString};
-use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, FromArgMatches, Parser, Subcommand};
 use palisade_types::address;
-use palisade_types::limits::PAGE_ROWS_MAX;
 
+pub(crate) use generate::{CompletionsArgs, ManPagesArgs};
+pub(crate) use help::{tree, visible};
 pub(crate) use keep::{ElectArgs, LockArgs, PutArgs, SessionArgs, WaitArgs};
+pub(crate) use node::{
+    BackupArgs, DevArgs, DoctorArgs, FormatArgs, LogArgs, LogVerb, RestoreArgs, ServeArgs,
+};
+pub(crate) use operator::{
+    ActsArgs, By, EvictArgs, ForceReleaseArgs, ReportDeadArgs, RetireArgs, TransferArgs, Why,
+};
+pub(crate) use reads::{
+    CheckArgs, DescribeArgs, GetArgs, How, LocksArgs, LsArgs, ObserveArgs, Paging, ResourcesArgs,
+    SessionsArgs, WatchArgs,
+};
 pub(crate) use wrong::explained;
 
 /// The port below those of the nodes that clients ask by default.
 pub(crate) const DEFAULT_PORT: u16 = 7400;
 
-/// Locks that carry a fence: a durable, replicated lock service.
+/// Distributed locks with fencing.
 #[derive(Parser, Debug)]
 #[command(name = "palisade", version, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -27,10 +46,11 @@ pub(crate) struct Cli {
     pub(crate) verb: Verb,
 }
 
-/// What every verb understands.
+/// The options that every command accepts.
 #[derive(Args, Debug, Clone)]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// The nodes of the cluster, HOST:PORT with commas between.
+    /// Nodes of the cluster: comma-separated HOST:PORT.
     #[arg(
         long,
         global = true,
@@ -40,423 +60,135 @@ pub(crate) struct Global {
         default_value = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
     )]
     pub(crate) endpoints: Vec<String>,
-    /// Print JSON, one object a line.
+    /// Print JSON, one object per line.
     #[arg(long, global = true, env = "PALISADE_JSON", value_parser = clap::builder::BoolishValueParser::new(), action = clap::ArgAction::SetTrue)]
     pub(crate) json: bool,
-    /// How long to wait for a usable cluster before giving up with status 69.
+    /// How long to wait for a usable cluster before exiting with 69.
     #[arg(long, global = true, env = "PALISADE_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = duration)]
     pub(crate) timeout: Duration,
-    /// What to log on stderr: error, warn, info, debug, or a filter such as palisade_client=debug
-    /// [default: error; for `serve` what its configuration says].
+    /// What to log on stderr: error, warn, info or debug.
+    ///
+    /// A filter such as palisade_client=debug works too. The default is error; `serve` takes it from its
+    /// configuration.
     #[arg(long, global = true, env = "PALISADE_LOG", value_name = "FILTER")]
     pub(crate) log: Option<String>,
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Verb {
-    /// See in ten seconds what a lock cannot do and a fence can: a paused worker, its late write, and a file.
+    /// Show why a lock needs a fence (10 seconds).
+    ///
+    /// A worker is paused, loses its lock, and writes late.
     Demo,
     #[command(name = super::demo::WORKER, hide = true)]
     DemoWorker(super::demo::worker::WorkerArgs),
-    /// Run a durable cluster on this machine: processes on loopback, supervised.
+    /// Run a cluster on this machine.
+    ///
+    /// The nodes are supervised processes that listen on loopback. Their data survives a restart.
     Dev(DevArgs),
-    /// Make the directory of one node.
+    /// Create a node's data directory.
     Format(FormatArgs),
-    /// Run one node; its configuration is DIR/palisade.toml.
+    /// Run a node.
+    ///
+    /// Its configuration is DIR/palisade.toml.
     Serve(ServeArgs),
-    /// Hold a lock while a command runs.
+    /// Run a command while holding a lock.
+    ///
+    /// The command finds the fence in PALISADE_FENCE, and is stopped if the lock is lost.
     Lock(LockArgs),
-    /// Campaign in an election, and lead while this process, or a command, runs.
+    /// Run a command while leading an election.
+    ///
+    /// The command is stopped if the leadership is lost.
     Elect(ElectArgs),
-    /// Inside a command that `lock`, `elect` or `put` runs: status 0 while it still holds what it was given.
+    /// Check that this command's lock is still held.
+    ///
+    /// Use it inside a command that `lock`, `elect` or `put` runs.
     Check(CheckArgs),
-    /// Give an ephemeral key a value, for as long as this process, or a command, runs.
+    /// Publish an ephemeral key while a command runs.
     Put(PutArgs),
-    /// Print the value of an ephemeral key; status 1 when there is none.
+    /// Print the value of an ephemeral key.
     Get(GetArgs),
-    /// List the ephemeral keys with a prefix.
+    /// List ephemeral keys.
     Ls(LsArgs),
-    /// Tell all about one key.
+    /// Show the state, holders and queue of a key.
     Describe(DescribeArgs),
-    /// List the keys that have a record.
+    /// List locks.
+    ///
+    /// A free lock is listed too while the cluster keeps its record.
     Locks(LocksArgs),
-    /// List the live sessions.
+    /// List live sessions.
     Sessions(SessionsArgs),
-    /// List the resources that locks protect, each with its keys: more than one are a conflict.
+    /// List protected resources and their conflicts.
+    ///
+    /// A resource with more than one key is a conflict, because those locks do not exclude each other.
     Resources(ResourcesArgs),
-    /// Print what changes, until signalled: first the present state, then every grant and release.
+    /// Print changes to keys or sessions.
+    ///
+    /// It prints the present state, and then every grant and release until it is signalled.
     Watch(WatchArgs),
-    /// Print who leads an election and what the leader says, at first and whenever it changes, until
-    /// signalled.
+    /// Print who leads an election.
+    ///
+    /// It prints the leader and its value, and then every change until it is signalled.
     Observe(ObserveArgs),
-    /// Ask each endpoint what it says of itself.
+    /// Show the state of each node.
     Status,
-    /// End the sessions of an owner that is dead for certain, without waiting for their TTL.
+    /// End the sessions of a dead process.
+    ///
+    /// Its locks pass on without waiting for the TTL. Be certain that the process is dead.
     ReportDead(ReportDeadArgs),
-    /// End a session whose owner may be alive.
+    /// End a session whose process may be alive.
+    ///
+    /// Its locks pass on at once. Only the fence stops the writes of the old holder.
     Evict(EvictArgs),
-    /// Take a key from its holder, if the grant with this epoch still holds it.
+    /// Release a lock by force.
+    ///
+    /// The lock passes on at once. Only the fence stops the writes of the old holder.
     ForceRelease(ForceReleaseArgs),
-    /// Forget the record of a key that nobody holds or awaits, and with it the key's class and its claims to
-    /// resources.
+    /// Delete the record of an unused lock.
+    ///
+    /// The key must have no holder and no waiter. Its class and its resource claims are deleted too.
     Retire(RetireArgs),
-    /// Hand leadership to another node: before the leader's host is restarted, say. A leader that is
-    /// stopped by SIGTERM does so by itself.
+    /// Move leadership to another node.
+    ///
+    /// Use it before you restart the leader's host. A leader that gets SIGTERM does this by itself.
     Transfer(TransferArgs),
-    /// Say who belongs to the cluster; add, promote, remove and replace members.
+    /// List, add, replace or remove nodes.
     Member(super::member::MemberArgs),
-    /// List what operators did, and why: the last 1,000 actions, oldest first.
+    /// List what operators did, and why.
+    ///
+    /// It prints the last 1,000 actions, oldest first.
     Acts(ActsArgs),
-    /// Stand before an HTTP resource that cannot check a fence, as its only writer.
+    /// Run a proxy that checks fences for an HTTP service.
+    ///
+    /// The proxy must be the only way to write to the service.
     Gate(super::gate::GateArgs),
-    /// Examine this host before a node runs on it: status 1, and what to change, when it should not.
+    /// Check whether this host is fit for a node.
+    ///
+    /// It says what to change, and changes no setting itself.
     Doctor(DoctorArgs),
-    /// Look at the log and the snapshots of a node that is stopped.
+    /// Inspect or verify a stopped node's files.
     Log(LogArgs),
-    /// Write all that the running cluster has acknowledged into one file, for `restore`. When a majority is lost:
-    /// all that a stopped node has on its disk, and say what may be missing.
+    /// Back up a cluster into one file.
+    ///
+    /// The file holds everything that the running cluster has acknowledged. After the loss of a majority, use
+    /// --offline.
     Backup(BackupArgs),
-    /// Make the directory of one node of a new cluster from a backup: no sessions, all fences above the old ones.
+    /// Create a node of a new cluster from a backup.
+    ///
+    /// Run it once for each node. The new cluster has no sessions, and its fences are above all old ones.
     Restore(RestoreArgs),
+    /// Print a completion script for a shell.
+    Completions(CompletionsArgs),
+    /// Write a man page for each command into a directory.
+    #[command(hide = true)]
+    ManPages(ManPagesArgs),
 }
 
-#[derive(Args, Debug)]
-pub(crate) struct WatchArgs {
-    /// Keys that begin so; all keys if it is empty.
-    #[arg(default_value = "")]
-    pub(crate) prefix: String,
-    /// Only the key of exactly this name.
-    #[arg(long, conflicts_with = "sessions")]
-    pub(crate) key: bool,
-    /// Sessions instead of keys.
-    #[arg(long, conflicts_with = "prefix")]
-    pub(crate) sessions: bool,
-    /// Go on behind this cursor, instead of beginning with the present state.
-    #[arg(long, value_name = "CURSOR", conflicts_with = "now")]
-    pub(crate) from: Option<String>,
-    /// Leave the present state out.
-    #[arg(long)]
-    pub(crate) now: bool,
-    /// Print also how far has been seen while nothing changes.
-    #[arg(long)]
-    pub(crate) progress: bool,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct ObserveArgs {
-    /// The name of the election.
-    pub(crate) name: String,
-    /// Go on behind this cursor, instead of beginning with the present state.
-    #[arg(long, value_name = "CURSOR")]
-    pub(crate) from: Option<String>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct DoctorArgs {
-    /// Where a node's data lies or will lie [default: where `dev` keeps its nodes].
-    pub(crate) dir: Option<PathBuf>,
-    /// Leave out the measurement of the disk.
-    #[arg(long)]
-    pub(crate) quick: bool,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct DevArgs {
-    /// How many nodes.
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
-    pub(crate) nodes: u32,
-    /// Where the nodes keep their directories [default: palisade/dev in the user's state directory].
-    #[arg(long, value_name = "DIR")]
-    pub(crate) dir: Option<PathBuf>,
-    /// Node i listens on this port plus i.
-    #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=65400))]
-    pub(crate) port: u16,
-    /// Wipe the nodes' directories first: only what bears the identity of a Palisade node.
-    #[arg(long)]
-    pub(crate) fresh: bool,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct FormatArgs {
-    /// The name of the cluster: part of its identity.
-    #[arg(long, value_name = "NAME")]
-    pub(crate) cluster: String,
-    /// This node's number, one of those in --peers.
-    #[arg(long, value_name = "ID")]
-    pub(crate) node: u32,
-    /// All initial members with their addresses, this one included: 1=HOST:PORT,2=HOST:PORT,…
-    #[arg(long, value_name = "LIST")]
-    pub(crate) peers: String,
-    /// How many shards the cluster has, for ever.
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) shards: u32,
-    /// Where this node listens [default: its address in --peers].
-    #[arg(long, value_name = "IP:PORT")]
-    pub(crate) listen: Option<std::net::SocketAddr>,
-    /// Allow listening beyond loopback: there are no credentials yet.
-    #[arg(long)]
-    pub(crate) insecure: bool,
-    /// The directory: missing or empty.
-    pub(crate) dir: PathBuf,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct BackupArgs {
-    /// Of the directory of a node that does not run, instead of the running cluster. Nothing in it is changed.
-    #[arg(long, value_name = "DIR")]
-    pub(crate) offline: Option<PathBuf>,
-    /// Write over FILE if there is one.
-    #[arg(long)]
-    pub(crate) force: bool,
-    /// The file to write, for its owner alone; `-` is stdout. A pipe or a device gets the bytes.
-    pub(crate) file: PathBuf,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct RestoreArgs {
-    /// When the new cluster begins, in seconds since 1970: equal on all its nodes. All epochs are above a floor that
-    /// follows from it, so it must be later than the last grant of the old cluster [default: now].
-    #[arg(long, value_name = "SECONDS")]
-    pub(crate) as_of: Option<u64>,
-    /// A floor of the epochs, should a resource have seen higher ones: equal on all nodes.
-    #[arg(long, value_name = "EPOCH", default_value_t = 0)]
-    pub(crate) epoch_floor: u64,
-    /// A file that `palisade backup` wrote; `-` is stdin.
-    pub(crate) file: PathBuf,
-    #[command(flatten)]
-    pub(crate) node: FormatArgs,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct LogArgs {
-    #[command(subcommand)]
-    pub(crate) verb: LogVerb,
-}
-
-#[derive(Subcommand, Debug)]
-pub(crate) enum LogVerb {
-    /// Show what the directory holds, and what a start would make of it. Status 1 if it would begin
-    /// a repair from the other members, 78 if it would be refused.
-    Inspect(ServeArgs),
-    /// Read and check everything. Status 0: a start finds nothing to repair. 1: a start would mend it, alone or
-    /// with the other members, or something not needed now is damaged. 78: a start is refused.
-    Verify(ServeArgs),
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct ServeArgs {
-    /// The node's directory, made by `palisade format`.
-    pub(crate) dir: PathBuf,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct CheckArgs {
-    /// Print how long it may still be relied upon if nothing is renewed any more, in seconds as `12.345s`.
-    #[arg(long)]
-    pub(crate) remaining: bool,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct GetArgs {
-    #[command(flatten)]
-    pub(crate) how: How,
-    /// The key.
-    pub(crate) key: String,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct LsArgs {
-    /// What the keys begin with; without it all are listed.
-    #[arg(default_value = "", hide_default_value = true)]
-    pub(crate) prefix: String,
-    /// Start behind this key.
-    #[arg(long, value_name = "KEY")]
-    pub(crate) after: Option<String>,
-    #[command(flatten)]
-    pub(crate) paging: Paging,
-    #[command(flatten)]
-    pub(crate) how: How,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct DescribeArgs {
-    #[command(flatten)]
-    pub(crate) how: How,
-    /// The key.
-    pub(crate) key: String,
-}
-
-/// How new an answer must be, and who gives it. Without any of these it is linearizable, from the leader.
-#[derive(Args, Debug, Clone, Copy)]
-#[command(group = clap::ArgGroup::new("how").args(["stale", "by_lease", "any_node"]))]
-pub(crate) struct How {
-    /// What the first endpoint that answers has applied, however old: needs no leader and no quorum. The
-    /// answer says which revision it shows.
-    #[arg(long)]
-    pub(crate) stale: bool,
-    /// What the leader says by its lease, without asking the others first, where the nodes' configuration
-    /// allows that: as right as the hosts' clocks.
-    #[arg(long)]
-    pub(crate) by_lease: bool,
-    /// As new as without it, but from whichever node answers: it asks the leader how new its answer must be.
-    #[arg(long)]
-    pub(crate) any_node: bool,
-}
-
-/// Where a listing starts and ends.
-#[derive(Args, Debug, Clone, Copy)]
-pub(crate) struct Paging {
-    /// Stop after so many rows and say where to go on; without it everything is listed.
-    #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(u64).range(1..))]
-    pub(crate) limit: Option<u64>,
-    /// Rows asked for at a time.
-    #[arg(long, value_name = "ROWS", default_value_t = PAGE_ROWS_MAX, value_parser = clap::value_parser!(u32).range(1..=i64::from(PAGE_ROWS_MAX)))]
-    pub(crate) page: u32,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct LocksArgs {
-    /// What the keys begin with; without it all are listed.
-    #[arg(default_value = "", hide_default_value = true)]
-    pub(crate) prefix: String,
-    /// Only keys that somebody holds.
-    #[arg(long)]
-    pub(crate) held: bool,
-    /// Start behind this key.
-    #[arg(long, value_name = "KEY")]
-    pub(crate) after: Option<String>,
-    #[command(flatten)]
-    pub(crate) paging: Paging,
-    #[command(flatten)]
-    pub(crate) how: How,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct ResourcesArgs {
-    /// Only resources with more than one key: locks that do not exclude each other.
-    #[arg(long)]
-    pub(crate) conflicts: bool,
-    /// Start behind this resource.
-    #[arg(long, value_name = "RESOURCE")]
-    pub(crate) after: Option<String>,
-    #[command(flatten)]
-    pub(crate) paging: Paging,
-    #[command(flatten)]
-    pub(crate) how: How,
-}
-
-/// Who acts.
-#[derive(Args, Debug)]
-pub(crate) struct By {
-    /// Who does it, for the record [default: USER@HOST].
-    #[arg(long, env = "PALISADE_BY", value_name = "TEXT")]
-    pub(crate) by: Option<String>,
-}
-
-/// Who acts, and why, where that need not be said.
-#[derive(Args, Debug)]
-pub(crate) struct Why {
-    /// Why, for the record.
-    #[arg(long, value_name = "TEXT", default_value = "none given")]
-    pub(crate) reason: String,
-    #[command(flatten)]
-    pub(crate) by: By,
-}
-
-#[derive(Args, Debug)]
-#[command(group = clap::ArgGroup::new("whom").required(true).args(["session", "owner"]))]
-pub(crate) struct ReportDeadArgs {
-    /// The session that is dead.
-    #[arg(long, value_name = "SESSION")]
-    pub(crate) session: Option<String>,
-    /// The owner that is dead: all sessions with this tag.
-    #[arg(long, value_name = "TAG")]
-    pub(crate) owner: Option<String>,
-    /// Only this incarnation of it.
-    #[arg(long, value_name = "TAG", conflicts_with = "session")]
-    pub(crate) incarnation: Option<String>,
-    /// Only sessions opened up to this revision, as an interrupted report has printed it [default: the
-    /// present one, which is printed before anything is done].
-    #[arg(long, value_name = "REVISION", conflicts_with = "session")]
-    pub(crate) as_of: Option<u64>,
-    /// How it is known, for the record.
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) evidence: String,
-    #[command(flatten)]
-    pub(crate) by: By,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct EvictArgs {
-    /// The session.
-    pub(crate) session: String,
-    /// Why, for the record.
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
-    #[command(flatten)]
-    pub(crate) by: By,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct ForceReleaseArgs {
-    /// The key.
-    pub(crate) key: String,
-    /// The epoch that `describe` shows: a later grant is spared.
-    #[arg(long, value_name = "N")]
-    pub(crate) epoch: u64,
-    /// Why, for the record.
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
-    #[command(flatten)]
-    pub(crate) by: By,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct RetireArgs {
-    /// The key.
-    pub(crate) key: String,
-    /// The last epoch that `describe` shows: a record with a later one is spared [default: the one it
-    /// has now].
-    #[arg(long, value_name = "N")]
-    pub(crate) epoch: Option<u64>,
-    #[command(flatten)]
-    pub(crate) why: Why,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct TransferArgs {
-    /// The node that is to lead [default: any that is able].
-    #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) to: Option<u32>,
-    #[command(flatten)]
-    pub(crate) why: Why,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct ActsArgs {
-    /// Start behind this revision.
-    #[arg(long, value_name = "REVISION", default_value_t = 0)]
-    pub(crate) after: u64,
-    #[command(flatten)]
-    pub(crate) how: How,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct SessionsArgs {
-    /// Start behind this session.
-    #[arg(long, value_name = "SESSION")]
-    pub(crate) after: Option<String>,
-    #[command(flatten)]
-    pub(crate) paging: Paging,
-    #[command(flatten)]
-    pub(crate) how: How,
-}
-
-/// Reads arguments and environment. A variable that is set and empty is as good as not set: compose files and units hand
-/// on so what nobody has set.
+/// Reads arguments and environment. A variable that is set and empty counts as not set, because
+/// compose files and units pass unset variables on as empty ones.
 pub(crate) fn read() -> Result<Cli, clap::Error> {
-    let matches = without_empty(Cli::command(), &|name| std::env::var_os(name)).try_get_matches()?;
-    let mut cli = Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut Cli::command()))?;
+    let matches = without_empty(tree(), &|name| std::env::var_os(name)).try_get_matches()?;
+    let mut cli = Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut tree()))?;
     let endpoints = cli.global.endpoints.iter().flat_map(|text| address::split(text));
     cli.global.endpoints = endpoints.map(str::to_owned).collect();
     Ok(cli)
@@ -495,6 +227,9 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 }
 
 #[cfg(test)]
+mod manual;
+
+#[cfg(test)]
 mod tests {
     use clap::CommandFactory;
 
@@ -510,7 +245,7 @@ mod tests {
 
     #[test]
     fn the_tree_is_well_formed() {
-        Cli::command().debug_assert();
+        tree().debug_assert();
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The command line (DESIGN section 17): arguments, exit codes, and one module for each verb.
+//! The command line (docs/cli.md): arguments, exit codes, and one module for each verb.
 
 mod advice;
 mod answers;
@@ -16,6 +16,7 @@ mod doctor;
 mod elect;
 mod exit;
 mod gate;
+mod generate;
 mod keep;
 mod lock;
 mod log;
@@ -69,7 +70,7 @@ pub(crate) fn main() -> ExitCode {
 fn explain(error: &clap::Error, mut arguments: impl Iterator<Item = OsString>) -> u8 {
     if error.kind() == ErrorKind::DisplayHelp && arguments.any(|argument| argument == "--") {
         // Then a command is to run, and 0 would say that it has.
-        stdio::say("palisade: --help before a command: was it to be the key? That is said by --key=KEY");
+        stdio::say("palisade: --help before a command: nothing was run. If it is the key, write --key=KEY");
         return exit::USAGE;
     }
     if error.use_stderr() {
@@ -90,6 +91,8 @@ fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Doctor(args) => doctor::run(&global, &args),
         Verb::Log(args) => log::run(&global, &args),
         Verb::Restore(args) => backup::restore(&global, &args),
+        Verb::Completions(args) => generate::completions(&args),
+        Verb::ManPages(args) => generate::man_pages(&args),
         // Its client has a thread and a runtime of its own.
         Verb::DemoWorker(args) => demo::worker::run(&global, &args),
         verb => {
@@ -130,6 +133,8 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     | Verb::Doctor(_)
                     | Verb::Log(_)
                     | Verb::Restore(_)
+                    | Verb::Completions(_)
+                    | Verb::ManPages(_)
                     | Verb::DemoWorker(_) => {
                         unreachable!("answered above")
                     }

@@ -14,6 +14,7 @@ mod endpoints;
 mod examples;
 mod forked;
 mod gate;
+mod help;
 mod hosts;
 mod identity;
 mod kill;

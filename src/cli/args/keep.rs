@@ -1,4 +1,4 @@
-//! The arguments of what keeps something while it runs: `lock`, `elect`, `put`.
+//! The arguments of the commands that hold a key while they run: `lock`, `elect`, `put`.
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
@@ -7,47 +7,58 @@ use clap::Args;
 
 use super::duration;
 
-/// The session that keeps what a command is given.
+const PURPOSE: &str = "Purpose (one is required)";
+const WAITING: &str = "Waiting (default: until the key is free)";
+
+/// The session that holds the key.
 #[derive(Args, Debug)]
 pub(crate) struct SessionArgs {
-    /// The session's time to live: 500ms to 1h. So long, and a little more, a killed process leaves behind what it had.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    /// Time to live of the session, 500ms to 1h.
+    ///
+    /// The locks and keys of a killed process last this long, and a little longer.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration, help_heading = "Session")]
     pub(crate) ttl: Duration,
-    /// Who we are, for others to read [default: HOST:PID, and more in a container].
-    #[arg(long, value_name = "TEXT")]
+    /// Name shown to others [default: HOST:PID].
+    ///
+    /// In a container the default ends with some random digits.
+    #[arg(long, value_name = "TEXT", help_heading = "Session")]
     pub(crate) owner: Option<String>,
-    /// After a loss the command gets SIGTERM, and SIGKILL so much later, or sooner where the lease ends sooner.
-    /// When it has ended, what it left behind may run on for so long. A signal that is handed on is no loss.
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
+    /// Time between SIGTERM and SIGKILL after the lock or key is lost.
+    ///
+    /// SIGKILL comes earlier if the lease ends earlier. Background processes get the same time after the
+    /// command exits. A forwarded signal does not start this timer.
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration, help_heading = "Session")]
     pub(crate) kill_after: Duration,
-    /// What the command leaves running when it ends, as a daemon that it has started, runs on, and no longer under what
-    /// the command was given. Without this it is ended first.
-    #[arg(short = 'o', long, requires = "command")]
+    /// Let background processes run on after the command exits.
+    ///
+    /// They then run without the lock or key. By default they are stopped first.
+    #[arg(short = 'o', long, requires = "command", help_heading = "Session")]
     pub(crate) leave: bool,
-    /// End when the process that has started this one ends, whatever ends it, as if SIGTERM had come: for a program that
-    /// runs this beside itself.
-    #[arg(long)]
+    /// Exit when the parent process ends, as on SIGTERM.
+    ///
+    /// Use it in a program that runs `palisade` as a helper process.
+    #[arg(long, help_heading = "Session")]
     pub(crate) with_parent: bool,
-    /// End when stdin does, as if SIGTERM had come: when nobody has the other side of the pipe any more.
-    #[arg(long, conflicts_with = "command")]
+    /// Exit when stdin is closed, as on SIGTERM.
+    #[arg(long, conflicts_with = "command", help_heading = "Session")]
     pub(crate) with_stdin: bool,
 }
 
-/// What to do while somebody else has it. The letters are those of flock(1).
+/// What to do while the key is taken. The letters are those of flock(1).
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("waiting").args(["no_wait", "wait"]))]
 pub(crate) struct WaitArgs {
-    /// Do not wait: fail at once when somebody else has it.
-    #[arg(short = 'n', long = "no-wait", visible_alias = "nonblock")]
+    /// Fail at once if the key is taken.
+    #[arg(short = 'n', long = "no-wait", visible_alias = "nonblock", help_heading = WAITING)]
     pub(crate) no_wait: bool,
-    /// Wait at most so long (seconds, or with a unit as in 500ms).
-    #[arg(short = 'w', long = "wait", value_name = "SECS", value_parser = duration)]
+    /// Wait at most this long: 5, 500ms, 2m.
+    #[arg(short = 'w', long = "wait", value_name = "TIME", value_parser = duration, help_heading = WAITING)]
     pub(crate) wait: Option<Duration>,
-    /// Say nothing when somebody else has it: the exit status tells. Whatever else is wrong is said.
-    #[arg(short = 'q', long)]
+    /// Print nothing if the key is taken. Other errors are still printed.
+    #[arg(short = 'q', long, help_heading = WAITING)]
     pub(crate) quiet: bool,
-    /// The exit status when somebody else kept it.
-    #[arg(short = 'E', long = "conflict-exit-code", value_name = "CODE", default_value_t = 1)]
+    /// Exit status if the key is taken.
+    #[arg(short = 'E', long = "conflict-exit-code", value_name = "CODE", default_value_t = 1, help_heading = WAITING)]
     pub(crate) conflict_code: u8,
 }
 
@@ -58,13 +69,13 @@ impl WaitArgs {
     }
 }
 
-/// The key of what runs a command. Behind `--` stands the command, and no key that looks like an option.
+/// The key. `--` introduces the command, so a key that looks like an option needs `--key`.
 #[derive(Args, Debug)]
 pub(crate) struct KeyArg {
     /// The key.
     #[arg(required_unless_present = "key_given")]
     key: Option<String>,
-    /// The key, where it may begin with a dash, as a name from elsewhere may: --key=KEY.
+    /// The key, if it may begin with a dash: --key=KEY.
     #[arg(long = "key", value_name = "KEY", conflicts_with = "key")]
     key_given: Option<String>,
 }
@@ -78,33 +89,38 @@ impl std::ops::Deref for KeyArg {
 }
 
 #[derive(Args, Debug)]
-#[command(override_usage = "palisade lock [OPTIONS] <KEY> [-- <COMMAND>...]")]
+#[command(override_usage = "palisade lock <--resource <NAME>|--advisory> [OPTIONS] <KEY> -- <COMMAND>...
+       palisade lock <--resource <NAME>|--advisory> [OPTIONS] <KEY> --hold")]
 pub(crate) struct LockArgs {
+    /// The resource that the lock protects. Send it PALISADE_FENCE with every write.
+    #[arg(long, value_name = "NAME", conflicts_with = "advisory", help_heading = PURPOSE)]
+    pub(crate) resource: Option<String>,
+    /// No resource checks the fence: running twice wastes work but does no damage.
+    #[arg(long, help_heading = PURPOSE)]
+    pub(crate) advisory: bool,
+    /// Exclusive lock: one holder at a time. This is the default.
+    #[arg(short = 'x', short_alias = 'e', long, help_heading = "Kind of lock")]
+    pub(crate) exclusive: bool,
+    /// Shared lock: conflicts only with exclusive locks.
+    #[arg(short = 's', long, conflicts_with = "exclusive", help_heading = "Kind of lock")]
+    pub(crate) shared: bool,
+    /// If the holder's session expires, keep the key locked until an operator frees it.
+    ///
+    /// `report-dead` and `force-release` do that.
+    #[arg(long, help_heading = "Kind of lock")]
+    pub(crate) quarantine: bool,
     #[command(flatten)]
     pub(crate) wait: WaitArgs,
     #[command(flatten)]
     pub(crate) session: SessionArgs,
-    /// An exclusive lock: the default.
-    #[arg(short = 'x', short_alias = 'e', long)]
-    pub(crate) exclusive: bool,
-    /// A shared lock: it excludes only those who want the key alone.
-    #[arg(short = 's', long, conflicts_with = "exclusive")]
-    pub(crate) shared: bool,
-    /// Should we fall silent, keep the key closed until our death is reported or the grant is released by force.
-    #[arg(long)]
-    pub(crate) quarantine: bool,
-    /// The resource this lock protects: show it PALISADE_FENCE with every write.
-    #[arg(long, value_name = "NAME", conflicts_with = "advisory")]
-    pub(crate) resource: Option<String>,
-    /// Running twice is waste and no damage: no resource checks the fence.
-    #[arg(long)]
-    pub(crate) advisory: bool,
-    /// Run no command: print one line of JSON and hold until signalled, or until nobody reads from stdout.
+    /// Run no command: print one line of JSON, and hold the lock until signalled.
+    ///
+    /// The lock is also released when the reader of stdout goes away.
     #[arg(long)]
     pub(crate) hold: bool,
     #[command(flatten)]
     pub(crate) key: KeyArg,
-    /// The command with its arguments, run directly and without a shell.
+    /// The command and its arguments. It runs without a shell.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }
@@ -116,16 +132,16 @@ pub(crate) struct ElectArgs {
     pub(crate) wait: WaitArgs,
     #[command(flatten)]
     pub(crate) session: SessionArgs,
-    /// What observers are shown while we lead: at most 16 KiB.
+    /// The value that observers see while this process leads, at most 16 KiB.
     #[arg(long, value_name = "TEXT")]
     pub(crate) value: OsString,
-    /// The election.
+    /// The name of the election.
     #[arg(required_unless_present = "name_given")]
     name: Option<String>,
-    /// The election, where its name may begin with a dash: --name=NAME.
+    /// The name, if it may begin with a dash: --name=NAME.
     #[arg(long = "name", value_name = "NAME", conflicts_with = "name")]
     name_given: Option<String>,
-    /// A command to run while we lead, with its arguments; without one, until signalled.
+    /// The command and its arguments. Without one, `elect` leads until signalled.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }
@@ -147,10 +163,10 @@ pub(crate) struct PutArgs {
     /// The value: at most 16 KiB.
     #[arg(required_unless_present = "value_given")]
     value: Option<OsString>,
-    /// The value, where it may begin with a dash: --value=VALUE.
+    /// The value, if it may begin with a dash: --value=VALUE.
     #[arg(long = "value", value_name = "VALUE", conflicts_with = "value")]
     value_given: Option<OsString>,
-    /// A command to run while the key is there, with its arguments; without one, until signalled.
+    /// The command and its arguments. Without one, the key stays until `put` is signalled.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }

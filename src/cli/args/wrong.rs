@@ -1,12 +1,12 @@
-//! What is said of arguments that make no sense: the usage of the verb that was meant, and what it may have been.
+//! Usage errors: each shows the usage of its command, and a hint at what was probably meant.
 
 use std::ffi::{OsStr, OsString};
 
+use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Command, CommandFactory};
 
-use super::Cli;
+use super::tree;
 
 /// What other tools call their verbs, and where that is here.
 const ELSEWHERE: [(&[&str], &str); 15] = [
@@ -16,34 +16,31 @@ const ELSEWHERE: [(&[&str], &str); 15] = [
         "a lock is free when the command that `palisade lock` runs has ended, or `lock --hold` itself; \
          `palisade force-release` takes one from its holder",
     ),
-    (&["members"], "`palisade member list` says who belongs to the cluster"),
+    (&["members"], "`palisade member list` lists the nodes of the cluster"),
     (
         &["endpoint", "endpoints", "health", "cluster", "cluster-health", "info", "nodes"],
-        "`palisade status` asks every endpoint, and ends with 69 when nothing can be locked",
+        "`palisade status` asks every endpoint, and exits with 69 when nothing can be locked",
     ),
     (&["list", "keys", "kv"], "`palisade locks` lists locks, `palisade ls` ephemeral keys"),
     (&["set", "create"], "`palisade put` gives an ephemeral key a value for as long as it runs"),
     (
         &["del", "delete", "rm", "remove"],
-        "an ephemeral key goes when the `palisade put` ends that keeps it there; `palisade retire` forgets a lock that is \
-         out of use",
+        "an ephemeral key is deleted when its `palisade put` ends; `palisade retire` deletes the record of \
+         an unused lock",
     ),
-    (&["lease", "leases", "session"], "`palisade sessions` lists those who hold something"),
+    (&["lease", "leases", "session"], "`palisade sessions` lists the live sessions"),
     (
         &["campaign", "election", "leader"],
         "`palisade elect` campaigns in an election, `palisade observe` says who leads it",
     ),
-    (
-        &["snapshot", "dump", "save", "export"],
-        "`palisade backup` writes all of a running cluster into one file",
-    ),
+    (&["snapshot", "dump", "save", "export"], "`palisade backup` backs up a running cluster into one file"),
     (
         &["server", "agent", "start", "run", "up"],
         "`palisade serve` runs one node, `palisade dev` a cluster on this machine, and `palisade lock` a command",
     ),
     (&["move-leader", "step-down"], "`palisade transfer` hands leadership to another node"),
     (&["init", "bootstrap"], "`palisade format` makes the directory of a node"),
-    (&["show", "inspect", "who"], "`palisade describe` tells all about one key"),
+    (&["show", "inspect", "who"], "`palisade describe` shows the holders and the queue of a key"),
     (&["version"], "that is `palisade --version`"),
 ];
 
@@ -53,7 +50,7 @@ pub(crate) fn explained(
     mut error: clap::Error,
     arguments: impl IntoIterator<Item = OsString>,
 ) -> clap::Error {
-    let mut tree = Cli::command();
+    let mut tree = tree();
     tree.build();
     let verb = verb_of(&tree, arguments.into_iter().skip(1));
     if let Some(tip) = tip(&error, verb.get_name()) {
@@ -104,9 +101,7 @@ fn tip(error: &clap::Error, verb: &str) -> Option<String> {
         ErrorKind::UnknownArgument if matches!(verb, "lock" | "elect" | "put") => {
             let word = named(ContextKind::InvalidArg)?;
             let is_alike = error.get(ContextKind::SuggestedArg).is_some();
-            (!is_alike).then(|| {
-                format!("the command to run stands behind --, with all that is its own: -- {word} …")
-            })
+            (!is_alike).then(|| format!("put the command and its arguments after --: -- {word} …"))
         }
         _ => None,
     }
@@ -114,13 +109,11 @@ fn tip(error: &clap::Error, verb: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
 
     fn said(line: &str) -> String {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        let error = Cli::try_parse_from(&words).unwrap_err();
+        let error = tree().try_get_matches_from(&words).unwrap_err();
         explained(error, words).to_string()
     }
 
@@ -166,7 +159,7 @@ mod tests {
 
     #[test]
     fn every_verb_that_is_recommended_exists_and_none_is_explained_away() {
-        let mut tree = Cli::command();
+        let mut tree = tree();
         tree.build();
         for (words, tip) in ELSEWHERE {
             assert!(words.iter().all(|word| tree.find_subcommand(word).is_none()), "{words:?}");
@@ -179,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_command_without_its_dashes_is_told_where_it_belongs() {
-        says("palisade lock --advisory demo echo hi", &["stands behind --", "-- echo"]);
+        says("palisade lock --advisory demo echo hi", &["after --", "-- echo"]);
         says("palisade elect --value v e echo", &["-- echo"]);
         says("palisade put k v echo", &["-- echo"]);
     }
@@ -187,7 +180,7 @@ mod tests {
     #[test]
     fn help_is_a_verb_too() {
         for line in ["palisade help lock", "palisade lock --help"] {
-            let error = Cli::try_parse_from(line.split(' ')).unwrap_err();
+            let error = tree().try_get_matches_from(line.split(' ')).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::DisplayHelp);
             assert!(error.to_string().contains("Usage: palisade lock "), "{line}");
         }

@@ -1,0 +1,121 @@
+//! The arguments of the commands that create, run, check and back up nodes.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::DEFAULT_PORT;
+
+#[derive(Args, Debug)]
+pub(crate) struct DoctorArgs {
+    /// The node's present or future data directory [default: that of `dev`].
+    pub(crate) dir: Option<PathBuf>,
+    /// Do not measure the disk.
+    #[arg(long)]
+    pub(crate) quick: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DevArgs {
+    /// Number of nodes, 1 to 9.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
+    pub(crate) nodes: u32,
+    /// Where the nodes keep their data [default: palisade/dev in the user's state directory].
+    #[arg(long, value_name = "DIR")]
+    pub(crate) dir: Option<PathBuf>,
+    /// Node i listens on this port plus i.
+    #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=65400))]
+    pub(crate) port: u16,
+    /// Delete the nodes' data first.
+    ///
+    /// Only directories with the identity of a Palisade node are deleted.
+    #[arg(long)]
+    pub(crate) fresh: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct FormatArgs {
+    /// Name of the cluster, the same on all nodes.
+    ///
+    /// The name is part of the cluster's identity.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) cluster: String,
+    /// This node's number, one of those in --peers.
+    #[arg(long, value_name = "ID")]
+    pub(crate) node: u32,
+    /// All initial nodes, including this one: 1=HOST:PORT,2=HOST:PORT,…
+    #[arg(long, value_name = "LIST")]
+    pub(crate) peers: String,
+    /// Number of shards. It cannot be changed later.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) shards: u32,
+    /// Where this node listens [default: its address in --peers].
+    #[arg(long, value_name = "IP:PORT")]
+    pub(crate) listen: Option<std::net::SocketAddr>,
+    /// Allow listening beyond loopback, although there is no authentication.
+    #[arg(long)]
+    pub(crate) insecure: bool,
+    /// The data directory. It must be missing or empty.
+    pub(crate) dir: PathBuf,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ServeArgs {
+    /// The node's directory, made by `palisade format`.
+    pub(crate) dir: PathBuf,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct LogArgs {
+    #[command(subcommand)]
+    pub(crate) verb: LogVerb,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum LogVerb {
+    /// Show the files, and what a start would do with them.
+    ///
+    /// It exits with 1 if the node would need a repair from the other nodes, and with 78 if it would refuse
+    /// to start.
+    Inspect(ServeArgs),
+    /// Read and check every file.
+    ///
+    /// It exits with 0 if there is nothing to repair. It exits with 1 if the next start would repair damage,
+    /// alone or with the other nodes, or if a file that is not needed now is damaged. It exits with 78 if the
+    /// node would refuse to start.
+    Verify(ServeArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct BackupArgs {
+    /// Back up this directory of a stopped node instead.
+    ///
+    /// The directory is not changed. The output says what may be missing.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) offline: Option<PathBuf>,
+    /// Overwrite FILE if it exists.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// The file to write, or `-` for stdout.
+    ///
+    /// Only its owner can read the file. A pipe or a device works too.
+    pub(crate) file: PathBuf,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RestoreArgs {
+    /// Start of the new cluster in Unix time, the same on all nodes [default: now].
+    ///
+    /// The lowest new epoch follows from it, so it must be later than the last grant of the old cluster.
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) as_of: Option<u64>,
+    /// Grant only epochs above this one, the same on all nodes.
+    ///
+    /// Use it if a resource has seen higher epochs than --as-of gives.
+    #[arg(long, value_name = "EPOCH", default_value_t = 0)]
+    pub(crate) epoch_floor: u64,
+    /// A file that `palisade backup` wrote, or `-` for stdin.
+    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) node: FormatArgs,
+}

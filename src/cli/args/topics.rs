@@ -1,0 +1,175 @@
+//! What the help says about each command besides its arguments: group, global options, statuses, examples.
+
+/// The help of one command and its subcommands.
+pub(super) struct Topic {
+    pub(super) name: &'static str,
+    /// The global options that affect it. It accepts the others too, but its help leaves them out.
+    pub(super) globals: &'static [&'static str],
+    /// Command lines. A subcommand shows those that call it.
+    pub(super) examples: &'static [&'static str],
+    /// The exit statuses that a script branches on.
+    pub(super) statuses: &'static [&'static str],
+}
+
+const fn topic(
+    name: &'static str,
+    globals: &'static [&'static str],
+    examples: &'static [&'static str],
+) -> Topic {
+    Topic { name, globals, examples, statuses: &[] }
+}
+
+impl Topic {
+    const fn exits(self, statuses: &'static [&'static str]) -> Topic {
+        Topic { statuses, ..self }
+    }
+}
+
+const ALL: &[&str] = &["endpoints", "json", "timeout", "log"];
+const NO_JSON: &[&str] = &["endpoints", "timeout", "log"];
+const JSON: &[&str] = &["json"];
+const LOG: &[&str] = &["log"];
+
+const NO_CLUSTER: &str = "69  no usable cluster";
+const HOLDING: &[&str] = &[
+    "that of the command, or",
+    "1   the key is taken",
+    "64  wrong usage",
+    NO_CLUSTER,
+    "84  the key was lost while the command ran",
+];
+
+/// The visible commands, in the order of `palisade --help`.
+pub(super) const GROUPS: &[(&str, &[Topic])] = &[
+    ("Try it", TRY),
+    ("Use it", USE),
+    ("Inspect", INSPECT),
+    ("Intervene", INTERVENE),
+    ("Operate a cluster", OPERATE),
+    ("Tools", TOOLS),
+];
+
+const TRY: &[Topic] = &[
+    topic("demo", &["json", "log"], &["palisade demo"]),
+    topic("dev", LOG, &["palisade dev", "palisade dev --nodes 5 --port 8400 --dir second-cluster"]),
+];
+
+const USE: &[Topic] = &[
+    topic(
+        "lock",
+        NO_JSON,
+        &[
+            "palisade lock --resource s3://reports/daily report -- ./make-report",
+            "palisade lock -n -q -E 0 --advisory nightly -- ./nightly-job",
+            "palisade lock -w 2m --advisory deploy -- sh -c './build && ./deploy'",
+            "palisade lock --advisory maintenance --hold",
+        ],
+    )
+    .exits(HOLDING),
+    topic("elect", NO_JSON, &["palisade elect scheduler --value 10.0.0.7:9000 -- ./scheduler"])
+        .exits(HOLDING),
+    topic("put", ALL, &["palisade put services/web/1 10.0.0.7:8080 -- ./web-server"]).exits(HOLDING),
+    topic("check", ALL, &["palisade check && ./upload", "palisade check --remaining"]).exits(&[
+        "0   the lock is held",
+        "69  it cannot be confirmed",
+        "84  it is lost",
+    ]),
+    topic("get", ALL, &["palisade get services/web/1"]).exits(&[
+        "0   the key exists",
+        "1   it does not",
+        NO_CLUSTER,
+    ]),
+    topic("ls", ALL, &["palisade ls services/"]),
+    topic(
+        "watch",
+        ALL,
+        &["palisade watch jobs/", "palisade watch --key report", "palisade watch --sessions"],
+    ),
+    topic("observe", ALL, &["palisade observe scheduler"]),
+];
+
+const INSPECT: &[Topic] = &[
+    topic("status", ALL, &["palisade status --endpoints 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400"])
+        .exits(&["0   the cluster works", NO_CLUSTER, "78  the endpoints belong to several clusters"]),
+    topic("locks", ALL, &["palisade locks jobs/ --held"]),
+    topic("describe", ALL, &["palisade describe report"]),
+    topic("sessions", ALL, &["palisade sessions --limit 20"]),
+    topic("resources", ALL, &["palisade resources --conflicts"]),
+];
+
+const INTERVENE: &[Topic] = &[
+    topic(
+        "report-dead",
+        ALL,
+        &[
+            "palisade report-dead --owner host-7:5760 --evidence 'the host is powered off'",
+            "palisade report-dead --session 0-27 --evidence 'killed for lack of memory'",
+        ],
+    ),
+    topic("evict", ALL, &["palisade evict 0-27 --reason 'the job hangs'"]),
+    topic("force-release", ALL, &["palisade force-release report --epoch 5 --reason 'the job hangs'"]),
+    topic("retire", ALL, &["palisade retire report"]),
+    topic("acts", ALL, &["palisade acts"]),
+];
+
+const OPERATE: &[Topic] = &[
+    topic("doctor", JSON, &["palisade doctor /var/lib/palisade"])
+        .exits(&["0   the host is fit", "1   it is not"]),
+    topic(
+        "format",
+        JSON,
+        &[r"palisade format --cluster prod --node 1 --insecure \
+    --peers 1=10.0.0.1:7400,2=10.0.0.2:7400,3=10.0.0.3:7400 /var/lib/palisade"],
+    ),
+    topic("serve", LOG, &["palisade serve /var/lib/palisade"]).exits(&[
+        "74  the disk failed, or the node did not stop in time",
+        "75  the node found damage that its next start repairs",
+        "78  the configuration is wrong, or the directory must not be used",
+    ]),
+    topic(
+        "member",
+        ALL,
+        &[
+            "palisade member list",
+            "palisade member add 4=10.0.0.4:7400 --insecure /var/lib/palisade",
+            "palisade member replace 2 4 --reason 'the disk of node 2 failed'",
+            "palisade member promote 4",
+            "palisade member remove 2",
+            "palisade member move 1=10.0.1.1:7400",
+        ],
+    ),
+    topic("transfer", ALL, &["palisade transfer --to 2"]),
+    topic(
+        "backup",
+        ALL,
+        &[
+            "palisade backup cluster.backup",
+            "palisade backup - | gzip > cluster.backup.gz",
+            "palisade backup --offline /var/lib/palisade cluster.backup",
+        ],
+    ),
+    topic(
+        "restore",
+        JSON,
+        &[r"palisade restore cluster.backup --cluster prod --node 1 --insecure \
+    --peers 1=10.0.0.1:7400,2=10.0.0.2:7400,3=10.0.0.3:7400 /var/lib/palisade"],
+    ),
+    topic("log", JSON, &["palisade log inspect /var/lib/palisade", "palisade log verify /var/lib/palisade"]),
+];
+
+const TOOLS: &[Topic] = &[
+    topic(
+        "gate",
+        LOG,
+        &[r"palisade gate --upstream http://127.0.0.1:8080 \
+    --dir /var/lib/palisade-gate --protect /reports=report"],
+    ),
+    topic(
+        "completions",
+        &[],
+        &[
+            "palisade completions bash > /etc/bash_completion.d/palisade",
+            "palisade completions fish > ~/.config/fish/completions/palisade.fish",
+        ],
+    ),
+];

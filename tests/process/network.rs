@@ -1,5 +1,6 @@
 //! Hosts of their own on this machine: three network namespaces, one with the nodes of a cluster and two for
-//! their clients, each client joined to the nodes by a wire that can be cut. Gone when dropped.
+//! their clients, each client joined to the nodes by a wire that can be cut. Or any number of hosts on a
+//! switch. Gone when dropped.
 
 use std::process::Command;
 
@@ -140,5 +141,28 @@ impl Network {
     /// Runs a command to its end among the nodes.
     pub(crate) fn asked(&self, command: &Command) -> String {
         finish(&mut self.nodes.runs(command)).stdout
+    }
+}
+
+/// A bridge in a namespace of its own. The hosts on it reach each other and nothing else.
+pub(crate) struct Switch(Host);
+
+impl Switch {
+    pub(crate) fn make() -> Result<Switch, String> {
+        let host = Host::make("switch")?;
+        host.ip("link add name lan up type bridge")?;
+        Ok(Switch(host))
+    }
+
+    /// Makes a host with this IPv4 address in a /24 network.
+    pub(crate) fn plug(&self, address: &str) -> Result<Host, String> {
+        let host = Host::make(address)?;
+        self.0.ip(&format!(
+            "link add name {address} up master lan type veth peer name wire netns {}",
+            host.0
+        ))?;
+        host.ip(&format!("addr add {address}/24 dev wire"))?;
+        host.ip("link set wire up")?;
+        Ok(host)
     }
 }

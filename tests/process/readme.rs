@@ -7,30 +7,38 @@ use std::process::Command;
 use crate::support::{Process, finish, free_ports, note, one_cluster, palisade, until};
 
 /// A command of a page, and what the page says that it prints.
-struct Example {
-    command: String,
-    shows: String,
+pub(crate) struct Example {
+    /// The prose between the previous block and this one.
+    pub(crate) introduction: String,
+    pub(crate) command: String,
+    pub(crate) shows: String,
 }
 
-/// The examples in a page's blocks of one kind: `sh` has commands alone, `console` has each behind a dollar sign and before
+/// The examples in a page's blocks of these kinds: `sh` has commands alone, `console` has each behind a dollar sign and before
 /// its output. Continued lines are joined.
-fn examples(page: &str, kind: &str) -> Vec<Example> {
+pub(crate) fn examples(page: &str, kinds: &[&str]) -> Vec<Example> {
     let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).expect("a page");
     let mut examples: Vec<Example> = Vec::new();
-    let (mut within, mut goes_on) = (false, false);
+    let (mut block, mut prose, mut goes_on) = (None, Vec::new(), false);
     for line in text.lines().map(str::trim) {
         if let Some(fence) = line.strip_prefix("```") {
-            within = fence == kind;
+            match block.take() {
+                Some(_) => prose.clear(),
+                None => block = Some(fence),
+            }
             continue;
         }
-        if !within {
+        let Some(kind) = block.filter(|kind| kinds.contains(kind)) else {
+            prose.push(line);
             continue;
-        }
+        };
         let begins = if kind == "console" { line.strip_prefix("$ ") } else { Some(line) };
         match (begins.filter(|_| !goes_on), examples.last_mut()) {
-            (Some(command), _) => {
-                examples.push(Example { command: command.to_owned(), shows: String::new() })
-            }
+            (Some(command), _) => examples.push(Example {
+                introduction: prose.join(" ").trim().to_owned(),
+                command: command.to_owned(),
+                shows: String::new(),
+            }),
             (None, Some(last)) if goes_on => last.command.push_str(line),
             (None, Some(last)) => last.shows.extend([line, "\n"]),
             (None, None) => panic!("{page} shows an output without a command: {line}"),
@@ -60,7 +68,7 @@ fn typed(command: &str, endpoints: &str) -> Command {
 }
 
 /// What is the same in every run: numbers, names with numbers, units and who leads are not.
-fn gist(text: &str) -> String {
+pub(crate) fn gist(text: &str) -> String {
     let word = |word: &str| match word.trim_end_matches([',', ';', ':']) {
         word if word.contains(|c: char| c.is_ascii_digit()) => "#".to_owned(),
         "ms" | "s" => "s".to_owned(),
@@ -72,7 +80,7 @@ fn gist(text: &str) -> String {
 
 #[test]
 fn the_readme_says_how_to_install_run_and_test() {
-    let commands: Vec<String> = examples("README.md", "sh").into_iter().map(|e| e.command).collect();
+    let commands: Vec<String> = examples("README.md", &["sh"]).into_iter().map(|e| e.command).collect();
     assert_eq!(commands, ["cargo install --locked --path . && palisade dev", "cargo test --workspace"]);
 }
 
@@ -87,10 +95,10 @@ fn the_examples_of_the_quick_start_show_what_the_page_says() {
     let endpoints = endpoints.join(",");
     assert_eq!(dev.line(), format!("ready: {endpoints}"));
 
-    let mut all = examples("docs/quickstart.md", "console");
-    all.extend(examples("README.md", "console"));
+    let mut all = examples("docs/quickstart.md", &["console"]);
+    all.extend(examples("README.md", &["console"]));
     assert!(all.len() >= 10, "the tour has become short: {} commands", all.len());
-    for Example { command, shows } in &all {
+    for Example { command, shows, .. } in &all {
         let mut seen = String::new();
         // Again, for what the nodes say of a leader that is new to them.
         until(&format!("{command}\nshows\n{shows}"), || {
@@ -111,7 +119,8 @@ fn the_examples_of_the_quick_start_show_what_the_page_says() {
 fn the_nodes_of_the_deployment_page_are_formatted_as_one_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let mut clusters = Vec::new();
-    for Example { command, .. } in examples("docs/deploy.md", "sh") {
+    let all = examples("docs/deploy.md", &["sh"]);
+    for Example { command, .. } in all.iter().filter(|e| e.command.contains("palisade format")) {
         let target = dir.path().join(clusters.len().to_string());
         let command = command.strip_prefix("sudo -u palisade ").expect("the user of the service");
         let command = command.replace("/var/lib/palisade", &target.to_string_lossy());

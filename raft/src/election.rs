@@ -172,6 +172,7 @@ impl Raft {
         if self.withholds_vote() {
             return;
         }
+        self.ask_about_candidate((m.last_term, m.last_index));
         let granted = m.term > self.term
             && !self.is_sticky()
             && !self.is_ahead_of(m.last_term, m.last_index)

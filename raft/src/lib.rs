@@ -80,7 +80,7 @@
 //! 4. Reads: `rounds`, `follower_reads`, `lease`.
 //! 5. Snapshots: `snapshot`, `snapshot_send`, `snapshot_receive`.
 //! 6. Changes of leader and members: `transfer`, `change`.
-//! 7. Failing disks: `disk_full`, `repair`, `contradiction`.
+//! 7. Failing disks: `disk_full`, `repair`, `lost_tail`, `contradiction`.
 
 extern crate alloc;
 
@@ -96,6 +96,7 @@ mod leader;
 mod lease;
 mod ledger;
 mod log;
+mod lost_tail;
 mod membership;
 mod message;
 mod node;

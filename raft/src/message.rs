@@ -34,7 +34,7 @@ pub enum Message {
     Mending(Mending),
     /// The repair target: "Your repair ends once your disk holds my log up to this index."
     Mended(Mended),
-    /// The lost-tail query: "I may have lost a tail that ended here. Does your log reach that far?"
+    /// The lost-tail query: "I may have lost a tail. Does your log reach this position?"
     Doubt(Doubt),
     /// The answer.
     DoubtReply(DoubtReply),
@@ -234,9 +234,9 @@ pub struct Mended {
 /// The lost-tail query: asks a voter whether its log reaches a term and index. Changes nobody's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubt {
-    /// Which start of the sender asks.
+    /// Names the query among those of all starts of the sender.
     pub start: u64,
-    /// The term at the end of what it may have lost.
+    /// The term of the position that it asks about.
     pub term: Term,
     /// The index there.
     pub index: LogIndex,
@@ -245,7 +245,7 @@ pub struct Doubt {
 /// Answers [`Doubt`]. A node that may have lost anything ([`crate::InDoubt::Everything`]) does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DoubtReply {
-    /// The start of the node that asked.
+    /// As in the query.
     pub start: u64,
     /// Whether the log here ends there or is newer.
     pub holds: bool,

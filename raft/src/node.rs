@@ -17,6 +17,7 @@ use crate::follower_reads::FollowerReads;
 use crate::leader::Leadership;
 use crate::ledger::Ledger;
 use crate::log::Log;
+use crate::lost_tail::TailQuery;
 use crate::membership::Membership;
 use crate::message::Message;
 use crate::outbox::Outbox;
@@ -170,7 +171,9 @@ impl Raft {
             install_state: None,
             chunks_wanted: Vec::new(),
             chunks_received: Vec::new(),
-            repair: restored.in_doubt.map(|in_doubt| Repair::new(in_doubt, now)),
+            repair: restored
+                .in_doubt
+                .map(|in_doubt| Repair::new(in_doubt, TailQuery::new(config.boot, last, now))),
             full: false,
             reported_role: RoleChange { role: Role::Follower, term, leader: None },
             config,

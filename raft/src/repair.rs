@@ -26,29 +26,14 @@
 //! paper, section 5.4). The messages name C's start, so a late `Mended` cannot end the repair of a later start.
 //! The driver keeps the repair on record over restarts until step 6.
 //!
-//! # A tail in doubt
-//! If only the last batch is unreadable, the node cannot tell a torn write from an acknowledged batch that was
-//! damaged. A power cut in the middle of a write can leave all nodes so, and then none could lead the repair.
-//! So this case has two lighter rules:
-//! - The node votes, but only for a log that reaches as far as its own would with the batch.
-//! - It asks the other voters whether their logs reach the end of the batch (`Doubt`). If all say no, it takes
-//!   the batch as never committed and ends the repair without a leader. One no is not enough: in the first
-//!   time line B says no, although 8 is committed.
-//!
-//! The second rule has a gap. A voter that holds only the first blocks of the batch also says no, although
-//! those blocks may be committed.
-
-use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
+//! A node that has lost only its last batch follows lighter rules, which are in `lost_tail.rs`.
 
 use palisade_types::{LogIndex, Mutant, NodeId, Term, Time};
 
-use crate::message::{AppendReply, Doubt, DoubtReply, Mended, Mending, Message};
+use crate::lost_tail::TailQuery;
+use crate::message::{AppendReply, Mended, Mending, Message};
 use crate::node::{Raft, State};
 use crate::progress::Progress;
-
-/// The others are asked about a tail in doubt so often, in heartbeats.
-const ASK_BEATS: u32 = 4;
 
 /// What a restored log may lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,12 +52,11 @@ pub enum InDoubt {
 /// A node in repair.
 #[derive(Debug)]
 pub(crate) struct Repair {
-    in_doubt: InDoubt,
-    /// The witnesses whose logs do not reach the end of the tail.
-    without: BTreeSet<NodeId>,
-    ask_at: Time,
+    pub(crate) in_doubt: InDoubt,
+    /// Asked only about a tail.
+    pub(crate) query: TailQuery,
     /// The repair is complete, and waits for the driver to record that.
-    over: bool,
+    pub(crate) over: bool,
     /// The next `Ready` must report that it is complete.
     pub(crate) tell: bool,
 }
@@ -87,8 +71,8 @@ pub(crate) struct PeerRepair {
 }
 
 impl Repair {
-    pub(crate) fn new(in_doubt: InDoubt, now: Time) -> Repair {
-        Repair { in_doubt, without: BTreeSet::new(), ask_at: now, over: false, tell: false }
+    pub(crate) fn new(in_doubt: InDoubt, query: TailQuery) -> Repair {
+        Repair { in_doubt, query, over: false, tell: false }
     }
 }
 
@@ -140,71 +124,6 @@ impl Raft {
             false => Message::Mending(Mending { start: self.config.boot, reply }),
         };
         self.outbox.send_when_term_durable(&self.ledger, to, message);
-    }
-
-    /// When others are asked about a tail in doubt.
-    pub(crate) fn doubt_deadline(&self) -> Time {
-        match &self.repair {
-            Some(Repair { in_doubt: InDoubt::Tail { .. }, over: false, ask_at, .. }) => *ask_at,
-            _ => Time::FAR,
-        }
-    }
-
-    pub(crate) fn tick_doubt(&mut self) {
-        if self.now < self.doubt_deadline() {
-            return;
-        }
-        let ask_at = self.now + self.config.heartbeat * ASK_BEATS;
-        let Some(repair) = &mut self.repair else { return };
-        repair.ask_at = ask_at;
-        let InDoubt::Tail { term, index } = repair.in_doubt else { return };
-        let message = Message::Doubt(Doubt { start: self.config.boot, term, index });
-        let witnesses = self.witnesses();
-        if witnesses.is_empty() {
-            // What this node does not have nobody has.
-            return self.end_repair();
-        }
-        for node in witnesses {
-            self.outbox.send_when_term_durable(&self.ledger, node, message.clone());
-        }
-    }
-
-    /// The nodes to ask about a lost tail: the other voters. A sole voter asks the learners, because the tail
-    /// may have held the record that made one of them a voter.
-    fn witnesses(&self) -> Vec<NodeId> {
-        let own = self.config.id;
-        let voters: Vec<NodeId> = self.membership.voters().into_iter().filter(|node| *node != own).collect();
-        if voters.is_empty() { self.others().collect() } else { voters }
-    }
-
-    /// Answers a lost-tail query. A node that may have lost anything cannot know what it held, and stays silent.
-    pub(crate) fn on_doubt(&mut self, from: NodeId, m: Doubt) {
-        if self.in_doubt() == Some(InDoubt::Everything) {
-            return;
-        }
-        let own = self.log.last();
-        let holds = (own.term, own.index) >= (m.term, m.index);
-        self.outbox.send_when_term_durable(
-            &self.ledger,
-            from,
-            Message::DoubtReply(DoubtReply { start: m.start, holds }),
-        );
-    }
-
-    pub(crate) fn on_doubt_reply(&mut self, from: NodeId, m: DoubtReply) {
-        let witnesses = self.witnesses();
-        let (boot, hasty) = (self.config.boot, self.config.mutants.has(Mutant::OneWitnessClearsTail));
-        let Some(repair) = &mut self.repair else { return };
-        if !witnesses.contains(&from) || m.start != boot || !matches!(repair.in_doubt, InDoubt::Tail { .. }) {
-            return;
-        }
-        match m.holds {
-            true => repair.without.remove(&from),
-            false => repair.without.insert(from),
-        };
-        if repair.without.len() == witnesses.len() || (hasty && !m.holds) {
-            self.end_repair();
-        }
     }
 
     /// The leader says up to where this node must hold its log.

@@ -302,3 +302,59 @@ fn a_replica_that_starts_again_in_the_midst_of_its_repair_is_made_whole() {
     assert_eq!((cluster.leaders(), cluster.status(2).in_doubt), (vec![1], None));
     assert_eq!(cluster.node(2).memory(), cluster.node(1).memory());
 }
+
+/// The power fails while three nodes write batches of several blocks. Each keeps 1 to 3 blocks, and any of them may
+/// have lost the rest of 4. So a witness may hold a committed part of another's tail, and not its end.
+#[test]
+fn a_part_of_a_lost_tail_that_another_node_holds_survives_and_the_cluster_heals() {
+    const WHOLE: [u64; 4] = [1; 4];
+    for (lengths, in_doubt) in (0..27).flat_map(|n| (1..8).map(move |bits| (n, bits))) {
+        let kept = [lengths % 3 + 1, lengths / 3 % 3 + 1, lengths / 9 + 1];
+        let has_lost = |node: usize| in_doubt >> node & 1 == 1;
+        let mut written = [0, 1, 2].map(|node| if has_lost(node) { WHOLE.len() } else { kept[node] });
+        written.sort_unstable();
+        // On a quorum's disks before the failure, and still on one.
+        let must_survive = log_of_terms(&WHOLE[..written[1].min(kept.into_iter().max().unwrap())]);
+        for first in [[1, 2], [1, 3], [2, 3]] {
+            let case = format!("kept {kept:?}, in doubt {in_doubt:03b}, first {first:?}");
+            let mut cluster = Cluster::with_logs(&kept.map(|len| &WHOLE[..len]), 1, |_| ());
+            for node in (0..3).filter(|node| has_lost(*node)) {
+                cluster.damage(node as u32 + 1, kept[node] as u64, tail(1, 4));
+            }
+            // Long enough for questions and answers, too short for an election. Then two are left to themselves.
+            cluster.run(&[1, 2, 3], 100);
+            cluster.run(&first, 5_000);
+            cluster.run(&[1, 2, 3], 15_000);
+            assert_eq!(cluster.leaders().len(), 1, "{case}");
+            for id in [1, 2, 3] {
+                assert_eq!(cluster.status(id).in_doubt, None, "{case}");
+                assert!(cluster.node(id).memory().starts_with(&must_survive), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_late_answer_about_a_longer_log_does_not_end_the_doubt() {
+    let logs: [&[u64]; 3] = [&[1, 1, 1], &[1, 1], &[1, 1]];
+    let mut cluster = Cluster::with_logs(&logs, 1, |_| ());
+    [2, 3].into_iter().for_each(|id| cluster.damage(id, 2, tail(1, 4)));
+    let mut answers = Vec::new();
+    while cluster.status(2).in_doubt != Some(tail(1, 3)) {
+        assert!(cluster.now < palisade_types::Time::from_millis(20_000), "the doubt never narrows");
+        cluster.now = palisade_types::Time(cluster.now.0 + 10_000_000);
+        for id in [1, 2, 3] {
+            cluster.tick(id);
+            cluster.settle_follower(id);
+        }
+        for packet in cluster.take_packets(None, None) {
+            if matches!(packet.message, Message::DoubtReply(reply) if !reply.holds) {
+                answers.push(packet.clone());
+            }
+            cluster.deliver(packet);
+        }
+    }
+    answers.into_iter().for_each(|again| cluster.deliver(again));
+    cluster.settle_follower(2);
+    assert_eq!(cluster.status(2).in_doubt, Some(tail(1, 3)));
+}

@@ -1,0 +1,151 @@
+//! A tail in doubt: the last batch of the log is unreadable, and the node knows only where it ended.
+//!
+//! The node cannot tell a torn write from an acknowledged batch that was damaged. A power cut in the middle of a write
+//! can leave all nodes so, and then none could lead a repair. So this node votes, but only for a log that reaches the
+//! end of the tail. And it asks the other voters, its *witnesses*, how much of the tail exists: a block that was
+//! committed with this node's acknowledgement is on one of their disks too.
+//!
+//! - If no witness has a log that goes beyond this node's, the repair ends without a leader.
+//! - If none goes beyond the log of a candidate, the doubt narrows to that log, and the candidate can get the vote.
+//!
+//! A batch holds several blocks, so it is not enough to ask for its end:
+//! ```text
+//!    A (leader)                 B                                   C
+//! 1  writes 3                   writes 3 and 4 as one batch         cut off, log ends at 2
+//! 2  commits 3, answers
+//! 3  power cut, log ends at 3   the batch is damaged, log ends at 2
+//! 4  "yes"                      "anything beyond 2?"                "no"
+//! 5  stands, with 3             refuses: the tail ended at 4
+//! 6  "no"                       "anything beyond 3?"                "no"
+//! 7  stands again               votes for A, and still not for C
+//! ```
+//! Asked in step 4 whether they reach 4, both would say no. B would then vote for C, which lacks the committed 3.
+//! Without step 6, no leader could be elected if C had lost the same batch as B.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use palisade_types::{Edge, LogIndex, Mutant, NodeId, Term, Time};
+
+use crate::message::{Doubt, DoubtReply, Message};
+use crate::node::Raft;
+use crate::repair::{InDoubt, Repair};
+
+/// A query is repeated so often, in heartbeats.
+const ASK_BEATS: u32 = 4;
+
+/// The tag of a query has the number of the node's start below this, and counts queries above it.
+const NEXT_TAG: u64 = 1 << 40;
+
+/// The end of a log, ordered as in elections.
+type Position = (Term, LogIndex);
+
+/// The open question to the witnesses: does a log go beyond this position?
+#[derive(Debug)]
+pub(crate) struct TailQuery {
+    /// The end of the log that this node started with.
+    kept: Position,
+    beyond: Position,
+    /// Witnesses echo it, so that a late answer to another query does not count.
+    tag: u64,
+    /// The witnesses that said no.
+    without: BTreeSet<NodeId>,
+    ask_at: Time,
+}
+
+impl TailQuery {
+    pub(crate) fn new(start: u64, last: Edge, now: Time) -> TailQuery {
+        let kept = (last.term, last.index);
+        TailQuery { kept, beyond: kept, tag: start, without: BTreeSet::new(), ask_at: now }
+    }
+
+    fn ask(&mut self, beyond: Position, now: Time) {
+        let tag = self.tag.wrapping_add(NEXT_TAG);
+        *self = TailQuery { kept: self.kept, beyond, tag, without: BTreeSet::new(), ask_at: now };
+    }
+}
+
+impl Raft {
+    /// When the witnesses are asked next.
+    pub(crate) fn doubt_deadline(&self) -> Time {
+        match &self.repair {
+            Some(Repair { in_doubt: InDoubt::Tail { .. }, over: false, query, .. }) => query.ask_at,
+            _ => Time::FAR,
+        }
+    }
+
+    pub(crate) fn tick_doubt(&mut self) {
+        if self.now < self.doubt_deadline() {
+            return;
+        }
+        let Some(Repair { query, .. }) = &mut self.repair else { return };
+        query.ask_at = self.now + self.config.heartbeat * ASK_BEATS;
+        let (term, index) = query.beyond;
+        let doubt = Doubt { start: query.tag, term, index: index.next() };
+        let witnesses = self.witnesses();
+        if witnesses.is_empty() {
+            // There is no other copy to wait for.
+            return self.end_repair();
+        }
+        for node in witnesses {
+            self.outbox.send_when_term_durable(&self.ledger, node, Message::Doubt(doubt));
+        }
+    }
+
+    /// A candidate's log ends here. If that is within the tail, it may hold all of the tail that is left.
+    pub(crate) fn ask_about_candidate(&mut self, last: Position) {
+        if let Some(Repair { in_doubt: InDoubt::Tail { term, index }, query, .. }) = &mut self.repair
+            && query.beyond < last
+            && last < (*term, *index)
+        {
+            query.ask(last, self.now);
+        }
+    }
+
+    /// The nodes to ask about a lost tail: the other voters. A sole voter asks the learners, because the tail
+    /// may have held the record that made one of them a voter.
+    fn witnesses(&self) -> Vec<NodeId> {
+        let own = self.config.id;
+        let voters: Vec<NodeId> = self.membership.voters().into_iter().filter(|node| *node != own).collect();
+        if voters.is_empty() { self.others().collect() } else { voters }
+    }
+
+    /// Answers a lost-tail query. A node that may have lost anything cannot know what it held, and stays silent.
+    pub(crate) fn on_doubt(&mut self, from: NodeId, m: Doubt) {
+        if self.in_doubt() == Some(InDoubt::Everything) {
+            return;
+        }
+        let own = self.log.last();
+        let holds = (own.term, own.index) >= (m.term, m.index);
+        self.outbox.send_when_term_durable(
+            &self.ledger,
+            from,
+            Message::DoubtReply(DoubtReply { start: m.start, holds }),
+        );
+    }
+
+    pub(crate) fn on_doubt_reply(&mut self, from: NodeId, m: DoubtReply) {
+        let witnesses = self.witnesses();
+        let Some(Repair { in_doubt: InDoubt::Tail { term, index }, query, .. }) = &mut self.repair else {
+            return;
+        };
+        if !witnesses.contains(&from) || m.start != query.tag {
+            return;
+        }
+        if m.holds {
+            query.without.remove(&from);
+            return;
+        }
+        query.without.insert(from);
+        let all_agree = witnesses.iter().all(|witness| query.without.contains(witness));
+        if !all_agree && !self.config.mutants.has(Mutant::OneWitnessClearsTail) {
+            return;
+        }
+        if query.beyond == query.kept {
+            return self.end_repair();
+        }
+        (*term, *index) = query.beyond;
+        // The candidate may crash and lose blocks that it had not synced. Then the doubt must narrow again.
+        query.ask(query.kept, self.now);
+    }
+}

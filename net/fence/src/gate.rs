@@ -175,8 +175,7 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
     /// itself.
     ///
     /// The fence is checked as for a write. An operation recorded as done stays done under its original
-    /// epoch. If `was_done` is true, this returns the fence's epoch. Otherwise it returns the recorded epoch
-    /// of a done operation, or `None` if a retry may now run.
+    /// epoch. Returns that epoch, or `None` if a retry may now run.
     ///
     /// # Errors
     /// As for [`FenceGate::protect`].
@@ -188,9 +187,12 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
         was_done: bool,
     ) -> Result<Option<Epoch>, Failed<L::Error>> {
         let epoch = fence.as_fence().epoch();
-        let settle = || match was_done {
-            true => self.ledger.done(resource, operation, epoch).map(|()| Some(epoch)),
-            false => self.ledger.not_done(resource, operation),
+        let settle = || {
+            if was_done {
+                self.ledger.done(resource, operation, epoch)?;
+            }
+            // This keeps a record that says "done", and returns its epoch.
+            self.ledger.not_done(resource, operation)
         };
         self.protect(fence, settle)?.map_err(Failed::Ledger)
     }

@@ -232,6 +232,7 @@ fn who_dies_in_the_middle_leaves_an_unknown_outcome_that_only_a_look_settles() {
     assert_eq!(gate(&path).settle(&fence(3), &orders, &order, false).unwrap(), Some(Epoch(3)));
     let done = Once::Before(Past::Done { epoch: Epoch(3) });
     assert_eq!(gate(&path).once(&fence(3), &orders, &order, never).unwrap(), done);
+    assert_eq!(gate(&path).settle(&fence(4), &orders, &order, true).unwrap(), Some(Epoch(3)));
 }
 
 #[test]

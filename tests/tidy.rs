@@ -134,12 +134,20 @@ fn sources_of(layer: &Layer) -> Vec<PathBuf> {
     out
 }
 
-/// The lines of a file before its test module, comments stripped.
+/// The lines of a file outside its inline test module, comments stripped.
 fn code_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    text.lines()
-        .enumerate()
-        .take_while(|(_, line)| !line.starts_with("#[cfg(test)]\nmod ") && !line.starts_with("mod tests"))
-        .map(|(n, line)| (n + 1, line.split("//").next().unwrap_or("")))
+    let mut in_tests = false;
+    text.lines().enumerate().filter_map(move |(n, line)| {
+        in_tests = line == "mod tests {" || (in_tests && line != "}");
+        (!in_tests).then(|| (n + 1, line.split("//").next().unwrap_or("")))
+    })
+}
+
+#[test]
+fn the_guards_skip_an_inline_test_module_and_nothing_around_it() {
+    let text = "mod tests;\nfn before() {}\nmod tests {\n    fn within() {\n    }\n}\nfn after() {}";
+    let seen = |word| code_lines(text).any(|(_, line)| names(line, word));
+    assert_eq!(["before", "within", "after"].map(seen), [true, false, true]);
 }
 
 /// Whether a line names a word, and not just one that begins or ends with it.
@@ -263,8 +271,13 @@ fn unsafe_code_lives_in_the_named_modules_only() {
 
 #[test]
 fn files_stay_small_and_hold_no_leftovers() {
-    const LEFTOVERS: &[&str] =
-        &[concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X"), concat!("for", " now")];
+    const LEFTOVERS: &[&str] = &[
+        concat!("TO", "DO"),
+        concat!("FIX", "ME"),
+        concat!("XX", "X"),
+        concat!("for", " now"),
+        concat!("DES", "IGN"),
+    ];
     let mut wrong = Vec::new();
     for layer in LAYERS {
         for path in sources_of(layer) {

@@ -9,7 +9,7 @@
 //! 2. after each, perform what [`Core::poll_action`] returns until it returns `None`;
 //! 3. hand over [`Input::Tick`] at [`Core::next_deadline`], which changes with every input.
 //!
-//! Rules kept here (DESIGN sections 2, 3 and 15):
+//! Rules kept here (docs/concepts.md explains sessions and leases):
 //! - A lease runs from when the acknowledged renewal, or the *first* try of the open, was sent. A
 //!   new connection, an attach, an answer to anything else does not lengthen it.
 //! - A session whose deadline passes is lost, with all its claims, before anything else that has

@@ -1,5 +1,5 @@
-//! A cluster as its clients see it, in a few lines: sessions that expire, keys with queues, tickets
-//! (DESIGN sections 2 and 3). No replication: it is one machine that changes its address.
+//! A cluster as its clients see it, in a few lines: sessions that expire, keys with queues, tickets.
+//! No replication: it is one machine that changes its address.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

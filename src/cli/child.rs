@@ -9,6 +9,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use palisade::clock;
+use palisade::sys::is_ignored;
 use palisade_types::Moment;
 use palisade_types::lease_clock::nap;
 use rustix::process::{Pid, Signal, WaitOptions};
@@ -26,6 +27,8 @@ use super::terminal::{self, Terminal};
 
 /// How often what is being ended is looked at.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// How long a command stays stopped while another process group has the keyboard, where no shell would continue it.
+const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How long after a SIGKILL was due the supervisor may take to say that all are gone.
 const TAKE_OVER: Duration = Duration::from_millis(50);
 /// How long the kernel may take to end what was killed before we report anyway.
@@ -71,6 +74,11 @@ pub(crate) struct Job {
     lent: bool,
     /// Others of our process group may want the keyboard: the command gets it only when it asks.
     shared: bool,
+    /// This process runs in `$(...)` of an interactive shell, or the like. It is in the shell's own process group then,
+    /// and nothing would continue that group if it stopped.
+    substituted: bool,
+    /// The command is stopped, and is continued after [`ASK_AGAIN`].
+    parked: bool,
     /// Children this process had before: no part of the command.
     spared: Vec<Pid>,
 }
@@ -91,6 +99,7 @@ impl Job {
         let terminal = Terminal::open();
         let shared = terminal::is_piped();
         let lent = !shared && terminal.is_ours();
+        let substituted = shared && terminal.exists() && is_ignored(libc::SIGTTIN);
         let start = || -> io::Result<_> {
             let (ours, theirs) = net::UnixStream::pair()?;
             ours.set_nonblocking(true)?;
@@ -112,6 +121,10 @@ impl Job {
             command.process_group(0);
             sys::hand_down(&mut command, OwnedFd::from(theirs));
             sys::with_signals_as_found(&mut command);
+            if substituted {
+                // With SIGTTIN ignored, a read of the keyboard fails at once, and we never learn that it is wanted.
+                sys::stop_for_terminal(&mut command);
+            }
             let supervisor = command.spawn()?;
             Ok((supervisor, UnixStream::from_std(ours.try_clone()?)?, ours, spared))
         };
@@ -119,7 +132,21 @@ impl Job {
             .map_err(|e| format!("cannot start the command's supervisor: {}", why_not_started(&e)))
             .map_err(|why| Failure::new(exit::OS, why))?;
         let (inbox, group, gone) = (Inbox::default(), None, false);
-        Ok(Job { supervisor, reports, orders, inbox, group, gone, program, terminal, lent, shared, spared })
+        Ok(Job {
+            supervisor,
+            reports,
+            orders,
+            inbox,
+            group,
+            gone,
+            program,
+            terminal,
+            lent,
+            shared,
+            substituted,
+            parked: false,
+            spared,
+        })
     }
 
     /// What the supervisor says next; none when it is gone without having said that nothing is left. May be
@@ -131,7 +158,15 @@ impl Job {
                 return Some(report);
             }
             let mut bytes = [0; 8 * FRAME];
-            match self.reports.read(&mut bytes).await {
+            let read = tokio::select! {
+                read = self.reports.read(&mut bytes) => read,
+                () = tokio::time::sleep(ASK_AGAIN), if self.parked => {
+                    self.parked = false;
+                    self.signal(Signal::CONT);
+                    continue;
+                }
+            };
+            match read {
                 Ok(n @ 1..) => self.inbox.take(&bytes[..n]),
                 Ok(0) | Err(_) => return None,
             }
@@ -185,7 +220,12 @@ impl Job {
     /// when the shell says so. Nobody renews the session meanwhile: when the lease runs out the supervisor ends the
     /// command.
     pub(crate) fn stopped(&mut self, signal: i32) {
-        let asks = matches!(signal, libc::SIGTTIN | libc::SIGTTOU);
+        if self.substituted && !self.terminal.is_ours() {
+            self.parked = true;
+            return;
+        }
+        // In a substitution every stop counts: a `palisade lock` below us asks for its own command by SIGSTOP.
+        let asks = self.substituted || matches!(signal, libc::SIGTTIN | libc::SIGTTOU);
         if !(asks && self.terminal.is_ours()) {
             self.take_terminal_back();
             let _ = match self.shared {

@@ -119,6 +119,21 @@ pub(crate) fn with_signals_as_found(command: &mut Command) {
     unsafe { command.pre_exec(set_up) };
 }
 
+/// The kernel stops the child when it uses the terminal from the background, also if this process ignores the signals
+/// for that.
+pub(crate) fn stop_for_terminal(command: &mut Command) {
+    let set_up = || {
+        for number in [libc::SIGTTIN, libc::SIGTTOU] {
+            // SAFETY: the call touches no memory, and is safe after fork.
+            unsafe { libc::signal(number, libc::SIG_DFL) };
+        }
+        Ok(())
+    };
+    // SAFETY: the closure runs between fork and exec and makes system calls only; it allocates nothing and takes no
+    // lock.
+    unsafe { command.pre_exec(set_up) };
+}
+
 /// The signals a process had blocked.
 #[derive(Clone, Copy)]
 pub(crate) struct Mask(libc::sigset_t);

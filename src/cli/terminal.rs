@@ -40,6 +40,11 @@ impl Terminal {
         Terminal { tty, ours: rustix::process::getpgrp() }
     }
 
+    /// Whether this process has a terminal.
+    pub(crate) fn exists(&self) -> bool {
+        self.tty.is_some()
+    }
+
     /// Whether our own process group has the keyboard.
     pub(crate) fn is_ours(&self) -> bool {
         self.foreground_group() == Some(self.ours)

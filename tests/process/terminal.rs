@@ -160,6 +160,38 @@ fn a_pager_behind_the_wrapper_has_the_keyboard_and_so_has_a_command_that_asks_fo
 }
 
 #[test]
+fn a_command_whose_output_the_shell_captures_can_ask_at_the_terminal() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let mut shell = Shell::start(&cluster);
+    let (lock, other) = ("$P lock --advisory k --", "$P lock --advisory other --");
+    let asks = "sh -c 'echo u''p >&2; read a < /dev/tty; echo $a'";
+    let password = "sh -c 'exec < /dev/tty; stty -echo; echo u''p >&2; read a; stty echo; echo $a'";
+    for line in [
+        format!("{lock} {asks}"),
+        format!("{lock} {password}"),
+        format!("{lock} {other} {asks}"),
+        // A picker behind a command that still runs keeps the keyboard.
+        format!("{lock} yes | (read line; {asks})"),
+    ] {
+        shell.types(&format!("X=$({line}); echo go''t:$X:\n"));
+        shell.sees("up\r\n");
+        shell.types("word\n");
+        shell.sees("got:");
+        assert_eq!(shell.sees(":"), "word", "{line}");
+        shell.sees("ready> ");
+    }
+
+    // The second command asks while the first has the keyboard, and gets it afterwards.
+    let first = "sh -c 'stty echo < /dev/tty; echo; read a < /dev/tty'";
+    shell.types(&format!("X=$({lock} {first} | (read line; {other} {asks})); echo go''t:$X:\n"));
+    shell.sees("up\r\n");
+    shell.types("one\ntwo\n");
+    shell.sees("got:");
+    assert_eq!(shell.sees(":"), "two");
+}
+
+#[test]
 fn nodes_and_demo_run_at_a_terminal_too_in_colour_where_it_is_wanted() {
     let _one = one_cluster();
     let cluster = Cluster::start();

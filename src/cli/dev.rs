@@ -27,11 +27,12 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
         stdio::say(format_args!("palisade dev: {remark}"));
     }
     let _claim: File = dev_dir::claim(&layout.dir)?;
+    // Directories are made for their ports, so none is made or wiped for ports that cannot be used.
+    ports_are_free(&layout).await?;
     if args.fresh {
         dev_dir::wipe(&layout)?;
     }
     dev_dir::prepare(&layout)?;
-    ports_are_free(&layout).await?;
 
     let mut ends = Ends::listen()?;
     let logs = global.log.clone().map_or(Logs::Files, Logs::Here);
@@ -57,8 +58,9 @@ async fn ports_are_free(layout: &Layout) -> Result<(), Failure> {
     for address in layout.addresses() {
         while let Err(error) = TcpListener::bind(address) {
             if clock::now() >= patience {
+                let data = dev_dir::made_with(layout).map_or(String::new(), |made| format!(". {made}"));
                 let message =
-                    format!("{address}: {error}: is another cluster running? Choose another --port");
+                    format!("{address}: {error}: is another cluster running? Choose another --port{data}");
                 return Err(Failure::new(exit::OS, message));
             }
             tokio::time::sleep(LOOK_AGAIN).await;

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 
-use palisade::config::ADMIN_PORT_OFFSET;
+use palisade::config::{ADMIN_PORT_OFFSET, Config};
 use palisade::format::{FormatError, FormatSpec};
 use palisade::server::directory::{self, DirectoryLock};
 use palisade_types::{ClusterId, Name, NodeId};
@@ -111,6 +111,12 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
             None => missing.push(node),
             Some(identity) => {
                 let expected = layout.cluster();
+                if node == 1
+                    && identity.cluster != expected
+                    && let Some(made) = made_with(layout)
+                {
+                    return Err(Failure::new(exit::CONFIG, made));
+                }
                 if identity.node != NodeId(node) || identity.cluster != expected {
                     let message = format!(
                         "{}: belongs to node {} of another cluster (other --nodes or --port?): \
@@ -140,6 +146,21 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
             .map_err(|e| format_failure(&e))?;
     }
     Ok(())
+}
+
+/// Says which options the cluster in the directory needs and how to use others, if `dev` has made one there.
+pub(crate) fn made_with(layout: &Layout) -> Option<String> {
+    let first = layout.node_dir(1);
+    let config = Config::read(&first).ok()?;
+    let (nodes, port) = (u32::try_from(config.peers.len()).ok()?, config.listen.port().checked_sub(1)?);
+    let made = Layout { dir: layout.dir.clone(), nodes, port };
+    (identity(&first).ok()??.cluster == made.cluster()).then(|| {
+        format!(
+            "{} holds a cluster that was made with --nodes {nodes} --port {port}: for other values add another --dir, \
+             or --fresh, which deletes its data",
+            made.dir.display()
+        )
+    })
 }
 
 /// The exit code of a failed format.

@@ -8,6 +8,7 @@ mod bound;
 mod check;
 mod cut_off;
 mod demo;
+mod dev;
 mod disk_faults;
 mod doctor;
 mod endpoints;

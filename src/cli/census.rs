@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use palisade::clock;
-use palisade_client::{CallError, Client, ClusterIdentity, ClusterReport, NodeId, NodeStatus, Suffrage};
+use palisade_client::{
+    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, NodeId, NodeStatus, Suffrage,
+};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::connect::client_of;
+use super::connect::{CLUSTER, client_of};
 use super::exit::{self, Failure};
 
 /// How long a node that has just answered may take to say who belongs to its cluster.
@@ -19,6 +21,8 @@ pub(crate) struct Seen {
     pub(crate) endpoint: String,
     /// Its node; of one that does not answer, by the word of the others.
     pub(crate) node: Option<NodeId>,
+    /// The id of its cluster, if it has said so.
+    pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) answer: Result<NodeStatus, CallError>,
 }
 
@@ -50,7 +54,12 @@ pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Censu
         |answer: &Result<NodeStatus, CallError>| answer.as_ref().map_or(0, |status| status.applied.0);
     let newest = answers.iter().filter(|(.., cluster)| cluster.is_some()).max_by_key(|(.., a, _)| applied(a));
     let cluster = newest.and_then(|(.., cluster)| cluster.clone());
-    let seen = answers.into_iter().map(|(_, endpoint, answer, _)| Seen { endpoint, node: None, answer });
+    let seen = answers.into_iter().map(|(_, endpoint, answer, report)| Seen {
+        endpoint,
+        node: None,
+        cluster_id: report.map(|report| report.charter.cluster),
+        answer,
+    });
     Ok(Census::new(seen.collect(), cluster))
 }
 
@@ -118,6 +127,24 @@ impl Census {
             format!(
                 "the endpoints lead to {count} clusters, whose locks do not exclude each other: {}",
                 each.join("; ")
+            )
+        })
+    }
+
+    /// Says which endpoints belong to another cluster than the one that is meant, or else that they mix clusters.
+    pub(crate) fn wrong_cluster(&self, meant: Option<ClusterId>) -> Option<String> {
+        meant.and_then(|meant| self.strangers(meant)).or_else(|| self.mixture())
+    }
+
+    fn strangers(&self, meant: ClusterId) -> Option<String> {
+        let stranger = |one: &Seen| {
+            one.cluster_id.filter(|id| *id != meant).map(|id| format!("{} belongs to {id}", one.endpoint))
+        };
+        let each: Vec<String> = self.seen.iter().filter_map(stranger).collect();
+        (!each.is_empty()).then(|| {
+            format!(
+                "{CLUSTER} names the cluster {meant}, but {} (a restored cluster has a new id)",
+                each.join(", ")
             )
         })
     }

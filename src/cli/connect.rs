@@ -8,9 +8,12 @@ use palisade_types::time::Span;
 use tracing_subscriber::EnvFilter;
 
 use super::advice;
-use super::args::Global;
+use super::args::{Global, variable};
 use super::exit::{self, Failure};
 use super::terminal;
+
+/// Holds the id of the only cluster that may be used. A command under a lock inherits it like any other variable.
+pub(super) const CLUSTER: &str = "PALISADE_CLUSTER";
 
 /// How often it is said that we still wait.
 const STILL_WAITING: Duration = Duration::from_secs(10);
@@ -30,9 +33,9 @@ pub(crate) fn start_log(global: &Global) {
 /// A client for the endpoints of the flags; its calls give up after `--timeout`.
 ///
 /// # Errors
-/// With 64 for endpoints that are none.
+/// With 64 for endpoints or a cluster id that are malformed.
 pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
-    let client = client_of(global.endpoints.clone(), global.timeout)?;
+    let client = quiet_client(global, global.timeout)?;
     if terminal::shows_stderr() {
         tokio::spawn(say_what_is_tried(client.clone(), global.endpoints.join(", "), global.timeout));
     }
@@ -51,7 +54,27 @@ async fn say_what_is_tried(client: Client, endpoints: String, within: Duration) 
     }
 }
 
-/// The same for other endpoints.
+/// A client like [`client`] that prints nothing and has its own timeout.
+pub(crate) fn quiet_client(global: &Global, timeout: Duration) -> Result<Client, Failure> {
+    let mut config = config(global)?;
+    config.call_timeout = timeout;
+    start(config)
+}
+
+/// The cluster that [`CLUSTER`] names. A malformed id names none: no client is made then.
+pub(crate) fn meant(global: &Global) -> Option<ClusterId> {
+    config(global).ok()?.cluster
+}
+
+fn config(global: &Global) -> Result<ClientConfig, Failure> {
+    let config = ClientConfig::new(&global.endpoints);
+    match variable(CLUSTER).filter(|id| !id.trim().is_empty()) {
+        Some(id) => config.only_cluster(&id).map_err(|e| Failure::usage(format!("{CLUSTER}: {e}"))),
+        None => Ok(config),
+    }
+}
+
+/// A client for these endpoints, whichever cluster they belong to.
 pub(crate) fn client_of(endpoints: Vec<String>, timeout: Duration) -> Result<Client, Failure> {
     let mut config = ClientConfig::new(endpoints);
     config.call_timeout = timeout;

@@ -21,6 +21,7 @@ use super::args::{Global, SessionArgs, WaitArgs};
 use super::child::AtEnd;
 use super::connect;
 use super::exit::{self, Failure};
+use super::mixture::Lookout;
 use super::output::{self, holder_text};
 use super::run::run_command;
 use super::signals::{Caught, SignalNumber, Signals};
@@ -83,6 +84,7 @@ pub(super) async fn get_and_keep<G: Granted>(
         Ok(opened) => opened.map_err(|e| connect::failure(&e))?,
         Err(code) => return Ok(code),
     };
+    let lookout = Lookout::start(global, &client);
     let queued = LastHolder::default();
     let getting = async {
         tokio::select! {
@@ -118,6 +120,7 @@ pub(super) async fn get_and_keep<G: Granted>(
         }
     };
     farewell(global, "close the session", session.close()).await;
+    lookout.finish().await;
     end
 }
 

@@ -20,6 +20,7 @@ mod keep;
 mod lock;
 mod log;
 mod member;
+mod mixture;
 mod node;
 mod node_log;
 mod nodes;

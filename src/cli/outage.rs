@@ -6,6 +6,7 @@ use clap::CommandFactory;
 
 use super::args::{Cli, Global};
 use super::census::{self, Census};
+use super::connect;
 use super::exit::Failure;
 
 /// How long a last look at each endpoint may take.
@@ -39,6 +40,10 @@ pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
         return failure;
     };
     let code = failure.code;
+    // Nodes of different clusters do not add up to a majority, so counting them would mislead.
+    if let Some(wrong) = census.wrong_cluster(connect::meant(global)) {
+        return Failure::new(code, format!("{failure}; {wrong}\n{}", census.told()));
+    }
     Failure::new(code, format!("{failure}{}", explanation(&census, &last, next_step(global, &census))))
 }
 
@@ -63,7 +68,7 @@ mod tests {
         let refused = |endpoint: &String| {
             let last = format!("{endpoint}: refused");
             let answer = Err(CallError::Unavailable { waited: Duration::ZERO, last });
-            Seen { endpoint: endpoint.clone(), node: None, answer }
+            Seen { endpoint: endpoint.clone(), node: None, cluster_id: None, answer }
         };
         let seen = global.endpoints.iter().map(refused).collect();
         (global, Census { seen, cluster: None })

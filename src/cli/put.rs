@@ -11,6 +11,7 @@ use super::args::{Global, PutArgs};
 use super::connect;
 use super::exit::{self, Failure};
 use super::keep::{Kept, farewell, hold, unless_ended};
+use super::mixture::Lookout;
 use super::run::run_command;
 use super::signals::Signals;
 
@@ -68,12 +69,14 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
         Ok(put) => put.map_err(|e| connect::failure(&e))?,
         Err(code) => return Ok(code),
     };
+    let lookout = Lookout::start(global, &client);
     let present = Present { key: args.key.to_owned(), session };
     let end = match put {
         Ok(()) => keep(global, &present, &args, &mut signals).await,
         Err(error) => Err(connect::failure(&error)),
     };
     farewell(global, "close the session", present.session.close()).await;
+    lookout.finish().await;
     end
 }
 

@@ -21,7 +21,7 @@ const STATUS_TIME: Duration = Duration::from_secs(3);
 /// Asks every endpoint for itself, and meanwhile the cluster as a whole. Ends with 69 when that has no answer.
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let time = global.timeout.min(STATUS_TIME);
-    let whole = tokio::spawn(is_usable(connect::client_of(global.endpoints.clone(), time)?));
+    let whole = tokio::spawn(is_usable(connect::quiet_client(global, time)?));
     let census = census::take(&global.endpoints, time).await?;
     print(global, &census)?;
     let in_repair = census.answers().filter(|status| status.repair().is_some()).count();
@@ -32,8 +32,8 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
             global.endpoints.len()
         ));
     }
-    if let Some(mixture) = census.mixture() {
-        return Err(Failure::new(exit::CONFIG, mixture));
+    if let Some(wrong) = census.wrong_cluster(connect::meant(global)) {
+        return Err(Failure::new(exit::CONFIG, wrong));
     }
     // Where nobody is there, nobody has to be waited for.
     if census.answers().next().is_some() && whole.await.unwrap_or(false) {
@@ -56,10 +56,17 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
     if as_table {
         out.line(|| json!(null), || HEADING.to_owned())?;
     }
-    for Seen { endpoint, node, answer } in &census.seen {
+    for Seen { endpoint, node, cluster_id, answer } in &census.seen {
         match answer {
             Ok(status) if as_table => out.line(|| json!(null), || as_row(endpoint, status))?,
-            Ok(status) => out.line(|| as_json(endpoint, status), || as_text(endpoint, status))?,
+            Ok(status) => out.line(
+                || {
+                    let mut all = as_json(endpoint, status);
+                    all["cluster_id"] = cluster_id.map(|id| id.to_string()).into();
+                    all
+                },
+                || as_text(endpoint, status),
+            )?,
             Err(e) => out.line(
                 || json!({ "endpoint": endpoint, "reachable": false, "error": e.to_string() }),
                 || match (as_table, node) {

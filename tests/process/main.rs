@@ -44,6 +44,7 @@ mod sys;
 mod terminal;
 mod tour;
 mod transfer;
+mod two_clusters;
 mod upgrade;
 mod values;
 mod watch;

@@ -16,7 +16,7 @@ use crate::net::Net;
 
 impl LinkError {
     /// Whether the server belongs to another cluster than the one meant.
-    pub(crate) fn is_other_cluster(&self) -> bool {
+    pub fn is_other_cluster(&self) -> bool {
         matches!(self, LinkError::OtherCluster | LinkError::Refused { reason: RefusedReason::Cluster, .. })
     }
 }

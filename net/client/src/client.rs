@@ -54,6 +54,8 @@ struct Note {
     is_full: bool,
     /// Who has answered in HTTP.
     web: BTreeSet<String>,
+    /// Endpoints that were reported as nodes of another cluster.
+    strangers: BTreeSet<String>,
 }
 
 impl Trouble {
@@ -98,6 +100,13 @@ impl Trouble {
 
     /// Remembers why a link was given up, unless it merely broke: the reason is then known better.
     pub(crate) fn note_link(&self, endpoint: &str, error: &LinkError) {
+        if error.is_other_cluster() && self.lock().strangers.insert(endpoint.to_owned()) {
+            tracing::warn!(
+                endpoint,
+                "this node belongs to another cluster: either the cluster was restored from a backup, or the endpoints \
+                 mix clusters whose locks do not exclude each other"
+            );
+        }
         let text = match error {
             LinkError::Closed => return,
             LinkError::Timeout => "does not answer".to_owned(),

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use palisade_client_core::CoreConfig;
-use palisade_types::{ClusterId, address};
+use palisade_types::{ClusterId, ClusterIdentity, address};
+
+use crate::error::ConnectError;
 
 /// How to reach a cluster. Start from [`ClientConfig::new`] and change what differs.
 #[derive(Clone, Debug)]
@@ -13,7 +15,7 @@ pub struct ClientConfig {
     /// down. Ports are the nodes' own, not those of their administration. A text may also hold several, with commas,
     /// blanks or ends of lines between and around them, as a file or an environment variable has them.
     pub endpoints: Vec<String>,
-    /// Refuse any other cluster. `None` takes the cluster that answers.
+    /// Refuse any other cluster. `None` takes the cluster that answers first. See [`ClientConfig::only_cluster`].
     pub cluster: Option<ClusterId>,
     /// How long opening a session, reading, releasing and closing wait for a usable cluster before
     /// they fail as unavailable. 10 s by default. A failover takes about 3 s: a shorter time makes
@@ -48,6 +50,31 @@ impl ClientConfig {
             backoff_min: Duration::from_millis(25),
             backoff_max: Duration::from_secs(1),
         }
+    }
+
+    /// Names the cluster that is meant. The client then uses no node of another one, whatever the endpoints say.
+    ///
+    /// `id` is the 32 hexadecimal digits that `palisade format` and `palisade status` print. The dash and the 16 digits
+    /// that `status` prints after them are allowed, and are not compared. A cluster that was restored from a backup has
+    /// a new id, so this client does not follow a restore.
+    ///
+    /// ```
+    /// use palisade_client::ClientConfig;
+    ///
+    /// let config = ClientConfig::new(["127.0.0.1:7401"]).only_cluster("5f0c6a1e9b7d4c3288a1f04be6d97c15")?;
+    /// # Ok::<(), palisade_client::ConnectError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`ConnectError::Config`] when the text is not such an id.
+    pub fn only_cluster(mut self, id: &str) -> Result<ClientConfig, ConnectError> {
+        self.cluster = Some(cluster_id(id.trim()).ok_or_else(|| {
+            ConnectError::Config(format!(
+                "{id:?} is not the id of a cluster: use the 32 hexadecimal digits that `palisade --json status` prints \
+                 as cluster_id"
+            ))
+        })?);
+        Ok(self)
     }
 
     /// The same with one endpoint in each text.
@@ -89,9 +116,31 @@ impl ClientConfig {
     }
 }
 
+/// Reads `ID` or `ID-IDENTITY`.
+fn cluster_id(text: &str) -> Option<ClusterId> {
+    let (id, rest) = text.split_at_checked(32)?;
+    let fits = id.bytes().all(|b| b.is_ascii_hexdigit())
+        && (rest.is_empty() || text.parse::<ClusterIdentity>().is_ok());
+    u128::from_str_radix(id, 16).ok().filter(|_| fits).map(ClusterId)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cluster_is_named_as_format_or_status_prints_it() {
+        let (id, identity) = (ClusterId(0xabc), ClusterIdentity(7));
+        let read = |text: &str| ClientConfig::new(["a:1"]).only_cluster(text).map(|c| c.for_core().cluster);
+        for good in [format!("{id}"), format!(" {id}\n"), format!("{id}-{identity}")] {
+            assert_eq!(read(&good).unwrap(), Some(id));
+        }
+        for bad in
+            ["", "prod", &format!("{identity}"), &format!("{id}0"), &format!("{id}-"), &format!("+{:031}", 1)]
+        {
+            assert!(matches!(read(bad), Err(ConnectError::Config(_))), "{bad}");
+        }
+    }
 
     #[test]
     fn endpoints_must_have_host_and_port() {

@@ -1,0 +1,94 @@
+//! Endpoints that lead to two clusters. Two clients that begin at different ones would both get the same lock.
+
+use std::process::Command;
+
+use crate::support::{Process, finish, format_alone, one_cluster, palisade, until};
+
+const TRY_LOCK: [&str; 6] = ["lock", "-n", "--advisory", "k", "--", "true"];
+
+/// A running cluster of one node.
+struct Alone {
+    endpoint: String,
+    id: String,
+    node: Process,
+    _dir: tempfile::TempDir,
+}
+
+impl Alone {
+    fn start() -> Alone {
+        let dir = tempfile::tempdir().expect("a directory for temporary files");
+        let endpoint = format_alone(dir.path());
+        let node = Process::start(palisade().arg("serve").arg(dir.path()));
+        let id = until("it leads", || {
+            let end = finish(palisade().args(["--endpoints", &endpoint, "--json", "status"]));
+            let status: serde_json::Value = serde_json::from_str(&end.stdout).ok()?;
+            status["cluster_id"].as_str().filter(|_| end.code == Some(0)).map(str::to_owned)
+        });
+        Alone { endpoint, id, node, _dir: dir }
+    }
+}
+
+/// `palisade` with the endpoints of these clusters, and with this id unless it is empty.
+fn through(clusters: &[&Alone], id: &str) -> Command {
+    let endpoints: Vec<&str> = clusters.iter().map(|cluster| &*cluster.endpoint).collect();
+    let mut command = palisade();
+    command.env("PALISADE_ENDPOINTS", endpoints.join(",")).env("PALISADE_CLUSTER", id);
+    command
+}
+
+#[test]
+fn endpoints_of_two_clusters_are_told_apart() {
+    let _one = one_cluster();
+    let (one, other) = (Alone::start(), Alone::start());
+    let tells = |said: &str| said.contains("lead to 2 clusters") && said.contains(&other.endpoint);
+    let end = finish(through(&[&one, &other], "").arg("status"));
+    assert!(end.code == Some(78) && tells(&end.stderr), "{}", end.stderr);
+    let verbs: [&[&str]; 3] =
+        [&["lock", "--hold", "--advisory", "k"], &["elect", "e", "--value", "v"], &["put", "p", "v"]];
+    for verb in verbs {
+        let holder = Process::start(through(&[&one, &other], "").args(verb));
+        until("the holder warns", || tells(&holder.stderr()).then_some(()));
+    }
+}
+
+#[test]
+fn clients_that_name_their_cluster_exclude_each_other_and_so_do_their_commands() {
+    let _one = one_cluster();
+    let (ours, other) = (Alone::start(), Alone::start());
+    let named = || through(&[&ours, &other], &ours.id);
+    let mut holder = Process::start(named().args(["lock", "--hold", "--advisory", "k"]));
+    holder.line();
+    // Each client draws the endpoint at which it begins.
+    for _ in 0..12 {
+        let outer = ["lock", "--advisory", "outer", "--", env!("CARGO_BIN_EXE_palisade")];
+        let end = finish(named().args(outer).args(TRY_LOCK));
+        assert!(end.code == Some(1) && end.stderr.contains("k: held by"), "{}", end.stderr);
+    }
+    let untouched = finish(through(&[&other], &other.id).args(["--json", "locks"]));
+    assert_eq!((untouched.code, &*untouched.stdout), (Some(0), ""));
+}
+
+#[test]
+fn another_cluster_never_stands_in_for_the_one_that_is_named() {
+    let _one = one_cluster();
+    let (mut ours, other) = (Alone::start(), Alone::start());
+    ours.node.kill();
+    let stranger = format!("{} belongs to {}", other.endpoint, other.id);
+    let verbs: [(&[&str], i32); 4] =
+        [(&TRY_LOCK, 69), (&["describe", "k"], 69), (&["watch"], 69), (&["status"], 78)];
+    for (verb, code) in verbs {
+        let end = finish(through(&[&ours, &other], &ours.id).args(["--timeout", "1s"]).args(verb));
+        assert!(end.code == Some(code) && end.stderr.contains(&stranger), "{verb:?}: {}", end.stderr);
+        let end = finish(through(&[&other], "test").args(verb));
+        assert!(end.code == Some(64) && end.stderr.contains("PALISADE_CLUSTER"), "{verb:?}: {}", end.stderr);
+    }
+}
+
+#[test]
+fn the_library_logs_a_node_of_another_cluster_once() {
+    let _one = one_cluster();
+    let other = Alone::start();
+    let end =
+        finish(through(&[&other], &"1".repeat(32)).args(["--log", "warn", "--timeout", "2s"]).args(TRY_LOCK));
+    assert_eq!(end.stderr.matches("this node belongs to another cluster").count(), 1, "{}", end.stderr);
+}

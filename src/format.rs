@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use palisade_types::codec::Writer;
@@ -35,7 +35,8 @@ pub struct FormatSpec {
     pub shards: u32,
     /// The limits that apply reads: equal on all members.
     pub limits: ClusterLimits,
-    /// Where this node listens; `None`: its address in `peers`, or all interfaces where that is a name.
+    /// Where this node listens; `None`: its address in `peers`, or all interfaces where that is a name. A name
+    /// of loopback, such as `localhost`, means loopback unless `insecure` is set.
     pub listen: Option<SocketAddr>,
     /// Written into the configuration: allows listening beyond loopback.
     pub insecure: bool,
@@ -103,10 +104,22 @@ impl FormatSpec {
         if let Ok(address) = own.parse() {
             return Ok(address);
         }
-        // A name: the interfaces it means are not ours to guess, nor whether by IPv6 or IPv4.
-        let port = own.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-        port.map(|port| SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)))
-            .ok_or_else(|| FormatError::Spec(format!("the address \"{own}\" has no port")))
+        let (host, port) = own
+            .rsplit_once(':')
+            .and_then(|(host, port)| Some((host, port.parse().ok()?)))
+            .ok_or_else(|| FormatError::Spec(format!("the address \"{own}\" has no port")))?;
+        // Which interfaces another name means is not ours to guess, nor whether by IPv6 or IPv4.
+        let ip = loopback(host).filter(|_| !self.insecure).unwrap_or(Ipv6Addr::UNSPECIFIED.into());
+        Ok(SocketAddr::new(ip, port))
+    }
+}
+
+/// The address of a name that means loopback on every host that knows it.
+fn loopback(host: &str) -> Option<IpAddr> {
+    match host.to_ascii_lowercase().trim_end_matches('.') {
+        "localhost" | "localhost.localdomain" | "localhost4" => Some(Ipv4Addr::LOCALHOST.into()),
+        "ip6-localhost" | "ip6-loopback" | "localhost6" => Some(Ipv6Addr::LOCALHOST.into()),
+        name => name.ends_with(".localhost").then_some(Ipv4Addr::LOCALHOST.into()),
     }
 }
 
@@ -410,6 +423,20 @@ mod tests {
             assert!(matches!(format(dir.path(), &spec).unwrap_err(), FormatError::Spec(_)));
         }
         assert!(directory::entries(dir.path()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_member_with_a_name_of_loopback_listens_on_loopback() {
+        for (name, ip) in [
+            ("LocalHost.", "127.0.0.1"),
+            ("n2.localhost", "127.0.0.1"),
+            ("ip6-localhost", "::1"),
+            ("localhost.example", "::"),
+        ] {
+            let mut named = spec();
+            named.peers.insert(NodeId(2), format!("{name}:7402"));
+            assert_eq!(named.listen().unwrap(), SocketAddr::new(ip.parse().unwrap(), 7402), "{name}");
+        }
     }
 
     #[test]

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::Path;
 
+use palisade::config::Config;
 use palisade::format::FormatSpec;
 use palisade::server::ServeOptions;
 use palisade_types::{Name, NodeId};
@@ -44,8 +46,16 @@ pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
     Ok(spec)
 }
 
+/// Warns if the configuration of a new directory has to be edited before the node can start.
+pub(crate) fn warn_unless_servable(dir: &Path) {
+    if let Err(error) = Config::read(dir) {
+        remark(&format!("warning: `palisade serve` will refuse this node: {error}"));
+    }
+}
+
 /// Says whose a directory is that was made.
 pub(crate) fn said(out: &mut Output, args: &FormatArgs, identity: &Identity) -> Result<(), Failure> {
+    warn_unless_servable(&args.dir);
     out.line(
         || {
             json!({

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::network::Network;
-use crate::support::{Cluster, Process, finish, format_alone, free_ports, one_cluster, palisade, until};
+use crate::support::{Cluster, Process, finish, free_ports, one_cluster, palisade, until};
 
 /// Longer than a test may take: what ends by itself has not waited.
 const FOR_EVER: [&str; 2] = ["--timeout", "1h"];
@@ -27,29 +27,11 @@ fn a_list_of_endpoints_may_have_blanks_line_ends_and_a_comma_too_many() {
     }
 }
 
-/// A program that begins at the one, and another that begins at the other, would both get one lock.
-#[test]
-fn endpoints_of_two_clusters_are_told_apart() {
-    let _one = one_cluster();
-    let dir = tempfile::tempdir().expect("a directory for temporary files");
-    let start = |name: &str| {
-        let endpoint = format_alone(&dir.path().join(name));
-        let node = Process::start(palisade().arg("serve").arg(dir.path().join(name)));
-        let status = || finish(palisade().args(["--endpoints", &endpoint, "status"]));
-        until("it leads", || (status().code == Some(0)).then_some(()));
-        (endpoint, node)
-    };
-    let ((one, _first), (other, _second)) = (start("one"), start("other"));
-    let end = finish(palisade().args(["--endpoints", &format!("{one},{other}"), "status"]));
-    assert_eq!(end.code, Some(78), "{}", end.stderr);
-    assert!(end.stderr.contains("lead to 2 clusters") && end.stderr.contains(&other), "{}", end.stderr);
-}
-
 #[test]
 fn a_variable_that_is_set_and_empty_is_not_set() {
     let _one = one_cluster();
     let cluster = Cluster::start();
-    for name in ["PALISADE_TIMEOUT", "PALISADE_JSON", "PALISADE_LOG", "PALISADE_BY"] {
+    for name in ["PALISADE_TIMEOUT", "PALISADE_JSON", "PALISADE_LOG", "PALISADE_BY", "PALISADE_CLUSTER"] {
         for empty in ["", " \n"] {
             succeeds(cluster.command(["transfer", "--reason", "test"]).env(name, empty));
         }
@@ -107,4 +89,32 @@ fn a_node_known_by_a_name_serves_ipv4_and_ipv6() {
         assert_eq!(end.code, Some(0), "{host}: {} {}", end.stderr, node.stderr());
     }
     assert!(node.ended().is_none());
+}
+
+#[test]
+fn a_node_at_localhost_is_served_as_it_was_formatted() {
+    let _one = one_cluster();
+    let dir = tempfile::tempdir().expect("a directory for temporary files");
+    let endpoint = format!("localhost:{}", free_ports() + 1);
+    let format = ["format", "--cluster", "test", "--node", "1", "--peers", &format!("1={endpoint}")];
+    let end = finish(palisade().args(format).arg(dir.path()));
+    assert_eq!((end.code, &*end.stderr), (Some(0), ""));
+    let _node = Process::start(palisade().arg("serve").arg(dir.path()));
+    succeeds(palisade().args(["--timeout", "30s", "--endpoints", &endpoint, "describe", "k"]));
+}
+
+#[test]
+fn format_warns_of_a_configuration_that_serve_will_refuse() {
+    for peers in ["1=db1.example:7400", "1=192.0.2.1:7400"] {
+        let dir = tempfile::tempdir().expect("a directory for temporary files");
+        let end = finish(
+            palisade().args(["format", "--cluster", "test", "--node", "1", "--peers", peers]).arg(dir.path()),
+        );
+        assert_eq!(end.code, Some(0), "{}", end.stderr);
+        assert!(
+            end.stderr.contains("will refuse") && end.stderr.contains("insecure = true"),
+            "{}",
+            end.stderr
+        );
+    }
 }

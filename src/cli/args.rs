@@ -46,6 +46,9 @@ pub(crate) struct Global {
     /// How long to wait for a usable cluster before giving up with status 69.
     #[arg(long, global = true, env = "PALISADE_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = duration)]
     pub(crate) timeout: Duration,
+    /// Whether `timeout` comes from the flag or the variable.
+    #[arg(skip)]
+    pub(crate) timeout_given: bool,
     /// What to log on stderr: error, warn, info, debug, or a filter such as palisade_client=debug
     /// [default: error; for `serve` what its configuration says].
     #[arg(long, global = true, env = "PALISADE_LOG", value_name = "FILTER")]
@@ -459,6 +462,8 @@ pub(crate) fn read() -> Result<Cli, clap::Error> {
     let mut cli = Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut Cli::command()))?;
     let endpoints = cli.global.endpoints.iter().flat_map(|text| address::split(text));
     cli.global.endpoints = endpoints.map(str::to_owned).collect();
+    cli.global.timeout_given =
+        matches.value_source("timeout") != Some(clap::parser::ValueSource::DefaultValue);
     Ok(cli)
 }
 

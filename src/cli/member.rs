@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use palisade::clock;
 use palisade::join::{Newcomer, join};
 use palisade_client::{CallError, Client, ClusterReport, LogIndex, MemberRow, NodeId, Refusal, Suffrage};
 use palisade_types::address;
+use palisade_types::time::Span;
 use palisade_wal::IDENTITY_FILE;
 use serde_json::json;
 
@@ -15,6 +17,7 @@ use super::args::{Global, Why};
 use super::connect;
 use super::dev_dir::format_failure;
 use super::exit::{self, Failure};
+use super::node::warn_unless_servable;
 use super::operator::operator_of;
 use super::output::{Output, remark};
 
@@ -22,6 +25,8 @@ use super::output::{Output, remark};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// … and after how many looks it is said again.
 const SAY_EVERY: u32 = 10;
+/// How long a request may take that is sent as the time runs out.
+const LAST_CALL: Duration = Duration::from_secs(2);
 
 #[derive(Args, Debug)]
 pub(crate) struct MemberArgs {
@@ -243,6 +248,7 @@ async fn add(global: &Global, client: &Client, args: &MemberAddArgs) -> Result<u
     let operator = operator_of(client, &args.why.by)?;
     let done = operator.add_member(newcomer.node, identity.incarnation, address, &args.why.reason).await;
     let action = done.map_err(|e| connect::failure(&e))?;
+    warn_unless_servable(&args.dir);
     let (dir, mut out) = (args.dir.display(), Output::new(global.json));
     out.line(
         || json!({ "action": action.0, "node": node, "dir": dir.to_string(), "incarnation": identity.incarnation.to_string() }),
@@ -257,7 +263,7 @@ async fn add(global: &Global, client: &Client, args: &MemberAddArgs) -> Result<u
 }
 
 /// Changes who votes. Waits for whoever is to vote until it has nearly all of the log; until then nothing is on
-/// record.
+/// record. Only a `--timeout` that was given limits that wait: a large state takes longer than the default.
 async fn change(
     global: &Global,
     client: &Client,
@@ -267,16 +273,29 @@ async fn change(
     what: &str,
 ) -> Result<u8, Failure> {
     let operator = operator_of(client, &why.by)?;
+    let began = clock::now();
+    let left = || match global.timeout_given {
+        true => global.timeout.saturating_sub(clock::now().since(began)),
+        false => Duration::MAX,
+    };
     let mut looks = 0;
     let action: LogIndex = loop {
-        match operator.change_voters(come.map(NodeId), go.map(NodeId), &why.reason).await {
+        let asked = operator.change_voters(come.map(NodeId), go.map(NodeId), &why.reason);
+        let answer = tokio::time::timeout(left().max(LAST_CALL), asked).await;
+        match answer.map_err(|_| connect::outage(global.timeout))? {
             Ok(action) => break action,
             Err(CallError::Refused(refusal @ Refusal::NotCaughtUp { .. })) => {
+                if left().is_zero() {
+                    let waited = Span::from(global.timeout);
+                    let message =
+                        format!("{refusal}; gave up after {waited} (--timeout), and nothing has changed");
+                    return Err(Failure::new(exit::REFUSED, message));
+                }
                 if looks % SAY_EVERY == 0 {
                     remark(&format!("{refusal}; waiting (Ctrl-C gives up, and nothing has changed)"));
                 }
                 looks += 1;
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(LOOK_EVERY.min(left())).await;
             }
             Err(error) => return Err(connect::failure(&error)),
         }
@@ -284,18 +303,17 @@ async fn change(
     let mut out = Output::new(global.json);
     // The client has followed the change; one that starts later knows only what it is told. Without an answer that
     // is left out: what was asked for is done.
-    let endpoints: Vec<String> = client.members().await.map_or_else(
-        |_| Vec::new(),
-        |report| report.value.members.iter().map(|row| row.member.address.to_string()).collect(),
-    );
+    let endpoints: Vec<String> = match tokio::time::timeout(left().max(LAST_CALL), client.members()).await {
+        Ok(Ok(report)) => report.value.members.iter().map(|row| row.member.address.to_string()).collect(),
+        _ => Vec::new(),
+    };
+    let later = match endpoints.is_empty() {
+        true => String::new(),
+        false => format!("\nclients that start from now on: PALISADE_ENDPOINTS={}", endpoints.join(",")),
+    };
     out.line(
         || json!({ "action": action.0, "come": come, "go": go, "endpoints": endpoints }),
-        || {
-            format!(
-                "{what} (action {action})\nclients that start from now on: PALISADE_ENDPOINTS={}",
-                endpoints.join(",")
-            )
-        },
+        || format!("{what} (action {action}){later}"),
     )?;
     out.flush()?;
     Ok(0)

@@ -1,4 +1,4 @@
-//! Members that come and go while clients work (DESIGN section 8).
+//! Members that come and go while clients work (docs/operations.md).
 
 use palisade_client::{Client, ClientConfig};
 use palisade_types::Rng;
@@ -173,4 +173,21 @@ fn who_was_away_while_all_others_were_replaced_comes_back() {
     // All it remembers are two nodes that are gone; the two there are it has never heard of.
     cluster.start_node(3);
     until("it has caught up", || lists(&cluster, "node 5 "));
+}
+
+#[test]
+fn the_wait_for_a_learner_ends_with_the_timeout_and_changes_nothing() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let (address, dir) = (format!("4={}", cluster.endpoint(4)), cluster.node_dir(4));
+    member(&cluster, &[1, 2, 3], &["add", &address, dir.to_str().expect("a path")]);
+    for command in [
+        &mut cluster.command(["member", "replace", "1", "4", "--timeout", "2s"]),
+        cluster.command(["member", "promote", "4"]).env("PALISADE_TIMEOUT", "2s"),
+    ] {
+        let end = finish(command);
+        assert!(end.code == Some(1) && end.stderr.contains("gave up after 2.0 s"), "{}", end.stderr);
+    }
+    let listed = member(&cluster, &[1, 2, 3], &["list"]);
+    assert_eq!((listed.matches(" voter ").count(), listed.matches(" learner ").count()), (3, 1), "{listed}");
 }

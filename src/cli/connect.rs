@@ -13,7 +13,7 @@ use super::exit::{self, Failure};
 use super::terminal;
 
 /// Holds the id of the only cluster that may be used. A command under a lock inherits it like any other variable.
-pub(super) const CLUSTER: &str = "PALISADE_CLUSTER";
+pub(super) const CLUSTER: &str = "PALISADE_CLUSTER_ID";
 
 /// How often it is said that we still wait.
 const STILL_WAITING: Duration = Duration::from_secs(10);

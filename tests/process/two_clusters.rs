@@ -32,7 +32,7 @@ impl Alone {
 fn through(clusters: &[&Alone], id: &str) -> Command {
     let endpoints: Vec<&str> = clusters.iter().map(|cluster| &*cluster.endpoint).collect();
     let mut command = palisade();
-    command.env("PALISADE_ENDPOINTS", endpoints.join(",")).env("PALISADE_CLUSTER", id);
+    command.env("PALISADE_ENDPOINTS", endpoints.join(",")).env("PALISADE_CLUSTER_ID", id);
     command
 }
 
@@ -80,7 +80,11 @@ fn another_cluster_never_stands_in_for_the_one_that_is_named() {
         let end = finish(through(&[&ours, &other], &ours.id).args(["--timeout", "1s"]).args(verb));
         assert!(end.code == Some(code) && end.stderr.contains(&stranger), "{verb:?}: {}", end.stderr);
         let end = finish(through(&[&other], "test").args(verb));
-        assert!(end.code == Some(64) && end.stderr.contains("PALISADE_CLUSTER"), "{verb:?}: {}", end.stderr);
+        assert!(
+            end.code == Some(64) && end.stderr.contains("PALISADE_CLUSTER_ID"),
+            "{verb:?}: {}",
+            end.stderr
+        );
     }
 }
 

@@ -330,7 +330,7 @@ impl World {
             _ => None,
         });
         if !self.forgotten {
-            self.look(node, applied, installed.collect())?;
+            self.look(node, applied, installed.collect(), out.stop.is_some())?;
         }
         self.perform(node, out)?;
         self.count_turn(node)
@@ -352,7 +352,7 @@ impl World {
     }
 
     /// Looks at a node after a turn: its log, its status, what it applied, its state.
-    fn look(&mut self, node: usize, before: LogIndex, installed: Vec<SnapshotId>) -> Checked {
+    fn look(&mut self, node: usize, before: LogIndex, installed: Vec<SnapshotId>, stops: bool) -> Checked {
         self.look_at_snapshot(node)?;
         let Node { shard: Some(shard), ears, .. } = &mut self.nodes[node] else { return Ok(()) };
         let (shard, raft) = (&*shard, shard.raft());
@@ -397,7 +397,7 @@ impl World {
             let blocks: Vec<Block> =
                 raft.blocks_after(before).take_while(|b| b.last() <= applied).cloned().collect();
             self.raft.on_applied(node, &blocks)?;
-            self.look_at_state(node, has_moved)?;
+            self.look_at_state(node, has_moved, stops)?;
             self.witness.replay(self.now, self.raft.committed_blocks(), &mut self.sessions)?;
             if !self.watchers.is_empty() {
                 self.watched.replay(self.raft.committed_blocks())?;
@@ -408,7 +408,7 @@ impl World {
 
     /// Compares a node's state with that of the others, and asserts its invariants. Both walk the whole state, so
     /// most turns that applied nothing are passed over. What such a turn has spoilt shows at the next look.
-    fn look_at_state(&mut self, node: usize, has_moved: bool) -> Checked {
+    fn look_at_state(&mut self, node: usize, has_moved: bool, stops: bool) -> Checked {
         let is_harmed = self.is_harmed(node);
         let Node { shard: Some(shard), idle_turns, looks, .. } = &mut self.nodes[node] else { return Ok(()) };
         *idle_turns = if has_moved { 0 } else { *idle_turns + 1 };
@@ -419,7 +419,8 @@ impl World {
             self.raft.on_state(node, shard.applied(), shard.machine().digest())?;
         }
         *looks += 1;
-        if looks.is_multiple_of(CHECK_EVERY) {
+        // A shard that stops leaves its turn unfinished: Raft may have stepped down, for one, and the shard not yet.
+        if looks.is_multiple_of(CHECK_EVERY) && !stops {
             shard.check();
         }
         Ok(())

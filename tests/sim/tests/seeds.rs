@@ -20,11 +20,13 @@ const EACH_ANSWER: u64 = 100;
 const LINES: usize = 60;
 
 /// Seeds that failed once, kept for good.
-const KEPT: [Job; 2] = [
+const KEPT: [Job; 3] = [
     // S1 blamed a client that was told of its grant only after an operator had evicted it.
     Job::new(Profile::Pauses, 77),
     // Readers asked for more than nodes with little room could answer, and were not done in time.
     Job::new(Profile::Leases, 85),
+    // Invariants were asserted of a leader whose disk had failed in the turn that deposed it.
+    Job::new(Profile::Pauses, 50),
 ];
 
 fn reports(ended: Vec<Ended>) -> Vec<Report> {

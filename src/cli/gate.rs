@@ -17,7 +17,9 @@ use super::signals::Ends;
 
 #[derive(Args, Debug)]
 pub(crate) struct GateArgs {
-    /// The resource, as http://HOST:PORT or with a path. Nobody else may be able to write to it.
+    /// The service, as http://HOST:PORT with an optional path.
+    ///
+    /// Only the gate may be able to write to it.
     #[arg(long, value_name = "URL", env = "PALISADE_GATE_UPSTREAM", required_unless_present = "lower_floor")]
     upstream: Option<Upstream>,
     /// Where to listen.
@@ -26,51 +28,61 @@ pub(crate) struct GateArgs {
     /// Where to serve /metrics and /healthz [default: the port plus 100, on loopback].
     #[arg(long, value_name = "IP:PORT", env = "PALISADE_GATE_ADMIN")]
     admin: Option<SocketAddr>,
-    /// The directory of its ledger. Losing it lets replaced holders in.
+    /// The directory of the gate's ledger. If it is lost, old holders can write again.
     #[arg(long, value_name = "DIR", env = "PALISADE_GATE_DIR")]
     dir: PathBuf,
-    /// This path and all below it are protected by this key, the longest that fits, and no others can be written.
-    /// Escapes (%20) make no difference. Repeat it for more. Without it each request may show a fence of whatever key.
+    /// Protect this path and all below it with this key. Can be repeated.
+    ///
+    /// Other paths become read-only. The longest matching path counts, and escapes (%20) make no difference.
+    /// Without this option a request may carry a fence of any key.
     #[arg(long, value_name = "/PATH=KEY")]
     protect: Vec<Route>,
-    /// Take only fences that the cluster has signed: a public key in PEM, the one that belongs to fence_signing_key.
-    /// Repeat it while the key is replaced, so that both are accepted.
+    /// Accept only signed fences, verified with this public key in PEM.
+    ///
+    /// It is the public half of `fence_signing_key`. Repeat the option to accept two keys while you replace
+    /// one.
     #[arg(long, value_name = "FILE", requires = "cluster")]
     require_signed: Vec<PathBuf>,
-    /// The cluster whose signatures are taken, as `palisade status` shows it, or the part behind the dash.
+    /// The cluster whose signatures are accepted.
+    ///
+    /// Give its identity as `palisade status` shows it, or the part after the dash.
     #[arg(long, value_name = "IDENTITY", env = "PALISADE_GATE_CLUSTER", requires = "require_signed")]
     cluster: Option<ClusterIdentity>,
-    /// Want a fence also for GET, HEAD and OPTIONS.
+    /// Require a fence for GET, HEAD and OPTIONS too.
     #[arg(long)]
     fence_reads: bool,
-    /// For how long nothing may pass: between two pieces of a request or of its answer, or between the two. Beyond it
-    /// the outcome is unknown.
+    /// Longest pause within or between a request and its answer.
+    ///
+    /// After a longer pause the outcome is unknown.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     answer_within: Duration,
-    /// How long the resource may still act on a request whose outcome is unknown: no whole answer, or one as proxies
-    /// give it (503 and its like). For so long no higher epoch passes.
+    /// After a write with unknown outcome, block newer epochs for this long.
+    ///
+    /// Give the longest time that the service may still act on a request. The outcome is unknown after an
+    /// incomplete answer, or a proxy's error such as 503.
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration)]
     upstream_max: Duration,
     /// How many requests of one key may wait for their turn.
     #[arg(long, value_name = "N", default_value_t = 100)]
     queue: usize,
-    /// For how long they wait.
+    /// How long a request may wait for its turn.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     queue_within: Duration,
     /// The longest body of a request, in bytes.
     #[arg(long, value_name = "BYTES", default_value_t = 64 << 20)]
     body_max: usize,
-    /// The most requests under way at once.
+    /// The most requests in progress at once.
     #[arg(long, value_name = "N", default_value_t = 1024)]
     requests_max: usize,
-    /// Do not serve: lower the floor of this key in the ledger, which an invented epoch has raised. For people, while
-    /// nobody writes and the gate does not run.
+    /// Do not serve: lower this key's floor after an invented epoch has raised it.
+    ///
+    /// Stop the gate and all writers first.
     #[arg(long, value_name = "KEY", requires = "to")]
     lower_floor: Option<String>,
-    /// What to lower it to: the last epoch that was granted, as `palisade describe KEY` shows it.
+    /// The new floor: the last granted epoch, as `palisade describe KEY` shows it.
     #[arg(long, value_name = "EPOCH", requires = "lower_floor")]
     to: Option<u64>,
-    /// Allow listening beyond loopback: there are no credentials yet.
+    /// Allow listening beyond loopback, although there is no authentication.
     #[arg(long)]
     insecure: bool,
 }

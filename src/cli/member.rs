@@ -36,13 +36,17 @@ pub(crate) struct MemberArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MemberVerb {
-    /// List the members, whether they vote, and how far behind they are.
+    /// List the nodes, whether they vote, and how far behind they are.
     List,
-    /// On the new member's host: make its directory, and add it as a learner, which is sent everything and does not
-    /// vote. Can be repeated.
+    /// Add a node. Run this on its host.
+    ///
+    /// It creates the node's directory. The node joins as a learner, which receives the log and does not
+    /// vote. The command can be repeated.
     Add(MemberAddArgs),
-    /// Say where a member is reached from now on, when its host has got another address. Nodes find each other at the
-    /// addresses in their palisade.toml too; clients, and who comes later, know only what is said here.
+    /// Record the new address of a node.
+    ///
+    /// Clients and nodes that join later know only this address. Nodes also try the addresses in their
+    /// palisade.toml.
     Move {
         /// The member, and where the others and clients reach it.
         #[arg(value_name = "ID=HOST:PORT")]
@@ -50,7 +54,7 @@ pub(crate) enum MemberVerb {
         #[command(flatten)]
         why: Why,
     },
-    /// Let a learner vote, as soon as it has caught up.
+    /// Make a learner a voter once it has caught up.
     Promote {
         /// The learner.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
@@ -58,7 +62,7 @@ pub(crate) enum MemberVerb {
         #[command(flatten)]
         why: Why,
     },
-    /// Let a member go, for ever: its number is never given again.
+    /// Remove a node permanently. Its number cannot be reused.
     Remove {
         /// The member.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
@@ -66,7 +70,9 @@ pub(crate) enum MemberVerb {
         #[command(flatten)]
         why: Why,
     },
-    /// Let a learner take the place of a voter, as soon as it has caught up. The old one goes for ever.
+    /// Replace a voter with a learner once that has caught up.
+    ///
+    /// The old node is removed permanently.
     Replace {
         /// The voter that goes.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
@@ -81,15 +87,15 @@ pub(crate) enum MemberVerb {
 
 #[derive(Args, Debug)]
 pub(crate) struct MemberAddArgs {
-    /// Its number, above all that members ever had, and where the others reach it: ID=HOST:PORT.
+    /// The node's number and address. The number must be above all earlier ones.
     #[arg(value_name = "ID=HOST:PORT")]
     pub(crate) node: String,
-    /// Its directory: missing or empty, or one that this command was interrupted with.
+    /// The data directory: missing, empty, or left by an interrupted `member add`.
     pub(crate) dir: PathBuf,
-    /// Where it listens [default: its address].
+    /// Where the node listens [default: its address].
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: Option<std::net::SocketAddr>,
-    /// Allow listening beyond loopback: there are no credentials yet.
+    /// Allow listening beyond loopback, although there is no authentication.
     #[arg(long)]
     pub(crate) insecure: bool,
     #[command(flatten)]

@@ -91,8 +91,30 @@ fn the_readme_and_the_pages_are_short_and_so_are_their_lines() {
 
 #[test]
 fn no_page_cites_a_design_that_is_not_in_the_repository() {
-    let citing: Vec<_> = all_pages().into_iter().filter(|page| read(page).contains("DESIGN")).collect();
+    let citing: Vec<_> =
+        all_pages().into_iter().filter(|page| read(page).contains(concat!("DES", "IGN"))).collect();
     assert!(citing.is_empty(), "{citing:#?}");
+}
+
+#[test]
+fn every_source_file_that_a_page_names_is_there_with_the_item_named_after_it() {
+    let mut wrong = Vec::new();
+    let mut pages = manual();
+    pages.push(root().join("ARCHITECTURE.md"));
+    let is_path = |word: &str| {
+        word.ends_with(".rs") && word.split('/').next().is_some_and(|top| root().join(top).is_dir())
+    };
+    for page in pages {
+        let text = read(&page);
+        let parts: Vec<&str> = text.split('`').collect();
+        for words in parts.windows(3).filter(|words| is_path(words[0])) {
+            let item = if words[1].trim().is_empty() { words[2].rsplit("::").next().unwrap() } else { "" };
+            if !fs::read_to_string(root().join(words[0])).is_ok_and(|source| source.contains(item)) {
+                wrong.push(format!("{}: {} {item}", page.display(), words[0]));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[test]

@@ -155,16 +155,17 @@ impl Members {
         if hello.cluster != self.identity.cluster || stranger {
             return None;
         }
-        if hello.expects.is_some_and(|e| e != self.identity.incarnation) && !hello.known.is_empty() {
+        // `expects` alone proves nothing: the peer may have dialled another node at this one's address.
+        let own = &self.boot.value().starts;
+        let known = hello.known.iter().find(|k| k.node == self.identity.node)?;
+        let why = starts::judge(Some(known.start), &[], own).err().filter(Astray::is_final)?;
+        if hello.expects.is_some_and(|e| e != self.identity.incarnation) {
             let text = "this directory was formatted anew: start the node with the one it had, or replace it under a new number";
             return Some(format!(
                 "node {} knows another incarnation of node {}; {text}",
                 hello.node, self.identity.node
             ));
         }
-        let own = &self.boot.value().starts;
-        let known = hello.known.iter().find(|k| k.node == self.identity.node)?;
-        let why = starts::judge(Some(known.start), &[], own).err().filter(Astray::is_final)?;
         Some(format!("node {} says that node {} {why}", hello.node, self.identity.node))
     }
 
@@ -267,7 +268,8 @@ impl Members {
         }
         if let Some(expected) = hello.expects.filter(|e| *e != own.incarnation) {
             let text = format!(
-                "node {} knows node {} as incarnation {expected}, and this is {}: the directory was formatted anew",
+                "node {} expects incarnation {expected} here, and this is node {} with {}: check the addresses in `peers` \
+                 and `palisade member list`; if they are right, the directory was formatted anew",
                 hello.node, own.node, own.incarnation
             );
             return Err((RefusedReason::Stranger, text));

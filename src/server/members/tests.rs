@@ -245,3 +245,14 @@ fn a_copy_of_the_last_start_is_refused_where_more_was_heard_of_it_and_a_node_tha
     let higher = Holding { term: Term(9), last: LogIndex(500) };
     assert_eq!(all[0].meet(&again.hello(NodeId(1)), false, higher).unwrap(), Met::In { out: vec![] });
 }
+
+#[test]
+fn a_hello_that_was_meant_for_another_node_is_refused_and_stops_nobody() {
+    let mut nodes = formed();
+    let for_the_second = nodes[2].hello(NodeId(2));
+    assert_eq!(nodes[0].is_outdated(&for_the_second), None);
+    assert_eq!(nodes[0].met(&for_the_second), Err(RefusedReason::Stranger));
+
+    let formatted_anew = start(identity(2, 99), BootRecord::default(), 999);
+    assert!(formatted_anew.is_outdated(&for_the_second).is_some_and(|why| why.contains("formatted anew")));
+}

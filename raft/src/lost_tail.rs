@@ -43,7 +43,7 @@ type Position = (Term, LogIndex);
 /// The open question to the witnesses: does a log go beyond this position?
 #[derive(Debug)]
 pub(crate) struct TailQuery {
-    /// The end of the log that this node started with.
+    /// The end of this node's log when all of it was last seen on the disk.
     kept: Position,
     beyond: Position,
     /// Witnesses echo it, so that a late answer to another query does not count.
@@ -79,6 +79,12 @@ impl Raft {
             return;
         }
         let Some(Repair { query, .. }) = &mut self.repair else { return };
+        // A leader may have lengthened the log, and died before it ended the repair.
+        let last = self.log.last();
+        if self.ledger.log_durable() == last.index && query.kept != (last.term, last.index) {
+            query.kept = (last.term, last.index);
+            query.ask(query.kept, self.now);
+        }
         query.ask_at = self.now + self.config.heartbeat * ASK_BEATS;
         let (term, index) = query.beyond;
         let doubt = Doubt { start: query.tag, term, index: index.next() };
@@ -102,12 +108,13 @@ impl Raft {
         }
     }
 
-    /// The nodes to ask about a lost tail: the other voters. A sole voter asks the learners, because the tail
-    /// may have held the record that made one of them a voter.
+    /// The nodes to ask: the other voters. The tail may have held the record that made a learner a voter. So the
+    /// learners are asked too if there is no other voter, or if a part of the tail may have been committed.
     fn witnesses(&self) -> Vec<NodeId> {
         let own = self.config.id;
         let voters: Vec<NodeId> = self.membership.voters().into_iter().filter(|node| *node != own).collect();
-        if voters.is_empty() { self.others().collect() } else { voters }
+        let narrows = self.repair.as_ref().is_some_and(|r| r.query.beyond != r.query.kept);
+        if voters.is_empty() || narrows { self.others().collect() } else { voters }
     }
 
     /// Answers a lost-tail query. A node that may have lost anything cannot know what it held, and stays silent.
@@ -116,7 +123,10 @@ impl Raft {
             return;
         }
         let own = self.log.last();
-        let holds = (own.term, own.index) >= (m.term, m.index);
+        // What only a learner holds was committed by no quorum, unless a single voter is one.
+        let id = self.config.id;
+        let only_learns = self.is_member(id) && !self.is_voter(id) && self.membership.voters().len() > 1;
+        let holds = !only_learns && (own.term, own.index) >= (m.term, m.index);
         self.outbox.send_when_term_durable(
             &self.ledger,
             from,

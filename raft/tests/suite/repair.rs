@@ -2,9 +2,9 @@
 //! them whole, and tails in doubt that nobody holds are forgotten.
 
 use palisade_raft::{Config, InDoubt, Message, ProgressState, Role};
-use palisade_types::{LogIndex, Mutant, Mutants, NodeId, Term};
+use palisade_types::{LogIndex, Mutant, Mutants, NodeId, Term, Time};
 
-use crate::cluster::{Cluster, log_of_terms};
+use crate::cluster::{Cluster, Packet, log_of_terms};
 use crate::members::{add_learner, vote};
 
 const ALL: InDoubt = InDoubt::Everything;
@@ -95,7 +95,7 @@ fn beat_while_the_disk_of_2_is_busy(cluster: &mut Cluster) {
             cluster.deliver(packet);
         }
     }
-    cluster.now = palisade_types::Time(cluster.now.0 + 110_000_000);
+    cluster.now = Time(cluster.now.0 + 110_000_000);
     cluster.tick(1);
 }
 
@@ -137,7 +137,7 @@ fn what_was_said_to_an_earlier_start_ends_no_repair() {
                 _ => {}
             }
         }
-        cluster.now = palisade_types::Time(cluster.now.0 + 50_000_000);
+        cluster.now = Time(cluster.now.0 + 50_000_000);
         cluster.tick(1);
     }
     assert!(!words.is_empty());
@@ -216,7 +216,7 @@ fn mutants_of_repair_are_found() {
         cluster.settle(&[1, 2]);
         cluster.damage(2, 0, ALL);
         // One heartbeat, and the leader is gone.
-        cluster.now = palisade_types::Time(cluster.now.0 + 110_000_000);
+        cluster.now = Time(cluster.now.0 + 110_000_000);
         cluster.tick(1);
         cluster.ready(1);
         for packet in cluster.take_packets(Some(1), Some(2)) {
@@ -286,7 +286,7 @@ fn a_replica_that_starts_again_in_the_midst_of_its_repair_is_made_whole() {
     cluster.damage(2, 0, ALL);
     // The leader brings it up to date, and its word that this is so gets lost.
     for _ in 0..10 {
-        cluster.now = palisade_types::Time(cluster.now.0 + 50_000_000);
+        cluster.now = Time(cluster.now.0 + 50_000_000);
         cluster.tick(1);
         [1, 2].into_iter().for_each(|id| cluster.settle_follower(id));
         for packet in cluster.take_packets(None, None) {
@@ -341,20 +341,70 @@ fn a_late_answer_about_a_longer_log_does_not_end_the_doubt() {
     [2, 3].into_iter().for_each(|id| cluster.damage(id, 2, tail(1, 4)));
     let mut answers = Vec::new();
     while cluster.status(2).in_doubt != Some(tail(1, 3)) {
-        assert!(cluster.now < palisade_types::Time::from_millis(20_000), "the doubt never narrows");
-        cluster.now = palisade_types::Time(cluster.now.0 + 10_000_000);
-        for id in [1, 2, 3] {
-            cluster.tick(id);
-            cluster.settle_follower(id);
-        }
-        for packet in cluster.take_packets(None, None) {
+        step(&mut cluster, &[1, 2, 3], |packet| {
             if matches!(packet.message, Message::DoubtReply(reply) if !reply.holds) {
                 answers.push(packet.clone());
             }
-            cluster.deliver(packet);
-        }
+            true
+        });
     }
     answers.into_iter().for_each(|again| cluster.deliver(again));
     cluster.settle_follower(2);
     assert_eq!(cluster.status(2).in_doubt, Some(tail(1, 3)));
+}
+
+/// Lets 10 ms pass and delivers the packets that `passes` lets through. Only the disks of `syncing` work.
+fn step(cluster: &mut Cluster, syncing: &[u32], mut passes: impl FnMut(&Packet) -> bool) {
+    assert!(cluster.now < Time::from_millis(20_000), "the scenario makes no progress");
+    cluster.now = Time(cluster.now.0 + 10_000_000);
+    for id in cluster.ids() {
+        cluster.tick(id);
+        cluster.ready(id);
+    }
+    syncing.iter().for_each(|id| cluster.settle_follower(*id));
+    for packet in cluster.take_packets(None, None).into_iter().filter(|packet| passes(packet)) {
+        cluster.deliver(packet);
+    }
+}
+
+#[test]
+fn nodes_in_doubt_that_outgrew_a_leader_which_died_heal_by_themselves() {
+    let logs: [&[u64]; 3] = [&[1, 1, 1], &[1, 1], &[1, 1]];
+    let mut cluster = Cluster::with_logs(&logs, 1, |_| ());
+    [2, 3].into_iter().for_each(|id| cluster.damage(id, 2, tail(1, 4)));
+    while cluster.leaders().is_empty() {
+        step(&mut cluster, &[1, 2, 3], |_| true);
+    }
+    while [2, 3].iter().any(|id| cluster.status(*id).durable < LogIndex(4)) {
+        step(&mut cluster, &[2, 3], |packet| {
+            !matches!(packet.message, Message::Mended(_) | Message::Doubt(_))
+        });
+    }
+    cluster.restart(1);
+    assert_eq!(cluster.status(1).last, LogIndex(3));
+    cluster.run(&[1, 2, 3], 15_000);
+    assert_eq!(cluster.leaders().len(), 1);
+}
+
+#[test]
+fn a_learner_that_the_lost_tail_had_made_a_voter_is_waited_for() {
+    let mut cluster = three(|_| ());
+    cluster.join(4);
+    add_learner(&mut cluster, 1, 4);
+    cluster.run(&[1, 2, 3, 4], 300);
+    let kept = cluster.status(2).last;
+    vote(&mut cluster, 1, Some(4), Some(1)).expect("it leads");
+    cluster.run(&[1, 2, 3, 4], 5_000);
+    cluster.run(&[2, 4], 10_000);
+    let leader = cluster.leaders().into_iter().find(|id| *id != 3).expect("two of three elect one");
+    let block = cluster.propose(leader, "acknowledged").expect("it leads");
+    cluster.settle(&[2, 4]);
+    assert_eq!(cluster.status(leader).commit, block.last());
+    let lost = tail(block.term().0, block.last().0);
+    cluster.damage(2, kept.0, lost);
+    cluster.restart(3);
+    cluster.run(&[1, 2, 3], 15_000);
+    assert_eq!(cluster.status(2).in_doubt, Some(lost));
+    cluster.run(&[1, 2, 3, 4], 15_000);
+    assert!(cluster.status(2).in_doubt.is_none() && cluster.node(2).memory().contains(&block));
 }

@@ -201,7 +201,8 @@ pub(crate) fn read() -> Result<Cli, clap::Error> {
 
 /// A variable of the environment. One that is empty is as good as not set.
 pub(crate) fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
+    // Bytes that are not UTF-8 make a wrong value, which is refused, and not a missing one.
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(|value| value.to_string_lossy().into_owned())
 }
 
 /// The tree without the variables that are set and empty.

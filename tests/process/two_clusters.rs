@@ -1,5 +1,7 @@
 //! Endpoints that lead to two clusters. Two clients that begin at different ones would both get the same lock.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
 use crate::support::{Process, finish, format_alone, one_cluster, palisade, until};
@@ -86,6 +88,11 @@ fn another_cluster_never_stands_in_for_the_one_that_is_named() {
             end.stderr
         );
     }
+    let not_utf8 = OsStr::from_bytes(b"\xa0");
+    assert_eq!(
+        finish(through(&[&other], "").env("PALISADE_CLUSTER_ID", not_utf8).args(TRY_LOCK)).code,
+        Some(64)
+    );
 }
 
 #[test]

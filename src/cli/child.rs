@@ -176,6 +176,7 @@ impl Job {
     fn note(&mut self, report: Report) {
         match report {
             Report::Started(pid) => self.group = Pid::from_raw(pid),
+            Report::Interrupted if self.lent => super::interrupt::killed_the_command(),
             // Whoever is at the keyboard is to reach us while the rest of it ends.
             Report::Ended(_) => self.take_terminal_back(),
             Report::Failed(_) => {

@@ -17,6 +17,7 @@ mod elect;
 mod exit;
 mod gate;
 mod generate;
+mod interrupt;
 mod keep;
 mod lock;
 mod log;
@@ -64,6 +65,7 @@ pub(crate) fn main() -> ExitCode {
         Err(e) => explain(&args::explained(e, std::env::args_os()), std::env::args_os()),
     };
     stdio::flush();
+    interrupt::pass_on(code);
     ExitCode::from(code)
 }
 

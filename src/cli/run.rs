@@ -78,7 +78,7 @@ async fn follow(kept: &impl Kept, job: &mut Job, answers: &Answers, signals: &mu
             reason = kept.lost() => return Over::Lost(reason),
             _ = renewals.next() => job.order(Order::Renewed(reach(kept))),
             report = job.next() => match report {
-                Some(Report::Started(_)) => (),
+                Some(Report::Started(_) | Report::Interrupted) => (),
                 Some(Report::Failed(error)) => return Over::CannotRun(error),
                 Some(Report::Stopped(signal)) => job.stopped(signal),
                 Some(Report::Ended(status)) => code = Some(status),

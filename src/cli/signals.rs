@@ -65,7 +65,9 @@ pub(crate) struct Signals {
 impl Signals {
     /// Starts catching.
     pub(crate) fn listen() -> Result<Signals, Failure> {
-        Signals::catch(CAUGHT.into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX()))
+        let signals = Signals::catch(CAUGHT.into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX()))?;
+        super::interrupt::listen();
+        Ok(signals)
     }
 
     /// Starts catching these.

@@ -248,3 +248,30 @@ fn whoever_sits_at_a_terminal_is_told_what_is_waited_for_and_what_the_columns_ar
     let number = number.split(' ').next().expect("a number");
     assert!(table.contains(&format!("{number}-")), "{number} is not in: {table}");
 }
+
+#[test]
+fn ctrl_c_stops_the_script_around_a_lock_and_a_status_of_130_does_not() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let mut holder = Process::start(&mut cluster.command(["lock", "--hold", "--advisory", "taken"]));
+    holder.line();
+    let mut shell = Shell::start(&cluster);
+    let runs = r#"sh -c "echo u''p; exec sleep 1000""#;
+    for (rest, sign) in [
+        (format!("k -- {runs}"), "up\r\n"),
+        (format!("k -- {runs} | cat"), "up\r\n"),
+        (format!("k -- $P lock --advisory inner -- {runs}"), "up\r\n"),
+        ("taken -- true".to_owned(), "waiting for taken"),
+    ] {
+        shell.types(&format!("bash -c '$P lock --advisory {rest}; exit 7'\n"));
+        shell.sees(sign);
+        shell.types("\x03");
+        shell.sees("ready> ");
+        shell.types("echo st''atus:$?:\n");
+        shell.sees("status:");
+        assert_eq!(shell.sees(":"), "130", "{rest}");
+        shell.sees("ready> ");
+    }
+    shell.types("bash -c '$P lock -n --advisory k -- sh -c \"exit 130\"; echo ne''xt:$?'\n");
+    shell.sees("next:130");
+}

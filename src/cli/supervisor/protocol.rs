@@ -58,6 +58,8 @@ pub(crate) enum Report {
     Failed(i32),
     /// It was stopped, by this signal.
     Stopped(i32),
+    /// It died of SIGINT, which its status does not tell from an exit with 130. `Ended` follows.
+    Interrupted,
     /// It ended, with this status as a shell would report it.
     Ended(u8),
     /// It left processes behind, which are being ended.
@@ -139,6 +141,7 @@ impl Message for Report {
             Report::Overdue => short(15, 0),
             Report::Stuck => short(16, 0),
             Report::Gone => short(17, 0),
+            Report::Interrupted => short(18, 0),
         }
     }
 
@@ -152,6 +155,7 @@ impl Message for Report {
             (15, [0, 0, 0, 0]) => Some(Report::Overdue),
             (16, [0, 0, 0, 0]) => Some(Report::Stuck),
             (17, [0, 0, 0, 0]) => Some(Report::Gone),
+            (18, [0, 0, 0, 0]) => Some(Report::Interrupted),
             _ => None,
         }
     }
@@ -192,6 +196,7 @@ mod tests {
             Report::Started(4_194_304),
             Report::Failed(-2),
             Report::Stopped(20),
+            Report::Interrupted,
             Report::Ended(255),
             Report::LeftBehind,
             Report::Overdue,
@@ -205,7 +210,8 @@ mod tests {
         let mut inbox = Inbox::default();
         inbox.take(&[99; FRAME]);
         inbox.take(&Report::Gone.encode());
-        assert_eq!(inbox.next(), Some(Report::Gone), "what is no message is passed over");
+        assert_eq!(inbox.next(), Some(Report::Gone),
+(18, [0, 0, 0, 0]) => Some(Report::Interrupted), "what is no message is passed over");
     }
 
     fn cut_and_read<M: Message>(messages: &[M], cut: usize) -> Vec<M> {

@@ -251,6 +251,9 @@ impl Supervisor {
         };
         self.command = None;
         self.patience = Some(clock::moment() + self.kill_after);
+        if status.terminating_signal() == Some(libc::SIGINT) {
+            self.report(Report::Interrupted);
+        }
         self.report(Report::Ended(code));
     }
 

@@ -408,3 +408,13 @@ fn a_learner_that_the_lost_tail_had_made_a_voter_is_waited_for() {
     cluster.run(&[1, 2, 3, 4], 15_000);
     assert!(cluster.status(2).in_doubt.is_none() && cluster.node(2).memory().contains(&block));
 }
+
+/// Each restarted in the midst of its repair: the marker still names a tail that all logs have long passed.
+#[test]
+fn nodes_whose_logs_have_passed_their_tails_in_doubt_elect_a_leader() {
+    let logs: [&[u64]; 3] = [&[1, 1, 1, 1], &[1, 1, 1, 1], &[1, 1, 1]];
+    let mut cluster = Cluster::with_logs(&logs, 1, |_| ());
+    [1, 2].into_iter().for_each(|id| cluster.damage(id, 4, tail(1, 2)));
+    cluster.run(&[1, 2, 3], 15_000);
+    assert_eq!(cluster.leaders().len(), 1);
+}

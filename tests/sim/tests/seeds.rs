@@ -1,4 +1,4 @@
-//! The seeds that every run of the tests plays: whole clusters and Raft alone, with no rule broken;
+//! The seeds that continuous integration plays: whole clusters and Raft alone, with no rule broken;
 //! and enough happens in them to mean something.
 
 use std::time::Duration;
@@ -20,13 +20,15 @@ const EACH_ANSWER: u64 = 100;
 const LINES: usize = 60;
 
 /// Seeds that failed once, kept for good.
-const KEPT: [Job; 3] = [
+const KEPT: [Job; 4] = [
     // S1 blamed a client that was told of its grant only after an operator had evicted it.
     Job::new(Profile::Pauses, 77),
     // Readers asked for more than nodes with little room could answer, and were not done in time.
     Job::new(Profile::Leases, 85),
     // Invariants were asserted of a leader whose disk had failed in the turn that deposed it.
     Job::new(Profile::Pauses, 50),
+    // A node whose log had outgrown its tail in doubt never stood, and no other could be elected.
+    Job::new(Profile::SlowDisk, 230),
 ];
 
 fn reports(ended: Vec<Ended>) -> Vec<Report> {

@@ -3,6 +3,7 @@
 //! switch. Gone when dropped.
 
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::support::{finish, note};
 
@@ -14,7 +15,8 @@ pub(crate) struct Host(String);
 
 impl Host {
     fn make(name: &str) -> Result<Host, String> {
-        let name = format!("palisade-{}-{name}", std::process::id());
+        static MADE: AtomicU32 = AtomicU32::new(0);
+        let name = format!("palisade-{}-{}-{name}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
         ip(&["netns", "add", &name])?;
         let host = Host(name);
         host.ip("link set lo up")?;

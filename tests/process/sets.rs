@@ -33,6 +33,7 @@ fn shuffled(rng: &mut palisade_types::Rng) -> Vec<&'static str> {
 }
 
 #[test]
+#[ignore = "slow: .ci/run asks for it"]
 fn sets_of_the_same_keys_in_any_order_never_wait_for_each_other_in_a_circle() {
     let _one = one_cluster();
     let cluster = Cluster::start();

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
@@ -20,11 +20,28 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// Pause between two looks at something that cannot be waited for.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-static ONE_CLUSTER: Mutex<()> = Mutex::new(());
+/// Clusters that run at a time, however many cores there are: they share one disk.
+const CLUSTERS_MAX: usize = 2;
 
-/// Only one test at a time runs a cluster.
-pub(crate) fn one_cluster() -> MutexGuard<'static, ()> {
-    ONE_CLUSTER.lock().unwrap_or_else(PoisonError::into_inner)
+static CLUSTERS: Mutex<usize> = Mutex::new(0);
+static CLUSTER_ENDED: Condvar = Condvar::new();
+
+/// The right to run one cluster.
+pub(crate) struct Permit(());
+
+/// Waits until this test may run a cluster.
+pub(crate) fn one_cluster() -> Permit {
+    let running = CLUSTERS.lock().unwrap_or_else(PoisonError::into_inner);
+    let waited = CLUSTER_ENDED.wait_while(running, |running| *running == CLUSTERS_MAX);
+    *waited.unwrap_or_else(PoisonError::into_inner) += 1;
+    Permit(())
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        *CLUSTERS.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
+        CLUSTER_ENDED.notify_one();
+    }
 }
 
 /// Says something that is seen also when the test passes.
@@ -204,9 +221,9 @@ impl Drop for Process {
 pub(crate) fn free_ports() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    let start = 12_000 + u16::try_from(std::process::id() % 80).unwrap_or(0) * 220;
+    let start = u16::try_from(std::process::id() % 80).unwrap_or(0);
     for _ in 0..80 {
-        let base = 12_000 + (start - 12_000 + NEXT.fetch_add(220, Ordering::Relaxed)) % 17_600;
+        let base = 12_000 + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % 80 * 220;
         if (1..=9).all(|n| free(base + n) && free(base + 100 + n)) {
             return base;
         }

@@ -192,6 +192,7 @@ fn a_command_whose_output_the_shell_captures_can_ask_at_the_terminal() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run asks for it"]
 fn nodes_and_demo_run_at_a_terminal_too_in_colour_where_it_is_wanted() {
     let _one = one_cluster();
     let cluster = Cluster::start();

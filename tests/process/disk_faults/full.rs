@@ -119,6 +119,7 @@ fn a_leader_whose_disk_is_full_hands_over_and_is_one_of_the_others_when_there_is
 }
 
 #[test]
+#[ignore = "slow: .ci/run asks for it"]
 fn where_all_disks_are_full_what_frees_passes_and_all_goes_on_when_there_is_room() {
     with_own_mounts(|| {
         let Some(mut machines) = small_machines("") else { return };
@@ -158,6 +159,7 @@ fn where_all_disks_are_full_what_frees_passes_and_all_goes_on_when_there_is_room
 
 /// No snapshot is due before the log has filled the disk.
 #[test]
+#[ignore = "slow: .ci/run asks for it"]
 fn a_disk_that_the_log_has_filled_is_freed_by_snapshots() {
     with_own_mounts(|| {
         let Some(mut machines) = small_machines("snapshot_bytes = 1073741824") else { return };

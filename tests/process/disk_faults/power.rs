@@ -102,6 +102,7 @@ async fn rounds(machines: &mut Machines, client: &Client, ledger: &Ledger, cuts:
 }
 
 #[test]
+#[ignore = "slow: .ci/run asks for it"]
 fn nothing_acknowledged_is_lost_when_the_power_of_all_nodes_is_cut() {
     let _one = one_cluster();
     let Some(mut machines) = Machines::start(&format!("{QUICK}snapshot_bytes = 65536")) else { return };

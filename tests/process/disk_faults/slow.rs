@@ -33,6 +33,7 @@ fn a_cluster_goes_on_while_a_sync_of_a_follower_hangs() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run asks for it"]
 fn a_leader_whose_sync_hangs_is_replaced_and_is_one_of_the_others_when_it_is_released() {
     let _one = one_cluster();
     let Some(mut machines) = Machines::start(QUICK) else { return };

@@ -231,6 +231,7 @@ impl Idle {
     }
 
     /// Reads from a chunk, for the sake of reading.
+    #[inline]
     pub(crate) fn look(&self, chunk: Slot) -> u8 {
         self.chunks.get(chunk).map_or(0, |chunk| chunk.live)
     }

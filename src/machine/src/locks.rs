@@ -92,6 +92,7 @@ impl History {
     pub(crate) const EMPTY: History = History([None; TENURES_KEPT]);
 
     /// The tenure of an epoch, if it is still kept.
+    #[inline]
     pub(crate) fn tenure(&self, epoch: Epoch) -> Option<&Tenure> {
         self.0[place(epoch)].as_ref().filter(|tenure| tenure.epoch == epoch)
     }
@@ -223,10 +224,12 @@ impl Locks {
     }
 
     /// Reads from an idle key's place in the order, for the sake of reading.
+    #[inline]
     pub(crate) fn look_idle(&self, lock: &Lock) -> u64 {
         u64::from(self.idle.look(lock.chunk_or_group))
     }
 
+    #[inline]
     pub(crate) fn history(&self, slot: Slot) -> &History {
         &self.histories[slot]
     }

@@ -41,26 +41,31 @@ pub struct Writer<'a>(pub &'a mut Vec<u8>);
 
 impl Writer<'_> {
     /// One byte.
+    #[inline]
     pub fn u8(&mut self, v: u8) {
         self.0.push(v);
     }
 
     /// One byte, 0 or 1.
+    #[inline]
     pub fn bool(&mut self, v: bool) {
         self.u8(u8::from(v));
     }
 
     /// Two bytes.
+    #[inline]
     pub fn u16(&mut self, v: u16) {
         self.0.extend_from_slice(&v.to_le_bytes());
     }
 
     /// Four bytes.
+    #[inline]
     pub fn u32(&mut self, v: u32) {
         self.0.extend_from_slice(&v.to_le_bytes());
     }
 
     /// Eight bytes.
+    #[inline]
     pub fn u64(&mut self, v: u64) {
         self.0.extend_from_slice(&v.to_le_bytes());
     }
@@ -88,6 +93,7 @@ impl Writer<'_> {
     }
 
     /// A session's id: shard in four bytes, revision in eight.
+    #[inline]
     pub fn session(&mut self, v: SessionId) {
         self.u32(v.shard.0);
         self.u64(v.opened.0);
@@ -114,12 +120,14 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Short`], as for every method here, when they are not there.
+    #[inline]
     pub fn take(&mut self, n: usize) -> Result<&'a [u8], DecodeError> {
         let (head, tail) = self.0.split_at_checked(n).ok_or(DecodeError::Short)?;
         self.0 = tail;
         Ok(head)
     }
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let (head, tail) = self.0.split_first_chunk::<N>().ok_or(DecodeError::Short)?;
         self.0 = tail;
@@ -130,6 +138,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// See [`Reader::take`].
+    #[inline]
     pub fn u8(&mut self) -> Result<u8, DecodeError> {
         Ok(self.array::<1>()?[0])
     }
@@ -138,6 +147,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Unknown`]; see [`Reader::take`].
+    #[inline]
     pub fn bool(&mut self, what: &'static str) -> Result<bool, DecodeError> {
         match self.u8()? {
             0 => Ok(false),
@@ -150,6 +160,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// See [`Reader::take`].
+    #[inline]
     pub fn u16(&mut self) -> Result<u16, DecodeError> {
         Ok(u16::from_le_bytes(self.array()?))
     }
@@ -158,6 +169,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// See [`Reader::take`].
+    #[inline]
     pub fn u32(&mut self) -> Result<u32, DecodeError> {
         Ok(u32::from_le_bytes(self.array()?))
     }
@@ -166,6 +178,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// See [`Reader::take`].
+    #[inline]
     pub fn u64(&mut self) -> Result<u64, DecodeError> {
         Ok(u64::from_le_bytes(self.array()?))
     }
@@ -228,6 +241,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// See [`Reader::take`].
+    #[inline]
     pub fn session(&mut self) -> Result<SessionId, DecodeError> {
         Ok(SessionId { shard: ShardId(self.u32()?), opened: LogIndex(self.u64()?) })
     }
@@ -253,6 +267,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Trailing`].
+    #[inline]
     pub fn finish(self) -> Result<(), DecodeError> {
         match self.0.len() {
             0 => Ok(()),

@@ -9,7 +9,7 @@ use palisade_types::{Cursor, Epoch, Event, Fence, Happened, Key, LogIndex, Name,
 
 use crate::watch::{Listing, WatchItem};
 
-/// Who leads an election, as its observers see it.
+/// The leader of an election. Its value tells you, for example, where to send work.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
     /// What it says.
@@ -22,7 +22,7 @@ pub struct Leader {
     pub fence: Fence,
 }
 
-/// What an observer of an election is told: who leads from here on, if anybody does.
+/// An item from an observer: the leader from now on, or a vacancy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
     /// Since when: the revision of the change, or the one that the present state is told for.
@@ -41,7 +41,7 @@ pub struct Observed {
     pub cursor: Option<Cursor>,
 }
 
-/// The key is held, and is a lock.
+/// The observed key is held as a lock. Check the name of the election.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key} is a lock, and no election")]
 pub struct NotAnElection {

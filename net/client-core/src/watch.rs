@@ -34,7 +34,7 @@ pub enum WatchFrom {
     Cursor(Cursor),
 }
 
-/// Why the present state is told, now or again.
+/// Why a watch lists the present state. Rebuild your local view from that listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
     /// It was asked for.
@@ -47,7 +47,7 @@ pub enum Listing {
     Interrupted,
 }
 
-/// What a watch tells.
+/// An item from a watch. Match on it to keep a local view current.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchItem {
     /// The present state follows, anew: whatever was known is to be forgotten.

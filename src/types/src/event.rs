@@ -16,7 +16,7 @@ const KEY_AT: usize = 1 + 8 + 12;
 /// What an encoded event has at most beside its names and its value.
 const FIXED_MAX: usize = 64;
 
-/// One change, or one row of the present state.
+/// One change that a watch reports, or one row of the state that it begins with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// When: the revision of the change; of a row of the present state, that of the state.

@@ -31,7 +31,7 @@ pub enum Suffrage {
     Outgoing = 4,
 }
 
-/// A member.
+/// A member's number, address and vote, as a listing of members shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRecord {
     /// Its number: never another's, also after it has left.
@@ -93,7 +93,7 @@ pub struct Members {
     highest: NodeId,
 }
 
-/// Why there are no such members.
+/// Why a change of members was refused. Match on it in a tool that adds or removes nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
     /// Numbers rise and are given once.

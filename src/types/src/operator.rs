@@ -304,7 +304,7 @@ impl<'a> ActRef<'a> {
     }
 }
 
-/// An action that was carried out, as it is kept on record.
+/// A recorded operator action with its author and reason, for an audit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorRow {
     /// Where in the log: what causes and transitions refer to.

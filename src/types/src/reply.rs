@@ -43,7 +43,7 @@ impl fmt::Display for Class {
     }
 }
 
-/// How a claim holds its key.
+/// Whether a lock is held alone or shared. Readers ask for shared mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Mode {
     /// Alone.
@@ -74,7 +74,7 @@ pub enum OnDeath {
     Quarantine,
 }
 
-/// Whether a holder may still act.
+/// Whether a holder may still act. Check it before you take a listed holder for alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Standing {
     /// Its session lives.
@@ -96,7 +96,7 @@ impl fmt::Display for Standing {
     }
 }
 
-/// How a ticket was finished: one byte in the session's record.
+/// How a request for a lock ended. Errors carry it to say why a lock is no longer held or awaited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// Finished too long ago: the outcome is no longer kept.
@@ -135,7 +135,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Who holds a key.
+/// A holder of a key. A denied acquire carries it, so that you can log what is in the way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HolderInfo {
     /// The holder's session.
@@ -154,7 +154,7 @@ pub struct HolderInfo {
     pub standing: Standing,
 }
 
-/// Who waits for a key.
+/// A session in a key's queue, as a [`Description`] lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaiterInfo {
     /// The waiter's session.
@@ -167,7 +167,7 @@ pub struct WaiterInfo {
     pub waited_ms: u64,
 }
 
-/// One of the last transitions of a key.
+/// A recent grant or release of a key. Read these to find out how a lock was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transition {
     /// When: the revision.
@@ -182,7 +182,7 @@ pub struct Transition {
     pub ago_ms: u64,
 }
 
-/// All about a key.
+/// The holders, queue and recent history of a key. Read it to find out why an acquire waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     /// The key.
@@ -208,7 +208,7 @@ pub struct Description {
     pub transitions: Vec<Transition>,
 }
 
-/// A key in a listing.
+/// A key in a listing of locks, for an overview. A [`Description`] has the details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockRow {
     /// The key.
@@ -255,7 +255,7 @@ pub struct ResourceRow {
     pub keys: Vec<Key>,
 }
 
-/// A session in a listing.
+/// A session in a listing. Use it to find the id of a session to evict or report dead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionRow {
     /// The session.
@@ -279,7 +279,7 @@ pub struct SessionRow {
 /// How the role of a node in repair begins; what it may have lost, and where that was found, follows.
 pub const REPAIR_ROLE: &str = "repair: ";
 
-/// What a node says of itself. Local, never a statement about the cluster.
+/// A node's own view of itself, for monitoring. It may differ from the state of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
     /// Which node.
@@ -332,7 +332,7 @@ impl NodeStatus {
     }
 }
 
-/// A member of the cluster, and how far it is.
+/// A member and its lag. Check it before you promote a learner or restart a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRow {
     /// Who, where, and whether it votes.
@@ -343,7 +343,7 @@ pub struct MemberRow {
     pub answers: bool,
 }
 
-/// Who belongs to the cluster, and what a directory of a new member is made with.
+/// The members of the cluster, and the settings that you need to format a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterReport {
     /// What all members agree on for ever.
@@ -356,7 +356,7 @@ pub struct ClusterReport {
     pub members: Vec<MemberRow>,
 }
 
-/// How a read was answered, and at which revision.
+/// The consistency and revision of a read. Compare revisions to tell which of two answers is newer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadMark {
     /// The consistency the answer has.

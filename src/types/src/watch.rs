@@ -16,7 +16,7 @@ pub const CURSOR_SHARDS_MAX: usize = 1_024;
 
 const VERSION: u8 = 1;
 
-/// What a watch is of.
+/// Chooses the keys or sessions that a watch covers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Selector {
     /// One key.
@@ -201,7 +201,7 @@ impl fmt::Display for Cursor {
     }
 }
 
-/// The text is no cursor.
+/// A saved cursor could not be parsed. Start the watch without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this is no cursor: a watch prints one with every event")]
 pub struct CursorError;

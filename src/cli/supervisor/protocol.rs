@@ -210,8 +210,7 @@ mod tests {
         let mut inbox = Inbox::default();
         inbox.take(&[99; FRAME]);
         inbox.take(&Report::Gone.encode());
-        assert_eq!(inbox.next(), Some(Report::Gone),
-(18, [0, 0, 0, 0]) => Some(Report::Interrupted), "what is no message is passed over");
+        assert_eq!(inbox.next(), Some(Report::Gone), "what is no message is passed over");
     }
 
     fn cut_and_read<M: Message>(messages: &[M], cut: usize) -> Vec<M> {

@@ -189,7 +189,9 @@ fn made_strict(tables: &str, renewed: &str, write: &str) {
     );
     db.sql(tables);
     db.refuses_a_zombie(write);
+    db.sql("CREATE VIEW own AS SELECT floor FROM palisade_floor");
     db.sql(renewed);
+    assert_eq!(db.sql("SELECT * FROM own"), "12");
     db.sql(tables);
     assert_eq!(db.sql("SELECT count(*) FROM sqlite_schema WHERE sql LIKE '%STRICT%'"), "0");
     assert_eq!(db.sql("SELECT floor FROM palisade_floor; SELECT id FROM palisade_operation"), "12\nfirst");

@@ -181,7 +181,7 @@ impl Census {
         self.newest().is_none_or(|status| status.leader.is_none()).then(|| {
             format!(
                 "{there} of {all} {answer}, and none leads: an election takes a few seconds; where it does not end, the \
-                 nodes do not reach each other"
+                 nodes do not reach each other, or their disks are full"
             )
         })
     }

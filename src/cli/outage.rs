@@ -51,7 +51,7 @@ fn explanation(census: &Census, last: &str, next: &str) -> String {
     match census.trouble() {
         Some(trouble) => format!("; {trouble}\n{}{}", census.told(), next.replacen("; ", "\n", 1)),
         // They have found each other meanwhile, or it was something else.
-        None => format!(" ({last})\n{}\nnow they answer: try again", census.told()),
+        None => format!(" ({last})\n{}\nnow they answer: try again once that cause is gone", census.told()),
     }
 }
 

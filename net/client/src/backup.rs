@@ -70,7 +70,8 @@ impl Client {
 }
 
 impl Backup {
-    /// The snapshot and the range of the log that this backup consists of.
+    /// The snapshot and the range of the log that this backup consists of. Use it to report how far the backup
+    /// reaches.
     pub fn plan(&self) -> &BackupPlan {
         &self.plan
     }

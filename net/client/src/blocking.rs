@@ -457,15 +457,15 @@ impl Guard {
 #[derive(Debug, thiserror::Error)]
 #[error("not downgraded: {error}")]
 pub struct NotDowngraded {
-    /// The guard, if it still holds its lock as before.
+    /// The guard, if it still holds its lock as before. Keep it to go on under the exclusive lock.
     pub guard: Option<Box<Guard>>,
-    /// Why the downgrade failed.
+    /// Why the downgrade failed. Log it, or match on it to tell a refusal from an outage.
     #[source]
     pub error: CallError,
 }
 
 impl NotDowngraded {
-    /// Whether a retry is pointless: the guard is gone, or the error is final.
+    /// Whether a retry is pointless: the guard is gone, or the error is final. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         self.guard.is_none() || self.error.is_final()
     }

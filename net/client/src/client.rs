@@ -179,16 +179,16 @@ impl Shared {
 /// The result of a read, with a mark that tells you how fresh it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer<T> {
-    /// What was asked for.
+    /// What was asked for. Most callers need only this.
     pub value: T,
-    /// The consistency it has, and the revision it describes.
+    /// The consistency it has, and the revision it describes. Use it to tell which of two answers is newer.
     pub read: ReadMark,
 }
 
-/// One page of a listing such as [`Client::locks`].
+/// One page of a listing such as [`Client::locks`]. Read page after page to see everything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
-    /// The rows, in order.
+    /// The rows, in order. The last one tells you where the next page starts.
     pub rows: Vec<T>,
     /// More rows follow. To get them, call again with `after` set from the last row.
     pub more: bool,

@@ -43,7 +43,7 @@ pub struct ClientConfig {
 }
 
 impl ClientConfig {
-    /// A configuration with the usual values, for these nodes.
+    /// A configuration with the usual values, for these nodes. Start here, then change the fields that you need.
     pub fn new<I>(endpoints: I) -> ClientConfig
     where
         I: IntoIterator,

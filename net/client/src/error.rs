@@ -77,7 +77,8 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    /// Whether a retry is pointless: true for a bad configuration, false for a system error.
+    /// Whether a retry is pointless: true for a bad configuration, false for a system error. Ask this in a retry
+    /// loop.
     pub fn is_final(&self) -> bool {
         match self {
             ConnectError::Config(_) => true,
@@ -132,7 +133,7 @@ pub(crate) fn name(what: &'static str, text: &str) -> Result<Name, CallError> {
 }
 
 impl CallError {
-    /// Whether the same call can never succeed.
+    /// Whether the same call can never succeed. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
             CallError::Unavailable { .. } => false,
@@ -145,7 +146,8 @@ impl CallError {
     }
 }
 
-/// Why [`crate::Session::shut_down`] did not close the session.
+/// Why [`crate::Session::shut_down`] did not close the session. Match on it to decide whether to wait longer or to
+/// exit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShutDownError {
@@ -169,7 +171,7 @@ pub enum ShutDownError {
 }
 
 impl ShutDownError {
-    /// Whether calling `shut_down` again is pointless.
+    /// Whether calling `shut_down` again is pointless. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
             ShutDownError::GuardsRemain { .. } => false,
@@ -178,20 +180,21 @@ impl ShutDownError {
     }
 }
 
-/// [`crate::Guard::protect`] did not start the work, because too little of the lease was left.
+/// [`crate::Guard::protect`] did not start the work, because too little of the lease was left. Retry after a
+/// renewal, unless [`TooLate::is_final`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not begun: it may take {needs:?}, and {left:?} are left; {}", crate::protect::Why(lost))]
 pub struct TooLate {
-    /// The time that the work needs.
+    /// The time that the work needs. If it is close to the TTL, split the work or raise the TTL.
     pub needs: Duration,
-    /// The time that was left.
+    /// The time that was left. Compare it with `needs` to see how much was missing.
     pub left: Duration,
-    /// Why the lock is lost, if it is.
+    /// Why the lock is lost, if it is. Acquire the lock again in that case.
     pub lost: Option<LostReason>,
 }
 
 impl TooLate {
-    /// Whether the lock is lost, which makes a retry pointless.
+    /// Whether the lock is lost, which makes a retry pointless. Ask this before you wait for a renewal.
     pub fn is_final(&self) -> bool {
         self.lost.is_some()
     }
@@ -206,7 +209,7 @@ pub struct ReportError {
     /// The sessions that the report is known to have ended. It may have ended more, whose answers got
     /// lost; a repeat passes over them.
     pub ended: Vec<SessionId>,
-    /// What went wrong.
+    /// What went wrong. Its [`CallError::is_final`] says whether to repeat the report.
     #[source]
     pub error: CallError,
 }
@@ -257,7 +260,7 @@ pub enum AcquireError {
 }
 
 impl AcquireError {
-    /// Whether the same acquire, on the same session, can never succeed.
+    /// Whether the same acquire, on the same session, can never succeed. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
             AcquireError::Held { .. } | AcquireError::TimedOut | AcquireError::Taken => false,
@@ -270,15 +273,15 @@ impl AcquireError {
 #[derive(Debug, thiserror::Error)]
 #[error("not downgraded: {error}")]
 pub struct NotDowngraded {
-    /// The guard, if it still holds its lock as before.
+    /// The guard, if it still holds its lock as before. Keep it to go on under the exclusive lock.
     pub guard: Option<Box<crate::Guard>>,
-    /// Why the downgrade failed.
+    /// Why the downgrade failed. Log it, or match on it to tell a refusal from an outage.
     #[source]
     pub error: CallError,
 }
 
 impl NotDowngraded {
-    /// Whether a retry is pointless: the guard is gone, or the error is final.
+    /// Whether a retry is pointless: the guard is gone, or the error is final. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         self.guard.is_none() || self.error.is_final()
     }

@@ -14,13 +14,14 @@ use crate::renewals::Renewals;
 use crate::session::{Handle, lost, lost_now};
 use crate::values::value;
 
-/// The position of a waiting acquire, as passed to [`FencedRequest::on_queued`].
+/// The position of a waiting acquire, as passed to [`FencedRequest::on_queued`]. Use it to tell a user why nothing
+/// happens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Queued {
-    /// How many wait ahead of it, the holder not counted.
+    /// How many wait ahead of it, the holder not counted. Use it to show progress.
     pub place: u32,
-    /// Who holds the key.
+    /// Who holds the key. Name it in a "waiting for" message.
     pub holder: HolderInfo,
 }
 
@@ -332,23 +333,25 @@ impl Guard {
         self.shown.1
     }
 
-    /// The fence and its [signature](Guard::signature) in the form that a verifier takes; `None` if unsigned.
+    /// The fence and its [signature](Guard::signature) in the form that a verifier takes; `None` if unsigned. Send
+    /// it to resources that check signatures.
     pub fn signed_fence(&self) -> Option<SignedFence> {
         let (fence, signature) = self.shown.clone();
         Some(SignedFence { fence, signature: signature? })
     }
 
-    /// Whether this is a fenced lock, an advisory lock or a leadership.
+    /// Whether this is a fenced lock, an advisory lock or a leadership. Code that accepts any guard can use it to
+    /// insist on a fenced lock.
     pub fn class(&self) -> Class {
         self.class
     }
 
-    /// Whether it is held alone or with others.
+    /// Whether it is held alone or with others. Check it before a write if the guard may be shared.
     pub fn mode(&self) -> Mode {
         self.mode
     }
 
-    /// The session that holds it.
+    /// The session that holds it. Log it, so that an operator can find the holder in `palisade sessions`.
     pub fn session(&self) -> SessionId {
         self.claim.handle.opened().session
     }
@@ -359,7 +362,8 @@ impl Guard {
         !self.remaining().is_zero()
     }
 
-    /// How long the lock may still be relied upon without another renewal; zero once it is lost.
+    /// How long the lock may still be relied upon without another renewal; zero once it is lost. Use it as the
+    /// timeout of a call made under the lock.
     pub fn remaining(&self) -> Duration {
         if lost_now(&self.lost).is_some() { Duration::ZERO } else { self.claim.handle.lease.remaining() }
     }
@@ -418,7 +422,8 @@ impl Guard {
         }
     }
 
-    /// The renewals of its session, as [`crate::Session::renewals`].
+    /// The renewals of its session, as [`crate::Session::renewals`]. Use them to keep a watchdog's deadline
+    /// current.
     pub fn renewals(&self) -> Renewals {
         Renewals::of(self.claim.handle.lease.clone())
     }

@@ -7,7 +7,7 @@ use palisade_types::{Cursor, NameError, Selector};
 use crate::client::Client;
 use crate::watch::{Watch, WatchError, WatchRequest};
 
-/// Why an observer's stream is over.
+/// Why an observer's stream is over. Match on it to decide whether to observe again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ObserveError {
@@ -36,7 +36,8 @@ pub struct ObserveRequest {
 }
 
 impl ObserveRequest {
-    /// Resumes after a saved [`Observer::cursor`] instead of starting with the current state.
+    /// Resumes after a saved [`Observer::cursor`] instead of starting with the current state. Use it to continue
+    /// after a restart.
     pub fn after(self, cursor: Cursor) -> ObserveRequest {
         ObserveRequest { watch: self.watch.after(cursor) }
     }

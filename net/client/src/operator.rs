@@ -38,21 +38,24 @@ pub struct Operator {
     by: Name,
 }
 
-/// The result of [`Operator::transfer`].
+/// The result of [`Operator::transfer`]. Check it before you stop the old leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandedOver {
-    /// The current leader; `None` if leadership has changed again and none is known.
+    /// The current leader; `None` if leadership has changed again and none is known. Compare it with the node that
+    /// you asked for.
     pub leader: Option<NodeId>,
-    /// The current Raft term.
+    /// The current Raft term. Compare it with a later status to notice another election.
     pub term: Term,
-    /// The revision of the recorded action; `None` if no transfer was needed.
+    /// The revision of the recorded action; `None` if no transfer was needed. Use it to find the transfer in
+    /// `palisade acts`.
     pub action: Option<LogIndex>,
 }
 
-/// The result of [`Operator::report_owner_dead`].
+/// The result of [`Operator::report_owner_dead`]. Log it as the record of what the report did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnerReport {
-    /// Only sessions opened up to this revision were meant.
+    /// Only sessions opened up to this revision were meant. Pass it to a repeated report, so that a restarted owner
+    /// is spared.
     pub as_of: LogIndex,
     /// The sessions that the report ended. Those that ended otherwise meanwhile are not among them.
     pub ended: Vec<SessionId>,

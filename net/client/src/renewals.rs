@@ -14,7 +14,7 @@ use crate::command::Lease;
 /// That clock can be slewed, so sleep in several steps and call [`Renewals::now`] after each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseTimes {
-    /// Until then the session and what it holds may be relied upon.
+    /// Until then the session and what it holds may be relied upon. Stop the work by this time.
     pub deadline: Time,
     /// The earliest time at which the cluster can expire the session and grant its locks to others. It is a
     /// tenth of the TTL, at most 1 s, after `deadline`.
@@ -41,7 +41,7 @@ impl Renewals {
         Renewals { lease, told: None }
     }
 
-    /// The current deadlines; `None` once the lease is lost.
+    /// The current deadlines; `None` once the lease is lost. Use it to arm a watchdog.
     pub fn now(&self) -> Option<LeaseTimes> {
         self.lease.times().map(LeaseTimes::of)
     }

@@ -149,12 +149,13 @@ impl Session {
         self.handle.opened().session
     }
 
-    /// The TTL the cluster granted.
+    /// The TTL the cluster granted. Use it to size units of work.
     pub fn ttl(&self) -> Duration {
         self.handle.opened().ttl
     }
 
-    /// If this process dies, its locks are free again within this time, unless the leader changes.
+    /// If this process dies, its locks are free again within this time, unless the leader changes. Use it to plan
+    /// how long a standby must wait.
     pub fn gone_within(&self) -> Duration {
         self.handle.opened().gone_within
     }
@@ -170,7 +171,8 @@ impl Session {
         self.handle.lost_now().is_none() && !self.handle.lease.remaining().is_zero()
     }
 
-    /// How long the session may still be relied upon without another renewal; zero once it is lost.
+    /// How long the session may still be relied upon without another renewal; zero once it is lost. Check it before
+    /// you start a step that you cannot interrupt.
     pub fn remaining(&self) -> Duration {
         if self.handle.lost_now().is_some() { Duration::ZERO } else { self.handle.lease.remaining() }
     }

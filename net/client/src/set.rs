@@ -49,7 +49,7 @@ pub enum SetError {
 }
 
 impl SetError {
-    /// Whether the same set, on the same session, can never be acquired.
+    /// Whether the same set, on the same session, can never be acquired. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
             SetError::Empty | SetError::Duplicate { .. } => true,
@@ -202,17 +202,19 @@ impl SetGuard {
         self.guards.iter().map(Guard::fence).find(|fence| &**fence.key() == key)
     }
 
-    /// The fences of all keys.
+    /// The fences of all keys. Use it for a write that touches all of them.
     pub fn fences(&self) -> impl Iterator<Item = &Fence> {
         self.guards.iter().map(Guard::fence)
     }
 
-    /// Whether all of them may still be relied upon, as [`Guard::is_valid`] says.
+    /// Whether all of them may still be relied upon, as [`Guard::is_valid`] says. Check it between steps of the
+    /// work.
     pub fn is_valid(&self) -> bool {
         self.guards.iter().all(Guard::is_valid)
     }
 
-    /// How long all of them may still be relied upon without another renewal; zero once one is lost.
+    /// How long all of them may still be relied upon without another renewal; zero once one is lost. Use it as the
+    /// timeout of a call made under the locks.
     pub fn remaining(&self) -> Duration {
         self.guards.iter().map(Guard::remaining).min().unwrap_or_default()
     }

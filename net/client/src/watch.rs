@@ -24,7 +24,7 @@ const QUEUE: usize = 256;
 /// Pieces of what was received that may wait behind them.
 const LINK_EVENTS: usize = 4;
 
-/// Why a watch is over.
+/// Why a watch is over. Match on it to decide whether to watch again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WatchError {
@@ -68,7 +68,8 @@ impl WatchRequest {
         WatchRequest { from: WatchFrom::Now, ..self }
     }
 
-    /// Resumes after a cursor saved from a [`WatchItem`] instead of listing the current state.
+    /// Resumes after a cursor saved from a [`WatchItem`] instead of listing the current state. Use it to continue
+    /// after a restart.
     pub fn after(self, cursor: Cursor) -> WatchRequest {
         WatchRequest { from: WatchFrom::Cursor(cursor), ..self }
     }

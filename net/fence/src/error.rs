@@ -28,13 +28,13 @@ pub enum Failed<E: std::error::Error + 'static> {
 }
 
 impl<E: std::error::Error + 'static> Failed<E> {
-    /// Whether no retry under the same fence can ever succeed.
+    /// Whether no retry under the same fence can ever succeed. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         !matches!(self, Failed::Ledger(_))
     }
 }
 
-/// Why a fenced file could not be read or written.
+/// Why a fenced file could not be read or written. Match on it to tell a refused fence from an I/O error.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     /// A call of the operating system failed. The file is as before or as after the write, never between; the next call finds

@@ -21,7 +21,8 @@ use crate::shown::Shown;
 /// How many operations a file remembers, unless [`FencedFile::keep_operations`] says otherwise.
 const OPERATIONS_KEPT: usize = 10_000;
 
-/// The result of [`FencedFile::write_once`]: whether this call wrote the content.
+/// The result of [`FencedFile::write_once`]: whether this call wrote the content. Use it to tell a first attempt
+/// from a repetition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Written {
     /// It was done now.

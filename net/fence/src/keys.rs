@@ -2,7 +2,7 @@
 
 use ed25519_dalek::pkcs8::{DecodePrivateKey, DecodePublicKey};
 
-/// Why `from_pem` rejected a key.
+/// Why `from_pem` rejected a key. Show it to the person who configured the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The text is not an Ed25519 private key.

@@ -38,7 +38,7 @@ impl fmt::Display for OperationId {
     }
 }
 
-/// What is known of an operation that was attempted before.
+/// What is known of an operation that was attempted before. Use it to decide whether to run the operation again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Past {
     /// It was done, under the grant with this epoch. It must not be done again.

@@ -75,12 +75,12 @@ pub enum Step {
 }
 
 impl Record {
-    /// The floor of the key; 0 if nobody has written.
+    /// The floor of the key; 0 if nobody has written. Log it to explain why a fence was refused.
     pub fn floor(&self) -> u64 {
         self.floor
     }
 
-    /// How often the resource was written under a fence.
+    /// How often the resource was written under a fence. Compare two readings to notice a write in between.
     pub fn number(&self) -> u64 {
         self.number
     }

@@ -19,7 +19,8 @@ const OPERATIONS: TableDefinition<'_, (&str, &str), (bool, u64, u64)> = TableDef
 /// Key to the epoch under which a write is on its way to a resource behind a gateway.
 const IN_FLIGHT: TableDefinition<'_, &str, u64> = TableDefinition::new("in_flight");
 
-/// Why the ledger's file could not be read or written.
+/// Why the ledger's file could not be read or written. Report it as a fault of the resource, not of the caller's
+/// fence.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct LedgerError(Box<redb::Error>);
@@ -157,7 +158,7 @@ impl RedbLedger {
     }
 }
 
-/// Why [`RedbLedger::lower_floor`] changed nothing.
+/// Why [`RedbLedger::lower_floor`] changed nothing. Show it to the operator who asked.
 #[derive(Debug, thiserror::Error)]
 pub enum NotLowered {
     /// The floor is already at or below the requested value.

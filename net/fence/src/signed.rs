@@ -40,12 +40,12 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// Signs for this cluster with this key.
+    /// Signs for this cluster with this key. Use it to test a resource that verifies fences.
     pub fn new(cluster: ClusterIdentity, key: SigningKey) -> Signer {
         Signer { cluster, key }
     }
 
-    /// The signature of a fence.
+    /// The signature of a fence. Use it in tests to make a fence that a [`Verifier`] accepts.
     pub fn sign(&self, fence: &Fence) -> Signature {
         Signature(self.key.0.sign(&message(self.cluster, fence)).to_bytes())
     }
@@ -58,9 +58,9 @@ impl Signer {
      before it was restored), or was signed with a key that is no longer accepted"
 )]
 pub struct Unverified {
-    /// The rejected fence.
+    /// The rejected fence. Log it to trace the sender.
     pub fence: Fence,
-    /// The cluster whose fences are accepted.
+    /// The cluster whose fences are accepted. Compare it with the sender's cluster, which changes with a restore.
     pub cluster: ClusterIdentity,
 }
 
@@ -104,7 +104,7 @@ impl Verifier {
         if keys.is_empty() { Err(NoKeys) } else { Ok(Verifier { cluster, keys }) }
     }
 
-    /// The cluster whose fences it accepts.
+    /// The cluster whose fences it accepts. Log it at the start, so that a wrong configuration shows.
     pub fn cluster(&self) -> ClusterIdentity {
         self.cluster
     }

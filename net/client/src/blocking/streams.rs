@@ -17,7 +17,8 @@ macro_rules! stream {
         }
 
         impl $request {
-            /// Resumes after a saved cursor instead of starting with the current state.
+            /// Resumes after a saved cursor instead of starting with the current state. Use it to continue after a
+            /// restart.
             pub fn after(self, cursor: Cursor) -> $request {
                 $request { inner: self.inner.after(cursor), ..self }
             }

@@ -106,14 +106,23 @@ pub(crate) struct ObjectStore {
     port: u16,
 }
 
+/// Moto checks a put's condition and stores the object in two steps. On the threads of its own server two puts can
+/// both pass the check, which S3 rules out. So it serves one request at a time here.
+const SERIAL_MOTO: &str = "
+import sys
+from moto.server import DomainDispatcherApplication, create_backend_app, run_simple
+run_simple('127.0.0.1', int(sys.argv[1]), DomainDispatcherApplication(create_backend_app), threaded=False)
+";
+
 impl ObjectStore {
     pub(crate) fn start() -> Option<ObjectStore> {
         let program = find("moto_server", "net/fence/recipes/requirements.txt, by pip")?;
+        let python = Some(program.with_file_name("python3")).filter(|python| python.is_file());
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL"])
-            .arg(program)
-            .args(["-H", "127.0.0.1", "-p", &port.to_string()])
+            .arg(python.unwrap_or_else(|| "python3".into()))
+            .args(["-c", SERIAL_MOTO, &port.to_string()])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()

@@ -1,5 +1,10 @@
 //! What a whole turn of a shard costs: 256 requests of clients go in, the disk (which takes no time) is
 //! done, 256 replies come out. One voter: there is nobody to send to. The figures are of one request.
+//!
+//! With `--fixed` it runs 100,000 cycles and times nothing. That is for counting instructions, which shows changes far
+//! below the noise of a clock:
+//!
+//!     valgrind --tool=callgrind --toggle-collect='*Server*::turn' --zero-before='*::fixed_cycles' BINARY --fixed
 
 #[allow(dead_code, reason = "no bench needs all of it")]
 mod common;
@@ -76,6 +81,7 @@ impl Server {
         spent
     }
 
+    #[inline(never)]
     fn turn(&mut self, requests: Vec<Request>, pass: Duration) -> (Duration, Vec<Reply>) {
         self.now = self.now + pass;
         let mut out = Actions::default();
@@ -126,6 +132,17 @@ fn turn(c: &mut Criterion) {
     });
 }
 
+/// A cycle is two requests.
+#[inline(never)]
+fn fixed_cycles(server: &mut Server) {
+    for _ in 0..200_000_u64.div_ceil(BLOCK_COMMANDS) {
+        server.requests();
+    }
+}
+
 fn main() {
+    if std::env::args().any(|word| word == "--fixed") {
+        return fixed_cycles(&mut Server::new());
+    }
     common::run(&[turn]);
 }

@@ -61,6 +61,7 @@ impl Core {
                 self.session_is_over(conn);
             }
             let signature = self.signature_with_push(conn, &push);
+            let version = self.sockets.get(conn).map_or(VERSION_MAX, |conn| conn.version);
             let out = match push {
                 Push::Events { .. } | Push::Progress { .. } | Push::WatchEnded { .. } => {
                     self.sockets.watch_out(conn)
@@ -69,8 +70,7 @@ impl Core {
             };
             if let Some(out) = out {
                 self.metrics.pushes.one();
-                // What is signed is signed for a version that knows of it, and all else is the same in all.
-                push.encode_in(VERSION_MAX, signature.as_ref(), out);
+                push.encode_in(version, signature.as_ref(), out);
             }
         }
         if let Some(drain) = actions.drain.take() {
@@ -146,6 +146,11 @@ impl Core {
         self.metrics.expiry_lag_ms.set(shard.expiry_lag().as_millis() as u64);
         self.metrics.values.set(counts.values);
         self.metrics.value_bytes.set(counts.value_bytes);
+        let kept = shard.machine().kept_counts();
+        self.metrics.notes.set(kept.notes);
+        self.metrics.note_bytes.set(kept.note_bytes);
+        self.metrics.jobs.set(kept.jobs);
+        self.metrics.job_bytes.set(kept.job_bytes);
         self.metrics.state_bytes.set(counts.state_bytes);
         self.metrics.resources.set(counts.resources);
         self.metrics.resource_conflicts.set(counts.resource_conflicts);

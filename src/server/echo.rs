@@ -141,6 +141,9 @@ impl Echo {
             | Request::Downgrade { .. }
             | Request::Campaign { .. }
             | Request::Proclaim { .. }
+            | Request::SetNote { .. }
+            | Request::Once { .. }
+            | Request::FinishRun { .. }
             | Request::Put { .. }
             | Request::Delete { .. }
             | Request::Operate { .. }

@@ -282,7 +282,9 @@ impl Core {
         }
         let signature = self.signature_with(conn, reply);
         let version = match reply {
-            Reply::Status(_) => self.sockets.get(conn).map_or(VERSION_MIN, |conn| conn.version),
+            Reply::Status(_) | Reply::GrantedWithNote(_) => {
+                self.sockets.get(conn).map_or(VERSION_MIN, |conn| conn.version)
+            }
             // What is signed is signed for a version that knows of it, and all else is the same in all.
             _ => VERSION_MAX,
         };

@@ -151,6 +151,14 @@ metrics! {
     values, "gauge", "palisade_ephemeral_keys";
     /// Bytes of the names and values of ephemeral keys.
     value_bytes, "gauge", "palisade_ephemeral_bytes";
+    /// Keys that have a note.
+    notes, "gauge", "palisade_notes";
+    /// Bytes of notes and their keys. They may fill a quarter of the quota.
+    note_bytes, "gauge", "palisade_note_bytes";
+    /// Jobs that run once.
+    jobs, "gauge", "palisade_jobs";
+    /// Bytes of jobs and their slots. They may fill a quarter of the quota.
+    job_bytes, "gauge", "palisade_job_bytes";
     /// Bytes of the state, by the account that the quota is for.
     state_bytes, "gauge", "palisade_state_bytes";
     /// Resources that keys claim to protect.

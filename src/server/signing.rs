@@ -99,16 +99,22 @@ impl Core {
     #[inline]
     pub(super) fn signature_with(&self, conn: ConnId, reply: &Reply) -> Option<Signature> {
         let signer = self.signer.as_ref()?;
-        let Reply::Granted { fence, .. } = reply else { return None };
-        self.sign(signer, conn, fence)
+        match reply {
+            Reply::Granted { fence, .. } => self.sign(signer, conn, fence),
+            Reply::GrantedWithNote(grant) => self.sign(signer, conn, &grant.fence),
+            _ => None,
+        }
     }
 
     /// The signature that goes with a push, if it is a grant that is signed.
     #[inline]
     pub(super) fn signature_with_push(&self, conn: ConnId, push: &Push) -> Option<Signature> {
         let signer = self.signer.as_ref()?;
-        let Push::Granted { fence, .. } = push else { return None };
-        self.sign(signer, conn, fence)
+        match push {
+            Push::Granted { fence, .. } => self.sign(signer, conn, fence),
+            Push::GrantedWithNote(grant) => self.sign(signer, conn, &grant.fence),
+            _ => None,
+        }
     }
 
     fn sign(&self, signer: &Signer, conn: ConnId, fence: &Fence) -> Option<Signature> {

@@ -272,9 +272,12 @@ impl Fleet {
             },
             Push::Finished { outcome, .. } => Err(bad(format!("a claim without a limit ended: {outcome:?}"))),
             // Sessions watch nothing.
-            Push::Granted { .. } | Push::Events { .. } | Push::Progress { .. } | Push::WatchEnded { .. } => {
-                Ok(())
-            }
+            Push::Granted { .. }
+            | Push::GrantedWithNote(_)
+            | Push::SlotOver { .. }
+            | Push::Events { .. }
+            | Push::Progress { .. }
+            | Push::WatchEnded { .. } => Ok(()),
         }
     }
 }

@@ -1,12 +1,13 @@
 //! What goes in and what comes out.
 
+use ::core::num::NonZeroU16;
 use ::core::time::Duration;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use palisade_types::{
     Cause, Class, Fence, HolderInfo, Key, Mode, Name, NodeId, OnDeath, OperatorAct, Outcome, Refusal, Reply,
-    SessionId, Ticket, Time, Value,
+    SessionId, SlotRun, Ticket, Time, Value,
 };
 use palisade_wire::{Query, RefusedReason, Wait};
 
@@ -146,7 +147,20 @@ impl AcquireSpec {
     }
 }
 
-/// What a session writes: its ephemeral keys, and what it says as a leader.
+/// The slot of a job that is to be run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OnceSpec {
+    /// The job.
+    pub key: Key,
+    /// The slot.
+    pub slot: Name,
+    /// The slot runs only if it was granted fewer times than this.
+    pub tries: NonZeroU16,
+    /// Whether to stand in the queue while the job runs, and how long, counted from the call.
+    pub wait: Wait,
+}
+
+/// What a session writes: its ephemeral keys, and what it says as a holder or leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteSpec {
     /// Give it a value.
@@ -167,6 +181,22 @@ pub enum WriteSpec {
         leads: Ticket,
         /// At most 16 KiB, as of a put.
         value: Value,
+    },
+    /// Write the note of a key that the session holds exclusively.
+    Note {
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// At most 16 KiB. No bytes remove the note.
+        value: Value,
+        /// Release the key in the same step.
+        release: bool,
+    },
+    /// Record the result of a run, and release the key of its job.
+    FinishRun {
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// 0 is a success.
+        status: u8,
     },
 }
 
@@ -254,6 +284,8 @@ pub enum ClaimResult {
     Taken,
     /// Withdrawn by the cluster before a grant. It holds nothing.
     Cancelled,
+    /// The slot is done, or has had its tries. It holds nothing.
+    SlotOver(Box<SlotRun>),
     /// Released as the caller wished.
     Released,
     /// Refused for good, or because the session holds and awaits as much as it may, or when it did not want to wait. It
@@ -416,8 +448,8 @@ pub enum Event {
         /// How it ended.
         result: Result<(), Refusal>,
     },
-    /// The session is over, and whether the put or delete took effect before is not known. It matters
-    /// no more: the session's keys are gone, or about to be.
+    /// The session is over, and whether the put or delete took effect before is not known. That matters
+    /// only for notes and results of runs: the session's ephemeral keys are gone, or about to be.
     WriteLost {
         /// Which.
         write: WriteId,

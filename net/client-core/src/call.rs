@@ -39,6 +39,10 @@ impl Call {
             Request::Read { query, .. } => match query {
                 // What programs read at work, perhaps many of them: they must not go ahead of those who renew.
                 Query::Get { .. }
+                | Query::GetNote { .. }
+                | Query::ListNotes { .. }
+                | Query::ListRuns { .. }
+                | Query::ListJobs { .. }
                 | Query::ListValues { .. }
                 | Query::Describe { .. }
                 | Query::ListLocks { .. }
@@ -108,6 +112,9 @@ impl Core {
             return;
         }
         let body = call.request_body.clone();
+        if let Some(refusal) = self.too_new(&body) {
+            return self.call_refused(now, id, refusal);
+        }
         let request = self.send(now, What::Call(id), &body);
         if let Some(call) = self.calls.get_mut(&id) {
             call.request = Some(request);
@@ -168,6 +175,9 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::Get { .. }, Reply::Value { read, .. })
         | (Query::ListValues { .. }, Reply::Values { read, .. })
         | (Query::ListResources { .. }, Reply::Resources { read, .. })
+        | (Query::GetNote { .. }, Reply::Note { read, .. })
+        | (Query::ListNotes { .. }, Reply::Notes { read, .. })
+        | (Query::ListRuns { .. } | Query::ListJobs { .. }, Reply::Runs { read, .. })
         | (Query::Members, Reply::Members { read, .. })
         | (Query::PlanBackup, Reply::BackupPlanned { read, .. })
         | (Query::ReadSnapshot { .. }, Reply::SnapshotChunk { read, .. })

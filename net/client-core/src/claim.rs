@@ -1,15 +1,17 @@
 //! Claims: asked for under a ticket until the answer is known, given up until that is known too.
 
+use ::core::num::NonZeroU16;
 use ::core::time::Duration;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use palisade_types::time::millis;
 use palisade_types::{
-    Class, Fence, HolderInfo, Outcome, Refusal, Reply, RequestId, SessionId, Signature, Ticket, Time,
+    Class, Fence, HolderInfo, Name, Note, Outcome, Refusal, Reply, RequestId, SessionId, Signature, SlotRun,
+    Ticket, Time,
 };
 use palisade_wire::{Request, Wait};
 
-use crate::api::{AcquireSpec, ClaimId, ClaimResult, Event, LostReason, SessionHandle};
+use crate::api::{AcquireSpec, ClaimId, ClaimResult, Event, LostReason, OnceSpec, SessionHandle};
 use crate::core::Core;
 use crate::net::What;
 use crate::resources::Told;
@@ -43,6 +45,10 @@ pub(crate) struct Claim {
     pub(crate) phase: Phase,
     /// Of its last grant, if the cluster signs.
     signature: Option<Signature>,
+    /// What came with its last grant.
+    note: Option<Note>,
+    /// Of a job: the slot, and its tries.
+    once: Option<(Name, NonZeroU16)>,
     /// The request that counts, on its way on the present connection.
     pub(crate) request: Option<RequestId>,
     pub(crate) retry_at: Time,
@@ -63,6 +69,8 @@ impl Claim {
             spec,
             phase: Phase::Asking,
             signature: None,
+            note: None,
+            once: None,
             request: None,
             retry_at: Time::ZERO,
             attempts: 0,
@@ -76,6 +84,9 @@ impl Claim {
     fn ask(&self, now: Time, session: SessionId, ticket: Ticket) -> Request {
         let AcquireSpec { key, class, resource, mode, on_death, value, .. } = self.spec.clone();
         let wait = self.wait(now);
+        if let Some((slot, tries)) = self.once.clone() {
+            return Request::Once { session, ticket, key, slot, tries, wait };
+        }
         match value {
             Some(value) if class == Class::Election => {
                 Request::Campaign { session, ticket, key, value, wait }
@@ -104,8 +115,8 @@ impl Claim {
         }
     }
 
-    /// The session and the ticket of a campaign that leads.
-    pub(crate) fn leads(&self) -> Option<(SessionHandle, Ticket)> {
+    /// The session and the ticket of a claim that holds its key.
+    pub(crate) fn held(&self) -> Option<(SessionHandle, Ticket)> {
         Some((self.session, self.ticket?)).filter(|_| self.phase == Phase::Held)
     }
 
@@ -120,18 +131,29 @@ impl Claim {
 impl Core {
     /// Makes a claim. A session that does not exist loses it at once.
     pub fn acquire(&mut self, now: Time, session: SessionHandle, spec: AcquireSpec) -> ClaimId {
+        self.begin_claim(now, Claim::new(session, spec))
+    }
+
+    /// Makes a claim to run a slot. It goes like any claim, and may also end with [`ClaimResult::SlotOver`]. Once it is
+    /// granted, [`Core::finish_run`] records the result; a plain release counts as a run without one.
+    pub fn once(&mut self, now: Time, session: SessionHandle, spec: OnceSpec) -> ClaimId {
+        let OnceSpec { key, slot, tries, wait } = spec;
+        let claim = Claim::new(session, AcquireSpec { wait, ..AcquireSpec::new(key, Class::Fenced) });
+        self.begin_claim(now, Claim { once: Some((slot, tries)), ..claim })
+    }
+
+    fn begin_claim(&mut self, now: Time, mut claim: Claim) -> ClaimId {
         self.run_timers(now);
         let id = ClaimId(self.new_handle());
-        let Some(owner) = self.sessions.get_mut(&session).filter(|s| !s.is_closing()) else {
+        let Some(owner) = self.sessions.get_mut(&claim.session).filter(|s| !s.is_closing()) else {
             self.event(Event::ClaimLost { claim: id, reason: LostReason::NoSession });
             return id;
         };
         owner.claims.insert(id);
-        let deadline = match spec.wait {
+        claim.deadline = match claim.spec.wait {
             Wait::Millis(ms) => now + Duration::from_millis(u64::from(ms)),
             Wait::No | Wait::Forever => Time::FAR,
         };
-        let claim = Claim { deadline, ..Claim::new(session, spec) };
         self.claims.insert(id, claim);
         self.wanting.push_back(Item::Claim(id));
         self.claim_timer(now, id);
@@ -159,6 +181,28 @@ impl Core {
     /// The signature of the last grant of a claim, if the cluster signs: of the fence that was reported last.
     pub fn signature(&self, claim: ClaimId) -> Option<Signature> {
         self.claims.get(&claim)?.signature
+    }
+
+    /// The note that came with the last grant of a claim.
+    pub fn note(&self, claim: ClaimId) -> Option<&Note> {
+        self.claims.get(&claim)?.note.as_ref()
+    }
+
+    /// A write has released the claim of this ticket. One whose own release is under way is left to that.
+    pub(crate) fn released_by_write(&mut self, session: SessionHandle, ticket: Ticket) {
+        let Some(&id) = self.sessions.get(&session).and_then(|session| session.tickets.get(&ticket)) else {
+            return;
+        };
+        if self.claims.get(&id).is_some_and(|claim| claim.phase == Phase::Held) {
+            self.remove_claim(id);
+        }
+    }
+
+    /// The ticket is finished, because the slot is not to run.
+    pub(crate) fn slot_over(&mut self, id: ClaimId, run: Box<SlotRun>) {
+        let given_up =
+            self.claims.get(&id).is_some_and(|claim| matches!(claim.phase, Phase::Releasing { .. }));
+        self.claim_done(id, if given_up { ClaimResult::Released } else { ClaimResult::SlotOver(run) });
     }
 
     fn give_up(&mut self, now: Time, id: ClaimId, report: bool) {
@@ -243,6 +287,9 @@ impl Core {
             }
             Phase::Asking | Phase::Queued | Phase::Held => claim.ask(now, session_id, ticket),
         };
+        if let Some(refusal) = self.too_new(&request) {
+            return self.claim_hopeless(now, id, refusal);
+        }
         let posts = matches!(request, Request::Acquire { resource: Some(_), .. });
         let sent = self.send(now, What::Claim(id), &request);
         if let Some(claim) = self.claims.get_mut(&id) {
@@ -272,7 +319,11 @@ impl Core {
             return true;
         }
         match reply {
-            Reply::Granted { fence, .. } => self.claim_granted(now, id, fence, signature),
+            Reply::Granted { fence, .. } => self.claim_granted(now, id, fence, signature, None),
+            Reply::GrantedWithNote(grant) => {
+                self.claim_granted(now, id, grant.fence, signature, Some(grant.note))
+            }
+            Reply::SlotOver { run, .. } => self.slot_over(id, run),
             Reply::Queued { place, holder, .. } => self.claim_queued(id, place, holder),
             Reply::Denied { waiting, holder, .. } => {
                 if claim.waits() {
@@ -300,10 +351,11 @@ impl Core {
         id: ClaimId,
         fence: Fence,
         signature: Option<Signature>,
+        note: Option<Note>,
     ) {
         let Some(claim) = self.claims.get_mut(&id) else { return };
         if !matches!(claim.phase, Phase::Held | Phase::Releasing { .. }) {
-            claim.signature = signature;
+            (claim.signature, claim.note) = (signature, note);
         }
         match claim.phase {
             Phase::Asking | Phase::Queued | Phase::TimingOut => {
@@ -450,7 +502,9 @@ impl Core {
 
 fn claim_of(reply: &Reply) -> Option<(SessionId, Ticket)> {
     match reply {
+        Reply::GrantedWithNote(grant) => Some((grant.session, grant.ticket)),
         Reply::Granted { session, ticket, .. }
+        | Reply::SlotOver { session, ticket, .. }
         | Reply::Queued { session, ticket, .. }
         | Reply::Denied { session, ticket, .. }
         | Reply::Finished { session, ticket, .. } => Some((*session, *ticket)),

@@ -2,8 +2,10 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::ToString;
-use palisade_types::{Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time};
-use palisade_wire::{Frame, Frames, Push, RefusedReason, Request, ServerHello};
+use palisade_types::{ClusterVersion, Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time};
+use palisade_wire::{
+    Frame, Frames, Push, RefusedReason, Request, ServerHello, VERSION_ERRANDS, VERSION_NOTES,
+};
 
 use crate::api::{
     Action, CallId, ClaimId, Event, Input, LinkError, LinkId, LostReason, SessionHandle, WriteId,
@@ -295,7 +297,17 @@ impl Core {
         match push {
             Push::Granted { session, ticket, fence } => {
                 if let Some(claim) = self.find_claim(session, ticket) {
-                    self.claim_granted(now, claim, fence, signature);
+                    self.claim_granted(now, claim, fence, signature, None);
+                }
+            }
+            Push::GrantedWithNote(grant) => {
+                if let Some(claim) = self.find_claim(grant.session, grant.ticket) {
+                    self.claim_granted(now, claim, grant.fence, signature, Some(grant.note));
+                }
+            }
+            Push::SlotOver { session, ticket, run } => {
+                if let Some(claim) = self.find_claim(session, ticket) {
+                    self.slot_over(claim, run);
                 }
             }
             Push::Finished { session, ticket, outcome } => {
@@ -317,6 +329,16 @@ impl Core {
 
     fn find_claim(&self, session: SessionId, ticket: Ticket) -> Option<ClaimId> {
         self.sessions.get(self.by_id.get(&session)?)?.tickets.get(&ticket).copied()
+    }
+
+    /// The refusal of a request that the connected node would not understand.
+    pub(crate) fn too_new(&self, request: &Request) -> Option<Refusal> {
+        let up =
+            self.net.link.as_ref()?.up().filter(|up| up.version < VERSION_NOTES && request.needs_notes())?;
+        // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
+        let present =
+            if up.version < VERSION_ERRANDS { ClusterVersion::MEMBERS } else { ClusterVersion::ROLL_CALL };
+        Some(Refusal::NotYet { needed: ClusterVersion::NOTES, present, held_by: alloc::vec![up.node] })
     }
 
     /// Sends a request on the connection; there must be one that has greeted.

@@ -43,11 +43,11 @@ mod write;
 
 pub use api::{
     AcquireSpec, Action, CallId, CallRequest, ClaimId, ClaimResult, Conflict, Event, Input, LinkError,
-    LinkId, LostReason, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
+    LinkId, LostReason, OnceSpec, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
 };
 pub use config::{CoreConfig, NoEndpoints};
 pub use core::Core;
 pub use observe::{Leader, NotAnElection, Observed, Observer};
 pub use palisade_wire::Query;
 pub use session::margin;
-pub use watch::{Listing, Watch, WatchAction, WatchError, WatchFrom, WatchItem};
+pub use watch::{Listing, NoteItem, Watch, WatchAction, WatchError, WatchFrom, WatchItem};

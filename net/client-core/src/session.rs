@@ -523,5 +523,10 @@ pub(crate) fn cluster_is_full(refusal: &Refusal) -> bool {
 /// Whether waiting does not help: it is refused for good, or only the caller can make room, for it is its own session that
 /// is full.
 pub(crate) fn is_hopeless(refusal: &Refusal) -> bool {
-    refusal.is_final() || matches!(refusal, Refusal::SessionFull { .. })
+    match refusal {
+        Refusal::SessionFull { .. } => true,
+        // If nobody holds the version back, its raise is on the way.
+        Refusal::NotYet { held_by, .. } => !held_by.is_empty(),
+        _ => refusal.is_final(),
+    }
 }

@@ -10,8 +10,8 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::{
-    ClusterIdentity, Cursor, Event, Events, LogIndex, NodeId, Refusal, Reply, RequestId, Rng, Selector,
-    ShardId, Time,
+    AnyEvent, ClusterIdentity, Cursor, Event, Events, LogIndex, NodeId, NoteEvent, Refusal, Reply, RequestId,
+    Rng, Selector, ShardId, Time,
 };
 use palisade_wire::{Errand, Frame, Frames, Push, RefusedReason, Request, WatchEnd};
 
@@ -77,6 +77,17 @@ pub enum WatchItem {
     },
 }
 
+/// A note from a watch, in its place among the [`WatchItem`]s. Follow these to show the progress of a holder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NoteItem {
+    /// The row of the present state, or the change.
+    pub event: NoteEvent,
+    /// As in [`WatchItem::Change`].
+    pub coalesced: bool,
+    /// As in [`WatchItem::Change`].
+    pub cursor: Option<Cursor>,
+}
+
 /// Why a watch is over.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
@@ -113,6 +124,8 @@ pub enum WatchAction {
     },
     /// Tell the application.
     Item(WatchItem),
+    /// Tell the application, if it wants notes.
+    Note(NoteItem),
     /// The watch is over.
     Failed(WatchError),
     /// For logs: a connection was given up.
@@ -474,6 +487,15 @@ impl Watch {
         self.actions.push_back(WatchAction::Item(item));
     }
 
+    fn change(&mut self, event: AnyEvent, coalesced: bool, cursor: Option<Cursor>) {
+        match event {
+            AnyEvent::Plain(event) => self.item(WatchItem::Change { event, coalesced, cursor }),
+            AnyEvent::Note(event) => {
+                self.actions.push_back(WatchAction::Note(NoteItem { event, coalesced, cursor }))
+            }
+        }
+    }
+
     /// All is known up to a revision.
     fn move_to(&mut self, upto: LogIndex) -> Result<(), LinkError> {
         let Some((_, _, revision)) = &mut self.known else { return Ok(()) };
@@ -489,10 +511,10 @@ impl Watch {
 
     fn rows(&mut self, continued: bool, upto: LogIndex, events: &Events) -> Result<(), LinkError> {
         for event in decoded(events)? {
-            self.item(match event.what.is_present() {
-                true => WatchItem::Row(event),
-                false => WatchItem::Change { event, coalesced: false, cursor: None },
-            });
+            match event {
+                AnyEvent::Plain(row) if row.what.is_present() => self.item(WatchItem::Row(row)),
+                event => self.change(event, false, None),
+            }
         }
         if !continued {
             self.move_to(upto)?;
@@ -513,10 +535,10 @@ impl Watch {
     ) -> Result<(), LinkError> {
         let events = decoded(events)?;
         let Some((cluster, shard, known)) = self.known else { return Ok(()) };
-        let last = events.last().map(|event| event.revision);
+        let last = events.last().map(AnyEvent::revision);
         let mut rest = events.into_iter().peekable();
         while let Some(event) = rest.next() {
-            let revision = event.revision;
+            let revision = event.revision();
             if revision <= known {
                 return Err(LinkError::Protocol("a change that was known already".to_string()));
             }
@@ -526,7 +548,7 @@ impl Watch {
                 continue;
             }
             let more =
-                rest.peek().map_or(continued && last == Some(revision), |next| next.revision == revision);
+                rest.peek().map_or(continued && last == Some(revision), |next| next.revision() == revision);
             let told = if self.part.0 == revision { self.part.1 } else { 0 };
             self.part = (revision, told + 1);
             let upto = match (coalesced && rest.peek().is_some(), more) {
@@ -536,7 +558,7 @@ impl Watch {
                 (false, false) => revision,
             };
             let cursor = Some(Cursor::new(cluster, shard, upto));
-            self.item(WatchItem::Change { event, coalesced, cursor });
+            self.change(event, coalesced, cursor);
         }
         if !continued {
             self.skip = 0;
@@ -545,6 +567,6 @@ impl Watch {
     }
 }
 
-fn decoded(events: &Events) -> Result<Vec<Event>, LinkError> {
-    events.decode().map_err(|error| LinkError::Protocol(error.to_string()))
+fn decoded(events: &Events) -> Result<Vec<AnyEvent>, LinkError> {
+    events.decode_all().map_err(|error| LinkError::Protocol(error.to_string()))
 }

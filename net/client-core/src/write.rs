@@ -1,6 +1,6 @@
-//! Puts, deletes and proclamations: sent under a ticket until they are known to be done, or given up by a release of that
-//! ticket. The ticket makes repeats harmless: the first application finishes it, and who repeats it is told
-//! how it was finished.
+//! Puts, deletes, proclamations, notes and results of runs: sent under a ticket until they are known to be done, or
+//! given up by a release of that ticket. The ticket makes repeats harmless: the first application finishes it, and a
+//! repeat is told how it was finished.
 //!
 //! Who waits for the answer to one before making the next has them done in that order. Two under way at
 //! once may be done in either order.
@@ -45,6 +45,12 @@ impl Write {
             (WriteSpec::Put { key, value }, Phase::Asking) => {
                 Request::Put { session, ticket, key: key.clone(), value: value.clone() }
             }
+            (&WriteSpec::Note { holds, ref value, release }, Phase::Asking) => {
+                Request::SetNote { session, ticket, holds, value: value.clone(), release }
+            }
+            (&WriteSpec::FinishRun { holds, status }, Phase::Asking) => {
+                Request::FinishRun { session, ticket, holds, status }
+            }
             (WriteSpec::Delete { key }, Phase::Asking) => {
                 Request::Delete { session, ticket, key: key.clone() }
             }
@@ -85,9 +91,28 @@ impl Core {
     /// Changes the value of a claim that leads an election; it ends as a put does. A claim that is not
     /// granted, or is over, loses it at once.
     pub fn proclaim(&mut self, now: Time, claim: ClaimId, value: Value) -> WriteId {
-        let leading = self.claims.get(&claim).and_then(|claim| claim.leads());
-        match leading {
-            Some((session, leads)) => self.write(now, session, WriteSpec::Proclaim { leads, value }),
+        self.write_as_holder(now, claim, |leads| WriteSpec::Proclaim { leads, value })
+    }
+
+    /// Writes the note of a claim's key; it ends as a proclamation does. With `release`, its success also ends the
+    /// claim, without an event of its own. The caller must stop acting as the holder before it asks for that.
+    pub fn set_note(&mut self, now: Time, claim: ClaimId, value: Value, release: bool) -> WriteId {
+        self.write_as_holder(now, claim, |holds| WriteSpec::Note { holds, value, release })
+    }
+
+    /// Records the result of a run that [`Core::once`] began. It ends the claim as a note with a release does.
+    pub fn finish_run(&mut self, now: Time, claim: ClaimId, status: u8) -> WriteId {
+        self.write_as_holder(now, claim, |holds| WriteSpec::FinishRun { holds, status })
+    }
+
+    fn write_as_holder(
+        &mut self,
+        now: Time,
+        claim: ClaimId,
+        spec: impl FnOnce(Ticket) -> WriteSpec,
+    ) -> WriteId {
+        match self.claims.get(&claim).and_then(|claim| claim.held()) {
+            Some((session, holds)) => self.write(now, session, spec(holds)),
             None => {
                 let id = WriteId(self.new_handle());
                 self.event(Event::WriteLost { write: id, reason: LostReason::NoClaim });
@@ -139,6 +164,9 @@ impl Core {
         }
         let ticket = *write.ticket.get_or_insert_with(|| session.next_ticket());
         let request = write.request(session_id, ticket);
+        if let Some(refusal) = self.too_new(&request) {
+            return self.write_hopeless(id, refusal);
+        }
         let sent = self.send(now, What::Write(id), &request);
         if let Some(write) = self.writes.get_mut(&id) {
             write.request = Some(sent);
@@ -156,7 +184,7 @@ impl Core {
         let Some(write) = self.writes.get(&id) else { return true };
         let session = self.sessions.get(&write.session).and_then(|s| s.id);
         if write.ticket == Some(number) && session == Some(of) {
-            self.write_done(id, Ok(()));
+            self.write_done(id);
         }
         true
     }
@@ -170,7 +198,7 @@ impl Core {
         let asking = write.phase == Phase::Asking;
         match refusal {
             Refusal::TicketFinished { ticket, outcome: Outcome::Done } if Some(ticket) == write.ticket => {
-                return self.write_done(id, Ok(()));
+                return self.write_done(id);
             }
             // An answer that got lost said no, and may have said why: ask anew, under a new ticket. Of
             // another ticket it is said when the campaign of a proclamation is over.
@@ -203,11 +231,16 @@ impl Core {
         self.give_write_up(id);
     }
 
-    fn write_done(&mut self, id: WriteId, result: Result<(), Refusal>) {
+    fn write_done(&mut self, id: WriteId) {
         let Some(write) = self.remove_write(id) else { return };
-        if write.phase == Phase::Asking {
-            self.event(Event::WriteDone { write: id, result });
+        if write.phase != Phase::Asking {
+            return;
         }
+        if let WriteSpec::Note { holds, release: true, .. } | WriteSpec::FinishRun { holds, .. } = write.spec
+        {
+            self.released_by_write(write.session, holds);
+        }
+        self.event(Event::WriteDone { write: id, result: Ok(()) });
     }
 
     fn remove_write(&mut self, id: WriteId) -> Option<Write> {

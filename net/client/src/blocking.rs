@@ -32,6 +32,8 @@
 //! # Panics
 //! Blocking calls panic inside an async task on tokio, because they would stall its thread.
 
+mod notes;
+mod once;
 mod reads;
 mod set;
 mod streams;
@@ -53,6 +55,7 @@ use crate::Queued;
 use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason, ShutDownError, TooLate};
 
+pub use once::Run;
 pub use set::{SetGuard, SetRequest};
 
 /// The client's own thread, as others see it.
@@ -288,7 +291,8 @@ macro_rules! waiting {
         }
 
         impl $name {
-            /// Limits the wait. Without this or [`Self::no_wait`], the request waits for ever.
+            /// Limits the wait. Without this or [`Self::no_wait`], a job waits for an hour and any other request
+            /// for ever.
             pub fn wait(self, time: Duration) -> $name {
                 $name { inner: self.inner.wait(time), ..self }
             }
@@ -475,6 +479,12 @@ waiting! {
     /// Sets how long a candidate waits, then enters the election. Made by [`Session::campaign`].
     #[must_use = "nothing is asked before `lead` is called"]
     CampaignRequest
+}
+
+waiting! {
+    /// Sets the wait and the tries of a slot, then runs it. Made by [`Session::job`].
+    #[must_use = "nothing is asked before `run` or `begin` is called"]
+    JobRequest
 }
 
 impl CampaignRequest {

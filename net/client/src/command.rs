@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use palisade_client_core::{AcquireSpec, CallRequest, Conflict, SessionSpec, WriteSpec};
-use palisade_types::{Fence, HolderInfo, Refusal, Reply, SessionId, Signature, Time, Value};
+use palisade_client_core::{AcquireSpec, CallRequest, Conflict, OnceSpec, SessionSpec, WriteSpec};
+use palisade_types::{Fence, HolderInfo, Note, Refusal, Reply, SessionId, Signature, SlotRun, Time, Value};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::clock;
@@ -57,7 +57,7 @@ pub(crate) enum Command {
     Acquire {
         session: Tag,
         tag: Tag,
-        spec: AcquireSpec,
+        spec: ClaimSpec,
         events: mpsc::UnboundedSender<ClaimEvent>,
         lost: LostSender,
         /// Where a conflict is reported, if a resource is named.
@@ -67,8 +67,8 @@ pub(crate) enum Command {
     Release { tag: Tag, reply: oneshot::Sender<Result<(), CallError>> },
     /// Downgrades a granted claim and says under which fence it holds from then on.
     Downgrade { tag: Tag, reply: oneshot::Sender<Result<Shown, Refusal>> },
-    /// Changes the value of a campaign that has won.
-    Proclaim { claim: Tag, tag: Tag, value: Value, reply: oneshot::Sender<Result<(), CallError>> },
+    /// Writes what only the holder of a claim may.
+    WriteAsHolder { claim: Tag, tag: Tag, what: HolderWrite, reply: oneshot::Sender<Result<(), CallError>> },
     /// Nobody wants the claim any more: cancels it, or releases it if it was granted.
     Abandon { tag: Tag },
     /// Puts or deletes an ephemeral key.
@@ -79,6 +79,19 @@ pub(crate) enum Command {
     Read { tag: Tag, request: CallRequest, reply: oneshot::Sender<Result<Reply, CallError>> },
     /// Nobody waits for the read any more.
     DropRead { tag: Tag },
+}
+
+/// What a claim is for.
+pub(crate) enum ClaimSpec {
+    Acquire(AcquireSpec),
+    Once(OnceSpec),
+}
+
+/// What a holder writes.
+pub(crate) enum HolderWrite {
+    Proclaim(Value),
+    Note { value: Value, release: bool },
+    FinishRun { status: u8 },
 }
 
 /// An open session, as the cluster granted it.
@@ -95,7 +108,9 @@ pub(crate) enum ClaimEvent {
     /// It stands in the queue.
     Queued { place: u32, holder: Box<HolderInfo> },
     /// It holds the key.
-    Granted(Shown),
+    Granted(Shown, Option<Note>),
+    /// Its slot is not to run.
+    SlotOver(Box<SlotRun>),
     /// It never will.
     Failed(AcquireError),
 }

@@ -19,7 +19,8 @@ use tokio::sync::{mpsc, oneshot};
 use crate::client::Trouble;
 use crate::clock::{self, Alarm};
 use crate::command::{
-    ClaimEvent, Command, ConflictSender, DrainSender, Lease, LostSender, Opened, Shown, Tag,
+    ClaimEvent, ClaimSpec, Command, ConflictSender, DrainSender, HolderWrite, Lease, LostSender, Opened,
+    Shown, Tag,
 };
 use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason};
@@ -216,7 +217,10 @@ impl Driver {
                     Ok(handle) => handle,
                     Err(gone) => return drop(events.send(ClaimEvent::Failed(gone.into()))),
                 };
-                let claim = self.core.acquire(now, handle, spec);
+                let claim = match spec {
+                    ClaimSpec::Acquire(spec) => self.core.acquire(now, handle, spec),
+                    ClaimSpec::Once(spec) => self.core.once(now, handle, spec),
+                };
                 self.claim_tags.insert(tag, claim);
                 let entry = ClaimEntry {
                     tag,
@@ -251,15 +255,8 @@ impl Driver {
                     self.core.downgrade(now, *claim);
                 }
             }
-            Command::Proclaim { claim, tag, value, reply } => {
-                let held = |claim: &&ClaimId| self.claims.get(claim).is_some_and(|entry| !entry.is_lost());
-                let Some(claim) = self.claim_tags.get(&claim).filter(held) else {
-                    let _ = reply.send(Err(CallError::SessionLost(LostReason::Closed)));
-                    return;
-                };
-                let write = self.core.proclaim(now, *claim, value);
-                self.write_tags.insert(tag, write);
-                self.writes.insert(write, (tag, reply));
+            Command::WriteAsHolder { claim, tag, what, reply } => {
+                self.write_as_holder(claim, tag, what, reply)
             }
             Command::Abandon { tag } => {
                 if let Some(claim) = self.claim_tags.remove(&tag) {
@@ -296,6 +293,24 @@ impl Driver {
                 }
             }
         }
+    }
+
+    fn write_as_holder(&mut self, claim: Tag, tag: Tag, what: HolderWrite, reply: Answer<()>) {
+        // A holder whose session shuts down may still save its progress, but no longer speaks as a leader.
+        let may = |entry: &ClaimEntry| !(entry.is_lost() && matches!(what, HolderWrite::Proclaim(_)));
+        let Some(&claim) =
+            self.claim_tags.get(&claim).filter(|claim| self.claims.get(claim).is_some_and(may))
+        else {
+            return drop(reply.send(Err(CallError::SessionLost(LostReason::Closed))));
+        };
+        let now = clock::now();
+        let write = match what {
+            HolderWrite::Proclaim(value) => self.core.proclaim(now, claim, value),
+            HolderWrite::Note { value, release } => self.core.set_note(now, claim, value, release),
+            HolderWrite::FinishRun { status } => self.core.finish_run(now, claim, status),
+        };
+        self.write_tags.insert(tag, write);
+        self.writes.insert(write, (tag, reply));
     }
 
     fn close(&mut self, tag: Tag, reply: Option<Answer<()>>) {
@@ -385,7 +400,7 @@ impl Driver {
                 if let Some(entry) = self.claims.get_mut(&claim) {
                     entry.granted = true;
                     // Nobody waits any more? Then the claim's abandoning is already on its way to us.
-                    let _ = entry.events.send(ClaimEvent::Granted(shown));
+                    let _ = entry.events.send(ClaimEvent::Granted(shown, self.core.note(claim).cloned()));
                 }
             }
             Event::ClaimConflict { claim, conflict } => {
@@ -459,6 +474,7 @@ impl Driver {
         }
         let error = match result {
             ClaimResult::Denied { holder, waiting } => AcquireError::Held { holder, waiting },
+            ClaimResult::SlotOver(run) => return drop(entry.events.send(ClaimEvent::SlotOver(run))),
             ClaimResult::Taken => AcquireError::Taken,
             ClaimResult::TimedOut | ClaimResult::Cancelled | ClaimResult::Released => AcquireError::TimedOut,
             ClaimResult::Refused(refusal) => CallError::Refused(refusal).into(),

@@ -7,14 +7,13 @@ use std::time::Duration;
 pub use palisade_client_core::Leader;
 use palisade_types::{Class, Description, Fence, Refusal};
 use palisade_wire::Wait;
-use tokio::sync::oneshot;
 
 use crate::client::{Answer, Client};
-use crate::command::Command;
-use crate::error::{AcquireError, CallError, LostReason};
+use crate::command::HolderWrite;
+use crate::error::{AcquireError, CallError};
 use crate::lock::{Guard, Queued, Request, waiting_methods};
 use crate::session::Session;
-use crate::values::{Asked, value};
+use crate::values::value;
 
 /// Sets how long a candidate waits, then enters the election. Made by [`Session::campaign`].
 ///
@@ -43,7 +42,7 @@ impl Session {
     }
 }
 
-waiting_methods!(CampaignRequest, "the candidate");
+waiting_methods!(CampaignRequest, "the candidate waits for ever");
 
 impl CampaignRequest {
     /// Waits until this candidate is the leader. Dropping the future withdraws it, and resigns if it won
@@ -92,18 +91,7 @@ impl Leadership {
     /// too long; [`CallError::Unavailable`].
     pub async fn proclaim(&self, said: impl AsRef<[u8]>) -> Result<(), CallError> {
         let value = value(said.as_ref()).map_err(CallError::Refused)?;
-        let shared = &self.guard.handle().shared;
-        let (reply, answer) = oneshot::channel();
-        let tag = shared.next_tag();
-        shared.send(Command::Proclaim { claim: self.guard.tag(), tag, value, reply })?;
-        let _asked = Asked { shared, tag };
-        match shared.answer(answer).await {
-            Err(CallError::SessionLost(reason)) => Err(CallError::SessionLost(self.guard.why(reason))),
-            Err(CallError::Refused(Refusal::TicketFinished { outcome, .. })) => {
-                Err(CallError::SessionLost(LostReason::Finished(outcome)))
-            }
-            result => result,
-        }
+        self.guard.write(HolderWrite::Proclaim(value)).await
     }
 
     /// Resigns so that the next candidate can lead, and waits for the cluster to confirm it. A new campaign
@@ -113,6 +101,14 @@ impl Leadership {
     /// As [`Guard::release`].
     pub async fn resign(self) -> Result<(), CallError> {
         self.guard.release().await
+    }
+
+    /// Writes the election's note and resigns in one step. Use it to hand state to the next leader.
+    ///
+    /// # Errors
+    /// As [`Guard::release_with_note`].
+    pub async fn resign_with_note(self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
+        self.guard.release_with_note(note).await
     }
 }
 

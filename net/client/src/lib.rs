@@ -45,7 +45,9 @@ mod election;
 mod error;
 mod link;
 mod lock;
+mod notes;
 mod observe;
+mod once;
 mod operator;
 mod protect;
 mod reads;
@@ -65,19 +67,21 @@ pub use error::{
 };
 pub use lock::{AdvisoryRequest, FencedRequest, Guard, Queued};
 pub use observe::{NotAnElection, ObserveError, ObserveRequest, Observed, Observer};
+pub use once::{JobRequest, Once, OnceError, Run, Turn};
 pub use operator::{HandedOver, Operator, OwnerReport};
 pub use palisade_client_core::Conflict;
 pub use palisade_types::reply::{ClusterReport, Consistency, MemberRow, NodeStatus, ReadMark};
 pub use palisade_types::{
     BackupPlan, Cause, Class, ClusterId, ClusterIdentity, ClusterVersion, Cursor, CursorError, Description,
     Epoch, Event, Fence, FenceError, Floor, Happened, HolderInfo, Incarnation, LockRow, LogIndex,
-    MemberRecord, MembersError, Mode, NameError, NodeId, OperatorAct, OperatorRow, Outcome, Refusal, Refused,
-    ResourceRow, Selector, SessionId, SessionRow, Signature, SignedFence, Standing, Suffrage, Term, Time,
-    Transition, TransitionKind, Value, ValueRow, WaiterInfo,
+    MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow, OperatorAct, OperatorRow,
+    Outcome, Refusal, Refused, ResourceRow, RunState, Selector, SessionId, SessionRow, Signature,
+    SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind, Value, ValueRow,
+    WaiterInfo,
 };
 pub use reads::{LeaseReader, Reader, StaleReader};
 pub use renewals::{LeaseTimes, Renewals};
 pub use session::{Session, SessionBuilder};
 pub use set::{SetError, SetGuard, SetRequest};
 pub use shutdown::Termination;
-pub use watch::{Listing, Watch, WatchError, WatchItem, WatchRequest};
+pub use watch::{Listing, NoteItem, Watch, WatchError, WatchItem, WatchRequest, Watched};

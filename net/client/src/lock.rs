@@ -1,14 +1,16 @@
 //! Acquiring, and the guard that a grant is.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use palisade_client_core::{AcquireSpec, Conflict};
-use palisade_types::{Class, Fence, HolderInfo, Mode, OnDeath, SessionId, Signature, SignedFence};
+use palisade_types::{
+    Class, Fence, HolderInfo, Mode, Note, OnDeath, Refusal, SessionId, Signature, SignedFence, SlotRun,
+};
 use palisade_wire::Wait;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::command::{ClaimEvent, Command, ConflictReceiver, LostReceiver, Shown, Tag};
+use crate::command::{ClaimEvent, ClaimSpec, Command, ConflictReceiver, LostReceiver, Shown, Tag};
 use crate::error::{AcquireError, CallError, LostReason, NotDowngraded, name};
 use crate::renewals::Renewals;
 use crate::session::{Handle, lost, lost_now};
@@ -72,12 +74,22 @@ impl Request {
         })
     }
 
-    pub(crate) async fn acquire(mut self) -> Result<Guard, AcquireError> {
-        let spec = self.spec()?;
+    pub(crate) async fn acquire(self) -> Result<Guard, AcquireError> {
+        let spec = ClaimSpec::Acquire(self.spec()?);
+        match self.claim(spec).await? {
+            Claimed::Granted(guard) => Ok(guard),
+            Claimed::SlotOver(_) => {
+                let reason = "the server answered a lock as if it were a job".to_owned();
+                Err(CallError::Refused(Refusal::BadRequest { reason }).into())
+            }
+        }
+    }
+
+    pub(crate) async fn claim(mut self, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
         let tag = self.handle.shared.next_tag();
         let (events_in, mut events) = mpsc::unbounded_channel();
         let (lost_in, lost) = watch::channel(None);
-        let (conflict_in, conflict) = spec.resource.as_ref().map(|_| watch::channel(None)).unzip();
+        let (conflict_in, conflict) = self.resource.as_ref().map(|_| watch::channel(None)).unzip();
         let session = self.handle.tag;
         let order =
             Command::Acquire { session, tag, spec, events: events_in, lost: lost_in, conflict: conflict_in };
@@ -91,8 +103,13 @@ impl Request {
                         tell(Queued { place, holder: *holder });
                     }
                 }
-                Some(ClaimEvent::Granted(shown)) => {
-                    return Ok(Guard { claim, class: self.class, mode: self.mode, shown, lost, conflict });
+                Some(ClaimEvent::Granted(shown, note)) => {
+                    let (class, mode, note) = (self.class, self.mode, Mutex::new(note));
+                    return Ok(Claimed::Granted(Guard { claim, class, mode, shown, note, lost, conflict }));
+                }
+                Some(ClaimEvent::SlotOver(run)) => {
+                    claim.forget();
+                    return Ok(Claimed::SlotOver(run));
                 }
                 Some(ClaimEvent::Failed(error)) => {
                     let reason = claim.handle.lost_now();
@@ -109,6 +126,12 @@ impl Request {
             }
         }
     }
+}
+
+/// How a claim was answered that did not fail.
+pub(crate) enum Claimed {
+    Granted(Guard),
+    SlotOver(Box<SlotRun>),
 }
 
 /// A claim of ours that is not over: abandoned when dropped.
@@ -143,9 +166,9 @@ pub(crate) fn wait_of(time: Duration) -> Wait {
 
 /// What everything that may have to wait has: whether it does, and word of it.
 macro_rules! waiting_methods {
-    ($name:ident, $acquire:literal) => {
+    ($name:ident, $default:literal) => {
         impl $name {
-            #[doc = concat!("Limits the wait. Without this or [`Self::no_wait`], ", $acquire, " waits for ever.")]
+            #[doc = concat!("Limits the wait. Without this or [`Self::no_wait`], ", $default, ".")]
             pub fn wait(mut self, time: Duration) -> $name {
                 self.0.wait = $crate::lock::wait_of(time);
                 self
@@ -171,7 +194,7 @@ pub(crate) use waiting_methods;
 
 macro_rules! request_methods {
     ($name:ident) => {
-        waiting_methods!($name, "it");
+        waiting_methods!($name, "it waits for ever");
 
         impl $name {
             /// Requests shared mode, for readers: shared holders exclude only exclusive ones.
@@ -306,6 +329,8 @@ pub struct Guard {
     class: Class,
     mode: Mode,
     shown: Shown,
+    /// What came with the grant, or was written since.
+    pub(crate) note: Mutex<Option<Note>>,
     lost: LostReceiver,
     /// Of a lock that names a resource.
     conflict: Option<ConflictReceiver>,

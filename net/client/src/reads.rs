@@ -4,7 +4,8 @@
 use palisade_client_core::{CallRequest, Query, ReadFrom};
 use palisade_types::reply::ClusterReport;
 use palisade_types::{
-    Description, LockRow, LogIndex, OperatorRow, Reply, ResourceRow, SessionId, SessionRow, ValueRow,
+    Description, Epoch, Key, LockRow, LogIndex, Name, Note, NoteRow, OperatorRow, Reply, ResourceRow,
+    SessionId, SessionRow, SlotRun, ValueRow,
 };
 
 use crate::client::{Answer, Client, Page, unexpected};
@@ -13,6 +14,14 @@ use crate::error::{CallError, name};
 
 /// What is asked, before it is said of whom and how new it must be.
 type Ask = fn(Query) -> CallRequest;
+
+/// Checks the prefix of a listing, and the key behind which it goes on.
+fn range(prefix: &str, after: Option<&str>) -> Result<(Option<Name>, Option<Key>), CallError> {
+    let prefix = Some(prefix).filter(|text| !text.is_empty());
+    let prefix = prefix.map(|text| name("prefix", text)).transpose()?;
+    let after = after.map(|key| name("key", key)).transpose()?;
+    Ok((prefix, after))
+}
 
 macro_rules! reader {
     ($(#[$doc:meta])* $name:ident) => {
@@ -127,11 +136,74 @@ macro_rules! reader {
                 after: Option<&str>,
                 rows: u32,
             ) -> Result<Page<ValueRow>, CallError> {
-                let prefix = Some(prefix).filter(|text| !text.is_empty());
-                let prefix = prefix.map(|text| name("prefix", text)).transpose()?;
-                let after = after.map(|key| name("key", key)).transpose()?;
+                let (prefix, after) = range(prefix, after)?;
                 match self.client.call((self.ask)(Query::ListValues { prefix, after, rows })).await? {
                     Reply::Values { read, rows, more } => Ok(Page { rows, more, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Reads a key's note, to see a holder's progress. See [`Client::note`].
+            ///
+            /// # Errors
+            /// As [`Client::note`].
+            pub async fn note(&self, key: &str) -> Result<Answer<Option<Note>>, CallError> {
+                let query = Query::GetNote { key: name("key", key)? };
+                match self.client.call((self.ask)(query)).await? {
+                    Reply::Note { read, note } => Ok(Answer { value: note, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Lists notes, to find those to remove. See [`Client::notes`].
+            ///
+            /// # Errors
+            /// As [`Client::note`].
+            pub async fn notes(
+                &self,
+                prefix: &str,
+                after: Option<&str>,
+                rows: u32,
+            ) -> Result<Page<NoteRow>, CallError> {
+                let (prefix, after) = range(prefix, after)?;
+                let query = Query::ListNotes { prefix, after, rows };
+                match self.client.call((self.ask)(query)).await? {
+                    Reply::Notes { read, rows, more } => Ok(Page { rows, more, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Lists a job's slots, to check for a success. See [`Client::runs`].
+            ///
+            /// # Errors
+            /// As [`Client::note`].
+            pub async fn runs(
+                &self,
+                key: &str,
+                before: Option<Epoch>,
+                rows: u32,
+            ) -> Result<Page<SlotRun>, CallError> {
+                let query = Query::ListRuns { key: name("key", key)?, before, rows };
+                match self.client.call((self.ask)(query)).await? {
+                    Reply::Runs { read, rows, more } => Ok(Page { rows, more, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Lists jobs, to find those that failed. See [`Client::jobs`].
+            ///
+            /// # Errors
+            /// As [`Client::note`].
+            pub async fn jobs(
+                &self,
+                prefix: &str,
+                after: Option<&str>,
+                rows: u32,
+            ) -> Result<Page<SlotRun>, CallError> {
+                let (prefix, after) = range(prefix, after)?;
+                let query = Query::ListJobs { prefix, after, rows };
+                match self.client.call((self.ask)(query)).await? {
+                    Reply::Runs { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
             }

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use palisade_client_core::{self as core, Input, LinkId, WatchAction, WatchFrom};
-pub use palisade_client_core::{Listing, WatchItem};
+pub use palisade_client_core::{Listing, NoteItem, WatchItem};
 use palisade_types::{Cursor, Refusal, Selector};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -107,11 +107,21 @@ impl WatchRequest {
 /// # }
 /// ```
 pub struct Watch {
-    queue: mpsc::Receiver<Result<WatchItem, WatchError>>,
+    queue: mpsc::Receiver<Result<Watched, WatchError>>,
     task: AbortHandle,
     over: Option<WatchError>,
     /// The client's task must live as long: the blocking front runs both on one thread.
     _shared: Arc<Shared>,
+}
+
+/// What [`Watch::next_with_notes`] yields. Match on it to keep a view of keys and their notes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Watched {
+    /// What [`Watch::next`] yields too. A [`WatchItem::Listing`] also voids the notes that were known.
+    Item(WatchItem),
+    /// A note that exists, was written, or was removed.
+    Note(NoteItem),
 }
 
 impl Watch {
@@ -121,6 +131,23 @@ impl Watch {
     /// # Errors
     /// [`WatchError`]. Every later call returns the same error.
     pub async fn next(&mut self) -> Result<WatchItem, WatchError> {
+        loop {
+            match self.next_with_notes().await? {
+                Watched::Item(item) => return Ok(item),
+                // The server sends no marks while it sends notes, and a saved cursor must keep up.
+                Watched::Note(NoteItem { cursor: Some(cursor), .. }) => {
+                    return Ok(WatchItem::Progress { cursor });
+                }
+                Watched::Note(_) => {}
+            }
+        }
+    }
+
+    /// Like [`Watch::next`], but also yields the notes of the selected keys. Use it to follow a holder's progress.
+    ///
+    /// # Errors
+    /// As [`Watch::next`].
+    pub async fn next_with_notes(&mut self) -> Result<Watched, WatchError> {
         if let Some(error) = &self.over {
             return Err(error.clone());
         }
@@ -143,7 +170,7 @@ async fn run(
     shared: Arc<Shared>,
     selector: Selector,
     from: WatchFrom,
-    items: mpsc::Sender<Result<WatchItem, WatchError>>,
+    items: mpsc::Sender<Result<Watched, WatchError>>,
 ) {
     let (Ok(seed), Ok(mut alarm)) = (random().map(u64::from_le_bytes), Alarm::new()) else { return };
     let Ok(mut watch) = core::Watch::new(shared.config.clone(), selector, from, seed, clock::now()) else {
@@ -166,7 +193,12 @@ async fn run(
                 }
                 // Nothing is read while the application does not read either.
                 WatchAction::Item(item) => {
-                    if items.send(Ok(item)).await.is_err() {
+                    if items.send(Ok(Watched::Item(item))).await.is_err() {
+                        return;
+                    }
+                }
+                WatchAction::Note(note) => {
+                    if items.send(Ok(Watched::Note(note))).await.is_err() {
                         return;
                     }
                 }

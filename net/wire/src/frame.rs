@@ -186,11 +186,6 @@ pub(crate) fn begin(out: &mut Vec<u8>, kind: Kind, id: RequestId) -> Open {
 }
 
 impl Open {
-    /// Where the body begins.
-    pub(crate) fn body(&self) -> usize {
-        self.start + HEADER_BYTES
-    }
-
     /// Completes the frame: everything behind its header is its body.
     pub(crate) fn finish(self, out: &mut [u8]) {
         let frame = &mut out[self.start..];

@@ -120,6 +120,21 @@ kinds! {
     /// [`crate::Query::Members`].
     ListMembers = 0x0180, Request;
 
+    /// [`crate::Request::SetNote`].
+    SetNote = 0x0190, Request;
+    /// [`crate::Query::GetNote`].
+    GetNote = 0x0191, Request;
+    /// [`crate::Query::ListNotes`].
+    ListNotes = 0x0192, Request;
+    /// [`crate::Request::Once`].
+    Once = 0x0193, Request;
+    /// [`crate::Request::FinishRun`].
+    FinishRun = 0x0194, Request;
+    /// [`crate::Query::ListRuns`].
+    ListRuns = 0x0195, Request;
+    /// [`crate::Query::ListJobs`].
+    ListJobs = 0x0196, Request;
+
     /// `Reply::Opened`.
     Opened = 0x0201, Reply;
     /// `Reply::Attached`.
@@ -172,6 +187,16 @@ kinds! {
     Blocks = 0x0272, Reply;
     /// `Reply::Members`.
     Members = 0x0280, Reply;
+    /// `Reply::GrantedWithNote`.
+    GrantedWithNote = 0x0290, Reply;
+    /// `Reply::Note`.
+    Note = 0x0291, Reply;
+    /// `Reply::Notes`.
+    Notes = 0x0292, Reply;
+    /// `Reply::SlotOver`.
+    SlotOver = 0x0293, Reply;
+    /// `Reply::Runs`.
+    Runs = 0x0294, Reply;
     /// `Reply::Refused`.
     Refused = 0x02ff, Reply;
 
@@ -185,6 +210,10 @@ kinds! {
     PushLeaderChanged = 0x0304, Push;
     /// [`crate::Push::MembersChanged`].
     PushMembersChanged = 0x0305, Push;
+    /// [`crate::Push::GrantedWithNote`].
+    PushGrantedWithNote = 0x0306, Push;
+    /// [`crate::Push::SlotOver`].
+    PushSlotOver = 0x0307, Push;
     /// [`crate::Push::Events`].
     PushEvents = 0x0310, Push;
     /// [`crate::Push::Progress`].

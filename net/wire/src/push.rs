@@ -1,17 +1,19 @@
 //! What a server tells a client unasked.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::{
-    Cause, DecodeError, Events, Fence, LogIndex, NodeId, Outcome, Reader, RequestId, SessionId, Signature,
-    Ticket, Writer,
+    Cause, DecodeError, Events, Fence, LogIndex, NodeId, NotedGrant, Outcome, Reader, RequestId, SessionId,
+    Signature, SlotRun, Ticket, Writer,
 };
 
 use crate::frame::{Frame, begin};
 use crate::hello::{members, put_members};
+use crate::once::{noted_grant, put_noted_grant, put_run, run};
 use crate::parts::{claim, fence, outcome, put_claim, put_fence, put_outcome};
 use crate::signed::{put_signature, signature};
-use crate::{Group, Kind, Member, MessageError, VERSION_SIGNED};
+use crate::{Group, Kind, Member, MessageError, VERSION_NOTES, VERSION_SIGNED};
 
 /// Bytes of a push of events before the events.
 pub(crate) const EVENTS_HEAD_BYTES: usize = 8 + 1 + 8 + 4;
@@ -38,6 +40,17 @@ pub enum Push {
         ticket: Ticket,
         /// What to show the resource.
         fence: Fence,
+    },
+    /// The same for a key that has a note.
+    GrantedWithNote(Box<NotedGrant>),
+    /// A claim that waited does not run its slot: the slot is done, or has had its tries.
+    SlotOver {
+        /// Whose.
+        session: SessionId,
+        /// Which claim.
+        ticket: Ticket,
+        /// The slot's last run.
+        run: Box<SlotRun>,
     },
     /// A claim that waited is over without a grant; or one that held, and an operator took its key.
     Finished {
@@ -102,25 +115,33 @@ pub enum Push {
 
 impl Push {
     /// Appends the push as one frame for a connection of a version: a grant with the signature behind it, if one is given and
-    /// the version knows them.
+    /// the version knows them. A version that knows no notes gets none.
     pub fn encode_in(&self, version: u16, signature: Option<&Signature>, out: &mut Vec<u8>) {
         match self {
-            Push::Granted { session, ticket, fence } if version >= VERSION_SIGNED => {
-                let open = begin(out, Kind::PushGranted, RequestId(0));
-                let mut w = Writer(out);
-                put_claim(&mut w, *session, *ticket);
-                put_fence(&mut w, fence);
-                put_signature(&mut w, signature);
-                open.finish(out);
+            Push::GrantedWithNote(grant) if version < VERSION_NOTES => {
+                let NotedGrant { session, ticket, fence, .. } = NotedGrant::clone(grant);
+                Push::Granted { session, ticket, fence }.encode_in(version, signature, out);
             }
-            other => other.encode(out),
+            &Push::Events { watch, present, coalesced, continued, upto, ref events }
+                if version < VERSION_NOTES =>
+            {
+                let events = events.without_notes();
+                Push::Events { watch, present, coalesced, continued, upto, events }.encode(out);
+            }
+            _ => self.encode_signed(signature.filter(|_| version >= VERSION_SIGNED), out),
         }
     }
 
-    /// Appends the push as one frame, without a signature.
+    /// Appends the push as one frame, in the newest version and without a signature.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        self.encode_signed(None, out);
+    }
+
+    fn encode_signed(&self, signature: Option<&Signature>, out: &mut Vec<u8>) {
         let kind = match self {
             Push::Granted { .. } => Kind::PushGranted,
+            Push::GrantedWithNote(_) => Kind::PushGrantedWithNote,
+            Push::SlotOver { .. } => Kind::PushSlotOver,
             Push::Finished { .. } => Kind::PushFinished,
             Push::SessionEnded { .. } => Kind::PushSessionEnded,
             Push::LeaderChanged { .. } => Kind::PushLeaderChanged,
@@ -135,6 +156,15 @@ impl Push {
             Push::Granted { session, ticket, fence } => {
                 put_claim(&mut w, *session, *ticket);
                 put_fence(&mut w, fence);
+                put_signature(&mut w, signature);
+            }
+            Push::GrantedWithNote(grant) => {
+                put_noted_grant(&mut w, grant);
+                put_signature(&mut w, signature);
+            }
+            Push::SlotOver { session, ticket, run } => {
+                put_claim(&mut w, *session, *ticket);
+                put_run(&mut w, run);
             }
             Push::Finished { session, ticket, outcome } => {
                 put_claim(&mut w, *session, *ticket);
@@ -192,6 +222,11 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Push, DecodeError> {
             signature(&mut r)?;
             Push::Granted { session, ticket, fence }
         }
+        Kind::PushGrantedWithNote => Push::GrantedWithNote(noted_grant(&mut r)?),
+        Kind::PushSlotOver => {
+            let (session, ticket) = claim(&mut r)?;
+            Push::SlotOver { session, ticket, run: Box::new(run(&mut r)?) }
+        }
         Kind::PushFinished => {
             let (session, ticket) = claim(&mut r)?;
             Push::Finished { session, ticket, outcome: outcome(&mut r)? }
@@ -226,7 +261,7 @@ fn events(mut r: Reader<'_>) -> Result<Push, DecodeError> {
     let bytes = Bytes::copy_from_slice(r.take(r.remaining())?);
     let events = Events::new(count, bytes);
     // Whoever reads them later need not fear what they hold.
-    events.decode()?;
+    events.decode_all()?;
     let has = |bit: u8| flags & bit != 0;
     let (present, coalesced, continued) = (has(PRESENT), has(COALESCED), has(CONTINUED));
     Ok(Push::Events { watch, present, coalesced, continued, upto, events })

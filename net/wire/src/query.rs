@@ -2,7 +2,7 @@
 //! of the frame. Another read is another variant here: on its way through client, shard and rounds
 //! nobody looks inside but who encodes it and who answers it.
 
-use palisade_types::{DecodeError, Key, LogIndex, Name, Reader, SessionId, SnapshotId, Writer};
+use palisade_types::{DecodeError, Epoch, Key, LogIndex, Name, Reader, SessionId, SnapshotId, Writer};
 
 use crate::Kind;
 
@@ -58,6 +58,38 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
+    /// The note of a key.
+    GetNote {
+        /// Which.
+        key: Key,
+    },
+    /// A page of notes.
+    ListNotes {
+        /// What the keys begin with; `None` for all.
+        prefix: Option<Name>,
+        /// The last key of the page before.
+        after: Option<Key>,
+        /// The most rows wanted.
+        rows: u32,
+    },
+    /// A page of a job's slots, newest run first.
+    ListRuns {
+        /// The job.
+        key: Key,
+        /// The epoch of the last row of the page before.
+        before: Option<Epoch>,
+        /// The most rows wanted.
+        rows: u32,
+    },
+    /// A page of jobs, each with its newest run.
+    ListJobs {
+        /// What the keys begin with; `None` for all.
+        prefix: Option<Name>,
+        /// The last key of the page before.
+        after: Option<Key>,
+        /// The most rows wanted.
+        rows: u32,
+    },
     /// Who belongs to the cluster.
     Members,
     /// What a backup is to be made of.
@@ -84,6 +116,7 @@ impl Query {
         match self {
             Query::Describe { .. }
             | Query::Get { .. }
+            | Query::GetNote { .. }
             | Query::Members
             | Query::PlanBackup
             | Query::ReadSnapshot { .. }
@@ -92,6 +125,9 @@ impl Query {
             | Query::ListSessions { rows, .. }
             | Query::ListOperatorActs { rows, .. }
             | Query::ListValues { rows, .. }
+            | Query::ListNotes { rows, .. }
+            | Query::ListRuns { rows, .. }
+            | Query::ListJobs { rows, .. }
             | Query::ListResources { rows, .. } => Some(*rows),
         }
     }
@@ -106,6 +142,10 @@ impl Query {
             Query::Get { .. } => Kind::Get,
             Query::ListValues { .. } => Kind::ListValues,
             Query::ListResources { .. } => Kind::ListResources,
+            Query::GetNote { .. } => Kind::GetNote,
+            Query::ListNotes { .. } => Kind::ListNotes,
+            Query::ListRuns { .. } => Kind::ListRuns,
+            Query::ListJobs { .. } => Kind::ListJobs,
             Query::Members => Kind::ListMembers,
             Query::PlanBackup => Kind::PlanBackup,
             Query::ReadSnapshot { .. } => Kind::ReadSnapshot,
@@ -129,8 +169,15 @@ impl Query {
                 w.u64(after.0);
                 w.u32(*rows);
             }
-            Query::Get { key } => w.name(key),
-            Query::ListValues { prefix, after, rows } => {
+            Query::Get { key } | Query::GetNote { key } => w.name(key),
+            Query::ListRuns { key, before, rows } => {
+                w.name(key);
+                w.u64(before.map_or(0, |epoch| epoch.0));
+                w.u32(*rows);
+            }
+            Query::ListValues { prefix, after, rows }
+            | Query::ListNotes { prefix, after, rows }
+            | Query::ListJobs { prefix, after, rows } => {
                 w.opt_name(prefix.as_deref());
                 w.opt_name(after.as_deref());
                 w.u32(*rows);
@@ -170,6 +217,15 @@ impl Query {
             }
             Kind::ListResources => {
                 Query::ListResources { conflicts: r.bool("conflicts")?, after: r.opt_name()?, rows: r.u32()? }
+            }
+            Kind::GetNote => Query::GetNote { key: r.name()? },
+            Kind::ListNotes => {
+                Query::ListNotes { prefix: r.opt_name()?, after: r.opt_name()?, rows: r.u32()? }
+            }
+            Kind::ListJobs => Query::ListJobs { prefix: r.opt_name()?, after: r.opt_name()?, rows: r.u32()? },
+            Kind::ListRuns => {
+                let (key, before) = (r.name()?, r.u64()?);
+                Query::ListRuns { key, before: (before > 0).then_some(Epoch(before)), rows: r.u32()? }
             }
             Kind::ListMembers => Query::Members,
             Kind::PlanBackup => Query::PlanBackup,

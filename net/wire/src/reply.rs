@@ -5,12 +5,13 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
-    BackupPlan, ClusterIdentity, DecodeError, LogIndex, Reader, Reply, RequestId, SNAPSHOT_CHUNK_MAX,
-    ShardId, Signature, Writer, block,
+    BackupPlan, ClusterIdentity, DecodeError, LogIndex, Note, NotedGrant, Reader, Reply, RequestId,
+    SNAPSHOT_CHUNK_MAX, ShardId, Signature, Writer, block,
 };
 
 use crate::frame::{Frame, begin};
 use crate::members::{put_report, report};
+use crate::once::{note_row, noted_grant, put_note_row, put_noted_grant, put_run, run};
 use crate::parts::{claim, consistency, fence, outcome, put_claim, put_consistency, put_fence, put_outcome};
 use crate::refusal::{put_refusal, refusal};
 use crate::rows::{
@@ -19,7 +20,7 @@ use crate::rows::{
     resource_row, session_row, status, value_row,
 };
 use crate::signed::{put_signature, signature};
-use crate::{Group, Kind, MessageError, VERSION_SIGNED};
+use crate::{Group, Kind, MessageError, VERSION_NOTES, VERSION_SIGNED};
 
 fn kind_of(reply: &Reply) -> Kind {
     match reply {
@@ -49,13 +50,18 @@ fn kind_of(reply: &Reply) -> Kind {
         Reply::Blocks { .. } => Kind::Blocks,
         Reply::Watching { .. } => Kind::Watching,
         Reply::Unwatched { .. } => Kind::Unwatched,
+        Reply::GrantedWithNote(_) => Kind::GrantedWithNote,
+        Reply::SlotOver { .. } => Kind::SlotOver,
+        Reply::Note { .. } => Kind::Note,
+        Reply::Notes { .. } => Kind::Notes,
+        Reply::Runs { .. } => Kind::Runs,
         Reply::Refused(_) => Kind::Refused,
     }
 }
 
 /// Appends a reply as one frame that answers request `id`, for a connection of a version. Of the few replies that versions
 /// tell apart: a grant has the signature behind it, if one is given and the version knows them, and a node's status has the
-/// identity of its cluster.
+/// identity of its cluster. A version that knows no notes gets a plain grant.
 pub fn encode_reply_in(
     version: u16,
     reply: &Reply,
@@ -65,8 +71,12 @@ pub fn encode_reply_in(
 ) {
     let new = version >= VERSION_SIGNED;
     match reply {
-        Reply::Granted { .. } if new => {
-            let open = begin(out, Kind::Granted, id);
+        Reply::GrantedWithNote(grant) if version < VERSION_NOTES => {
+            let NotedGrant { session, ticket, fence, .. } = NotedGrant::clone(grant);
+            encode_reply_in(version, &Reply::Granted { session, ticket, fence }, signature, id, out);
+        }
+        Reply::Granted { .. } | Reply::GrantedWithNote(_) if new => {
+            let open = begin(out, kind_of(reply), id);
             let mut w = Writer(out);
             encode_body(reply, &mut w);
             put_signature(&mut w, signature);
@@ -85,29 +95,7 @@ pub fn encode_reply_in(
 /// listing that does not fit a frame ends early and says that there are more rows.
 pub fn encode_reply(reply: &Reply, id: RequestId, out: &mut Vec<u8>) {
     let open = begin(out, kind_of(reply), id);
-    match reply {
-        Reply::Locks { read, rows, more } => {
-            put_read(&mut Writer(out), *read);
-            put_page(out, open.body(), rows, *more, put_lock_row);
-        }
-        Reply::Sessions { read, rows, more } => {
-            put_read(&mut Writer(out), *read);
-            put_page(out, open.body(), rows, *more, put_session_row);
-        }
-        Reply::OperatorActs { read, rows, more } => {
-            put_read(&mut Writer(out), *read);
-            put_page(out, open.body(), rows, *more, put_operator_row);
-        }
-        Reply::Values { read, rows, more } => {
-            put_read(&mut Writer(out), *read);
-            put_page(out, open.body(), rows, *more, put_value_row);
-        }
-        Reply::Resources { read, rows, more } => {
-            put_read(&mut Writer(out), *read);
-            put_page(out, open.body(), rows, *more, put_resource_row);
-        }
-        other => encode_body(other, &mut Writer(out)),
-    }
+    encode_body(reply, &mut Writer(out));
     open.finish(out);
 }
 
@@ -144,10 +132,6 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
             put_claim(w, *session, *ticket);
             put_outcome(w, *outcome);
         }
-        Reply::Described { read, description } => {
-            put_read(w, *read);
-            put_description(w, description);
-        }
         Reply::Status(status) => {
             put_status(w, status);
             put_since_2(w, status);
@@ -161,34 +145,10 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
             put_claim(w, *session, *ticket);
             w.bool(*existed);
         }
-        Reply::Value { read, row } => {
-            put_read(w, *read);
-            w.bool(row.is_some());
-            if let Some(row) = row {
-                put_value_row(w, row);
-            }
-        }
         Reply::ResourceClaimed { revision, keys, other } => {
             w.u64(revision.0);
             w.u32(*keys);
             w.opt_name(other.as_deref());
-        }
-        Reply::Members { read, report } => {
-            put_read(w, *read);
-            put_report(w, report);
-        }
-        Reply::BackupPlanned { read, plan } => {
-            put_read(w, *read);
-            plan.encode(w);
-        }
-        Reply::SnapshotChunk { read, chunk } => {
-            put_read(w, *read);
-            w.bytes(chunk);
-        }
-        Reply::Blocks { read, blocks } => {
-            put_read(w, *read);
-            w.u32(blocks.len() as u32);
-            blocks.iter().for_each(|block| w.bytes(block));
         }
         Reply::Watching { watch, cluster, shard, revision } => {
             w.u64(*watch);
@@ -198,19 +158,57 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
         }
         Reply::Unwatched { watch } => w.u64(*watch),
         Reply::Refused(refusal) => put_refusal(w, refusal),
-        Reply::Locks { .. }
-        | Reply::Sessions { .. }
-        | Reply::OperatorActs { .. }
-        | Reply::Values { .. }
-        | Reply::Resources { .. } => {
-            unreachable!("pages are encoded by the caller")
+        Reply::GrantedWithNote(grant) => put_noted_grant(w, grant),
+        Reply::SlotOver { session, ticket, run } => {
+            put_claim(w, *session, *ticket);
+            put_run(w, run);
         }
+        Reply::Described { read, description } => put_description(after_read(w, *read), description),
+        Reply::Value { read, row } => put_optional(after_read(w, *read), row.as_deref(), put_value_row),
+        Reply::Note { read, note } => {
+            put_optional(after_read(w, *read), note.as_ref(), |w, note| note.encode(w))
+        }
+        Reply::Members { read, report } => put_report(after_read(w, *read), report),
+        Reply::BackupPlanned { read, plan } => plan.encode(after_read(w, *read)),
+        Reply::SnapshotChunk { read, chunk } => after_read(w, *read).bytes(chunk),
+        Reply::Blocks { read, blocks } => {
+            after_read(w, *read).u32(blocks.len() as u32);
+            blocks.iter().for_each(|block| w.bytes(block));
+        }
+        Reply::Locks { read, rows, more } => put_rows(w, *read, rows, *more, put_lock_row),
+        Reply::Sessions { read, rows, more } => put_rows(w, *read, rows, *more, put_session_row),
+        Reply::OperatorActs { read, rows, more } => put_rows(w, *read, rows, *more, put_operator_row),
+        Reply::Values { read, rows, more } => put_rows(w, *read, rows, *more, put_value_row),
+        Reply::Resources { read, rows, more } => put_rows(w, *read, rows, *more, put_resource_row),
+        Reply::Notes { read, rows, more } => put_rows(w, *read, rows, *more, put_note_row),
+        Reply::Runs { read, rows, more } => put_rows(w, *read, rows, *more, put_run),
     }
 }
 
-fn put_read(w: &mut Writer<'_>, read: ReadMark) {
+/// Appends what every answer to a read begins with.
+fn after_read<'w, 'b>(w: &'w mut Writer<'b>, read: ReadMark) -> &'w mut Writer<'b> {
     put_consistency(w, read.consistency);
     w.u64(read.revision.0);
+    w
+}
+
+fn put_optional<T>(w: &mut Writer<'_>, it: Option<&T>, put: impl Fn(&mut Writer<'_>, &T)) {
+    w.bool(it.is_some());
+    if let Some(it) = it {
+        put(w, it);
+    }
+}
+
+/// The whole body of a page.
+fn put_rows<T>(
+    w: &mut Writer<'_>,
+    read: ReadMark,
+    rows: &[T],
+    more: bool,
+    put: impl Fn(&mut Writer<'_>, &T),
+) {
+    let body = w.0.len();
+    put_page(after_read(w, read).0, body, rows, more, put);
 }
 
 fn read(r: &mut Reader<'_>) -> Result<ReadMark, DecodeError> {
@@ -271,19 +269,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
         Kind::Described => {
             Reply::Described { read: read(&mut r)?, description: Box::new(description(&mut r)?) }
         }
-        Kind::Locks => {
-            let (read, more) = (read(&mut r)?, r.bool("more")?);
-            Reply::Locks { read, more, rows: list(&mut r, lock_row)? }
-        }
-        Kind::Sessions => {
-            let (read, more) = (read(&mut r)?, r.bool("more")?);
-            Reply::Sessions { read, more, rows: list(&mut r, session_row)? }
-        }
         Kind::OperatorDone => Reply::OperatorDone { action: LogIndex(r.u64()?) },
-        Kind::OperatorActs => {
-            let (read, more) = (read(&mut r)?, r.bool("more")?);
-            Reply::OperatorActs { read, more, rows: list(&mut r, operator_row)? }
-        }
         Kind::PutDone => {
             let (session, ticket) = claim(&mut r)?;
             Reply::PutDone { session, ticket, revision: LogIndex(r.u64()?) }
@@ -298,17 +284,9 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             let row = if there { Some(Box::new(value_row(&mut r)?)) } else { None };
             Reply::Value { read, row }
         }
-        Kind::Values => {
-            let (read, more) = (read(&mut r)?, r.bool("more")?);
-            Reply::Values { read, more, rows: list(&mut r, value_row)? }
-        }
         Kind::StatusIs => Reply::Status(Box::new(status(&mut r)?)),
         Kind::ResourceClaimed => {
             Reply::ResourceClaimed { revision: LogIndex(r.u64()?), keys: r.u32()?, other: r.opt_name()? }
-        }
-        Kind::Resources => {
-            let (read, more) = (read(&mut r)?, r.bool("more")?);
-            Reply::Resources { read, more, rows: list(&mut r, resource_row)? }
         }
         Kind::Members => Reply::Members { read: read(&mut r)?, report: Box::new(report(&mut r)?) },
         Kind::BackupPlanned => {
@@ -324,8 +302,31 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
         },
         Kind::Unwatched => Reply::Unwatched { watch: r.u64()? },
         Kind::Refused => Reply::Refused(refusal(&mut r)?),
-        _ => return Err(DecodeError::Unknown { what: "reply kind", value: u64::from(kind.number()) }),
+        Kind::GrantedWithNote => Reply::GrantedWithNote(noted_grant(&mut r)?),
+        Kind::SlotOver => {
+            let (session, ticket) = claim(&mut r)?;
+            Reply::SlotOver { session, ticket, run: Box::new(run(&mut r)?) }
+        }
+        Kind::Note => {
+            let read = read(&mut r)?;
+            Reply::Note { read, note: r.bool("presence")?.then(|| Note::decode(&mut r)).transpose()? }
+        }
+        _ => decode_page(kind, &mut r)?,
     };
     r.finish()?;
     Ok(reply)
+}
+
+fn decode_page(kind: Kind, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {
+    let (read, more) = (read(r)?, r.bool("more")?);
+    Ok(match kind {
+        Kind::Locks => Reply::Locks { read, more, rows: list(r, lock_row)? },
+        Kind::Sessions => Reply::Sessions { read, more, rows: list(r, session_row)? },
+        Kind::OperatorActs => Reply::OperatorActs { read, more, rows: list(r, operator_row)? },
+        Kind::Values => Reply::Values { read, more, rows: list(r, value_row)? },
+        Kind::Resources => Reply::Resources { read, more, rows: list(r, resource_row)? },
+        Kind::Notes => Reply::Notes { read, more, rows: list(r, note_row)? },
+        Kind::Runs => Reply::Runs { read, more, rows: list(r, run)? },
+        _ => return Err(DecodeError::Unknown { what: "reply kind", value: kind.number().into() }),
+    })
 }

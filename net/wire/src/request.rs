@@ -1,6 +1,7 @@
 //! What a client asks.
 
 use alloc::vec::Vec;
+use core::num::NonZeroU16;
 use palisade_types::reply::Consistency;
 use palisade_types::{
     Class, Cursor, DecodeError, Key, Mode, Name, OnDeath, OperatorAct, Reader, RequestId, Selector,
@@ -181,6 +182,45 @@ pub enum Request {
         /// it: the state must be at least as new.
         cursor: Option<Cursor>,
     },
+    /// Writes the note of a key that the session holds exclusively.
+    SetNote {
+        /// Whose.
+        session: SessionId,
+        /// The number of this command.
+        ticket: Ticket,
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// The note. No bytes remove it.
+        value: Value,
+        /// Whether to release the key in the same step.
+        release: bool,
+    },
+    /// Claims the key of a job, to run a slot.
+    Once {
+        /// Whose claim.
+        session: SessionId,
+        /// The number of the claim.
+        ticket: Ticket,
+        /// The job.
+        key: Key,
+        /// The slot.
+        slot: Name,
+        /// The slot runs only if it was granted fewer times than this.
+        tries: NonZeroU16,
+        /// Whether to stand in the queue while the job runs, and how long.
+        wait: Wait,
+    },
+    /// Records the result of a run, and releases the key of its job.
+    FinishRun {
+        /// Whose.
+        session: SessionId,
+        /// The number of this command.
+        ticket: Ticket,
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// 0 is a success.
+        status: u8,
+    },
     /// Ends a watch.
     Unwatch {
         /// Its number.
@@ -208,9 +248,17 @@ impl Request {
             Request::Put { .. } => Kind::Put,
             Request::Delete { .. } => Kind::Delete,
             Request::ClaimResource { .. } => Kind::ClaimResource,
+            Request::SetNote { .. } => Kind::SetNote,
+            Request::Once { .. } => Kind::Once,
+            Request::FinishRun { .. } => Kind::FinishRun,
             Request::Watch { .. } => Kind::Watch,
             Request::Unwatch { .. } => Kind::Unwatch,
         }
+    }
+
+    /// Whether only connections of [`crate::VERSION_NOTES`] and later may carry it. An older server would hang up.
+    pub fn needs_notes(&self) -> bool {
+        (Kind::SetNote..=Kind::ListJobs).contains(&self.kind())
     }
 
     /// Appends the request as one frame. At most [`RENEW_SESSIONS_MAX`] sessions may be renewed at
@@ -263,10 +311,7 @@ impl Request {
                 w.name(reason);
                 act.as_ref().encode(w);
             }
-            Request::Downgrade { session, ticket, holds } => {
-                put_claim(w, *session, *ticket);
-                w.u64(holds.0);
-            }
+            Request::Downgrade { session, ticket, holds } => put_holder(w, *session, *ticket, *holds),
             Request::Campaign { session, ticket, key, value, wait } => {
                 put_claim(w, *session, *ticket);
                 put_wait(w, *wait);
@@ -274,8 +319,7 @@ impl Request {
                 w.bytes(value);
             }
             Request::Proclaim { session, ticket, leads, value } => {
-                put_claim(w, *session, *ticket);
-                w.u64(leads.0);
+                put_holder(w, *session, *ticket, *leads);
                 w.bytes(value);
             }
             Request::Put { session, ticket, key, value } => {
@@ -299,6 +343,22 @@ impl Request {
                 if let Some(cursor) = cursor {
                     cursor.encode(w);
                 }
+            }
+            Request::SetNote { session, ticket, holds, value, release } => {
+                put_holder(w, *session, *ticket, *holds);
+                w.bool(*release);
+                w.bytes(value);
+            }
+            Request::Once { session, ticket, key, slot, tries, wait } => {
+                put_claim(w, *session, *ticket);
+                put_wait(w, *wait);
+                w.u16(tries.get());
+                w.name(key);
+                w.name(slot);
+            }
+            Request::FinishRun { session, ticket, holds, status } => {
+                put_holder(w, *session, *ticket, *holds);
+                w.u8(*status);
             }
             Request::Unwatch { watch } => w.u64(*watch),
         }
@@ -380,6 +440,20 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
             present: r.bool("present")?,
             cursor: if r.bool("presence")? { Some(Cursor::decode(&mut r)?) } else { None },
         },
+        Kind::SetNote => {
+            let (session, ticket) = claim(&mut r)?;
+            let (holds, release) = (Ticket(r.u64()?), r.bool("release")?);
+            Request::SetNote { session, ticket, holds, release, value: value(&mut r)? }
+        }
+        Kind::Once => {
+            let (session, ticket) = claim(&mut r)?;
+            let (wait, tries) = (wait(&mut r)?, r.non_zero_u16("tries")?);
+            Request::Once { session, ticket, wait, tries, key: r.name()?, slot: r.name()? }
+        }
+        Kind::FinishRun => {
+            let (session, ticket) = claim(&mut r)?;
+            Request::FinishRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? }
+        }
         Kind::Unwatch => Request::Unwatch { watch: r.u64()? },
         _ => read(kind, &mut r)?,
     };
@@ -406,6 +480,12 @@ fn sessions(r: &mut Reader<'_>) -> Result<Vec<SessionId>, DecodeError> {
         sessions.push(r.session()?);
     }
     Ok(sessions)
+}
+
+/// The beginning of a holder's command: its own ticket, then that of the grant.
+fn put_holder(w: &mut Writer<'_>, session: SessionId, ticket: Ticket, holds: Ticket) {
+    put_claim(w, session, ticket);
+    w.u64(holds.0);
 }
 
 fn put_wait(w: &mut Writer<'_>, wait: Wait) {

@@ -2,7 +2,7 @@
 //! client looks for it there. Where nothing is signed a grant has the same bytes as in version 1.
 
 use palisade_types::signature::SIGNATURE_BYTES;
-use palisade_types::{DecodeError, Reader, Signature, Writer};
+use palisade_types::{DecodeError, Note, Reader, Signature, Writer};
 
 use crate::{Frame, Kind, MessageError};
 
@@ -30,11 +30,15 @@ pub(crate) fn signature(r: &mut Reader<'_>) -> Result<Option<Signature>, DecodeE
 /// # Errors
 /// When the frame is malformed.
 pub fn signature_of(frame: &Frame<'_>) -> Result<Option<Signature>, MessageError> {
-    if !matches!(frame.kind, Kind::Granted | Kind::PushGranted) {
+    let has_note = matches!(frame.kind, Kind::GrantedWithNote | Kind::PushGrantedWithNote);
+    if !has_note && !matches!(frame.kind, Kind::Granted | Kind::PushGranted) {
         return Ok(None);
     }
     let mut r = Reader::new(frame.body);
     let read = || {
+        if has_note {
+            Note::decode(&mut r)?;
+        }
         r.session()?;
         // The ticket, the key, epoch and barrier.
         r.take(8)?;

@@ -11,6 +11,7 @@ use crate::account::cost_of_new;
 use crate::claims::{Claim, State, flag};
 use crate::locks::Lock;
 use crate::machine::{Applied, Effect, Machine, Wanted, Wish};
+use crate::once::key_is_a_job;
 use crate::slab::{NONE, Slot};
 use crate::tickets::TICKET_MAX;
 
@@ -65,7 +66,8 @@ impl Machine {
             && self.locks.records[record.lock].class == wish.class
             && record.flags == wish.flags
             && record.resource == wish.resource
-            && self.campaigns_alike(claim, wish);
+            && self.campaigns_alike(claim, wish)
+            && self.bids_alike(claim, wish.once.as_deref());
         if !same {
             return Reply::Refused(Refusal::TicketMismatch { ticket });
         }
@@ -79,7 +81,11 @@ impl Machine {
     /// Why a new claim gets neither its key nor a place in the queue, and how that finishes its ticket.
     fn refusal(&self, at: Applied, owner: Slot, ticket: Ticket, wish: &Wish) -> Option<(Outcome, Reply)> {
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
-        if wish.class == Class::Fenced && wish.resource.is_none() {
+        if let Some(once) = &wish.once {
+            if let Some(answer) = self.no_run(at, owner, ticket, &wish.key, once) {
+                return Some(answer);
+            }
+        } else if wish.class == Class::Fenced && wish.resource.is_none() {
             return refuse(Refusal::BadRequest { reason: "a fenced claim names its resource".into() });
         }
         let slot = match &wish.key {
@@ -90,6 +96,9 @@ impl Machine {
             }
         };
         let lock = &self.locks.records[slot];
+        if lock.is_job && wish.once.is_none() {
+            return refuse(key_is_a_job());
+        }
         if lock.class != wish.class {
             return refuse(Refusal::ClassMismatch { has: lock.class });
         }
@@ -121,7 +130,7 @@ impl Machine {
         ticket: Ticket,
         wish: Wish,
     ) -> Reply {
-        let Wish { key, class, resource, flags, value } = wish;
+        let Wish { key, class, resource, flags, value, once } = wish;
         let (lock, is_known) = match key {
             Wanted::Known(lock) => (lock, true),
             Wanted::New(key) => (self.locks.create(key, class), false),
@@ -131,6 +140,9 @@ impl Machine {
         self.sessions.records[owner].open.add(ticket, claim);
         if let Some(value) = value {
             self.candidates.insert(claim, value);
+        }
+        if let Some(once) = once {
+            self.place_bid(at, lock, claim, *once);
         }
         if !self.may_enter(&self.locks.records[lock], flags) {
             let place = self.join_queue(lock, claim);

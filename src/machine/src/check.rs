@@ -29,10 +29,12 @@ impl Machine {
         self.acts.check();
         self.resources.check(self.limits.resource_claims as usize);
         self.candidates.check();
+        self.check_notes();
+        self.check_jobs();
         self.check_roll();
     }
 
-    /// S1, S4: holders hold; a free key has no waiters (held is what is not idle); the queue
+    /// S1, S4: holders hold; a free key has no waiters; the queue
     /// is whole and made of waiters for this key.
     fn check_locks(&self) {
         let mut held = 0;

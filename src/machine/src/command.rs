@@ -8,6 +8,7 @@
 mod bytes;
 
 use alloc::vec::Vec;
+use core::num::NonZeroU16;
 
 use palisade_types::{
     ActRef, Cause, Class, ClusterVersion, DecodeError, Key, Mode, Name, OnDeath, OperatorAct, SessionId,
@@ -163,6 +164,45 @@ pub enum Command {
         /// Each as [`crate::Leadership::to_bytes`] has it, in order, at most [`crate::LEADERSHIPS_MAX`].
         began: Vec<[u8; 16]>,
     },
+    /// Writes the note of a key that the session holds exclusively.
+    SetNote {
+        /// Whose.
+        session: SessionId,
+        /// The number of this command.
+        ticket: Ticket,
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// The note. No bytes remove it.
+        value: Value,
+        /// Whether to release the key in the same step.
+        release: bool,
+    },
+    /// Claims the key of a job, to run a slot.
+    Once {
+        /// Whose claim.
+        session: SessionId,
+        /// The number of the claim.
+        ticket: Ticket,
+        /// The job.
+        key: Key,
+        /// The slot.
+        slot: Name,
+        /// The slot runs only if it was granted fewer times than this.
+        tries: NonZeroU16,
+        /// Whether to stand in the queue while the job runs.
+        wait: bool,
+    },
+    /// Records the result of a run, and releases the key of its job.
+    FinishRun {
+        /// Whose.
+        session: SessionId,
+        /// The number of this command.
+        ticket: Ticket,
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// 0 is a success.
+        status: u8,
+    },
 }
 
 /// A [`Command`] whose names are borrowed from its bytes. Those of an acquire are not yet checked.
@@ -314,6 +354,45 @@ pub enum CommandRef<'a> {
         /// Each with its age.
         began: &'a [[u8; 16]],
     },
+    /// See [`Command::SetNote`].
+    SetNote {
+        /// Whose.
+        session: SessionId,
+        /// The number of this command.
+        ticket: Ticket,
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// The note. No bytes remove it.
+        value: &'a [u8],
+        /// Whether to release the key in the same step.
+        release: bool,
+    },
+    /// See [`Command::Once`].
+    Once {
+        /// Whose claim.
+        session: SessionId,
+        /// The number of the claim.
+        ticket: Ticket,
+        /// The job.
+        key: &'a str,
+        /// The slot.
+        slot: &'a str,
+        /// The slot runs only if it was granted fewer times than this.
+        tries: NonZeroU16,
+        /// Whether to stand in the queue while the job runs.
+        wait: bool,
+    },
+    /// See [`Command::FinishRun`].
+    FinishRun {
+        /// Whose.
+        session: SessionId,
+        /// The number of this command.
+        ticket: Ticket,
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// 0 is a success.
+        status: u8,
+    },
 }
 
 impl Command {
@@ -381,6 +460,15 @@ impl Command {
             Command::Delete { session, ticket, ref key } => CommandRef::Delete { session, ticket, key },
             Command::ClaimResource { ref resource, ref key } => CommandRef::ClaimResource { resource, key },
             Command::RaiseVersion { version } => CommandRef::RaiseVersion { version },
+            Command::SetNote { session, ticket, holds, ref value, release } => {
+                CommandRef::SetNote { session, ticket, holds, value, release }
+            }
+            Command::Once { session, ticket, ref key, ref slot, tries, wait } => {
+                CommandRef::Once { session, ticket, key, slot, tries, wait }
+            }
+            Command::FinishRun { session, ticket, holds, status } => {
+                CommandRef::FinishRun { session, ticket, holds, status }
+            }
             Command::Heard { ref sessions } => CommandRef::Heard { sessions },
             Command::Leaderships { ref began } => CommandRef::Leaderships { began },
         }
@@ -433,6 +521,15 @@ impl CommandRef<'_> {
                 Command::ClaimResource { resource: Name::new(resource)?, key: Key::new(key)? }
             }
             CommandRef::RaiseVersion { version } => Command::RaiseVersion { version },
+            CommandRef::SetNote { session, ticket, holds, value, release } => {
+                Command::SetNote { session, ticket, holds, value: Value::from(value), release }
+            }
+            CommandRef::Once { session, ticket, key, slot, tries, wait } => {
+                Command::Once { session, ticket, key: Key::new(key)?, slot: Name::new(slot)?, tries, wait }
+            }
+            CommandRef::FinishRun { session, ticket, holds, status } => {
+                Command::FinishRun { session, ticket, holds, status }
+            }
             CommandRef::Heard { sessions } => Command::Heard { sessions: sessions.to_vec() },
             CommandRef::Leaderships { began } => Command::Leaderships { began: began.to_vec() },
         })

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::limits::{DESCRIBE_WAITERS_MAX, PAGE_ROWS_MAX, TRANSITIONS_KEPT};
+use palisade_types::limits::{DESCRIBE_WAITERS_MAX, TRANSITIONS_KEPT};
 use palisade_types::{
     Class, Description, Epoch, HolderInfo, Key, LockRow, LogIndex, SessionId, SessionRow, Standing,
     Transition, TransitionKind, WaiterInfo,
@@ -11,6 +11,7 @@ use palisade_types::{
 use crate::claims::State;
 use crate::locks::When;
 use crate::machine::{Machine, SessionView};
+use crate::page::page;
 use crate::slab::{NONE, Slot};
 
 /// One of a key's last transitions.
@@ -78,7 +79,7 @@ impl Machine {
     }
 
     /// A page of records in the order of their keys, from behind `after`, of at most
-    /// [`PAGE_ROWS_MAX`] rows; and whether more follow.
+    /// `PAGE_ROWS_MAX` rows; and whether more follow.
     pub fn list_locks(&self, after: Option<&str>, rows: u32, clock_ms: u64) -> (Vec<LockRow>, bool) {
         page(self.locks.after(after), rows, |slot| {
             let lock = &self.locks.records[slot];
@@ -93,7 +94,7 @@ impl Machine {
         })
     }
 
-    /// A page of sessions in the order of their ids, from behind `after`, of at most [`PAGE_ROWS_MAX`]
+    /// A page of sessions in the order of their ids, from behind `after`, of at most `PAGE_ROWS_MAX`
     /// rows; and whether more follow. Those that live, and those with keys in quarantine.
     pub fn list_sessions(&self, after: Option<SessionId>, rows: u32) -> (Vec<SessionRow>, bool) {
         let after = match after {
@@ -203,14 +204,4 @@ fn session_row(view: SessionView<'_>) -> SessionRow {
         quarantined: view.quarantined,
         values: view.values,
     }
-}
-
-/// The first rows, and whether there are more.
-pub(crate) fn page<T, R>(
-    mut items: impl Iterator<Item = T>,
-    rows: u32,
-    row: impl Fn(T) -> R,
-) -> (Vec<R>, bool) {
-    let rows: Vec<R> = items.by_ref().take(rows.min(PAGE_ROWS_MAX) as usize).map(row).collect();
-    (rows, items.next().is_some())
 }

@@ -149,6 +149,7 @@ impl Machine {
         if self.calls_roll() {
             self.digest_roll(&mut d);
         }
+        self.digest_kept(&mut d);
         for ended in self.ended.iter() {
             d.u64(ended.opened.0);
             d.u128(ended.token.0);
@@ -162,6 +163,21 @@ impl Machine {
             d.act(&record.act);
         }
         d.0.digest128()
+    }
+
+    /// Adds nothing while there are no notes and no jobs, so states of earlier versions keep their digests.
+    fn digest_kept(&self, d: &mut Digest) {
+        for (key, note) in self.notes.by_key.iter() {
+            d.name(Some(key));
+            d.u64(note.epoch.0);
+            d.bytes(&note.value);
+        }
+        for ((key, epoch), run) in self.jobs.runs.iter() {
+            [Some(key), Some(&run.slot), run.owner.as_ref()].into_iter().for_each(|name| d.name(name));
+            [epoch.0, run.state.number().into(), run.tries.into(), run.clock_ms]
+                .into_iter()
+                .for_each(|n| d.u64(n));
+        }
     }
 
     fn digest_roll(&self, d: &mut Digest) {
@@ -250,6 +266,11 @@ impl Machine {
         if let Some((campaign, value)) = self.candidates.said(slot) {
             d.bytes(campaign);
             d.bytes(value);
+        }
+        if let Some(bid) = self.jobs.bids.get(&slot) {
+            d.name(Some(&bid.slot));
+            d.u64(bid.tries.into());
+            d.u64(bid.asked.0);
         }
         if let Some(cause) = session.ended() {
             d.cause(cause);

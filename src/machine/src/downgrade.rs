@@ -92,6 +92,9 @@ impl Machine {
         if self.locks.records[record.lock].class == Class::Election {
             return Err(Refusal::BadRequest { reason: "an election has one leader".into() });
         }
+        if self.locks.records[record.lock].is_job {
+            return Err(Refusal::BadRequest { reason: "a job has one run at a time".into() });
+        }
         Ok(claim)
     }
 }

@@ -1,8 +1,6 @@
 //! Elections: a campaign is an exclusive claim with a value, and a proclamation
 //! changes the value of whoever leads. Resigning is a release.
 
-use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use palisade_types::{Class, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, Value};
@@ -12,7 +10,7 @@ use crate::locks::Lock;
 use crate::machine::{Machine, Wish};
 use crate::remains::Remains;
 use crate::slab::{NONE, Slot};
-use crate::snapshot::frozen::FrozenMap;
+use crate::snapshot::frozen::FreezableMap;
 use crate::snapshot::v1;
 
 /// What a candidate says.
@@ -42,59 +40,46 @@ impl Candidate {
 #[derive(Default)]
 pub(crate) struct Candidates {
     /// Never iterated in an order that shows: the order of places means nothing.
-    by_claim: BTreeMap<Slot, Candidate>,
+    by_claim: FreezableMap<Slot, Candidate>,
     /// Of all values.
     bytes: u64,
-    frozen: Option<Box<FrozenMap<Slot, Candidate>>>,
 }
 
 impl Candidates {
     pub(crate) fn insert(&mut self, claim: Slot, campaign: Value) {
-        self.keep(claim);
         self.bytes += campaign.len() as u64;
         let before = self.by_claim.insert(claim, Candidate { campaign, proclaimed: None });
         assert!(before.is_none(), "a claim is one candidate");
     }
 
     pub(crate) fn remove(&mut self, claim: Slot) {
-        self.keep(claim);
         let gone = self.by_claim.remove(&claim);
         self.bytes -= gone.map_or(0, |candidate| candidate.bytes());
     }
 
     fn proclaim(&mut self, claim: Slot, value: Value) {
-        self.keep(claim);
         let candidate = self.by_claim.get_mut(&claim).expect("who leads has campaigned");
         self.bytes -= candidate.bytes();
         candidate.proclaimed = Some(value);
         self.bytes += candidate.bytes();
     }
 
-    fn keep(&mut self, claim: Slot) {
-        if let Some(frozen) = &mut self.frozen {
-            frozen.keep(&claim, self.by_claim.get(&claim));
-        }
-    }
-
     pub(crate) fn freeze(&mut self) {
-        self.frozen = Some(Box::new(FrozenMap::new(&self.by_claim)));
+        self.by_claim.freeze();
     }
 
     pub(crate) fn thaw(&mut self, remains: &mut Remains) {
-        if let Some(frozen) = self.frozen.take() {
-            frozen.discard(remains);
-        }
+        self.by_claim.thaw(remains);
     }
 
-    pub(crate) fn discard(mut self, remains: &mut Remains) {
-        self.thaw(remains);
-        remains.add(self.by_claim);
+    pub(crate) fn discard(self, remains: &mut Remains) {
+        self.by_claim.discard(remains);
     }
 
     /// The next candidates of the freeze.
     pub(crate) fn give(&mut self, bytes_max: usize) -> Option<Vec<v1::Candidate>> {
         let size = |_: &Slot, candidate: &Candidate| 24 + candidate.bytes() as usize;
-        let given = self.frozen.as_mut()?.give(&self.by_claim, bytes_max, size)?;
+        let given = self.by_claim.give(bytes_max, size)?;
         let archived = given.into_iter().map(|(claim, Candidate { campaign, proclaimed })| v1::Candidate {
             claim,
             campaign,

@@ -28,7 +28,7 @@ impl Machine {
         let held = &mut self.locks.records[lock];
         assert!(held.epoch < Epoch::MAX, "epochs stay below 2^63");
         held.epoch.0 += 1;
-        let epoch = held.epoch;
+        let (epoch, is_job) = (held.epoch, held.is_job);
         if held.resource != record.resource {
             self.locks.name_bytes += bytes_of(record.resource.as_ref());
             self.locks.name_bytes -= bytes_of(held.resource.as_ref());
@@ -41,6 +41,9 @@ impl Machine {
             held.holder = claim;
             epoch
         };
+        if is_job {
+            self.begin_run(at, claim);
+        }
         let (held, owner) = (&self.locks.records[lock], &self.sessions.records[by]);
         let session = SessionId { shard: self.shard, opened: owner.opened };
         let what = match held.class {
@@ -103,14 +106,30 @@ impl Machine {
         let session = owner.opened;
         let id = SessionId { shard: self.shard, opened: session };
         let what = Happened::Released { epoch, barrier, how };
-        self.news.push(of_grant(at.index, &self.locks.records[ended.lock], id, owner.owner.as_ref(), what));
+        let lock = &self.locks.records[ended.lock];
+        let is_kept = lock.is_kept();
+        self.news.push(of_grant(at.index, lock, id, owner.owner.as_ref(), what));
         if !owner.is_live() && owner.open.is_empty() {
             self.sessions.records.remove(ended.session);
         }
         self.leave_holders(&ended);
         let tenure = Tenure { session, epoch, granted: ended.since, ended: at.when(), how };
         self.locks.history_mut(ended.lock).record(tenure);
+        if is_kept {
+            self.leave_kept(at, ended.lock, how, effects);
+        }
         self.admit(at, ended.lock, effects);
+    }
+
+    /// A holder has left a key that has a note or is a job.
+    #[cold]
+    fn leave_kept(&mut self, at: Applied, lock: Slot, how: TransitionKind, effects: &mut Vec<Effect>) {
+        if self.locks.records[lock].is_job {
+            self.end_run(at, lock, effects);
+        }
+        if matches!(how, TransitionKind::SessionEnded(_)) && self.mutants.has(Mutant::NoteDiesWithSession) {
+            self.write_note(lock, None, &[]);
+        }
     }
 
     /// Takes a claim off its key, of which it was a holder.
@@ -216,11 +235,14 @@ impl Machine {
         self.claims.link(list, claim);
     }
 
-    /// Removes a claim's record, and the value that came with it.
+    /// Removes a claim's record, and the value or bid that came with it.
     pub(crate) fn remove_claim(&mut self, claim: Slot) -> Claim {
         let record = self.claims.remove(claim);
-        if self.locks.records[record.lock].class == Class::Election {
+        let lock = &self.locks.records[record.lock];
+        if lock.class == Class::Election {
             self.candidates.remove(claim);
+        } else if lock.is_job {
+            self.jobs.remove_bid(claim);
         }
         record
     }

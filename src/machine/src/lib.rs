@@ -15,6 +15,7 @@
 //! - A session that has ended waits for nothing. What it still holds is in the backlog, closed to
 //!   everybody until a sweep releases it, keys that others wait for first; or in quarantine, until an
 //!   operator releases it.
+//! - A free key is idle, unless it has a note or is a job: those stay until an operator retires them.
 //! - An ephemeral key is one session's. When that ends the key goes in the same step or joins the backlog
 //!   behind the locks, closed to everybody until a sweep removes it.
 //! - A ticket is unseen, open or finished, and only moves forward. Open: repeating its acquire
@@ -22,7 +23,8 @@
 //! - The log says under which leadership each session was last heard: nothing here follows from it, but leaders may count
 //!   as silence what has passed since the next one began.
 //! - Everything is bounded by the cluster's limits, and one command does a bounded amount of work:
-//!   at most 50 releases, at most 1,000 grants, and the withdrawal of at most the waits of one session.
+//!   at most 50 releases, at most 1,000 grants, and the withdrawal of at most the waits of one session. The end of a
+//!   run also answers the waiters of its slot, which the length of a queue bounds.
 //!
 //! An acquire is judged in this order, and the first that fits is the answer:
 //! the session is not live (`SessionEnded`) · the ticket is 0 or too large (`BadRequest`) · it is open
@@ -52,8 +54,9 @@
 //! 2. The main records: `session`, `locks`, `claims`; a session's tickets are in `open` and `tickets`.
 //! 3. The life of a lock: `acquire`, `grant`, `release`, then `idle`. Shared mode adds `holders` and `downgrade`.
 //! 4. The end of a session: `ending`, `ended`. `roll` records under which leadership a session was heard.
-//! 5. The other commands: `election`, `put` with `values`, `resources` (what keys protect), `operate` (operators).
-//! 6. What comes out: `describe` for reads, `news` for watchers, `account` for the count of bytes.
+//! 5. The other commands: `election`, `put` with `values`, `notes`, `once` with `jobs`, `resources` (what keys
+//!    protect), `operate` (operators).
+//! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `account` for the count of bytes.
 //! 7. The whole state: `check`, `digest`, `snapshot`, and `restored`, which starts a new cluster from a backup.
 //! 8. Bounded latency: `slab`, `index` and `queue` grow in parts, `steps` does long work in parts, `remains`
 //!    frees memory in parts, and `warm` prefetches records.
@@ -79,13 +82,17 @@ mod grant;
 mod holders;
 mod idle;
 mod index;
+mod jobs;
 mod locks;
 mod machine;
 #[cfg(any(test, feature = "model"))]
 pub mod model;
 mod news;
+mod notes;
+mod once;
 mod open;
 mod operate;
+mod page;
 mod put;
 mod queue;
 mod release;
@@ -105,7 +112,7 @@ mod warm;
 
 pub use command::{Command, CommandRef};
 pub use index::Index;
-pub use machine::{Applied, ApplyError, ClaimView, Counts, Effect, Machine, SessionView};
+pub use machine::{Applied, ApplyError, ClaimView, Counts, Effect, KeptCounts, Machine, SessionView};
 pub use news::Place;
 pub use remains::Remains;
 pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored};

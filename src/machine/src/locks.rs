@@ -29,17 +29,31 @@ pub(crate) struct Lock {
     pub(crate) holder: Slot,
     pub(crate) queue: List,
     /// Two links in one field, so that the record fits a cache line: see [`Lock::take_idle_chunk`] and
-    /// [`Lock::holder_group`]. `NONE` while the key is held exclusively. Only snapshots and prefetching read it
-    /// directly, because they take records in any state.
+    /// [`Lock::holder_group`]. `NONE` while the key is held exclusively, or kept. Only snapshots and prefetching
+    /// read it directly, because they take records in any state.
     pub(crate) chunk_or_group: Slot,
     pub(crate) class: Class,
     /// The first of its queue may enter, but the entry had no room: a sweep goes on.
     pub(crate) is_due: bool,
+    pub(crate) has_note: bool,
+    /// It is a job that runs once. That is a class of its own, but reads show it as [`Class::Fenced`]: clients match on
+    /// classes exhaustively.
+    pub(crate) is_job: bool,
 }
 
 const _: () = assert!(size_of::<Option<Lock>>() == 64);
 
 impl Lock {
+    /// Whether the record must stay while nobody holds the key. It is not among the idle ones then.
+    #[inline]
+    pub(crate) fn is_kept(&self) -> bool {
+        self.has_note | self.is_job
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.holder == NONE && self.chunk_or_group != NONE
+    }
+
     /// The group of holders of a key that is held in shared mode.
     #[inline]
     pub(crate) fn holder_group(&self) -> Slot {
@@ -47,10 +61,10 @@ impl Lock {
         self.chunk_or_group
     }
 
-    /// Clears and returns the chunk of an idle key in the order of idle keys.
+    /// Clears and returns the chunk of a free key in the order of idle keys; `NONE` if the key is kept.
     #[inline]
     fn take_idle_chunk(&mut self) -> Slot {
-        debug_assert!(self.holder == NONE && self.chunk_or_group != NONE, "only an idle key has a chunk");
+        debug_assert!(self.holder == NONE, "only a free key has a chunk");
         core::mem::replace(&mut self.chunk_or_group, NONE)
     }
 }
@@ -254,6 +268,8 @@ impl Locks {
             chunk_or_group: NONE,
             class,
             is_due: false,
+            has_note: false,
+            is_job: false,
         });
         let history = self.histories.insert(History::EMPTY);
         assert_eq!(history, slot, "records and histories come and go together");
@@ -273,10 +289,13 @@ impl Locks {
     }
 
     /// Puts a key that nobody holds or awaits at the end of the idle ones, and reclaims the record
-    /// that has been idle for longest if there are too many now.
+    /// that has been idle for longest if there are too many now. A key that is kept stays out of this.
     pub(crate) fn make_idle(&mut self, slot: Slot) {
         let lock = &mut self.records[slot];
         assert!(lock.holder == NONE && lock.queue.len == 0 && !lock.is_due, "idle is free and not awaited");
+        if lock.is_kept() {
+            return;
+        }
         lock.chunk_or_group = self.idle.push(slot);
         if self.idle.len() > self.idle_max {
             let oldest = self.idle.iter().next();
@@ -285,13 +304,15 @@ impl Locks {
         assert!(self.idle.len() <= self.idle_max);
     }
 
-    /// Takes a key out of the idle ones, to be granted.
+    /// Takes a free key out of the idle ones, if it is there, to be granted.
     pub(crate) fn wake(&mut self, slot: Slot) {
         let chunk = self.records[slot].take_idle_chunk();
-        self.idle.remove(chunk, slot);
+        if chunk != NONE {
+            self.idle.remove(chunk, slot);
+        }
     }
 
-    /// Forgets an idle record; its epoch lives on in the floor.
+    /// Forgets the record of a free key; its epoch lives on in the floor.
     pub(crate) fn reclaim(&mut self, slot: Slot) {
         self.wake(slot);
         let hash = hash(&self.hasher, self.records[slot].key.as_bytes());
@@ -334,10 +355,10 @@ impl Locks {
         assert_eq!(self.name_bytes, self.records.iter().map(|(_, lock)| names(lock)).sum::<u64>());
         self.idle.check();
         for lock in self.idle() {
-            assert!(lock.holder == NONE && lock.queue.len == 0, "an idle key is free and not awaited");
+            assert!(lock.is_idle() && lock.queue.len == 0 && !lock.is_kept(), "nobody needs an idle key");
         }
-        let free = self.records.iter().filter(|(_, lock)| lock.holder == NONE).count();
-        assert_eq!(free, self.idle.len() as usize, "every free key is idle, and only those");
+        let free = self.records.iter().filter(|(_, lock)| lock.holder == NONE && !lock.is_kept()).count();
+        assert_eq!(free, self.idle.len() as usize, "every free key is idle or kept");
         assert!(self.idle.len() <= self.idle_max);
     }
 }

@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use foldhash::fast::FixedState;
 use palisade_types::{
     Cause, Class, ClusterLimits, ClusterVersion, DecodeError, Epoch, Event, Fence, Key, LogIndex, Members,
-    Mode, Mutants, Name, OnDeath, Refusal, Reply, SessionId, SessionToken, ShardId, Ticket, Value,
+    Mode, Mutants, Name, NoteEvent, OnDeath, Refusal, Reply, SessionId, SessionToken, ShardId, SlotRun,
+    Ticket, Value,
 };
 
 use crate::claims::{Claims, List, State, flag};
@@ -15,7 +16,10 @@ use crate::command::CommandRef;
 use crate::election::Candidates;
 use crate::ended::Ended;
 use crate::holders::Holders;
+use crate::jobs::Jobs;
 use crate::locks::{Locks, When};
+use crate::notes::{ByHolder, Notes};
+use crate::once::SlotWish;
 use crate::operate::{Acts, Order};
 use crate::remains::Remains;
 use crate::resources::Resources;
@@ -55,6 +59,15 @@ pub enum Effect {
         session: SessionId,
         /// Which claim.
         ticket: Ticket,
+    },
+    /// A waiter does not run its slot: the slot is done, or has had its tries. The ticket is finished.
+    SlotOver {
+        /// Whose claim.
+        session: SessionId,
+        /// Which claim.
+        ticket: Ticket,
+        /// The slot's last run.
+        run: Box<SlotRun>,
     },
     /// A session was opened: its clock starts. Not repeated when its open is.
     SessionOpened {
@@ -134,7 +147,7 @@ pub struct Counts {
     pub sessions: u64,
     /// Records of keys.
     pub keys: u64,
-    /// Those of them that nobody holds.
+    /// Those of them that nobody holds and that may be reclaimed.
     pub idle_keys: u64,
     /// Keys held or awaited, those of ended sessions included.
     pub claims: u64,
@@ -158,6 +171,19 @@ pub struct Counts {
     pub resource_claims: u64,
 }
 
+/// How much there is of what only an operator removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct KeptCounts {
+    /// Keys with a note.
+    pub notes: u64,
+    /// What they use of the share of notes, in bytes.
+    pub note_bytes: u64,
+    /// Jobs that run once.
+    pub jobs: u64,
+    /// What they use of the share of jobs, in bytes.
+    pub job_bytes: u64,
+}
+
 impl Applied {
     pub(crate) fn when(self) -> When {
         When { revision: self.index, clock_ms: self.clock_ms }
@@ -173,6 +199,8 @@ pub(crate) struct Wish {
     pub(crate) flags: u8,
     /// Of a campaign.
     pub(crate) value: Option<Value>,
+    /// Of a job that runs once.
+    pub(crate) once: Option<Box<SlotWish>>,
 }
 
 impl Wish {
@@ -215,6 +243,8 @@ pub struct Machine {
     /// What operators did.
     pub(crate) acts: Acts,
     pub(crate) values: Values,
+    pub(crate) notes: Notes,
+    pub(crate) jobs: Jobs,
     /// Which keys claim to protect which resources.
     pub(crate) resources: Resources,
     /// Who was heard under which leadership.
@@ -223,6 +253,8 @@ pub struct Machine {
     pub(crate) members: Option<(LogIndex, Members)>,
     /// What the last command changed, for those who watch.
     pub(crate) news: Vec<Event>,
+    /// The last change of a note. It is news only at its own revision, so no other command has to clear it.
+    pub(crate) noted: Option<Box<NoteEvent>>,
     /// While a snapshot is taken.
     pub(crate) frozen: Option<Box<Freeze>>,
     /// What is no part of the state any more.
@@ -251,10 +283,13 @@ impl Machine {
             unwanted: List::EMPTY,
             acts: Acts::default(),
             values: Values::default(),
+            notes: Notes::default(),
+            jobs: Jobs::default(),
             resources: Resources::default(),
             roll: Roll::default(),
             members: None,
             news: Vec::new(),
+            noted: None,
             frozen: None,
             remains: Remains::default(),
         }
@@ -297,7 +332,8 @@ impl Machine {
             CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
                 let (key, resource) = self.wanted(key, resource).map_err(refuse)?;
                 let flags = flags(mode, wait, on_death);
-                self.acquire(at, session, ticket, Wish { key, class, resource, flags, value: None }, effects);
+                let wish = Wish { key, class, resource, flags, value: None, once: None };
+                self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Release { session, ticket } => self.release(at, session, ticket, effects),
             CommandRef::Cancel { session, ticket, timeout } => {
@@ -314,11 +350,25 @@ impl Machine {
                 let (key, _) = self.wanted(key, None).map_err(refuse)?;
                 let flags = flags(Mode::Exclusive, wait, OnDeath::Release);
                 let value = Some(Value::from(value));
-                let wish = Wish { key, class: Class::Election, resource: None, flags, value };
+                let wish = Wish { key, class: Class::Election, resource: None, flags, value, once: None };
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Proclaim { session, ticket, leads, value } => {
                 effects.push(Effect::Reply(self.proclaim(session, ticket, leads, Value::from(value))));
+            }
+            CommandRef::Once { session, ticket, key, slot, tries, wait } => {
+                let (key, _) = self.wanted(key.as_bytes(), None).map_err(refuse)?;
+                let flags = flags(Mode::Exclusive, wait, OnDeath::Release);
+                let slot = Name::new(slot).map_err(|e| refuse(e.into()))?;
+                let once = Some(Box::new(SlotWish { slot, tries: tries.get() }));
+                let wish = Wish { key, class: Class::Fenced, resource: None, flags, value: None, once };
+                self.acquire(at, session, ticket, wish, effects);
+            }
+            CommandRef::FinishRun { session, ticket, holds, status } => {
+                self.finish_run(at, ByHolder { session, ticket, holds }, status, effects);
+            }
+            CommandRef::SetNote { session, ticket, holds, value, release } => {
+                self.set_note(at, ByHolder { session, ticket, holds }, value, release, effects);
             }
             CommandRef::Put { session, ticket, key, value } => {
                 let reply = self.put(at, session, ticket, key, value);
@@ -447,6 +497,16 @@ impl Machine {
             resources: self.resources.resources_len() as u64,
             resource_conflicts: self.resources.conflicts_len() as u64,
             resource_claims: self.resources.len() as u64,
+        }
+    }
+
+    /// How much there is of notes and jobs.
+    pub fn kept_counts(&self) -> KeptCounts {
+        KeptCounts {
+            notes: self.notes.by_key.len() as u64,
+            note_bytes: self.notes.kept_bytes(),
+            jobs: self.jobs.len() as u64,
+            job_bytes: self.jobs.kept_bytes(),
         }
     }
 

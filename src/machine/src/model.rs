@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 
 use palisade_types::{
     Cause, Class, ClusterLimits, ClusterVersion, Description, Epoch, Event, Fence, Happened, HolderInfo, Key,
-    LockRow, LogIndex, Members, Mode, Name, OnDeath, OperatorAct, OperatorRow, Outcome, Refusal, Reply,
-    ResourceRow, SessionId, SessionRow, SessionToken, ShardId, Standing, Ticket, Transition, TransitionKind,
-    Value, ValueRow, WaiterInfo,
+    LockRow, LogIndex, Members, Mode, Name, Note, NoteEvent, OnDeath, OperatorAct, OperatorRow, Outcome,
+    Refusal, Reply, ResourceRow, SessionId, SessionRow, SessionToken, ShardId, SlotRun, Standing, Ticket,
+    Transition, TransitionKind, Value, ValueRow, WaiterInfo,
 };
 
 use crate::{Applied, ApplyError, Command, Effect};
@@ -20,6 +20,8 @@ use reads::holder;
 
 mod account;
 mod convert;
+mod ending;
+mod kept;
 mod news;
 mod no_claim;
 mod operate;
@@ -56,6 +58,8 @@ struct Claim {
     /// A campaign's value, and what was proclaimed since.
     value: Option<Value>,
     proclaimed: Option<Value>,
+    /// The slot that it is to run, and the tries that it allows.
+    once: Option<(Name, u16)>,
     /// When it was queued or granted.
     since: (LogIndex, u64),
     /// Once granted.
@@ -76,6 +80,9 @@ struct Lock {
     /// Of the tenures that ended, those that are kept: of two whose epochs are alike modulo 4 the one
     /// that ended last.
     tenures: Vec<Tenure>,
+    note: Option<Note>,
+    /// Of a job, oldest first; the clock in place of the time since.
+    runs: Vec<SlotRun>,
 }
 
 #[derive(Clone, Debug)]
@@ -123,6 +130,7 @@ pub struct Model {
     /// The index of the last command, and what it changed.
     now: LogIndex,
     news: Vec<Event>,
+    noted: Option<NoteEvent>,
     /// Which key claims which resource, the claim that was not made again for longest ahead.
     resources: Vec<(Name, Key)>,
     roll: roll::Roll,
@@ -149,6 +157,7 @@ impl Model {
             values: values::Values::default(),
             now: LogIndex(0),
             news: Vec::new(),
+            noted: None,
             resources: Vec::new(),
             roll: roll::Roll::default(),
         }
@@ -171,6 +180,7 @@ impl Model {
     ) -> Result<(), ApplyError> {
         self.now = at.index;
         self.news.clear();
+        self.noted = None;
         if command.is_empty() {
             self.begin_leadership(effects);
             return Ok(());
@@ -180,7 +190,18 @@ impl Model {
             return Ok(());
         }
         self.shared_grants = 0;
-        match Command::decode(command).map_err(|error| ApplyError::Malformed { index: at.index, error })? {
+        let command =
+            Command::decode(command).map_err(|error| ApplyError::Malformed { index: at.index, error })?;
+        self.carry_out(at, command, effects)
+    }
+
+    fn carry_out(
+        &mut self,
+        at: Applied,
+        command: Command,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), ApplyError> {
+        match command {
             Command::OpenSession { token, ttl_ms, owner, incarnation } => {
                 let id = SessionId { shard: self.shard, opened: at.index };
                 let ttl_ms = if ttl_ms == 0 { 30_000 } else { ttl_ms };
@@ -240,6 +261,17 @@ impl Model {
                     Err(refusal) => Reply::Refused(refusal),
                 };
                 effects.insert(place, Effect::Reply(reply));
+            }
+            Command::Once { session, ticket, key, slot, tries, wait } => {
+                let claim =
+                    Claim { once: Some((slot, tries.get())), wait, ..self.claim(at, session, ticket) };
+                effects.push(Effect::Reply(self.acquire(at, key, Class::Fenced, claim)));
+            }
+            Command::FinishRun { session, ticket, holds, status } => {
+                self.finish_run(at, (session, ticket, holds), status, effects);
+            }
+            Command::SetNote { session, ticket, holds, value, release } => {
+                self.set_note(at, (session, ticket, holds), value, release, effects);
             }
             Command::Put { session, ticket, key, value } => {
                 effects.push(Effect::Reply(self.put(at, session, ticket, key, &value)));
@@ -320,6 +352,7 @@ impl Model {
             was: None,
             value: None,
             proclaimed: None,
+            once: None,
             since: (at.index, at.clock_ms),
             epoch: 0,
             barrier: 0,
@@ -375,6 +408,10 @@ impl Model {
         if let Some(reply) = self.old_or_bad_ticket(at, s, &key, class, &claim) {
             return reply;
         }
+        if let Some((outcome, reply)) = self.no_run(at, &key, &claim) {
+            self.finish(session, ticket, outcome);
+            return reply;
+        }
         if let Some(reply) = self.no_claim(at, s, &key, class, &claim) {
             let denied = matches!(reply, Reply::Denied { .. });
             self.finish(session, ticket, if denied { Outcome::Denied } else { Outcome::Refused });
@@ -388,6 +425,8 @@ impl Model {
             holders: Vec::new(),
             queue: Vec::new(),
             tenures: Vec::new(),
+            note: None,
+            runs: Vec::new(),
         });
         let enters = may_enter(lock, claim.mode);
         lock.queue.push(claim);
@@ -412,6 +451,7 @@ impl Model {
         claim.barrier = lock.holders.first().map_or(lock.epoch, |first| first.epoch);
         let fence = fence(key, &claim);
         lock.holders.push(claim.clone());
+        lock.begin_run(key, &claim);
         self.tell_grant(key, &claim);
         fence
     }
@@ -424,6 +464,7 @@ impl Model {
         let ended = (at.index, at.clock_ms);
         keep(lock, Tenure { session: old.session, epoch, granted: old.since, ended, how });
         self.tell_release(key, &old, how);
+        self.end_run(at, key, effects);
         self.admit(at, key, effects);
     }
 
@@ -449,7 +490,8 @@ impl Model {
         }
         self.due.retain(|k| k != key);
         self.sort_backlog();
-        if !self.locks[key].holders.is_empty() {
+        let lock = &self.locks[key];
+        if !lock.holders.is_empty() || lock.note.is_some() || !lock.runs.is_empty() {
             return;
         }
         self.idle.push(key.clone());
@@ -491,130 +533,6 @@ impl Model {
             Reply::Finished { session, ticket, outcome: Outcome::Cancelled }
         };
         effects.push(Effect::Reply(reply));
-    }
-
-    /// Keys of the dead that somebody waits for stand before those nobody waits for; what changes sides
-    /// goes to the end, of one key in the order of the epochs.
-    fn sort_backlog(&mut self) {
-        let awaited = |left: &Left| !self.locks[&left.key].queue.is_empty();
-        let mut up: Vec<_> = self.unwanted.iter().filter(|l| awaited(l)).cloned().collect();
-        let mut down: Vec<_> = self.wanted.iter().filter(|l| !awaited(l)).cloned().collect();
-        self.unwanted.retain(|left| !up.contains(left));
-        self.wanted.retain(|left| !down.contains(left));
-        up.sort_by_key(|left| left.epoch);
-        down.sort_by_key(|left| left.epoch);
-        self.wanted.extend(up);
-        self.unwanted.extend(down);
-    }
-
-    fn end(&mut self, at: Applied, session: SessionId, cause: Cause, now: u32, effects: &mut Vec<Effect>) {
-        let Some(place) = self.sessions.iter().position(|s| s.id == session) else {
-            let closed = self.ended(session) == Some(Cause::Closed);
-            let reply = if closed { Reply::SessionClosed { session } } else { self.gone(session) };
-            return effects.push(Effect::Reply(reply));
-        };
-        effects.push(Effect::Reply(Reply::SessionClosed { session }));
-        self.end_session_at(at, place, cause, now, effects);
-    }
-
-    fn end_session_at(
-        &mut self,
-        at: Applied,
-        place: usize,
-        cause: Cause,
-        now: u32,
-        effects: &mut Vec<Effect>,
-    ) {
-        let session = self.sessions[place].id;
-        effects.push(Effect::SessionEnded { session, cause });
-        let dead = self.sessions.remove(place);
-        self.tell(None, session, dead.owner.as_ref(), Happened::SessionEnded { cause });
-        self.ended.push((session, dead.token, cause));
-        if self.ended.len() > self.limits.ended_sessions as usize {
-            self.ended.remove(0);
-        }
-        let mut left = Vec::new();
-        for (ticket, ..) in self.claims_of(session) {
-            if let Some((key, place)) = self.awaited_by(session, ticket) {
-                self.locks.get_mut(&key).expect("found").queue.remove(place);
-                self.sort_backlog();
-                left.push(key);
-            }
-        }
-        for key in left {
-            self.admit(at, &key, effects);
-        }
-        let closes = matches!(cause, Cause::Expired { .. } | Cause::Evicted { .. });
-        let mut is_closed = false;
-        for claim in self.locks.values_mut().flat_map(|l| &mut l.holders).filter(|c| c.session == session) {
-            if closes && claim.on_death == OnDeath::Quarantine {
-                claim.standing = Standing::Quarantined;
-                is_closed = true;
-            }
-        }
-        if is_closed {
-            self.quarantined.push(dead);
-            self.quarantined.sort_by_key(|s| s.id);
-        }
-        let left = self.release_some(at, session, cause, now, effects);
-        for row in self.values.end(session, cause, left) {
-            self.tell(Some(&row.key), session, row.owner.as_ref(), Happened::Vanished { cause });
-        }
-    }
-
-    /// Frees what a dead session holds, but what is in quarantine or waits for a sweep already. Returns
-    /// how many more it might have freed.
-    fn release_some(
-        &mut self,
-        at: Applied,
-        session: SessionId,
-        cause: Cause,
-        now: u32,
-        effects: &mut Vec<Effect>,
-    ) -> usize {
-        let mut keys = self.claims_of(session);
-        keys.retain(|(_, key, epoch)| {
-            let mut holders = self.locks[key].holders.iter();
-            holders.any(|c| c.epoch == *epoch && c.standing == Standing::Live)
-        });
-        keys.sort_by_key(|(ticket, key, _)| (self.locks[key].queue.is_empty(), *ticket));
-        let left = (now.min(50) as usize).saturating_sub(keys.len());
-        for (i, (_, key, epoch)) in keys.into_iter().enumerate() {
-            if i < now.min(50) as usize {
-                self.free(at, &key, epoch, TransitionKind::SessionEnded(cause), effects);
-                continue;
-            }
-            let lock = self.locks.get_mut(&key).expect("a held key");
-            lock.holders.iter_mut().filter(|c| c.epoch == epoch).for_each(|c| c.standing = Standing::Ending);
-            let list = if lock.queue.is_empty() { &mut self.unwanted } else { &mut self.wanted };
-            list.push(Left { key, epoch, cause });
-        }
-        left
-    }
-
-    fn sweep(&mut self, at: Applied, releases: u32, effects: &mut Vec<Effect>) {
-        for key in self.due.clone() {
-            self.admit(at, &key, effects);
-            if self.due.contains(&key) {
-                break;
-            }
-        }
-        for _ in 0..releases.min(50) {
-            let list = if self.wanted.is_empty() { &mut self.unwanted } else { &mut self.wanted };
-            if list.is_empty() {
-                if let Some((row, cause)) = self.values.sweep() {
-                    self.tell(Some(&row.key), row.session, row.owner.as_ref(), Happened::Vanished { cause });
-                }
-                continue;
-            }
-            let Left { key, epoch, cause } = list.remove(0);
-            self.free(at, &key, epoch, TransitionKind::SessionEnded(cause), effects);
-        }
-    }
-
-    /// Keys of ended sessions still to be released.
-    pub fn backlog_len(&self) -> usize {
-        self.wanted.len() + self.unwanted.len() + self.values.ending()
     }
 }
 

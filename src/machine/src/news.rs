@@ -1,15 +1,18 @@
 //! What watchers learn: the events of the last command, and the present state as rows.
 
-use palisade_types::{Class, Epoch, Event, Happened, Key, LogIndex, Mutant, Name, Selector, SessionId};
+use palisade_types::{
+    AnyEvent, Class, Epoch, Event, Happened, Key, LogIndex, Mutant, Name, NoteEvent, Selector, SessionId,
+};
 
 use crate::locks::{Lock, Locks};
 use crate::machine::Machine;
+use crate::page::with_prefix;
 use crate::session::Session;
 use crate::slab::{NONE, Slot};
 use crate::values::Value;
 
 /// How far a walk over the present state has come: locks and elections come first, in the order of their
-/// keys, and then ephemeral keys.
+/// keys, then ephemeral keys, and then notes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     /// It has not begun.
@@ -22,16 +25,24 @@ pub enum Place {
     Locks,
     /// Behind this ephemeral key.
     Value(Key),
+    /// Behind all ephemeral keys, and behind the note of this key.
+    Note(Option<Key>),
     /// Behind this session.
     Session(LogIndex),
 }
 
 impl Place {
+    /// The same as [`Place::is_past`] for the event of a note.
+    pub fn is_past_note(&self, event: &NoteEvent) -> bool {
+        matches!(self, Place::Note(Some(place)) if event.key <= *place)
+    }
+
     /// Whether the walk has passed the subject of an event: what it showed of that is older.
     pub fn is_past(&self, event: &Event) -> bool {
         let of_value = event.what.is_of_value();
         match (self, &event.key) {
             (Place::Value(place), Some(key)) => !of_value || key <= place,
+            (Place::Note(_), Some(_)) => true,
             (Place::Start, _) => false,
             (_, Some(_)) if of_value => false,
             (Place::Locks, Some(_)) => true,
@@ -98,6 +109,43 @@ impl Machine {
             },
         };
         self.present_values(prefix.unwrap_or_default(), after, &mut left, &mut show)
+    }
+
+    /// The same walk as [`Machine::present`], which goes on over the notes of the selected keys.
+    pub fn present_all(
+        &self,
+        selector: &Selector,
+        place: &Place,
+        most: usize,
+        mut show: impl FnMut(AnyEvent),
+    ) -> Option<Place> {
+        let (mut last, left) = match place {
+            Place::Note(after) => (after.as_ref(), most),
+            _ => match self.present(selector, place, most, |row| show(AnyEvent::Plain(row))) {
+                Some(place) => return Some(place),
+                // This step is used up. It only finds out whether there are notes.
+                None => (None, 0),
+            },
+        };
+        let (prefix, is_exact) = match selector {
+            Selector::Key(key) => (key.as_str(), true),
+            Selector::Prefix(prefix) => (prefix.as_str(), false),
+            Selector::Keys => ("", false),
+            Selector::Sessions => return None,
+        };
+        let mut left = Left { most, left };
+        let notes = with_prefix(&self.notes.by_key, prefix, last.map(Key::as_str));
+        for (key, note) in notes.take_while(|(key, _)| !is_exact || key.as_str() == prefix) {
+            if !left.has_room(note.value.len()) {
+                return Some(Place::Note(last.cloned()));
+            }
+            left.take(note.value.len());
+            last = Some(key);
+            let (revision, session) = (self.applied, SessionId::default());
+            let (key, note) = (key.clone(), note.clone());
+            show(AnyEvent::Note(NoteEvent { revision, key, session, owner: None, note, is_present: true }));
+        }
+        None
     }
 
     /// Returns where the walk has come, or nothing when there are no more locks.

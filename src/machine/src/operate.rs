@@ -240,7 +240,7 @@ impl Machine {
         }
     }
 
-    /// Forgets an idle record whose last grant has this epoch, and the key's claims to resources. A key
+    /// Forgets a free key whose last grant has this epoch, with its note, its slots and its claims to resources. A key
     /// whose record was reclaimed may have claims all the same: they go if the epoch is the floor.
     fn retire(&mut self, at: Applied, key: &Key, epoch: Epoch) -> Result<LogIndex, Refusal> {
         let found = self.locks.find(key.as_bytes());
@@ -260,6 +260,8 @@ impl Machine {
         }
         let floor = self.locks.epoch_floor;
         self.tell_retired(key, self.locks.records[slot].epoch);
+        self.write_note(slot, None, &[]);
+        self.jobs.forget(key);
         self.locks.reclaim(slot);
         self.withdraw_claims(key);
         if self.mutants.has(Mutant::RetiredKeyReusesEpoch) {

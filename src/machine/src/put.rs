@@ -5,13 +5,14 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use palisade_types::limits::{PAGE_ROWS_MAX, PAGE_VALUE_BYTES_MAX, TICKET_RANGES_MAX, VALUE_COST};
+use palisade_types::limits::{TICKET_RANGES_MAX, VALUE_COST};
 use palisade_types::{
     Cause, Happened, Key, LogIndex, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, ValueRow,
 };
 
 use crate::acquire::{KEYS_OF_A_SESSION, bad_ticket, tickets_full};
 use crate::machine::{Applied, Machine};
+use crate::page::page_of_values;
 use crate::session::Life;
 use crate::slab::Slot;
 use crate::tickets::TICKET_MAX;
@@ -179,18 +180,10 @@ impl Machine {
     }
 
     /// A page of the ephemeral keys with a prefix in the order of their keys, from behind `after`, of at
-    /// most [`PAGE_ROWS_MAX`] rows and [`PAGE_VALUE_BYTES_MAX`] bytes of values; and whether more follow.
+    /// most `PAGE_ROWS_MAX` rows and `PAGE_VALUE_BYTES_MAX` bytes of values; and whether more follow.
     pub fn list_values(&self, prefix: &str, after: Option<&str>, rows: u32) -> (Vec<ValueRow>, bool) {
-        let most = rows.min(PAGE_ROWS_MAX) as usize;
-        let (mut page, mut bytes) = (Vec::new(), 0);
-        for (key, value) in self.values.after(prefix, after) {
-            bytes += value.bytes.len();
-            if page.len() >= most || bytes > PAGE_VALUE_BYTES_MAX {
-                return (page, true);
-            }
-            page.push(self.value_row(key, value));
-        }
-        (page, false)
+        let all = self.values.after(prefix, after).map(|(key, value)| self.value_row(key, value));
+        page_of_values(all, rows, |row| row.value.len())
     }
 
     fn value_row(&self, key: &Key, value: &Value) -> ValueRow {

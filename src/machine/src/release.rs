@@ -6,7 +6,7 @@ use palisade_types::limits::TICKET_RANGES_MAX;
 use palisade_types::{Outcome, Reply, SessionId, Ticket, TransitionKind};
 
 use crate::acquire::{bad_ticket, tickets_full};
-use crate::claims::State;
+use crate::claims::{Claim, State};
 use crate::machine::{Applied, Effect, Machine};
 use crate::slab::Slot;
 
@@ -25,11 +25,18 @@ impl Machine {
         };
         let (owner, claim) = open;
         if self.claims.records[claim].state == State::Queued {
-            return self.withdraw(at, owner, claim, Outcome::Cancelled, effects);
+            return self.withdraw(at, claim, Outcome::Cancelled, effects);
         }
         self.sessions.records[owner].tickets.finish(ticket, Outcome::Released);
         let outcome = Outcome::Released;
         effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
+        self.end_hold(at, claim, TransitionKind::Released, effects);
+    }
+
+    /// Releases a claim that holds its key, as part of a command that has its answer already.
+    pub(crate) fn release_held(&mut self, at: Applied, claim: Slot, effects: &mut Vec<Effect>) {
+        let Claim { session, ticket, .. } = self.claims.records[claim];
+        self.sessions.records[session].tickets.finish(ticket, Outcome::Released);
         self.end_hold(at, claim, TransitionKind::Released, effects);
     }
 
@@ -42,7 +49,7 @@ impl Machine {
         timeout: bool,
         effects: &mut Vec<Effect>,
     ) {
-        let (owner, claim) = match self.open_claim(session, ticket) {
+        let (_, claim) = match self.open_claim(session, ticket) {
             Ok(open) => open,
             Err(reply) => return effects.push(Effect::Reply(reply)),
         };
@@ -51,7 +58,7 @@ impl Machine {
             return effects.push(Effect::Reply(Reply::Granted { session, ticket, fence }));
         }
         let outcome = if timeout { Outcome::TimedOut } else { Outcome::Cancelled };
-        self.withdraw(at, owner, claim, outcome, effects);
+        self.withdraw(at, claim, outcome, effects);
     }
 
     /// The open claim of a ticket, or the answer to whoever gives up a ticket that is not open. One
@@ -79,23 +86,21 @@ impl Machine {
 
     /// Takes a waiting claim of a live session out of its queue. Those behind it may have waited for it
     /// only.
-    fn withdraw(
-        &mut self,
-        at: Applied,
-        owner: Slot,
-        claim: Slot,
-        outcome: Outcome,
-        effects: &mut Vec<Effect>,
-    ) {
-        let (ticket, lock) = (self.claims.records[claim].ticket, self.claims.records[claim].lock);
+    fn withdraw(&mut self, at: Applied, claim: Slot, outcome: Outcome, effects: &mut Vec<Effect>) {
+        let lock = self.claims.records[claim].lock;
         self.leave_queue(claim);
-        self.remove_claim(claim);
-        let record = &mut self.sessions.records[owner];
-        record.open.remove(ticket);
-        record.tickets.finish(ticket, outcome);
-        let session = self.id(self.sessions.records[owner].opened);
+        let (session, ticket) = self.finish_waiter(claim, outcome);
         effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
         self.admit(at, lock, effects);
+    }
+
+    /// Ends a claim that has left its queue. Returns whose it was.
+    pub(crate) fn finish_waiter(&mut self, claim: Slot, outcome: Outcome) -> (SessionId, Ticket) {
+        let Claim { session, ticket, .. } = self.remove_claim(claim);
+        let record = &mut self.sessions.records[session];
+        record.open.remove(ticket);
+        record.tickets.finish(ticket, outcome);
+        (SessionId { shard: self.shard, opened: record.opened }, ticket)
     }
 
     /// Takes a claim out of its key's queue. What the dead hold of a key that nobody waits for any more

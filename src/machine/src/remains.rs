@@ -85,6 +85,8 @@ impl Machine {
         remains.add(acts.into_iter());
         values.discard(remains);
         self.resources.discard(remains);
+        self.notes.by_key.discard(remains);
+        self.jobs.discard(remains);
         self.roll.discard(remains);
         remains.0.extend(self.remains.0);
     }

@@ -14,7 +14,7 @@ use crate::claims::State;
 use crate::machine::{Applied, Machine};
 use crate::operate::Record;
 use crate::roll::Roll;
-use crate::slab::Slot;
+use crate::slab::{NONE, Slot};
 
 /// Why a state cannot be that of a new cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,7 +48,7 @@ impl Machine {
     /// Makes this the first state of a new cluster, as of the next index: ends all sessions, which empties all
     /// queues, releases all holds that did not ask for quarantine, and removes all ephemeral keys; raises
     /// every epoch to the highest of `floor` and of all there are; and puts that on record. Keeps records of
-    /// keys with their classes and pasts, the registry of resources, and what operators did. Equal states
+    /// keys with their classes, pasts, notes and slots, the registry of resources, and what operators did. Equal states
     /// and arguments give equal states. Unlike a command it does as much work as there is state.
     ///
     /// # Errors
@@ -95,7 +95,7 @@ impl Machine {
     }
 
     fn held_keys(&self) -> u64 {
-        self.locks.records.len() as u64 - u64::from(self.locks.idle_len())
+        self.locks.records.iter().filter(|(_, lock)| lock.holder != NONE).count() as u64
     }
 
     /// Before any session ends: a key that is released must find nobody to be granted to.

@@ -8,10 +8,10 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use palisade_types::{Cause, Key, LogIndex, Name};
 
+use crate::page::with_prefix;
 use crate::queue::Queue;
 use crate::remains::Remains;
 use crate::snapshot::frozen::{FrozenMap, FrozenQueue};
@@ -188,12 +188,7 @@ impl Values {
         prefix: &'a str,
         after: Option<&str>,
     ) -> impl Iterator<Item = (&'a Key, &'a Value)> {
-        let from = match after {
-            Some(after) if after >= prefix => Bound::Excluded(after),
-            _ => Bound::Included(prefix),
-        };
-        let keys = self.by_key.range::<str, _>((from, Bound::Unbounded));
-        keys.take_while(move |(key, _)| key.starts_with(prefix))
+        with_prefix(&self.by_key, prefix, after)
     }
 
     /// All of them, in the order of their keys.

@@ -75,6 +75,9 @@ impl Shard {
                 });
                 break;
             }
+            if let Some(noted) = self.replica.machine.noted() {
+                self.watches.record_note(noted);
+            }
             self.watches.record(self.replica.machine.news());
             let origin = origins.get(place).copied();
             for effect in effects.drain(..) {

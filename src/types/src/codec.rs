@@ -165,6 +165,14 @@ impl<'a> Reader<'a> {
         Ok(u16::from_le_bytes(self.array()?))
     }
 
+    /// Two bytes that are not 0.
+    ///
+    /// # Errors
+    /// When the bytes end early, or are 0.
+    pub fn non_zero_u16(&mut self, what: &'static str) -> Result<core::num::NonZeroU16, DecodeError> {
+        core::num::NonZeroU16::new(self.u16()?).ok_or(DecodeError::Unknown { what, value: 0 })
+    }
+
     /// Four bytes.
     ///
     /// # Errors

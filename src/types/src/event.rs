@@ -9,12 +9,13 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::happened::{self, Happened};
 use crate::ids::{Epoch, LogIndex, SessionId};
 use crate::name::{Key, Name};
+use crate::note::NoteEvent;
 use crate::watch::Selector;
 
 /// Where the key stands in an encoded event: behind the kind, the revision and the session.
 const KEY_AT: usize = 1 + 8 + 12;
 /// What an encoded event has at most beside its names and its value.
-const FIXED_MAX: usize = 64;
+pub(crate) const FIXED_MAX: usize = 64;
 
 /// One change that a watch reports, or one row of the state that it begins with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +106,34 @@ impl Selector {
     }
 }
 
+/// An event of a lock, key or session, or one of a note. Notes have no variant in [`Happened`], because programs
+/// match on that exhaustively.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AnyEvent {
+    /// Of anything but a note.
+    Plain(Event),
+    /// Of a note.
+    Note(NoteEvent),
+}
+
+impl AnyEvent {
+    /// Appends the event.
+    pub fn encode(&self, w: &mut Writer<'_>) {
+        match self {
+            AnyEvent::Plain(event) => event.encode(w),
+            AnyEvent::Note(event) => event.encode(w),
+        }
+    }
+
+    /// The revision of the change, or of the present state.
+    pub fn revision(&self) -> LogIndex {
+        match self {
+            AnyEvent::Plain(event) => event.revision,
+            AnyEvent::Note(event) => event.revision,
+        }
+    }
+}
+
 /// Encoded events, one behind the other, shared by all who are sent them.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Events {
@@ -118,6 +147,16 @@ impl Events {
         Events { count, bytes }
     }
 
+    /// Encodes events.
+    pub fn of(events: impl IntoIterator<Item = AnyEvent>) -> Events {
+        let (mut bytes, mut count) = (Vec::new(), 0);
+        for event in events {
+            event.encode(&mut Writer(&mut bytes));
+            count += 1;
+        }
+        Events { count, bytes: bytes.into() }
+    }
+
     /// How many there are.
     pub fn count(&self) -> u32 {
         self.count
@@ -128,28 +167,53 @@ impl Events {
         &self.bytes
     }
 
-    /// Reads them.
+    /// Reads them, and leaves out those of notes.
     ///
     /// # Errors
     /// When these are not so many events and nothing else.
     pub fn decode(&self) -> Result<Vec<Event>, DecodeError> {
+        let plain = |event| if let AnyEvent::Plain(event) = event { Some(event) } else { None };
+        Ok(self.decode_all()?.into_iter().filter_map(plain).collect())
+    }
+
+    /// Reads all of them.
+    ///
+    /// # Errors
+    /// When these are not so many events and nothing else.
+    pub fn decode_all(&self) -> Result<Vec<AnyEvent>, DecodeError> {
         let mut r = Reader::new(&self.bytes);
         let mut all = Vec::new();
         for _ in 0..self.count {
-            all.push(Event::decode(&mut r)?);
+            all.push(match NoteEvent::begins(&self.bytes[self.bytes.len() - r.remaining()..]) {
+                true => AnyEvent::Note(NoteEvent::decode(&mut r)?),
+                false => AnyEvent::Plain(Event::decode(&mut r)?),
+            });
         }
         r.finish()?;
         Ok(all)
+    }
+
+    /// The same events without those of notes, for clients that do not know notes.
+    pub fn without_notes(&self) -> Events {
+        // Most batches have none. Names are skipped unread, since this runs for every such watcher.
+        let mut r = Reader::new(&self.bytes);
+        let mut skip_plain = || {
+            let kind = r.take(KEY_AT)?[0];
+            for _name in 0..2 {
+                let len = r.u16()?;
+                r.take(usize::from(len))?;
+            }
+            Happened::decode(kind, &mut r)
+        };
+        if (0..self.count).all(|_| skip_plain().is_ok()) {
+            return self.clone();
+        }
+        self.decode().map_or_else(|_| self.clone(), Events::from_iter)
     }
 }
 
 impl FromIterator<Event> for Events {
     fn from_iter<I: IntoIterator<Item = Event>>(events: I) -> Events {
-        let (mut bytes, mut count) = (Vec::new(), 0);
-        for event in events {
-            event.encode(&mut Writer(&mut bytes));
-            count += 1;
-        }
-        Events { count, bytes: bytes.into() }
+        Events::of(events.into_iter().map(AnyEvent::Plain))
     }
 }

@@ -42,6 +42,16 @@ pub const RESOURCES_PER_KEY_MAX: usize = 100;
 /// The most keys of a resource that a row of a listing names.
 pub const RESOURCE_KEYS_SHOWN: usize = 16;
 
+/// The most keys with a note.
+pub const NOTES_MAX: usize = 100_000;
+/// The most jobs that run once.
+pub const JOBS_MAX: usize = 100_000;
+/// How many slots of a job are remembered as done, and how many others beside them.
+pub const SLOTS_KEPT: usize = 1_000;
+/// Notes with their keys may fill one part in this many of [`ClusterLimits::state_bytes`], and jobs another. Nothing
+/// reclaims them, so without a share of their own they would crowd out sessions and locks.
+pub const KEPT_SHARE: u64 = 4;
+
 /// How many of the operators' last actions are kept on record.
 pub const OPERATOR_ACTS_KEPT: usize = 1_000;
 
@@ -57,6 +67,12 @@ pub const CLAIM_COST: u64 = 96;
 pub const VALUE_COST: u64 = 192;
 /// The same of a key's claim to a resource, beside the bytes of both names.
 pub const RESOURCE_CLAIM_COST: u64 = 256;
+/// The same of a note, beside its bytes.
+pub const NOTE_COST: u64 = 96;
+/// The same of a job, beside its key and its slots.
+pub const JOB_COST: u64 = 640;
+/// The same of a slot that is remembered or awaited, beside the bytes of its name and of its runner's owner tag.
+pub const SLOT_COST: u64 = 224;
 
 /// The limits of a cluster, as `format` fixed them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

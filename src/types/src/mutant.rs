@@ -219,6 +219,24 @@ mutants! {
     /// The version of the cluster is missing from a snapshot.
     U3: SnapshotLacksVersion = 112,
 
+    // Notes, and jobs that run once.
+    /// A holder that shares its key may write the note.
+    J1: SharedHolderWritesNote = 91,
+    /// A session that has ended may write the note of a key that it has in quarantine.
+    J2: QuarantinedWritesNote = 92,
+    /// A note goes with the session of the key's holder.
+    J3: NoteDiesWithSession = 93,
+    /// A grant that is pushed to a waiter lacks the note.
+    J4: PushedGrantLacksNote = 94,
+    /// A late request runs a slot that is done.
+    J5: LateHostRunsAgain = 95,
+    /// Those that waited for a slot run it after its success.
+    J6: WaitersRunAgain = 96,
+    /// A run that reports no result does not count as a try.
+    J7: LostRunIsNoTry = 97,
+    /// A run that reports no result counts as a success.
+    J8: LostRunIsDone = 98,
+
     // Admission of clients.
     /// While many wait to be let in, who has waited longest is turned away, and soon comes again.
     A1: RejectLongestWaiting = 114,
@@ -258,6 +276,9 @@ impl Mutant {
         Mutant::CutMembersStay,
         Mutant::PromotedLearnerAbstains,
     ];
+
+    /// Those of notes whose tests are in `src/machine/src/tests/notes.rs`.
+    pub const OF_NOTES: [Mutant; 1] = [Mutant::QuarantinedWritesNote];
 
     /// Those of a restore from a backup, whose tests are in `src/machine/src/tests/restored.rs`.
     pub const OF_RESTORES: [Mutant; 2] = [Mutant::RestoreKeepsEpochs, Mutant::RestoreLiftsQuarantine];

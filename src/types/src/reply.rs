@@ -15,6 +15,8 @@ use crate::ids::{Epoch, LogIndex, NodeId, SessionId, ShardId, Term, Ticket};
 use crate::limits::BEHIND_MAX;
 use crate::members::{Charter, MemberRecord};
 use crate::name::{Key, Name};
+use crate::note::{Note, NoteRow, NotedGrant};
+use crate::once::SlotRun;
 use crate::operator::OperatorRow;
 use crate::refusal::Refusal;
 use crate::value::Value;
@@ -615,6 +617,42 @@ pub enum Reply {
     Unwatched {
         /// Its number on this connection.
         watch: u64,
+    },
+    /// The claim holds the key, and the key has a note.
+    GrantedWithNote(Box<NotedGrant>),
+    /// The slot does not run: it is done, or has had its tries. The ticket is finished.
+    SlotOver {
+        /// Whose.
+        session: SessionId,
+        /// Which claim.
+        ticket: Ticket,
+        /// The slot's last run.
+        run: Box<SlotRun>,
+    },
+    /// The note of a key.
+    Note {
+        /// Consistency and revision.
+        read: ReadMark,
+        /// The note, if the key has one.
+        note: Option<Note>,
+    },
+    /// A page of notes, in the order of their keys.
+    Notes {
+        /// Consistency and revision.
+        read: ReadMark,
+        /// The rows.
+        rows: Vec<NoteRow>,
+        /// There are more, after the last of these.
+        more: bool,
+    },
+    /// A page of the slots of one job, or of jobs with the newest slot of each.
+    Runs {
+        /// Consistency and revision.
+        read: ReadMark,
+        /// The rows.
+        rows: Vec<SlotRun>,
+        /// There are more, after the last of these.
+        more: bool,
     },
     /// Nothing was done.
     Refused(Refusal),

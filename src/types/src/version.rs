@@ -13,6 +13,7 @@ use core::fmt;
 /// | 1 | the first: everything that no later one names |
 /// | 2 | changes of members: blocks of kind "members", and the operators' acts that lead to them |
 /// | 3 | roll calls: the log says who was heard under which leadership |
+/// | 4 | notes, jobs that run once, and snapshots of format 2 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -23,8 +24,10 @@ impl ClusterVersion {
     pub const MEMBERS: ClusterVersion = ClusterVersion(2);
     /// From here on silence counts across leaderships.
     pub const ROLL_CALL: ClusterVersion = ClusterVersion(3);
+    /// From here on keys may have notes, and jobs slots.
+    pub const NOTES: ClusterVersion = ClusterVersion(4);
     /// The highest that this build supports.
-    pub const NEWEST: ClusterVersion = ClusterVersion::ROLL_CALL;
+    pub const NEWEST: ClusterVersion = ClusterVersion::NOTES;
 }
 
 impl Default for ClusterVersion {

@@ -2,7 +2,8 @@
 
 use palisade_types::reply::ClusterReport;
 use palisade_types::{
-    Description, LockRow, LogIndex, OperatorRow, ResourceRow, SessionId, SessionRow, ValueRow,
+    Description, Epoch, LockRow, LogIndex, Note, NoteRow, OperatorRow, ResourceRow, SessionId, SessionRow,
+    SlotRun, ValueRow,
 };
 
 use super::{Client, Thread};
@@ -89,6 +90,53 @@ macro_rules! reads {
                 rows: u32,
             ) -> Result<Page<ValueRow>, CallError> {
                 self.thread.block_on(self.inner.values(prefix, after, rows))
+            }
+
+            /// Reads a key's note, to see a holder's progress. See [`crate::Client::note`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::note`].
+            pub fn note(&self, key: &str) -> Result<Answer<Option<Note>>, CallError> {
+                self.thread.block_on(self.inner.note(key))
+            }
+
+            /// Lists notes, to find those to remove. See [`crate::Client::notes`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::note`].
+            pub fn notes(
+                &self,
+                prefix: &str,
+                after: Option<&str>,
+                rows: u32,
+            ) -> Result<Page<NoteRow>, CallError> {
+                self.thread.block_on(self.inner.notes(prefix, after, rows))
+            }
+
+            /// Lists a job's slots, to check for a success. See [`crate::Client::runs`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::note`].
+            pub fn runs(
+                &self,
+                key: &str,
+                before: Option<Epoch>,
+                rows: u32,
+            ) -> Result<Page<SlotRun>, CallError> {
+                self.thread.block_on(self.inner.runs(key, before, rows))
+            }
+
+            /// Lists jobs, to find those that failed. See [`crate::Client::jobs`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::note`].
+            pub fn jobs(
+                &self,
+                prefix: &str,
+                after: Option<&str>,
+                rows: u32,
+            ) -> Result<Page<SlotRun>, CallError> {
+                self.thread.block_on(self.inner.jobs(prefix, after, rows))
             }
 
             /// Looks up an election's current leader. See [`crate::Client::leader`].

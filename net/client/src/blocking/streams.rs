@@ -5,7 +5,7 @@ use std::time::Duration;
 use palisade_types::{Cursor, NameError};
 
 use super::{Client, Thread};
-use crate::{ObserveError, Observed, Selector, WatchError, WatchItem};
+use crate::{ObserveError, Observed, Selector, WatchError, WatchItem, Watched};
 
 /// A request and the stream that it begins, of the same names as the async ones.
 macro_rules! stream {
@@ -94,6 +94,19 @@ impl WatchRequest {
     /// Skips the listing of the current state. Use it when only future changes matter.
     pub fn from_now(self) -> WatchRequest {
         WatchRequest { inner: self.inner.from_now(), ..self }
+    }
+}
+
+impl Watch {
+    /// Waits for the next item or note. Use it instead of iterating to follow a holder's progress.
+    ///
+    /// # Errors
+    /// As [`crate::Watch::next_with_notes`].
+    pub fn next_with_notes(&mut self) -> Result<Watched, WatchError> {
+        if self.thread.is_missing() {
+            return Err(WatchError::Stopped);
+        }
+        self.thread.block_on(self.inner.next_with_notes())
     }
 }
 

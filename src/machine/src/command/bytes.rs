@@ -21,6 +21,9 @@
 //! 15 members         as in `palisade_types::members`; alone in its block, which raft reads too
 //! 16 heard           how many u16 (0: all), then the revision u64 at which each session was opened
 //! 17 leaderships     how many u16, then of each the index u64 of its first entry, and how long ago, ms u64
+//! 18 set note     session, ticket u64, holds u64, release u8 (0 or 1), value: as of a put
+//! 19 once         session, ticket u64, wait u8 (0 or 1), tries u16 (not 0), key name, slot name
+//! 20 finish run   session, ticket u64, holds u64, status u8
 //! session: shard u32, opened u64
 //! ```
 
@@ -52,6 +55,9 @@ const CLAIM_RESOURCE: u8 = 13;
 const RAISE_VERSION: u8 = 14;
 const HEARD: u8 = 16;
 const LEADERSHIPS: u8 = 17;
+const SET_NOTE: u8 = 18;
+const ONCE: u8 = 19;
+const FINISH_RUN: u8 = 20;
 
 const CAUSE_CLOSED: u8 = 1;
 const CAUSE_EXPIRED: u8 = 2;
@@ -100,18 +106,9 @@ impl<'a> CommandRef<'a> {
                 w.opt_name(incarnation);
             }
             CommandRef::EndSession { session, cause, release_now } => {
-                let (code, silent_ms) = match cause {
-                    Cause::Closed => (CAUSE_CLOSED, 0),
-                    Cause::Expired { silent_ms } => (CAUSE_EXPIRED, silent_ms),
-                    Cause::Forgotten => unreachable!("no session ends by being forgotten"),
-                    Cause::ReportedDead { .. } | Cause::Evicted { .. } => {
-                        unreachable!("operators have a command of their own")
-                    }
-                };
                 w.u8(END_SESSION);
                 w.session(session);
-                w.u8(code);
-                w.u64(silent_ms);
+                put_cause(&mut w, cause);
                 w.u32(release_now);
             }
             CommandRef::Sweep { releases } => {
@@ -119,19 +116,16 @@ impl<'a> CommandRef<'a> {
                 w.u32(releases);
             }
             CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
-                w.u8(ACQUIRE);
-                put_claim(&mut w, session, ticket);
+                put_claim(&mut w, ACQUIRE, session, ticket);
                 w.u8(flags_of_acquire(class, mode, wait, on_death));
                 put_bytes(&mut w, key);
                 put_bytes(&mut w, resource.unwrap_or_default());
             }
             CommandRef::Release { session, ticket } => {
-                w.u8(RELEASE);
-                put_claim(&mut w, session, ticket);
+                put_claim(&mut w, RELEASE, session, ticket);
             }
             CommandRef::Cancel { session, ticket, timeout } => {
-                w.u8(CANCEL);
-                put_claim(&mut w, session, ticket);
+                put_claim(&mut w, CANCEL, session, ticket);
                 w.bool(timeout);
             }
             CommandRef::Operator { by, reason, act, release_now } => {
@@ -144,32 +138,27 @@ impl<'a> CommandRef<'a> {
                 }
             }
             CommandRef::Downgrade { session, ticket, holds } => {
-                w.u8(DOWNGRADE);
-                put_claim(&mut w, session, ticket);
+                put_claim(&mut w, DOWNGRADE, session, ticket);
                 w.u64(holds.0);
             }
             CommandRef::Campaign { session, ticket, key, value, wait } => {
-                w.u8(CAMPAIGN);
-                put_claim(&mut w, session, ticket);
+                put_claim(&mut w, CAMPAIGN, session, ticket);
                 w.bool(wait);
                 put_bytes(&mut w, key);
                 w.bytes(value);
             }
             CommandRef::Proclaim { session, ticket, leads, value } => {
-                w.u8(PROCLAIM);
-                put_claim(&mut w, session, ticket);
+                put_claim(&mut w, PROCLAIM, session, ticket);
                 w.u64(leads.0);
                 w.bytes(value);
             }
             CommandRef::Put { session, ticket, key, value } => {
-                w.u8(PUT);
-                put_claim(&mut w, session, ticket);
+                put_claim(&mut w, PUT, session, ticket);
                 w.name(key);
                 w.bytes(value);
             }
             CommandRef::Delete { session, ticket, key } => {
-                w.u8(DELETE);
-                put_claim(&mut w, session, ticket);
+                put_claim(&mut w, DELETE, session, ticket);
                 w.name(key);
             }
             CommandRef::ClaimResource { resource, key } => {
@@ -180,6 +169,24 @@ impl<'a> CommandRef<'a> {
             CommandRef::RaiseVersion { version } => {
                 w.u8(RAISE_VERSION);
                 w.u16(version.0);
+            }
+            CommandRef::SetNote { session, ticket, holds, value, release } => {
+                put_claim(&mut w, SET_NOTE, session, ticket);
+                w.u64(holds.0);
+                w.bool(release);
+                w.bytes(value);
+            }
+            CommandRef::Once { session, ticket, key, slot, tries, wait } => {
+                put_claim(&mut w, ONCE, session, ticket);
+                w.bool(wait);
+                w.u16(tries.get());
+                w.name(key);
+                w.name(slot);
+            }
+            CommandRef::FinishRun { session, ticket, holds, status } => {
+                put_claim(&mut w, FINISH_RUN, session, ticket);
+                w.u64(holds.0);
+                w.u8(status);
             }
             CommandRef::Heard { sessions } => put_list(&mut w, HEARD, sessions),
             CommandRef::Leaderships { began } => put_list(&mut w, LEADERSHIPS, began),
@@ -258,6 +265,20 @@ impl<'a> CommandRef<'a> {
                 let (session, ticket) = get_claim(&mut r)?;
                 CommandRef::Delete { session, ticket, key: r.name_str()? }
             }
+            SET_NOTE => {
+                let (session, ticket) = get_claim(&mut r)?;
+                let (holds, release) = (Ticket(r.u64()?), r.bool("release")?);
+                CommandRef::SetNote { session, ticket, holds, value: get_value(&mut r)?, release }
+            }
+            ONCE => {
+                let (session, ticket) = get_claim(&mut r)?;
+                let (wait, tries) = (r.bool("wait")?, r.non_zero_u16("tries")?);
+                CommandRef::Once { session, ticket, key: r.name_str()?, slot: r.name_str()?, tries, wait }
+            }
+            FINISH_RUN => {
+                let (session, ticket) = get_claim(&mut r)?;
+                CommandRef::FinishRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? }
+            }
             CLAIM_RESOURCE => CommandRef::ClaimResource { resource: r.name_str()?, key: r.name_str()? },
             RAISE_VERSION => CommandRef::RaiseVersion { version: ClusterVersion(r.u16()?) },
             HEARD => CommandRef::Heard { sessions: get_list(&mut r, HEARD_MAX)? },
@@ -295,7 +316,22 @@ fn get_list<'a, const N: usize>(r: &mut Reader<'a>, max: usize) -> Result<&'a [[
     Ok(r.take(len * N)?.as_chunks().0)
 }
 
-fn put_claim(w: &mut Writer<'_>, session: SessionId, ticket: Ticket) {
+fn put_cause(w: &mut Writer<'_>, cause: Cause) {
+    let (code, silent_ms) = match cause {
+        Cause::Closed => (CAUSE_CLOSED, 0),
+        Cause::Expired { silent_ms } => (CAUSE_EXPIRED, silent_ms),
+        Cause::Forgotten => unreachable!("no session ends by being forgotten"),
+        Cause::ReportedDead { .. } | Cause::Evicted { .. } => {
+            unreachable!("operators have a command of their own")
+        }
+    };
+    w.u8(code);
+    w.u64(silent_ms);
+}
+
+#[inline]
+fn put_claim(w: &mut Writer<'_>, kind: u8, session: SessionId, ticket: Ticket) {
+    w.u8(kind);
     w.session(session);
     w.u64(ticket.0);
 }

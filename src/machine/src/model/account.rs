@@ -14,11 +14,13 @@ impl Model {
         let claims = self.locks.values().flat_map(|lock| lock.holders.iter().chain(&lock.queue));
         let claims = claims.map(|claim| {
             let said = [&claim.value, &claim.proclaimed].into_iter().flatten().map(|v| v.len() as u64);
-            96 + len(&claim.resource) + said.sum::<u64>()
+            let bid = claim.once.as_ref().map_or(0, |(slot, _)| 224 + slot.len() as u64);
+            96 + bid + len(&claim.resource) + said.sum::<u64>()
         });
         sessions.sum::<u64>()
             + keys.sum::<u64>()
             + claims.sum::<u64>()
+            + self.locks.values().map(|lock| lock.note_cost() + lock.job_cost()).sum::<u64>()
             + self.values.cost()
             + self.registry_cost()
     }

@@ -28,6 +28,9 @@ impl Model {
             if self.locks[&key].class == Class::Election {
                 return Err(bad("an election has one leader"));
             }
+            if claim.once.is_some() {
+                return Err(bad("a job has one run at a time"));
+            }
             Ok((key, claim))
         });
         let (key, claim) = match held {
@@ -89,7 +92,7 @@ impl Model {
         Reply::Refused(refusal)
     }
 
-    fn held_claim(&self, session: SessionId, ticket: Ticket) -> Result<(Key, Claim), Refusal> {
+    pub(super) fn held_claim(&self, session: SessionId, ticket: Ticket) -> Result<(Key, Claim), Refusal> {
         if let Some(held) = self.held_by(session, ticket) {
             return Ok(held);
         }

@@ -20,7 +20,7 @@ impl Model {
             known == key
                 && self.locks[known].class == class
                 && (c.mode, c.wait, c.on_death, c.was) == (claim.mode, claim.wait, claim.on_death, None)
-                && (&c.resource, &c.value) == (&claim.resource, &claim.value)
+                && (&c.resource, &c.value, &c.once) == (&claim.resource, &claim.value, &claim.once)
         };
         let mismatch = Some(Reply::Refused(Refusal::TicketMismatch { ticket }));
         if let Some((known, held)) = self.held_by(session, ticket) {
@@ -57,12 +57,15 @@ impl Model {
         claim: &Claim,
     ) -> Option<Reply> {
         let (session, ticket) = (claim.session, claim.ticket);
-        if class == Class::Fenced && claim.resource.is_none() {
+        if class == Class::Fenced && claim.resource.is_none() && claim.once.is_none() {
             let reason = "a fenced claim names its resource".to_string();
             return Some(Reply::Refused(Refusal::BadRequest { reason }));
         }
         let lock = self.locks.get(key);
         if let Some(lock) = lock {
+            if !lock.runs.is_empty() && claim.once.is_none() {
+                return Some(Reply::Refused(crate::once::key_is_a_job()));
+            }
             if lock.class != class {
                 return Some(Reply::Refused(Refusal::ClassMismatch { has: lock.class }));
             }

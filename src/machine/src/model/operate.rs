@@ -100,6 +100,7 @@ impl Model {
                 let (session, epoch) = (SessionId::default(), Epoch(lock.epoch));
                 self.epoch_floor = self.epoch_floor.max(epoch.0);
                 self.tell(Some(key), session, None, Happened::Retired { epoch });
+                self.change_note(key, session, None, Value::from([]));
                 self.locks.remove(key);
                 self.idle.retain(|k| k != key);
                 self.resources.retain(|(_, claimant)| claimant != key);

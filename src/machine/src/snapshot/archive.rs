@@ -3,13 +3,13 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use palisade_types::{Key, Members, Mutant, OperatorAct};
+use palisade_types::{ClusterVersion, Key, Members, Mutant, OperatorAct};
 use rkyv::api::high::HighSerializer;
 use rkyv::rancor;
 use rkyv::ser::allocator::ArenaHandle;
 use rkyv::util::AlignedVec;
 
-use super::{code, frame, records, roll, section, v1};
+use super::{code, format_at, frame, records, roll, seal, section, v1, v2};
 use crate::machine::Machine;
 use crate::operate;
 use crate::slab::Slot;
@@ -30,6 +30,8 @@ pub(crate) struct Freeze {
     due: Vec<Slot>,
     due_given: usize,
     roll: Option<roll::Roll>,
+    format: u16,
+    kept: Option<v2::Counts>,
 }
 
 impl Machine {
@@ -44,7 +46,10 @@ impl Machine {
         let head = self.snapshot_head();
         let due: Vec<Slot> = self.due.iter().copied().collect();
         let (section, roll) = (section::HEAD, self.frozen_roll());
-        self.frozen = Some(Box::new(Freeze { section, head: Some(head), due, due_given: 0, roll }));
+        let format = format_at(ClusterVersion(head.version as u16));
+        let kept = (format >= 2).then(|| self.kept_records());
+        self.frozen =
+            Some(Box::new(Freeze { section, head: Some(head), due, due_given: 0, roll, format, kept }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
         self.claims.records.freeze(is_leaky);
@@ -55,6 +60,8 @@ impl Machine {
         self.values.freeze();
         self.resources.freeze();
         self.roll.freeze();
+        self.notes.by_key.freeze();
+        self.jobs.freeze();
     }
 
     /// Whether a snapshot is being taken.
@@ -76,6 +83,8 @@ impl Machine {
         self.values.thaw(remains);
         self.resources.thaw(remains);
         self.roll.thaw(remains);
+        self.notes.by_key.thaw(remains);
+        self.jobs.thaw(remains);
     }
 
     /// The next chunk of the state as it was at the freeze: at most
@@ -87,6 +96,7 @@ impl Machine {
         let mut freeze = self.frozen.take()?;
         while freeze.section <= section::LAST {
             if let Some(chunk) = self.chunk_of(&mut freeze) {
+                let chunk = seal(chunk, freeze.format);
                 self.frozen = Some(freeze);
                 return Some(chunk);
             }
@@ -179,6 +189,10 @@ impl Machine {
             }
             section::ROLL => freeze.roll.take().map(|roll| chunk(at, &[roll].into())),
             section::HEARD => self.heard_chunk(BYTES),
+            section::KEPT => freeze.kept.take().map(|counts| chunk(at, &Vec::from([counts]))),
+            section::NOTES => self.note_chunk(BYTES),
+            section::RUNS => self.run_chunk(BYTES),
+            section::BIDS => self.bid_chunk(BYTES),
             _ => self.plain_chunk(at),
         }
     }

@@ -1,8 +1,9 @@
 //! Maps and queues whose state at a freeze is given piece by piece while they change.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use core::ops::Bound;
+use core::ops::{Bound, Deref};
 
 use crate::remains::Remains;
 
@@ -68,6 +69,68 @@ impl<K: Ord + Clone, V: Clone> FrozenMap<K, V> {
 impl<K: Send + Sync + 'static, V: Send + Sync + 'static> FrozenMap<K, V> {
     pub(crate) fn discard(self, remains: &mut Remains) {
         remains.add(self.saved);
+    }
+}
+
+/// A map that keeps its own freeze up to date. It is read like the map inside.
+pub(crate) struct FreezableMap<K, V> {
+    live: BTreeMap<K, V>,
+    frozen: Option<Box<FrozenMap<K, V>>>,
+}
+
+impl<K, V> Default for FreezableMap<K, V> {
+    fn default() -> Self {
+        FreezableMap { live: BTreeMap::new(), frozen: None }
+    }
+}
+
+impl<K, V> Deref for FreezableMap<K, V> {
+    type Target = BTreeMap<K, V>;
+
+    fn deref(&self) -> &BTreeMap<K, V> {
+        &self.live
+    }
+}
+
+impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'static> FreezableMap<K, V> {
+    /// The map, for a change of this one key.
+    fn changing(&mut self, key: &K) -> &mut BTreeMap<K, V> {
+        if let Some(frozen) = &mut self.frozen {
+            frozen.keep(key, self.live.get(key));
+        }
+        &mut self.live
+    }
+
+    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+        self.changing(&key).insert(key, value)
+    }
+
+    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
+        self.changing(key).remove(key)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.changing(key).get_mut(key)
+    }
+
+    pub(crate) fn freeze(&mut self) {
+        self.frozen = Some(Box::new(FrozenMap::new(&self.live)));
+    }
+
+    /// See [`FrozenMap::give`].
+    pub(crate) fn give(&mut self, bytes_max: usize, size: impl Fn(&K, &V) -> usize) -> Option<Vec<(K, V)>> {
+        self.frozen.as_mut()?.give(&self.live, bytes_max, size)
+    }
+
+    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+        if let Some(frozen) = self.frozen.take() {
+            frozen.discard(remains);
+        }
+    }
+
+    pub(crate) fn discard(mut self, remains: &mut Remains) {
+        self.thaw(remains);
+        remains.add(self.live);
     }
 }
 

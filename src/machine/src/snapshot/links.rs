@@ -81,7 +81,7 @@ impl Machine {
         for (slot, lock) in self.locks.records.iter() {
             pace.one().await;
             if lock.holder == NONE {
-                free += 1;
+                free += u32::from(!lock.is_kept());
                 continue;
             }
             let first = found(self.claims.records.get(lock.holder), "a key's holder is no claim")?;

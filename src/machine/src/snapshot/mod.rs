@@ -21,14 +21,15 @@ mod restore;
 mod roll;
 mod semantics;
 pub(crate) mod v1;
+mod v2;
 
 pub(crate) use archive::Freeze;
 pub use restore::Restore;
 
 /// Of every chunk, in its first four bytes.
 const MAGIC: u32 = u32::from_le_bytes(*b"PSNP");
-/// What this version writes, and the only one it reads.
-const FORMAT: u16 = 1;
+/// The newest format. This build reads all up to it.
+const FORMAT_MAX: u16 = 2;
 /// magic 4, format 2, section 2, count 4, payload length 4, crc32 4.
 const HEADER: usize = 20;
 const CRC_AT: usize = 16;
@@ -58,7 +59,12 @@ pub(crate) mod section {
     /// From here on only in clusters with roll calls: see [`super::roll`].
     pub(crate) const ROLL: u16 = 20;
     pub(crate) const HEARD: u16 = 21;
-    pub(crate) const LAST: u16 = HEARD;
+    /// From here on only in format 2: see [`super::v2`].
+    pub(crate) const KEPT: u16 = 22;
+    pub(crate) const NOTES: u16 = 23;
+    pub(crate) const RUNS: u16 = 24;
+    pub(crate) const BIDS: u16 = 25;
+    pub(crate) const LAST: u16 = BIDS;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }
@@ -68,7 +74,7 @@ pub(crate) mod section {
 pub enum SnapshotFault {
     /// A newer version wrote it.
     #[error(
-        "chunk {chunk} has format {format}, this version reads format 1: use the version that wrote it, or a newer one"
+        "chunk {chunk} has format {format}, this version reads up to format {FORMAT_MAX}: use the version that wrote it, or a newer one"
     )]
     Newer {
         /// Counted from 0.
@@ -109,16 +115,28 @@ pub enum SnapshotFault {
     Contradiction(&'static str),
 }
 
-/// The frame of a chunk around its archive.
+/// The format of a cluster's snapshots. It follows the cluster's version and not the build, because members of an older
+/// build must read them, and replicas compare their bytes.
+fn format_at(version: ClusterVersion) -> u16 {
+    if version < ClusterVersion::NOTES { 1 } else { 2 }
+}
+
+/// The frame of a chunk around its archive, to be completed by [`seal`].
 fn frame(section: u16, count: u32, archive: &[u8]) -> Vec<u8> {
     let mut chunk = Vec::with_capacity(HEADER + archive.len());
     chunk.extend_from_slice(&MAGIC.to_le_bytes());
-    chunk.extend_from_slice(&FORMAT.to_le_bytes());
+    chunk.extend_from_slice(&[0; 2]);
     chunk.extend_from_slice(&section.to_le_bytes());
     chunk.extend_from_slice(&count.to_le_bytes());
     chunk.extend_from_slice(&(archive.len() as u32).to_le_bytes());
     chunk.extend_from_slice(&[0; 4]);
     chunk.extend_from_slice(archive);
+    chunk
+}
+
+/// Fills in the format and the checksum.
+fn seal(mut chunk: Vec<u8>, format: u16) -> Vec<u8> {
+    chunk[4..6].copy_from_slice(&format.to_le_bytes());
     let crc = crc(&chunk);
     chunk[CRC_AT..HEADER].copy_from_slice(&crc.to_le_bytes());
     chunk
@@ -132,8 +150,8 @@ fn crc(chunk: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Opens the frame of a chunk: its section, how many records it says it has, and its archive, aligned.
-fn unframe(chunk: u32, bytes: &[u8]) -> Result<(u16, u32, AlignedVec), SnapshotFault> {
+/// Opens the frame of a chunk: its format, its section, how many records it says it has, and its archive, aligned.
+fn unframe(chunk: u32, bytes: &[u8]) -> Result<(u16, u16, u32, AlignedVec), SnapshotFault> {
     let damaged = |what| SnapshotFault::Damaged { chunk, what };
     if bytes.len() < HEADER {
         return Err(damaged("it is cut short"));
@@ -146,7 +164,7 @@ fn unframe(chunk: u32, bytes: &[u8]) -> Result<(u16, u32, AlignedVec), SnapshotF
     if crc(bytes) != u32_at(CRC_AT) {
         return Err(damaged("its checksum differs"));
     }
-    if u16_at(4) != FORMAT {
+    if !(1..=FORMAT_MAX).contains(&u16_at(4)) {
         return Err(SnapshotFault::Newer { chunk, format: u16_at(4) });
     }
     if u32_at(12) as usize != bytes.len() - HEADER {
@@ -154,5 +172,5 @@ fn unframe(chunk: u32, bytes: &[u8]) -> Result<(u16, u32, AlignedVec), SnapshotF
     }
     let mut archive = AlignedVec::with_capacity(bytes.len() - HEADER);
     archive.extend_from_slice(&bytes[HEADER..]);
-    Ok((u16_at(6), u32_at(8), archive))
+    Ok((u16_at(4), u16_at(6), u32_at(8), archive))
 }

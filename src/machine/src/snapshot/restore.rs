@@ -1,7 +1,6 @@
 //! A machine from the chunks of a snapshot. Bytes are checked first (checksum, format, archive), then every
 //! field by itself, and at the end everything against everything.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -15,7 +14,7 @@ use rkyv::rancor;
 use rkyv::string::ArchivedString;
 use rkyv::vec::ArchivedVec;
 
-use super::{SnapshotFault, code, roll, section, unframe, v1};
+use super::{SnapshotFault, code, format_at, roll, section, unframe, v1, v2};
 use crate::TICKET_MAX;
 use crate::claims::{Claim, List};
 use crate::ended::EndedSession;
@@ -37,19 +36,15 @@ pub struct Restore {
     /// Chunks taken so far.
     chunks: u32,
     section: u16,
-    head: Option<Box<Head>>,
-    /// Of the sections that the head does not count.
-    missing: roll::Missing,
+    has_head: bool,
+    /// How many records of each section are still to come.
+    missing: [u64; SECTIONS],
     pub(super) seen: Seen,
     /// The first contradiction between records. Said at the end: chunks that are missing explain more.
     wrong: Option<&'static str>,
 }
 
-/// How many records there are in each section.
-struct Head {
-    counts: [u64; section::COUNTED],
-    had: [u64; section::COUNTED],
-}
+const SECTIONS: usize = section::LAST as usize + 1;
 
 /// What must be known of the records so far that the machine does not keep.
 #[derive(Default)]
@@ -74,8 +69,8 @@ impl Restore {
             machine: Machine::new(limits, shard, hash_seed, mutants),
             chunks: 0,
             section: section::HEAD,
-            head: None,
-            missing: roll::Missing::default(),
+            has_head: false,
+            missing: [0; SECTIONS],
             seen: Seen::default(),
             wrong: None,
         }
@@ -87,10 +82,10 @@ impl Restore {
     /// When it is not the next chunk of a snapshot of this machine's shard; this is of no use then.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), SnapshotFault> {
         let number = self.chunks;
-        let (at, count, archive) = unframe(number, chunk)?;
+        let (format, at, count, archive) = unframe(number, chunk)?;
         self.chunks = number.saturating_add(1);
         let misplaced = |what| SnapshotFault::Misplaced { chunk: number, what };
-        if self.head.is_none() != (at == section::HEAD) {
+        if self.has_head == (at == section::HEAD) {
             return Err(misplaced("the head comes first, and once"));
         }
         if at < self.section || at > section::LAST {
@@ -104,16 +99,12 @@ impl Restore {
         if len != count as usize {
             return Err(SnapshotFault::Damaged { chunk: number, what: "its count differs" });
         }
-        let Some(head) = self.head.as_mut().filter(|_| at != section::HEAD) else { return Ok(()) };
-        let is_counted = usize::from(at) <= section::COUNTED;
-        let is_expected = if is_counted {
-            let at = usize::from(at) - 1;
-            head.had[at] += len as u64;
-            head.had[at] <= head.counts[at]
-        } else {
-            self.missing.had(at, len)
-        };
-        if is_expected { Ok(()) } else { Err(misplaced("more records than the head says")) }
+        if format != format_at(self.machine.version) {
+            return Err(misplaced("its format is not that of the cluster's version"));
+        }
+        let missing = &mut self.missing[usize::from(at)];
+        *missing = missing.checked_sub(len as u64).ok_or(misplaced("more records than the head says"))?;
+        Ok(())
     }
 
     /// The machine of all chunks, made at once.
@@ -129,14 +120,13 @@ impl Restore {
         Steps::new(self.complete())
     }
 
-    async fn complete(mut self) -> Result<Machine, SnapshotFault> {
+    async fn complete(self) -> Result<Machine, SnapshotFault> {
         let missing = |what| SnapshotFault::Misplaced { chunk: self.chunks, what };
-        let Some(head) = self.head.take() else { return Err(missing("there is no chunk")) };
-        if head.had != head.counts {
-            return Err(missing("fewer records than the head says"));
+        if !self.has_head {
+            return Err(missing("there is no chunk"));
         }
-        if !self.missing.is_nothing() {
-            return Err(roll::fewer(self.chunks));
+        if self.missing != [0; SECTIONS] {
+            return Err(missing("fewer records than the head says"));
         }
         if let Some(what) = self.wrong {
             return Err(SnapshotFault::Contradiction(what));
@@ -198,8 +188,12 @@ impl Restore {
         (machine.wanted, machine.unwanted) = (list(&head.wanted), list(&head.unwanted));
         self.seen.resources_last = head.resources_last.to_native();
         let counts = head.counts.map(|count| count.to_native());
-        self.missing = roll::Missing::of(self.machine.calls_roll());
-        self.head = Some(Box::new(Head { counts, had: [0; section::COUNTED] }));
+        self.missing[usize::from(section::HEAD)] = 1;
+        self.missing[1..=section::COUNTED].copy_from_slice(&counts);
+        // Each of these two has one record, which counts the sections behind it.
+        self.missing[usize::from(section::ROLL)] = u64::from(self.machine.calls_roll());
+        self.missing[usize::from(section::KEPT)] = u64::from(format_at(self.machine.version) >= 2);
+        self.has_head = true;
         Ok(1)
     }
 
@@ -268,7 +262,7 @@ impl Restore {
                 })
             }
             section::ROLL => to.all("leaderships are not in order", roll::roll, |(roll, len)| {
-                missing.expect(len);
+                missing[usize::from(section::HEARD)] = len;
                 m.restore_roll(roll)
             }),
             section::HEARD => {
@@ -276,6 +270,13 @@ impl Restore {
                     m.restore_heard(heard)
                 })
             }
+            section::KEPT => to.all(FIELD, v2::counts, |counts| {
+                missing[usize::from(section::NOTES)..].copy_from_slice(&counts);
+                true
+            }),
+            section::NOTES => to.all("a note does not fit its key", v2::note, |note| m.restore_note(note)),
+            section::RUNS => to.all("a run does not fit its job", v2::run, |run| m.restore_run(run)),
+            section::BIDS => to.all("a bid does not fit its claim", v2::bid, |bid| m.restore_bid(bid)),
             _ => to.all("claims to resources are not in order", resource, |(number, resource, key)| {
                 m.resources.restore(number, resource, key)
             }),
@@ -324,19 +325,19 @@ where
         .map_err(|_| SnapshotFault::Damaged { chunk, what: "it is no archive of its section" })
 }
 
-fn name(text: &ArchivedString) -> Option<Name> {
+pub(super) fn name(text: &ArchivedString) -> Option<Name> {
     Name::new(text.as_str()).ok()
 }
 
 /// A name that may be absent; `None` when it is there and no name.
-fn maybe(text: &ArchivedOption<ArchivedString>) -> Option<Option<Name>> {
+pub(super) fn maybe(text: &ArchivedOption<ArchivedString>) -> Option<Option<Name>> {
     match text {
         ArchivedOption::None => Some(None),
         ArchivedOption::Some(text) => Some(Some(name(text)?)),
     }
 }
 
-fn value(bytes: &ArchivedVec<u8>) -> Option<Value> {
+pub(super) fn value(bytes: &ArchivedVec<u8>) -> Option<Value> {
     (bytes.len() <= VALUE_BYTES_MAX).then(|| Value::from(bytes.as_slice()))
 }
 
@@ -383,6 +384,8 @@ fn lock(l: &v1::ArchivedLock) -> Option<(Slot, Lock)> {
         chunk_or_group: l.group.to_native(),
         class: code::to_class(l.class)?,
         is_due: l.is_due,
+        has_note: false,
+        is_job: false,
     };
     (epoch > Epoch(0) && epoch <= Epoch::MAX).then_some((l.slot.to_native(), record))
 }

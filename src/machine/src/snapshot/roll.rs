@@ -8,7 +8,6 @@ use alloc::vec::Vec;
 use palisade_types::LogIndex;
 use rkyv::{Archive, Serialize};
 
-use super::SnapshotFault;
 use super::archive::chunk;
 use super::section;
 use crate::machine::Machine;
@@ -30,41 +29,6 @@ pub(crate) struct Roll {
 pub(crate) struct Heard {
     pub(crate) session: u64,
     pub(crate) leadership: u64,
-}
-
-/// How many records of these sections are still to come.
-#[derive(Default)]
-pub(super) struct Missing {
-    roll: u64,
-    heard: u64,
-}
-
-impl Missing {
-    /// Of a cluster with roll calls, or without.
-    pub(super) fn of(calls_roll: bool) -> Missing {
-        Missing { roll: u64::from(calls_roll), heard: 0 }
-    }
-
-    /// So many records of a section have come. False if they are too many.
-    pub(super) fn had(&mut self, at: u16, len: usize) -> bool {
-        let missing = if at == section::ROLL { &mut self.roll } else { &mut self.heard };
-        match missing.checked_sub(len as u64) {
-            Some(left) => {
-                *missing = left;
-                true
-            }
-            None => false,
-        }
-    }
-
-    /// So many sessions follow.
-    pub(super) fn expect(&mut self, heard: u64) {
-        self.heard = heard;
-    }
-
-    pub(super) fn is_nothing(&self) -> bool {
-        self.roll == 0 && self.heard == 0
-    }
 }
 
 impl Machine {
@@ -105,9 +69,4 @@ pub(super) fn roll(roll: &ArchivedRoll) -> Option<((LogIndex, Vec<Leadership>), 
 
 pub(super) fn heard(heard: &ArchivedHeard) -> Option<(LogIndex, LogIndex)> {
     Some((LogIndex(heard.session.to_native()), LogIndex(heard.leadership.to_native())))
-}
-
-/// What is said of a snapshot in which some are missing.
-pub(super) fn fewer(chunk: u32) -> SnapshotFault {
-    SnapshotFault::Misplaced { chunk, what: "fewer sessions on the roll than it says" }
 }

@@ -41,6 +41,7 @@ impl Machine {
                 lock.queue.len > 0 && both.into_iter().all(|claim| self.claims.records[claim].is_shared());
             require(!is_open || lock.is_due, "a waiter may enter and is not let in")?;
             require(!lock.is_due || lock.holder != NONE, "a key is due and free")?;
+            require(self.runs_fit(lock), "a job is held and does not run, or the reverse")?;
         }
         let mut candidates = 0;
         for (slot, claim) in self.claims.records.iter() {
@@ -48,6 +49,7 @@ impl Machine {
             let is_candidate = self.locks.records[claim.lock].class == Class::Election;
             let has_said = self.candidates.said(slot).is_some();
             require(is_candidate == has_said, "a candidate says nothing, or another says something")?;
+            require(self.bid_fits(slot, claim), "the claim of a job is not for its slot")?;
             candidates += usize::from(is_candidate);
         }
         require(candidates == self.candidates.len(), "a candidate has no claim")

@@ -1,10 +1,13 @@
 //! What a leader does with the effects of applied commands. Only from here does a client learn that something
 //! took effect.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use palisade_machine::Effect;
-use palisade_types::{Block, Mutant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket, Time};
+use palisade_types::{
+    Block, Fence, Mutant, NotedGrant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket, Time,
+};
 use palisade_wire::Push;
 
 use crate::action::Actions;
@@ -49,7 +52,13 @@ impl Lead {
             Effect::Granted { session, ticket, fence } => {
                 self.waits.stop(session, ticket);
                 if let Some(conn) = self.attachments.conn_of(session) {
-                    out.pushes.push((conn, Push::Granted { session, ticket, fence }));
+                    out.pushes.push((conn, grant_push(replica, session, ticket, fence)));
+                }
+            }
+            Effect::SlotOver { session, ticket, run } => {
+                self.waits.stop(session, ticket);
+                if let Some(conn) = self.attachments.conn_of(session) {
+                    out.pushes.push((conn, Push::SlotOver { session, ticket, run }));
                 }
             }
             Effect::Forced { session, ticket } => {
@@ -62,6 +71,7 @@ impl Lead {
                     self.clocks.start(now, session, span(ttl_ms, replica.config.expiry_slack));
                 }
             }
+            // Every replica acts on this one, in `apply.rs`.
             Effect::Leaderships => {}
             Effect::SessionEnded { session, cause } => {
                 self.clocks.remove(session);
@@ -79,12 +89,12 @@ impl Lead {
         replica: &mut Replica,
         now: Time,
         origin: Option<Origin>,
-        reply: Reply,
+        mut reply: Reply,
         out: &mut Actions,
     ) {
         match origin {
             Some(Origin::Client { conn, id, wait_until }) => {
-                let reply = complete(replica, reply);
+                complete(replica, &mut reply);
                 match &reply {
                     Reply::Opened { session, .. } => self.attachments.attach(conn, *session),
                     Reply::Queued { session, ticket, .. } => {
@@ -109,28 +119,69 @@ impl Lead {
                 );
             }
             Some(Origin::Members { conn, id }) => self.members_recorded(replica, now, conn, id, reply, out),
-            Some(Origin::WaitOver { session, ticket }) => self.push_wait_over(session, ticket, reply, out),
+            Some(Origin::WaitOver { session, ticket }) => {
+                self.push_wait_over(replica, session, ticket, reply, out)
+            }
             Some(Origin::Expiry | Origin::Sweep | Origin::Raise | Origin::Roll { .. }) | None => {}
         }
     }
 
     /// A claim's time to wait ran out: it gets what apply decided, be it that the grant came first.
-    fn push_wait_over(&mut self, session: SessionId, ticket: Ticket, reply: Reply, out: &mut Actions) {
+    fn push_wait_over(
+        &mut self,
+        replica: &Replica,
+        session: SessionId,
+        ticket: Ticket,
+        reply: Reply,
+        out: &mut Actions,
+    ) {
         let Some(conn) = self.attachments.conn_of(session) else { return };
         match reply {
             Reply::Finished { outcome, .. } => {
                 out.pushes.push((conn, Push::Finished { session, ticket, outcome }));
             }
-            Reply::Granted { fence, .. } => out.pushes.push((conn, Push::Granted { session, ticket, fence })),
+            Reply::Granted { fence, .. } => {
+                out.pushes.push((conn, grant_push(replica, session, ticket, fence)))
+            }
             _ => {}
         }
     }
 }
 
-/// Adds what only the leader knows to an answer of the state machine.
-fn complete(replica: &Replica, reply: Reply) -> Reply {
-    let Reply::Opened { session, ttl_ms, .. } = reply else { return reply };
-    let gone_within_ms = bound(ttl_ms, replica.config.expiry_slack).as_millis() as u64;
-    let three_elections = replica.config.raft.election_max.as_millis() as u64 * 3;
-    Reply::Opened { session, ttl_ms, gone_within_ms, short_ttl: u64::from(ttl_ms) < three_elections }
+/// A grant with the note of its key, if there is one. The state is still that of the command that caused it.
+#[inline]
+fn with_note(
+    replica: &Replica,
+    session: SessionId,
+    ticket: Ticket,
+    fence: &Fence,
+) -> Option<Box<NotedGrant>> {
+    let note = replica.machine.note(fence.key())?.clone();
+    Some(Box::new(NotedGrant { session, ticket, fence: fence.clone(), note }))
+}
+
+fn grant_push(replica: &Replica, session: SessionId, ticket: Ticket, fence: Fence) -> Push {
+    match with_note(replica, session, ticket, &fence) {
+        Some(grant) if !replica.config.mutants.has(Mutant::PushedGrantLacksNote) => {
+            Push::GrantedWithNote(grant)
+        }
+        _ => Push::Granted { session, ticket, fence },
+    }
+}
+
+/// Adds to an answer of the state machine what only the leader knows or needs.
+fn complete(replica: &Replica, reply: &mut Reply) {
+    match reply {
+        Reply::Opened { ttl_ms, gone_within_ms, short_ttl, .. } => {
+            *gone_within_ms = bound(*ttl_ms, replica.config.expiry_slack).as_millis() as u64;
+            let three_elections = replica.config.raft.election_max.as_millis() as u64 * 3;
+            *short_ttl = u64::from(*ttl_ms) < three_elections;
+        }
+        Reply::Granted { session, ticket, fence } => {
+            if let Some(grant) = with_note(replica, *session, *ticket, fence) {
+                *reply = Reply::GrantedWithNote(grant);
+            }
+        }
+        _ => {}
+    }
 }

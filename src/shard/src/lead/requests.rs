@@ -5,7 +5,9 @@ use core::time::Duration;
 
 use palisade_machine::CommandRef;
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
-use palisade_types::{Cause, Class, ConnId, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId, Time};
+use palisade_types::{
+    Cause, Class, ClusterVersion, ConnId, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId, Time,
+};
 use palisade_wire::{Request, Wait};
 
 use crate::lead::Lead;
@@ -104,6 +106,9 @@ impl Lead {
                 let command = CommandRef::Delete { session, ticket, key: &key };
                 self.submit(replica, command, origin, Priority::Release)
             }
+            Request::SetNote { .. } | Request::Once { .. } | Request::FinishRun { .. } => {
+                self.take_kept(replica, now, conn, id, &request)
+            }
             Request::ClaimResource { resource, key } => self.take_claim(replica, conn, id, resource, key),
             Request::Operate { by, reason, act } => {
                 let origin = match act {
@@ -117,6 +122,43 @@ impl Lead {
                 Err(bad("that is answered by any node"))
             }
         }
+    }
+
+    /// Takes a request about a note or a job. Members of older builds could not apply its command.
+    fn take_kept(
+        &mut self,
+        replica: &Replica,
+        now: Time,
+        conn: ConnId,
+        id: RequestId,
+        request: &Request,
+    ) -> Result<(), Refusal> {
+        replica.requires(ClusterVersion::NOTES)?;
+        let (session, command, priority, wait_until) = match *request {
+            Request::SetNote { session, ticket, holds, ref value, release } => (
+                session,
+                CommandRef::SetNote { session, ticket, holds, value, release },
+                Priority::Value,
+                None,
+            ),
+            Request::Once { session, ticket, ref key, ref slot, tries, wait } => {
+                let (wait, wait_until) = until(now, wait);
+                (
+                    session,
+                    CommandRef::Once { session, ticket, key, slot, tries, wait },
+                    Priority::Growth,
+                    wait_until,
+                )
+            }
+            // It passes like a release: a success that is refused makes the slot run again.
+            Request::FinishRun { session, ticket, holds, status } => {
+                let priority = priority_of_end(replica, session, holds);
+                (session, CommandRef::FinishRun { session, ticket, holds, status }, priority, None)
+            }
+            _ => return Err(bad("that is no request about a note or a job")),
+        };
+        self.must_own(replica, conn, session)?;
+        self.submit(replica, command, Origin::Client { conn, id, wait_until }, priority)
     }
 
     /// An operator's action that frees something, as the state stands, passes when others do not. Any

@@ -116,6 +116,10 @@ fn numbers(effect: &Effect) -> [u64; 5] {
         Effect::Reply(Reply::ResourceClaimed { revision, keys, .. }) => {
             [10, revision.0, u64::from(*keys), 0, 0]
         }
+        Effect::Reply(Reply::SlotOver { session, ticket, run })
+        | Effect::SlotOver { session, ticket, run } => {
+            of_claim(20, session, ticket, [run.epoch.0, u64::from(run.state.number())])
+        }
         // Refusals, for the most part: that one was refused is said, not why.
         Effect::Reply(_) => [11, 0, 0, 0, 0],
         Effect::Granted { session, ticket, fence } => {

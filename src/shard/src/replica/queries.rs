@@ -84,6 +84,21 @@ impl Replica {
                 let (rows, more) = self.machine.list_resources(*conflicts, after.as_deref(), page(*rows));
                 Reply::Resources { read, rows, more }
             }
+            Query::GetNote { key } => Reply::Note { read, note: self.machine.note(key).cloned() },
+            Query::ListNotes { prefix, after, rows } => {
+                let prefix = prefix.as_deref().unwrap_or_default();
+                let (rows, more) = self.machine.list_notes(prefix, after.as_deref(), page(*rows));
+                Reply::Notes { read, rows, more }
+            }
+            Query::ListRuns { key, before, rows } => {
+                let (rows, more) = self.machine.list_runs(key, *before, page(*rows), clock_ms);
+                Reply::Runs { read, rows, more }
+            }
+            Query::ListJobs { prefix, after, rows } => {
+                let prefix = prefix.as_deref().unwrap_or_default();
+                let (rows, more) = self.machine.list_jobs(prefix, after.as_deref(), page(*rows), clock_ms);
+                Reply::Runs { read, rows, more }
+            }
             Query::Members => match self.cluster_report() {
                 Some(report) => Reply::Members { read, report },
                 None => Reply::Refused(Refusal::NotLeader { leader: self.raft.leader() }),

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use palisade_machine::{Machine, Place};
-use palisade_types::{ConnId, Event, Events, LogIndex, Time, Writer};
+use palisade_types::{AnyEvent, ConnId, Events, LogIndex, Time, Writer};
 use palisade_wire::{Push, WatchEnd};
 
 use super::scan::{Reach, Scan, forward, newest};
@@ -255,8 +255,11 @@ impl Watches {
             let reach = Reach { events: STEP.min(left.looks), bytes: PUSH_BYTES };
             let found = forward(&self.history, selector, next, reach, turn.applied);
             self.spend(left, &found);
-            let changes = found.events.decode().expect("the history holds events");
-            let told: Events = changes.into_iter().filter(|event| place.is_past(event)).collect();
+            let changes = found.events.decode_all().expect("the history holds events");
+            let told = Events::of(changes.into_iter().filter(|event| match event {
+                AnyEvent::Plain(event) => place.is_past(event),
+                AnyEvent::Note(event) => place.is_past_note(event),
+            }));
             let flags = Flags { present: true, coalesced: false, continued: true };
             match told.count() {
                 0 => self.moved(number, found.next, found.upto),
@@ -272,7 +275,7 @@ impl Watches {
             && bytes.len() < PUSH_BYTES / 2
             && looked < PAGE
         {
-            at = turn.machine.present(selector, from, ROWS, |row: Event| {
+            at = turn.machine.present_all(selector, from, ROWS, |row| {
                 row.encode(&mut Writer(&mut bytes));
                 count += 1;
             });

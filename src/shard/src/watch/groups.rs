@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use palisade_types::{Event, Events, Key, Name, Selector};
+use palisade_types::{Events, Key, Name, Selector};
 
 /// A group remembers the numbers of so many of its last events; whoever is further behind looks
 /// through the history.
@@ -158,9 +158,9 @@ impl Groups {
         }
     }
 
-    /// An event has got this number: the groups that watch it have news.
-    pub(crate) fn tell(&mut self, event: &Event, number: u64) {
-        let Some(key) = &event.key else {
+    /// An event of a key, or of a session, has got this number: the groups that watch it have news.
+    pub(crate) fn tell(&mut self, key: Option<&Key>, number: u64) {
+        let Some(key) = key else {
             if let Some(at) = self.sessions {
                 self.has_news(at, number);
             }

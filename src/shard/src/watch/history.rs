@@ -92,6 +92,11 @@ impl History {
 
     /// Remembers the next event, and returns its number.
     pub(crate) fn push(&mut self, event: &Event) -> u64 {
+        self.push_with(event.size_max(), |w| event.encode(w))
+    }
+
+    /// The same for any event that begins like an [`Event`].
+    pub(crate) fn push_with(&mut self, size_max: usize, encode: impl FnOnce(&mut Writer<'_>)) -> u64 {
         let (events, bytes) = (self.segment_events, self.segment_bytes);
         let mut last = self.segments.back_mut().expect("there is always one");
         if last.ends.len() >= events || (last.bytes.len() >= bytes && !last.ends.is_empty()) {
@@ -99,9 +104,9 @@ impl History {
             last = self.segments.back_mut().expect("there is always one");
         }
         let before = last.bytes.len();
-        last.reserve(event.size_max(), bytes);
+        last.reserve(size_max, bytes);
         let number = last.first + last.ends.len() as u64;
-        event.encode(&mut Writer(&mut last.bytes));
+        encode(&mut Writer(&mut last.bytes));
         last.ends.push(last.bytes.len() as u32);
         self.bytes += last.bytes.len() - before;
         self.len += 1;

@@ -28,8 +28,8 @@ use core::time::Duration;
 
 use palisade_machine::Place;
 use palisade_types::{
-    ClusterIdentity, ConnId, Cursor, Event, LogIndex, Mutant, Mutants, Refusal, Reply, Selector, ShardId,
-    Time,
+    ClusterIdentity, ConnId, Cursor, Event, LogIndex, Mutant, Mutants, NoteEvent, Refusal, Reply, Selector,
+    ShardId, Time,
 };
 
 pub(crate) use feed::Turn;
@@ -196,9 +196,15 @@ impl Watches {
         for event in news {
             let number = self.history.push(event);
             if !self.watchers.is_empty() {
-                self.groups.tell(event, number);
+                self.groups.tell(event.key.as_ref(), number);
             }
         }
+    }
+
+    /// The same for a note.
+    pub(crate) fn record_note(&mut self, event: &NoteEvent) {
+        let number = self.history.push_with(event.size_max(), |w| event.encode(w));
+        self.groups.tell(Some(&event.key), number);
     }
 
     /// The state is another one now, or the first one is not of the beginning: what happened up to this

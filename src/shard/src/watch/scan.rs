@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use palisade_types::{Epoch, Event, Events, LogIndex, Selector};
+use palisade_types::{Epoch, Event, Events, LogIndex, NoteEvent, Selector};
 
 use super::history::{History, revision_of};
 
@@ -90,7 +90,7 @@ pub(crate) fn forward(
 }
 
 /// What of the changes that are selected, from a number on, still says something: of one grant, one
-/// session or one ephemeral key only the newest, and of a key no grant that a newer one's barrier shows to
+/// session, one note or one ephemeral key only the newest, and of a key no grant that a newer one's barrier shows to
 /// be over. A proclamation names its leader, so it stands for the grant before it too.
 pub(crate) fn newest(
     history: &History,
@@ -132,6 +132,7 @@ struct Seen<'a> {
     keys: BTreeMap<&'a [u8], (Epoch, BTreeSet<Epoch>)>,
     /// Ephemeral keys, which may have the names of others.
     values: BTreeSet<&'a [u8]>,
+    notes: BTreeSet<&'a [u8]>,
 }
 
 impl<'a> Seen<'a> {
@@ -140,6 +141,9 @@ impl<'a> Seen<'a> {
         let key = Event::key_in(encoded);
         if key.is_empty() {
             return self.sessions.insert(&encoded[SESSION_AT]);
+        }
+        if NoteEvent::begins(encoded) {
+            return self.notes.insert(key);
         }
         if Event::is_of_value(encoded) {
             return self.values.insert(key);

@@ -1,0 +1,107 @@
+//! Notes, and the way of all writes that only a holder may make.
+
+use std::sync::PoisonError;
+
+use palisade_types::{Note, NoteRow, Refusal};
+use tokio::sync::oneshot;
+
+use crate::client::{Answer, Client, Page};
+use crate::command::{Command, HolderWrite};
+use crate::error::{CallError, LostReason};
+use crate::lock::Guard;
+use crate::values::{Asked, value};
+
+impl Guard {
+    /// The key's note as it came with the grant, or as this guard last wrote it. Read it to continue where the
+    /// last holder stopped. It does not ask the cluster.
+    ///
+    /// ```no_run
+    /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn import(_: &palisade_client::Fence, _: u32) {}
+    /// let guard = session.fenced("import/orders", "orders-db").acquire().await?;
+    /// let next: u32 = match guard.note() {
+    ///     Some(note) => std::str::from_utf8(&note.value)?.parse()?,
+    ///     None => 0,
+    /// };
+    /// for part in next..100 {
+    ///     import(guard.fence(), part).await;
+    ///     guard.set_note((part + 1).to_string()).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn note(&self) -> Option<Note> {
+        self.note.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Writes the key's note, of at most 16 KiB. Use it to save progress for the next holder. An empty note removes it.
+    ///
+    /// The note outlives this session. The cluster writes it only if this guard still holds the key exclusively.
+    /// Await each call before you start the next. A call that is dropped, or that fails other than by a refusal,
+    /// may have taken effect, and [`Guard::note`] does not show that.
+    ///
+    /// # Errors
+    /// [`CallError::SessionLost`] when the lock is lost. [`CallError::Refused`] with `BadRequest` when the lock is
+    /// shared or the note too long, with `QuotaExceeded`, or with `NotYet` while a node runs an older release.
+    /// [`CallError::Unavailable`].
+    pub async fn set_note(&self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
+        let value = value(note.as_ref()).map_err(CallError::Refused)?;
+        self.write(HolderWrite::Note { value: value.clone(), release: false }).await?;
+        let note = (!value.is_empty()).then(|| Note { value, epoch: self.fence().epoch() });
+        *self.note.lock().unwrap_or_else(PoisonError::into_inner) = note;
+        Ok(())
+    }
+
+    /// Writes the note and releases the lock in one step. Use it for the last note: it saves a round trip.
+    ///
+    /// # Errors
+    /// As [`Guard::set_note`]. The lock is released then too, as by `drop`.
+    pub async fn release_with_note(self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
+        let value = value(note.as_ref()).map_err(CallError::Refused)?;
+        self.write(HolderWrite::Note { value, release: true }).await
+    }
+
+    /// Writes as the holder of the key, and waits for the answer.
+    pub(crate) async fn write(&self, what: HolderWrite) -> Result<(), CallError> {
+        let shared = &self.handle().shared;
+        let (reply, answer) = oneshot::channel();
+        let (tag, is_result) = (shared.next_tag(), matches!(what, HolderWrite::FinishRun { .. }));
+        shared.send(Command::WriteAsHolder { claim: self.tag(), tag, what, reply })?;
+        let _asked = Asked { shared, tag };
+        // A result that is given up makes the slot run again, so it is tried for as long as the session lives.
+        let answer = match is_result {
+            true => answer.await.unwrap_or(Err(CallError::Stopped)),
+            false => shared.answer(answer).await,
+        };
+        match answer {
+            Err(CallError::SessionLost(reason)) => Err(CallError::SessionLost(self.why(reason))),
+            Err(CallError::Refused(Refusal::TicketFinished { outcome, .. })) => {
+                Err(CallError::SessionLost(LostReason::Finished(outcome)))
+            }
+            result => result,
+        }
+    }
+}
+
+impl Client {
+    /// Reads the note of a key. Use it to see a holder's progress without taking the lock.
+    ///
+    /// # Errors
+    /// As [`Client::describe`]; [`CallError::Refused`] with `NotYet` from a node of an older release.
+    pub async fn note(&self, key: &str) -> Result<Answer<Option<Note>>, CallError> {
+        self.read().note(key).await
+    }
+
+    /// Reads one page of the notes under `prefix`, from behind the key `after`. Use it to find notes to remove.
+    ///
+    /// # Errors
+    /// As [`Client::note`].
+    pub async fn notes(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        rows: u32,
+    ) -> Result<Page<NoteRow>, CallError> {
+        self.read().notes(prefix, after, rows).await
+    }
+}

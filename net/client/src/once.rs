@@ -1,0 +1,234 @@
+//! Jobs that run once for each slot, however many hosts ask.
+
+use std::num::NonZeroU16;
+use std::ops::Deref;
+use std::time::Duration;
+
+use palisade_client_core::OnceSpec;
+use palisade_types::{Class, Epoch, Refusal, RunState, SlotRun};
+use palisade_wire::Wait;
+
+use crate::client::{Client, Page};
+use crate::command::{ClaimSpec, HolderWrite};
+use crate::error::{AcquireError, CallError, LostReason, name};
+use crate::lock::{Claimed, Guard, Queued, Request, waiting_methods};
+use crate::session::Session;
+
+const WAIT: Duration = Duration::from_secs(3600);
+const TRIES: u16 = 2;
+
+impl Session {
+    /// Runs `work` unless a success of this slot of the job is on record. Call it on every host that could run
+    /// the job, with a slot such as the date. [`Session::job`] sets the wait and the tries.
+    ///
+    /// While the job runs elsewhere, this waits for up to an hour. If that run fails or its host dies, the next in
+    /// line runs the slot, twice in all. `work` is dropped when its lock is lost.
+    ///
+    /// Two runs overlap if a host is silent for longer than its TTL, or if an operator takes the lock. So send the
+    /// run's fence with every write. A slot runs again if its success could not be recorded, or came after the backup
+    /// from which the cluster was restored.
+    ///
+    /// ```no_run
+    /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn report(_: &palisade_client::Fence) -> std::io::Result<u32> { Ok(3) }
+    /// use palisade_client::Once;
+    ///
+    /// match session.once("nightly-report", "2026-03-01", async |run| report(run.fence()).await).await? {
+    ///     Once::Ran(pages) => println!("wrote {pages} pages"),
+    ///     Once::AlreadyDone(run) => println!("done by {:?}", run.owner),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`OnceError`].
+    pub async fn once<T, E>(
+        &self,
+        key: impl Into<String>,
+        slot: impl Into<String>,
+        work: impl AsyncFnOnce(&Run) -> Result<T, E>,
+    ) -> Result<Once<T>, OnceError<E>> {
+        self.job(key, slot).run(work).await
+    }
+
+    /// Prepares what [`Session::once`] does. Use it to set the wait or the tries, or to report an exit status.
+    pub fn job(&self, key: impl Into<String>, slot: impl Into<String>) -> JobRequest {
+        let request = Request::new(self.handle.clone(), key.into(), Class::Fenced);
+        JobRequest(request, Slot { name: slot.into(), tries: TRIES }).wait(WAIT)
+    }
+}
+
+struct Slot {
+    name: String,
+    tries: u16,
+}
+
+/// Sets the wait and the tries of a slot, then runs it. Made by [`Session::job`].
+#[must_use = "nothing is asked before `run` or `begin` is awaited"]
+pub struct JobRequest(Request, Slot);
+
+waiting_methods!(JobRequest, "it waits for an hour");
+
+impl JobRequest {
+    /// Runs the slot only if all hosts together began it fewer times than this. The default is 2. Use 1 for work that
+    /// must not be repeated after a crash, and a higher number to run a slot that was given up. 0 is refused.
+    pub fn tries(mut self, tries: u16) -> JobRequest {
+        self.1.tries = tries;
+        self
+    }
+
+    /// Runs `work` as [`Session::once`] does. An error of `work` is recorded as status 1.
+    ///
+    /// # Errors
+    /// [`OnceError`].
+    pub async fn run<T, E>(
+        self,
+        work: impl AsyncFnOnce(&Run) -> Result<T, E>,
+    ) -> Result<Once<T>, OnceError<E>> {
+        let run = match self.begin().await? {
+            Turn::Run(run) => run,
+            Turn::Over(last) => return skipped(last),
+        };
+        let result = tokio::select! {
+            // Work must not go on, or begin, under a lock that is known to be lost.
+            biased;
+            reason = run.lost() => return Err(OnceError::Lost(reason)),
+            result = work(&run) => result,
+        };
+        run.conclude(result).await
+    }
+
+    /// Waits until this session is to run the slot, or the slot is over. Use it when the work is no closure.
+    ///
+    /// # Errors
+    /// As [`crate::FencedRequest::acquire`]. [`CallError::Refused`] with `ClassMismatch` when the key is a lock or an
+    /// election, and with `NotYet` while a node runs an older release.
+    pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
+        let JobRequest(request, slot) = self;
+        let no_tries =
+            || CallError::Refused(Refusal::BadRequest { reason: "a slot needs at least one try".into() });
+        let spec = OnceSpec {
+            key: name("key", &request.key)?,
+            slot: name("slot", &slot.name)?,
+            tries: NonZeroU16::new(slot.tries).ok_or_else(no_tries)?,
+            wait: request.wait,
+        };
+        Ok(match request.claim(ClaimSpec::Once(spec)).await? {
+            Claimed::Granted(guard) => Turn::Run(Run { guard }),
+            Claimed::SlotOver(last) => Turn::Over(*last),
+        })
+    }
+}
+
+/// What [`JobRequest::begin`] came to. Match on it to learn whether to do the work.
+#[derive(Debug)]
+pub enum Turn<R> {
+    /// Do the work, then call [`Run::finish`].
+    Run(R),
+    /// Do nothing: the slot is done, or has had its tries. This was its last run.
+    Over(SlotRun),
+}
+
+/// The right to run a slot. It dereferences to a [`Guard`], for the fence and the job's note.
+///
+/// Dropping it counts as a try that ended without a result.
+#[must_use = "a run that is dropped has no result, and the slot may run again"]
+#[derive(Debug)]
+pub struct Run {
+    pub(crate) guard: Guard,
+}
+
+impl Deref for Run {
+    type Target = Guard;
+
+    fn deref(&self) -> &Guard {
+        &self.guard
+    }
+}
+
+impl Run {
+    /// Records the run's exit status, 0 for a success, and releases the job. Call it when the work has ended.
+    /// An outage of the cluster is waited out as long as the session lives.
+    ///
+    /// # Errors
+    /// [`CallError::SessionLost`] when the lock was lost before the cluster confirmed the result. The slot may run again.
+    pub async fn finish(self, status: u8) -> Result<(), CallError> {
+        self.guard.write(HolderWrite::FinishRun { status }).await
+    }
+
+    pub(crate) async fn conclude<T, E>(self, result: Result<T, E>) -> Result<Once<T>, OnceError<E>> {
+        let recorded = self.finish(u8::from(result.is_err())).await;
+        // A failure counts as a try whether it was recorded or not.
+        let value = result.map_err(OnceError::Failed)?;
+        recorded.map(|()| Once::Ran(value)).map_err(OnceError::NotRecorded)
+    }
+}
+
+/// The result for a caller whose slot was over.
+pub(crate) fn skipped<T, E>(last: SlotRun) -> Result<Once<T>, OnceError<E>> {
+    match last.state {
+        RunState::Done => Ok(Once::AlreadyDone(last)),
+        _ => Err(OnceError::GivenUp(last)),
+    }
+}
+
+/// A slot whose success is on record. Match on it if it matters where the work ran.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Once<T> {
+    /// The work ran here, and returned this.
+    Ran(T),
+    /// This other run succeeded. Nothing ran here.
+    AlreadyDone(SlotRun),
+}
+
+/// Why [`Session::once`] cannot report a success. Match on it to learn whether the work ran.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum OnceError<E> {
+    /// Nothing ran here: the wait ended, or the call failed.
+    #[error(transparent)]
+    NotStarted(#[from] AcquireError),
+    /// Nothing ran here: the slot has had its tries. This was the last.
+    #[error("slot {} is given up: try {} {}", .0.slot, .0.tries, .0.state)]
+    GivenUp(SlotRun),
+    /// The work ran here, and returned this error.
+    #[error("{0}")]
+    Failed(E),
+    /// The lock was lost while the work ran, so the work was dropped.
+    #[error("the job lost its lock: {0}")]
+    Lost(LostReason),
+    /// The work succeeded here, but the cluster did not confirm that. The slot may run again.
+    #[error("the job succeeded, but that could not be recorded, so the slot may run again: {0}")]
+    NotRecorded(CallError),
+}
+
+impl Client {
+    /// Reads one page of a job's slots, newest run first, from below the epoch `before`. Use it to check that a slot
+    /// succeeded. A key that is no job has none.
+    ///
+    /// # Errors
+    /// As [`Client::note`].
+    pub async fn runs(
+        &self,
+        key: &str,
+        before: Option<Epoch>,
+        rows: u32,
+    ) -> Result<Page<SlotRun>, CallError> {
+        self.read().runs(key, before, rows).await
+    }
+
+    /// Reads one page of the jobs under `prefix`, from behind the key `after`, each with its newest run. Use it to
+    /// find jobs that failed.
+    ///
+    /// # Errors
+    /// As [`Client::note`].
+    pub async fn jobs(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        rows: u32,
+    ) -> Result<Page<SlotRun>, CallError> {
+        self.read().jobs(prefix, after, rows).await
+    }
+}

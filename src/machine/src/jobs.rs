@@ -1,0 +1,229 @@
+//! The records of jobs that run once: the last run of each slot, and the slot that each claim asks for.
+//!
+//! A job's runs hold its key one after the other, so their epochs are the order in which they ended.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use palisade_types::limits::{JOB_COST, KEY_COST, SLOT_COST, SLOTS_KEPT};
+use palisade_types::{Epoch, Key, LogIndex, Name, RunState, SlotRun};
+
+use crate::locks::bytes_of;
+use crate::page::with_prefix;
+use crate::remains::Remains;
+use crate::slab::Slot;
+use crate::snapshot::frozen::FreezableMap;
+
+/// The last run of a slot.
+#[derive(Clone)]
+pub(crate) struct Run {
+    pub(crate) slot: Name,
+    pub(crate) state: RunState,
+    pub(crate) tries: u16,
+    pub(crate) owner: Option<Name>,
+    /// When it came into this state.
+    pub(crate) clock_ms: u64,
+}
+
+impl Run {
+    pub(crate) fn bytes(&self) -> u64 {
+        SLOT_COST + self.slot.len() as u64 + bytes_of(self.owner.as_ref())
+    }
+
+    /// Claims that allow at most this many tries have nothing left to wait for.
+    pub(crate) fn exhausts(&self) -> u16 {
+        match self.state {
+            RunState::Running => 0,
+            RunState::Done => u16::MAX,
+            RunState::Failed(_) | RunState::Lost => self.tries,
+        }
+    }
+
+    pub(crate) fn row(&self, key: &Key, epoch: Epoch, clock_ms: u64) -> SlotRun {
+        let Run { slot, state, tries, owner, clock_ms: since } = self.clone();
+        SlotRun { key: key.clone(), slot, state, tries, epoch, owner, ago_ms: clock_ms.saturating_sub(since) }
+    }
+}
+
+/// The indexes of one job's runs.
+#[derive(Default)]
+struct Job {
+    by_slot: BTreeMap<Name, Epoch>,
+    /// Successes are counted apart, so that no number of failures makes a job forget one.
+    done: BTreeSet<Epoch>,
+    undone: BTreeSet<Epoch>,
+}
+
+impl Job {
+    fn like(&mut self, run: &Run) -> &mut BTreeSet<Epoch> {
+        if run.state == RunState::Done { &mut self.done } else { &mut self.undone }
+    }
+}
+
+/// What the claim of a job asks for. The order of the fields is that of the index.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Bid {
+    pub(crate) lock: Slot,
+    pub(crate) slot: Name,
+    /// The claim runs the slot only if that was granted fewer times than this.
+    pub(crate) tries: u16,
+    pub(crate) asked: LogIndex,
+}
+
+impl Bid {
+    pub(crate) fn bytes(&self) -> u64 {
+        SLOT_COST + self.slot.len() as u64
+    }
+}
+
+/// All jobs.
+#[derive(Default)]
+pub(crate) struct Jobs {
+    pub(crate) runs: FreezableMap<(Key, Epoch), Run>,
+    by_key: BTreeMap<Key, Job>,
+    /// By their claims.
+    pub(crate) bids: FreezableMap<Slot, Bid>,
+    /// The reverse: the end of a run finds the waiters of its slot without walking the queue.
+    bidders: BTreeMap<Bid, Slot>,
+    run_bytes: u64,
+    bid_bytes: u64,
+    key_bytes: u64,
+}
+
+impl Jobs {
+    pub(crate) fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
+    /// What jobs add to the account of the state.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.len() as u64 * JOB_COST + self.run_bytes + self.bid_bytes
+    }
+
+    /// What stays when nobody holds or waits: runs, and the records of the keys.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        self.len() as u64 * (JOB_COST + KEY_COST) + self.key_bytes + self.run_bytes
+    }
+
+    /// The last run of a slot.
+    pub(crate) fn run_of(&self, key: &Key, slot: &Name) -> Option<(Epoch, &Run)> {
+        let epoch = *self.by_key.get(key)?.by_slot.get(slot)?;
+        Some((epoch, &self.runs[&(key.clone(), epoch)]))
+    }
+
+    /// Whether one more success of a job only replaces its oldest.
+    pub(crate) fn is_at_limit(&self, key: &Key) -> bool {
+        self.by_key.get(key).is_some_and(|job| job.done.len() == SLOTS_KEPT)
+    }
+
+    /// A job's runs below an epoch, newest first.
+    pub(crate) fn runs_before(
+        &self,
+        key: &Key,
+        before: Epoch,
+    ) -> impl Iterator<Item = (Epoch, &Run)> + use<'_> {
+        let runs = self.runs.range((key.clone(), Epoch(0))..(key.clone(), before));
+        runs.rev().map(|((_, epoch), run)| (*epoch, run))
+    }
+
+    pub(crate) fn newest(&self, key: &Key) -> Option<(Epoch, &Run)> {
+        self.runs_before(key, Epoch(u64::MAX)).next()
+    }
+
+    pub(crate) fn keys<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = &'a Key> + use<'a> {
+        with_prefix(&self.by_key, prefix, after).map(|(key, _)| key)
+    }
+
+    /// Makes a run the last of its slot, and forgets the oldest slot of its kind if there are too many.
+    pub(crate) fn record(&mut self, key: &Key, epoch: Epoch, run: Run) {
+        if let Some((before, _)) = self.run_of(key, &run.slot) {
+            self.forget_run(key, before);
+        }
+        let job = self.by_key.entry(key.clone()).or_insert_with(|| {
+            self.key_bytes += key.len() as u64;
+            Job::default()
+        });
+        job.by_slot.insert(run.slot.clone(), epoch);
+        let alike = job.like(&run);
+        alike.insert(epoch);
+        let oldest = alike.first().copied().filter(|_| alike.len() > SLOTS_KEPT);
+        self.run_bytes += run.bytes();
+        self.runs.insert((key.clone(), epoch), run);
+        if let Some(oldest) = oldest {
+            self.forget_run(key, oldest);
+        }
+    }
+
+    fn forget_run(&mut self, key: &Key, epoch: Epoch) {
+        let run = self.runs.remove(&(key.clone(), epoch)).expect("indexes name runs");
+        self.run_bytes -= run.bytes();
+        if let Some(job) = self.by_key.get_mut(key) {
+            job.by_slot.remove(&run.slot);
+            job.like(&run).remove(&epoch);
+        }
+    }
+
+    /// Forgets a job with all its runs, if the key is one.
+    pub(crate) fn forget(&mut self, key: &Key) {
+        let Some(job) = self.by_key.remove(key) else { return };
+        self.key_bytes -= key.len() as u64;
+        job.by_slot.into_values().for_each(|epoch| self.forget_run(key, epoch));
+    }
+
+    /// False if the claim has a bid already, or another claim has this one.
+    pub(crate) fn add_bid(&mut self, claim: Slot, bid: Bid) -> bool {
+        self.bid_bytes += bid.bytes();
+        self.bidders.insert(bid.clone(), claim).is_none() && self.bids.insert(claim, bid).is_none()
+    }
+
+    pub(crate) fn remove_bid(&mut self, claim: Slot) {
+        let bid = self.bids.remove(&claim).expect("every claim of a job has a bid");
+        self.bid_bytes -= bid.bytes();
+        self.bidders.remove(&bid);
+    }
+
+    /// The claims for a slot that allow at most so many tries: by that number, then in the order of arrival.
+    pub(crate) fn bidders(&self, lock: Slot, slot: &Name, tries: u16) -> Vec<Slot> {
+        let bound = |tries, asked| Bid { lock, slot: slot.clone(), tries, asked: LogIndex(asked) };
+        self.bidders.range(bound(0, 0)..=bound(tries, u64::MAX)).map(|(_, claim)| *claim).collect()
+    }
+
+    pub(crate) fn freeze(&mut self) {
+        self.runs.freeze();
+        self.bids.freeze();
+    }
+
+    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+        self.runs.thaw(remains);
+        self.bids.thaw(remains);
+    }
+
+    pub(crate) fn discard(self, remains: &mut Remains) {
+        self.runs.discard(remains);
+        self.bids.discard(remains);
+        remains.add(self.by_key.into_values().flat_map(|job| job.by_slot));
+        remains.add(self.bidders);
+    }
+
+    pub(crate) fn check(&self) {
+        for ((key, epoch), run) in self.runs.iter() {
+            let job = &self.by_key[key];
+            assert_eq!(job.by_slot[&run.slot], *epoch, "a slot has one run on record");
+            assert!(if run.state == RunState::Done { &job.done } else { &job.undone }.contains(epoch));
+        }
+        for job in self.by_key.values() {
+            assert!(job.done.len().max(job.undone.len()) <= SLOTS_KEPT && !job.by_slot.is_empty());
+            assert_eq!(job.done.len() + job.undone.len(), job.by_slot.len());
+        }
+        assert_eq!(self.by_key.values().map(|job| job.by_slot.len()).sum::<usize>(), self.runs.len());
+        assert_eq!(self.bids.len(), self.bidders.len());
+        assert!(self.bids.iter().all(|(claim, bid)| self.bidders[bid] == *claim));
+        assert_eq!(self.run_bytes, self.runs.values().map(Run::bytes).sum::<u64>());
+        assert_eq!(self.bid_bytes, self.bids.values().map(Bid::bytes).sum::<u64>());
+        assert_eq!(self.key_bytes, self.by_key.keys().map(|key| key.len() as u64).sum::<u64>());
+    }
+}

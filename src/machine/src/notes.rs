@@ -1,0 +1,192 @@
+//! Notes: who may write them, where they are kept, and how they are read (`docs/once.md`).
+//!
+//! A writer is judged by its session and ticket, not by its epoch. A session that has ended keeps the key's newest
+//! epoch for as long as the key waits in the backlog or in quarantine.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use palisade_types::limits::{KEY_COST, NOTE_COST, NOTES_MAX};
+use palisade_types::{
+    Key, Mutant, Note, NoteEvent, NoteRow, Outcome, Refusal, Reply, SessionId, Ticket, Value,
+};
+
+use crate::machine::{Applied, Effect, Machine};
+use crate::page::{page_of_values, with_prefix};
+use crate::slab::Slot;
+use crate::snapshot::frozen::FreezableMap;
+
+/// All notes.
+#[derive(Default)]
+pub(crate) struct Notes {
+    pub(crate) by_key: FreezableMap<Key, Note>,
+    value_bytes: u64,
+    key_bytes: u64,
+}
+
+impl Notes {
+    /// Replaces a key's note. An empty one removes it.
+    pub(crate) fn set(&mut self, key: &Key, note: Note) {
+        if let Some(before) = self.by_key.remove(key) {
+            self.value_bytes -= before.value.len() as u64;
+            self.key_bytes -= key.len() as u64;
+        }
+        if !note.value.is_empty() {
+            self.value_bytes += note.value.len() as u64;
+            self.key_bytes += key.len() as u64;
+            self.by_key.insert(key.clone(), note);
+        }
+    }
+
+    /// What notes add to the account of the state.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.by_key.len() as u64 * NOTE_COST + self.value_bytes
+    }
+
+    /// The same with the records of the keys, which notes keep from being reclaimed.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        self.bytes() + self.by_key.len() as u64 * KEY_COST + self.key_bytes
+    }
+}
+
+/// A command of one step, by the holder of a key.
+#[derive(Clone, Copy)]
+pub(crate) struct ByHolder {
+    pub(crate) session: SessionId,
+    /// Its own ticket, which makes a repetition harmless.
+    pub(crate) ticket: Ticket,
+    /// The ticket of the grant.
+    pub(crate) holds: Ticket,
+}
+
+impl Machine {
+    /// Answers a holder's command and finishes its ticket. Returns the claim if the command is to be carried out.
+    /// The order of the questions is part of the replicated behaviour.
+    pub(crate) fn accept_from_holder(
+        &mut self,
+        ByHolder { session, ticket, holds }: ByHolder,
+        objection: impl FnOnce(&Machine, Slot) -> Option<Refusal>,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Slot> {
+        let judged = self.new_ticket(session, ticket).and_then(|owner| {
+            let claim =
+                self.held_claim(owner, holds).and_then(|claim| objection(self, claim).map_or(Ok(claim), Err));
+            let claim = claim.map_err(|refusal| self.refuse_ticket(owner, ticket, refusal))?;
+            self.sessions.records[owner].tickets.finish(ticket, Outcome::Done);
+            Ok(claim)
+        });
+        let (reply, claim) = match judged {
+            Ok(claim) => (Reply::Finished { session, ticket, outcome: Outcome::Done }, Some(claim)),
+            Err(reply) => (reply, None),
+        };
+        effects.push(Effect::Reply(reply));
+        claim
+    }
+
+    /// Writes a note, and releases the key in the same step if asked to. A refusal does neither.
+    pub(crate) fn set_note(
+        &mut self,
+        at: Applied,
+        by: ByHolder,
+        value: &[u8],
+        release: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.mutants.has(Mutant::QuarantinedWritesNote)
+            && let Some(dead) = self.sessions.find_quarantined(by.session.opened)
+            && let Ok(claim) = self.held_claim(dead, by.holds)
+        {
+            self.write_note(self.claims.records[claim].lock, Some(dead), value);
+        }
+        let Some(claim) = self.accept_from_holder(by, |m, claim| m.no_note(claim, value), effects) else {
+            return;
+        };
+        let record = &self.claims.records[claim];
+        self.write_note(record.lock, Some(record.session), value);
+        if release {
+            self.release_held(at, claim, effects);
+        }
+    }
+
+    /// Why a holder may not write this note. One that is no longer than the last needs no room.
+    fn no_note(&self, claim: Slot, value: &[u8]) -> Option<Refusal> {
+        let claim = &self.claims.records[claim];
+        if claim.is_shared() && !self.mutants.has(Mutant::SharedHolderWritesNote) {
+            return Some(Refusal::BadRequest {
+                reason: "only an exclusive holder can write the note".into(),
+            });
+        }
+        let key = &self.locks.records[claim.lock].key;
+        let before = self.notes.by_key.get(key).map_or(0, |note| note.value.len());
+        let longer = value.len().checked_sub(before).filter(|longer| *longer > 0)? as u64;
+        let (more, of_key) = match before {
+            0 if self.notes.by_key.len() >= NOTES_MAX => {
+                return Some(Refusal::QuotaExceeded {
+                    what: "the number of notes".into(),
+                    limit: NOTES_MAX as u64,
+                });
+            }
+            0 => (NOTE_COST + longer, KEY_COST + key.len() as u64),
+            _ => (longer, 0),
+        };
+        let kept = self.notes.kept_bytes() + more + of_key;
+        self.over_share("the size of all notes in bytes", kept).or_else(|| self.over_quota(more))
+    }
+
+    /// The one place where a note changes. No bytes remove it. The key is held, or about to be forgotten.
+    pub(crate) fn write_note(&mut self, lock: Slot, writer: Option<Slot>, value: &[u8]) {
+        let lock = &mut self.locks.records[lock];
+        if !lock.has_note && value.is_empty() {
+            return;
+        }
+        lock.has_note = !value.is_empty();
+        let (key, note) = (lock.key.clone(), Note { value: Value::from(value), epoch: lock.epoch });
+        self.notes.set(&key, note.clone());
+        let writer = writer.map(|writer| &self.sessions.records[writer]);
+        let session = writer.map(|writer| self.id(writer.opened)).unwrap_or_default();
+        let owner = writer.and_then(|writer| writer.owner.clone());
+        self.noted = Some(Box::new(NoteEvent {
+            revision: self.applied,
+            key,
+            session,
+            owner,
+            note,
+            is_present: false,
+        }));
+    }
+
+    /// The note that the last command changed. For watchers it comes before [`Machine::news`].
+    #[inline]
+    pub fn noted(&self) -> Option<&NoteEvent> {
+        self.noted.as_deref().filter(|event| event.revision == self.applied)
+    }
+
+    /// The note of a key.
+    #[inline]
+    pub fn note(&self, key: &Key) -> Option<&Note> {
+        // Every grant asks. The key's record is in the cache then, and the tree of notes is not.
+        if self.notes.by_key.is_empty() || !self.locks.records[self.locks.find(key.as_bytes())?].has_note {
+            return None;
+        }
+        self.notes.by_key.get(key)
+    }
+
+    /// A page of the notes of keys with a prefix, from behind `after`, and whether more follow.
+    pub fn list_notes(&self, prefix: &str, after: Option<&str>, rows: u32) -> (Vec<NoteRow>, bool) {
+        let all = with_prefix(&self.notes.by_key, prefix, after);
+        let all = all.map(|(key, note)| NoteRow { key: key.clone(), note: note.clone() });
+        page_of_values(all, rows, |row| row.note.value.len())
+    }
+
+    pub(crate) fn check_notes(&self) {
+        let Notes { by_key, value_bytes, key_bytes } = &self.notes;
+        for (key, note) in by_key.iter() {
+            let lock = &self.locks.records[self.locks.find(key.as_bytes()).expect("a note keeps its key")];
+            assert!(lock.has_note && note.epoch <= lock.epoch && !note.value.is_empty());
+        }
+        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.has_note).count(), by_key.len());
+        assert_eq!(*value_bytes, by_key.values().map(|note| note.value.len() as u64).sum::<u64>());
+        assert_eq!(*key_bytes, by_key.keys().map(|key| key.len() as u64).sum::<u64>());
+        assert!(by_key.len() <= NOTES_MAX);
+    }
+}

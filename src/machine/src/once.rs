@@ -1,0 +1,207 @@
+//! Jobs that run once for each slot (`docs/once.md`).
+//!
+//! A request to run a slot is an exclusive claim of the job's key, so it waits, is granted and dies like any other.
+//! Three things are added:
+//!
+//! ```text
+//! request     the slot is done, or has had its tries    -> answered at once, no claim
+//! grant       counts a try, whatever becomes of the run
+//! end of run  waiters for the slot that it exhausts     -> answered in the same step, before anyone is granted
+//! ```
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST};
+use palisade_types::{Epoch, Key, Mutant, Name, Outcome, Refusal, Reply, RunState, SlotRun, Ticket};
+
+use crate::claims::{Claim, State};
+use crate::jobs::{Bid, Run};
+use crate::locks::Lock;
+use crate::machine::{Applied, Effect, Machine, Wanted};
+use crate::notes::ByHolder;
+use crate::page::page;
+use crate::slab::{NONE, Slot};
+
+/// The slot that a request wants to run.
+pub(crate) struct SlotWish {
+    pub(crate) slot: Name,
+    /// At least 1.
+    pub(crate) tries: u16,
+}
+
+/// What a lock or a campaign gets for the key of a job.
+pub(crate) fn key_is_a_job() -> Refusal {
+    Refusal::BadRequest {
+        reason: "the key is a job that runs once: use `once` or another key, or retire it".into(),
+    }
+}
+
+/// How the ticket of a claim ends that does not get to run.
+fn outcome_after(run: &Run) -> Outcome {
+    if run.state == RunState::Done { Outcome::Done } else { Outcome::Refused }
+}
+
+impl Machine {
+    /// Why a request for a slot makes no claim, and how that finishes its ticket. The limits of all claims come later.
+    pub(crate) fn no_run(
+        &self,
+        at: Applied,
+        owner: Slot,
+        ticket: Ticket,
+        key: &Wanted,
+        wish: &SlotWish,
+    ) -> Option<(Outcome, Reply)> {
+        let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
+        let of_slot = SLOT_COST + wish.slot.len() as u64;
+        let over =
+            |more| self.over_share("the size of all jobs in bytes", self.jobs.kept_bytes() + of_slot + more);
+        let lock = match key {
+            Wanted::Known(lock) => &self.locks.records[*lock],
+            Wanted::New(_) if self.jobs.len() >= JOBS_MAX => {
+                return refuse(Refusal::QuotaExceeded {
+                    what: "the number of jobs".into(),
+                    limit: JOBS_MAX as u64,
+                });
+            }
+            Wanted::New(key) => return over(JOB_COST + KEY_COST + key.len() as u64).and_then(refuse),
+        };
+        if !lock.is_job {
+            return refuse(Refusal::ClassMismatch { has: lock.class });
+        }
+        let Some((epoch, run)) = self.jobs.run_of(&lock.key, &wish.slot) else {
+            return over(0).filter(|_| !self.jobs.is_at_limit(&lock.key)).and_then(refuse);
+        };
+        if wish.tries > run.exhausts()
+            || (run.state == RunState::Done && self.mutants.has(Mutant::LateHostRunsAgain))
+        {
+            return None;
+        }
+        let session = self.id(self.sessions.records[owner].opened);
+        let row = Box::new(run.row(&lock.key, epoch, at.clock_ms));
+        Some((outcome_after(run), Reply::SlotOver { session, ticket, run: row }))
+    }
+
+    /// Whether an open claim asked for the same slot as this request, or both for none.
+    pub(crate) fn bids_alike(&self, claim: Slot, wish: Option<&SlotWish>) -> bool {
+        self.jobs.bids.get(&claim).map(|bid| (&bid.slot, bid.tries))
+            == wish.map(|wish| (&wish.slot, wish.tries))
+    }
+
+    /// A new claim asks for a slot. A new key becomes a job by it.
+    #[cold]
+    pub(crate) fn place_bid(
+        &mut self,
+        at: Applied,
+        lock: Slot,
+        claim: Slot,
+        SlotWish { slot, tries }: SlotWish,
+    ) {
+        self.locks.records[lock].is_job = true;
+        let is_new = self.jobs.add_bid(claim, Bid { lock, slot, tries, asked: at.index });
+        assert!(is_new, "a command makes one claim");
+    }
+
+    /// A job's key was granted. The try counts from here, because a host that dies reports nothing.
+    #[cold]
+    pub(crate) fn begin_run(&mut self, at: Applied, claim: Slot) {
+        let Bid { lock, slot, .. } = self.jobs.bids[&claim].clone();
+        let Lock { key, epoch, .. } = &self.locks.records[lock];
+        let tries = self.jobs.run_of(key, &slot).map_or(0, |(_, run)| run.tries).saturating_add(1);
+        let owner = self.sessions.records[self.claims.records[claim].session].owner.clone();
+        self.jobs.record(
+            key,
+            *epoch,
+            Run { slot, state: RunState::Running, tries, owner, clock_ms: at.clock_ms },
+        );
+    }
+
+    /// Records the result of a run and releases its key, in one step.
+    pub(crate) fn finish_run(&mut self, at: Applied, by: ByHolder, status: u8, effects: &mut Vec<Effect>) {
+        let is_no_run = |m: &Machine, claim: Slot| {
+            let lock = &m.locks.records[m.claims.records[claim].lock];
+            (!lock.is_job).then_some(Refusal::ClassMismatch { has: lock.class })
+        };
+        let Some(claim) = self.accept_from_holder(by, is_no_run, effects) else { return };
+        self.settle_run(at, self.claims.records[claim].lock, RunState::of_status(status));
+        self.release_held(at, claim, effects);
+    }
+
+    /// Gives a job's newest run its result, unless it has one.
+    fn settle_run(&mut self, at: Applied, lock: Slot, state: RunState) -> (Epoch, Run) {
+        let key = &self.locks.records[lock].key;
+        let (epoch, run) = self.jobs.newest(key).expect("a job was granted once, at least");
+        if run.state != RunState::Running {
+            return (epoch, run.clone());
+        }
+        let tries =
+            run.tries - u16::from(state == RunState::Lost && self.mutants.has(Mutant::LostRunIsNoTry));
+        let run = Run { state, tries, clock_ms: at.clock_ms, ..run.clone() };
+        self.jobs.record(key, epoch, run.clone());
+        (epoch, run)
+    }
+
+    /// The holder has left a job's key. Answers all that waited for its slot and are not to run it.
+    #[cold]
+    pub(crate) fn end_run(&mut self, at: Applied, lock: Slot, effects: &mut Vec<Effect>) {
+        let unreported =
+            if self.mutants.has(Mutant::LostRunIsDone) { RunState::Done } else { RunState::Lost };
+        let (epoch, run) = self.settle_run(at, lock, unreported);
+        if run.state == RunState::Done && self.mutants.has(Mutant::WaitersRunAgain) {
+            return;
+        }
+        let row = Box::new(run.row(&self.locks.records[lock].key, epoch, at.clock_ms));
+        for claim in self.jobs.bidders(lock, &run.slot, run.exhausts()) {
+            self.claims.dequeue(&mut self.locks.records[lock].queue, claim);
+            let (session, ticket) = self.finish_waiter(claim, outcome_after(&run));
+            effects.push(Effect::SlotOver { session, ticket, run: row.clone() });
+        }
+    }
+
+    /// A page of a job's slots, newest run first, from below an epoch, and whether more follow.
+    pub fn list_runs(
+        &self,
+        key: &Key,
+        before: Option<Epoch>,
+        rows: u32,
+        clock_ms: u64,
+    ) -> (Vec<SlotRun>, bool) {
+        let runs = self.jobs.runs_before(key, before.unwrap_or(Epoch(u64::MAX)));
+        page(runs, rows, |(epoch, run)| run.row(key, epoch, clock_ms))
+    }
+
+    /// A page of the jobs with a prefix, from behind `after`, each with its newest run, and whether more follow.
+    pub fn list_jobs(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        rows: u32,
+        clock_ms: u64,
+    ) -> (Vec<SlotRun>, bool) {
+        let jobs = self.jobs.keys(prefix, after).filter_map(|key| Some((key, self.jobs.newest(key)?)));
+        page(jobs, rows, |(key, (epoch, run))| run.row(key, epoch, clock_ms))
+    }
+
+    /// Whether a key is held exactly while its newest run is under way, if it is a job.
+    pub(crate) fn runs_fit(&self, lock: &Lock) -> bool {
+        let fits = |(_, run): (_, &Run)| (run.state == RunState::Running) == (lock.holder != NONE);
+        !lock.is_job || self.jobs.newest(&lock.key).is_some_and(fits)
+    }
+
+    /// Whether a claim has a bid exactly if its key is a job, and a holder's bid is for the slot that runs.
+    pub(crate) fn bid_fits(&self, slot: Slot, claim: &Claim) -> bool {
+        let lock = &self.locks.records[claim.lock];
+        let Some(bid) = self.jobs.bids.get(&slot) else { return !lock.is_job };
+        let runs = || self.jobs.newest(&lock.key).is_some_and(|(_, run)| run.slot == bid.slot);
+        lock.is_job && !claim.is_shared() && (claim.state == State::Queued || runs())
+    }
+
+    pub(crate) fn check_jobs(&self) {
+        self.jobs.check();
+        assert!(self.locks.records.iter().all(|(_, lock)| self.runs_fit(lock)));
+        assert!(self.claims.records.iter().all(|(slot, claim)| self.bid_fits(slot, claim)));
+        assert!(self.jobs.bids.iter().all(|(claim, bid)| self.claims.records[*claim].lock == bid.lock));
+        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.is_job).count(), self.jobs.len());
+        assert!(self.jobs.len() <= JOBS_MAX);
+    }
+}

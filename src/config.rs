@@ -1,6 +1,8 @@
 //! A node's configuration: `palisade.toml` in its directory. What all nodes must agree on (limits,
 //! members, shards) is not here but in the directory's identity; see [`crate::format`].
 
+mod io;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -11,13 +13,16 @@ pub use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterVersion, NodeId, address};
 use serde::Deserialize;
 
+pub use self::io::Io;
+
 /// The name of the file.
 pub const FILE: &str = "palisade.toml";
 
-const KEYS: [&str; 24] = [
+const KEYS: [&str; 25] = [
     "listen",
     "peers",
     "cores",
+    "io",
     "insecure",
     "log",
     "log_bytes_max",
@@ -110,7 +115,7 @@ pub struct Config {
     pub listen: SocketAddr,
     /// Where each member is reached, this node included: `host:port`.
     pub peers: BTreeMap<NodeId, String>,
-    /// CPUs to pin the executors to; empty means one executor that the kernel places.
+    /// CPUs to pin the cores to; empty means one core that the kernel places.
     pub cores: Vec<usize>,
     /// Allows listening beyond loopback without credentials.
     pub insecure: bool,
@@ -171,6 +176,7 @@ struct Raw {
     listen: String,
     peers: BTreeMap<String, String>,
     cores: Vec<usize>,
+    io: String,
     insecure: bool,
     log: String,
     log_bytes_max: u64,
@@ -200,6 +206,7 @@ impl Default for Raw {
             listen: String::new(),
             peers: BTreeMap::new(),
             cores: Vec::new(),
+            io: "auto".to_owned(),
             insecure: false,
             log: "info".to_owned(),
             log_bytes_max: 8 << 30,
@@ -231,11 +238,7 @@ impl Config {
     /// # Errors
     /// See [`ConfigError`].
     pub fn read(dir: &Path) -> Result<Config, ConfigError> {
-        let file = dir.join(FILE);
-        match std::fs::read_to_string(&file) {
-            Ok(text) => Config::parse(&file, &text),
-            Err(error) => Err(ConfigError::Read { file, error }),
-        }
+        NodeConfig::read_file(dir).map(|all| all.base)
     }
 
     /// Checks the text of a configuration; `file` is for the messages.
@@ -243,6 +246,40 @@ impl Config {
     /// # Errors
     /// See [`ConfigError`].
     pub fn parse(file: &Path, text: &str) -> Result<Config, ConfigError> {
+        NodeConfig::parse(file, text).map(|all| all.base)
+    }
+}
+
+/// The whole configuration of a node. [`Config`] can gain no field without breaking the programs that build one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeConfig {
+    /// All other settings.
+    pub base: Config,
+    /// How the node reaches its disk.
+    pub io: Io,
+}
+
+impl NodeConfig {
+    /// Reads and checks `DIR/palisade.toml`. The variable `PALISADE_IO` wins over its `io`.
+    ///
+    /// # Errors
+    /// See [`ConfigError`].
+    pub fn read(dir: &Path) -> Result<NodeConfig, ConfigError> {
+        let all = NodeConfig::read_file(dir)?;
+        let refuse = |why| ConfigError::Value { file: "the environment".into(), key: Io::VARIABLE, why };
+        Ok(NodeConfig { io: Io::of_environment().map_err(refuse)?.unwrap_or(all.io), ..all })
+    }
+
+    fn read_file(dir: &Path) -> Result<NodeConfig, ConfigError> {
+        let file = dir.join(FILE);
+        match std::fs::read_to_string(&file) {
+            Ok(text) => NodeConfig::parse(&file, &text),
+            Err(error) => Err(ConfigError::Read { file, error }),
+        }
+    }
+
+    fn parse(file: &Path, text: &str) -> Result<NodeConfig, ConfigError> {
         let syntax = |e: toml::de::Error| ConfigError::Syntax {
             file: file.to_owned(),
             message: e.to_string().trim_end().to_owned(),
@@ -253,7 +290,9 @@ impl Config {
         }
         // From the text again, so that a wrong type is reported with its line.
         let raw: Raw = toml::from_str(text).map_err(syntax)?;
-        raw.check(file)
+        let io =
+            raw.io.parse().map_err(|why| ConfigError::Value { file: file.to_owned(), key: "io", why })?;
+        Ok(NodeConfig { base: raw.check(file)?, io })
     }
 }
 
@@ -410,8 +449,12 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
     line(format_args!("# Must be true to listen beyond loopback: there are no credentials yet."));
     line(format_args!("insecure = {insecure}"));
     line(format_args!(""));
-    line(format_args!("# The CPU to pin the executor to; none: the kernel places it."));
+    line(format_args!("# The CPU to pin the core to; none: the kernel places it."));
     line(format_args!("# cores = []"));
+    line(format_args!(
+        "# How the disk is written: io_uring, threads, or auto for io_uring where the host allows it."
+    ));
+    line(format_args!("# io = \"{}\"", d.io));
     line(format_args!("# What is logged to stderr, as a tracing filter; RUST_LOG wins."));
     line(format_args!("# log = \"{}\"", d.log));
     line(format_args!(
@@ -476,105 +519,4 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const GOOD: &str =
-        "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"127.0.0.1:7401\"\n2 = \"db2.example:7401\"\n";
-
-    fn parse(text: &str) -> Result<Config, ConfigError> {
-        Config::parse(Path::new("palisade.toml"), text)
-    }
-
-    #[test]
-    fn the_template_parses_to_the_defaults() {
-        let peers =
-            BTreeMap::from([(NodeId(1), "127.0.0.1:7401".to_owned()), (NodeId(2), "h:7402".to_owned())]);
-        let config = parse(&template("127.0.0.1:7401".parse().unwrap(), false, &peers)).unwrap();
-        assert_eq!(config.peers, peers);
-        assert_eq!(config.log_bytes_max, 8 << 30);
-        assert_eq!((config.heartbeat, config.cores.len()), (Duration::from_millis(100), 0));
-    }
-
-    #[test]
-    fn every_default_in_the_template_is_the_default() {
-        let peers = BTreeMap::from([(NodeId(1), "127.0.0.1:7401".to_owned())]);
-        let text = template("127.0.0.1:7401".parse().unwrap(), false, &peers);
-        let spelled: String = text
-            .lines()
-            .map(|l| l.strip_prefix("# ").filter(|r| r.contains(" = ")).unwrap_or(l))
-            .map(|l| format!("{l}\n"))
-            .collect();
-        assert_ne!(text, spelled);
-        assert_eq!(parse(&text).unwrap(), parse(&spelled).unwrap());
-        for key in KEYS {
-            assert!(
-                spelled.contains(&format!("\n{key} = ")) || key == "peers",
-                "{key} is not in the template"
-            );
-        }
-    }
-
-    #[test]
-    fn an_unknown_key_is_refused_by_name() {
-        let error = parse(&format!("listten = 1\n{GOOD}")).unwrap_err();
-        assert!(matches!(&error, ConfigError::UnknownKey { key, .. } if key == "listten"), "{error}");
-        assert!(
-            parse(&format!("segment-bytes = 1\n{GOOD}"))
-                .unwrap_err()
-                .to_string()
-                .contains("`segment_bytes`?")
-        );
-    }
-
-    #[test]
-    fn a_wrong_type_is_reported_with_its_line() {
-        let error = parse(&format!("insecure = 3\n{GOOD}")).unwrap_err();
-        assert!(matches!(error, ConfigError::Syntax { .. }));
-        assert!(error.to_string().contains("line 1"), "{error}");
-        assert!(matches!(parse("listen = ").unwrap_err(), ConfigError::Syntax { .. }));
-    }
-
-    #[test]
-    fn nothing_listens_beyond_loopback_unless_the_configuration_says_insecure() {
-        for exposed in ["0.0.0.0:7401", "192.0.2.1:7401", "[::]:7401"] {
-            let text = GOOD.replace("listen = \"127.0.0.1:7401\"", &format!("listen = \"{exposed}\""));
-            assert!(matches!(parse(&text).unwrap_err(), ConfigError::Exposed { .. }), "{exposed}");
-            assert!(parse(&format!("insecure = true\n{text}")).unwrap().insecure);
-        }
-        assert!(parse(&GOOD.replace("listen = \"127.0.0.1:7401\"", "listen = \"[::1]:7401\"")).is_ok());
-    }
-
-    #[test]
-    fn values_that_make_no_sense_are_refused_with_their_key() {
-        for (extra, expected) in [
-            ("cores = [0, 1]", "cores"),
-            ("segment_bytes = 1000", "segment_bytes"),
-            ("log_bytes_max = 1048576", "log_bytes_max"),
-            ("election_min_ms = 100", "election_min_ms"),
-            ("election_max_ms = 1000", "election_max_ms"),
-            ("inflight_max = 0", "inflight_max"),
-            ("connections_max = 0", "connections_max"),
-            ("clients_per_turn = 5000", "clients_per_turn"),
-            ("hello_timeout_ms = 1", "hello_timeout_ms"),
-            ("scrub_interval_s = 99999999", "scrub_interval_s"),
-        ] {
-            match parse(&format!("{extra}\n{GOOD}")).unwrap_err() {
-                ConfigError::Value { key, .. } => assert_eq!(key, expected),
-                other => panic!("{extra}: {other}"),
-            }
-        }
-        for bad in [
-            "",
-            "listen = \"localhost:7401\"",
-            "listen = \"127.0.0.1:65500\"",
-            "listen = \"127.0.0.1:7401\"",
-            "listen = \"127.0.0.1:7401\"\n[peers]\nx = \"a:1\"",
-            "listen = \"127.0.0.1:7401\"\n[peers]\n0 = \"a:1\"",
-            "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"a\"",
-            "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"a:0\"",
-        ] {
-            assert!(matches!(parse(bad).unwrap_err(), ConfigError::Value { .. }), "{bad}");
-        }
-    }
-}
+mod tests;

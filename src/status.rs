@@ -1,7 +1,15 @@
 //! What a node says of itself, as JSON: for its administration port and for `palisade status`.
 
-use palisade_types::reply::NodeStatus;
+use palisade_types::reply::{HostStatus, NodeStatus};
 use serde_json::{Map, Value, json};
+
+/// The fields that say how a node uses its host.
+pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
+    [("io", &host.io), ("io_why", &host.io_why)]
+        .into_iter()
+        .map(|(name, text)| (name.into(), json!(text)))
+        .collect()
+}
 
 /// The fields that both show.
 pub fn fields(s: &NodeStatus) -> Map<String, Value> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade::clock;
 use palisade_client::{
-    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, NodeId, NodeStatus, Suffrage,
+    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, HostStatus, NodeId, NodeStatus, Suffrage,
 };
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -23,6 +23,8 @@ pub(crate) struct Seen {
     pub(crate) node: Option<NodeId>,
     /// The id of its cluster, if it has said so.
     pub(crate) cluster_id: Option<ClusterId>,
+    /// Older releases do not say it.
+    pub(crate) host: Option<HostStatus>,
     pub(crate) answer: Result<NodeStatus, CallError>,
 }
 
@@ -41,8 +43,8 @@ pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Censu
     for (place, endpoint) in endpoints.iter().cloned().enumerate() {
         let client = client_of(vec![endpoint.clone()], within)?;
         asked.spawn(async move {
-            let (answer, cluster) = ask(&client, &endpoint, within).await;
-            (place, endpoint, answer, cluster)
+            let (answer, host, cluster) = ask(&client, &endpoint, within).await;
+            (place, endpoint, host, answer, cluster)
         });
     }
     let mut answers = Vec::new();
@@ -54,7 +56,8 @@ pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Censu
         |answer: &Result<NodeStatus, CallError>| answer.as_ref().map_or(0, |status| status.applied.0);
     let newest = answers.iter().filter(|(.., cluster)| cluster.is_some()).max_by_key(|(.., a, _)| applied(a));
     let cluster = newest.and_then(|(.., cluster)| cluster.clone());
-    let seen = answers.into_iter().map(|(_, endpoint, answer, report)| Seen {
+    let seen = answers.into_iter().map(|(_, endpoint, host, answer, report)| Seen {
+        host,
         endpoint,
         node: None,
         cluster_id: report.map(|report| report.charter.cluster),
@@ -67,7 +70,7 @@ async fn ask(
     client: &Client,
     endpoint: &str,
     within: Duration,
-) -> (Result<NodeStatus, CallError>, Option<ClusterReport>) {
+) -> (Result<NodeStatus, CallError>, Option<HostStatus>, Option<ClusterReport>) {
     // A client tries again until its time is over; here it is asked what is so now.
     let began = clock::now();
     let refused = match tokio::time::timeout(within, TcpStream::connect(endpoint)).await {
@@ -77,15 +80,16 @@ async fn ask(
     };
     if let Some(why) = refused {
         let (waited, last) = (clock::now().since(began), format!("{endpoint}: {why}"));
-        return (Err(CallError::Unavailable { waited, last }), None);
+        return (Err(CallError::Unavailable { waited, last }), None, None);
     }
     let answer = client.status().await;
     if answer.is_err() {
-        return (answer, None);
+        return (answer, None, None);
     }
     let stale = client.read_stale();
+    let host = tokio::time::timeout(MEMBERS_TIME, client.host_status()).await;
     let members = tokio::time::timeout(MEMBERS_TIME, stale.members()).await;
-    (answer, members.ok().and_then(Result::ok).map(|report| report.value))
+    (answer, host.ok().and_then(Result::ok), members.ok().and_then(Result::ok).map(|report| report.value))
 }
 
 impl Census {

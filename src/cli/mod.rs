@@ -88,7 +88,7 @@ fn explain(error: &clap::Error, mut arguments: impl Iterator<Item = OsString>) -
 fn run(cli: Cli) -> Result<u8, Failure> {
     let global = cli.global;
     match cli.verb {
-        // The server brings its own executor and its own log set-up.
+        // The server brings its own threads and its own log set-up.
         Verb::Serve(args) => node::serve(&global, &args),
         Verb::Format(args) => node::format(&global, &args),
         Verb::Doctor(args) => doctor::run(&global, &args),

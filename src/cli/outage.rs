@@ -68,7 +68,7 @@ mod tests {
         let refused = |endpoint: &String| {
             let last = format!("{endpoint}: refused");
             let answer = Err(CallError::Unavailable { waited: Duration::ZERO, last });
-            Seen { endpoint: endpoint.clone(), node: None, cluster_id: None, answer }
+            Seen { endpoint: endpoint.clone(), node: None, cluster_id: None, host: None, answer }
         };
         let seen = global.endpoints.iter().map(refused).collect();
         (global, Census { seen, cluster: None })

@@ -1,9 +1,10 @@
 //! `palisade status`: what each endpoint says of itself, and whether the cluster answers as one.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use palisade::status;
-use palisade_client::{CallError, Client, ClusterIdentity, ClusterReport, NodeStatus};
+use palisade_client::{CallError, Client, ClusterIdentity, ClusterReport, HostStatus, NodeStatus};
 use palisade_types::members::Charter;
 use palisade_types::time::Span;
 use serde_json::{Value, json};
@@ -56,16 +57,22 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
     if as_table {
         out.line(|| json!(null), || HEADING.to_owned())?;
     }
-    for Seen { endpoint, node, cluster_id, answer } in &census.seen {
+    for Seen { endpoint, node, cluster_id, host, answer } in &census.seen {
         match answer {
             Ok(status) if as_table => out.line(|| json!(null), || as_row(endpoint, status))?,
             Ok(status) => out.line(
                 || {
                     let mut all = as_json(endpoint, status);
                     all["cluster_id"] = cluster_id.map(|id| id.to_string()).into();
+                    for (name, value) in host.iter().flat_map(status::host_fields) {
+                        all[name] = value;
+                    }
                     all
                 },
-                || as_text(endpoint, status),
+                || {
+                    as_text(endpoint, status)
+                        + &host.as_ref().map_or(String::new(), |host| format!("  {}", io_text(host)))
+                },
             )?,
             Err(e) => out.line(
                 || json!({ "endpoint": endpoint, "reachable": false, "error": e.to_string() }),
@@ -79,10 +86,26 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
             )?,
         }
     }
+    if as_table {
+        io_lines(census).try_for_each(|line| out.line(|| json!(null), || line))?;
+    }
     if let Some(cluster) = census.cluster.as_ref().filter(|_| as_table) {
         out.line(|| json!(null), || cluster_text(cluster, census.newest()))?;
     }
     out.flush()
+}
+
+fn io_text(host: &HostStatus) -> String {
+    format!("io {} ({})", host.io, host.io_why)
+}
+
+/// Under the table, a line for each way in which nodes reach their disks.
+fn io_lines(census: &Census) -> impl Iterator<Item = String> {
+    let mut nodes: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (host, node) in census.seen.iter().filter_map(|seen| seen.host.as_ref().zip(seen.node)) {
+        nodes.entry(io_text(host)).or_default().push(node.to_string());
+    }
+    nodes.into_iter().map(|(io, nodes)| format!("{io} on node {}", nodes.join(", ")))
 }
 
 /// What a node says of itself, as an object.

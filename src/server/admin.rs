@@ -1,5 +1,5 @@
 //! Administration: a thread of its own with tokio and axum, which talks to the cores by message and
-//! reads their counters. `/healthz`: the process lives (its executors beat, once they have begun). `/readyz`: it takes part
+//! reads their counters. `/healthz`: the process lives (its cores beat, once they have begun). `/readyz`: it takes part
 //! (the cluster is formed, a leader is known, the state is current). `/status`, `/metrics`. It answers from the start of the
 //! process on, also while the log is read, which may take minutes.
 
@@ -19,14 +19,14 @@ use palisade_types::limits::BEHIND_MAX;
 
 use crate::{status, stdio};
 
-use super::inbox::{Outside, Report};
+use super::heartbeat::Heartbeat;
+use super::inbox::{Event, Inbox, Report};
 use super::metrics::{self, Metrics};
 use super::visitors::Visitors;
-use super::watchdog::Heartbeat;
 
 /// What waits for a core at most.
-const OUTSIDE_MAX: usize = 256;
-/// An executor not seen for so long is not alive.
+const INBOX_MAX: usize = 256;
+/// A core not seen for so long is not alive.
 const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a core may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -34,16 +34,15 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// What the thread can see of one core.
 #[derive(Clone)]
 pub(crate) struct CoreView {
-    pub(crate) outside: async_channel::Sender<Outside>,
+    pub(crate) inbox: Arc<Inbox>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) heartbeat: Arc<Heartbeat>,
 }
 
 impl CoreView {
-    /// That of a core to come, and where it will hear from outside.
-    pub(crate) fn new() -> (CoreView, async_channel::Receiver<Outside>) {
-        let (outside, told) = async_channel::bounded(OUTSIDE_MAX);
-        (CoreView { outside, metrics: Arc::default(), heartbeat: Arc::default() }, told)
+    /// That of a core to come.
+    pub(crate) fn new() -> std::io::Result<CoreView> {
+        Ok(CoreView { inbox: Arc::new(Inbox::new()?), metrics: Arc::default(), heartbeat: Arc::default() })
     }
 }
 
@@ -79,8 +78,7 @@ async fn healthz(State(cores): State<Cores>) -> Response {
     match cores.iter().position(|c| c.heartbeat.age().is_some_and(|age| age > ALIVE_WITHIN)) {
         None => "ok\n".into_response(),
         Some(core) => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("the executor of core {core} does not run\n"))
-                .into_response()
+            (StatusCode::SERVICE_UNAVAILABLE, format!("core {core} does not run\n")).into_response()
         }
     }
 }
@@ -90,9 +88,10 @@ async fn ask(core: &CoreView) -> Result<Report, (StatusCode, &'static str)> {
         return Err((StatusCode::SERVICE_UNAVAILABLE, "recovering: this node is reading its log\n"));
     }
     let (reply, answer) = tokio::sync::oneshot::channel();
-    if core.outside.try_send(Outside::Status(reply)).is_err() {
+    if core.inbox.len() >= INBOX_MAX {
         return Err((StatusCode::SERVICE_UNAVAILABLE, "the core has too much to do, or has ended\n"));
     }
+    core.inbox.send(Event::Status(reply));
     match tokio::time::timeout(ANSWER_WITHIN, answer).await {
         Ok(Ok(report)) => Ok(report),
         _ => Err((StatusCode::GATEWAY_TIMEOUT, "the core does not answer\n")),
@@ -147,6 +146,7 @@ async fn status(State(cores): State<Cores>) -> Response {
 
 fn as_json(report: &Report) -> serde_json::Value {
     let mut all = status::fields(&report.status);
+    all.extend(status::host_fields(&report.host));
     let nodes = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     all.insert("formed".to_owned(), report.formed.into());
     all.insert("serving".to_owned(), report.serving.into());
@@ -160,7 +160,7 @@ async fn render_metrics(State(cores): State<Cores>) -> Response {
     let mut out = String::new();
     let all: Vec<Arc<Metrics>> = cores.iter().map(|c| Arc::clone(&c.metrics)).collect();
     Metrics::render(&all, &mut out);
-    executors(&cores, &mut out);
+    heartbeats(&cores, &mut out);
     metrics::render_build(&mut out);
     let lost = "palisade_stderr_lines_lost_total";
     metrics::header(&mut out, lost, "counter", "Lines of the log that were lost, since nobody read them.");
@@ -169,7 +169,7 @@ async fn render_metrics(State(cores): State<Cores>) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], out).into_response()
 }
 
-fn executors(cores: &[CoreView], out: &mut String) {
+fn heartbeats(cores: &[CoreView], out: &mut String) {
     let mut one = |name: &str, kind: &str, help: &str, value: &dyn Fn(&Heartbeat) -> f64| {
         metrics::header(out, name, kind, help);
         for (core, view) in cores.iter().enumerate() {
@@ -178,21 +178,15 @@ fn executors(cores: &[CoreView], out: &mut String) {
         }
     };
     one(
-        "palisade_executor_rescues_total",
-        "counter",
-        "Times the watchdog interrupted an executor that was late.",
-        &|beat| beat.rescues() as f64,
-    );
-    one(
         "palisade_executor_longest_stall_seconds",
         "gauge",
-        "The longest delay of an executor's timer since the start.",
+        "The longest delay of a core's loop since the start.",
         &|beat| beat.longest_stall().as_secs_f64(),
     );
     one(
         "palisade_executor_heartbeat_age_seconds",
         "gauge",
-        "How long ago the executor was seen alive.",
+        "How long ago the core was seen alive.",
         &|beat| beat.age().map_or(f64::INFINITY, |age| age.as_secs_f64()),
     );
 }
@@ -202,7 +196,7 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::TcpStream;
 
-    use palisade_types::reply::NodeStatus;
+    use palisade_types::reply::{HostStatus, NodeStatus};
     use palisade_types::{ClusterVersion, LogIndex, Term};
 
     use super::*;
@@ -229,6 +223,7 @@ mod tests {
                 version: ClusterVersion::FIRST,
                 supports: ClusterVersion::FIRST,
             },
+            host: HostStatus::new("threads".into(), "as configured".into()),
             missing: Vec::new(),
             formed: true,
             serving: true,
@@ -248,7 +243,7 @@ mod tests {
     fn while_the_log_is_read_it_lives_and_is_not_ready_and_idle_visitors_make_room() {
         let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap();
-        let (core, _told) = CoreView::new();
+        let core = CoreView::new().unwrap();
         start(listener, vec![core.clone()]).unwrap();
         let visit = || TcpStream::connect(address).unwrap();
         let mut idle: Vec<TcpStream> = (0..3 * PLACES).map(|_| visit()).collect();

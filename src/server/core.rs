@@ -1,28 +1,25 @@
 //! The loop of one core: everything that happened since the last turn goes into the shard, the turn
-//! is finished, and what the shard asks for is carried out. One task, bounded turns, one place where
-//! it sleeps: an epoll set of all sockets and the log's ring. The executor's own rings, which make
-//! files and carry messages of other threads, get their turn now and then; to turn them at every
-//! wake cost more than the work of a block.
+//! is finished, and what the shard asks for is carried out. One thread, bounded turns, and one place where
+//! it sleeps: an epoll set of all sockets, the inbox and the log's ring.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use glommio::timer::Timer;
 use palisade_fence::{Signer, SigningKey};
 use palisade_shard::reception::Reception;
 use palisade_shard::{Actions, CoreId, DrainId, Input, Machine, Shard, ShardConfig};
 use palisade_types::reply::NodeStatus;
 use palisade_types::{ClusterVersion, ConnId, LogIndex, NodeId, Term, Time};
-use palisade_wal::{DiskFault, DiskResult, OpId, Recovered};
+use palisade_wal::{DiskFault, DiskResult, Recovered};
 use palisade_wire::PeerHello;
 
 use super::conn::Role;
-use super::disk::{Disk, Wanted};
+use super::disk::Disk;
 use super::endings::Endings;
-use super::inbox::{Event, Inbox, Outside, Owner, Report};
+use super::heartbeat::{Heartbeat, PULSE};
+use super::inbox::{Done, Event, Inbox, Owner, Report};
 use super::mark::Mark;
 use super::members::Members;
 use super::metrics::Metrics;
@@ -31,8 +28,7 @@ use super::sockets::{Ready, Sockets};
 use super::stages::Stages;
 use super::stopping::Stopping;
 use super::warnings::Warnings;
-use super::watchdog::{Heartbeat, PULSE};
-use super::{fatal, inbox};
+use super::{fatal, sys};
 use crate::clock;
 
 /// How long a stopping node waits for the disk.
@@ -43,16 +39,6 @@ const PAUSE: Duration = Duration::from_millis(200);
 const LOOKS_PER_TURN: usize = 2;
 /// … if fewer than this were ready at the first.
 const FEW_READY: usize = 16;
-/// Between two turns of the executor's rings, and so at least between two beats: as long as messages
-/// of other threads may wait …
-const VISIT: Duration = PULSE;
-/// … while a file is made ahead of its use …
-const VISIT_LATER: Duration = Duration::from_millis(1);
-/// … and while the log waits for a file.
-const VISIT_NOW: Duration = Duration::from_micros(100);
-/// glommio turns its rings only when all tasks are pending. A zero timer is ready at once and never
-/// yields, so the loop waits 5 us: long enough to yield, and over when the executor first looks.
-const YIELD_TO_EXECUTOR: Duration = Duration::from_micros(5);
 /// Looks after a pause, at most: others wait too.
 const DRAIN_LOOKS_MAX: usize = 1_000;
 
@@ -82,7 +68,8 @@ pub(crate) struct CoreParts {
     pub(crate) clients_max: usize,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) heartbeat: Arc<Heartbeat>,
-    pub(crate) outside: (async_channel::Sender<Outside>, async_channel::Receiver<Outside>),
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) disk: Disk,
 }
 
 /// What clients are told of this node.
@@ -132,15 +119,13 @@ pub(crate) struct Core {
     pub(super) metrics: Arc<Metrics>,
     pub(super) stages: Stages,
     pub(super) scratch: Vec<u8>,
-    inbox: Rc<Inbox>,
+    inbox: Arc<Inbox>,
     ready: Vec<Ready>,
     /// There may be more ready than `ready` tells.
     more: bool,
     /// The shard waits for this mark of the sockets.
     mark: Option<Mark>,
     heartbeat: Arc<Heartbeat>,
-    /// When the executor's rings were last turned.
-    visited: Time,
     stopping: Option<Stopping>,
     pub(super) published: Time,
     pub(super) endings: Endings,
@@ -150,22 +135,18 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    /// Prepares the executor this runs on and everything that needs it.
-    ///
     /// # Errors
-    /// What the disk or the sockets refused.
-    pub(crate) async fn new(parts: CoreParts) -> Result<Core, CoreError> {
-        let inbox = Rc::new(Inbox::default());
-        let disk = Disk::open(&parts.dir, Rc::clone(&inbox), Arc::clone(&parts.metrics)).await?;
-        let (sender, receiver) = parts.outside;
-        glommio::spawn_local(inbox::pump(Rc::clone(&inbox), receiver)).detach();
+    /// What the sockets refused.
+    pub(crate) fn new(parts: CoreParts) -> Result<Core, CoreError> {
+        let (inbox, disk) = (parts.inbox, parts.disk);
         let sockets = Sockets::new(parts.listener, parts.limits, Arc::clone(&parts.metrics))?;
-        sockets.watch_disk(&disk)?;
+        sockets.wake_for(&*inbox, sys::READ | sys::EDGE)?;
+        disk.ring().map_or(Ok(()), |ring| sockets.wake_for(&ring, sys::READ))?;
         let mut core = Core {
             sockets,
             reception: Reception::new(parts.members.identity().node, parts.clients_max),
             telling_members: None,
-            peers: Peers::new(parts.peers, sender, parts.seed ^ 1),
+            peers: Peers::new(parts.peers, Arc::clone(&inbox), parts.seed ^ 1),
             members: parts.members,
             dir: parts.dir,
             waiting: Vec::new(),
@@ -188,7 +169,6 @@ impl Core {
             more: false,
             mark: None,
             heartbeat: parts.heartbeat,
-            visited: Time::ZERO,
             stopping: None,
             published: Time::ZERO,
             endings: Endings::default(),
@@ -206,14 +186,14 @@ impl Core {
     ///
     /// # Errors
     /// What the sockets refused.
-    pub(crate) async fn run(mut self) -> Result<(), CoreError> {
+    pub(crate) fn run(mut self) -> Result<(), CoreError> {
         if !self.members.is_formed() {
             tracing::info!(missing = ?self.members.missing(), "waiting to meet all initial members");
         }
         self.form_if_ready(clock::now());
         self.sockets.open()?;
         loop {
-            self.sleep().await?;
+            self.sleep()?;
             let now = clock::now();
             self.metrics.turns.one();
             self.begin_turn();
@@ -272,14 +252,10 @@ impl Core {
 
     /// Sleeps until a socket is ready, something is in the inbox or something is due. A step of the
     /// disk that leads only to its next step does not end the sleep.
-    async fn sleep(&mut self) -> Result<(), CoreError> {
+    fn sleep(&mut self) -> Result<(), CoreError> {
         loop {
             let now = clock::now();
             self.heartbeat.beat(now);
-            if now >= self.next_visit() {
-                Timer::new(YIELD_TO_EXECUTOR).await;
-                self.visited = clock::now();
-            }
             let deadline = self.next_deadline();
             let marking = self.mark.as_ref().is_some_and(Mark::wants_look);
             let told = self.sockets.has_resumable()
@@ -287,8 +263,7 @@ impl Core {
                 || marking
                 || self.has_clients_to_receive();
             let at_once = told || !self.inbox.is_empty();
-            let limit =
-                if at_once { Duration::ZERO } else { deadline.min(self.next_visit()).since(clock::now()) };
+            let limit = if at_once { Duration::ZERO } else { deadline.since(now).min(PULSE) };
             self.more = self.sockets.wait(limit, &mut self.ready)?;
             self.disk.reap();
             let woken = at_once || !self.ready.is_empty() || !self.inbox.is_empty();
@@ -296,16 +271,6 @@ impl Core {
                 return Ok(());
             }
         }
-    }
-
-    /// When the executor's rings are to be turned again.
-    fn next_visit(&self) -> Time {
-        self.visited
-            + match self.disk.files_wanted() {
-                Wanted::Nobody => VISIT,
-                Wanted::Later => VISIT_LATER,
-                Wanted::Now => VISIT_NOW,
-            }
     }
 
     fn next_deadline(&self) -> Time {
@@ -320,16 +285,15 @@ impl Core {
     fn take_inbox(&mut self, now: Time) {
         for event in self.inbox.take() {
             match event {
-                Event::Disk { owner: Owner::Shard, id, result } => self.disk_done(now, id, result),
-                Event::Disk { owner: Owner::Boot, result, .. } => self.boot_written(now, result),
-                Event::Outside(Outside::Status(reply)) => {
+                Event::Disk(done) => self.disk_done(now, done),
+                Event::Status(reply) => {
                     // Whoever asked may have given up.
                     let _ = reply.send(self.report());
                 }
-                Event::Outside(Outside::Resolved { node, result }) => {
+                Event::Resolved { node, result } => {
                     self.peers.on_resolved(node, result, now, &mut self.sockets);
                 }
-                Event::Outside(Outside::Stop) => {
+                Event::Stop => {
                     tracing::info!("stopping");
                     self.begin_stop(now);
                 }
@@ -337,8 +301,11 @@ impl Core {
         }
     }
 
-    fn disk_done(&mut self, now: Time, id: OpId, result: DiskResult) {
-        if let Some(shard) = &mut self.shard {
+    fn disk_done(&mut self, now: Time, Done { owner, id, result }: Done) {
+        self.disk.ended();
+        if owner == Owner::Boot {
+            self.boot_written(now, result);
+        } else if let Some(shard) = &mut self.shard {
             shard.handle(now, Input::Disk { id, result }, &mut self.actions);
         }
     }
@@ -527,7 +494,7 @@ impl Core {
         let Some(since) = stopping.waits_for_disk_since(now, self.shard.as_ref(), is_linked) else {
             return false;
         };
-        if self.inbox.disk_in_flight() == 0 {
+        if self.disk.is_idle() {
             return true;
         }
         if now < since + STOP_PATIENCE {
@@ -565,6 +532,7 @@ impl Core {
     fn report(&self) -> Report {
         Report {
             status: self.status(),
+            host: self.disk.status(),
             missing: self.members.missing(),
             formed: self.members.is_formed(),
             serving: self.shard.as_ref().is_some_and(Shard::is_serving),

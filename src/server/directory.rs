@@ -406,6 +406,9 @@ impl DirectorySource<'_> {
     fn open(&self, file: &str) -> Result<File, SourceError> {
         let handle = File::open(self.dir.join(file)).map_err(Self::explain(file))?;
         handle.sync_all().map_err(Self::explain(file))?;
+        // Without O_DIRECT, a sync that failed in the last process leaves pages that look written and are not. A file
+        // system that refuses this advice has no pages to drop.
+        let _ = rustix::fs::fadvise(&handle, 0, None, rustix::fs::Advice::DontNeed);
         Ok(handle)
     }
 }

@@ -1,12 +1,11 @@
 //! A node without consensus, log and state: it answers every request at once, through the same
-//! sockets, frames and executor as a real one. What it reaches is what the rest of the path leaves
+//! sockets and frames as a real one. What it reaches is what the rest of the path leaves
 //! over; benches hold results against it. It grants everything to everybody and is of no other use.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use glommio::{LocalExecutorBuilder, Placement};
 use palisade_types::{
     ClusterId, ConnId, Epoch, Fence, Key, LogIndex, NodeId, Outcome, Refusal, Reply, RequestId, SessionId,
     ShardId, Ticket,
@@ -19,7 +18,7 @@ use palisade_wire::{
 use super::conn::Role;
 use super::metrics::Metrics;
 use super::sockets::{self, Chunk, Ready, SocketLimits, Sockets};
-use super::{CoreError, IO_MEMORY, ServeError};
+use super::{CoreError, ServeError};
 use crate::clock;
 
 /// The defaults of the configuration that matter here.
@@ -32,13 +31,10 @@ const WAIT: Duration = Duration::from_secs(1);
 /// Answers requests on an address until the process ends.
 ///
 /// # Errors
-/// When the port is taken or the host refuses an executor.
+/// When the port is taken or the host refuses a socket.
 pub fn echo(address: SocketAddr) -> Result<(), ServeError> {
     let listener = sockets::bind(address).map_err(|error| ServeError::Listen { address, error })?;
-    let executor = LocalExecutorBuilder::new(Placement::Unbound).name("echo").io_memory(IO_MEMORY);
-    let run = executor.spawn(move || async move { Echo::new(listener, address)?.run().await });
-    let executor = |e: glommio::GlommioError<()>| ServeError::Executor(e.to_string());
-    run.map_err(executor)?.join().map_err(executor)?.map_err(ServeError::Core)
+    Ok(Echo::new(listener, address)?.run()?)
 }
 
 struct Echo {
@@ -69,7 +65,7 @@ impl Echo {
         })
     }
 
-    async fn run(mut self) -> Result<(), CoreError> {
+    fn run(mut self) -> Result<(), CoreError> {
         self.sockets.open()?;
         let mut ready = Vec::new();
         loop {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use palisade_shard::{Input, peer_codec};
 use palisade_types::{ConnId, Holding, NodeId, Refusal, Reply, RequestId, Time};
 use palisade_wire::{
-    Frame, Frames, HEADER_BYTES, HelloRefused, Kind, MessageError, PeerHello, ProtocolError,
+    Frame, Frames, HEADER_BYTES, HelloRefused, Kind, MessageError, PeerHello, ProtocolError, Query,
     REQUEST_BODY_BYTES_MAX, RefusedReason, Request, VERSION_MAX, VERSION_MIN, encode_reply_in,
 };
 
@@ -246,6 +246,9 @@ impl Core {
         }
         if let Some(conn) = self.sockets.get_mut(id) {
             conn.took(frame.id, heavy);
+        }
+        if let Request::Read { query: Query::Host, .. } = request {
+            return self.answer(id, frame.id, &Reply::Host(Box::new(self.disk.status())));
         }
         match &mut self.shard {
             Some(shard) => {

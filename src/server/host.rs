@@ -8,7 +8,9 @@ use palisade_shard::reception::OPERATORS_MAX;
 use palisade_types::members::MEMBERS_MAX;
 
 use super::ServeError;
+use super::disk::Plan;
 use super::sys::{self, Limit};
+use crate::config::Io;
 
 /// glommio refuses to build a ring below this.
 const LOCKED_MEMORY_MIN: u64 = 512 << 10;
@@ -20,20 +22,41 @@ const LINKS_MAX: usize = 3 * (MEMBERS_MAX - 1);
 /// is seen at once, and who has the least time left comes first.
 const DOOR: (usize, usize) = (16, 16_384);
 
-/// Checks io_uring, limits and file system, raises soft limits to the hard ones.
+/// Decides how to reach the disk.
 ///
 /// # Errors
-/// The first thing that is missing.
-pub(crate) fn check(dir: &Path) -> Result<(), ServeError> {
-    // First, since without it there is no ring either.
-    let locked = sys::raise_limit(Limit::LockedMemory).map_err(host)?;
-    if locked < LOCKED_MEMORY_MIN {
-        return Err(ServeError::LockedMemory { bytes: locked, needed: LOCKED_MEMORY_MIN });
+/// When io_uring is demanded, and the host lacks something for it.
+pub(crate) fn plan(io: Io) -> Result<Plan, ServeError> {
+    // Where threads are asked for, no ring is tried: a filter of system calls may kill for that.
+    if io == Io::Threads {
+        return Ok(Plan::Threads("as configured".to_owned()));
     }
-    palisade_tuning::try_io_uring().map_err(|error| match error.raw_os_error() {
-        Some(libc::ENOMEM) => ServeError::MemoryLocked { bytes: locked },
-        _ => ServeError::IoUring(error),
-    })?;
+    match (allows_ring(), io) {
+        (allowed, Io::IoUring) => allowed.map(|()| Plan::Ring),
+        (Ok(()), _) => Ok(Plan::RingOrThreads),
+        (Err(ServeError::IoUring(error)), _) => Ok(Plan::Threads(format!("io_uring is not usable: {error}"))),
+        (Err(ServeError::LockedMemory { bytes, .. } | ServeError::MemoryLocked { bytes }), _) => {
+            Ok(Plan::Threads(format!("io_uring needs more than {} KiB of locked memory", bytes >> 10)))
+        }
+        (Err(other), _) => Err(other),
+    }
+}
+
+/// Raises the soft limit of locked memory to the hard one, and tries a ring.
+fn allows_ring() -> Result<(), ServeError> {
+    let bytes = sys::raise_limit(Limit::LockedMemory).map_err(host)?;
+    match palisade_tuning::try_io_uring() {
+        Err(error) if error.raw_os_error() != Some(libc::ENOMEM) => Err(ServeError::IoUring(error)),
+        _ if bytes < LOCKED_MEMORY_MIN => Err(ServeError::LockedMemory { bytes, needed: LOCKED_MEMORY_MIN }),
+        tried => tried.map_err(|_| ServeError::MemoryLocked { bytes }),
+    }
+}
+
+/// Warns of a file system that forgets.
+///
+/// # Errors
+/// When it does not say what it is.
+pub(crate) fn check(dir: &Path) -> Result<(), ServeError> {
     if sys::is_in_memory(dir).map_err(host)? {
         tracing::warn!(
             dir = %dir.display(),

@@ -1,4 +1,4 @@
-//! The log of the process: structured lines on stderr, written by a thread of its own, since an executor waits for
+//! The log of the process: structured lines on stderr, written by a thread of its own, since a core waits for
 //! no reader. Lines of libraries that use the `log` crate, glommio's among them, come out the same way. A panic is
 //! logged and ends the process: with one thread of several gone, a node would be neither up nor down.
 
@@ -14,7 +14,7 @@ const HARMLESS: &str = "glommio::sys::uring=error";
 /// Starts logging with a filter such as `info` or `palisade=debug`; RUST_LOG wins. Does nothing when
 /// something else in the process has started it already.
 pub(crate) fn start(filter: &str) {
-    // Here, and not on a CPU that an executor is bound to.
+    // Here, and not on a CPU that a core is bound to.
     stdio::start();
     let (filter, refused) = match EnvFilter::try_from_default_env() {
         Ok(from_environment) => (from_environment, None),

@@ -42,6 +42,8 @@ metrics! {
     synced_bytes, "counter", "palisade_synced_bytes_total";
     /// Nanoseconds from the start of a write to the end of its sync, summed.
     sync_ns, "counter", "palisade_sync_nanoseconds_total";
+    /// Times glommio's executor was interrupted because an operation on a file had not begun.
+    rescues, "counter", "palisade_executor_rescues_total";
     /// Segments of the log created.
     segments, "counter", "palisade_log_segments_created_total";
     /// Requests of clients taken.

@@ -1,8 +1,8 @@
 //! The node: from a formatted directory to a process that serves.
 //!
 //! Start: lock the directory, read its configuration and identity, check the host, bind the ports,
-//! start the administration thread, recover the log, raise the boot counter durably; then one executor per core and
-//! the watchdog. The main thread waits for SIGTERM or SIGINT, upon which a
+//! start the administration thread, recover the log, raise the boot counter durably; then one thread per core.
+//! The main thread waits for SIGTERM or SIGINT, upon which a
 //! leader hands over before it stops. An impossible state or a
 //! failed write or sync ends the process at once, without a goodbye: peers and clients notice, and
 //! what is on the disk is what was acknowledged.
@@ -17,6 +17,7 @@ pub mod echo;
 mod endings;
 mod follow;
 mod frames;
+mod heartbeat;
 mod host;
 mod inbox;
 mod line;
@@ -37,23 +38,22 @@ mod tests;
 mod versions;
 mod visitors;
 mod warnings;
-mod watchdog;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
-use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 use palisade_shard::{Machine, ShardConfig, read_state, version_needed};
 use palisade_types::{Block, ClusterVersion, NodeId, ShardId};
 use palisade_wal::{Identity, RecoverError, Recovered, SourceError, WalConfig};
 use palisade_wire::Member;
 
 use crate::clock;
-use crate::config::{ADMIN_PORT_OFFSET, Config, ConfigError};
+use crate::config::{ADMIN_PORT_OFFSET, Config, ConfigError, NodeConfig};
 use crate::format::read_random;
 use crate::stdio;
 use crate::sys::is_ignored;
@@ -61,22 +61,18 @@ use crate::sys::is_ignored;
 use self::admin::CoreView;
 use self::core::{Core, CoreParts, Settings};
 use self::directory::{DirectoryError, DirectorySource};
+use self::disk::{Disk, OpenError, Plan};
 use self::host::Room;
-use self::inbox::Outside;
+use self::inbox::Event;
 use self::members::Members;
 use self::signing::SigningKeyError;
 use self::sockets::SocketLimits;
-use self::watchdog::Watchdog;
 
 pub use self::core::CoreError;
 
-/// Bytes of buffers glommio registers with each of an executor's three rings: they are locked.
-const IO_MEMORY: usize = 1 << 20;
-/// Threads of an executor for calls on files that wait: who makes one ahead of its use is not in the way of the others.
-const FILE_THREADS: usize = 2;
 /// The most bytes of blocks in one message to a peer: with the largest block it still fits a frame.
 const APPEND_BYTES_MAX: usize = 256 << 10;
-/// How long the executors may take to end after a signal, beside handing over.
+/// How long the cores may take to end after a signal, beside handing over.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// The exit status of a node whose disk failed or whose state is impossible.
 const EXIT_FATAL: i32 = 74;
@@ -133,7 +129,8 @@ pub enum ServeError {
     /// The kernel refuses io_uring.
     #[error(
         "io_uring is not available ({0}): a kernel of 5.8 or later is needed, with kernel.io_uring_disabled = 0 and no \
-         seccomp filter against it (in containers: allow io_uring_setup, io_uring_enter, io_uring_register)"
+         seccomp filter against it (in containers: allow io_uring_setup, io_uring_enter, io_uring_register); or set \
+         `io = \"auto\"`, which does without"
     )]
     IoUring(io::Error),
     /// Too little memory may be locked.
@@ -183,8 +180,8 @@ pub enum ServeError {
         /// Why not.
         error: io::Error,
     },
-    /// The executor could not be had.
-    #[error("the executor does not start: {0}")]
+    /// A core's thread failed.
+    #[error("a core failed: {0}")]
     Executor(String),
     /// A core ended by an error.
     #[error(transparent)]
@@ -240,22 +237,23 @@ pub(crate) fn outdated(why: &str) -> ! {
 pub fn serve(dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
     palisade_tuning::free_at_once();
     let lock = directory::lock(dir)?;
-    let config = Config::read(dir)?;
+    let NodeConfig { base: config, io } = NodeConfig::read(dir)?;
     log::start(options.log.as_deref().unwrap_or(&config.log));
     let identity = directory::identity(dir)?;
     check_members(dir, &config, &identity)?;
     host::check(dir)?;
+    let plan = host::plan(io)?;
     let room = host::room(config.connections_max)?;
     let listener = listen(config.listen)?;
     let mut admin_address = config.listen;
     admin_address.set_port(config.listen.port() + ADMIN_PORT_OFFSET);
     let admin_listener = listen(admin_address)?;
 
-    let (view, told) = CoreView::new();
+    let view = CoreView::new().map_err(|error| ServeError::Host { what: "making an eventfd", error })?;
     // Whoever looks after this process learns at once that it lives, however long the log is.
     admin::start(admin_listener, vec![view.clone()])
         .map_err(|error| ServeError::Host { what: "starting the administration thread", error })?;
-    let parts = prepare(dir, &config, identity, room, listener, &view, told)?;
+    let parts = prepare(dir, &config, identity, room, listener, &view, plan)?;
     // A list of cores, of one; pinned if the configuration names its CPU.
     let result = run_cores(vec![(parts, view, config.cores.first().copied())], config.election_min);
     drop(lock);
@@ -271,7 +269,7 @@ fn prepare(
     room: Room,
     listener: TcpListener,
     view: &CoreView,
-    told: async_channel::Receiver<Outside>,
+    plan: Plan,
 ) -> Result<CoreParts, ServeError> {
     let signing_key =
         config.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
@@ -298,9 +296,11 @@ fn prepare(
     );
     start_scrub(dir, config, &identity, view)?;
     let members = Members::new(identity, boot, repair::holding(&recovered), supports);
+    // Whatever names it, in the log too, means the same from everywhere.
+    let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     Ok(CoreParts {
-        // Whatever names it, in the log too, means the same from everywhere.
-        dir: dir.canonicalize().map_err(directory::failed(dir, "resolve"))?,
+        disk: open_disk(&dir, plan, view)?,
+        dir,
         shard,
         seed: random_u64()?,
         recovered,
@@ -319,8 +319,21 @@ fn prepare(
         clients_max: room.clients,
         metrics: Arc::clone(&view.metrics),
         heartbeat: Arc::clone(&view.heartbeat),
-        outside: (view.outside.clone(), told),
+        inbox: Arc::clone(&view.inbox),
     })
+}
+
+/// Not on the core's thread: the threads of the disk are to run beside its CPU, not on it.
+fn open_disk(dir: &Path, plan: Plan, view: &CoreView) -> Result<Disk, ServeError> {
+    let disk = Disk::open(dir, plan, Arc::clone(&view.inbox), Arc::clone(&view.metrics));
+    let disk = disk.map_err(|error| match error {
+        OpenError::Disk(fault) => fatal(&CoreError::Disk(fault).to_string()),
+        OpenError::Ring(error) => ServeError::IoUring(error),
+        OpenError::Threads(error) => ServeError::Host { what: "starting the threads of the disk", error },
+    })?;
+    let status = disk.status();
+    tracing::info!(io = %status.io, why = status.io_why, "the disk is open");
+    Ok(disk)
 }
 
 fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView) -> Result<(), ServeError> {
@@ -430,54 +443,41 @@ fn others(config: &Config, own: NodeId) -> BTreeMap<NodeId, String> {
     config.peers.iter().filter(|(node, _)| **node != own).map(|(n, a)| (*n, a.clone())).collect()
 }
 
-/// Starts an executor per core and waits for the signal to stop.
+/// Starts a thread per core and waits for the signal to stop.
 fn run_cores(
     cores: Vec<(CoreParts, CoreView, Option<usize>)>,
     election_min: Duration,
 ) -> Result<(), ServeError> {
     let host = |what| move |error| ServeError::Host { what, error };
     let views: Vec<CoreView> = cores.iter().map(|(_, view, _)| view.clone()).collect();
-    let _watchdog = Watchdog::start(views.iter().map(|v| Arc::clone(&v.heartbeat)).collect())
-        .map_err(host("starting the watchdog"))?;
+    // SIGUSR2 is harmless to a node, whichever form its disk has.
+    sys::install_wake_signal().map_err(host("handling signals"))?;
     let heeded = [libc::SIGTERM, libc::SIGINT].into_iter().filter(|signal| !is_ignored(*signal));
     let signals = signal_hook::iterator::Signals::new(heeded).map_err(host("waiting for signals"))?;
-    let mut executors = Vec::new();
-    for (index, (parts, view, cpu)) in cores.into_iter().enumerate() {
-        executors.push(spawn(index, parts, view, cpu)?);
+    let mut threads = Vec::new();
+    for (index, (parts, _, cpu)) in cores.into_iter().enumerate() {
+        threads.push(spawn(index, parts, cpu).map_err(host("starting a core"))?);
     }
     wait_for_signal(signals, &views, election_min + STOP_WITHIN)?;
-    for executor in executors {
-        match executor.join() {
-            Ok(result) => result?,
-            Err(error) => return Err(ServeError::Executor(error.to_string())),
-        }
+    for thread in threads {
+        thread.join().map_err(|_| ServeError::Executor("its thread has panicked".to_owned()))?;
     }
     tracing::info!("stopped");
     Ok(())
 }
 
-type Executor = glommio::ExecutorJoinHandle<Result<(), CoreError>>;
-
-fn spawn(index: usize, parts: CoreParts, view: CoreView, cpu: Option<usize>) -> Result<Executor, ServeError> {
-    let placement = cpu.map_or(Placement::Unbound, Placement::Fixed);
-    let run = move || async move {
-        view.heartbeat.start();
-        let result = match Core::new(parts).await {
-            Ok(core) => core.run().await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = &result {
+fn spawn(index: usize, parts: CoreParts, cpu: Option<usize>) -> io::Result<JoinHandle<()>> {
+    let run = move || {
+        if let Some(cpu) = cpu.filter(|cpu| !palisade_tuning::pin_current_thread(*cpu)) {
+            tracing::warn!(cpu, "`cores` names a CPU that this process may not use: the core is not pinned");
+        }
+        parts.heartbeat.start();
+        if let Err(error) = Core::new(parts).and_then(Core::run) {
             // The main thread waits for a signal; nobody would hear it otherwise.
             fatal(&error.to_string());
         }
-        result
     };
-    LocalExecutorBuilder::new(placement)
-        .name(&format!("core-{index}"))
-        .io_memory(IO_MEMORY)
-        .blocking_thread_pool_placement(PoolPlacement::Unbound(FILE_THREADS))
-        .spawn(run)
-        .map_err(|e| ServeError::Executor(e.to_string()))
+    std::thread::Builder::new().name(format!("core-{index}")).spawn(run)
 }
 
 /// Waits for SIGTERM or SIGINT and passes it on; a second one, or patience running out, ends the
@@ -490,8 +490,7 @@ fn wait_for_signal(
     let Some(signal) = signals.forever().next() else { return Ok(()) };
     tracing::info!(signal, "asked to stop");
     for core in cores {
-        // A core that has ended needs no telling.
-        let _ = core.outside.send_blocking(Outside::Stop);
+        core.inbox.send(Event::Stop);
     }
     let impatient = move || {
         std::thread::spawn(move || {
@@ -499,7 +498,7 @@ fn wait_for_signal(
             std::process::exit(EXIT_FATAL)
         });
         std::thread::sleep(patience);
-        tracing::error!("the executors do not end");
+        tracing::error!("the cores do not end");
         stdio::flush();
         std::process::exit(EXIT_FATAL)
     };

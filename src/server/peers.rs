@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_types::{ConnId, NodeId, Rng, Time};
 
-use super::inbox::Outside;
+use super::inbox::{Event, Inbox};
 use super::sockets::Sockets;
 
 /// The pause after the first failure …
@@ -30,7 +31,7 @@ const REPORTED_MAX: usize = 8;
 pub(crate) struct Peers {
     links: BTreeMap<NodeId, Link>,
     rng: Rng,
-    outside: async_channel::Sender<Outside>,
+    inbox: Arc<Inbox>,
     /// Where the peers are by the configuration of this node.
     configured: BTreeMap<NodeId, String>,
     /// The newest connection each peer has dialled.
@@ -58,12 +59,8 @@ enum State {
 }
 
 impl Peers {
-    /// Links to all of these, none up yet. Look-ups of names report to `outside`.
-    pub(crate) fn new(
-        addresses: BTreeMap<NodeId, String>,
-        outside: async_channel::Sender<Outside>,
-        seed: u64,
-    ) -> Peers {
+    /// Links to all of these, none up yet. Look-ups of names report to `inbox`.
+    pub(crate) fn new(addresses: BTreeMap<NodeId, String>, inbox: Arc<Inbox>, seed: u64) -> Peers {
         Peers {
             links: addresses
                 .iter()
@@ -71,7 +68,7 @@ impl Peers {
                 .collect(),
             configured: addresses,
             rng: Rng::new(seed),
-            outside,
+            inbox,
             incoming: BTreeMap::new(),
         }
     }
@@ -131,11 +128,10 @@ impl Peers {
         }
         link.state = State::LookingUp { until: now + LOOK_UP };
         // The resolver blocks: it gets a thread of its own for each look-up, and they are rare.
-        let (address, outside) = (link.address().clone(), self.outside.clone());
+        let (address, inbox) = (link.address().clone(), Arc::clone(&self.inbox));
         let look_up = move || {
             let result = address.to_socket_addrs().map(Iterator::collect).map_err(|e| e.to_string());
-            // Nobody is left to tell only when the node has ended.
-            let _ = outside.send_blocking(Outside::Resolved { node, result });
+            inbox.send(Event::Resolved { node, result });
         };
         if let Err(e) = std::thread::Builder::new().name("resolver".into()).spawn(look_up) {
             self.fail(node, now, &format!("no thread for the look-up of its name: {e}"), PAUSE_MIN);

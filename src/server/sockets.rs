@@ -31,7 +31,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
 const SLOT_BITS: u32 = 24;
-const DISK: u64 = u64::MAX - 1;
+const WAKE: u64 = u64::MAX - 1;
 
 /// Bounds, from the configuration.
 #[derive(Clone, Copy, Debug)]
@@ -126,12 +126,12 @@ impl Sockets {
         })
     }
 
-    /// Ends a wait also when the disk has done something.
+    /// Lets a descriptor that is no socket end a wait.
     ///
     /// # Errors
     /// As epoll_ctl(2).
-    pub(crate) fn watch_disk(&self, disk: &impl std::os::fd::AsRawFd) -> io::Result<()> {
-        self.epoll.add(disk, sys::READ, DISK)
+    pub(crate) fn wake_for(&self, fd: &impl std::os::fd::AsRawFd, interest: u32) -> io::Result<()> {
+        self.epoll.add(fd, interest, WAKE)
     }
 
     /// How many connections are open.
@@ -149,8 +149,8 @@ impl Sockets {
             let read = events & (sys::READ | sys::BROKEN) != 0;
             let write = events & (sys::WRITE | sys::BROKEN) != 0;
             match token {
-                // Whoever waits looks at the disk after every wait.
-                DISK => {}
+                // Whoever waits looks at the disk and the inbox after every wait.
+                WAKE => {}
                 LISTENER => out.push(Ready::Listener),
                 conn => out.push(Ready::Conn { id: ConnId(conn), read, write }),
             }

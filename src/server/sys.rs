@@ -21,13 +21,15 @@ pub(crate) const READ: u32 = libc::EPOLLIN as u32;
 pub(crate) const WRITE: u32 = libc::EPOLLOUT as u32;
 /// Only once, until it is watched anew.
 pub(crate) const ONCE: u32 = libc::EPOLLONESHOT as u32;
+/// Once for each change, not for as long as it is ready.
+pub(crate) const EDGE: u32 = libc::EPOLLET as u32;
 /// Failed or hung up; reported whether asked for or not.
 pub(crate) const BROKEN: u32 = (libc::EPOLLERR | libc::EPOLLHUP) as u32;
 
 /// One readiness: the token given at registration, and what is ready.
 pub(crate) type Event = libc::epoll_event;
 
-/// A level-triggered epoll set.
+/// An epoll set.
 #[derive(Debug)]
 pub(crate) struct Epoll {
     set: OwnedFd,
@@ -195,5 +197,25 @@ mod tests {
             assert_eq!(set.wait(&mut events, timeout).unwrap(), 1);
             assert_eq!({ events[0].u64 }, 7);
         }
+    }
+
+    #[test]
+    fn a_signal_interrupts_a_sleeping_system_call() {
+        install_wake_signal().unwrap();
+        let (tell, told) = std::sync::mpsc::channel();
+        let sleeper = std::thread::spawn(move || {
+            tell.send(thread_id()).unwrap();
+            // Not restarted: the pause of a read on an idle pipe ends with EINTR.
+            let (reader, _writer) = std::os::unix::net::UnixStream::pair().unwrap();
+            let mut byte = [0];
+            std::io::Read::read(&mut &reader, &mut byte).unwrap_err().kind()
+        });
+        let thread = told.recv().unwrap();
+        while !sleeper.is_finished() {
+            // It may be gone by now: then there is nothing to wake.
+            let _ = wake_thread(thread);
+            std::thread::yield_now();
+        }
+        assert_eq!(sleeper.join().unwrap(), std::io::ErrorKind::Interrupted);
     }
 }

@@ -30,8 +30,7 @@ struct Node {
     address: SocketAddr,
     view: CoreView,
     identity: Identity,
-    executor: Option<Executor>,
-    _watchdog: Watchdog,
+    thread: Option<JoinHandle<()>>,
 }
 
 /// A directory beside the build, which lies on a disk: /tmp may be memory.
@@ -66,11 +65,10 @@ fn node_with(members: u32, door: usize, change: impl FnOnce(&mut Config)) -> Nod
     let listener = listen("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = listener.local_addr().unwrap();
     let room = Room { clients: config.connections_max, door };
-    let (view, told) = CoreView::new();
-    let parts = prepare(dir.path(), &config, identity.clone(), room, listener, &view, told).unwrap();
-    let watchdog = Watchdog::start(vec![Arc::clone(&view.heartbeat)]).unwrap();
-    let executor = Some(spawn(0, parts, view.clone(), None).unwrap());
-    Node { _dir: dir, address, view, identity, executor, _watchdog: watchdog }
+    let (view, plan) = (CoreView::new().unwrap(), Plan::RingOrThreads);
+    let parts = prepare(dir.path(), &config, identity.clone(), room, listener, &view, plan).unwrap();
+    let thread = Some(spawn(0, parts, None).unwrap());
+    Node { _dir: dir, address, view, identity, thread }
 }
 
 impl Node {
@@ -94,9 +92,9 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        let _ = self.view.outside.send_blocking(Outside::Stop);
-        if let Some(executor) = self.executor.take() {
-            executor.join().unwrap().unwrap();
+        self.view.inbox.send(Event::Stop);
+        if let Some(thread) = self.thread.take() {
+            thread.join().unwrap();
         }
     }
 }

@@ -111,8 +111,7 @@ fn left(groups: &[Vec<usize>], taken: &[usize]) -> Vec<usize> {
     apart
 }
 
-/// Pins the calling thread to one CPU. For threads that are not glommio's: its executors are pinned as
-/// they are built. False when there is no such CPU or the process may not use it.
+/// Pins the calling thread to one CPU. False when there is no such CPU or the process may not use it.
 #[must_use]
 pub fn pin_current_thread(core: usize) -> bool {
     let possible = usize::try_from(libc::CPU_SETSIZE).is_ok_and(|size| core < size);

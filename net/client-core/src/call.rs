@@ -50,6 +50,7 @@ impl Call {
                 Query::ListSessions { .. }
                 | Query::ListOperatorActs { .. }
                 | Query::Members
+                | Query::Host
                 | Query::PlanBackup
                 | Query::ReadSnapshot { .. }
                 | Query::ReadBlocks { .. } => true,
@@ -182,6 +183,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::PlanBackup, Reply::BackupPlanned { read, .. })
         | (Query::ReadSnapshot { .. }, Reply::SnapshotChunk { read, .. })
         | (Query::ReadBlocks { .. }, Reply::Blocks { read, .. }) => *read,
+        (Query::Host, Reply::Host(_)) => return true,
         _ => return false,
     };
     match asked {

@@ -342,6 +342,17 @@ impl Client {
         }
     }
 
+    /// Asks the connected node how it uses its host. Use it to find a node that does without io_uring.
+    ///
+    /// # Errors
+    /// As [`Client::status`]; [`CallError::Refused`] with `NotYet` from a node of an older release.
+    pub async fn host_status(&self) -> Result<crate::HostStatus, CallError> {
+        match self.call(CallRequest::ReadStale { query: palisade_wire::Query::Host }).await? {
+            Reply::Host(host) => Ok(*host),
+            other => Err(unexpected(&other)),
+        }
+    }
+
     /// Lists the operator actions after a revision, oldest first, for an audit. The last 1,000 are kept, and
     /// `LogIndex(0)` starts at the oldest. Paging works as in [`Client::locks`].
     ///

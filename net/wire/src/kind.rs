@@ -134,6 +134,8 @@ kinds! {
     ListRuns = 0x0195, Request;
     /// [`crate::Query::ListJobs`].
     ListJobs = 0x0196, Request;
+    /// [`crate::Query::Host`].
+    Host = 0x0197, Request;
 
     /// `Reply::Opened`.
     Opened = 0x0201, Reply;
@@ -197,6 +199,8 @@ kinds! {
     SlotOver = 0x0293, Reply;
     /// `Reply::Runs`.
     Runs = 0x0294, Reply;
+    /// `Reply::Host`.
+    HostIs = 0x0295, Reply;
     /// `Reply::Refused`.
     Refused = 0x02ff, Reply;
 

@@ -92,6 +92,8 @@ pub enum Query {
     },
     /// Who belongs to the cluster.
     Members,
+    /// How the node uses its host. It answers for itself and at once, whatever the consistency.
+    Host,
     /// What a backup is to be made of.
     PlanBackup,
     /// A chunk of a snapshot that a plan has named.
@@ -118,6 +120,7 @@ impl Query {
             | Query::Get { .. }
             | Query::GetNote { .. }
             | Query::Members
+            | Query::Host
             | Query::PlanBackup
             | Query::ReadSnapshot { .. }
             | Query::ReadBlocks { .. } => None,
@@ -146,6 +149,7 @@ impl Query {
             Query::ListNotes { .. } => Kind::ListNotes,
             Query::ListRuns { .. } => Kind::ListRuns,
             Query::ListJobs { .. } => Kind::ListJobs,
+            Query::Host => Kind::Host,
             Query::Members => Kind::ListMembers,
             Query::PlanBackup => Kind::PlanBackup,
             Query::ReadSnapshot { .. } => Kind::ReadSnapshot,
@@ -187,8 +191,7 @@ impl Query {
                 w.opt_name(after.as_deref());
                 w.u32(*rows);
             }
-            Query::Members => {}
-            Query::PlanBackup => {}
+            Query::Members | Query::Host | Query::PlanBackup => {}
             Query::ReadSnapshot { id, chunk } => {
                 id.encode(w);
                 w.u32(*chunk);
@@ -227,6 +230,7 @@ impl Query {
                 let (key, before) = (r.name()?, r.u64()?);
                 Query::ListRuns { key, before: (before > 0).then_some(Epoch(before)), rows: r.u32()? }
             }
+            Kind::Host => Query::Host,
             Kind::ListMembers => Query::Members,
             Kind::PlanBackup => Query::PlanBackup,
             Kind::ReadSnapshot => Query::ReadSnapshot { id: SnapshotId::decode(r)?, chunk: r.u32()? },

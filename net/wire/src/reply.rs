@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use palisade_types::reply::ReadMark;
+use palisade_types::reply::{HostStatus, ReadMark};
 use palisade_types::{
     BackupPlan, ClusterIdentity, DecodeError, LogIndex, Note, NotedGrant, Reader, Reply, RequestId,
     SNAPSHOT_CHUNK_MAX, ShardId, Signature, Writer, block,
@@ -12,7 +12,9 @@ use palisade_types::{
 use crate::frame::{Frame, begin};
 use crate::members::{put_report, report};
 use crate::once::{note_row, noted_grant, put_note_row, put_noted_grant, put_run, run};
-use crate::parts::{claim, consistency, fence, outcome, put_claim, put_consistency, put_fence, put_outcome};
+use crate::parts::{
+    claim, consistency, fence, outcome, put_claim, put_consistency, put_fence, put_outcome, put_text, text,
+};
 use crate::refusal::{put_refusal, refusal};
 use crate::rows::{
     description, holder, list, lock_row, operator_row, put_description, put_holder, put_lock_row,
@@ -55,6 +57,7 @@ fn kind_of(reply: &Reply) -> Kind {
         Reply::Note { .. } => Kind::Note,
         Reply::Notes { .. } => Kind::Notes,
         Reply::Runs { .. } => Kind::Runs,
+        Reply::Host(_) => Kind::HostIs,
         Reply::Refused(_) => Kind::Refused,
     }
 }
@@ -135,6 +138,10 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
         Reply::Status(status) => {
             put_status(w, status);
             put_since_2(w, status);
+        }
+        Reply::Host(host) => {
+            put_text(w, &host.io);
+            put_text(w, &host.io_why);
         }
         Reply::OperatorDone { action } => w.u64(action.0),
         Reply::PutDone { session, ticket, revision } => {
@@ -284,6 +291,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             let row = if there { Some(Box::new(value_row(&mut r)?)) } else { None };
             Reply::Value { read, row }
         }
+        Kind::HostIs => Reply::Host(Box::new(HostStatus::new(text(&mut r)?, text(&mut r)?))),
         Kind::StatusIs => Reply::Status(Box::new(status(&mut r)?)),
         Kind::ResourceClaimed => {
             Reply::ResourceClaimed { revision: LogIndex(r.u64()?), keys: r.u32()?, other: r.opt_name()? }

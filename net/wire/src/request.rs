@@ -258,7 +258,7 @@ impl Request {
 
     /// Whether only connections of [`crate::VERSION_NOTES`] and later may carry it. An older server would hang up.
     pub fn needs_notes(&self) -> bool {
-        (Kind::SetNote..=Kind::ListJobs).contains(&self.kind())
+        (Kind::SetNote..=Kind::Host).contains(&self.kind())
     }
 
     /// Appends the request as one frame. At most [`RENEW_SESSIONS_MAX`] sessions may be renewed at

@@ -1,13 +1,13 @@
 //! How much room a file system has for a node.
 
-use std::cell::Cell;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::fs::StatVfs;
 
 /// What the log wanted when it last found no room, for those who look after the disk.
 #[derive(Debug, Default)]
-pub(super) struct Refused(Cell<u64>);
+pub(super) struct Refused(AtomicU64);
 
 /// Why a disk counts as full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,12 +21,12 @@ pub(crate) struct Shortage {
 impl Refused {
     /// A file of so many bytes found no room.
     pub(super) fn note(&self, bytes: u64) {
-        self.0.set(needed(bytes));
+        self.0.store(needed(bytes), Ordering::Relaxed);
     }
 
     /// What is lacking at present.
     pub(super) fn shortage(&self, dir: &Path) -> Shortage {
-        Shortage { needed: self.0.get(), free: free(dir) }
+        Shortage { needed: self.0.load(Ordering::Relaxed), free: free(dir) }
     }
 }
 

@@ -5,11 +5,11 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
-use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use io_uring::types::{Fd, FsyncFlags};
-use io_uring::{IoUring, opcode, squeue};
+use io_uring::{IoUring, Probe, opcode, squeue};
 use palisade_wal::PAGE;
 
 // O_DIRECT wants addresses, offsets and lengths to be multiples of it.
@@ -77,7 +77,7 @@ pub(super) struct Tag {
 /// What an operation in flight must not lose.
 struct Held {
     tag: Tag,
-    _file: Rc<File>,
+    _file: Arc<File>,
     pages: Option<Pages>,
 }
 
@@ -101,11 +101,18 @@ impl Ring {
     /// A ring with room for so many operations at once, a power of two.
     ///
     /// # Errors
-    /// As io_uring_setup(2).
+    /// When the kernel is too old, or refuses one of the three system calls. glommio would panic on either.
     pub(super) fn new(entries: u32) -> io::Result<Ring> {
         // Without an interrupt for each completion, where the kernel can (5.19).
         let uring =
             IoUring::builder().setup_coop_taskrun().build(entries).or_else(|_| IoUring::new(entries))?;
+        let mut probe = Probe::new();
+        uring.submitter().register_probe(&mut probe)?;
+        // The operation that came with Linux 5.8.
+        if !probe.is_supported(opcode::Tee::CODE) {
+            return Err(io::Error::other("the kernel is older than 5.8"));
+        }
+        uring.submit()?;
         Ok(Ring { uring, held: (0..entries).map(|_| None).collect() })
     }
 
@@ -116,19 +123,19 @@ impl Ring {
 
     /// Queues a write of the pages from `first` on, to their place in a stretch that begins at byte
     /// `at`.
-    pub(super) fn write(&mut self, tag: Tag, file: &Rc<File>, at: u64, first: usize, pages: Pages) {
+    pub(super) fn write(&mut self, tag: Tag, file: &Arc<File>, at: u64, first: usize, pages: Pages) {
         let rest = &pages.0[first..];
         let len = u32::try_from(rest.len() * PAGE).expect("a batch is far below 4 GiB");
         let op = opcode::Write::new(Fd(file.as_raw_fd()), rest.as_ptr().cast(), len)
             .offset(at + (first * PAGE) as u64)
             .build();
-        self.push(op, Held { tag, _file: Rc::clone(file), pages: Some(pages) });
+        self.push(op, Held { tag, _file: Arc::clone(file), pages: Some(pages) });
     }
 
     /// Queues an fdatasync(2).
-    pub(super) fn sync(&mut self, tag: Tag, file: &Rc<File>) {
+    pub(super) fn sync(&mut self, tag: Tag, file: &Arc<File>) {
         let op = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC).build();
-        self.push(op, Held { tag, _file: Rc::clone(file), pages: None });
+        self.push(op, Held { tag, _file: Arc::clone(file), pages: None });
     }
 
     fn push(&mut self, op: squeue::Entry, held: Held) {

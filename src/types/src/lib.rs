@@ -30,6 +30,7 @@ pub mod reply;
 pub mod signature;
 pub mod snapshot;
 pub mod starts;
+mod status;
 pub mod time;
 pub mod value;
 pub mod version;

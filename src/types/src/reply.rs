@@ -2,7 +2,6 @@
 //! wire protocol, handed out by the client. The bytes are the wire crate's business.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -11,16 +10,15 @@ use bytes::Bytes;
 use crate::backup::BackupPlan;
 use crate::cause::TransitionKind;
 use crate::fence::Fence;
-use crate::ids::{Epoch, LogIndex, NodeId, SessionId, ShardId, Term, Ticket};
-use crate::limits::BEHIND_MAX;
+use crate::ids::{Epoch, LogIndex, NodeId, SessionId, ShardId, Ticket};
 use crate::members::{Charter, MemberRecord};
 use crate::name::{Key, Name};
 use crate::note::{Note, NoteRow, NotedGrant};
 use crate::once::SlotRun;
 use crate::operator::OperatorRow;
 use crate::refusal::Refusal;
+pub use crate::status::{HostStatus, NodeStatus, REPAIR_ROLE};
 use crate::value::Value;
-use crate::version::ClusterVersion;
 use crate::watch::ClusterIdentity;
 
 /// What a lock is for, told apart by type. A key has one class while its record
@@ -276,62 +274,6 @@ pub struct SessionRow {
     pub quarantined: bool,
     /// Ephemeral keys it has put.
     pub values: u32,
-}
-
-/// How the role of a node in repair begins; what it may have lost, and where that was found, follows.
-pub const REPAIR_ROLE: &str = "repair: ";
-
-/// A node's own view of itself, for monitoring. It may differ from the state of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeStatus {
-    /// Which node.
-    pub node: NodeId,
-    /// `leader`, `follower`, `candidate`, `pre-candidate` or `forming`; or [`REPAIR_ROLE`] and what may be lost.
-    pub role: String,
-    /// Its term.
-    pub term: Term,
-    /// The leader it knows.
-    pub leader: Option<NodeId>,
-    /// The end of its log.
-    pub last: LogIndex,
-    /// Durable up to here on its own disk.
-    pub durable: LogIndex,
-    /// Committed, as far as it knows.
-    pub commit: LogIndex,
-    /// Applied to its state.
-    pub applied: LogIndex,
-    /// Live sessions in its state.
-    pub sessions: u64,
-    /// Records of keys in its state.
-    pub keys: u64,
-    /// Bytes of its log.
-    pub log_bytes: u64,
-    /// The index of the state that its newest snapshot holds; 0 without one, and to nodes that speak version 1 of the protocol.
-    pub snapshot: LogIndex,
-    /// Its boot counter.
-    pub boot: u64,
-    /// The identity of its cluster, as cursors and signed fences have it; not known before the cluster is formed, nor to nodes
-    /// that speak version 1 of the protocol.
-    pub cluster: Option<ClusterIdentity>,
-    /// The version of its cluster, as far as it has applied the log; 0 before the cluster is formed, and to nodes that speak
-    /// version 1 of the protocol.
-    pub version: ClusterVersion,
-    /// The highest version of the cluster that it supports; 0 as above.
-    pub supports: ClusterVersion,
-}
-
-impl NodeStatus {
-    /// What the node may have lost, if it is in repair: then its word does not count.
-    pub fn repair(&self) -> Option<&str> {
-        self.role.strip_prefix(REPAIR_ROLE)
-    }
-
-    /// Whether the node is still making its state from its log, as after a restart: it has a log and does
-    /// not know yet how much of it is committed, or it is far behind with applying that.
-    pub fn is_recovering(&self) -> bool {
-        let unknown = self.commit.0 == 0 && self.last.0 > 0;
-        unknown || self.applied.0 + BEHIND_MAX < self.commit.0
-    }
 }
 
 /// A member and its lag. Check it before you promote a learner or restart a node.
@@ -654,37 +596,8 @@ pub enum Reply {
         /// There are more, after the last of these.
         more: bool,
     },
+    /// How this node uses its host.
+    Host(Box<HostStatus>),
     /// Nothing was done.
     Refused(Refusal),
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_recovers_until_it_has_applied_all_but_ten_thousand_of_what_it_knows_to_be_committed() {
-        let status = |last, commit, applied| NodeStatus {
-            node: NodeId(1),
-            role: String::from("follower"),
-            term: Term(1),
-            leader: None,
-            last: LogIndex(last),
-            durable: LogIndex(last),
-            commit: LogIndex(commit),
-            applied: LogIndex(applied),
-            sessions: 0,
-            keys: 0,
-            log_bytes: 0,
-            snapshot: LogIndex(0),
-            boot: 1,
-            cluster: None,
-            version: ClusterVersion::FIRST,
-            supports: ClusterVersion::FIRST,
-        };
-        assert!(!status(0, 0, 0).is_recovering(), "there is nothing to recover");
-        assert!(status(5, 0, 0).is_recovering(), "it does not know yet what of its log is committed");
-        assert!(status(20_000, 10_002, 1).is_recovering());
-        assert!(!status(20_000, 10_001, 1).is_recovering());
-    }
 }

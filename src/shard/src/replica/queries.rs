@@ -8,6 +8,7 @@ use palisade_types::{ConnId, NodeId, Refusal, Reply, RequestId, Time};
 use palisade_wire::Query;
 
 use crate::action::Actions;
+use crate::refusals::bad;
 use crate::replica::Replica;
 
 /// A read that waits for its answer.
@@ -99,6 +100,7 @@ impl Replica {
                 let (rows, more) = self.machine.list_jobs(prefix, after.as_deref(), page(*rows), clock_ms);
                 Reply::Runs { read, rows, more }
             }
+            Query::Host => Reply::Refused(bad("the server answers that, not its shard")),
             Query::Members => match self.cluster_report() {
                 Some(report) => Reply::Members { read, report },
                 None => Reply::Refused(Refusal::NotLeader { leader: self.raft.leader() }),

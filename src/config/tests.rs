@@ -1,0 +1,93 @@
+
+use super::*;
+
+const GOOD: &str = "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"127.0.0.1:7401\"\n2 = \"db2.example:7401\"\n";
+
+fn parse(text: &str) -> Result<Config, ConfigError> {
+    Config::parse(Path::new("palisade.toml"), text)
+}
+
+#[test]
+fn the_template_parses_to_the_defaults() {
+    let peers = BTreeMap::from([(NodeId(1), "127.0.0.1:7401".to_owned()), (NodeId(2), "h:7402".to_owned())]);
+    let config = parse(&template("127.0.0.1:7401".parse().unwrap(), false, &peers)).unwrap();
+    assert_eq!(config.peers, peers);
+    assert_eq!(config.log_bytes_max, 8 << 30);
+    assert_eq!((config.heartbeat, config.cores.len()), (Duration::from_millis(100), 0));
+}
+
+#[test]
+fn every_default_in_the_template_is_the_default() {
+    let peers = BTreeMap::from([(NodeId(1), "127.0.0.1:7401".to_owned())]);
+    let text = template("127.0.0.1:7401".parse().unwrap(), false, &peers);
+    let spelled: String = text
+        .lines()
+        .map(|l| l.strip_prefix("# ").filter(|r| r.contains(" = ")).unwrap_or(l))
+        .map(|l| format!("{l}\n"))
+        .collect();
+    assert_ne!(text, spelled);
+    assert_eq!(parse(&text).unwrap(), parse(&spelled).unwrap());
+    for key in KEYS {
+        assert!(spelled.contains(&format!("\n{key} = ")) || key == "peers", "{key} is not in the template");
+    }
+}
+
+#[test]
+fn an_unknown_key_is_refused_by_name() {
+    let error = parse(&format!("listten = 1\n{GOOD}")).unwrap_err();
+    assert!(matches!(&error, ConfigError::UnknownKey { key, .. } if key == "listten"), "{error}");
+    assert!(
+        parse(&format!("segment-bytes = 1\n{GOOD}")).unwrap_err().to_string().contains("`segment_bytes`?")
+    );
+}
+
+#[test]
+fn a_wrong_type_is_reported_with_its_line() {
+    let error = parse(&format!("insecure = 3\n{GOOD}")).unwrap_err();
+    assert!(matches!(error, ConfigError::Syntax { .. }));
+    assert!(error.to_string().contains("line 1"), "{error}");
+    assert!(matches!(parse("listen = ").unwrap_err(), ConfigError::Syntax { .. }));
+}
+
+#[test]
+fn nothing_listens_beyond_loopback_unless_the_configuration_says_insecure() {
+    for exposed in ["0.0.0.0:7401", "192.0.2.1:7401", "[::]:7401"] {
+        let text = GOOD.replace("listen = \"127.0.0.1:7401\"", &format!("listen = \"{exposed}\""));
+        assert!(matches!(parse(&text).unwrap_err(), ConfigError::Exposed { .. }), "{exposed}");
+        assert!(parse(&format!("insecure = true\n{text}")).unwrap().insecure);
+    }
+    assert!(parse(&GOOD.replace("listen = \"127.0.0.1:7401\"", "listen = \"[::1]:7401\"")).is_ok());
+}
+
+#[test]
+fn values_that_make_no_sense_are_refused_with_their_key() {
+    for (extra, expected) in [
+        ("cores = [0, 1]", "cores"),
+        ("segment_bytes = 1000", "segment_bytes"),
+        ("log_bytes_max = 1048576", "log_bytes_max"),
+        ("election_min_ms = 100", "election_min_ms"),
+        ("election_max_ms = 1000", "election_max_ms"),
+        ("inflight_max = 0", "inflight_max"),
+        ("connections_max = 0", "connections_max"),
+        ("clients_per_turn = 5000", "clients_per_turn"),
+        ("hello_timeout_ms = 1", "hello_timeout_ms"),
+        ("scrub_interval_s = 99999999", "scrub_interval_s"),
+    ] {
+        match parse(&format!("{extra}\n{GOOD}")).unwrap_err() {
+            ConfigError::Value { key, .. } => assert_eq!(key, expected),
+            other => panic!("{extra}: {other}"),
+        }
+    }
+    for bad in [
+        "",
+        "listen = \"localhost:7401\"",
+        "listen = \"127.0.0.1:65500\"",
+        "listen = \"127.0.0.1:7401\"",
+        "listen = \"127.0.0.1:7401\"\n[peers]\nx = \"a:1\"",
+        "listen = \"127.0.0.1:7401\"\n[peers]\n0 = \"a:1\"",
+        "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"a\"",
+        "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"a:0\"",
+    ] {
+        assert!(matches!(parse(bad).unwrap_err(), ConfigError::Value { .. }), "{bad}");
+    }
+}

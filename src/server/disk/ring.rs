@@ -1,0 +1,115 @@
+//! Writes of the log and of snapshots on a ring of their own: all parts of a batch at once, and when the last has
+//! arrived, one fdatasync. A ring apart because its descriptor can be waited for beside the sockets,
+//! and a step costs one system call; through the executor's rings the same took two to three times
+//! the CPU.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::{AsRawFd, RawFd};
+
+use palisade_wal::op::Part;
+use palisade_wal::{DiskFault, PAGE};
+
+use super::batch::Batch;
+use super::io_fault;
+use super::progress::{Next, Progress};
+use super::sys::{Completion, Pages, Ring, Tag};
+
+/// Operations in flight at most; each batch has two or three parts, and few are under way at once.
+const ENTRIES: u32 = 64;
+
+/// The writes under way.
+pub(super) struct RingWriter {
+    ring: Ring,
+    /// Each with the progress of its parts.
+    batches: BTreeMap<u64, (Batch, Vec<Progress>)>,
+    started: u64,
+    /// Buffers to use again.
+    pool: Vec<Pages>,
+}
+
+impl RingWriter {
+    /// # Errors
+    /// When the kernel gives no ring that works.
+    pub(super) fn new() -> io::Result<RingWriter> {
+        Ok(RingWriter { ring: Ring::new(ENTRIES)?, batches: BTreeMap::new(), started: 0, pool: Vec::new() })
+    }
+
+    /// Starts a batch. It ends in [`RingWriter::reap`].
+    ///
+    /// # Errors
+    /// When it could not be started. Some of it may be under way: the process must end.
+    pub(super) fn write(&mut self, batch: Batch, parts: &[Part]) -> Result<(), DiskFault> {
+        assert!(!parts.is_empty(), "a batch has a part");
+        self.started += 1;
+        let mut progress = Vec::with_capacity(parts.len());
+        for (part, (at, buffers)) in parts.iter().enumerate() {
+            assert!(at.is_multiple_of(PAGE as u64), "parts begin at pages");
+            let mut pages = self.pool.pop().unwrap_or_else(Pages::new);
+            pages.fill(buffers);
+            progress.push(Progress::new(*at, pages.len()));
+            assert!(self.ring.has_room(), "the log has few batches under way");
+            self.ring.write(Tag { batch: self.started, part: Some(part) }, &batch.file, *at, 0, pages);
+        }
+        self.ring.submit().map_err(|e| io_fault(&batch.name, "io_uring_enter", e.raw_os_error()))?;
+        self.batches.insert(self.started, (batch, progress));
+        Ok(())
+    }
+
+    /// Takes what the kernel has done, starts what follows from it, and hands the batches that have ended to `ended`.
+    pub(super) fn reap(&mut self, mut ended: impl FnMut(Batch, Result<(), DiskFault>)) {
+        let mut follows = false;
+        while let Some(completion) = self.ring.next() {
+            let number = completion.tag.batch;
+            let Some((batch, parts)) = self.batches.get_mut(&number) else {
+                // A part of a batch that has already failed.
+                continue;
+            };
+            let result = step(&mut self.ring, &mut self.pool, batch, parts, completion);
+            if result == Ok(false) {
+                follows = true;
+            } else if let Some((batch, _)) = self.batches.remove(&number) {
+                ended(batch, result.map(drop));
+            }
+        }
+        if follows && let Err(error) = self.ring.submit() {
+            for (batch, _) in std::mem::take(&mut self.batches).into_values() {
+                let fault = io_fault(&batch.name, "io_uring_enter", error.raw_os_error());
+                ended(batch, Err(fault));
+            }
+        }
+    }
+}
+
+impl AsRawFd for RingWriter {
+    fn as_raw_fd(&self) -> RawFd {
+        self.ring.as_raw_fd()
+    }
+}
+
+/// One completion of a batch. Returns whether the batch is durable, or written where no sync is asked for: this is
+/// the line.
+fn step(
+    ring: &mut Ring,
+    pool: &mut Vec<Pages>,
+    batch: &Batch,
+    parts: &mut [Progress],
+    completion: Completion,
+) -> Result<bool, DiskFault> {
+    let Completion { tag, result, pages } = completion;
+    let call = if tag.part.is_some() { "write" } else { "fdatasync" };
+    let n = result.map_err(|e| io_fault(&batch.name, call, e.raw_os_error()))?;
+    let (Some(part), Some(pages)) = (tag.part, pages) else { return Ok(true) };
+    let progress = &mut parts[part];
+    match progress.advance(&batch.name, n)? {
+        Next::Done => pool.push(pages),
+        Next::Again(from) => ring.write(tag, &batch.file, progress.at(), from, pages),
+    }
+    if parts.iter().all(Progress::is_done) {
+        if !batch.sync {
+            return Ok(true);
+        }
+        ring.sync(Tag { part: None, ..tag }, &batch.file);
+    }
+    Ok(false)
+}

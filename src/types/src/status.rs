@@ -1,0 +1,112 @@
+//! What a node says of itself.
+
+use alloc::string::String;
+
+use crate::ids::{LogIndex, NodeId, Term};
+use crate::limits::BEHIND_MAX;
+use crate::version::ClusterVersion;
+use crate::watch::ClusterIdentity;
+
+/// How the role of a node in repair begins; what it may have lost, and where that was found, follows.
+pub const REPAIR_ROLE: &str = "repair: ";
+
+/// A node's own view of itself, for monitoring. It may differ from the state of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeStatus {
+    /// Which node.
+    pub node: NodeId,
+    /// `leader`, `follower`, `candidate`, `pre-candidate` or `forming`; or [`REPAIR_ROLE`] and what may be lost.
+    pub role: String,
+    /// Its term.
+    pub term: Term,
+    /// The leader it knows.
+    pub leader: Option<NodeId>,
+    /// The end of its log.
+    pub last: LogIndex,
+    /// Durable up to here on its own disk.
+    pub durable: LogIndex,
+    /// Committed, as far as it knows.
+    pub commit: LogIndex,
+    /// Applied to its state.
+    pub applied: LogIndex,
+    /// Live sessions in its state.
+    pub sessions: u64,
+    /// Records of keys in its state.
+    pub keys: u64,
+    /// Bytes of its log.
+    pub log_bytes: u64,
+    /// The index of the state that its newest snapshot holds; 0 without one, and to nodes that speak version 1 of the protocol.
+    pub snapshot: LogIndex,
+    /// Its boot counter.
+    pub boot: u64,
+    /// The identity of its cluster, as cursors and signed fences have it; not known before the cluster is formed, nor to nodes
+    /// that speak version 1 of the protocol.
+    pub cluster: Option<ClusterIdentity>,
+    /// The version of its cluster, as far as it has applied the log; 0 before the cluster is formed, and to nodes that speak
+    /// version 1 of the protocol.
+    pub version: ClusterVersion,
+    /// The highest version of the cluster that it supports; 0 as above.
+    pub supports: ClusterVersion,
+}
+
+impl NodeStatus {
+    /// What the node may have lost, if it is in repair: then its word does not count.
+    pub fn repair(&self) -> Option<&str> {
+        self.role.strip_prefix(REPAIR_ROLE)
+    }
+
+    /// Whether the node is still making its state from its log, as after a restart: it has a log and does
+    /// not know yet how much of it is committed, or it is far behind with applying that.
+    pub fn is_recovering(&self) -> bool {
+        let unknown = self.commit.0 == 0 && self.last.0 > 0;
+        unknown || self.applied.0 + BEHIND_MAX < self.commit.0
+    }
+}
+
+/// How a node uses its host. Read it to find a node that does without io_uring.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HostStatus {
+    /// How it reaches its disk: `io_uring` or `threads`.
+    pub io: String,
+    /// Why so, for people.
+    pub io_why: String,
+}
+
+impl HostStatus {
+    /// Of these fields. Servers and their stand-ins in tests need it.
+    pub fn new(io: String, io_why: String) -> HostStatus {
+        HostStatus { io, io_why }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_recovers_until_it_has_applied_all_but_ten_thousand_of_what_it_knows_to_be_committed() {
+        let status = |last, commit, applied| NodeStatus {
+            node: NodeId(1),
+            role: String::from("follower"),
+            term: Term(1),
+            leader: None,
+            last: LogIndex(last),
+            durable: LogIndex(last),
+            commit: LogIndex(commit),
+            applied: LogIndex(applied),
+            sessions: 0,
+            keys: 0,
+            log_bytes: 0,
+            snapshot: LogIndex(0),
+            boot: 1,
+            cluster: None,
+            version: ClusterVersion::FIRST,
+            supports: ClusterVersion::FIRST,
+        };
+        assert!(!status(0, 0, 0).is_recovering(), "there is nothing to recover");
+        assert!(status(5, 0, 0).is_recovering(), "it does not know yet what of its log is committed");
+        assert!(status(20_000, 10_002, 1).is_recovering());
+        assert!(!status(20_000, 10_001, 1).is_recovering());
+    }
+}

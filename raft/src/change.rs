@@ -46,8 +46,9 @@ pub enum ChangeError {
     /// It is handing its leadership over.
     #[error("this node is handing its leadership over")]
     HandingOver,
-    /// A new leader does not know what is committed before it has committed a block of its own term.
-    #[error("this leader has not committed in its own term yet")]
+    /// A new leader does not know what is committed before it has committed a block of its own term. And no
+    /// leader changes the voters before its own disk has the members in force.
+    #[error("this leader has not committed in its own term, or not stored the last change, yet")]
     NotReady,
     /// One change at a time.
     #[error("another change of members is under way")]
@@ -156,6 +157,9 @@ impl Raft {
         if self.changes.is_open(self.commit) || self.members().is_some_and(Members::is_joint) {
             return Err(ChangeError::UnderWay);
         }
+        if self.must_wait_for_disk(members, self.log.last().index) {
+            return Err(ChangeError::NotReady);
+        }
         let before: Vec<NodeId> = members.voters_before().collect();
         assert_eq!(before, self.membership.voters(), "a change begins with the voters in force");
         let members = match self.config.mutants.has(Mutant::NoJointConsensus) {
@@ -165,6 +169,15 @@ impl Raft {
         let block = self.append_own(BlockBuilder::of_members(members), clock_ms);
         self.pump_all();
         Ok(block)
+    }
+
+    /// Whether this record may not follow `after` in the log yet. A change of voters waits until the records before it
+    /// are durable, so that no batch both adds a node and promotes it. A node that lost such a batch would not know
+    /// all the voters that it must ask about it (`lost_tail.rs`).
+    pub(crate) fn must_wait_for_disk(&self, members: &Members, after: LogIndex) -> bool {
+        let durable = self.ledger.log_durable();
+        members.is_joint()
+            && self.changes.records.iter().any(|change| durable < change.at && change.at <= after)
     }
 
     /// A block joined the log.

@@ -44,10 +44,7 @@ impl Raft {
             self.reject(from, &m);
             return;
         };
-        let proved = m.blocks.last().map_or(prev.index, Block::last);
-        if !self.merge(prev, m.blocks) {
-            return self.contradict(from);
-        }
+        let Some(proved) = self.merge(prev, m.blocks) else { return self.contradict(from) };
         self.accept(proved, m.commit);
         // Blocks are answered once, when the disk has them. What the leader needs to know before,
         // heartbeats and rounds ask for.
@@ -114,9 +111,10 @@ impl Raft {
     }
 
     /// Brings the log in line with blocks that follow `prev`. What is already there stays; only a
-    /// proven conflict cuts, and nothing behind what is sent is touched. False: they contradict what is committed, or
-    /// are another history under the same term; the log is as it was.
-    fn merge(&mut self, prev: Edge, blocks: alloc::vec::Vec<Block>) -> bool {
+    /// proven conflict cuts, and nothing behind what is sent is touched. Returns how far the logs are now equal.
+    /// None: the blocks contradict what is committed, or are another history under the same term; the log is as
+    /// it was.
+    fn merge(&mut self, prev: Edge, blocks: alloc::vec::Vec<Block>) -> Option<LogIndex> {
         if self.config.mutants.has(Mutant::AppendCutsMatchingTail) {
             self.cut_bluntly(prev.index);
         }
@@ -124,15 +122,19 @@ impl Raft {
         for block in blocks {
             let here = self.log.edge(block.last()).filter(|e| e.term == block.term());
             if block.prev_chain() != at.chain || here.is_some_and(|edge| edge.chain != block.chain()) {
-                return false;
+                return None;
             }
             if let Some(edge) = here {
                 at = edge;
                 continue;
             }
+            if block.members().is_some_and(|members| self.must_wait_for_disk(&members, at.index)) {
+                // The leader sends the rest again, as after a lost message.
+                break;
+            }
             if self.log.last().index > at.index {
                 if at.index < self.known_committed() {
-                    return false;
+                    return None;
                 }
                 self.truncate_after(at.index);
             }
@@ -140,7 +142,7 @@ impl Raft {
             self.log.push(block);
             at = self.log.last();
         }
-        true
+        Some(at.index)
     }
 
     fn truncate_after(&mut self, keep: LogIndex) {

@@ -110,6 +110,7 @@ impl Raft {
 
     /// The nodes to ask: the other voters. The tail may have held the record that made a learner a voter. So the
     /// learners are asked too if there is no other voter, or if a part of the tail may have been committed.
+    /// The tail cannot have added that learner as well: see [`Raft::must_wait_for_disk`].
     fn witnesses(&self) -> Vec<NodeId> {
         let own = self.config.id;
         let voters: Vec<NodeId> = self.membership.voters().into_iter().filter(|node| *node != own).collect();

@@ -409,6 +409,48 @@ fn a_learner_that_the_lost_tail_had_made_a_voter_is_waited_for() {
     assert!(cluster.status(2).in_doubt.is_none() && cluster.node(2).memory().contains(&block));
 }
 
+/// After the loss of such a batch, node 2 would not know that it must wait for node 4.
+#[test]
+fn a_follower_that_catches_up_does_not_add_and_promote_a_node_in_one_batch() {
+    let mut cluster = three(|_| ());
+    cluster.join(4);
+    add_learner(&mut cluster, 1, 4);
+    cluster.settle(&[1, 3, 4]);
+    cluster.run(&[1, 3, 4], 300);
+    let added = cluster.status(1).last;
+    let promoted = vote(&mut cluster, 1, Some(4), Some(1)).expect("it leads").last();
+    cluster.run(&[1, 3, 4], 5_000);
+    let leader = cluster.leaders()[0];
+    // Its disk finishes once a heartbeat, so all that it takes in between may become one batch.
+    for _ in 0..8 {
+        cluster.settle_follower(2);
+        let kept = cluster.status(2).durable;
+        cluster.now = cluster.now + cluster.node(leader).config.heartbeat;
+        cluster.tick(leader);
+        while cluster.ids().into_iter().filter(|id| cluster.ready(*id)).count() > 0 {
+            cluster.take_packets(None, None).into_iter().for_each(|packet| cluster.deliver(packet));
+        }
+        assert!(kept >= added || cluster.status(2).last < promoted, "one batch adds and promotes");
+    }
+    assert_eq!(cluster.status(2).durable, cluster.status(leader).last);
+}
+
+#[test]
+fn a_leader_promotes_no_node_before_its_own_disk_has_the_addition() {
+    let mut cluster = three(|_| ());
+    cluster.join(4);
+    add_learner(&mut cluster, 1, 4);
+    cluster.ready(1);
+    for id in [2, 3] {
+        cluster.take_packets(Some(1), Some(id)).into_iter().for_each(|packet| cluster.deliver(packet));
+        cluster.settle_follower(id);
+        cluster.take_packets(Some(id), Some(1)).into_iter().for_each(|packet| cluster.deliver(packet));
+    }
+    assert_eq!(vote(&mut cluster, 1, Some(4), None), Err(palisade_raft::ChangeError::NotReady));
+    cluster.persist(1, usize::MAX);
+    assert!(vote(&mut cluster, 1, Some(4), None).is_ok());
+}
+
 /// Each restarted in the midst of its repair: the marker still names a tail that all logs have long passed.
 #[test]
 fn nodes_whose_logs_have_passed_their_tails_in_doubt_elect_a_leader() {

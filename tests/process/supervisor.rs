@@ -11,7 +11,7 @@ use crate::seccomp::without_pidfds;
 use crate::support::{Cluster, Finished, Process, finish, marked, one_cluster, until};
 
 const MARK: &str = "TEST_SUPERVISOR_MARK";
-/// How often the races are run: twice, or as this variable says.
+/// How often the races are run: twice, or as this variable says. The slow ones here need `-- --ignored`.
 const ROUNDS: &str = "TEST_SUPERVISOR_ROUNDS";
 
 /// Says that it is up when its daemon is: a process of another session, whose parent has ended. The daemon

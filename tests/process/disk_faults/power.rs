@@ -1,5 +1,5 @@
 //! The power of all three nodes is cut at once, under load, over and over: what was acknowledged is there
-//! afterwards, and every node starts again. TEST_POWER_CUTS says how often.
+//! afterwards, and every node starts again. TEST_POWER_CUTS says how often. The test needs `-- --ignored`.
 
 use std::time::Instant;
 

@@ -14,6 +14,9 @@ use super::connect;
 use super::exit::{self, Failure};
 use super::output::Output;
 
+/// Holds the id of the wrapper's cluster. It is not [`connect::CLUSTER`], because the command may use other clusters too.
+pub(super) const CLUSTER: &str = "PALISADE_CHECK_CLUSTER";
+
 /// What the environment says that this process was given.
 struct Given {
     key: String,
@@ -27,7 +30,9 @@ struct Given {
 /// Checks: 0, or 84 when it is lost.
 pub(crate) async fn run(global: &Global, args: &CheckArgs) -> Result<u8, Failure> {
     let given = Given::of_environment(variable)?;
-    let client = connect::client(global)?;
+    // Any other cluster would call the lock lost.
+    let named_by = if variable(CLUSTER).is_some() { CLUSTER } else { connect::CLUSTER };
+    let client = connect::client_for(global, named_by)?;
     // Whoever renews it knows of a loss first, also when no cluster can be reached.
     if let Err(failure) = given.left(global).await {
         // One that is stopped says nothing, but the cluster may know by now.

@@ -35,7 +35,14 @@ pub(crate) fn start_log(global: &Global) {
 /// # Errors
 /// With 64 for endpoints or a cluster id that are malformed.
 pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
-    let client = quiet_client(global, global.timeout)?;
+    client_for(global, CLUSTER)
+}
+
+/// A client like [`client`] for the cluster whose id is in the variable `named_by`.
+pub(super) fn client_for(global: &Global, named_by: &str) -> Result<Client, Failure> {
+    let mut config = config(global, named_by)?;
+    config.call_timeout = global.timeout;
+    let client = start(config)?;
     if terminal::shows_stderr() {
         tokio::spawn(say_what_is_tried(client.clone(), global.endpoints.join(", "), global.timeout));
     }
@@ -56,20 +63,20 @@ async fn say_what_is_tried(client: Client, endpoints: String, within: Duration) 
 
 /// A client like [`client`] that prints nothing and has its own timeout.
 pub(crate) fn quiet_client(global: &Global, timeout: Duration) -> Result<Client, Failure> {
-    let mut config = config(global)?;
+    let mut config = config(global, CLUSTER)?;
     config.call_timeout = timeout;
     start(config)
 }
 
 /// The cluster that [`CLUSTER`] names. A malformed id names none: no client is made then.
 pub(crate) fn meant(global: &Global) -> Option<ClusterId> {
-    config(global).ok()?.cluster
+    config(global, CLUSTER).ok()?.cluster
 }
 
-fn config(global: &Global) -> Result<ClientConfig, Failure> {
+fn config(global: &Global, named_by: &str) -> Result<ClientConfig, Failure> {
     let config = ClientConfig::new(&global.endpoints);
-    match variable(CLUSTER).filter(|id| !id.trim().is_empty()) {
-        Some(id) => config.only_cluster(&id).map_err(|e| Failure::usage(format!("{CLUSTER}: {e}"))),
+    match variable(named_by).filter(|id| !id.trim().is_empty()) {
+        Some(id) => config.only_cluster(&id).map_err(|e| Failure::usage(format!("{named_by}: {e}"))),
         None => Ok(config),
     }
 }

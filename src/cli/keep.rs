@@ -108,7 +108,8 @@ pub(super) async fn get_and_keep<G: Granted>(
             let end = match wanted.command.is_empty() {
                 true => hold(&kept, (grant_json(kept.guard()), G::LASTS), &mut signals).await,
                 false => {
-                    let environment = environment(global, kept.guard());
+                    let mut environment = environment(global, kept.guard());
+                    environment.extend(lookout.for_check().await);
                     let job = (wanted.command, &environment[..], wanted.session.at_end());
                     run_command(&kept, job, &mut signals).await
                 }

@@ -72,7 +72,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let lookout = Lookout::start(global, &client);
     let present = Present { key: args.key.to_owned(), session };
     let end = match put {
-        Ok(()) => keep(global, &present, &args, &mut signals).await,
+        Ok(()) => keep(global, &present, &args, &lookout, &mut signals).await,
         Err(error) => Err(connect::failure(&error)),
     };
     farewell(global, "close the session", present.session.close()).await;
@@ -84,6 +84,7 @@ async fn keep(
     global: &Global,
     present: &Present,
     args: &PutArgs,
+    lookout: &Lookout,
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
     let session = present.session.id().to_string();
@@ -95,10 +96,11 @@ async fn keep(
         let lasts = format!("{} is there", present.key);
         return hold(present, (line, &lasts), signals).await;
     }
-    let environment = [
+    let mut environment = vec![
         ("PALISADE_KEY", present.key.clone()),
         ("PALISADE_SESSION", session),
         ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
     ];
+    environment.extend(lookout.for_check().await);
     run_command(present, (&args.command[..], &environment[..], args.session.at_end()), signals).await
 }

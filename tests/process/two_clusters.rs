@@ -103,3 +103,20 @@ fn the_library_logs_a_node_of_another_cluster_once() {
         finish(through(&[&other], &"1".repeat(32)).args(["--log", "warn", "--timeout", "2s"]).args(TRY_LOCK));
     assert_eq!(end.stderr.matches("this node belongs to another cluster").count(), 1, "{}", end.stderr);
 }
+
+#[test]
+fn check_asks_the_cluster_of_its_wrapper_and_the_command_may_still_use_another() {
+    let _one = one_cluster();
+    let (ours, other) = (Alone::start(), Alone::start());
+    // Each client draws the endpoint at which it begins.
+    let script = "for n in 1 2 3 4 5 6 7 8; do $0 --endpoints $1,$2 check || exit; done
+        $0 --endpoints $2 lock --advisory inner -- $0 check || exit
+        $0 --endpoints $2 --timeout 300ms check; echo $?";
+    let command = ["--", "sh", "-c", script, env!("CARGO_BIN_EXE_palisade"), &ours.endpoint, &other.endpoint];
+    let verbs: [&[&str]; 3] =
+        [&["lock", "--advisory", "k"], &["elect", "e", "--value", "v"], &["put", "p", "v"]];
+    for verb in verbs {
+        let end = finish(through(&[&ours], "").args(verb).args(command));
+        assert_eq!((end.code, end.stdout.trim()), (Some(0), "69"), "{verb:?}: {}", end.stderr);
+    }
+}

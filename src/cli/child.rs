@@ -9,7 +9,6 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use palisade::clock;
-use palisade::sys::is_ignored;
 use palisade_types::Moment;
 use palisade_types::lease_clock::nap;
 use rustix::process::{Pid, Signal, WaitOptions};
@@ -18,6 +17,7 @@ use tokio::net::UnixStream;
 
 use super::answers;
 use super::exit::{self, Failure};
+use super::interrupt;
 use super::nodes::why_not_started;
 use super::supervisor::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
 use super::supervisor::task::Task;
@@ -35,7 +35,7 @@ const TAKE_OVER: Duration = Duration::from_millis(50);
 const AFTER_KILL: Duration = Duration::from_secs(2);
 
 /// The variables that say what a command was given.
-const OF_A_GRANT: [&str; 7] = [
+const OF_A_GRANT: [&str; 8] = [
     "PALISADE_KEY",
     "PALISADE_EPOCH",
     "PALISADE_BARRIER",
@@ -43,6 +43,7 @@ const OF_A_GRANT: [&str; 7] = [
     "PALISADE_SIGNATURE",
     "PALISADE_SESSION",
     answers::VARIABLE,
+    super::check::CLUSTER,
 ];
 
 /// What becomes of a command's processes at the end.
@@ -99,7 +100,7 @@ impl Job {
         let terminal = Terminal::open();
         let shared = terminal::is_piped();
         let lent = !shared && terminal.is_ours();
-        let substituted = shared && terminal.exists() && is_ignored(libc::SIGTTIN);
+        let substituted = shared && terminal.exists() && terminal::is_in_shells_group();
         let start = || -> io::Result<_> {
             let (ours, theirs) = net::UnixStream::pair()?;
             ours.set_nonblocking(true)?;
@@ -123,7 +124,8 @@ impl Job {
             sys::with_signals_as_found(&mut command);
             if substituted {
                 // With SIGTTIN ignored, a read of the keyboard fails at once, and we never learn that it is wanted.
-                sys::stop_for_terminal(&mut command);
+                // That is right beside another job, as in `cat <(...)`, where we have no keyboard to lend.
+                sys::stop_for_terminal(&mut command, !terminal.is_another_jobs());
             }
             let supervisor = command.spawn()?;
             Ok((supervisor, UnixStream::from_std(ours.try_clone()?)?, ours, spared))
@@ -175,8 +177,11 @@ impl Job {
 
     fn note(&mut self, report: Report) {
         match report {
-            Report::Started(pid) => self.group = Pid::from_raw(pid),
-            Report::Interrupted if self.lent => super::interrupt::killed_the_command(),
+            Report::Started(pid) => {
+                self.group = Pid::from_raw(pid);
+                interrupt::command_started();
+            }
+            Report::Interrupted => interrupt::reached_command(),
             // Whoever is at the keyboard is to reach us while the rest of it ends.
             Report::Ended(_) => self.take_terminal_back(),
             Report::Failed(_) => {
@@ -214,6 +219,15 @@ impl Job {
     /// Sends a signal to the command's group.
     pub(crate) fn signal(&mut self, signal: Signal) {
         self.order(Order::Signal(signal.as_raw()));
+    }
+
+    /// Whether the command, stopped by this signal, wants a keyboard that it may never get. The job that has it may be
+    /// waiting for the command's output, and no shell brings a substitution to the foreground.
+    pub(crate) fn asks_in_vain(&self, signal: i32) -> bool {
+        // A wrapper below us asks for its own command by SIGSTOP.
+        let asks =
+            || matches!(signal, libc::SIGTTIN | libc::SIGTTOU) || self.group.is_some_and(tree::has_wrapper);
+        self.substituted && asks() && self.terminal.is_another_jobs()
     }
 
     /// The command was stopped. If it wanted the keyboard, and that is ours, it gets it. Otherwise (Ctrl-Z, or it wants

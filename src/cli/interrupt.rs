@@ -1,44 +1,88 @@
-//! Ctrl-C stops the script that called us, as it does with `flock`.
+//! Ctrl-C stops the script that called us, as it does with `flock`, whatever the command makes of the signal.
 //!
-//! A shell stops its script only if it got SIGINT itself and its child *died* of it. After a plain exit with 130 it
+//! bash stops its script only if it got SIGINT itself and its child *died* of it. After a plain exit with 130 it
 //! takes the key as handled, and runs the next job. A SIGINT that a program sends us still ends in that exit.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use palisade::sys::is_ignored;
-use rustix::process::{Signal, kill_current_process_group};
+use rustix::process::Pid;
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 
-use super::exit;
+use super::{exit, sys};
 
-/// The SIGINTs that this process got, with their senders.
-static CAUGHT: Mutex<Option<SignalsInfo<WithRawSiginfo>>> = Mutex::new(None);
-static KILLED_THE_COMMAND: AtomicBool = AtomicBool::new(false);
+/// None while SIGINT is ignored or not caught.
+static RECORD: Mutex<Option<Record>> = Mutex::new(None);
+
+struct Record {
+    /// The SIGINTs that this process got, with their origins.
+    caught: SignalsInfo<WithRawSiginfo>,
+    /// Ctrl-C has reached our group, and so our caller.
+    reached_us: bool,
+    /// Ctrl-C has reached the command's group.
+    reached_command: bool,
+    has_command: bool,
+}
+
+fn with_record<T>(work: impl FnOnce(&mut Record) -> T) -> Option<T> {
+    RECORD.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(work)
+}
 
 /// Starts to record where SIGINTs come from.
 pub(super) fn listen() {
-    if !is_ignored(libc::SIGINT) {
-        // Without the record, the exit status is still right.
-        *CAUGHT.lock().unwrap_or_else(PoisonError::into_inner) = SignalsInfo::new([libc::SIGINT]).ok();
+    // Without the record, the exit status is still right.
+    if !is_ignored(libc::SIGINT)
+        && let Ok(caught) = SignalsInfo::new([libc::SIGINT])
+    {
+        let record = Record { caught, reached_us: false, reached_command: false, has_command: false };
+        *RECORD.lock().unwrap_or_else(PoisonError::into_inner) = Some(record);
     }
 }
 
-/// The command died of SIGINT while it had the keyboard, so a Ctrl-C has reached neither us nor our caller.
-pub(super) fn killed_the_command() {
-    KILLED_THE_COMMAND.store(true, Ordering::Relaxed);
+/// Whether a SIGINT with this `si_code` comes from the terminal or from [`relay`]. Only the kernel sends positive codes.
+pub(super) fn is_ctrl_c(origin: i32) -> bool {
+    origin > 0
 }
 
-/// Dies of SIGINT if Ctrl-C is why we are about to exit with `code`. Everything is released by now.
+/// Sends SIGINT to a group, such that a `palisade` around or below us takes it for Ctrl-C too.
+pub(super) fn relay(group: Pid) {
+    if sys::signal_group_by_kernel(group, libc::SIGINT).is_err() {
+        sys::signal_group(group, libc::SIGINT);
+    }
+}
+
+/// Whether Ctrl-C has reached this process since the last call.
+pub(super) fn take_ctrl_c() -> bool {
+    let taken = with_record(|record| {
+        let typed = record.caught.pending().filter(|info| is_ctrl_c(info.si_code)).count() > 0;
+        record.reached_us |= typed;
+        typed
+    });
+    taken == Some(true)
+}
+
+/// From now on the exit status is the command's, and does not show whether Ctrl-C was typed.
+pub(super) fn command_started() {
+    with_record(|record| record.has_command = true);
+}
+
+/// Ctrl-C has reached the command's group.
+pub(super) fn reached_command() {
+    with_record(|record| record.reached_command = true);
+}
+
+/// Dies of SIGINT, instead of the exit with `code`, if Ctrl-C interrupted the wait or the command. Everything is
+/// released by now.
 pub(super) fn pass_on(code: u8) {
-    let caught = CAUGHT.lock().unwrap_or_else(PoisonError::into_inner).take();
-    let Some(mut caught) = caught.filter(|_| code == exit::of_signal(libc::SIGINT)) else { return };
-    let senders: Vec<i32> = caught.pending().map(|info| info.si_code).collect();
-    if senders.is_empty() && KILLED_THE_COMMAND.load(Ordering::Relaxed) {
-        let _ = kill_current_process_group(Signal::INT);
-    } else if !senders.contains(&libc::SI_KERNEL) {
-        return;
-    }
-    let _ = signal_hook::low_level::emulate_default_handler(libc::SIGINT);
+    take_ctrl_c();
+    with_record(|record| {
+        let counts = record.has_command || code == exit::of_signal(libc::SIGINT);
+        if counts && (record.reached_us || record.reached_command) {
+            if !record.reached_us {
+                relay(rustix::process::getpgrp());
+            }
+            let _ = signal_hook::low_level::emulate_default_handler(libc::SIGINT);
+        }
+    });
 }

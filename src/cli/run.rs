@@ -11,6 +11,7 @@ use palisade_types::Moment;
 use super::answers::{self, Answers};
 use super::child::{AtEnd, Job};
 use super::exit::{self, Failure};
+use super::interrupt;
 use super::keep::Kept;
 use super::signals::{Caught, Signals};
 use super::supervisor::protocol::{Order, Reach, Report};
@@ -27,6 +28,8 @@ enum Over {
     Lost(LostReason),
     /// The supervisor is gone, and did not say that nothing is left.
     Unsupervised,
+    /// It is stopped for a keyboard that it cannot get.
+    NoKeyboard,
 }
 
 /// Runs a command to its end, or to the loss of what is kept; nothing of it is left then, but what may be at its own
@@ -52,7 +55,7 @@ pub(super) async fn run_command(
         Over::Ended(code) if kept.is_valid() => return Ok(*code),
         Over::CannotRun(error) => return Err(job.cannot_run(*error)),
         Over::Ended(_) | Over::Overdue => true,
-        Over::Lost(_) => job.end(kill_at(kept, kill_after)).await,
+        Over::Lost(_) | Over::NoKeyboard => job.end(kill_at(kept, kill_after)).await,
         Over::Unsupervised => job.end_alone(kill_at(kept, kill_after)).await,
     };
     if !all_gone {
@@ -63,6 +66,11 @@ pub(super) async fn run_command(
         Over::Unsupervised => {
             Failure::new(exit::OS, "the command's supervisor was killed, so the command was ended as well")
         }
+        Over::NoKeyboard => Failure::new(
+            exit::OS,
+            "the command was ended: it asked for the terminal from a substitution such as <(...), while another job \
+             had the terminal. Use a pipe instead",
+        ),
         // The clock knows before the client's task does.
         _ => kept.failure(LostReason::DeadlinePassed),
     })
@@ -80,6 +88,7 @@ async fn follow(kept: &impl Kept, job: &mut Job, answers: &Answers, signals: &mu
             report = job.next() => match report {
                 Some(Report::Started(_) | Report::Interrupted) => (),
                 Some(Report::Failed(error)) => return Over::CannotRun(error),
+                Some(Report::Stopped(signal)) if job.asks_in_vain(signal) => return Over::NoKeyboard,
                 Some(Report::Stopped(signal)) => job.stopped(signal),
                 Some(Report::Ended(status)) => code = Some(status),
                 Some(Report::LeftBehind) => {
@@ -104,7 +113,8 @@ async fn follow(kept: &impl Kept, job: &mut Job, answers: &Answers, signals: &mu
                     if let (true, Some(code)) = (stuck, code) {
                         return Over::Ended(code);
                     }
-                    job.order(Order::Signal(n.0));
+                    let typed = n.0 == libc::SIGINT && interrupt::take_ctrl_c();
+                    job.order(if typed { Order::Interrupt } else { Order::Signal(n.0) });
                 }
             },
             never = answers.serve(|| kept.remaining()) => match never {},

@@ -2,8 +2,10 @@
 //! descriptor that was handed down: the only unsafe code of the command line.
 #![allow(unsafe_code)]
 
-use std::io;
-use std::os::fd::{AsFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::io::{self, Read, Write};
+use std::mem::offset_of;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -119,13 +121,13 @@ pub(crate) fn with_signals_as_found(command: &mut Command) {
     unsafe { command.pre_exec(set_up) };
 }
 
-/// The kernel stops the child when it uses the terminal from the background, also if this process ignores the signals
-/// for that.
-pub(crate) fn stop_for_terminal(command: &mut Command) {
-    let set_up = || {
+/// Sets whether the kernel stops the child when it uses the terminal from the background. If not, its reads fail.
+pub(crate) fn stop_for_terminal(command: &mut Command, stops: bool) {
+    let action = if stops { libc::SIG_DFL } else { libc::SIG_IGN };
+    let set_up = move || {
         for number in [libc::SIGTTIN, libc::SIGTTOU] {
             // SAFETY: the call touches no memory, and is safe after fork.
-            unsafe { libc::signal(number, libc::SIG_DFL) };
+            unsafe { libc::signal(number, action) };
         }
         Ok(())
     };
@@ -163,13 +165,13 @@ pub(crate) fn block_signals() -> io::Result<(OwnedFd, Mask)> {
     Ok(unsafe { (OwnedFd::from_raw_fd(descriptor), Mask(before.assume_init())) })
 }
 
-/// The next signal that has come to who has blocked them all; none if there is no other.
-pub(crate) fn next_signal(signals: &OwnedFd) -> Option<i32> {
+/// The next signal that has come to who has blocked them all, and its `si_code`; none if there is no other.
+pub(crate) fn next_signal(signals: &OwnedFd) -> Option<(i32, i32)> {
     let mut bytes = [0; size_of::<libc::signalfd_siginfo>()];
     let read = rustix::io::read(signals, &mut bytes).ok()?;
-    // Its number stands first.
-    let number = bytes.first_chunk().filter(|_| read == bytes.len())?;
-    i32::try_from(u32::from_ne_bytes(*number)).ok()
+    let field = |at: usize| bytes.get(at..read)?.first_chunk().copied().map(i32::from_ne_bytes);
+    field(offset_of!(libc::signalfd_siginfo, ssi_signo))
+        .zip(field(offset_of!(libc::signalfd_siginfo, ssi_code)))
 }
 
 /// The child starts with these signals blocked, and not with those of this process.
@@ -190,4 +192,60 @@ pub(crate) fn with_mask(command: &mut Command, mask: Mask) {
 pub(crate) fn signal_group(group: Pid, number: i32) {
     // SAFETY: the call touches no memory. A process id is positive, so this means one group.
     unsafe { libc::kill(-group.as_raw_pid(), number) };
+}
+
+/// Has the kernel send a signal to a process group, as the notice that a pipe has input. Its `si_code` then differs
+/// from that of `kill`. `sigqueue` could mark a signal too, but reaches no group.
+pub(crate) fn signal_group_by_kernel(group: Pid, number: i32) -> io::Result<()> {
+    const F_SETSIG: i32 = 10;
+    let (reader, mut writer) = io::pipe()?;
+    for (what, value) in
+        [(libc::F_SETOWN, -group.as_raw_pid()), (F_SETSIG, number), (libc::F_SETFL, libc::O_ASYNC)]
+    {
+        // SAFETY: the descriptor is open, and these calls take a number and touch no memory.
+        if unsafe { libc::fcntl(reader.as_raw_fd(), what, value) } < 0 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    let sent = writer.write_all(&[0]);
+    // Closing the writer first would send a second signal.
+    drop(reader);
+    sent
+}
+
+/// Runs `work` in a copy of this process that `wait` does not count as a child. For a process with one thread, and
+/// work that makes system calls only. [`end_aside`] ends it.
+pub(crate) fn fork_aside(work: impl FnOnce()) -> io::Result<Pid> {
+    // SAFETY: without flags this is a fork whose child sends no SIGCHLD. The two share no memory, and no other
+    // thread can hold a lock.
+    let forked = unsafe { libc::syscall(libc::SYS_clone, 0_usize, 0_usize, 0_usize, 0_usize, 0_usize) };
+    if forked == 0 {
+        work();
+        // SAFETY: the call ends the copy without running anything of the original's.
+        unsafe { libc::_exit(0) };
+    }
+    i32::try_from(forked)
+        .ok()
+        .filter(|pid| *pid > 0)
+        .and_then(Pid::from_raw)
+        .ok_or_else(io::Error::last_os_error)
+}
+
+/// Kills and reaps a process of [`fork_aside`].
+pub(crate) fn end_aside(pid: Pid) {
+    let _ = rustix::process::kill_process(pid, Signal::KILL);
+    // SAFETY: the call writes no status through a null pointer.
+    unsafe { libc::waitpid(pid.as_raw_pid(), std::ptr::null_mut(), libc::__WCLONE) };
+}
+
+/// The child writes its process id to the socket, and goes on once the other end has answered or closed.
+pub(crate) fn announce(command: &mut Command, mut socket: UnixStream) {
+    let set_up = move || {
+        let pid = rustix::process::getpid().as_raw_pid();
+        let _ = socket.write_all(&pid.to_ne_bytes()).and_then(|()| socket.read_exact(&mut [0]));
+        Ok(())
+    };
+    // SAFETY: the closure runs between fork and exec and makes system calls only; it allocates nothing and takes no
+    // lock.
+    unsafe { command.pre_exec(set_up) };
 }

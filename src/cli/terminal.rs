@@ -5,9 +5,11 @@ use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::{AsFd, OwnedFd};
 
+use palisade::sys::is_ignored;
 use rustix::fs::{FileType, fstat};
 use rustix::process::Pid;
 
+use super::supervisor::tree;
 use super::sys;
 
 /// Whether this process reads from another one or writes to one, which may want the keyboard as well: a pager, say.
@@ -15,6 +17,19 @@ pub(crate) fn is_piped() -> bool {
     let all = [fstat(io::stdin()), fstat(io::stdout()), fstat(io::stderr())];
     let mut kinds = all.iter().flatten().map(|stat| FileType::from_raw_mode(stat.st_mode));
     kinds.any(|kind| matches!(kind, FileType::Fifo | FileType::Socket))
+}
+
+/// Whether this process is in the process group of an interactive shell. Such a shell ignores SIGTTIN. bash hands that
+/// down to `<(one)`, but not to `<(one; two)`, so the leader of the group is looked at too.
+pub(crate) fn is_in_shells_group() -> bool {
+    let ignored_by_leader = || {
+        let leader = rustix::process::getpgrp().as_raw_pid();
+        let status = std::fs::read_to_string(format!("/proc/{leader}/status")).ok()?;
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+        u128::from_str_radix(mask.trim(), 16).ok()
+    };
+    is_ignored(libc::SIGTTIN)
+        || ignored_by_leader().is_some_and(|mask| mask & (1 << (libc::SIGTTIN - 1)) != 0)
 }
 
 /// Whether somebody reads what is said on stderr as it comes, and not a log or a mail.
@@ -48,6 +63,16 @@ impl Terminal {
     /// Whether our own process group has the keyboard.
     pub(crate) fn is_ours(&self) -> bool {
         self.foreground_group() == Some(self.ours)
+    }
+
+    /// Whether another job of the shell has the keyboard: neither our group, nor a command to which a wrapper in our
+    /// group has lent it.
+    pub(crate) fn is_another_jobs(&self) -> bool {
+        let Some(group) = self.foreground_group().filter(|group| *group != self.ours) else { return false };
+        // A command that has just ended is not found, and its wrapper is about to take the keyboard back.
+        !tree::is_run_from(group, self.ours)
+            && rustix::process::test_kill_process_group(group) != Err(rustix::io::Errno::SRCH)
+            && self.foreground_group() == Some(group)
     }
 
     fn foreground_group(&self) -> Option<Pid> {

@@ -69,6 +69,16 @@ impl Shell {
         before
     }
 
+    /// Waits for the prompt, and returns the status of what has ended.
+    fn status(&mut self) -> String {
+        self.sees("ready> ");
+        self.types("echo st''atus:$?:\n");
+        self.sees("status:");
+        let status = self.sees(":");
+        self.sees("ready> ");
+        status
+    }
+
     /// Runs a script under the lock k, which says "up" first. What is typed shows on the screen as well, so the
     /// scripts print no word as it stands in them.
     fn locks(&mut self, script: &str, behind: &str) {
@@ -267,12 +277,80 @@ fn ctrl_c_stops_the_script_around_a_lock_and_a_status_of_130_does_not() {
         shell.types(&format!("bash -c '$P lock --advisory {rest}; exit 7'\n"));
         shell.sees(sign);
         shell.types("\x03");
-        shell.sees("ready> ");
-        shell.types("echo st''atus:$?:\n");
-        shell.sees("status:");
-        assert_eq!(shell.sees(":"), "130", "{rest}");
-        shell.sees("ready> ");
+        assert_eq!(shell.status(), "130", "{rest}");
     }
     shell.types("bash -c '$P lock -n --advisory k -- sh -c \"exit 130\"; echo ne''xt:$?'\n");
     shell.sees("next:130");
+}
+
+const LOCK: &str = "$P lock --advisory k --";
+const TWO_LOCKS: &str = "$P lock --advisory k -- $P lock --advisory inner --";
+
+#[test]
+fn only_ctrl_c_stops_the_script_whatever_the_command_does_as_under_flock() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let mut shell = Shell::start(&cluster);
+    shell.types("export KILLED='kill -INT $$' TRAPS='trap \"exit 0\" INT; echo u\"\"p; while :; do sleep 0.1; done'\n");
+    shell.sees("ready> ");
+    for caller in ["bash", "sh"] {
+        for wrapper in ["flock -s $P", LOCK, TWO_LOCKS] {
+            shell.types(&format!("{caller} -c '{wrapper} sh -c \"$KILLED\"; exit $(($? + 7))'\n"));
+            assert_eq!(shell.status(), "137", "{caller}, {wrapper}");
+            for before in ["", "true |"] {
+                shell.types(&format!("{caller} -c '{before} {wrapper} sh -c \"$TRAPS\"; exit 7'\n"));
+                shell.sees("up\r\n");
+                shell.types("\x03");
+                assert_eq!(shell.status(), "130", "{caller}, {before} {wrapper}");
+            }
+        }
+    }
+
+    // A script between two locks stops too, also if the outer one has kept the keyboard.
+    for before in ["", "true |"] {
+        let script = "$P lock --advisory inner -- sh -c \"$TRAPS\"; echo ne\"\"xt";
+        shell.types(&format!("{before} {LOCK} bash -c '{script}'\n"));
+        shell.sees("up\r\n");
+        shell.types("\x03");
+        assert!(!shell.sees("ready> ").contains("next"), "{before}");
+    }
+
+    // The witness is not waited for, and neither is fooled nor missed when its group is signalled.
+    for (job, status) in [("true", "7"), ("kill -INT 0", "137"), ("kill -KILL 0", "144")] {
+        shell.types(&format!(
+            "sh -c '$P lock --kill-after 1h --advisory k -- sh -c \"{job}\"; exit $(($? + 7))'\n"
+        ));
+        assert_eq!(shell.status(), status, "{job}");
+    }
+}
+
+#[test]
+fn a_command_in_a_substitution_does_not_wait_for_the_keyboard_of_another_job() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let mut shell = Shell::start(&cluster);
+    let dir = tempfile::tempdir().expect("a directory for temporary files");
+    shell.types(&format!("cd {}; mkfifo go\n", dir.path().display()));
+    shell.sees("ready> ");
+    let asks = "read a < /dev/tty; echo re\"\"ad:$?";
+    for wrapper in ["flock -s $P", LOCK, TWO_LOCKS] {
+        // bash leaves SIGTTIN ignored only for the last command.
+        for after in ["", "; true"] {
+            shell
+                .types(&format!("sh -c 'echo > go; cat $0' <(read < go; {wrapper} sh -c '{asks}'{after})\n"));
+            shell.sees("read:1");
+            shell.sees("ready> ");
+        }
+    }
+
+    // The other job begins when the command runs already.
+    for wrapper in [LOCK, TWO_LOCKS] {
+        let substitution = format!("<({wrapper} sh -c 'echo; read a < go; {asks}'; echo en''d:$?)");
+        shell.types(&format!("{{ read; sh -c 'echo > go; cat'; }} < {substitution}\n"));
+        shell.sees("another job had the terminal");
+        shell.sees("end:71");
+        shell.sees("ready> ");
+        shell.types("$P lock -n --advisory k -- true\n");
+        assert_eq!(shell.status(), "0");
+    }
 }

@@ -7,6 +7,7 @@ pub(super) mod protocol;
 mod run;
 pub(super) mod task;
 pub(super) mod tree;
+mod witness;
 
 pub(super) use run::run;
 

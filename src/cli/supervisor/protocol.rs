@@ -45,6 +45,8 @@ pub(crate) enum Order {
     Renewed(Reach),
     /// Send this signal to the command's process group, unless it has had it.
     Signal(i32),
+    /// Pass a Ctrl-C on to the command's group.
+    Interrupt,
     /// It is lost: SIGTERM to all of the command, and SIGKILL at this time.
     End { kill_at: Moment },
 }
@@ -58,7 +60,7 @@ pub(crate) enum Report {
     Failed(i32),
     /// It was stopped, by this signal.
     Stopped(i32),
-    /// It died of SIGINT, which its status does not tell from an exit with 130. `Ended` follows.
+    /// Ctrl-C reached its group while it ran. `Ended` follows.
     Interrupted,
     /// It ended, with this status as a shell would report it.
     Ended(u8),
@@ -117,6 +119,7 @@ impl Message for Order {
             Order::Renewed(reach) => frame(0, reach.numbers()),
             Order::Signal(number) => short(1, packed(*number)),
             Order::End { kill_at } => frame(2, [kill_at.steady.0, kill_at.boot.0, 0, 0]),
+            Order::Interrupt => short(3, 0),
         }
     }
 
@@ -125,6 +128,7 @@ impl Message for Order {
             (0, numbers) => Some(Order::Renewed(Reach::of(numbers))),
             (1, [number, 0, 0, 0]) => unpacked(number).map(Order::Signal),
             (2, [steady, boot, 0, 0]) => Some(Order::End { kill_at: moment(steady, boot) }),
+            (3, [0, 0, 0, 0]) => Some(Order::Interrupt),
             _ => None,
         }
     }
@@ -191,7 +195,12 @@ mod tests {
     #[test]
     fn every_message_comes_back_as_it_went_however_the_bytes_are_cut() {
         let reach = Reach { deadline: moment(u64::MAX - 1, 3), end: Moment::FAR };
-        let orders = [Order::Renewed(reach), Order::Signal(15), Order::End { kill_at: moment(7, 8) }];
+        let orders = [
+            Order::Renewed(reach),
+            Order::Signal(15),
+            Order::Interrupt,
+            Order::End { kill_at: moment(7, 8) },
+        ];
         let reports = [
             Report::Started(4_194_304),
             Report::Failed(-2),

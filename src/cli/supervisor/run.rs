@@ -22,8 +22,9 @@ use rustix::time::{
 use super::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
 use super::task::Task;
 use super::tree;
+use super::witness::Witness;
 use crate::cli::terminal::Terminal;
-use crate::cli::{exit, sys};
+use crate::cli::{exit, interrupt, sys};
 
 /// How long after a SIGKILL to send the next one, at least and at most.
 const LOOK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
@@ -33,6 +34,8 @@ const ALL_WITHIN: Duration = Duration::from_secs(1);
 const OWN_COPY: Duration = Duration::from_millis(10);
 /// For so long a SIGKILL may have no effect before that is worth a word.
 const STUCK_AFTER: Duration = Duration::from_secs(2);
+/// How long the witness may take to answer.
+const WITNESS_TIME: Duration = Duration::from_secs(1);
 const NANOS: u64 = 1_000_000_000;
 
 /// Supervises, if that is what the arguments ask for: gives the exit status when nothing is left.
@@ -75,6 +78,8 @@ struct Supervisor {
     mask: sys::Mask,
     /// The command, which is the leader of its group, until it is reaped: so long the number is its own.
     command: Option<Pid>,
+    /// Only at a terminal, and while the command runs.
+    witness: Option<Witness>,
     /// It ended at this time; what it left behind is left alone until then.
     patience: Option<Moment>,
     reach: Reach,
@@ -101,6 +106,7 @@ impl Supervisor {
             spared: Vec::new(),
             mask,
             command: None,
+            witness: None,
             patience: None,
             reach: task.reach,
             overdue: false,
@@ -139,13 +145,17 @@ impl Supervisor {
         command.args(arguments).process_group(0);
         // Should wrapper and supervisor be killed at once, the command at least does not run on.
         sys::die_with_parent(&mut command);
-        if let Some(terminal) = task.terminal.then(|| Terminal::open().handle()).flatten() {
+        let terminal = Terminal::open();
+        // It joins before the group gets the keyboard. Without it Ctrl-C still reaches the command.
+        let witness = terminal.exists().then(|| Witness::start(&mut command, &self.signals).ok()).flatten();
+        if let Some(terminal) = task.terminal.then(|| terminal.handle()).flatten() {
             sys::take_terminal(&mut command, terminal);
         }
         sys::with_mask(&mut command, self.mask);
         sys::with_signals_as_found(&mut command);
         let pid = Pid::from_child(&command.spawn()?);
         self.command = Some(pid);
+        self.witness = witness;
         self.report(Report::Started(pid.as_raw_pid()));
         Ok(())
     }
@@ -175,6 +185,10 @@ impl Supervisor {
                 Order::Renewed(reach) => self.reach = reach,
                 Order::End { kill_at } => self.end(kill_at),
                 Order::Signal(number) => self.pass_on(number),
+                Order::Interrupt => match self.command {
+                    Some(group) => interrupt::relay(group),
+                    None => self.end(self.kill_at()),
+                },
             }
         }
         if self.socket.is_none() {
@@ -221,7 +235,7 @@ impl Supervisor {
     /// Notes which signals have come.
     fn hear(&mut self) {
         let now = clock::moment();
-        while let Some(number) = sys::next_signal(&self.signals) {
+        while let Some((number, _)) = sys::next_signal(&self.signals) {
             // What SIGCHLD stands for is looked at elsewhere.
             if number != libc::SIGCHLD {
                 self.heard.retain(|(heard, _)| *heard != number);
@@ -251,7 +265,9 @@ impl Supervisor {
         };
         self.command = None;
         self.patience = Some(clock::moment() + self.kill_after);
-        if status.terminating_signal() == Some(libc::SIGINT) {
+        let due = self.ending.map_or(Moment::FAR, |ending| ending.kill_at).min(self.reach.deadline);
+        let within = WITNESS_TIME.min(clock::moment().until(due) / 2);
+        if self.witness.take().is_some_and(|witness| witness.saw_ctrl_c(within)) {
             self.report(Report::Interrupted);
         }
         self.report(Report::Ended(code));

@@ -46,9 +46,38 @@ pub(crate) fn children(parent: Pid) -> Vec<Pid> {
 
 /// The same for kernels without lists of children: asks every process for its parent.
 fn children_of_all(parent: Pid) -> Vec<Pid> {
-    let Ok(entries) = std::fs::read_dir("/proc") else { return Vec::new() };
-    let all = entries.flatten().filter_map(|entry| pid(entry.file_name().to_str()?));
-    all.filter(|pid| Stat::read(*pid).is_some_and(|stat| stat.parent == parent.as_raw_pid())).collect()
+    processes()
+        .filter(|pid| Stat::read(*pid).is_some_and(|stat| stat.parent == parent.as_raw_pid()))
+        .collect()
+}
+
+/// Whether `group` is part of a command that a wrapper in the process group `wrappers` runs.
+pub(crate) fn is_run_from(group: Pid, wrappers: Pid) -> bool {
+    let members =
+        processes().filter(|pid| Stat::read(*pid).is_some_and(|stat| stat.group == wrappers.as_raw_pid()));
+    let supervisors = members.flat_map(children).filter(|pid| is_supervisor(*pid));
+    supervisors.flat_map(descendants).any(|found| found.group == group.as_raw_pid())
+}
+
+/// Whether a wrapper runs as this command, or below it.
+pub(crate) fn has_wrapper(command: Pid) -> bool {
+    descendants(command).iter().any(|found| is_supervisor(found.process.pid))
+}
+
+fn is_supervisor(pid: Pid) -> bool {
+    let name = std::fs::read_to_string(format!("/proc/{}/comm", pid.as_raw_pid()));
+    name.is_ok_and(|name| name.trim_end() == super::NAME)
+}
+
+fn descendants(root: Pid) -> Vec<Found> {
+    let mut all = Vec::new();
+    below(root, None, &[], &mut all);
+    all
+}
+
+fn processes() -> impl Iterator<Item = Pid> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| pid(entry.file_name().to_str()?))
 }
 
 fn pid(text: &str) -> Option<Pid> {

@@ -26,6 +26,9 @@ const KEYS: usize = 8;
 /// After so many turns a shard starts anew: its log stays in memory.
 const TURNS_MAX: u32 = 2_000;
 
+/// Longer than a leader under load keeps a block open, so every turn seals one.
+const BETWEEN_TURNS: Duration = Duration::from_millis(10);
+
 struct Server {
     shard: Shard,
     now: Time,
@@ -60,7 +63,7 @@ impl Server {
             Reply::Opened { session, .. } => *session,
             other => panic!("expected a session, not {other:?}"),
         };
-        let (_, replies) = server.turn((0..SESSIONS).map(open).collect(), Duration::from_millis(2));
+        let (_, replies) = server.turn((0..SESSIONS).map(open).collect(), BETWEEN_TURNS);
         let sessions: Vec<SessionId> = replies.iter().map(opened).collect();
         assert_eq!(sessions.len(), SESSIONS);
         server.cycle = Cycle::of(sessions, KEYS);
@@ -74,7 +77,7 @@ impl Server {
     /// A turn with the next requests of the clients.
     fn requests(&mut self) -> Duration {
         let requests: Vec<Request> = self.cycle.commands().into_iter().map(common::request).collect();
-        let (spent, replies) = self.turn(requests, Duration::from_millis(2));
+        let (spent, replies) = self.turn(requests, BETWEEN_TURNS);
         let is_done = |reply: &Reply| matches!(reply, Reply::Granted { .. } | Reply::Finished { .. });
         assert!(replies.len() == BLOCK_COMMANDS as usize && replies.iter().all(is_done), "{replies:?}");
         self.turns += 1;

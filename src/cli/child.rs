@@ -177,10 +177,7 @@ impl Job {
 
     fn note(&mut self, report: Report) {
         match report {
-            Report::Started(pid) => {
-                self.group = Pid::from_raw(pid);
-                interrupt::command_started();
-            }
+            Report::Started(pid) => self.group = Pid::from_raw(pid),
             Report::Interrupted => interrupt::reached_command(),
             // Whoever is at the keyboard is to reach us while the rest of it ends.
             Report::Ended(_) => self.take_terminal_back(),

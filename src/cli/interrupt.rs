@@ -1,4 +1,4 @@
-//! Ctrl-C stops the script that called us, as it does with `flock`, whatever the command makes of the signal.
+//! Ctrl-C stops the script that called us, unless the command handles it and ends with a status of its own.
 //!
 //! bash stops its script only if it got SIGINT itself and its child *died* of it. After a plain exit with 130 it
 //! takes the key as handled, and runs the next job. A SIGINT that a program sends us still ends in that exit.
@@ -22,7 +22,6 @@ struct Record {
     reached_us: bool,
     /// Ctrl-C has reached the command's group.
     reached_command: bool,
-    has_command: bool,
 }
 
 fn with_record<T>(work: impl FnOnce(&mut Record) -> T) -> Option<T> {
@@ -35,7 +34,7 @@ pub(super) fn listen() {
     if !is_ignored(libc::SIGINT)
         && let Ok(caught) = SignalsInfo::new([libc::SIGINT])
     {
-        let record = Record { caught, reached_us: false, reached_command: false, has_command: false };
+        let record = Record { caught, reached_us: false, reached_command: false };
         *RECORD.lock().unwrap_or_else(PoisonError::into_inner) = Some(record);
     }
 }
@@ -62,11 +61,6 @@ pub(super) fn take_ctrl_c() -> bool {
     taken == Some(true)
 }
 
-/// From now on the exit status is the command's, and does not show whether Ctrl-C was typed.
-pub(super) fn command_started() {
-    with_record(|record| record.has_command = true);
-}
-
 /// Ctrl-C has reached the command's group.
 pub(super) fn reached_command() {
     with_record(|record| record.reached_command = true);
@@ -77,8 +71,7 @@ pub(super) fn reached_command() {
 pub(super) fn pass_on(code: u8) {
     take_ctrl_c();
     with_record(|record| {
-        let counts = record.has_command || code == exit::of_signal(libc::SIGINT);
-        if counts && (record.reached_us || record.reached_command) {
+        if code == exit::of_signal(libc::SIGINT) && (record.reached_us || record.reached_command) {
             if !record.reached_us {
                 relay(rustix::process::getpgrp());
             }

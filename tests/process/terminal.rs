@@ -291,7 +291,7 @@ fn only_ctrl_c_stops_the_script_whatever_the_command_does_as_under_flock() {
     let _one = one_cluster();
     let cluster = Cluster::start();
     let mut shell = Shell::start(&cluster);
-    shell.types("export KILLED='kill -INT $$' TRAPS='trap \"exit 0\" INT; echo u\"\"p; while :; do sleep 0.1; done'\n");
+    shell.types("export KILLED='kill -INT $$' TRAPS='trap \"exit ${END:-130}\" INT; echo u\"\"p; while :; do sleep 0.1; done'\n");
     shell.sees("ready> ");
     for caller in ["bash", "sh"] {
         for wrapper in ["flock -s $P", LOCK, TWO_LOCKS] {
@@ -305,6 +305,12 @@ fn only_ctrl_c_stops_the_script_whatever_the_command_does_as_under_flock() {
             }
         }
     }
+
+    // A command that handles the key keeps its status.
+    shell.types(&format!("END=3 bash -c '{LOCK} sh -c \"$TRAPS\"; exit $(($? + 7))'\n"));
+    shell.sees("up\r\n");
+    shell.types("\x03");
+    assert_eq!(shell.status(), "10");
 
     // A script between two locks stops too, also if the outer one has kept the keyboard.
     for before in ["", "true |"] {

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{OPERATOR_ACTS_KEPT, PAGE_ROWS_MAX};
 use palisade_types::{
-    ActRef, Cause, Epoch, Key, LogIndex, Mutant, Name, NameError, OperatorAct, OperatorRow, Outcome, Refusal,
-    Reply, SessionId, TransitionKind,
+    ActRef, Cause, ClusterVersion, Epoch, Key, LogIndex, Mutant, Name, NameError, OperatorAct, OperatorRow,
+    Outcome, Refusal, Reply, SessionId, TransitionKind,
 };
 
 use crate::claims::State;
@@ -128,7 +128,7 @@ impl Machine {
             // Nothing of the state changes; the leader acts once it is on record.
             OperatorAct::Transfer { .. }
             | OperatorAct::AddMember { .. }
-            | OperatorAct::ChangeVoters { .. } => Ok(self.acts.before(&order.act).unwrap_or(at.index)),
+            | OperatorAct::ChangeVoters { .. } => Ok(self.repeats(&order.act).unwrap_or(at.index)),
             OperatorAct::Restore { .. } => Err(not_by_order()),
         };
         match done {
@@ -295,7 +295,20 @@ impl Machine {
 
     /// Whether an action is on record.
     pub fn has_act(&self, act: &OperatorAct) -> bool {
-        self.acts.before(act).is_some()
+        self.repeats(act).is_some()
+    }
+
+    /// The record that an action only repeats. A move back to an earlier address equals an earlier action, but is a
+    /// new one. Builds before [`ClusterVersion::NOTES`] take it for a repetition, and replicas must agree.
+    fn repeats(&self, act: &OperatorAct) -> Option<LogIndex> {
+        let placed = |act: &OperatorAct| {
+            if let OperatorAct::AddMember { node, .. } = act { Some(*node) } else { None }
+        };
+        if placed(act).is_none() || self.version < ClusterVersion::NOTES {
+            return self.acts.before(act);
+        }
+        let newest = self.acts.0.iter().rfind(|record| placed(&record.act) == placed(act))?;
+        (newest.act == *act).then_some(newest.revision)
     }
 
     /// The action on record at this revision.

@@ -12,6 +12,11 @@ impl Model {
     ) -> Result<LogIndex, Refusal> {
         let action = at.index;
         match act {
+            OperatorAct::AddMember { node, .. } if self.version.0 >= 4 => {
+                let of_node = |row: &&OperatorRow| matches!(row.act, OperatorAct::AddMember { node: n, .. } if n == *node);
+                let newest = self.operators.iter().rev().take(1_000).find(of_node);
+                Ok(newest.filter(|row| row.act == *act).map_or(action, |row| row.revision))
+            }
             OperatorAct::Transfer { .. }
             | OperatorAct::AddMember { .. }
             | OperatorAct::ChangeVoters { .. } => Ok(self.done_before(act).unwrap_or(action)),

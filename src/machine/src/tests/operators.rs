@@ -2,7 +2,7 @@
 
 use super::*;
 use palisade_types::limits::OPERATOR_ACTS_KEPT;
-use palisade_types::{Epoch, OperatorAct, TransitionKind};
+use palisade_types::{ClusterVersion, Epoch, Incarnation, NodeId, OperatorAct, TransitionKind};
 
 fn order(act: OperatorAct) -> Command {
     let release_now = act.ends().map_or(0, |_| 50);
@@ -19,6 +19,21 @@ fn retire(key: &str, epoch: u64) -> Command {
 
 fn done(action: u64) -> Reply {
     Reply::OperatorDone { action: LogIndex(action) }
+}
+
+#[test]
+fn a_move_back_is_on_record_once_all_builds_agree_and_a_repeated_move_is_not() {
+    let to = |address| {
+        order(OperatorAct::AddMember { node: NodeId(2), incarnation: Incarnation(7), address: name(address) })
+    };
+    let mut w = World::new();
+    let first = w.reply(&to("a:1"));
+    w.reply(&to("b:1"));
+    assert_eq!(w.reply(&to("a:1")), first);
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::NOTES });
+    let back = w.reply(&to("a:1"));
+    assert_eq!(back, done(w.index));
+    assert_eq!(w.reply(&to("a:1")), back);
 }
 
 #[test]

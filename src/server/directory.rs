@@ -30,7 +30,8 @@ pub enum DirectoryError {
         dir: PathBuf,
     },
     /// It is empty, or a format of it was never finished.
-    #[error("{}: not formatted: make it with `palisade format`", dir.display())]
+    #[error("{}: not formatted: make it with `palisade format`. A member that lost its data needs `palisade member add` \
+         with a new number instead", dir.display())]
     Unformatted {
         /// Which.
         dir: PathBuf,

@@ -2,6 +2,8 @@
 
     python3 leader_election.py jobs/scheduler "10.0.0.7:9000"
 
+Set PALISADE_ENDPOINTS unless you use `palisade dev`.
+
 `palisade elect` runs beside the program and ends with it, whatever ends it: then the next one leads at once. It prints
 one line of JSON when it leads, and ends when it does not any more. Keep its stdout open: it ends with that as well.
 """

@@ -1,19 +1,16 @@
 //! A node's configuration: `palisade.toml` in its directory. What all nodes must agree on (limits,
 //! members, shards) is not here but in the directory's identity; see [`crate::format`].
 
-mod io;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub use palisade_tuning::Io;
 pub use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterVersion, NodeId, address};
 use serde::Deserialize;
-
-pub use self::io::Io;
 
 /// The name of the file.
 pub const FILE: &str = "palisade.toml";

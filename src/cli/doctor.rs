@@ -1,6 +1,7 @@
 //! `doctor`: the host under a node, and who should run on which CPU of it.
 
-use palisade_tuning::{Options, Placement, Topology};
+use palisade::config::NodeConfig;
+use palisade_tuning::{Io, Options, Placement, Topology};
 use serde_json::json;
 
 use super::args::{DoctorArgs, Global};
@@ -10,16 +11,19 @@ use super::output::Output;
 
 /// The host should not carry a node as it is.
 const NOT_FIT: u8 = 1;
-/// This version runs one executor a node.
-const EXECUTORS: usize = 1;
+/// This version runs one core a node.
+const CORES: usize = 1;
 
 /// Examines the host and prints what it found.
 pub(crate) fn run(global: &Global, args: &DoctorArgs) -> Result<u8, Failure> {
     let dir = dev_dir::locate(args.dir.clone())?;
     let options = Options { measure_disk: !args.quick, ..Options::default() };
-    let report = palisade_tuning::examine(&dir, options);
+    let asked = Io::of_environment().map_err(|why| Failure::usage(format!("{} {why}", Io::VARIABLE)))?;
+    // The directory may not be formatted yet.
+    let io = asked.or_else(|| Some(NodeConfig::read(&dir).ok()?.io)).unwrap_or_default();
+    let report = palisade_tuning::examine_for(&dir, options, io);
     let placement =
-        Topology::of_host().map(|host| palisade_tuning::plan(&host.cores, &host.siblings, EXECUTORS, false));
+        Topology::of_host().map(|host| palisade_tuning::plan(&host.cores, &host.siblings, CORES, false));
     let mut out = Output::new(global.json);
     out.line(
         || {

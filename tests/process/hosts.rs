@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::disk_faults::with_partition;
-use crate::seccomp::{with_files, with_memlock, without_exact_waits, without_io_uring};
+use crate::seccomp::{with_files, with_memlock, without, without_exact_waits};
 use crate::support::{
     Finished, Process, finish, format, format_alone, free_ports, note, one_cluster, palisade,
 };
@@ -55,18 +55,67 @@ fn refused(end: &Finished, code: i32, says: &[&str]) {
     }
 }
 
+/// On a host that stands in the way of io_uring, a node that demands it says so. Any other takes threads, and says why.
+fn takes_threads(dir: &Path, host: impl Fn(&mut Command) -> &mut Command, refusal: &str, why: &str) {
+    let endpoint = format_alone(dir);
+    refused(&finish(host(serve(dir).env("PALISADE_IO", "io_uring"))), 71, &[refusal]);
+    let mut node = Process::start(host(serve(dir).env_remove("PALISADE_IO")));
+    gives_lock(&mut node, &endpoint);
+    let status = finish(palisade().args(["--endpoints", &endpoint, "status"])).stdout;
+    assert!(status.contains("io threads") && status.contains(why), "{status}");
+    assert!(node.stderr().contains("io=threads") && node.stderr().contains(why), "{}", node.stderr());
+}
+
 #[test]
 fn a_kernel_that_refuses_io_uring_is_named() {
-    let node = Node::new();
-    refused(&finish(without_io_uring(&mut serve(&node.path()))), 71, &["io_uring"]);
+    let _one = one_cluster();
+    for call in [libc::SYS_io_uring_setup, libc::SYS_io_uring_enter, libc::SYS_io_uring_register] {
+        let dir = tempfile::tempdir().unwrap();
+        takes_threads(&dir.path().join("node"), |serve| without(serve, call), "io_uring", "not permitted");
+    }
 }
 
 #[test]
 fn too_little_lockable_memory_is_named() {
     // Only a process without CAP_IPC_LOCK feels the limit; where the test runs as root the server says
     // so all the same, since it asks for the limit and not for the failure.
-    let node = Node::new();
-    refused(&finish(with_memlock(&mut serve(&node.path()), 16 * 1024)), 71, &["LimitMEMLOCK"]);
+    let (_one, dir) = (one_cluster(), tempfile::tempdir().unwrap());
+    takes_threads(&dir.path().join("node"), |serve| with_memlock(serve, 0), "LimitMEMLOCK", "locked memory");
+}
+
+#[test]
+fn a_file_system_without_o_direct_is_named() {
+    struct Mounted(tempfile::TempDir);
+    impl Drop for Mounted {
+        fn drop(&mut self) {
+            finish(Command::new("umount").arg("--lazy").arg(self.0.path()));
+        }
+    }
+    let (_one, at) = (one_cluster(), Mounted(tempfile::tempdir().unwrap()));
+    if finish(Command::new("mount").args(["-t", "ramfs", "none"]).arg(at.0.path())).code != Some(0) {
+        return note("SKIPPED: only root can mount a ramfs");
+    }
+    takes_threads(&at.0.path().join("node"), |serve| serve, "O_DIRECT", "O_DIRECT");
+}
+
+#[test]
+fn a_node_changes_its_form_at_a_start_and_keeps_its_epochs() {
+    let (_one, dir) = (one_cluster(), tempfile::tempdir().unwrap());
+    let path = dir.path().join("node");
+    let endpoint = format_alone(&path);
+    let config = std::fs::read_to_string(path.join("palisade.toml")).unwrap();
+    let asks = |words: &[&str]| -> serde_json::Value {
+        let end = finish(palisade().args(["--endpoints", &endpoint, "--json"]).args(words));
+        serde_json::from_str(&end.stdout).unwrap()
+    };
+    for (epoch, io) in (1..).zip(["threads", "io_uring", "threads"]) {
+        std::fs::write(path.join("palisade.toml"), format!("io = \"{io}\"\n{config}")).unwrap();
+        let mut node = Process::start(serve(&path).env_remove("PALISADE_IO"));
+        gives_lock(&mut node, &endpoint);
+        assert_eq!(asks(&["status"])["io"], io);
+        assert_eq!(asks(&["describe", "k"])["epoch"], epoch);
+    }
+    refused(&finish(serve(&path).env("PALISADE_IO", "aio")), 78, &["PALISADE_IO", "\"threads\""]);
 }
 
 /// A node alone, on this host as the closure makes it, gives a lock and goes on.

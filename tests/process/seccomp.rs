@@ -32,7 +32,8 @@ pub(crate) fn without_links(command: &mut Command) -> &mut Command {
     without(without(command, libc::SYS_linkat), libc::SYS_renameat2)
 }
 
-fn without(command: &mut Command, call: libc::c_long) -> &mut Command {
+/// The same with any call.
+pub(crate) fn without(command: &mut Command, call: libc::c_long) -> &mut Command {
     let set_up = move || {
         let mut filter = [
             statement(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, NUMBER),

@@ -66,7 +66,8 @@ pub(crate) fn palisade() -> Command {
     hear_signals();
     let mut command = Command::new(env!("CARGO_BIN_EXE_palisade"));
     for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("PALISADE_") || name == "RUST_LOG" {
+        // The one that stays lets the same tests run on either form of the disk.
+        if (name.to_string_lossy().starts_with("PALISADE_") && name != "PALISADE_IO") || name == "RUST_LOG" {
             command.env_remove(name);
         }
     }

@@ -7,6 +7,7 @@
 mod check;
 mod checks;
 mod clock;
+mod io;
 mod parse;
 mod placement;
 mod probe;
@@ -18,6 +19,7 @@ mod topology;
 use std::path::Path;
 
 pub use check::{Check, Verdict};
+pub use io::Io;
 pub use placement::{Placement, pin_current_thread, plan};
 pub use report::Report;
 pub use sys::{free_at_once, try_io_uring};
@@ -48,5 +50,13 @@ impl Default for Options {
 /// read is a check that says so.
 #[must_use]
 pub fn examine(dir: &Path, options: Options) -> Report {
-    checks::run(&Root::host(), &try_io_uring(), dir, options)
+    examine_for(dir, options, Io::Auto)
+}
+
+/// The same for a node with this setting of `io`. What only io_uring needs is bad only if the node demands io_uring.
+#[must_use]
+pub fn examine_for(dir: &Path, options: Options, io: Io) -> Report {
+    // A filter of system calls may kill for the attempt.
+    let ring = if io == Io::Threads { Err(std::io::Error::other("not tried")) } else { try_io_uring() };
+    checks::run(&Root::host(), &ring, dir, options, io)
 }

@@ -34,7 +34,7 @@ pub(crate) struct Cost {
 pub(crate) struct Probe {
     /// Whether a write with O_DIRECT succeeds.
     pub(crate) direct: io::Result<()>,
-    /// A write with O_DIRECT, then fdatasync: what the log does.
+    /// A write with O_DIRECT where that works, then fdatasync: what the log does.
     pub(crate) fdatasync: io::Result<Cost>,
     /// A write with O_DIRECT and O_DSYNC.
     pub(crate) dsync: io::Result<Cost>,
@@ -69,22 +69,13 @@ pub(crate) fn probe(dir: &Path, iterations: usize) -> io::Result<Probe> {
     drop(name);
     let mut page = Box::new(Page([0; PAGE]));
     let iterations = iterations.max(1);
+    let direct = direct.and_then(|file| write(&file, &mut page, 0).map(|()| file));
+    let synced = |file: &File, page: &mut Page, n| write(file, page, n).and_then(|()| file.sync_data());
     Ok(Probe {
-        direct: match &direct {
-            Ok(file) => write(file, &mut page, 0),
-            Err(error) => Err(same(error)),
-        },
-        fdatasync: direct.and_then(|file| {
-            let one = |file: &File, page: &mut Page, n| write(file, page, n).and_then(|()| file.sync_data());
-            measure(&file, &mut page, iterations, one)
-        }),
+        fdatasync: measure(direct.as_ref().unwrap_or(&plain), &mut page, iterations, synced),
+        direct: direct.map(drop),
         dsync: dsync.and_then(|file| measure(&file, &mut page, iterations, write)),
     })
-}
-
-/// An error once more: they cannot be copied.
-fn same(error: &io::Error) -> io::Error {
-    error.raw_os_error().map_or_else(|| io::Error::other(error.to_string()), io::Error::from_raw_os_error)
 }
 
 /// One write; no two look alike, so that no layer below can skip one.
@@ -132,9 +123,7 @@ mod tests {
     fn a_probe_leaves_nothing_behind_and_makes_as_many_writes_as_asked() {
         let dir = tempfile::tempdir().unwrap();
         let found = probe(dir.path(), 3).unwrap();
-        // Whether O_DIRECT works depends on the disk; that both are consistent does not.
-        assert_eq!(found.direct.is_ok(), found.fdatasync.is_ok());
-        assert!(found.fdatasync.map_or(true, |c| c.writes == 3));
+        assert_eq!(found.fdatasync.unwrap().writes, 3);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 

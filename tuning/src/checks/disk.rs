@@ -157,7 +157,7 @@ fn costs(path: &Path, options: Options) -> Vec<Check> {
         Err(error) => {
             let found = format!("no file can be made in {}: {error}", path.display());
             return vec![
-                Check::bad("o_direct", found, "the node must write there")
+                Check::bad("data directory", found, "the node must write there")
                     .remedy("give the directory to the server's user (chown)", "chown it back"),
             ];
         }
@@ -174,11 +174,10 @@ fn costs(path: &Path, options: Options) -> Vec<Check> {
 }
 
 fn direct(result: &io::Result<()>) -> Check {
-    let why =
-        "the log is written past the page cache: the server opens its files with O_DIRECT and fails without";
+    let why = "the log is written past the page cache where that works. io_uring needs it, threads do not";
     match result {
-        Ok(()) => Check::good("o_direct", "works", why),
-        Err(error) => Check::bad("o_direct", format!("refused: {error}"), why).remedy(
+        Ok(()) => Check::good(names::O_DIRECT, "works", why),
+        Err(error) => Check::bad(names::O_DIRECT, format!("refused: {error}"), why).remedy(
             "put the data directory on ext4 or XFS on a local disk",
             "move the directory back while the node is stopped",
         ),

@@ -12,7 +12,7 @@ const RELEASE_MIN: (u32, u32) = (5, 8);
 
 /// The release of the kernel.
 pub(super) fn release(root: &Root) -> Check {
-    const WHY: &str = "the executor needs io_uring as of Linux 5.8";
+    const WHY: &str = "a node uses io_uring as of Linux 5.8, and threads before";
     let text = match root.read("/proc/sys/kernel/osrelease") {
         Ok(text) => text,
         Err(error) => return Check::unread(names::KERNEL, &error, WHY),
@@ -28,7 +28,7 @@ pub(super) fn release(root: &Root) -> Check {
 
 /// Whether io_uring is allowed: the attempt decides, the setting explains.
 pub(super) fn io_uring(root: &Root, attempt: &io::Result<()>) -> Check {
-    const WHY: &str = "disk, timers and sockets of the server go through io_uring; there is no other way in";
+    const WHY: &str = "a node writes its log by io_uring where it can, and else by threads";
     const NAME: &str = names::IO_URING;
     let setting = match root.read("/proc/sys/kernel/io_uring_disabled") {
         Ok(text) => format!("kernel.io_uring_disabled = {text}"),

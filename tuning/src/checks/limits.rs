@@ -6,7 +6,7 @@ use crate::root::{Root, Unread};
 
 /// glommio refuses to build an executor below this.
 const LOCKED_MIN: u64 = 512 << 10;
-/// Enough for what 21 executors register (1 MiB each, three times), whatever else the user runs.
+/// Enough for the rings of a node, whatever else the user runs.
 const LOCKED_WANTED: u64 = 64 << 20;
 /// The number of CAP_IPC_LOCK, which lifts the limit.
 const CAP_IPC_LOCK: u32 = 14;
@@ -24,11 +24,9 @@ fn limit(root: &Root, name: &str) -> Result<Limit, Unread> {
 
 /// How much memory may be locked. The server raises its soft limit to the hard one by itself.
 pub(super) fn locked_memory(root: &Root) -> Check {
-    const NAME: &str = "locked memory";
-    let why = "each executor registers 1 MiB three times. Below 512 KiB it is not built at all; from \
-               there on it works, with a warning and unregistered buffers where the limit, which counts \
-               per user over all processes, is used up. 64 MiB is enough, unless CAP_IPC_LOCK lifts the \
-               limit";
+    const NAME: &str = super::names::LOCKED_MEMORY;
+    let why = "io_uring needs 512 KiB, and threads need none. The limit counts per user over all processes. 64 MiB \
+               is enough, unless CAP_IPC_LOCK lifts the limit";
     let limit = match limit(root, "Max locked memory") {
         Ok(limit) => limit,
         Err(error) => return Check::unread(NAME, &error, why),

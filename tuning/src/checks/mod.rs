@@ -2,6 +2,7 @@
 
 mod cpu;
 mod disk;
+mod form;
 mod kernel;
 mod limits;
 mod memory;
@@ -11,12 +12,12 @@ mod virt;
 use std::io;
 use std::path::Path;
 
-use crate::Options;
 use crate::check::Check;
 use crate::clock;
 use crate::report::Report;
 use crate::root::{self, Root, Unread};
 use crate::topology::Topology;
+use crate::{Io, Options};
 
 /// The names of checks that are referred to elsewhere.
 pub(crate) mod names {
@@ -24,6 +25,10 @@ pub(crate) mod names {
     pub(crate) const KERNEL: &str = "kernel";
     /// Whether io_uring is allowed.
     pub(crate) const IO_URING: &str = "io_uring";
+    /// How much memory may be locked.
+    pub(crate) const LOCKED_MEMORY: &str = "locked memory";
+    /// Whether files can be written past the page cache.
+    pub(crate) const O_DIRECT: &str = "o_direct";
     /// How many CPUs, and what they are.
     pub(crate) const CPUS: &str = "cpus";
     /// The file system of the data directory.
@@ -39,7 +44,7 @@ pub(crate) mod names {
 }
 
 /// All checks of one host.
-pub(crate) fn run(root: &Root, ring: &io::Result<()>, dir: &Path, options: Options) -> Report {
+pub(crate) fn run(root: &Root, ring: &io::Result<()>, dir: &Path, options: Options, io: Io) -> Report {
     let topology = Topology::read(root);
     // First of all: the measurements that follow are load themselves.
     let load = cpu::load(root, &topology);
@@ -59,6 +64,8 @@ pub(crate) fn run(root: &Root, ring: &io::Result<()>, dir: &Path, options: Optio
     checks.extend([virt::machine(root), virt::steal(root), virt::quota(root, &topology)]);
     checks.extend([memory::huge_pages(root), memory::swap(root)]);
     checks.extend(network::checks(root, topology.as_ref().map_or(1, |t| t.cores.len())));
+    let form = form::decide(&mut checks, io);
+    checks.insert(0, form);
     Report { checks }
 }
 
@@ -78,7 +85,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let fixture = Fixture::new(&[]);
         let options = Options { measure_disk: false, iterations: 0 };
-        let report = run(&fixture.root(), &Err(io::Error::other("no")), dir.path(), options);
+        let report = run(&fixture.root(), &Err(io::Error::other("no")), dir.path(), options, Io::IoUring);
         assert!(!report.is_fit(), "no ring, no service");
         assert!(report.count(Verdict::Advice) >= 5, "what cannot be read is said: {report}");
     }

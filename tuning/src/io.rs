@@ -1,4 +1,4 @@
-//! The setting `io`.
+//! The setting `io` of a node.
 
 use std::str::FromStr;
 

@@ -106,9 +106,10 @@ impl Client {
     }
 }
 
-/// Whether a session is over because it was not renewed in time.
+/// Whether a session is over because it was not renewed in time. One that was never reported open does not count:
+/// its client has no lease, so a busy or full leader may put it off for longer than the TTL.
 fn is_by_silence(event: &Told) -> bool {
-    let (Told::SessionFailed { reason, .. } | Told::SessionLost { reason, .. }) = event else { return false };
+    let Told::SessionLost { reason, .. } = event else { return false };
     matches!(reason, LostReason::DeadlinePassed | LostReason::Ended(Cause::Expired { .. }))
 }
 

@@ -4,6 +4,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use palisade_raft::ProgressState;
 use palisade_shard::reception::{Admission, Reception};
 use palisade_shard::{Actions, Input, Shard};
 use palisade_types::{ConnId, NodeId, Rng, Time};
@@ -227,9 +228,13 @@ impl World {
 
     /// Whether a node that leads stands whole, has room, and a quorum that hears and answers it.
     fn can_serve(&self, leader: usize) -> bool {
+        self.can_serve_without(leader, &[])
+    }
+
+    fn can_serve_without(&self, leader: usize, absent: &[NodeId]) -> bool {
         let stands = |n: usize| {
             let node = &self.nodes[n];
-            node.shard.is_some() && !node.paused && node.disk_slow.is_zero()
+            node.shard.is_some() && !node.paused && node.disk_slow.is_zero() && !absent.contains(&node.id)
         };
         let answers =
             |n: usize| n == leader || self.network.is_quick(leader, n) && self.network.is_quick(n, leader);
@@ -239,10 +244,25 @@ impl World {
         stands(leader) && !node.ears.is_deaf() && has_room && quorum >= self.options.quorum()
     }
 
+    /// Whether a client's renewal needs a commit that the leader cannot make. The first renewal under a leader is
+    /// logged, and a follower that needs a snapshot confirms rounds but takes no entries.
+    fn awaits_snapshot(&self, client: usize, leader: usize) -> bool {
+        let Some(shard) = &self.nodes[leader].shard else { return false };
+        let machine = shard.machine();
+        let mut sessions = self.clients[client].sessions.values().filter_map(|session| session.id);
+        if !sessions.any(|id| machine.session(id).is_some() && !machine.is_heard(id)) {
+            return false;
+        }
+        let peers = shard.raft().status().peers;
+        let behind = peers.iter().filter(|peer| peer.state == ProgressState::Snapshot);
+        !self.can_serve_without(leader, &behind.map(|peer| peer.node).collect::<Vec<_>>())
+    }
+
     fn way(&self, client: usize, leader: Option<usize>) -> Way {
         let (c, end) = (&self.clients[client], self.nodes.len() + client);
         let is_open = |node: usize| self.network.is_open(end, node) && self.network.is_open(node, end);
-        if c.core.is_none() || c.paused || !leader.is_some_and(is_open) {
+        let Some(leader) = leader else { return Way::Shut };
+        if c.core.is_none() || c.paused || !is_open(leader) || self.awaits_snapshot(client, leader) {
             return Way::Shut;
         }
         let Some(conn) = c.connection().filter(|conn| !self.links.get(*conn).client_closed) else {
@@ -250,7 +270,9 @@ impl World {
         };
         let node = self.links.get(conn).node;
         let n = &self.nodes[node];
-        let answers = n.shard.is_some() && !n.paused && !n.ears.is_deaf() && is_open(node);
+        // A client waits at a node that knows no leader, because it cannot tell that from an election.
+        let knows = n.shard.as_deref().and_then(Shard::leader).is_some();
+        let answers = knows && !n.paused && !n.ears.is_deaf() && is_open(node);
         if answers && !self.links.is_broken(conn) { Way::Open } else { Way::Stuck(conn) }
     }
 }

@@ -238,6 +238,11 @@ impl Network {
         self.slow.fill(Duration::ZERO);
     }
 
+    /// From now on peer messages keep their order, as over TCP.
+    pub(crate) fn keep_order(&mut self) {
+        self.options.ordered = true;
+    }
+
     fn pairs(&self) -> impl Iterator<Item = (End, End)> + use<> {
         let ends = self.ends;
         (0..ends * ends).map(move |i| (i / ends, i % ends)).filter(|(f, t)| f != t)

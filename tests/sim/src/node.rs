@@ -370,6 +370,7 @@ impl World {
         if keep.is_some() || !new.is_empty() {
             self.raft.on_accepted(node, leads, keep, &new)?;
             if leads.is_some() {
+                self.sessions.on_proposed(&new);
                 ears.on_proposed(&new, shard, self.options.shard.expiry_slack)?;
             }
         }

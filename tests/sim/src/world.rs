@@ -554,6 +554,11 @@ impl World {
 
     fn become_quiet(&mut self) -> Checked {
         self.phase = Phase::Quiet;
+        // A server refuses so low a limit. The log may never get below it, so the leader takes a snapshot every 5 s,
+        // and each restarts a transfer. Reordered chunks wait for a retry each, and that takes longer.
+        if self.options.shard.log_bytes_max < 4 * self.options.disk.segment_bytes {
+            self.network.keep_order();
+        }
         self.trace.line(|| "the clients stop".into());
         (0..self.clients.len()).try_for_each(|client| self.wind_down(client))
     }

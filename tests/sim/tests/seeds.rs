@@ -20,7 +20,7 @@ const EACH_ANSWER: u64 = 100;
 const LINES: usize = 60;
 
 /// Seeds that failed once, kept for good.
-const KEPT: [Job; 4] = [
+const KEPT: [Job; 22] = [
     // S1 blamed a client that was told of its grant only after an operator had evicted it.
     Job::new(Profile::Pauses, 77),
     // Readers asked for more than nodes with little room could answer, and were not done in time.
@@ -29,6 +29,30 @@ const KEPT: [Job; 4] = [
     Job::new(Profile::Pauses, 50),
     // A node whose log had outgrown its tail in doubt never stood, and no other could be elected.
     Job::new(Profile::SlowDisk, 230),
+    // S12 demanded a first renewal of a leader whose quorum waited for a snapshot.
+    Job::new(Profile::Watches, 535),
+    Job::new(Profile::Watches, 593),
+    Job::new(Profile::Replays, 547),
+    Job::new(Profile::Rough, 593),
+    Job::new(Profile::Rough, 665),
+    Job::new(Profile::Elections, 691),
+    Job::new(Profile::Leases, 938),
+    // S12 counted the wait at a node that knew no leader.
+    Job::new(Profile::Swarm, 720),
+    // S12 judged a session whose open a full or busy leader had never answered.
+    Job::new(Profile::Crowds, 555),
+    Job::new(Profile::SlowDisk, 763),
+    // S13 went on counting after a full log had said that all sessions were heard.
+    Job::new(Profile::Rough, 173),
+    Job::new(Profile::Rough, 409),
+    Job::new(Profile::Rough, 647),
+    Job::new(Profile::Rough, 660),
+    Job::new(Profile::Rough, 690),
+    Job::new(Profile::Rough, 985),
+    // S10 counted the time that an end waited behind two seconds of earlier entries.
+    Job::new(Profile::Rough, 240),
+    // A log that stayed at its limit made new snapshots faster than reordered chunks arrived.
+    Job::new(Profile::Rough, 642),
 ];
 
 fn reports(ended: Vec<Ended>) -> Vec<Report> {

@@ -6,7 +6,8 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use palisade_types::{Cause, SessionId, Time};
+use palisade_machine::Command;
+use palisade_types::{Block, Cause, LogIndex, SessionId, Time};
 
 use super::{Checked, demand};
 
@@ -22,6 +23,8 @@ struct Live {
     since: Time,
     /// For how long somebody has served since it was last heard.
     unheard: Duration,
+    /// Its end is in the leader's log, and waits for the entries up to this one.
+    behind: Option<LogIndex>,
 }
 
 /// Who serves: a node, in a term.
@@ -37,6 +40,7 @@ pub struct SessionsCheck {
     slack: Duration,
     serving: Option<Serving>,
     looked: Time,
+    committed: LogIndex,
     /// Sessions that ended by silence.
     pub expired: u64,
 }
@@ -57,7 +61,7 @@ impl SessionsCheck {
     pub fn on_opened(&mut self, now: Time, session: SessionId, ttl_ms: u32) {
         let ttl = Duration::from_millis(u64::from(ttl_ms));
         let bound = ttl + ttl / 100 + self.slack;
-        self.live.insert(session, Live { bound, since: now, unheard: Duration::ZERO });
+        self.live.insert(session, Live { bound, since: now, unheard: Duration::ZERO, behind: None });
     }
 
     /// A leader has read a renewal.
@@ -81,6 +85,38 @@ impl SessionsCheck {
         self.live.values_mut().for_each(|live| live.unheard = Duration::ZERO);
     }
 
+    /// A leader has appended these blocks.
+    pub fn on_proposed(&mut self, blocks: &[Block]) {
+        for block in blocks {
+            for command in block.commands() {
+                if let Ok(Command::EndSession { session, .. }) = Command::decode(command) {
+                    self.on_ending(session, block.first().prev());
+                }
+            }
+        }
+    }
+
+    fn on_ending(&mut self, session: SessionId, behind: LogIndex) {
+        if let Some(live) = self.live.get_mut(&session) {
+            live.behind.get_or_insert(behind);
+        }
+    }
+
+    /// An entry is committed. One without a command is the first of a leadership.
+    pub fn on_committed(&mut self, index: LogIndex, command: Option<&Command>) {
+        self.committed = index;
+        match command {
+            // What earlier leaders appended is committed by now, or never will be.
+            None => self.live.values_mut().for_each(|live| live.behind = None),
+            // A log without room for lists says that all were heard, so later leaders cannot tell the dead from
+            // the living. The clocks of this leader run on, and so does S10.
+            Some(Command::Heard { sessions }) if sessions.is_empty() => {
+                self.live.values_mut().for_each(|live| live.unheard = Duration::ZERO);
+            }
+            Some(_) => {}
+        }
+    }
+
     /// Whether it is time to look at the bounds.
     pub fn is_due(&self, now: Time) -> bool {
         now >= self.looked + LOOK_EVERY
@@ -93,8 +129,13 @@ impl SessionsCheck {
     /// S10 when a session lives on past its bound, S13 when it does past twice that over changes of leaders.
     pub fn look(&mut self, now: Time, serving: Option<Serving>, grace: Duration) -> Checked {
         let passed = now.since(core::mem::replace(&mut self.looked, now));
-        if serving.is_some() && self.serving.is_some() {
-            self.live.values_mut().for_each(|live| live.unheard += passed);
+        for live in self.live.values_mut() {
+            // An end cannot overtake earlier blocks, and under overload these take seconds to replicate.
+            if live.behind.is_some_and(|behind| self.committed < behind) {
+                live.since = live.since + passed;
+            } else if serving.is_some() && self.serving.is_some() {
+                live.unheard += passed;
+            }
         }
         for (session, live) in &self.live {
             demand(live.unheard <= (live.bound + live.bound / 100) * 2 + grace, "S13", || {
@@ -175,6 +216,39 @@ mod tests {
         c.on_start();
         assert_eq!((13..23).find_map(|n| c.look(at(n), leader(n), second).err()), None);
         assert_eq!((23..90).find_map(|n| c.look(at(n), None, second).err()), None, "nobody led");
+    }
+
+    #[test]
+    fn an_end_is_excused_only_while_it_waits_behind_earlier_entries() {
+        let (s, at) = (SessionId::default(), Time::from_millis);
+        let sweep = Command::Sweep { releases: 0 };
+        // The wait ends with the last entry ahead, or with the first of another leadership.
+        for (index, command) in [(9, Some(&sweep)), (5, None)] {
+            let mut c = SessionsCheck::new(Duration::from_secs(1));
+            let look = |c: &mut SessionsCheck, ms| c.look(at(ms), Some((0, 1)), Duration::ZERO);
+            c.on_opened(at(0), s, 2_000);
+            assert_eq!((look(&mut c, 0), look(&mut c, 2_500)), (Ok(()), Ok(())));
+            c.on_ending(s, LogIndex(9));
+            assert_eq!(look(&mut c, 10_000), Ok(()));
+            c.on_committed(LogIndex(index), command);
+            assert_eq!(look(&mut c, 10_500), Ok(()));
+            assert_eq!(look(&mut c, 10_600).unwrap_err().rule, "S10");
+        }
+    }
+
+    #[test]
+    fn only_a_roll_call_that_names_nobody_restarts_the_count_over_leaders() {
+        let fails_at = |sessions| {
+            let mut c = SessionsCheck::new(Duration::from_secs(1));
+            c.on_opened(Time::ZERO, SessionId::default(), 4_000);
+            let fails = |c: &mut SessionsCheck, n| {
+                c.look(Time::from_millis(n * 1_000), Some((0, n)), Duration::ZERO).is_err()
+            };
+            assert!(!(0..=5).any(|n| fails(&mut c, n)));
+            c.on_committed(LogIndex(9), Some(&Command::Heard { sessions }));
+            (6..30).find(|n| fails(&mut c, *n))
+        };
+        assert_eq!((fails_at(vec![[7; 8]]), fails_at(vec![])), (Some(11), Some(16)));
     }
 
     #[test]

@@ -174,6 +174,7 @@ impl Witness {
             .map_err(|e| Violation::new("R5", e.to_string()))?;
         let decoded = if command.is_empty() { None } else { Command::decode(command).ok() };
         decoded.iter().for_each(|command| self.values.on_command(command));
+        sessions.on_committed(self.index, decoded.as_ref());
         let kind = decoded.as_ref().map_or("nothing", kind_of_command);
         let subject = decoded.and_then(subject_of_command);
         for effect in effects {

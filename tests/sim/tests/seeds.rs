@@ -20,7 +20,7 @@ const EACH_ANSWER: u64 = 100;
 const LINES: usize = 60;
 
 /// Seeds that failed once, kept for good.
-const KEPT: [Job; 22] = [
+const KEPT: [Job; 23] = [
     // S1 blamed a client that was told of its grant only after an operator had evicted it.
     Job::new(Profile::Pauses, 77),
     // Readers asked for more than nodes with little room could answer, and were not done in time.
@@ -37,7 +37,8 @@ const KEPT: [Job; 22] = [
     Job::new(Profile::Rough, 665),
     Job::new(Profile::Elections, 691),
     Job::new(Profile::Leases, 938),
-    // S12 counted the wait at a node that knew no leader.
+    // S12 counted the wait at a node that knew no leader, or named one that had just timed out.
+    Job::new(Profile::Rough, 1049),
     Job::new(Profile::Swarm, 720),
     // S12 judged a session whose open a full or busy leader had never answered.
     Job::new(Profile::Crowds, 555),

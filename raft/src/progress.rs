@@ -30,24 +30,27 @@ pub(crate) struct Sending {
     pub(crate) have: u32,
     /// The chunks before this one have been sent, or asked of the disk.
     pub(crate) asked: u32,
+    /// The last chunk that was asked of the disk has not been read yet.
+    pub(crate) is_reading: bool,
     /// When the follower is asked anew what it has, should it say nothing new by then.
     pub(crate) retry_at: Time,
 }
 
 impl Sending {
     pub(crate) fn new(id: SnapshotId, retry_at: Time) -> Sending {
-        Sending { id, found: false, have: 0, asked: 0, retry_at }
+        Sending { id, found: false, have: 0, asked: 0, is_reading: false, retry_at }
     }
 
     /// The follower has the chunks before `have`. Whether that is news.
     pub(crate) fn on_have(&mut self, have: u32) -> bool {
         if !self.found {
             self.found = true;
-            (self.have, self.asked) = (have, have);
+            (self.have, self.asked, self.is_reading) = (have, have, false);
             return true;
         }
         let news = have > self.have;
         self.have = self.have.max(have);
+        self.is_reading &= have < self.asked;
         self.asked = self.asked.max(have);
         news
     }

@@ -38,7 +38,10 @@ impl Raft {
             progress.sending = None;
             return;
         };
-        let goes_on = progress.sending.as_ref().is_some_and(|s| s.id == id && self.now < s.retry_at);
+        // The follower cannot answer chunks that are still being read. A retry would discard them, and queue the
+        // same reads again behind them.
+        let until = |s: &Sending| if s.is_reading { s.retry_at + self.config.disk_stall } else { s.retry_at };
+        let goes_on = progress.sending.as_ref().is_some_and(|s| s.id == id && self.now < until(s));
         if !goes_on {
             self.chunks_wanted.retain(|w| w.to != peer);
             progress.sending = Some(Sending::new(id, retry_at));
@@ -47,6 +50,7 @@ impl Raft {
         while sending.asked < sending.until(self.config.snapshot_window) {
             self.chunks_wanted.push(ChunkWanted { to: peer, id, chunk: sending.asked });
             sending.asked += 1;
+            sending.is_reading = true;
         }
     }
 
@@ -54,9 +58,11 @@ impl Raft {
     /// right: it is sent. One that nobody waits for any more is dropped.
     pub fn on_chunk_read(&mut self, now: Time, to: NodeId, id: SnapshotId, chunk: u32, data: Bytes) {
         self.advance(now);
-        let State::Leader(lead) = &self.state else { return };
-        let sending = lead.peers.get(&to).and_then(|p| p.sending.as_ref());
-        if sending.is_some_and(|s| s.id == id && chunk < s.asked) {
+        let State::Leader(lead) = &mut self.state else { return };
+        let sending = lead.peers.get_mut(&to).and_then(|p| p.sending.as_mut());
+        if let Some(sending) = sending.filter(|s| s.id == id && chunk < s.asked) {
+            sending.is_reading &= chunk + 1 < sending.asked;
+            sending.retry_at = self.now + self.config.heartbeat * RETRY_BEATS;
             let message = Snapshot { term: self.term, round: lead.rounds.started(), id, chunk, data };
             self.outbox.send_when_term_durable(&self.ledger, to, Message::Snapshot(message));
         }

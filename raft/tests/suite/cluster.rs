@@ -64,6 +64,8 @@ pub(crate) struct Node {
     pub(crate) pending: VecDeque<Persist>,
     /// A snapshot that is being written.
     pub(crate) taken: Option<Taken>,
+    /// If set, the chunks that it wants read are listed here, and the test reads them.
+    pub(crate) slow_reads: Option<Vec<u32>>,
     /// A snapshot that is being received.
     pub(crate) incoming: Option<Incoming>,
     /// All that the state holds, also what came with a snapshot.
@@ -163,6 +165,7 @@ impl Cluster {
             disk,
             pending: VecDeque::new(),
             taken: None,
+            slow_reads: None,
             incoming: None,
             applied: Vec::new(),
             confirmed: None,

@@ -126,6 +126,10 @@ impl Cluster {
         let now = self.now;
         let node = self.nodes.get_mut(&at).expect("a node of the cluster");
         for want in wanted {
+            if let Some(reads) = &mut node.slow_reads {
+                reads.push(want.chunk);
+                continue;
+            }
             let snapshot = node.disk.snapshot.as_ref().filter(|s| s.id == want.id);
             if let Some(snapshot) = snapshot {
                 let data = snapshot.chunks[want.chunk as usize].clone();
@@ -276,6 +280,22 @@ fn whatever_is_lost_of_a_transfer_it_goes_on_where_it_was() {
         }
         assert!(resent <= 2, "loss {lost}: at most a window is sent again: {resent}");
     }
+}
+
+#[test]
+fn a_transfer_waits_for_the_leaders_slow_disk_and_reads_each_chunk_once() {
+    let mut cluster = left_behind(|_| ());
+    cluster.node(1).slow_reads = Some(Vec::new());
+    let taken = cluster.node(1).disk.snapshot.clone().expect("it has taken one");
+    for (chunk, data) in (0..).zip(taken.chunks) {
+        // Each read takes longer than a silent follower is waited for.
+        cluster.run(&[1, 2, 3], 1_000);
+        let now = cluster.now;
+        cluster.node(1).raft.on_chunk_read(now, NodeId(3), taken.id, chunk, data);
+    }
+    cluster.run(&[1, 2, 3], 300);
+    assert_eq!(cluster.node(1).slow_reads, Some((0..taken.id.chunks).collect()));
+    assert_eq!(cluster.judge.installs, 1);
 }
 
 #[test]

@@ -20,7 +20,7 @@ const EACH_ANSWER: u64 = 100;
 const LINES: usize = 60;
 
 /// Seeds that failed once, kept for good.
-const KEPT: [Job; 23] = [
+const KEPT: [Job; 24] = [
     // S1 blamed a client that was told of its grant only after an operator had evicted it.
     Job::new(Profile::Pauses, 77),
     // Readers asked for more than nodes with little room could answer, and were not done in time.
@@ -54,6 +54,8 @@ const KEPT: [Job; 23] = [
     Job::new(Profile::Rough, 240),
     // A log that stayed at its limit made new snapshots faster than reordered chunks arrived.
     Job::new(Profile::Rough, 642),
+    // A leader with a slow disk retried a transfer before it had read the chunks, and the reads piled up.
+    Job::new(Profile::SlowDisk, 429),
 ];
 
 fn reports(ended: Vec<Ended>) -> Vec<Report> {

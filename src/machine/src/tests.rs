@@ -18,6 +18,8 @@ mod ends;
 mod limits;
 mod locks;
 mod news;
+mod notes;
+mod once;
 mod operators;
 mod quarantine;
 mod random;
@@ -110,6 +112,7 @@ impl World {
         self.model.apply(at, &bytes, &mut models).unwrap();
         let command = || Command::decode(&bytes);
         assert_eq!(self.machine.news(), self.model.news(), "news of {:?} at {}", command(), self.index);
+        assert_eq!(self.machine.noted(), self.model.noted(), "note of {:?} at {}", command(), self.index);
         assert_eq!(effects, models, "machine and model disagree on {:?} at {}", command(), self.index);
         assert_eq!(effects, twins, "the hash seed shows at {}", self.index);
         self.log.push((at, bytes));
@@ -127,6 +130,7 @@ impl World {
             assert_eq!(self.machine.last_heard(live), self.model.last_heard(live));
         }
         self.watcher.compare(&self.model, &self.machine);
+        self.compare_kept(keys);
         for key in keys {
             let description = self.machine.describe(key, self.clock_ms);
             assert_eq!(description, self.model.describe(key, self.clock_ms));
@@ -166,6 +170,22 @@ impl World {
                 after = Some(row.key.clone());
             }
         }
+    }
+
+    /// The same for notes and jobs, which are read in small pages.
+    fn compare_kept(&self, keys: &[Key]) {
+        let (machine, now, notes) = (&self.machine, self.clock_ms, self.model.notes());
+        assert_pages(&notes, |last| machine.list_notes("", last.map(|row| row.key.as_str()), 2));
+        for key in keys {
+            assert_eq!(machine.note(key), notes.iter().find(|row| row.key == *key).map(|row| &row.note));
+            assert_pages(&self.model.runs(key, now), |last| {
+                machine.list_runs(key, last.map(|run| run.epoch), 2, now)
+            });
+        }
+        let locks = self.model.list_locks(None, 1_000, now).0;
+        let jobs: Vec<_> =
+            locks.iter().filter_map(|row| self.model.runs(&row.key, now).into_iter().next()).collect();
+        assert_pages(&jobs, |last| machine.list_jobs("", last.map(|run| run.key.as_str()), 2, now));
     }
 
     /// The reply to a command.
@@ -240,4 +260,17 @@ pub(crate) fn granted(effects: &[Effect]) -> Vec<(SessionId, Ticket)> {
         _ => None,
     };
     effects.iter().filter_map(grant).collect()
+}
+
+/// Asserts that the pages, each from behind the last row of the one before, are these rows.
+fn assert_pages<R: PartialEq + core::fmt::Debug>(wanted: &[R], page: impl Fn(Option<&R>) -> (Vec<R>, bool)) {
+    let mut all = Vec::new();
+    for _ in 0..=wanted.len() {
+        let (rows, more) = page(all.last());
+        all.extend(rows);
+        if !more {
+            break;
+        }
+    }
+    assert_eq!(all, wanted);
 }

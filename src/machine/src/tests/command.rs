@@ -65,6 +65,12 @@ fn samples() -> Vec<Command> {
         Command::ClaimResource { resource: longest.clone(), key: longest.clone() },
         Command::ClaimResource { resource: name("db"), key: name("a@b") },
         Command::Release { session, ticket },
+        notes::set(session, 9, 8, b"", false),
+        notes::set(session, 9, 8, b"v", true),
+        notes::set(session, 9, 8, &[0xff; VALUE_BYTES_MAX], true),
+        once::once(session, 9, "job", "mon", 1),
+        once::once(session, 9, &longest, &longest, u16::MAX),
+        once::finish(session, 9, 8, 3),
         Command::Cancel { session, ticket, timeout: true },
         Command::Cancel { session, ticket, timeout: false },
         operator(OperatorAct::ReportDead { session }, 50),
@@ -82,6 +88,7 @@ fn every_command_decodes_to_itself_and_is_no_longer_than_promised() {
         command.encode(&mut bytes);
         assert_eq!(Command::decode(&bytes), Ok(command.clone()));
         longest = longest.max(bytes.len());
+        assert!(bytes.len() <= Command::PLAIN_BYTES_MAX || bytes.len() > VALUE_BYTES_MAX, "{command:?}");
     }
     assert_eq!(longest, Command::BYTES_MAX, "the longest reaches the limit exactly");
     let value = Value::from(&[7; VALUE_BYTES_MAX + 1][..]);

@@ -17,6 +17,8 @@ struct Shape {
     fresh: bool,
     /// Of a thousand acquires, how many are shared.
     shared: u64,
+    /// Of a thousand commands, how many are about notes and jobs.
+    kept: u64,
 }
 
 struct Run {
@@ -131,6 +133,31 @@ impl Run {
         }
     }
 
+    /// A command about a note or a job, mostly under a new ticket, and by a holder where it needs one.
+    fn kept_command(&mut self, shape: &Shape) -> Command {
+        let at = self.session();
+        let ((session, next), rng) = (self.sessions[at], &mut self.rng);
+        let ticket = if rng.per_mille(900) { next } else { rng.between(next.saturating_sub(3), next) };
+        self.sessions[at].1 = next.max(ticket + 1);
+        let claim = |ticket: &u64| self.world.machine.claim(session, Ticket(*ticket));
+        let held =
+            (1..next).find(|t| matches!(claim(t), Some(crate::ClaimView::Held(_))) && rng.per_mille(700));
+        match held.or_else(|| rng.per_mille(100).then(|| rng.below(next))) {
+            Some(holds) if rng.per_mille(400) => once::finish(session, ticket, holds, rng.below(3) as u8),
+            Some(holds) => {
+                let value = std::vec![rng.below(250) as u8; [0, 1, 9, 2_000, 16_384][rng.below(5) as usize]];
+                notes::set(session, ticket, holds, &value, rng.per_mille(400))
+            }
+            None => {
+                // Locks meet the jobs on every third key. Slots move on, as days do.
+                let key = self.keys[rng.below(shape.keys) as usize / 3 * 3].clone();
+                let slot = name(&std::format!("day {}", self.world.index / 100 + rng.below(2)));
+                let tries = (rng.between(1, 3) as u16).try_into().unwrap();
+                Command::Once { session, ticket: Ticket(ticket), key, slot, tries, wait: rng.per_mille(850) }
+            }
+        }
+    }
+
     /// What leaders write of themselves and of those who were heard.
     fn call_roll(&mut self, rng: &mut Rng) {
         let effects = match rng.below(4) {
@@ -188,12 +215,17 @@ pub(super) type Log = Vec<(Applied, Vec<u8>)>;
 pub(super) fn logs(seeds: u64) -> Vec<(ClusterLimits, Log)> {
     let mut logs = Vec::new();
     for seed in 0..seeds {
-        for (i, shape) in shapes().iter().enumerate() {
-            let run = run_world(seed * 4 + i as u64, shape, false);
-            logs.push((shape.limits, run.world.log));
+        for i in 0..shapes().len() {
+            logs.push(log(seed, i));
         }
     }
     logs
+}
+
+/// The same of one world.
+pub(super) fn log(seed: u64, world: usize) -> (ClusterLimits, Log) {
+    let shape = &shapes()[world];
+    (shape.limits, run_world(seed * 4 + world as u64, shape, false).world.log)
 }
 
 fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
@@ -201,11 +233,15 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     let world = World::with(shape.limits);
     let mut run = Run { world, rng: Rng::new(seed), keys, sessions: Vec::new(), reached: BTreeMap::new() };
     let mut leaders = Rng::new(seed ^ 0x1ead);
+    if shape.kept > 0 {
+        run.world.apply(&Command::RaiseVersion { version: ClusterVersion::NOTES });
+    }
     for n in 0..shape.commands {
         if leaders.per_mille(60) {
             run.call_roll(&mut leaders);
         }
-        let command = run.command(shape);
+        let is_kept = shape.kept > 0 && !run.sessions.is_empty() && run.rng.per_mille(shape.kept);
+        let command = if is_kept { run.kept_command(shape) } else { run.command(shape) };
         run.world.clock_ms += run.rng.below(50);
         let is_unknown = match &command {
             Command::Operator { act: OperatorAct::Retire { key, .. }, .. } => {
@@ -220,6 +256,8 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
                 "Reply Granted again as shared"
             }
             (Command::Proclaim { .. }, [Effect::Reply(Reply::Finished { .. })]) => "proclaimed",
+            (Command::FinishRun { .. }, [Effect::Reply(Reply::Finished { .. }), ..]) => "run finished",
+            _ if run.world.machine.noted().is_some() => "noted",
             (Command::Operator { act: OperatorAct::Retire { .. }, .. }, [Effect::Reply(reply)])
                 if is_unknown && *reply == (Reply::OperatorDone { action: LogIndex(run.world.index) }) =>
             {
@@ -293,10 +331,19 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 4] {
+fn shapes() -> [Shape; 6] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     [
-        Shape { limits: small(), tokens: 30, keys: 7, commands: 1_000, ends: 30, fresh: false, shared: 300 },
+        Shape {
+            limits: small(),
+            tokens: 30,
+            keys: 7,
+            commands: 1_000,
+            ends: 30,
+            fresh: false,
+            shared: 300,
+            kept: 0,
+        },
         Shape {
             limits: small(),
             tokens: 1_000_000,
@@ -305,6 +352,7 @@ fn shapes() -> [Shape; 4] {
             ends: 60,
             fresh: true,
             shared: 700,
+            kept: 0,
         },
         Shape {
             limits: roomy,
@@ -314,8 +362,38 @@ fn shapes() -> [Shape; 4] {
             ends: 15,
             fresh: true,
             shared: 500,
+            kept: 0,
         },
-        Shape { limits: roomy, tokens: 40, keys: 90, commands: 2_000, ends: 10, fresh: true, shared: 800 },
+        Shape {
+            limits: roomy,
+            tokens: 40,
+            keys: 90,
+            commands: 2_000,
+            ends: 10,
+            fresh: true,
+            shared: 800,
+            kept: 0,
+        },
+        Shape {
+            limits: small(),
+            tokens: 1_000_000,
+            keys: 5,
+            commands: 800,
+            ends: 40,
+            fresh: true,
+            shared: 200,
+            kept: 500,
+        },
+        Shape {
+            limits: roomy,
+            tokens: 1_000_000,
+            keys: 12,
+            commands: 1_000,
+            ends: 20,
+            fresh: true,
+            shared: 200,
+            kept: 600,
+        },
     ]
 }
 
@@ -360,6 +438,10 @@ fn random_commands_have_the_same_effects_as_in_the_model() {
         "quarantine",
         "Reply Granted again as shared",
         "proclaimed",
+        "noted",
+        "run finished",
+        "SlotOver",
+        "Reply SlotOver",
         "backlog",
         "floor",
     ] {

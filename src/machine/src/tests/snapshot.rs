@@ -52,7 +52,8 @@ fn same_after_restores(mutants: Mutants) -> bool {
     for (limits, log) in logs() {
         let (mut a, mut b) = (new(limits, mutants), new(limits, mutants));
         for entry in &log {
-            if apply(&mut a, entry) != apply(&mut b, entry) || a.news() != b.news() {
+            if apply(&mut a, entry) != apply(&mut b, entry) || a.news() != b.news() || a.noted() != b.noted()
+            {
                 return false;
             }
             if !rng.per_mille(40) {
@@ -64,7 +65,7 @@ fn same_after_restores(mutants: Mutants) -> bool {
             }
             b = restore(limits, &of_b, rng.next_u64(), mutants).unwrap();
             b.check();
-            if a.digest() != b.digest() || a.counts() != b.counts() {
+            if a.digest() != b.digest() || a.counts() != b.counts() || a.kept_counts() != b.kept_counts() {
                 return false;
             }
         }
@@ -195,4 +196,38 @@ fn what_is_left_out_or_taken_too_late_is_found() {
         assert!(!same_after_restores(Mutants::only(mutant)), "{mutant:?}");
     }
     assert!(!same_meanwhile(Mutants::only(Mutant::SnapshotNotFrozen)));
+}
+
+#[test]
+fn the_longest_notes_and_slots_fit_their_chunks_and_are_those_of_the_freeze() {
+    let long = |n: u64| format!("{n:0512}");
+    let (mut w, [a]) = notes::world(ClusterLimits::default());
+    for n in 1..=300 {
+        w.apply(&once::once(a, n, &long(n), &long(n), 1));
+        w.apply(&notes::set(a, 300 + n, n, &vec![1; if n % 10 == 0 { 16 << 10 } else { 1 }], false));
+    }
+    let (digest, whole) = (w.machine.digest(), chunks(&mut w.machine));
+    w.machine.freeze();
+    for (step, chunk) in (1..).zip(&whole) {
+        // The keys lie before and behind what has been given.
+        let n = step * 77 % 300 + 1;
+        w.apply(&once::finish(a, 600 + step, n, 0));
+        w.apply(&notes::retire(&long(n), 1));
+        assert!(w.machine.noted().is_some() && w.machine.next_chunk().as_ref() == Some(chunk));
+    }
+    assert_eq!(restore(ClusterLimits::default(), &whole, 5, Mutants::NONE).unwrap().digest(), digest);
+}
+
+#[test]
+fn the_format_is_that_of_the_cluster_version_at_the_freeze() {
+    let mut w = World::new();
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::ROLL_CALL });
+    let a = w.open(1);
+    let before = chunks(&mut w.machine);
+    w.machine.freeze();
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::NOTES });
+    w.apply(&once::once(a, 1, "job", "mon", 1));
+    w.apply(&notes::set(a, 2, 1, b"v", false));
+    assert!(rest(&mut w.machine) == before && before.iter().all(|chunk| chunk[4] == 1));
+    assert!(chunks(&mut w.machine).iter().all(|chunk| chunk[4] == 2));
 }

@@ -19,7 +19,7 @@ fn seal(chunk: &mut [u8]) {
 
 /// A machine in the middle of a random log.
 fn machine_at(world: usize, share: usize) -> (ClusterLimits, Machine) {
-    let (limits, log) = random::logs(1).swap_remove(world);
+    let (limits, log) = random::log(0, world);
     let mut machine = new(limits, Mutants::NONE);
     for (at, bytes) in &log[..log.len() * share / 8] {
         machine.apply(*at, bytes, &mut Vec::new()).unwrap();
@@ -31,7 +31,7 @@ fn machine_at(world: usize, share: usize) -> (ClusterLimits, Machine) {
 fn a_changed_archive_is_refused_or_gives_a_sound_machine() {
     let mut rng = Rng::new(21);
     let (mut refused, mut sound) = (0, 0);
-    for (world, share) in [(0, 4), (1, 7), (2, 3), (3, 6)] {
+    for (world, share) in [(0, 4), (1, 7), (2, 3), (3, 6), (4, 5)] {
         let (limits, mut machine) = machine_at(world, share);
         let whole = chunks(&mut machine);
         for _ in 0..1_500 {
@@ -63,15 +63,43 @@ fn a_changed_archive_is_refused_or_gives_a_sound_machine() {
 }
 
 #[test]
+fn any_flipped_bit_of_keys_notes_and_jobs_is_refused_or_gives_a_machine_that_goes_on() {
+    use crate::snapshot::section;
+    let whole = chunks(&mut once::some_of_everything().machine);
+    let is_wanted =
+        |at: &usize| matches!(whole[*at][6].into(), section::LOCKS | section::IDLE | section::KEPT..);
+    for at in (0..whole.len()).filter(is_wanted) {
+        for bit in HEADER * 8..whole[at].len() * 8 {
+            let mut changed = whole.clone();
+            changed[at][bit / 8] ^= 1 << (bit % 8);
+            seal(&mut changed[at]);
+            let Ok(mut machine) = restore(random::small(), &changed, 5, Mutants::NONE) else { continue };
+            machine.check();
+            for session in machine.list_sessions(None, 9).0.iter().map(|row| row.session) {
+                notes::alone(
+                    &mut machine,
+                    &Command::EndSession { session, cause: Cause::Closed, release_now: 50 },
+                );
+                machine.check();
+            }
+        }
+    }
+}
+
+#[test]
 fn any_bytes_and_any_order_of_chunks_are_refused_without_a_panic() {
+    refuses_any_bytes_and_order(machine_at(3, 7));
+    refuses_any_bytes_and_order((random::small(), once::some_of_everything().machine));
+}
+
+fn refuses_any_bytes_and_order((limits, mut machine): (ClusterLimits, Machine)) {
     let mut rng = Rng::new(22);
-    let (limits, mut machine) = machine_at(3, 7);
     let whole = chunks(&mut machine);
     for _ in 0..2_000 {
         let mut chunk: Vec<u8> = (0..rng.below(200)).map(|_| rng.below(256) as u8).collect();
         if chunk.len() >= HEADER && rng.per_mille(700) {
             chunk[..6].copy_from_slice(&whole[0][..6]);
-            chunk[6..8].copy_from_slice(&(rng.below(21) as u16).to_le_bytes());
+            chunk[6..8].copy_from_slice(&(rng.below(27) as u16).to_le_bytes());
             let len = (chunk.len() - HEADER) as u32;
             chunk[12..16].copy_from_slice(&len.to_le_bytes());
             seal(&mut chunk);
@@ -104,9 +132,13 @@ fn what_is_wrong_with_a_chunk_is_said() {
     flipped[HEADER] ^= 1;
     assert!(matches!(restore().push(&flipped), Err(SnapshotFault::Damaged { chunk: 0, .. })));
     let mut newer = whole[0].clone();
-    newer[4] = 2;
+    newer[4] = 3;
     seal(&mut newer);
-    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 2 }));
+    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 3 }));
+    let mut other_format = whole[0].clone();
+    other_format[4] ^= 3;
+    seal(&mut other_format);
+    assert!(matches!(restore().push(&other_format), Err(SnapshotFault::Misplaced { chunk: 0, .. })));
     let mut other = Restore::new(limits, ShardId(5), 1, Mutants::NONE);
     assert_eq!(other.push(&whole[0]), Err(SnapshotFault::Foreign("its shard")));
     let limits = ClusterLimits { sessions: limits.sessions + 1, ..limits };
@@ -125,17 +157,12 @@ fn a_freeze_that_is_given_up_leaves_nothing_behind() {
     assert_eq!((machine.digest(), chunks(&mut machine)), (digest, whole));
 }
 
-/// Makes the golden file anew, which is right only until the format is released:
+/// Makes the golden file of format 2 anew, which is right only until the format is released:
 /// `cargo test -p palisade-machine --lib print_the_golden -- --ignored --nocapture | sed -n 's/^golden //p' | xxd -r -p`
 #[test]
 #[ignore = "prints bytes"]
 fn print_the_golden_file() {
-    let log =
-        random::logs(1).into_iter().find(|(limits, _)| *limits == random::small()).expect("such a log").1;
-    let mut machine = new(random::small(), Mutants::NONE);
-    for (at, bytes) in &log {
-        machine.apply(*at, bytes, &mut Vec::new()).unwrap();
-    }
+    let mut machine = once::some_of_everything().machine;
     let member = |n| (NodeId(n), Incarnation(n.into()), Name::new("host:7400").unwrap());
     let mut members = alloc::vec![MEMBERS_COMMAND];
     members.extend(Members::initial((1..=3).map(member).collect()).to_bytes());
@@ -150,9 +177,20 @@ fn print_the_golden_file() {
 /// The bytes of format 1: the file is read and written again as it is for as long as the format is.
 #[test]
 fn the_bytes_of_format_1_are_those_of_the_golden_file() {
-    let golden = include_bytes!("snapshot_v1.golden");
+    read_and_write_again(include_bytes!("snapshot_v1.golden"));
+}
+
+#[test]
+fn the_bytes_of_format_2_are_those_of_the_golden_file() {
+    let machine = read_and_write_again(include_bytes!("snapshot_v2.golden"));
+    let (model, job) = (once::some_of_everything().model, name("job"));
+    assert_eq!(machine.list_notes("", None, 9).0, model.notes());
+    assert_eq!(machine.list_runs(&job, None, 9, 5_000).0, model.runs(&job, 5_000));
+}
+
+fn read_and_write_again(golden: &[u8]) -> Machine {
     let mut restore = Restore::new(random::small(), SHARD, 3, Mutants::NONE);
-    let mut rest = &golden[..];
+    let mut rest = golden;
     while !rest.is_empty() {
         let len = u32::from_le_bytes([rest[12], rest[13], rest[14], rest[15]]) as usize + HEADER;
         restore.push(&rest[..len]).unwrap();
@@ -161,6 +199,7 @@ fn the_bytes_of_format_1_are_those_of_the_golden_file() {
     let mut machine = restore.finish().unwrap();
     machine.check();
     assert!(chunks(&mut machine).concat() == golden, "the bytes of a released format changed");
+    machine
 }
 
 #[test]

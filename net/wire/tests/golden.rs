@@ -1,5 +1,5 @@
-//! The bytes of every message, as committed in `tests/golden/messages.txt`. A changed byte is a
-//! decision: `UPDATE=1 cargo test -p palisade-wire` rewrites the file.
+//! The bytes of every message, as committed in `tests/golden`. A changed byte is a
+//! decision: `UPDATE=1 cargo test -p palisade-wire` rewrites the files.
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
@@ -11,7 +11,6 @@ use std::fmt::Write as _;
 use palisade_wire::{HEADER_BYTES, Kind};
 use samples::{Message, all, only_frame};
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/messages.txt");
 const ABOUT: &str = "\
 # Test vectors of the protocol in net/PROTOCOL.md: the name of a message, then its frame in
 # hexadecimal: header and body, 32 bytes a line.
@@ -48,18 +47,24 @@ fn parse(text: &str) -> Vec<(String, Vec<u8>)> {
 
 #[test]
 fn every_message_has_the_bytes_of_the_golden_file_and_reads_back() {
+    compare("messages.txt", samples::up_to_version_4());
+    compare("messages-5.txt", samples::notes::all());
+}
+
+fn compare(file: &str, samples: Vec<(String, Message)>) {
+    let file = format!("{}/tests/golden/{file}", env!("CARGO_MANIFEST_DIR"));
     let mut wanted = ABOUT.to_string();
-    for (name, message) in all() {
+    for (name, message) in &samples {
         write!(wanted, "\n{name}\n{}", text(&message.encode())).unwrap();
     }
     if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(FILE, &wanted).unwrap();
+        std::fs::write(&file, &wanted).unwrap();
     }
-    let found = std::fs::read_to_string(FILE).unwrap_or_default();
-    assert!(found == wanted, "tests/golden/messages.txt differs; UPDATE=1 rewrites it");
+    let found = std::fs::read_to_string(&file).unwrap_or_default();
+    assert!(found == wanted, "{file} differs; UPDATE=1 rewrites it");
     let parsed = parse(&found);
-    assert_eq!(parsed.len(), all().len());
-    for ((name, message), (golden_name, bytes)) in all().into_iter().zip(parsed) {
+    assert_eq!(parsed.len(), samples.len());
+    for ((name, message), (golden_name, bytes)) in samples.into_iter().zip(parsed) {
         assert_eq!(name, golden_name);
         assert_eq!(Message::decode(&only_frame(&bytes)).unwrap(), message, "{name}");
     }

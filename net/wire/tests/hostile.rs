@@ -343,3 +343,21 @@ fn the_newest_common_version_is_spoken() {
     assert_eq!(common_version(0, 0), None);
     assert_eq!(common_version(5, 1), None);
 }
+
+#[test]
+fn the_longest_note_fits_a_signed_push_and_one_byte_more_is_refused() {
+    use palisade_types::{Fence, Note, NotedGrant, Signature};
+    let (session, ticket, epoch) = (SessionId::default(), Ticket(2), Epoch(1));
+    for len in [VALUE_BYTES_MAX, VALUE_BYTES_MAX + 1] {
+        let value = Value::from(vec![7; len]);
+        let fence = Fence::new(Name::new(&"k".repeat(512)).unwrap(), epoch, epoch).unwrap();
+        let grant =
+            Box::new(NotedGrant { session, ticket, fence, note: Note { value: value.clone(), epoch } });
+        let set = Request::SetNote { session, ticket, holds: Ticket(1), value, release: false };
+        let push = Message::SignedPush(palisade_wire::Push::GrantedWithNote(grant), Signature([9; 64]));
+        for message in [Message::Request(RequestId(1), set), push] {
+            let read = Message::decode(&only_frame(&message.encode()));
+            assert!(read.ok() == (len == VALUE_BYTES_MAX).then_some(message));
+        }
+    }
+}

@@ -14,9 +14,9 @@ fn sample(name: &str) -> Message {
 
 #[test]
 fn what_version_1_knows_has_the_bytes_it_had() {
-    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 4, 4));
+    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 5, 5));
     let signature = Signature([9; 64]);
-    for (name, message) in all() {
+    for (name, message) in samples::up_to_version_4() {
         let Message::Reply(id, reply) = &message else { continue };
         let [mut old, mut new, mut signed] = [vec![], vec![], vec![]];
         encode_reply_in(1, reply, Some(&signature), *id, &mut old);
@@ -51,4 +51,43 @@ fn a_pushed_grant_is_signed_in_version_2_alone() {
     assert_eq!(old, Message::Push(granted.clone()).encode());
     assert_eq!(signature_of(&only_frame(&new)), Ok(Some(signature)));
     assert_eq!(Push::decode(&only_frame(&new)).unwrap(), granted);
+}
+
+/// A reply or push as a connection of this version gets it from a cluster that signs.
+fn sent(version: u16, message: &Message) -> Message {
+    let (signature, mut out) = (Some(&Signature([9; 64])), Vec::new());
+    match message {
+        Message::Reply(id, reply) => encode_reply_in(version, reply, signature, *id, &mut out),
+        Message::Push(push) => push.encode_in(version, signature, &mut out),
+        other => return other.clone(),
+    }
+    Message::decode(&only_frame(&out)).unwrap()
+}
+
+#[test]
+fn versions_before_5_get_plain_grants_and_no_events_of_notes() {
+    for version in 1..5 {
+        for plain in ["reply granted", "push granted"] {
+            assert_eq!(sent(version, &sample(&format!("{plain} with note"))), sent(version, &sample(plain)));
+        }
+        for mut push in ["push events, a note stands", "push events, notes change"].map(sample) {
+            assert_eq!(sent(5, &push), push);
+            let old = sent(version, &push);
+            let Message::Push(Push::Events { events, .. }) = &mut push else { panic!("no events") };
+            *events = events.decode().unwrap().into_iter().collect();
+            assert_eq!((events.count(), old), (1, push));
+        }
+    }
+}
+
+#[test]
+fn version_5_changes_no_earlier_message_and_knows_which_requests_are_new() {
+    let is_new = |message: &Message| matches!(message, Message::Request(_, request) if request.needs_notes());
+    for (name, message) in samples::up_to_version_4() {
+        assert!(
+            !is_new(&message) && [3, 4].iter().all(|old| sent(*old, &message) == sent(5, &message)),
+            "{name}"
+        );
+    }
+    assert!(samples::notes::all().iter().all(|(name, m)| is_new(m) == name.starts_with("request")));
 }

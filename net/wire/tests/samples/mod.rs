@@ -3,6 +3,7 @@
 mod backups;
 mod hellos;
 mod members;
+pub(crate) mod notes;
 
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
 use palisade_types::{
@@ -124,6 +125,10 @@ fn read() -> ReadMark {
 
 /// Name and message, one line each in the golden file.
 pub(crate) fn all() -> Vec<(String, Message)> {
+    [up_to_version_4(), notes::all()].concat()
+}
+
+pub(crate) fn up_to_version_4() -> Vec<(String, Message)> {
     let mut all = hellos::hellos();
     let request = |(n, r): (&str, Request)| (format!("request {n}"), Message::Request(RequestId(0xa1b2), r));
     all.extend(requests().into_iter().chain(backups::requests()).chain(members::requests()).map(request));

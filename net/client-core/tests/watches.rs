@@ -6,11 +6,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use palisade_client_core::{
-    CoreConfig, Input, LinkError, LinkId, Listing, Watch, WatchAction, WatchError, WatchFrom, WatchItem,
+    CoreConfig, Input, LinkError, LinkId, Listing, NoteItem, Watch, WatchAction, WatchError, WatchFrom,
+    WatchItem,
 };
 use palisade_types::{
-    ClusterId, ClusterIdentity, Cursor, Epoch, Event, Happened, Key, LogIndex, NodeId, Refusal, Reply,
-    RequestId, Selector, SessionId, ShardId, Time, TransitionKind,
+    AnyEvent, ClusterId, ClusterIdentity, Cursor, Epoch, Event, Events, Happened, Key, LogIndex, NodeId,
+    Note, NoteEvent, Refusal, Reply, RequestId, Selector, SessionId, ShardId, Time, TransitionKind,
 };
 use palisade_wire::{
     Frames, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello, WatchEnd, encode_reply,
@@ -24,6 +25,7 @@ struct World {
     watch: Watch,
     now: Time,
     items: Vec<WatchItem>,
+    notes: Vec<NoteItem>,
     downs: Vec<LinkError>,
     failed: Option<WatchError>,
     dialed: VecDeque<(LinkId, String)>,
@@ -78,6 +80,7 @@ impl World {
             watch,
             now,
             items: Vec::new(),
+            notes: Vec::new(),
             downs: Vec::new(),
             failed: None,
             dialed: VecDeque::new(),
@@ -106,6 +109,7 @@ impl World {
                     }
                 }
                 WatchAction::Item(item) => self.items.push(item),
+                WatchAction::Note(note) => self.notes.push(note),
                 WatchAction::Failed(error) => assert_eq!(self.failed.replace(error), None),
                 WatchAction::LinkDown { error, .. } => self.downs.push(error),
             }
@@ -421,4 +425,23 @@ fn what_a_node_refuses_at_present_is_asked_elsewhere_and_what_is_final_ends_the_
     let refusal = Refusal::BadRequest { reason: "no".to_string() };
     w.answer(&Reply::Refused(refusal.clone()));
     assert_eq!(w.failed, Some(WatchError::Refused(refusal)));
+}
+
+#[test]
+fn a_note_is_told_once_when_the_connection_breaks_before_the_release_of_its_revision() {
+    let (Event { revision, key, session, owner, .. }, note) =
+        (released(12), Note { value: [1].into(), epoch: Epoch(12) });
+    let event = NoteEvent { revision, key: key.unwrap(), session, owner, note, is_present: false };
+    let both = [AnyEvent::Note(event.clone()), AnyEvent::Plain(released(12))];
+    let mut w = World::new(WatchFrom::Now);
+    for told in [1, 2] {
+        let (watch, _) = w.stand(9 + told);
+        let (upto, events) = (LogIndex(10 + told), Events::of(both[..told as usize].to_vec()));
+        let push =
+            Push::Events { watch, present: false, coalesced: false, continued: told == 1, upto, events };
+        w.bytes(|out| push.encode(out));
+        w.drop_link();
+    }
+    assert_eq!(w.notes, [NoteItem { event, coalesced: false, cursor: Some(cursor(11)) }]);
+    assert_eq!(w.take(), [change(released(12), 12)]);
 }

@@ -18,6 +18,8 @@ mod deaths;
 mod disks;
 #[path = "one_node/golden.rs"]
 mod golden;
+#[path = "one_node/once.rs"]
+mod once;
 #[path = "one_node/silence.rs"]
 mod silence;
 #[path = "one_node/tokens.rs"]

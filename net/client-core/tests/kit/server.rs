@@ -122,6 +122,9 @@ impl Server {
             | Request::Campaign { .. }
             | Request::Watch { .. }
             | Request::Unwatch { .. }
+            | Request::SetNote { .. }
+            | Request::Once { .. }
+            | Request::FinishRun { .. }
             | Request::Proclaim { .. } => unreachable!("nobody does that here"),
         }
     }

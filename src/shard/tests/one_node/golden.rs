@@ -18,9 +18,10 @@ use palisade_wal::{
 use super::*;
 
 /// Each with the version of its cluster.
-const GOLDEN: [(&str, ClusterVersion); 2] = [
+const GOLDEN: [(&str, ClusterVersion); 3] = [
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1.txt"), ClusterVersion::MEMBERS),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-roll.txt"), ClusterVersion::ROLL_CALL),
+    (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-notes.txt"), ClusterVersion::NOTES),
 ];
 /// So many zeros are worth a line.
 const GAP: usize = 16;
@@ -104,28 +105,47 @@ fn state(disk: &SimDisk, identity: &Identity, recovered: &Recovered) -> Machine 
 }
 
 /// Its process ends, and the next one leads.
-fn start_again(node: &mut Node) {
+fn start_again(node: &mut Node, supports: ClusterVersion) {
     let Node { identity, disk, .. } = &*node;
     let recovered = recover_shard(disk, identity, SHARD).expect("a whole directory");
     let mut config = config_of(identity);
     config.snapshot_bytes = SNAPSHOT_BYTES;
+    config.supports = supports;
     config.wal.segment_bytes = 128 * 1024;
     let state = recovered.snapshot.map(|id| read_state(disk, identity, &config, id).expect("a state"));
     node.shard = Shard::new(config, recovered, state, 3, node.now).expect("a shard");
     node.lead();
 }
 
+/// A note, a slot that is done, and one that runs and is awaited. It uses five tickets.
+fn run_jobs(node: &mut Node, session: SessionId, from: u64) {
+    let (done, next) = (format!("done {from}"), format!("next {from}"));
+    for request in [
+        once::once(session, from, &done),
+        once::set_note(session, from + 1, from, done.as_bytes(), false),
+        once::finish(session, from + 2, from, 0),
+        once::once(session, from + 3, &next),
+        once::once(session, from + 4, &next),
+    ] {
+        assert!(!matches!(node.ask(request), Reply::Refused(_)));
+    }
+}
+
 /// A node that has done a little of everything.
-fn make() -> Files {
-    let mut node = Node::start_with(|config| config.snapshot_bytes = SNAPSHOT_BYTES);
+fn make(version: ClusterVersion) -> Files {
+    let mut node =
+        Node::start_with(|config| (config.snapshot_bytes, config.supports) = (SNAPSHOT_BYTES, version));
     let name = |text: &str| Name::new(text).expect("a name");
     let (a, b) = (node.open(1, 0), node.open(2, 60_000));
     for _ in 0..2 {
-        start_again(&mut node);
+        start_again(&mut node, version);
         for (token, session) in [(1, a), (2, b)] {
             node.ask(Request::Attach { token: SessionToken(token), session });
         }
         assert_eq!(node.ask(Request::Renew { sessions: vec![a] }), Reply::Renewed { refused: vec![] });
+    }
+    if version >= ClusterVersion::NOTES {
+        run_jobs(&mut node, b, 50);
     }
     for ticket in 1..30 {
         node.acquire(a, ticket, &format!("key {}", ticket % 7), Wait::No);
@@ -148,6 +168,9 @@ fn make() -> Files {
     node.ask(Request::ClaimResource { resource: name("bucket"), key: name("key 1") });
     let act = OperatorAct::Evict { session: b };
     node.ask(Request::Operate { by: name("ops"), reason: name("golden"), act });
+    if version >= ClusterVersion::NOTES {
+        run_jobs(&mut node, a, 60);
+    }
     assert!(node.shard.counters().snapshots_taken > 1 && node.shard.wal().is_idle());
     let mut boot = None;
     for (file, bytes) in format_files(&node.identity) {
@@ -171,13 +194,31 @@ fn make() -> Files {
 #[test]
 fn the_directory_of_format_1_is_recovered_to_the_state_it_was_left_in_and_goes_on() {
     if std::env::var_os("UPDATE").is_some() {
-        let files = make();
+        let files = make(ClusterVersion::NEWEST);
         let disk = disk_of(&files);
         let (identity, recovered) = open(&disk).expect("just made");
         let digest = state(&disk, &identity, &recovered).digest();
         std::fs::write(GOLDEN[GOLDEN.len() - 1].0, as_text(digest, &files)).expect("the file can be written");
     }
     GOLDEN.into_iter().for_each(|(file, version)| goes_on(file, version));
+}
+
+/// The formats that the chunks of a directory's snapshots name.
+fn chunk_formats(files: &Files) -> std::collections::BTreeSet<u8> {
+    let starts = files.iter().flat_map(|(_, bytes)| bytes.windows(5));
+    starts.filter(|start| start.starts_with(b"PSNP")).map(|start| start[4]).collect()
+}
+
+#[test]
+fn blocks_and_chunks_are_written_as_in_the_golden_files_and_format_2_begins_with_version_4() {
+    for ((file, version), format) in [(GOLDEN[1], 1), (GOLDEN[2], 2)] {
+        let files = make(version);
+        assert_eq!(chunk_formats(&files), [format].into());
+        let (_, golden) = of_text(&std::fs::read_to_string(file).expect("the golden file"));
+        // The id holds the digest of all chunks and the chain of all blocks. Batches are not replicated.
+        let id = |files| open(&disk_of(files)).expect("a whole directory").1.snapshot.expect("a snapshot");
+        assert_eq!(id(&files), id(&golden), "{file} is written differently");
+    }
 }
 
 fn goes_on(file: &str, version: ClusterVersion) {

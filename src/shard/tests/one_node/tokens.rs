@@ -15,6 +15,9 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::Downgrade { session, .. }
         | Request::Campaign { session, .. }
         | Request::Proclaim { session, .. }
+        | Request::SetNote { session, .. }
+        | Request::Once { session, .. }
+        | Request::FinishRun { session, .. }
         | Request::Put { session, .. }
         | Request::Delete { session, .. } => Some(*session),
         // The token itself; what belongs to no session; and operators, who act on those of others and are put on record.
@@ -40,6 +43,9 @@ fn all(session: SessionId) -> Vec<Request> {
         Request::Proclaim { session, ticket: Ticket(6), leads: Ticket(2), value: value() },
         Request::Put { session, ticket: Ticket(7), key: key("put"), value: value() },
         Request::Delete { session, ticket: Ticket(8), key: key("put") },
+        once::set_note(session, 11, 1, b"another", false),
+        once::once(session, 12, "mon"),
+        once::finish(session, 13, 12, 0),
         Request::Downgrade { session, ticket: Ticket(9), holds: Ticket(1) },
         Request::Cancel { session, ticket: Ticket(10) },
         Request::Release { session, ticket: Ticket(2) },

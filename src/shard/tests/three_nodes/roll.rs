@@ -12,7 +12,7 @@ const BOUND: Duration = Duration::from_millis(4_030);
 fn risen(change: impl Fn(&mut ShardConfig)) -> Cluster {
     let mut c = Cluster::new(change);
     (0..3).for_each(|node| c.say(node, Some(ClusterVersion::NEWEST)));
-    assert_eq!(c.versions(), [ClusterVersion::ROLL_CALL; 3]);
+    assert_eq!(c.versions(), [ClusterVersion::NEWEST; 3]);
     c
 }
 

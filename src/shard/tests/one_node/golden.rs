@@ -205,7 +205,8 @@ fn the_directory_of_format_1_is_recovered_to_the_state_it_was_left_in_and_goes_o
 
 /// The formats that the chunks of a directory's snapshots name.
 fn chunk_formats(files: &Files) -> std::collections::BTreeSet<u8> {
-    let starts = files.iter().flat_map(|(_, bytes)| bytes.windows(5));
+    // The header of the file has the same magic, and a format of its own.
+    let starts = files.iter().flat_map(|(_, bytes)| bytes.windows(5).skip(PAGE));
     starts.filter(|start| start.starts_with(b"PSNP")).map(|start| start[4]).collect()
 }
 

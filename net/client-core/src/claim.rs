@@ -379,6 +379,11 @@ impl Core {
             }
             // It was granted and taken away before the grant was heard of, also if the time is over.
             (_, Outcome::Forced) => ClaimResult::Taken,
+            // Its slot succeeded while it waited, and the push got lost. That is no timeout, however late it is.
+            (_, Outcome::Done) if claim.once.is_some() => {
+                (claim.spec.wait, claim.deadline) = (Wait::No, Time::FAR);
+                return self.ask_anew(now, id);
+            }
             (Phase::TimingOut, _) | (_, Outcome::TimedOut) => ClaimResult::TimedOut,
             (_, Outcome::Cancelled | Outcome::Released) => ClaimResult::Cancelled,
             (_, Outcome::Denied) => ClaimResult::Denied { holder: None, waiting: 0 },

@@ -117,6 +117,23 @@ fn a_waiter_learns_that_its_slot_is_over_even_if_the_push_got_lost() {
 }
 
 #[test]
+fn a_wait_that_ends_after_an_unheard_success_is_no_timeout() {
+    let (mut w, handle, session) = open(VERSION_NOTES);
+    let (tries, wait) = (2.try_into().unwrap(), Wait::Millis(300));
+    w.core.once(w.now, handle, OnceSpec { key: key("k"), slot: key("mon"), tries, wait });
+    let (id, ticket) = once_request(&mut w);
+    w.reply(id, Reply::Queued { session, ticket, place: 0, holder: holder() });
+    w.take_events();
+    w.advance(300);
+    let (id, cancel) = w.request();
+    assert_eq!(cancel, Request::Cancel { session, ticket });
+    w.reply(id, Reply::Finished { session, ticket, outcome: Outcome::Done });
+    w.advance(500);
+    w.no_event();
+    assert!(matches!(w.request().1, Request::Once { wait: Wait::No, .. }));
+}
+
+#[test]
 fn an_old_server_is_sent_nothing_that_would_make_it_hang_up() {
     for version in [3, 4] {
         let (mut w, handle, session) = open(version);

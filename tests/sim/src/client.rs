@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_client_core::{
     Action, CallId, ClaimId, Core, CoreConfig, Event as Told, Input, LinkId, LostReason, SessionHandle,
-    margin,
+    WriteId, margin,
 };
-use palisade_types::{Cause, ConnId, Fence, Key, Mode, Rng, SessionId, Time};
+use palisade_types::{Cause, ConnId, Fence, Key, LogIndex, Mode, Rng, SessionId, Time};
 
 use crate::check::locks::Believer;
 use crate::check::{Checked, Violation, demand};
 use crate::clock::{Clock, HolderClock};
+use crate::hosts::Host;
 use crate::links::{address, node_at};
 use crate::options::Options;
 use crate::world::{ClientInput, Event, Phase, World};
@@ -63,6 +64,9 @@ pub struct Client {
     pub(crate) claims: BTreeMap<ClaimId, Claim>,
     /// Calls without an answer yet.
     pub(crate) calls: BTreeSet<CallId>,
+    /// Writes under way that release a claim.
+    pub(crate) releasing: BTreeMap<WriteId, ClaimId>,
+    pub(crate) host: Option<Host>,
     pub(crate) rng: Rng,
     /// For resources, apart, so that the rest of a seed's course stays what it was.
     pub(crate) resources: Rng,
@@ -81,6 +85,8 @@ impl Client {
             sessions: BTreeMap::new(),
             claims: BTreeMap::new(),
             calls: BTreeSet::new(),
+            releasing: BTreeMap::new(),
+            host: Host::draw(index, options),
             rng: rng.fork(),
             resources: Rng::new(options.seed ^ 0x2e50_u64.wrapping_add(index as u64) << 32),
         }
@@ -150,6 +156,7 @@ impl World {
         c.sessions.clear();
         c.claims.clear();
         c.calls.clear();
+        c.releasing.clear();
         let conns: Vec<ConnId> = std::mem::take(&mut c.links).into_values().collect();
         self.trace.line(|| format!("c{client} dies"));
         for conn in conns {
@@ -173,6 +180,9 @@ impl World {
         c.paused = true;
         let life = c.life;
         self.trace.line(|| format!("c{client} is paused"));
+        if self.options.workload.notes {
+            self.note_before_pause(client);
+        }
         if let Some(length) = length {
             self.queue.push(self.now + length, Event::ResumeClient { client, life });
         }
@@ -190,6 +200,9 @@ impl World {
         let held: Vec<ClaimId> = self.clients[client].held().map(|(id, _, _)| id).collect();
         for claim in held {
             self.write_under(client, claim);
+        }
+        if self.options.workload.notes {
+            self.note_after_pause(client)?;
         }
         let inbox = std::mem::take(&mut self.clients[client].inbox);
         for input in inbox {
@@ -298,6 +311,7 @@ impl World {
     /// The core tells the application something.
     fn told(&mut self, client: usize, event: Told) -> Checked {
         self.trace.line(|| format!("c{client} is told {event:?}"));
+        self.tell_host(client, &event)?;
         let now = self.now;
         let c = &mut self.clients[client];
         match event {
@@ -332,11 +346,11 @@ impl World {
             Told::CallDone { call, .. } => {
                 c.calls.remove(&call);
             }
+            Told::WriteDone { write, result } => self.write_answered(client, write, result.is_ok()),
+            Told::WriteLost { write, .. } => self.write_answered(client, write, false),
             Told::ClaimQueued { .. }
             | Told::ClaimDelayed { .. }
             | Told::SessionDelayed { .. }
-            | Told::WriteDone { .. }
-            | Told::WriteLost { .. }
             | Told::ClaimConflict { .. }
             | Told::ResourceConflict { .. }
             | Told::LinkUp { .. }
@@ -370,6 +384,9 @@ impl World {
         if known.given_up || ousted || !self.clients[client].believes(session, now) {
             return Ok(());
         }
+        let note = self.clients[client].core.as_ref().and_then(|core| core.note(claim));
+        self.witness.notes.on_carried(fence, note, LogIndex(0))?;
+        self.note_counts.carried += u64::from(note.is_some());
         let others: Vec<Believer> = self.believers(fence.key(), Some((client, claim)));
         self.locks.on_holding(client, fence, mode, leads, &others)?;
         if self.clients[client].rng.per_mille(700) {

@@ -4,7 +4,7 @@
 
 use core::time::Duration;
 
-use palisade_types::{Mutants, Rng};
+use palisade_types::{ClusterVersion, Mutants, Rng};
 
 use crate::clock::SLEW_PPM_MAX;
 use crate::door::{self, DoorOptions};
@@ -13,7 +13,7 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{relays, upgrades};
+use crate::{kept, relays, upgrades};
 
 impl Options {
     /// Draws a run.
@@ -48,6 +48,8 @@ impl Options {
             workload: draw_workload(&mut rng),
             door: DoorOptions::WIDE,
             upgrades: Vec::new(),
+            old_build: ClusterVersion::FIRST,
+            limits: crate::node::limits(),
             harm: None,
             mutants: Mutants::NONE,
         };
@@ -82,6 +84,9 @@ impl Options {
         if matches!(profile, Profile::Rot | Profile::Relays) {
             // Nobody but the plan takes copies away while a node is made whole; nor do leaders here go otherwise.
             options.upgrades.clear();
+        }
+        if profile == Profile::Notes {
+            kept::aim(&mut options, &mut apart);
         }
         // A network or a disk that is as slow as an election timeout is long proves nothing about
         // progress; slow links and disks are faults of their own.
@@ -130,7 +135,7 @@ impl Options {
                 self.workload.ttl_max = Duration::from_secs(3);
                 self.clocks_ppm = 5_000;
             }
-            Profile::Watches => {
+            Profile::Watches | Profile::Notes => {
                 self.workload.watchers = rng.between(1, 4) as usize;
                 if rng.per_mille(700) {
                     self.shard.watch_history = rng.between(16, 400) as usize;
@@ -288,6 +293,8 @@ fn draw_workload(rng: &mut Rng) -> WorkloadOptions {
         lease_readers: 0,
         watchers: 0,
         roughs: 0,
+        notes: false,
+        schedule: None,
         sessions: rng.between(1, 2) as usize,
         hot_keys: rng.between(1, 4),
         cold_keys: rng.between(1, 60),

@@ -11,6 +11,8 @@ mod draw;
 mod drills;
 mod ears;
 pub mod faults;
+pub mod hosts;
+pub mod kept;
 pub mod links;
 pub mod network;
 pub mod node;

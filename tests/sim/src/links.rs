@@ -9,9 +9,10 @@ use palisade_client_core::LinkId;
 use palisade_types::{ConnId, LogIndex, NodeId, Reply, RequestId};
 use palisade_wire::{
     ClientHello, Group, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello,
-    VERSION_ERRANDS, common_version, encode_reply, take_frame,
+    VERSION_ERRANDS, VERSION_NOTES, common_version, encode_reply, take_frame,
 };
 
+use crate::check::witness::Grant;
 use crate::check::{Checked, Violation, demand};
 use crate::node::{CLUSTER, Node};
 use crate::world::{ClientInput, Event, NodeInput, World};
@@ -231,6 +232,9 @@ impl World {
                 format!("a client sent {:?}", frame.kind)
             })?;
             let request = Request::decode(&frame).map_err(|e| broken(e.to_string()))?;
+            demand(c.version >= VERSION_NOTES || !request.needs_notes(), "codec", || {
+                format!("a client sent {request:?} to a node of an older build")
+            })?;
             let asked = Asked { request: request.clone(), committed };
             let twice = c.asked.insert(frame.id, asked);
             demand(twice.is_none(), "codec", || format!("a client used request id {} twice", frame.id))?;
@@ -321,10 +325,10 @@ impl World {
             self.trace.line(|| format!("n{} -> c{client} {conn}/{id} {reply:?}", node + 1));
             self.reads.on_reply(conn, leads, &asked, &reply)?;
             self.witness.on_reply(&asked, &reply)?;
+            if let Some(Grant { session, ticket, fence, .. }) = Grant::of_reply(&reply) {
+                self.locks.on_granted(session, ticket, fence)?;
+            }
             match &reply {
-                Reply::Granted { session, ticket, fence } => {
-                    self.locks.on_granted(*session, *ticket, fence)?;
-                }
                 Reply::Opened { .. } | Reply::Attached { .. } => self.nodes[node].door.keeps(conn),
                 Reply::SessionClosed { .. } => self.session_is_over(node, conn),
                 _ => {}
@@ -349,8 +353,8 @@ impl World {
                 self.watched.on_push(&push)?;
                 self.congest(node, conn);
             }
-            if let Push::Granted { session, ticket, fence } = &push {
-                self.locks.on_granted(*session, *ticket, fence)?;
+            if let Some(Grant { session, ticket, fence, .. }) = Grant::of_push(&push) {
+                self.locks.on_granted(session, ticket, fence)?;
             }
             push.encode(gathered.entry(conn).or_default());
         }

@@ -106,7 +106,7 @@ impl Node {
             incarnation: Incarnation(u128::from(rng.next_u64())),
             shards: 1,
             voters: (1..=options.nodes as u32).map(NodeId).collect(),
-            limits: limits(),
+            limits: options.limits,
         };
         let mut disk = SimDisk::new();
         disk.put(&hard_state_file(SHARD), &initial_hard_state(&identity, SHARD));
@@ -155,7 +155,7 @@ impl Node {
         wal.segment_bytes = options.disk.segment_bytes;
         wal.mutants = options.mutants;
         let s = &options.shard;
-        let mut config = ShardConfig::new(self.id, raft, wal, limits());
+        let mut config = ShardConfig::new(self.id, raft, wal, options.limits);
         config.hash_seed = rng.next_u64();
         config.boot = self.life;
         config.expiry_slack = s.expiry_slack;

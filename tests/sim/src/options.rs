@@ -3,10 +3,11 @@
 use core::fmt;
 use core::time::Duration;
 
-use palisade_types::{LogIndex, Mutant, Mutants, NodeId, Rng};
+use palisade_types::{ClusterLimits, ClusterVersion, LogIndex, Mutant, Mutants, NodeId, Rng};
 
 use crate::clock::Rates;
 use crate::door::DoorOptions;
+use crate::hosts::Schedule;
 use crate::network::Shape;
 
 /// Makes the draw of some kinds of run likelier. `Swarm` is what the bulk of seeds uses; the others
@@ -35,11 +36,13 @@ pub enum Profile {
     Crowds,
     /// Leaders that hand over more often than any TTL is long, and clients that die or are paused.
     Relays,
+    /// Notes and jobs that run once, with watchers and upgrades.
+    Notes,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 11] = [
+    pub const ALL: [Profile; 12] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -51,6 +54,7 @@ impl Profile {
         Profile::Rot,
         Profile::Crowds,
         Profile::Relays,
+        Profile::Notes,
     ];
 
     /// Its name on the command line.
@@ -67,6 +71,7 @@ impl Profile {
             Profile::Rot => "rot",
             Profile::Crowds => "crowds",
             Profile::Relays => "relays",
+            Profile::Notes => "notes",
         }
     }
 
@@ -293,6 +298,10 @@ pub struct WorkloadOptions {
     pub watchers: usize,
     /// Clients that speak the bare protocol and keep no rule of it.
     pub roughs: usize,
+    /// Clients also write notes and ask for slots.
+    pub notes: bool,
+    /// Some of the clients do nothing but run a scheduled job.
+    pub schedule: Option<Schedule>,
     /// The mean time between two steps of a client.
     pub gap: Duration,
     /// The longest time a lock is kept.
@@ -342,6 +351,10 @@ pub struct Options {
     pub door: DoorOptions,
     /// When each node gets the newest build, in place of an older one.
     pub upgrades: Vec<Duration>,
+    /// What that older build supports.
+    pub old_build: ClusterVersion,
+    /// The limits of the cluster.
+    pub limits: ClusterLimits,
     /// The memory of this node changes in its first life, once this entry is applied.
     pub harm: Option<(NodeId, LogIndex)>,
     /// Bugs switched on.

@@ -3,8 +3,10 @@
 use core::fmt;
 use core::time::Duration;
 
+use crate::check::ledger::Ledger;
 use crate::check::outcomes::Counts;
 use crate::door::DoorCounts;
+use crate::kept::NoteCounts;
 
 /// The figures of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,6 +83,10 @@ pub struct Report {
     pub rots: u64,
     /// How often a node in repair was made whole.
     pub repairs: u64,
+    /// What happened to notes.
+    pub notes: NoteCounts,
+    /// What the hosts of the scheduled job did.
+    pub ledger: Ledger,
 }
 
 impl Report {

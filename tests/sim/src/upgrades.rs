@@ -26,7 +26,11 @@ pub(crate) fn draw(seed: u64, nodes: usize, storm: Duration) -> Vec<Duration> {
 
 /// The version of the protocol that a build speaks with clients.
 pub(crate) fn speaks(supports: ClusterVersion) -> u16 {
-    if supports == ClusterVersion::NEWEST { VERSION } else { VERSION_ERRANDS - 1 }
+    match supports {
+        ClusterVersion::NEWEST => VERSION,
+        ClusterVersion::ROLL_CALL => VERSION_ERRANDS,
+        _ => VERSION_ERRANDS - 1,
+    }
 }
 
 impl World {
@@ -34,7 +38,7 @@ impl World {
     pub(crate) fn supported(&self, node: usize) -> ClusterVersion {
         let upgraded = self.options.upgrades.get(node).copied().unwrap_or_default();
         let is_new = self.now >= Time::ZERO + upgraded;
-        if is_new { ClusterVersion::NEWEST } else { ClusterVersion::FIRST }
+        if is_new { ClusterVersion::NEWEST } else { self.options.old_build }
     }
 
     pub(crate) fn schedule_upgrades(&mut self) {

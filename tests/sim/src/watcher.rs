@@ -213,6 +213,15 @@ impl World {
                     };
                     w.cursor = w.stream.keeps(w.cursor.take());
                 }
+                WatchAction::Note(item) => {
+                    self.trace.line(|| format!("w{watcher} is told {item:?}"));
+                    self.note_counts.listed += u64::from(item.event.is_present);
+                    self.note_counts.told += u64::from(!item.event.is_present);
+                    self.note_counts.coalesced += u64::from(item.coalesced);
+                    let w = &mut self.watchers[watcher];
+                    w.stream.on_note(&self.watched, &item)?;
+                    w.cursor = w.stream.keeps(item.cursor.or(w.cursor.take()));
+                }
                 WatchAction::Failed(WatchError::ClusterReset) => {
                     return Err(Violation::new("W6", "a watcher is told of another cluster"));
                 }

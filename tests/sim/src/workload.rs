@@ -23,7 +23,7 @@ const CLAIMS: usize = 4;
 /// A reader waits for at most so many answers.
 const CALLS: usize = 8;
 
-fn draw_key(rng: &mut Rng, o: &WorkloadOptions) -> Key {
+pub(crate) fn draw_key(rng: &mut Rng, o: &WorkloadOptions) -> Key {
     let text = match rng.per_mille(700) {
         true => format!("hot-{}", rng.below(o.hot_keys)),
         false => format!("cold-{}", rng.below(o.cold_keys)),
@@ -172,6 +172,14 @@ impl World {
             self.open_session(client);
             return self.after_client(client);
         }
+        if c.host.is_some() {
+            self.host_step(client);
+            return self.after_client(client);
+        }
+        if o.notes && c.rng.per_mille(500) {
+            self.kept_step(client);
+            return self.after_client(client);
+        }
         match c.rng.below(100) {
             0..=36 => self.acquire_some(client, draw_acquire),
             37..=41 => self.acquire_some(client, |rng, _| draw_campaign(rng)),
@@ -243,7 +251,7 @@ impl World {
     }
 
     /// One of the sessions that are open.
-    fn draw_session(&mut self, client: usize) -> Option<SessionHandle> {
+    pub(crate) fn draw_session(&mut self, client: usize) -> Option<SessionHandle> {
         let c = &mut self.clients[client];
         let open: Vec<SessionHandle> =
             c.sessions.iter().filter(|(_, s)| s.id.is_some()).map(|(h, _)| *h).collect();
@@ -254,7 +262,7 @@ impl World {
     }
 
     /// One of the claims that are held and fit.
-    fn draw_held(&mut self, client: usize, fits: impl Fn(&Claim) -> bool) -> Option<ClaimId> {
+    pub(crate) fn draw_held(&mut self, client: usize, fits: impl Fn(&Claim) -> bool) -> Option<ClaimId> {
         let c = &mut self.clients[client];
         let held: Vec<ClaimId> = c.held().filter(|(_, claim, _)| fits(claim)).map(|(id, ..)| id).collect();
         held.get(c.rng.below(held.len().max(1) as u64) as usize).copied()

@@ -9,6 +9,7 @@ use palisade_types::{ClusterVersion, ConnId, Rng, Time};
 use palisade_wal::OpId;
 
 use crate::check::keeping::KeepingCheck;
+use crate::check::ledger::Ledger;
 use crate::check::liveness::LivenessCheck;
 use crate::check::locks::LocksCheck;
 use crate::check::raft::RaftCheck;
@@ -21,6 +22,7 @@ use crate::check::{Checked, Violation, demand};
 use crate::client::Client;
 use crate::door::DoorCounts;
 use crate::faults::{Class, Storm};
+use crate::kept::NoteCounts;
 use crate::links::Links;
 use crate::network::{Cut, Network};
 use crate::node::Node;
@@ -192,6 +194,8 @@ pub struct World {
     pub(crate) keeping: KeepingCheck,
     pub(crate) liveness: LivenessCheck,
     pub(crate) door_counts: DoorCounts,
+    pub(crate) note_counts: NoteCounts,
+    pub(crate) ledger: Ledger,
     /// Nodes that stay broken until everything is healed.
     pub(crate) outside: Vec<bool>,
     /// How often a disk was harmed, and a node was made whole.
@@ -245,14 +249,16 @@ impl World {
             resource: Resource::default(),
             phase: Phase::Storm,
             raft: RaftCheck::new(n),
-            witness: Witness::new(crate::node::limits()),
+            witness: Witness::new(options.limits),
             reads: ReadsCheck::default(),
-            watched: Committed::new(options.shard.watch_history),
+            watched: Committed::new(options.limits, options.shard.watch_history),
             locks: LocksCheck::default(),
             sessions: SessionsCheck::new(options.shard.expiry_slack),
             keeping: KeepingCheck::new(c, options.search(), NOTICE),
             liveness: LivenessCheck::default(),
             door_counts: DoorCounts::default(),
+            note_counts: NoteCounts::default(),
+            ledger: Ledger::default(),
             outside: vec![false; n],
             rots: 0,
             repairs: 0,
@@ -587,13 +593,14 @@ impl World {
             self.compare_with_platter(node)?;
         }
         if let Some((_, digest)) = digest {
-            replay::equals(self.raft.committed_blocks(), self.options.mutants, digest)?;
+            replay::equals(self.raft.committed_blocks(), self.options.limits, self.options.mutants, digest)?;
         }
         self.all_risen()?;
         self.links.all_answered()?;
         self.finish_watchers()?;
         let beats = REST.as_millis().div_ceil(self.options.raft.heartbeat.as_millis()) as u64;
         self.liveness.on_end(self.network.counts.carried, beats * 2 * self.nodes.len() as u64)?;
+        self.witness.notes.finish(self.raft.committed_blocks(), self.options.limits, self.options.mutants)?;
         self.witness.finish(self.raft.committed_blocks())
     }
 
@@ -633,6 +640,8 @@ impl World {
             claims_read: self.witness.resource_claims().1,
             over_quota: self.witness.over_quota(),
             door: self.door_counts,
+            notes: self.note_counts,
+            ledger: self.ledger.clone(),
             lost: self.keeping.lost,
             closest: self.keeping.closest,
             told,

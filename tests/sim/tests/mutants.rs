@@ -35,6 +35,14 @@ fn profile(mutant: Mutant) -> Profile {
         | Mutant::RenewWithoutRound
         | Mutant::RenewEndingSession => Profile::Pauses,
         Mutant::SilenceFromLastHeardTerm => Profile::Relays,
+        Mutant::QuarantinedWritesNote
+        | Mutant::SharedHolderWritesNote
+        | Mutant::NoteDiesWithSession
+        | Mutant::PushedGrantLacksNote
+        | Mutant::LateHostRunsAgain
+        | Mutant::WaitersRunAgain
+        | Mutant::LostRunIsNoTry
+        | Mutant::LostRunIsDone => Profile::Notes,
         Mutant::VoteInRepair
         | Mutant::AckCountsInRepair
         | Mutant::RepairEndsAtContact
@@ -107,6 +115,16 @@ fn profile(mutant: Mutant) -> Profile {
 
 fn hunt(mutant: Mutant) {
     hunt_with(mutant, Job::new);
+}
+
+/// Goes on past seeds in which another rule sees the bug first, to show that this rule can fail.
+fn hunt_by(mutant: Mutant, rule: &str) {
+    let breaks = |seed: &u64| {
+        let ended = run(Job::new(profile(mutant), *seed).with(mutant), Story::No);
+        ended.is_err_and(|failure| failure.cause.is_ok_and(|violation| violation.rule == rule))
+    };
+    let Some(seed) = (0..SEEDS_MAX).find(breaks) else { panic!("{mutant:?} never broke {rule}") };
+    println!("{mutant:?} killed by seed {seed} ({}): {rule}", profile(mutant).name());
 }
 
 fn hunt_in_raft(mutant: Mutant) {
@@ -438,6 +456,41 @@ fn a_renewal_without_a_round_of_its_own_is_found() {
 #[test]
 fn silence_that_counts_from_the_last_roll_call_of_a_session_is_found() {
     hunt(Mutant::SilenceFromLastHeardTerm);
+}
+
+#[test]
+fn a_note_of_a_shared_holder_is_found() {
+    hunt_by(Mutant::SharedHolderWritesNote, "N2");
+}
+
+#[test]
+fn a_note_that_dies_with_its_session_is_found() {
+    hunt_by(Mutant::NoteDiesWithSession, "N1");
+}
+
+#[test]
+fn a_pushed_grant_without_its_note_is_found() {
+    hunt_by(Mutant::PushedGrantLacksNote, "N1");
+}
+
+#[test]
+fn a_late_host_that_runs_a_done_slot_is_found() {
+    hunt_by(Mutant::LateHostRunsAgain, "O1");
+}
+
+#[test]
+fn a_waiter_that_runs_a_done_slot_is_found() {
+    hunt_by(Mutant::WaitersRunAgain, "O1");
+}
+
+#[test]
+fn a_lost_run_that_is_not_counted_is_found() {
+    hunt_by(Mutant::LostRunIsNoTry, "O2");
+}
+
+#[test]
+fn a_lost_run_that_counts_as_a_success_is_found() {
+    hunt_by(Mutant::LostRunIsDone, "O3");
 }
 
 /// Nodes of an older build have none, and each of their leaders gives every session a full TTL.

@@ -1,6 +1,9 @@
 //! The seeds that continuous integration plays: whole clusters and Raft alone, with no rule broken;
 //! and enough happens in them to mean something.
 
+#[path = "seeds/notes.rs"]
+mod notes;
+
 use std::time::Duration;
 
 use palisade_sim::check::outcomes::{OUTCOMES, RARE, SERVED, scarcest, shortcomings};

@@ -5,14 +5,17 @@ use core::fmt;
 
 pub mod durability;
 pub mod keeping;
+pub mod ledger;
 pub mod liveness;
 pub mod locks;
+pub mod notes;
 pub mod observers;
 pub mod outcomes;
 pub mod raft;
 pub mod reads;
 pub mod replay;
 pub mod sessions;
+pub mod slots;
 pub mod values;
 pub mod view;
 pub mod watches;

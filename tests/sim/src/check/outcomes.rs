@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use palisade_machine::Command;
 use palisade_types::limits::THE_LOG;
-use palisade_types::{Cause, Mode, OperatorAct, Outcome, Refusal, Reply};
+use palisade_types::{Cause, Mode, OperatorAct, Outcome, Refusal, Reply, RunState};
 use palisade_wire::{Query, Request};
 
 /// How often each pair of command and answer was seen.
@@ -229,6 +229,10 @@ pub(crate) fn kind_of_command(command: &Command) -> &'static str {
         Command::Campaign { .. } => "campaign",
         Command::Proclaim { .. } => "proclaim",
         Command::Put { .. } => "put",
+        Command::SetNote { release: false, .. } => "note",
+        Command::SetNote { .. } => "note and release",
+        Command::Once { .. } => "once",
+        Command::FinishRun { .. } => "finish run",
         Command::Delete { .. } => "delete",
         Command::ClaimResource { .. } => "claim resource",
         Command::Operator { act, .. } => match act {
@@ -250,6 +254,8 @@ pub(crate) fn kind_of_reply(reply: &Reply) -> &'static str {
         Reply::SessionClosed { .. } => "closed",
         Reply::Granted { .. } => "granted",
         Reply::Queued { .. } => "queued",
+        Reply::SlotOver { run, .. } if run.state == RunState::Done => "slot done",
+        Reply::SlotOver { .. } => "slot given up",
         Reply::Denied { .. } => "denied",
         Reply::Finished { outcome, .. } => match outcome {
             Outcome::Unknown => "long finished",
@@ -313,6 +319,9 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
         Request::Campaign { .. } => "campaign",
         Request::Proclaim { .. } => "proclaim",
         Request::Put { .. } => "put",
+        Request::SetNote { .. } => "note",
+        Request::Once { .. } => "once",
+        Request::FinishRun { .. } => "finish run",
         Request::Delete { .. } => "delete",
         Request::Watch { .. } => "watch",
         Request::Unwatch { .. } => "unwatch",
@@ -320,6 +329,10 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
         Request::Read { query, .. } => match query {
             Query::Describe { .. } => "describe",
             Query::Get { .. } => "get",
+            Query::GetNote { .. } => "get note",
+            Query::ListNotes { .. } => "list notes",
+            Query::ListRuns { .. } => "list runs",
+            Query::ListJobs { .. } => "list jobs",
             Query::ListLocks { .. } => "list locks",
             Query::ListSessions { .. } => "list sessions",
             Query::ListOperatorActs { .. } => "list acts",

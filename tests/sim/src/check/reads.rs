@@ -42,6 +42,9 @@ pub fn mark_of(reply: &Reply) -> Option<ReadMark> {
         | Reply::OperatorActs { read, .. }
         | Reply::Value { read, .. }
         | Reply::Values { read, .. }
+        | Reply::Note { read, .. }
+        | Reply::Notes { read, .. }
+        | Reply::Runs { read, .. }
         | Reply::Resources { read, .. }
         | Reply::BackupPlanned { read, .. }
         | Reply::SnapshotChunk { read, .. }

@@ -3,10 +3,10 @@
 //! they went through.
 
 use palisade_machine::{Applied, Machine};
-use palisade_types::{Block, LogIndex, Mutants};
+use palisade_types::{Block, ClusterLimits, LogIndex, Mutants};
 
 use super::{Checked, Violation, demand};
-use crate::node::{SHARD, limits};
+use crate::node::SHARD;
 
 /// The seed of the hash tables of the machine that replays.
 const HASH_SEED: u64 = 0x5eed_0f57;
@@ -15,8 +15,8 @@ const HASH_SEED: u64 = 0x5eed_0f57;
 ///
 /// # Errors
 /// S7 when the digests differ, R5 when a command does not apply.
-pub fn equals(blocks: &[Block], mutants: Mutants, digest: u128) -> Checked {
-    let mut machine = Machine::new(limits(), SHARD, HASH_SEED, mutants);
+pub fn equals(blocks: &[Block], limits: ClusterLimits, mutants: Mutants, digest: u128) -> Checked {
+    let mut machine = Machine::new(limits, SHARD, HASH_SEED, mutants);
     let mut effects = Vec::new();
     for block in blocks {
         for (place, command) in block.commands().enumerate() {
@@ -34,11 +34,12 @@ pub fn equals(blocks: &[Block], mutants: Mutants, digest: u128) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::limits;
 
     #[test]
     fn a_state_that_the_log_does_not_give_is_found() {
         let empty = Machine::new(limits(), SHARD, 1, Mutants::NONE).digest();
-        assert_eq!(equals(&[], Mutants::NONE, empty), Ok(()));
-        assert_eq!(equals(&[], Mutants::NONE, empty ^ 1).unwrap_err().rule, "S7");
+        assert_eq!(equals(&[], limits(), Mutants::NONE, empty), Ok(()));
+        assert_eq!(equals(&[], limits(), Mutants::NONE, empty ^ 1).unwrap_err().rule, "S7");
     }
 }

@@ -2,21 +2,37 @@
 
 use std::collections::BTreeMap;
 
-use palisade_types::{Epoch, Event, Happened, Key, LogIndex, SessionId, Value};
+use palisade_types::{AnyEvent, Epoch, Event, Happened, Key, LogIndex, Note, NoteRow, SessionId, Value};
 
-/// Who holds what, what leaders say, the ephemeral keys, and who lives.
+/// Who holds what, what leaders say, the ephemeral keys, the notes, and who lives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     holders: BTreeMap<(Key, Epoch), SessionId>,
     leaders: BTreeMap<(Key, Epoch), Value>,
     /// Whose, when it was put first and last, and the value.
     values: BTreeMap<Key, (SessionId, LogIndex, LogIndex, Value)>,
+    notes: BTreeMap<Key, Note>,
     sessions: BTreeMap<SessionId, u32>,
 }
 
 impl View {
+    /// Of a present state.
+    pub fn of(rows: &[Event], notes: Vec<NoteRow>) -> View {
+        let mut view =
+            View { notes: notes.into_iter().map(|row| (row.key, row.note)).collect(), ..View::default() };
+        rows.iter().for_each(|row| view.learn_plain(row));
+        view
+    }
+
     /// Takes in a change, or a row of a present state.
-    pub fn learn(&mut self, event: &Event) {
+    pub fn learn(&mut self, event: &AnyEvent) {
+        match event {
+            AnyEvent::Plain(event) => self.learn_plain(event),
+            AnyEvent::Note(event) => super::notes::learn(&mut self.notes, event),
+        }
+    }
+
+    fn learn_plain(&mut self, event: &Event) {
         let Some(key) = &event.key else { return self.learn_session(event) };
         if let Some((_, barrier)) = event.what.grant() {
             // Also where the ends of their grants were coalesced into what came later.

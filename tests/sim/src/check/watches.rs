@@ -15,10 +15,12 @@
 //!
 //! W9, of observers of elections, is in [`super::observers`].
 
-use palisade_client_core::{Listing, WatchItem};
+use palisade_client_core::{Listing, NoteItem, WatchItem};
 use palisade_machine::Applied;
 use palisade_machine::model::Model;
-use palisade_types::{Block, Cursor, Event, Happened, Key, LogIndex, Selector, Writer};
+use palisade_types::{
+    AnyEvent, Block, ClusterLimits, Cursor, Event, Happened, Key, LogIndex, Selector, Writer,
+};
 use palisade_wire::Push;
 
 use super::observers::Observing;
@@ -33,7 +35,7 @@ pub struct Committed {
     view: View,
     replayed: usize,
     /// In the order of the log.
-    events: Vec<Event>,
+    events: Vec<AnyEvent>,
     last: LogIndex,
     /// So many events every node keeps at least.
     kept: usize,
@@ -43,8 +45,8 @@ pub struct Committed {
 
 impl Committed {
     /// Of an empty log, on nodes with histories of so many events. They forget them a segment at a time.
-    pub fn new(history: usize) -> Committed {
-        let model = Model::new(crate::node::limits(), SHARD);
+    pub fn new(limits: ClusterLimits, history: usize) -> Committed {
+        let model = Model::new(limits, SHARD);
         let (view, events) = (View::default(), Vec::new());
         Committed {
             model,
@@ -83,15 +85,17 @@ impl Committed {
                 self.model
                     .apply(at, command, &mut effects)
                     .map_err(|e| Violation::new("R5", e.to_string()))?;
-                self.model.news().iter().for_each(|event| self.view.learn(event));
-                self.events.extend_from_slice(self.model.news());
+                let noted = self.model.noted().cloned().map(AnyEvent::Note);
+                for event in noted.into_iter().chain(self.model.news().iter().cloned().map(AnyEvent::Plain)) {
+                    self.view.learn(&event);
+                    self.events.push(event);
+                }
             }
         }
         if self.last == before {
             return Ok(());
         }
-        let mut state = View::default();
-        self.model.present().iter().for_each(|row| state.learn(row));
+        let state = View::of(&self.model.present(), self.model.notes());
         let known = self.view.of_keys();
         demand(known == state, "W4", || {
             format!("at {} the events come to {known:?}, the state is {state:?}", self.last)
@@ -113,17 +117,18 @@ impl Committed {
         let events = self.events.get(first..end).unwrap_or_default().iter();
         let changes = |event: &&Event| !matches!(event.what, Happened::Retired { .. });
         events
+            .filter_map(|event| if let AnyEvent::Plain(event) = event { Some(event) } else { None })
             .filter(|event| event.key.as_ref() == Some(election) && !event.what.is_of_value())
             .filter(changes)
     }
 
     /// Where the events behind a revision begin.
     fn after(&self, revision: LogIndex) -> usize {
-        self.events.partition_point(|event| event.revision <= revision)
+        self.events.partition_point(|event| event.revision() <= revision)
     }
 
-    fn holds(&self, event: &Event) -> bool {
-        let of_revision = &self.events[self.after(event.revision.prev())..self.after(event.revision)];
+    fn holds(&self, event: &AnyEvent) -> bool {
+        let of_revision = &self.events[self.after(event.revision().prev())..self.after(event.revision())];
         of_revision.contains(event)
     }
 
@@ -141,9 +146,13 @@ impl Committed {
     /// W1 when it did not happen.
     pub fn on_push(&self, push: &Push) -> Checked {
         let Push::Events { events, present, upto, .. } = push else { return Ok(()) };
-        let events = events.decode().map_err(|e| Violation::new("W6", e.to_string()))?;
+        let events = events.decode_all().map_err(|e| Violation::new("W6", e.to_string()))?;
         for event in &events {
-            let fits = if event.what.is_present() { *present } else { self.holds(event) };
+            let is_row = match event {
+                AnyEvent::Plain(event) => event.what.is_present(),
+                AnyEvent::Note(event) => event.is_present,
+            };
+            let fits = if is_row { *present } else { self.holds(event) };
             demand(fits, "W1", || format!("{event:?} is told, and is not in the committed log"))?;
         }
         demand(*upto <= self.last, "W5", || {
@@ -152,7 +161,7 @@ impl Committed {
     }
 }
 
-fn selects(selector: &Selector, event: &Event) -> bool {
+fn selects(selector: &Selector, event: &AnyEvent) -> bool {
     let mut bytes = Vec::new();
     event.encode(&mut Writer(&mut bytes));
     selector.selects(&bytes)
@@ -224,7 +233,7 @@ impl Stream {
     }
 
     /// Where the next event is looked for.
-    fn next<'a>(&self, committed: &'a Committed) -> Option<&'a Event> {
+    fn next<'a>(&self, committed: &'a Committed) -> Option<&'a AnyEvent> {
         let from = committed.after(self.known?);
         committed.events[from..].iter().filter(|event| selects(&self.selector, event)).nth(self.ahead)
     }
@@ -238,6 +247,18 @@ impl Stream {
         match &mut self.observing {
             Some(observing) => observing.on_item(committed, item),
             None => Ok(()),
+        }
+    }
+
+    /// The watcher is told of a note.
+    ///
+    /// # Errors
+    /// The rule it breaks.
+    pub fn on_note(&mut self, committed: &Committed, item: &NoteItem) -> Checked {
+        let event = AnyEvent::Note(item.event.clone());
+        match item.event.is_present {
+            true => self.row(&event),
+            false => self.change_at(committed, &event, item.coalesced, item.cursor.as_ref()),
         }
     }
 
@@ -256,26 +277,18 @@ impl Stream {
                 (self.listing, self.view) = (true, Some(View::default()));
                 Ok(())
             }
-            WatchItem::Row(event) => {
-                demand(self.listing, "W4", || format!("{event:?} out of place"))?;
-                self.learn(event);
-                Ok(())
-            }
+            WatchItem::Row(event) => self.row(&AnyEvent::Plain(event.clone())),
             WatchItem::Listed { cursor } => {
                 self.listing = false;
                 self.move_to(committed, cursor.revision(SHARD))
             }
             WatchItem::Change { event, coalesced, cursor } => {
-                self.change(committed, event, *coalesced)?;
-                match cursor {
-                    Some(cursor) => self.move_within(committed, cursor.revision(SHARD), event),
-                    None => Ok(()),
-                }
+                self.change_at(committed, &AnyEvent::Plain(event.clone()), *coalesced, cursor.as_ref())
             }
             WatchItem::Progress { cursor } => {
                 let upto = cursor.revision(SHARD);
                 if self.known.is_some() && upto.is_some_and(|upto| Some(upto) > self.known) {
-                    let missing = self.next(committed).filter(|event| Some(event.revision) <= upto);
+                    let missing = self.next(committed).filter(|event| Some(event.revision()) <= upto);
                     demand(missing.is_none(), "W2", || {
                         format!("all is said to be told up to {upto:?}, but {missing:?} was not: {self:?}")
                     })?;
@@ -285,13 +298,30 @@ impl Stream {
         }
     }
 
-    fn learn(&mut self, event: &Event) {
+    fn row(&mut self, event: &AnyEvent) -> Checked {
+        demand(self.listing, "W4", || format!("{event:?} out of place"))?;
+        self.learn(event);
+        Ok(())
+    }
+
+    fn change_at(
+        &mut self,
+        committed: &Committed,
+        event: &AnyEvent,
+        coalesced: bool,
+        cursor: Option<&Cursor>,
+    ) -> Checked {
+        self.change(committed, event, coalesced)?;
+        cursor.map_or(Ok(()), |cursor| self.move_within(committed, cursor.revision(SHARD), event))
+    }
+
+    fn learn(&mut self, event: &AnyEvent) {
         if let Some(view) = &mut self.view {
             view.learn(event);
         }
     }
 
-    fn change(&mut self, committed: &Committed, event: &Event, coalesced: bool) -> Checked {
+    fn change(&mut self, committed: &Committed, event: &AnyEvent, coalesced: bool) -> Checked {
         self.told += 1;
         self.coalesced += u64::from(coalesced);
         demand(committed.holds(event), "W1", || format!("{event:?} is in no committed log"))?;
@@ -311,12 +341,12 @@ impl Stream {
     }
 
     /// A cursor that comes with a change: it may be in the midst of what a push tells.
-    fn move_within(&mut self, committed: &Committed, upto: Option<LogIndex>, event: &Event) -> Checked {
+    fn move_within(&mut self, committed: &Committed, upto: Option<LogIndex>, event: &AnyEvent) -> Checked {
         let (Some(upto), Some(known)) = (upto, self.known) else {
             self.known = upto.or(self.known);
             return Ok(());
         };
-        demand(upto <= event.revision && upto >= known, "W5", || {
+        demand(upto <= event.revision() && upto >= known, "W5", || {
             format!("the cursor {upto} comes with {event:?}, after {known}")
         })?;
         let from = committed.after(known);
@@ -359,7 +389,7 @@ mod tests {
 
     #[test]
     fn a_stream_that_begins_anew_without_need_is_found() {
-        let committed = Committed::new(16);
+        let committed = Committed::new(crate::node::limits(), 16);
         let rule = |stream: &mut Stream, why| {
             stream.on_item(&committed, &WatchItem::Listing(why)).map_err(|e| e.rule)
         };

@@ -4,6 +4,8 @@
 //! must tell of something that happened; every read must show the naive machine's state at its
 //! revision (R11; that the revision is new enough is the business of `reads.rs`).
 
+mod kept;
+
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -14,16 +16,19 @@ use palisade_types::limits::{THE_LOG, TTL_MAX, TTL_MIN};
 use palisade_types::reply::Consistency;
 use palisade_types::{
     Block, Cause, Class, ClusterLimits, Epoch, Fence, Key, LogIndex, Mode, Name, Outcome, Refusal, Reply,
-    SessionId, SessionToken, Ticket, Time,
+    SessionId, SessionToken, SlotRun, Ticket, Time,
 };
 use palisade_wire::{Push, Query, Request};
 
+pub(crate) use self::kept::Grant;
+use super::notes::{self, NotesCheck};
 use super::outcomes::{
     Counts, LOG_FULL, kind_of_command, kind_of_reply, kind_of_request, kind_of_service,
     kind_of_service_refusal,
 };
 use super::reads::mark_of;
 use super::sessions::SessionsCheck;
+use super::slots::{self, SlotsCheck};
 use super::values::ValuesCheck;
 use super::{Checked, Violation, demand};
 use crate::links::Asked;
@@ -60,6 +65,10 @@ pub struct Witness {
     /// Reads to be compared when the run is over, by their revision.
     read: BTreeMap<LogIndex, Vec<(Request, Reply)>>,
     values: ValuesCheck,
+    pub(crate) notes: NotesCheck,
+    slots: SlotsCheck,
+    /// Waiters that the end of a run has answered.
+    slots_over: BTreeMap<(SessionId, Ticket), Box<SlotRun>>,
     limits: ClusterLimits,
     answers: u64,
     /// Claims to resources that were acknowledged, and those of them without a command in the log.
@@ -86,6 +95,9 @@ impl Witness {
             ended: BTreeMap::new(),
             read: BTreeMap::new(),
             values: ValuesCheck::default(),
+            notes: NotesCheck::default(),
+            slots: SlotsCheck::default(),
+            slots_over: BTreeMap::new(),
             limits,
             answers: 0,
             claims: 0,
@@ -169,10 +181,12 @@ impl Witness {
 
     fn apply(&mut self, now: Time, clock_ms: u64, command: &[u8], sessions: &mut SessionsCheck) -> Checked {
         let mut effects = Vec::new();
+        let decoded = if command.is_empty() { None } else { Command::decode(command).ok() };
+        decoded.iter().for_each(|command| self.kept_before(command));
         self.model
             .apply(Applied { index: self.index, clock_ms }, command, &mut effects)
             .map_err(|e| Violation::new("R5", e.to_string()))?;
-        let decoded = if command.is_empty() { None } else { Command::decode(command).ok() };
+        self.kept_after();
         decoded.iter().for_each(|command| self.values.on_command(command));
         let kind = decoded.as_ref().map_or("nothing", kind_of_command);
         let subject = decoded.and_then(subject_of_command);
@@ -188,6 +202,9 @@ impl Witness {
                     }
                 }
                 Effect::Granted { session, ticket, fence } => self.on_grant(session, ticket, &fence)?,
+                Effect::SlotOver { session, ticket, run } => {
+                    self.slots_over.insert((session, ticket), run);
+                }
                 Effect::Forced { session, ticket } => {
                     self.forced.insert((session, ticket));
                     self.oust(session, ticket..=ticket);
@@ -220,6 +237,7 @@ impl Witness {
 
     /// The log grants a key: always under a higher epoch than ever before, unless it repeats itself.
     fn on_grant(&mut self, session: SessionId, ticket: Ticket, fence: &Fence) -> Checked {
+        self.notes.on_grant(self.index, fence);
         if self.granted.get(&(session, ticket)) == Some(fence) {
             return Ok(());
         }
@@ -240,6 +258,7 @@ impl Witness {
     /// S8 when the naive machine never said so, or not since the request arrived.
     pub fn on_reply(&mut self, asked: &Asked, reply: &Reply) -> Checked {
         self.answers += 1;
+        self.kept_reply(asked, reply)?;
         let of_the_state = |refusal: &Refusal| matches!(refusal, Refusal::QuotaExceeded { what, .. } if what == "the state in bytes");
         self.over_quota += u64::from(matches!(reply, Reply::Refused(refusal) if of_the_state(refusal)));
         self.count_service(&asked.request, reply);
@@ -400,10 +419,21 @@ impl Witness {
     ///
     /// # Errors
     /// S8 when it did not happen.
-    pub fn on_push(&self, push: &Push) -> Checked {
+    pub fn on_push(&mut self, push: &Push) -> Checked {
+        self.kept_push(push)?;
         match push {
             Push::Granted { session, ticket, fence } => {
                 demand(self.granted.get(&(*session, *ticket)) == Some(fence), "S8", || {
+                    format!("{push:?} is in no committed log")
+                })
+            }
+            Push::GrantedWithNote(grant) => {
+                demand(self.granted.get(&(grant.session, grant.ticket)) == Some(&grant.fence), "S8", || {
+                    format!("{push:?} is in no committed log")
+                })
+            }
+            Push::SlotOver { session, ticket, run } => {
+                demand(self.slots_over.get(&(*session, *ticket)) == Some(run), "S8", || {
                     format!("{push:?} is in no committed log")
                 })
             }
@@ -504,6 +534,8 @@ fn shows(model: &Model, query: &Query, reply: &Reply) -> bool {
             own.iter_mut().chain(&mut shown).for_each(|row| row.ago_ms = 0);
             own == shown && own_more == *more
         }
+        (Query::GetNote { .. } | Query::ListNotes { .. }, _) => notes::shows(model, query, reply),
+        (Query::ListRuns { .. } | Query::ListJobs { .. }, _) => slots::shows(model, query, reply),
         (Query::Get { key }, Reply::Value { row, .. }) => model.get(key) == *row,
         (Query::ListValues { prefix, after, rows }, Reply::Values { rows: shown, more, .. }) => {
             let prefix = prefix.as_deref().unwrap_or_default();
@@ -544,6 +576,9 @@ fn subject_of_command(command: Command) -> Option<Subject> {
         | Command::Campaign { session, ticket, .. }
         | Command::Proclaim { session, ticket, .. }
         | Command::Put { session, ticket, .. }
+        | Command::SetNote { session, ticket, .. }
+        | Command::Once { session, ticket, .. }
+        | Command::FinishRun { session, ticket, .. }
         | Command::Delete { session, ticket, .. } => Some(Subject::Claim(session, ticket)),
         Command::Operator { act, .. } => Some(Subject::Act(act.to_string())),
         Command::ClaimResource { resource, key } => Some(Subject::Resource(resource, key)),
@@ -565,6 +600,9 @@ fn subject_of_request(request: &Request) -> Option<Subject> {
         | Request::Campaign { session, ticket, .. }
         | Request::Proclaim { session, ticket, .. }
         | Request::Put { session, ticket, .. }
+        | Request::SetNote { session, ticket, .. }
+        | Request::Once { session, ticket, .. }
+        | Request::FinishRun { session, ticket, .. }
         | Request::Delete { session, ticket, .. } => Some(Subject::Claim(*session, *ticket)),
         Request::Operate { act, .. } => Some(Subject::Act(act.to_string())),
         Request::ClaimResource { resource, key } => Some(Subject::Resource(resource.clone(), key.clone())),
@@ -584,6 +622,10 @@ fn same(said: &Reply, reply: &Reply) -> bool {
     match (said, reply) {
         (Reply::Opened { session: a, ttl_ms: b, .. }, Reply::Opened { session: c, ttl_ms: d, .. }) => {
             (a, b) == (c, d)
+        }
+        // The note is judged by N1.
+        (Reply::Granted { session, ticket, fence }, Reply::GrantedWithNote(grant)) => {
+            (*session, *ticket, fence) == (grant.session, grant.ticket, &grant.fence)
         }
         (said, reply) => said == reply,
     }

@@ -1,0 +1,94 @@
+//! The witness passes commands, answers and pushes to the rules of notes and slots.
+
+use palisade_machine::Command;
+use palisade_types::{Fence, Happened, LogIndex, Note, Outcome, Reply, SessionId, Ticket};
+use palisade_wire::{Push, Request};
+
+use super::Witness;
+use crate::check::Checked;
+use crate::links::Asked;
+
+/// A grant as a node reports it.
+pub(crate) struct Grant<'a> {
+    pub(crate) session: SessionId,
+    pub(crate) ticket: Ticket,
+    pub(crate) fence: &'a Fence,
+    note: Option<&'a Note>,
+}
+
+impl Grant<'_> {
+    pub(crate) fn of_reply(reply: &Reply) -> Option<Grant<'_>> {
+        match reply {
+            &Reply::Granted { session, ticket, ref fence } => {
+                Some(Grant { session, ticket, fence, note: None })
+            }
+            Reply::GrantedWithNote(g) => {
+                Some(Grant { session: g.session, ticket: g.ticket, fence: &g.fence, note: Some(&g.note) })
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) fn of_push(push: &Push) -> Option<Grant<'_>> {
+        match push {
+            &Push::Granted { session, ticket, ref fence } => {
+                Some(Grant { session, ticket, fence, note: None })
+            }
+            Push::GrantedWithNote(g) => {
+                Some(Grant { session: g.session, ticket: g.ticket, fence: &g.fence, note: Some(&g.note) })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Witness {
+    pub(super) fn kept_before(&mut self, command: &Command) {
+        self.slots.on_command(command);
+        if let Command::SetNote { session, ticket, holds, .. } = *command
+            && !self.ended.contains_key(&session)
+            && let Some(fence) = self.granted.get(&(session, holds))
+        {
+            self.notes.before_write(&self.model, session, ticket, fence);
+        }
+    }
+
+    pub(super) fn kept_after(&mut self) {
+        if let Some(event) = self.model.noted() {
+            self.notes.on_change(event);
+        }
+        for event in self.model.news() {
+            if let (Some(key), Happened::Retired { .. }) = (&event.key, &event.what) {
+                self.slots.on_retired(key, self.last_epoch(key));
+            }
+        }
+    }
+
+    pub(super) fn kept_reply(&mut self, asked: &Asked, reply: &Reply) -> Checked {
+        let is_done = matches!(reply, Reply::Finished { outcome: Outcome::Done, .. });
+        match (&asked.request, reply) {
+            (Request::SetNote { session, ticket, .. }, _) if is_done => {
+                self.notes.on_written(*session, *ticket)
+            }
+            (Request::FinishRun { session, holds, status: 0, .. }, _) if is_done => {
+                self.slots.on_success(*session, *holds);
+                Ok(())
+            }
+            (_, Reply::SlotOver { run, .. }) => self.slots.on_over(run),
+            _ => self.kept_grant(Grant::of_reply(reply), asked.committed),
+        }
+    }
+
+    pub(super) fn kept_push(&mut self, push: &Push) -> Checked {
+        match push {
+            Push::SlotOver { run, .. } => self.slots.on_over(run),
+            _ => self.kept_grant(Grant::of_push(push), LogIndex(0)),
+        }
+    }
+
+    fn kept_grant(&mut self, grant: Option<Grant<'_>>, since: LogIndex) -> Checked {
+        let Some(Grant { session, ticket, fence, note }) = grant else { return Ok(()) };
+        self.slots.on_granted(session, ticket, fence)?;
+        self.notes.on_carried(fence, note, since)
+    }
+}

@@ -115,7 +115,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();
-        let report = run(&Fixture::new(&[]).root(), &Ok(()), &file, Options::default());
+        let report = run(&Fixture::new(&[]).root(), &Ok(()), &file, Options::default(), Io::Auto);
         assert!(report.checks.iter().any(|c| c.name == "data directory" && c.verdict == Verdict::Bad));
     }
 }

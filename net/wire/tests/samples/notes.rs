@@ -1,5 +1,6 @@
-//! What version 5 adds: notes, and jobs that run once.
+//! What version 5 adds: notes, jobs that run once, and how a node uses its host.
 
+use palisade_types::reply::HostStatus;
 use palisade_types::{AnyEvent, Note, NoteEvent, NoteRow, NotedGrant, RunState, SlotRun};
 
 use super::*;
@@ -41,6 +42,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         ("list runs", read_of(Query::ListRuns { key: key(), before: None, rows: 10 })),
         ("list runs, further", read_of(Query::ListRuns { key: key(), before: Some(epoch), rows: 10 })),
         ("list jobs", read_of(Query::ListJobs { prefix: None, after: Some(key()), rows: 10 })),
+        ("host", read_of(Query::Host)),
     ];
     let replies = [
         ("granted with note", Reply::GrantedWithNote(grant())),
@@ -49,6 +51,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         ("notes", Reply::Notes { read, rows: vec![NoteRow { key: key(), note: note(b"v") }], more: true }),
         ("slot over", Reply::SlotOver { session, ticket, run: Box::new(run(RunState::Done)) }),
         ("runs", Reply::Runs { read, rows: states.map(run).into(), more: false }),
+        ("host", Reply::Host(Box::new(HostStatus::new("threads".into(), "as configured".into())))),
     ];
     let pushes = [
         ("granted with note", Push::GrantedWithNote(grant())),

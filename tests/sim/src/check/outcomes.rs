@@ -339,6 +339,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::ListValues { .. } => "list values",
             Query::ListResources { .. } => "list resources",
             Query::Members => "list members",
+            Query::Host => "host",
             Query::PlanBackup => "plan backup",
             Query::ReadSnapshot { .. } => "read snapshot",
             Query::ReadBlocks { .. } => "read blocks",

@@ -2,6 +2,8 @@
 //! it renews the session. The command's `palisade check` asks over a socket without a file, whose name it
 //! finds in its environment: nothing is left behind when this process is killed, and nobody answers then. Such a name
 //! counts within one network namespace, so it says in which.
+//!
+//! This socket takes no secret, because `check` of the first release sends none. Notes have [their own](super::note_socket).
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -19,7 +21,7 @@ use super::exit::{self, Failure};
 /// The variable that names the socket.
 pub(super) const VARIABLE: &str = "PALISADE_CHECK";
 /// How long to rest when a question cannot be taken, for want of descriptors say.
-const REST: Duration = Duration::from_millis(100);
+pub(super) const REST: Duration = Duration::from_millis(100);
 /// Behind this stands the number of the network namespace in the name of a socket.
 const IN_NETWORK: &str = "-net-";
 /// The longest answer.
@@ -38,8 +40,7 @@ impl Answers {
     /// # Errors
     /// With 71 when the system gives none.
     pub(super) fn open() -> Result<Answers, Failure> {
-        let opened =
-            name().and_then(|name| Ok(Answers { listener: UnixListener::bind(address(&name))?, name }));
+        let opened = listen("check").map(|(listener, name)| Answers { listener, name });
         opened.map_err(|e| Failure::new(exit::OS, format!("cannot open a socket for `palisade check`: {e}")))
     }
 
@@ -64,15 +65,22 @@ fn answer(asker: UnixStream, remaining: Duration) {
     let _ = asker.into_std().and_then(|mut asker| writeln!(asker, "{}", remaining.as_millis()));
 }
 
-fn name() -> io::Result<String> {
+/// 128 random bits in hexadecimal.
+pub(super) fn random() -> io::Result<String> {
     let mut bytes = [0_u8; 16];
     let filled = getrandom(&mut bytes, GetRandomFlags::empty())?;
     // The kernel gives so few bytes whole, once it gives any.
     if filled < bytes.len() {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
+    Ok(format!("{:032x}", u128::from_ne_bytes(bytes)))
+}
+
+/// Opens a socket for a verb, and returns it with its random name.
+pub(super) fn listen(verb: &str) -> io::Result<(UnixListener, String)> {
     let network = network().map(|network| format!("{IN_NETWORK}{network}")).unwrap_or_default();
-    Ok(format!("palisade-check-{:032x}{network}", u128::from_ne_bytes(bytes)))
+    let name = format!("palisade-{verb}-{}{network}", random()?);
+    Ok((UnixListener::bind(address(&name))?, name))
 }
 
 /// The number of the network namespace that this process is in; none where /proc does not say.
@@ -110,21 +118,25 @@ pub(super) enum Told {
 /// When the system lets nobody ask, or what answers is not a process of ours.
 pub(super) async fn ask(name: &str, within: Duration) -> io::Result<Told> {
     match tokio::time::timeout(within, exchange(name)).await {
-        Ok(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => match is_elsewhere(name, network()) {
-            true => Ok(Told::Elsewhere),
-            false => Ok(Told::Gone),
-        },
-        Ok(Err(e)) if matches!(e.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe) => {
-            Ok(Told::Gone)
-        }
-        // Too many who asked before are not answered yet.
-        Ok(Err(e)) if e.kind() == io::ErrorKind::WouldBlock => Ok(Told::Silent),
-        Ok(told) => told,
+        Ok(told) => told.or_else(|error| unanswered(name, error)),
         Err(_) => Ok(Told::Silent),
     }
 }
 
-async fn exchange(name: &str) -> io::Result<Told> {
+/// What a failed exchange says about the process behind a socket.
+pub(super) fn unanswered(name: &str, error: io::Error) -> io::Result<Told> {
+    use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof, WouldBlock};
+    match error.kind() {
+        ConnectionRefused if is_elsewhere(name, network()) => Ok(Told::Elsewhere),
+        ConnectionRefused | ConnectionReset | BrokenPipe | UnexpectedEof => Ok(Told::Gone),
+        // Too many who asked before are not answered yet.
+        WouldBlock => Ok(Told::Silent),
+        _ => Err(error),
+    }
+}
+
+/// Connects to a socket of [`listen`].
+pub(super) async fn connect(name: &str) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(address(name)).await?;
     // Names without a file belong to whoever takes them first: another user may have taken that of a
     // process that has gone.
@@ -135,8 +147,12 @@ async fn exchange(name: &str) -> io::Result<Told> {
         );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
+    Ok(stream)
+}
+
+async fn exchange(name: &str) -> io::Result<Told> {
     let mut text = String::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_string(&mut text).await?;
+    connect(name).await?.take(ANSWER_BYTES_MAX).read_to_string(&mut text).await?;
     match text.strip_suffix('\n').and_then(|number| number.parse().ok()) {
         Some(ms) => Ok(Told::Left(Duration::from_millis(ms))),
         // It closed the socket with our question in it.

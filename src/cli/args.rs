@@ -7,6 +7,7 @@ mod generate;
 mod help;
 mod keep;
 mod node;
+mod once;
 mod operator;
 mod reads;
 mod topics;
@@ -24,6 +25,7 @@ pub(crate) use keep::{ElectArgs, LockArgs, PutArgs, SessionArgs, WaitArgs};
 pub(crate) use node::{
     BackupArgs, DevArgs, DoctorArgs, FormatArgs, LogArgs, LogVerb, RestoreArgs, ServeArgs,
 };
+pub(crate) use once::{NoteArgs, NoteVerb, OnceArgs};
 pub(crate) use operator::{
     ActsArgs, By, EvictArgs, ForceReleaseArgs, ReportDeadArgs, RetireArgs, TransferArgs, Why,
 };
@@ -99,13 +101,27 @@ pub(crate) enum Verb {
     ///
     /// The command finds the fence in PALISADE_FENCE, and is stopped if the lock is lost.
     Lock(LockArgs),
+    /// Run a job once for each slot, however many hosts start it.
+    ///
+    /// A slot starts only if no success of it is on record. Other hosts wait, and exit with 0 when it succeeds. If the
+    /// run fails or its host dies, the next in line runs it.
+    ///
+    /// While a slot runs nobody else is started, unless its host is silent for longer than the TTL or an operator takes
+    /// the lock: then two may run, the first is killed as soon as its host can, and its fence is refused. A success that
+    /// could not be recorded is reported (84) and the slot runs again; so does what succeeded after the backup from which
+    /// a cluster was restored.
+    Once(OnceArgs),
+    /// Read or write the note that a key keeps for its next holder.
+    ///
+    /// Only the present exclusive holder can write it.
+    Note(NoteArgs),
     /// Run a command while leading an election.
     ///
     /// The command is stopped if the leadership is lost.
     Elect(ElectArgs),
     /// Check that this command's lock is still held.
     ///
-    /// Use it inside a command that `lock`, `elect` or `put` runs.
+    /// Use it inside a command that `lock`, `once`, `elect` or `put` runs.
     Check(CheckArgs),
     /// Publish an ephemeral key while a command runs.
     Put(PutArgs),
@@ -113,7 +129,7 @@ pub(crate) enum Verb {
     Get(GetArgs),
     /// List ephemeral keys.
     Ls(LsArgs),
-    /// Show the state, holders and queue of a key.
+    /// Show the state, holders, queue, note and slots of a key.
     Describe(DescribeArgs),
     /// List locks.
     ///
@@ -127,7 +143,7 @@ pub(crate) enum Verb {
     Resources(ResourcesArgs),
     /// Print changes to keys or sessions.
     ///
-    /// It prints the present state, and then every grant and release until it is signalled.
+    /// It prints the present state, and then every grant, release and note until it is signalled.
     Watch(WatchArgs),
     /// Print who leads an election.
     ///
@@ -149,7 +165,8 @@ pub(crate) enum Verb {
     ForceRelease(ForceReleaseArgs),
     /// Delete the record of an unused lock.
     ///
-    /// The key must have no holder and no waiter. Its class and its resource claims are deleted too.
+    /// The key must have no holder and no waiter. Its class, its resource claims, its note and its slots are deleted
+    /// too.
     Retire(RetireArgs),
     /// Move leadership to another node.
     ///

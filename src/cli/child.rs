@@ -35,7 +35,7 @@ const TAKE_OVER: Duration = Duration::from_millis(50);
 const AFTER_KILL: Duration = Duration::from_secs(2);
 
 /// The variables that say what a command was given.
-const OF_A_GRANT: [&str; 8] = [
+const OF_A_GRANT: [&str; 9] = [
     "PALISADE_KEY",
     "PALISADE_EPOCH",
     "PALISADE_BARRIER",
@@ -43,6 +43,7 @@ const OF_A_GRANT: [&str; 8] = [
     "PALISADE_SIGNATURE",
     "PALISADE_SESSION",
     answers::VARIABLE,
+    super::note_socket::VARIABLE,
     super::check::CLUSTER,
 ];
 

@@ -3,12 +3,14 @@
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-use palisade_client::{CallError, Guard, Leadership, LostReason, Renewals, Session};
+use palisade_client::{Guard, Leadership, LostReason, Renewals, Session};
 use palisade_types::limits::VALUE_BYTES_MAX;
 
 use super::args::{ElectArgs, Global};
 use super::exit::{self, Failure};
-use super::keep::{Granted, Kept, LastHolder, Wanted, get_and_keep};
+use super::keep::{Granted, Kept, LastHolder, Wanted, farewell, get_and_keep};
+use super::signals::Signals;
+use super::terminal;
 
 /// Campaigns, leads, resigns.
 pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure> {
@@ -24,7 +26,8 @@ pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure>
             None => request.lead().await,
         }
     };
-    get_and_keep(global, Wanted { key, session, wait, command }, get).await
+    get_and_keep(global, Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() }, get)
+        .await
 }
 
 impl Kept for Leadership {
@@ -55,13 +58,13 @@ impl Kept for Leadership {
 
 impl Granted for Leadership {
     const LASTS: &str = "this leads";
-    const GIVE_UP: &str = "resign";
 
     fn guard(&self) -> &Guard {
         self
     }
 
-    async fn give_up(self) -> Result<(), CallError> {
-        self.resign().await
+    async fn give_up(self, global: &Global, _: u8, _: &mut Signals) -> Result<(), Failure> {
+        farewell(global, "resign", self.resign()).await;
+        Ok(())
     }
 }

@@ -22,13 +22,14 @@ use super::child::AtEnd;
 use super::connect;
 use super::exit::{self, Failure};
 use super::mixture::Lookout;
+use super::note_socket::NoteSocket;
 use super::output::{self, holder_text};
 use super::run::run_command;
 use super::signals::{Caught, SignalNumber, Signals};
 use super::{terminal, within};
 
 /// How long release and close may take at the end; what they do not reach ends with the session.
-const GOODBYE: Duration = Duration::from_secs(5);
+pub(super) const GOODBYE: Duration = Duration::from_secs(5);
 /// How long after the release a warning may still come.
 const LAST_WORD: Duration = Duration::from_millis(100);
 
@@ -50,14 +51,23 @@ pub(super) trait Kept {
 
 /// Something kept that only one, or only those who share it, can have.
 pub(super) trait Granted: Kept {
-    /// Giving it up, in words.
-    const GIVE_UP: &str;
     /// What is so as long as this process runs.
     const LASTS: &str;
     /// What the grant is.
     fn guard(&self) -> &Guard;
-    /// Gives it up.
-    async fn give_up(self) -> Result<(), CallError>;
+    /// What its command finds in the environment beside the grant.
+    fn variable(&self) -> Option<(&'static str, String)> {
+        None
+    }
+    /// Gives it up before the exit with `status`. An error replaces that status.
+    async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure>;
+}
+
+/// What a request came to.
+pub(super) enum Got<G> {
+    Grant(G),
+    /// Nothing is to run, and the process ends so.
+    End(Result<u8, Failure>),
 }
 
 /// What is to be had, and for which command.
@@ -67,6 +77,8 @@ pub(super) struct Wanted<'a> {
     pub(super) wait: &'a WaitArgs,
     /// None: until signalled.
     pub(super) command: &'a [OsString],
+    /// Whether a long wait is worth a line on stderr.
+    pub(super) tells_wait: bool,
 }
 
 /// Opens a session, gets what is wanted, keeps it while the command runs, and gives it up. `get` asks for
@@ -78,13 +90,27 @@ pub(super) async fn get_and_keep<G: Granted>(
 ) -> Result<u8, Failure> {
     let mut signals = wanted.session.signals()?;
     let client = connect::client(global)?;
+    let get = async |session: &Session, queued| get(session, queued).await.map(Got::Grant);
+    in_session(global, &client, &mut signals, wanted, get).await
+}
+
+/// [`get_and_keep`] for a caller that may need several sessions, or get an answer other than a grant.
+pub(super) async fn in_session<G: Granted>(
+    global: &Global,
+    client: &Client,
+    signals: &mut Signals,
+    wanted: Wanted<'_>,
+    get: impl AsyncFnOnce(&Session, LastHolder) -> Result<Got<G>, AcquireError>,
+) -> Result<u8, Failure> {
+    // Before the grant, so that a failure here costs a job no try.
+    let notes = (!wanted.command.is_empty()).then(NoteSocket::open).transpose()?;
     let began = clock::now();
-    let opening = wanted.session.begin(&client)?.open();
-    let session = match unless_ended(opening, &mut signals).await? {
+    let opening = wanted.session.begin(client)?.open();
+    let session = match unless_ended(opening, signals).await? {
         Ok(opened) => opened.map_err(|e| connect::failure(&e))?,
         Err(code) => return Ok(code),
     };
-    let lookout = Lookout::start(global, &client);
+    let lookout = Lookout::start(global, client);
     let queued = LastHolder::default();
     let getting = async {
         tokio::select! {
@@ -92,29 +118,37 @@ pub(super) async fn get_and_keep<G: Granted>(
             never = say_who_holds(&wanted, &queued) => match never {},
         }
     };
-    let end = match unless_ended(getting, &mut signals).await? {
+    let end = match unless_ended(getting, signals).await? {
         Err(code) => Ok(code),
         Ok(Err(NotHeld::Conflict(_))) if wanted.wait.quiet => Err(Failure::silent(wanted.wait.conflict_code)),
         Ok(Err(NotHeld::Conflict(why))) => {
-            let holder = who_holds(global, &client, wanted.key, &why, &queued).await;
+            let holder = who_holds(global, client, wanted.key, &why, &queued).await;
             let itself = if is_held_around_us(&why, &queued) { within::NAMED_BEHIND } else { "" };
             Err(Failure::new(wanted.wait.conflict_code, format!("{}: {why}{holder}{itself}", wanted.key)))
         }
         // Out of reach: nobody would confirm the close either. The session expires.
         Ok(Err(NotHeld::Failed(failure))) if failure.code == exit::UNAVAILABLE => return Err(failure),
         Ok(Err(NotHeld::Failed(failure))) => Err(failure),
-        Ok(Ok(kept)) => {
+        Ok(Ok(Got::End(end))) => end,
+        Ok(Ok(Got::Grant(kept))) => {
             let told = tokio::spawn(say_conflict(wanted.key.to_owned(), kept.guard().conflicted()));
-            let end = match wanted.command.is_empty() {
-                true => hold(&kept, (grant_json(kept.guard()), G::LASTS), &mut signals).await,
-                false => {
+            let end = match notes {
+                None => hold(&kept, (grant_json(kept.guard()), G::LASTS), signals).await,
+                Some(notes) => {
                     let mut environment = environment(global, kept.guard());
                     environment.extend(lookout.for_check().await);
+                    environment.extend(kept.variable());
+                    environment.push(notes.variable());
                     let job = (wanted.command, &environment[..], wanted.session.at_end());
-                    run_command(&kept, job, &mut signals).await
+                    tokio::select! {
+                        biased;
+                        end = run_command(&kept, job, signals) => end,
+                        never = notes.serve(client, &kept) => match never {},
+                    }
                 }
             };
-            farewell(global, G::GIVE_UP, kept.give_up()).await;
+            let status = end.as_ref().map_or_else(|failure| failure.code, |status| *status);
+            let end = kept.give_up(global, status, signals).await.and(end);
             // It ends with the lock, which is over by now; where the cluster is out of reach it may not be.
             let _ = tokio::time::timeout(LAST_WORD, told).await;
             end
@@ -240,7 +274,7 @@ impl LastHolder {
     }
 }
 
-/// Says once who has what we wait for, when that takes long: to who sits at a terminal; and to everybody, when it is
+/// Says once who has what we wait for, when that takes long: if that is wanted; and always when it is
 /// what runs this command, since neither will ever go on.
 async fn say_who_holds(wanted: &Wanted<'_>, queued: &LastHolder) -> Infallible {
     let mut holder = None;
@@ -255,7 +289,7 @@ async fn say_who_holds(wanted: &Wanted<'_>, queued: &LastHolder) -> Infallible {
                 "palisade: waiting for {key}, held by {who}: {}, so this waits for itself",
                 within::NAMED
             ));
-        } else if terminal::shows_stderr() {
+        } else if wanted.tells_wait {
             stdio::say(format_args!("palisade: waiting for {key}, held by {who} (Ctrl-C gives up)"));
         }
     }

@@ -2,18 +2,21 @@
 
 use std::time::Duration;
 
-use palisade_client::{AcquireError, CallError, Guard, LostReason, Renewals, Session};
+use palisade_client::{AcquireError, Guard, LostReason, Renewals, Session};
 
 use super::args::{Global, LockArgs};
 use super::exit::{self, Failure};
-use super::keep::{Granted, Kept, LastHolder, Wanted, check_name, get_and_keep};
+use super::keep::{Granted, Kept, LastHolder, Wanted, check_name, farewell, get_and_keep};
+use super::signals::Signals;
+use super::terminal;
 
 /// Acquires, runs, releases.
 pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> {
     check(&args)?;
     let (key, session, wait, command) = (&*args.key, &args.session, &args.wait, &*args.command);
     let get = async |session: &Session, queued| acquire(session, &args, queued).await;
-    get_and_keep(global, Wanted { key, session, wait, command }, get).await
+    get_and_keep(global, Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() }, get)
+        .await
 }
 
 /// What clap cannot check.
@@ -58,14 +61,14 @@ impl Kept for Guard {
 
 impl Granted for Guard {
     const LASTS: &str = "the lock is held";
-    const GIVE_UP: &str = "release the lock";
 
     fn guard(&self) -> &Guard {
         self
     }
 
-    async fn give_up(self) -> Result<(), CallError> {
-        self.release().await
+    async fn give_up(self, global: &Global, _: u8, _: &mut Signals) -> Result<(), Failure> {
+        farewell(global, "release the lock", self.release()).await;
+        Ok(())
     }
 }
 

@@ -26,7 +26,10 @@ mod mixture;
 mod node;
 mod node_log;
 mod nodes;
+mod note;
+mod note_socket;
 mod observe;
+mod once;
 mod operator;
 mod outage;
 mod output;
@@ -34,7 +37,9 @@ mod put;
 mod reads;
 mod run;
 mod signals;
+mod slot;
 mod status;
+mod stored;
 mod supervisor;
 mod sys;
 mod terminal;
@@ -111,6 +116,8 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Dev(args) => dev::run(&global, args).await,
                     Verb::Lock(args) => lock::run(&global, args).await,
                     Verb::Elect(args) => elect::run(&global, args).await,
+                    Verb::Once(args) => once::run(&global, args).await,
+                    Verb::Note(args) => note::run(&global, args).await,
                     Verb::Check(args) => check::run(&global, &args).await,
                     Verb::Put(args) => put::run(&global, args).await,
                     Verb::Get(args) => reads::get(&global, &args).await,

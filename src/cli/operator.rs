@@ -8,13 +8,14 @@ use serde_json::json;
 
 use super::advice;
 use super::args::{
-    ActsArgs, By, EvictArgs, ForceReleaseArgs, Global, ReportDeadArgs, RetireArgs, TransferArgs, Why,
+    ActsArgs, By, EvictArgs, ForceReleaseArgs, Global, How, ReportDeadArgs, RetireArgs, TransferArgs, Why,
     variable,
 };
 use super::connect;
 use super::exit::{self, Failure};
 use super::output::{self, Output, remark};
 use super::reads;
+use super::stored::{self, Stored};
 
 const PAGE_ROWS: u32 = 1_000;
 
@@ -183,10 +184,9 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
     let RetireArgs { key, epoch, why: Why { reason, by } } = args;
     let client = connect::client(global)?;
     let operator = operator_of(&client, by)?;
-    let epoch = match epoch {
-        Some(epoch) => Epoch(*epoch),
-        None => client.describe(key).await.map_err(|e| connect::failure(&e))?.value.epoch,
-    };
+    let description = client.describe(key).await.map_err(|e| connect::failure(&e))?.value;
+    let epoch = epoch.map_or(description.epoch, Epoch);
+    let stored = Stored::read(&client, How::default(), &description, u32::MAX).await?;
     let done = operator.retire(key, epoch, reason).await;
     match &done {
         Err(CallError::Refused(Refusal::NotAtEpoch { .. })) if has_no_record(&client, key).await => {
@@ -199,11 +199,25 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
         }
         _ => {}
     }
-    say_done(
-        global,
-        done,
-        &format!("{key} has no record any more, and claims no resource; the last epoch was {epoch}"),
-    )
+    let action = done.map_err(|e| connect::failure(&e))?;
+    let mut object = json!({ "action": action.0 });
+    let mut text = format!(
+        "{key} has no record any more, and claims no resource; the last epoch was {epoch} (action {action})"
+    );
+    // A repeated command may have read a newer record, which stays.
+    let removed = if epoch == description.epoch { stored } else { Stored::default() };
+    if let Some(note) = &removed.note {
+        object["removed_note"] = stored::note_json(note);
+        text += &format!("\nremoved its note: {}", output::bytes_text(&note.value));
+    }
+    if removed.is_job() {
+        object["removed_slots"] = removed.runs.len().into();
+        text += &format!("\nremoved its slots, which can run again: {}", removed.runs.len());
+    }
+    let mut out = Output::new(global.json);
+    out.line(|| object, || text)?;
+    out.flush()?;
+    Ok(0)
 }
 
 /// Hands leadership over and says who leads then.

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::args::Global;
 use super::exit::{self, Failure};
+use super::stored::{Stored, class_name};
 use super::terminal;
 
 /// Stdout, buffered, with the choice of form.
@@ -209,10 +210,10 @@ pub(crate) fn mark_text(read: ReadMark) -> String {
 }
 
 /// A description as an object.
-pub(crate) fn description_json(d: &Description, read: ReadMark) -> Value {
-    json!({
+pub(crate) fn description_json(d: &Description, stored: &Stored, read: ReadMark) -> Value {
+    stored.add_to(json!({
         "key": d.key.as_str(),
-        "class": d.class.map(|c| c.to_string()),
+        "class": d.class.map(|class| class_name(class, stored.is_job())),
         "resource": d.resource.as_deref(),
         "epoch": d.epoch.0,
         "holding": d.holding,
@@ -224,14 +225,14 @@ pub(crate) fn description_json(d: &Description, read: ReadMark) -> Value {
         "transitions": d.transitions.iter().map(transition_json).collect::<Vec<_>>(),
         "consistency": read.consistency.to_string(),
         "revision": read.revision.0,
-    })
+    }))
 }
 
 /// A description for people.
-pub(crate) fn description_text(d: &Description, read: ReadMark) -> String {
+pub(crate) fn description_text(d: &Description, stored: &Stored, read: ReadMark) -> String {
     let mut lines = vec![format!("key       {}", d.key)];
     match d.class {
-        Some(class) => lines.push(format!("class     {class}")),
+        Some(class) => lines.push(format!("class     {}", class_name(class, stored.is_job()))),
         None => lines.push("class     none: the key has no record".to_owned()),
     }
     if let Some(resource) = &d.resource {
@@ -260,6 +261,7 @@ pub(crate) fn description_text(d: &Description, read: ReadMark) -> String {
             span(w.waited_ms)
         ));
     }
+    lines.extend(stored.lines());
     if !d.transitions.is_empty() {
         lines.push("last transitions, newest first".to_owned());
         lines.extend(d.transitions.iter().map(transition_text));
@@ -273,10 +275,10 @@ pub(crate) const LOCKS_HEADING: &str =
     "KEY                              CLASS    EPOCH          WAITING      HOLDER";
 
 /// A key of a listing as an object.
-pub(crate) fn lock_json(row: &LockRow) -> Value {
+pub(crate) fn lock_json(row: &LockRow, is_job: bool) -> Value {
     json!({
         "key": row.key.as_str(),
-        "class": row.class.to_string(),
+        "class": class_name(row.class, is_job),
         "epoch": row.epoch.0,
         "holding": row.holding,
         "holder": row.holder.as_ref().map(holder_json),
@@ -285,7 +287,7 @@ pub(crate) fn lock_json(row: &LockRow) -> Value {
 }
 
 /// A key of a listing for people.
-pub(crate) fn lock_text(row: &LockRow) -> String {
+pub(crate) fn lock_text(row: &LockRow, is_job: bool) -> String {
     let holder = match &row.holder {
         None => "free".to_owned(),
         Some(h) if row.holding > 1 => format!("held by {}, first {}", row.holding, holder_text(h)),
@@ -294,7 +296,7 @@ pub(crate) fn lock_text(row: &LockRow) -> String {
     format!(
         "{:<32} {:<8} epoch {:<8} waiting {:<4} {holder}",
         row.key.as_str(),
-        row.class.to_string(),
+        class_name(row.class, is_job),
         row.epoch,
         row.waiting
     )
@@ -442,7 +444,7 @@ pub(crate) fn act_json(row: &OperatorRow) -> Value {
 }
 
 /// A name as it is, or in quotes where it could be mistaken for the words around it.
-fn word(name: &str) -> Cow<'_, str> {
+pub(super) fn word(name: &str) -> Cow<'_, str> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "@._:/-".contains(c);
     if name.chars().all(plain) { Cow::Borrowed(name) } else { Cow::Owned(format!("{name:?}")) }
 }
@@ -499,15 +501,15 @@ mod tests {
             }],
         };
         let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(41) };
-        let json = description_json(&d, read);
+        let json = description_json(&d, &Stored::default(), read);
         assert_eq!(json["transitions"][0]["cause"], "expired");
         assert_eq!(json["transitions"][0]["silent_ms"], 30_300);
         assert_eq!(json["holder"], Value::Null);
-        let text = description_text(&d, read);
+        let text = description_text(&d, &Stored::default(), read);
         assert!(text.ends_with("(linearizable, revision 41)"), "{text}");
         let stale = ReadMark { consistency: Consistency::Stale, ..read };
-        assert!(description_text(&d, stale).contains("(stale, revision 41: "));
-        assert_eq!(description_json(&d, stale)["consistency"], "stale");
+        assert!(description_text(&d, &Stored::default(), stale).contains("(stale, revision 41: "));
+        assert_eq!(description_json(&d, &Stored::default(), stale)["consistency"], "stale");
         assert!(text.contains("nobody") && text.contains("expired after 30.3 s of silence"), "{text}");
     }
 
@@ -566,7 +568,7 @@ mod tests {
             holder: Some(holder),
             waiting: 2,
         };
-        assert_eq!(lock_json(&row)["holder"]["session"], "0-17");
-        assert!(lock_text(&row).ends_with("held by host:1, session 0-17, epoch 9, for 1 min 1 s"));
+        assert_eq!(lock_json(&row, false)["holder"]["session"], "0-17");
+        assert!(lock_text(&row, false).ends_with("held by host:1, session 0-17, epoch 9, for 1 min 1 s"));
     }
 }

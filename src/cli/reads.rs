@@ -7,8 +7,11 @@ use super::args::{DescribeArgs, GetArgs, Global, LocksArgs, LsArgs, Paging, Reso
 use super::connect;
 use super::exit::{self, Failure};
 use super::output::{self, Output, remark};
+use super::stored::{self, Stored};
 use super::terminal;
 
+/// How many slots of a job `describe` shows.
+const SLOTS_SHOWN: u32 = 10;
 /// Why an ephemeral key may be missing.
 const EPHEMERAL: &str = "an ephemeral key is there while the `palisade put` runs that gives it its value";
 
@@ -31,8 +34,12 @@ pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8,
     let client = connect::client(global)?;
     let answer = ask!(args.how, client, describe(&args.key)).map_err(|e| connect::failure(&e))?;
     let (description, read) = (&answer.value, answer.read);
+    let stored = Stored::read(&client, args.how, description, SLOTS_SHOWN).await?;
     let mut out = Output::new(global.json);
-    out.line(|| output::description_json(description, read), || output::description_text(description, read))?;
+    out.line(
+        || output::description_json(description, &stored, read),
+        || output::description_text(description, &stored, read),
+    )?;
     out.flush()?;
     Ok(0)
 }
@@ -110,6 +117,9 @@ pub(super) fn say_how(out: &mut Output, read: ReadMark, said: &mut Option<ReadMa
 
 /// The keys that have a record; of all, or of those that are asked for.
 pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
+    if args.notes {
+        return notes(global, args).await;
+    }
     let client = connect::client(global)?;
     let mut listing = Listing::new(global, args.paging, output::LOCKS_HEADING);
     let mut after = args.after.clone().max(before(&args.prefix));
@@ -118,6 +128,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
         let rows = if args.held { args.paging.page } else { rows };
         let page = ask!(args.how, client, locks(after.as_deref(), rows)).map_err(|e| connect::failure(&e))?;
         let Page { rows, more, read } = page;
+        let start = after;
         after = rows.last().map(|row| row.key.to_string());
         let is_over = rows.last().is_some_and(|row| is_behind(&row.key, &args.prefix));
         let wanted = |row: &LockRow| row.key.starts_with(&args.prefix) && (row.holding > 0 || !args.held);
@@ -127,11 +138,38 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
             rows.truncate(most);
             after = rows.last().map(|row| row.key.to_string());
         }
-        listing.show(&Page { rows, more, read }, output::lock_json, output::lock_text)?;
+        let jobs = stored::jobs_among(&client, args.how, start, &rows).await?;
+        listing.show(
+            &Page { rows, more, read },
+            |row| output::lock_json(row, jobs.contains(row.key.as_str())),
+            |row| output::lock_text(row, jobs.contains(row.key.as_str())),
+        )?;
         if most.is_none() && (!more || is_over) {
             return listing
                 .say_if_none(global, "a key is listed from its first lock until it is retired or reclaimed");
         }
+    }
+    listing.say_next(after)
+}
+
+/// The keys that have a note.
+async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let mut listing = Listing::new(global, args.paging, stored::NOTES_HEADING);
+    let mut after = args.after.clone();
+    while let Some(rows) = listing.ask() {
+        let page = ask!(args.how, client, notes(&args.prefix, after.as_deref(), rows));
+        let Some(page) = stored::if_supported(page)? else {
+            return listing.say_if_none(global, "the node runs a release without notes");
+        };
+        if !listing.show(
+            &page,
+            |row| stored::keyed_note_json(&row.key, Some(&row.note)),
+            stored::note_text,
+        )? {
+            return listing.say_if_none(global, "a holder writes a note with `palisade note set`");
+        }
+        after = page.rows.last().map(|row| row.key.to_string());
     }
     listing.say_next(after)
 }

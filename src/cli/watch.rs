@@ -1,7 +1,8 @@
 //! `watch`: prints what changes, one line each, until it is signalled.
 
 use palisade_client::{
-    Cause, Cursor, Event, Happened, Listing, Selector, TransitionKind, Watch, WatchError, WatchItem,
+    Cause, Cursor, Event, Happened, Listing, NoteEvent, NoteItem, Selector, SessionId, TransitionKind, Watch,
+    WatchError, WatchItem, Watched,
 };
 use serde_json::{Value, json};
 
@@ -9,6 +10,7 @@ use super::args::{Global, WatchArgs};
 use super::connect;
 use super::exit::{self, Failure};
 use super::output::{self, Output, bytes_text, cause_name, hex_unless_text};
+use super::stored::keyed_note_json;
 
 /// Watches until signalled, or until nobody reads it any more.
 pub(crate) async fn run(global: &Global, args: &WatchArgs) -> Result<u8, Failure> {
@@ -39,26 +41,29 @@ async fn watch(global: &Global, args: &WatchArgs) -> Result<u8, Failure> {
     // From then on it waits for ever: the stream goes on when the cluster comes back.
     let first = tokio::select! {
         biased;
-        first = watch.next() => first,
+        first = watch.next_with_notes() => first,
         error = client.unavailable() => return Err(connect::failure(&error)),
     };
     print_all(first, &mut watch, Output::new(global.json), args.progress).await
 }
 
 async fn print_all(
-    first: Result<WatchItem, WatchError>,
+    first: Result<Watched, WatchError>,
     watch: &mut Watch,
     mut out: Output,
     progress: bool,
 ) -> Result<u8, Failure> {
     let mut next = first;
     loop {
-        let item = next.map_err(|e| failure(&e))?;
-        if progress || !matches!(item, WatchItem::Progress { .. }) {
-            out.line(|| item_json(&item), || item_text(&item))?;
-            out.flush()?;
+        match next.map_err(|e| failure(&e))? {
+            Watched::Item(item) if progress || !matches!(item, WatchItem::Progress { .. }) => {
+                out.line(|| item_json(&item), || item_text(&item))?;
+            }
+            Watched::Note(note) => out.line(|| note_json(&note), || note_text(&note))?,
+            _ => (),
         }
-        next = watch.next().await;
+        out.flush()?;
+        next = watch.next_with_notes().await;
     }
 }
 
@@ -161,6 +166,11 @@ fn event_json(event: &Event, coalesced: bool, cursor: Option<&Cursor>) -> Value 
         "action": action_of(event),
     });
     fill(&mut line, &event.what);
+    with_place(line, coalesced, cursor)
+}
+
+/// Adds where in the stream a change stands.
+fn with_place(mut line: Value, coalesced: bool, cursor: Option<&Cursor>) -> Value {
     if coalesced {
         line["coalesced"] = true.into();
     }
@@ -195,6 +205,34 @@ fn fill(line: &mut Value, what: &Happened) {
         Happened::Put { created, .. } => line["created"] = created.0.into(),
         _ => {}
     }
+}
+
+fn note_what(event: &NoteEvent) -> &'static str {
+    match (event.is_present, event.note.value.is_empty()) {
+        (true, _) => "note",
+        (false, false) => "noted",
+        (false, true) => "note-removed",
+    }
+}
+
+fn note_json(NoteItem { event, coalesced, cursor, .. }: &NoteItem) -> Value {
+    let mut line = keyed_note_json(&event.key, Some(&event.note));
+    line["what"] = note_what(event).into();
+    line["revision"] = event.revision.0.into();
+    line["space"] = "note".into();
+    line["session"] = event.session.to_string().into();
+    line["owner"] = event.owner.as_deref().into();
+    with_place(line, *coalesced, cursor.as_ref())
+}
+
+fn note_text(item: &NoteItem) -> String {
+    let NoteEvent { revision, key, session, owner, note, .. } = &item.event;
+    let owner = owner.as_deref().map(|o| format!("{o}, ")).unwrap_or_default();
+    let who =
+        if *session == SessionId::default() { String::new() } else { format!("{owner}session {session}, ") };
+    let value = if note.value.is_empty() { String::new() } else { format!(": {}", bytes_text(&note.value)) };
+    let left_out = if item.coalesced { "  (earlier changes left out)" } else { "" };
+    format!("{revision:>8}  {key} {}: {who}epoch {}{value}{left_out}", note_what(&item.event), note.epoch)
 }
 
 fn item_text(item: &WatchItem) -> String {

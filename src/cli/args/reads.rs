@@ -6,7 +6,7 @@ use palisade_types::limits::PAGE_ROWS_MAX;
 const CONSISTENCY: &str = "Consistency (default: linearizable, from the leader)";
 
 /// The consistency of a read.
-#[derive(Args, Debug, Clone, Copy)]
+#[derive(Args, Debug, Clone, Copy, Default)]
 #[command(group = clap::ArgGroup::new("how").args(["stale", "by_lease", "any_node"]))]
 pub(crate) struct How {
     /// Read from any node without a quorum; may be out of date.
@@ -84,6 +84,9 @@ pub(crate) struct LocksArgs {
     /// Only locks that are held.
     #[arg(long)]
     pub(crate) held: bool,
+    /// List the keys that have a note, with their notes.
+    #[arg(long, conflicts_with = "held")]
+    pub(crate) notes: bool,
     /// Start after this key.
     #[arg(long, value_name = "KEY")]
     pub(crate) after: Option<String>,

@@ -60,12 +60,28 @@ const USE: &[Topic] = &[
         NO_JSON,
         &[
             "palisade lock --resource s3://reports/daily report -- ./make-report",
-            "palisade lock -n -q -E 0 --advisory nightly -- ./nightly-job",
+            "palisade lock -n -q -E 0 --advisory sync -- ./sync-mirror",
             "palisade lock -w 2m --advisory deploy -- sh -c './build && ./deploy'",
             "palisade lock --advisory maintenance --hold",
         ],
     )
     .exits(HOLDING),
+    topic(
+        "once",
+        NO_JSON,
+        &[
+            "palisade once nightly --slot day -- ./backup",
+            "palisade once migrate --slot v42 --tries 1 -- ./migrate",
+        ],
+    )
+    .exits(&[
+        "that of the command, or of the last run of a slot that is given up, or",
+        "0   the slot is done",
+        "1   the job still runs elsewhere",
+        "64  wrong usage",
+        NO_CLUSTER,
+        "84  the run lost its lock, or its success could not be recorded",
+    ]),
     topic("elect", NO_JSON, &["palisade elect scheduler --value 10.0.0.7:9000 -- ./scheduler"])
         .exits(HOLDING),
     topic("put", ALL, &["palisade put services/web/1 10.0.0.7:8080 -- ./web-server"]).exits(HOLDING),
@@ -73,6 +89,16 @@ const USE: &[Topic] = &[
         "0   the lock is held",
         "69  it cannot be confirmed",
         "84  it is lost",
+    ]),
+    topic(
+        "note",
+        ALL,
+        &["palisade note get", "palisade note get import", "palisade note set 4200", "palisade note set -"],
+    )
+    .exits(&[
+        "0   done, also if there is no note",
+        "69  no answer: a write may still take effect",
+        "84  the lock is lost",
     ]),
     topic("get", ALL, &["palisade get services/web/1"]).exits(&[
         "0   the key exists",
@@ -91,7 +117,7 @@ const USE: &[Topic] = &[
 const INSPECT: &[Topic] = &[
     topic("status", ALL, &["palisade status --endpoints 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400"])
         .exits(&["0   the cluster works", NO_CLUSTER, "78  the endpoints belong to several clusters"]),
-    topic("locks", ALL, &["palisade locks jobs/ --held"]),
+    topic("locks", ALL, &["palisade locks jobs/ --held", "palisade locks --notes"]),
     topic("describe", ALL, &["palisade describe report"]),
     topic("sessions", ALL, &["palisade sessions --limit 20"]),
     topic("resources", ALL, &["palisade resources --conflicts"]),

@@ -98,7 +98,7 @@ fn tip(error: &clap::Error, verb: &str) -> Option<String> {
             let known = ELSEWHERE.iter().find(|(words, _)| words.contains(&word));
             known.map(|(_, tip)| (*tip).to_owned())
         }
-        ErrorKind::UnknownArgument if matches!(verb, "lock" | "elect" | "put") => {
+        ErrorKind::UnknownArgument if matches!(verb, "lock" | "once" | "elect" | "put") => {
             let word = named(ContextKind::InvalidArg)?;
             let is_alike = error.get(ContextKind::SuggestedArg).is_some();
             (!is_alike).then(|| format!("put the command and its arguments after --: -- {word} …"))

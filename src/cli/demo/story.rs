@@ -73,16 +73,19 @@ pub(super) async fn tell(
     let role = |name, amount| Role { name, amount, fenced, books: &path, endpoints };
 
     let mut a = Actor::start(&role("A", A))?;
-    let stale = lock(teller, &mut a).await?;
+    let (stale, _) = lock(teller, &mut a).await?;
     let seen = read(teller, &mut a).await?;
     a.pause().await?;
     let text = "is PAUSED (SIGSTOP) before it writes, and does not notice.";
     teller.step("A", ("paused", json!({})), Tone::Plain, text)?;
 
     let mut b = Actor::start(&role("B", B))?;
-    let newer = lock(teller, &mut b).await?;
+    let (newer, _) = lock(teller, &mut b).await?;
     let later = read(teller, &mut b).await?;
     write(teller, &mut b, (&newer, fenced), later, B).await?;
+    if fenced {
+        note(teller, &mut b, true).await?;
+    }
     b.dismiss().await?;
 
     // It finds this order when it wakes up.
@@ -92,9 +95,13 @@ pub(super) async fn tell(
     teller.step("A", ("continued", json!({})), Tone::Plain, text)?;
     let told = written(teller, &mut a, (&stale, fenced), seen, A).await?;
     if told != Verdict::Written {
+        note(teller, &mut a, false).await?;
         let text = "stops, as who is refused must, and begins anew:";
         teller.step("A", ("anew", json!({})), Tone::Plain, text)?;
-        let fence = lock(teller, &mut a).await?;
+        let (fence, found) = lock(teller, &mut a).await?;
+        let found = found.ok_or_else(|| a.broken(&"it finds no note"))?;
+        let text = format!("finds the note {found:?} with its grant.");
+        teller.step("A", ("note-found", json!({ "note": found })), Tone::Plain, &text)?;
         let seen = read(teller, &mut a).await?;
         write(teller, &mut a, (&fence, fenced), seen, A).await?;
     }
@@ -107,8 +114,8 @@ pub(super) async fn tell(
     Ok(case)
 }
 
-/// Has a worker take the lock.
-async fn lock(teller: &mut Teller, actor: &mut Actor) -> Result<Fence, Failure> {
+/// Has a worker take the lock. Returns the fence and the note of its grant.
+async fn lock(teller: &mut Teller, actor: &mut Actor) -> Result<(Fence, Option<String>), Failure> {
     let mut said = actor.does(Order::Lock).await?;
     while let Said::Queued { holder } = said {
         let facts = ("queued", json!({ "holder": holder }));
@@ -117,14 +124,28 @@ async fn lock(teller: &mut Teller, actor: &mut Actor) -> Result<Fence, Failure> 
         teller.step(actor.name, facts, Tone::Plain, &text)?;
         said = actor.says().await?;
     }
-    let Said::Granted { fence } = said else {
+    let Said::Granted { fence, note } = said else {
         return Err(actor.broken(&format!("it was to take the lock, and says {said:?}")));
     };
     let parsed: Fence = fence.parse().map_err(|e| actor.broken(&e))?;
     let facts =
         ("granted", json!({ "fence": fence, "epoch": parsed.epoch().0, "barrier": parsed.barrier().0 }));
     teller.step(actor.name, facts, Tone::Plain, &format!("is granted the lock. Its fence: {fence}"))?;
-    Ok(parsed)
+    Ok((parsed, note))
+}
+
+/// Has a worker leave a note, which must be accepted exactly if the worker holds the lock.
+async fn note(teller: &mut Teller, actor: &mut Actor, holds: bool) -> Result<(), Failure> {
+    let note = match actor.does(Order::Note).await? {
+        Said::Noted { note, accepted } if accepted == holds => note,
+        other => return Err(actor.broken(&format!("it was to leave a note, and says {other:?}"))),
+    };
+    let (event, tone, outcome) = match holds {
+        true => ("noted", Tone::Plain, "written."),
+        false => ("note-refused", Tone::Good, "REFUSED. Only the holder can."),
+    };
+    let text = format!("leaves the note {note:?} on the lock: {outcome}");
+    teller.step(actor.name, (event, json!({ "note": note })), tone, &text)
 }
 
 /// Has a worker read the balance.

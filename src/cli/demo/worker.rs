@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use palisade_client::ClientConfig;
 use palisade_client::blocking::{Client, Guard, Session};
+use palisade_client::{CallError, ClientConfig};
 use palisade_fence::Fence;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,8 @@ pub(super) enum Order {
     Read,
     /// Write, from what was read, with the fence of the lock.
     Write,
+    /// Leave a note on the lock.
+    Note,
 }
 
 /// What a worker says.
@@ -54,7 +56,9 @@ pub(super) enum Said {
     /// It stands in the queue.
     Queued { holder: String },
     /// It has the lock.
-    Granted { fence: String },
+    Granted { fence: String, note: Option<String> },
+    /// It has tried to leave this note.
+    Noted { note: String, accepted: bool },
     /// What it read, and whether its guard was valid then.
     Read { balance: i64, valid: bool },
     /// Its write was taken.
@@ -90,8 +94,9 @@ pub(crate) fn run(global: &Global, args: &WorkerArgs) -> Result<u8, Failure> {
                 let guard = session.fenced(KEY, RESOURCE).on_queued(queued).acquire();
                 let guard = guard.map_err(|e| failed(&e))?;
                 let fence = guard.fence().to_string();
+                let note = guard.note().map(|note| String::from_utf8_lossy(&note.value).into_owned());
                 held = Some((guard, session));
-                Said::Granted { fence }
+                Said::Granted { fence, note }
             }
             (Order::Read, Some((guard, _))) => {
                 read = books.balance().map_err(|e| failed(&e))?;
@@ -105,7 +110,15 @@ pub(crate) fn run(global: &Global, args: &WorkerArgs) -> Result<u8, Failure> {
                     Verdict::Refused { floor } => Said::Refused { floor },
                 }
             }
-            (Order::Read | Order::Write, None) => return Err(failed(&"it has no lock")),
+            (Order::Note, Some((guard, _))) => {
+                let note = format!("{} is done", args.name);
+                match guard.set_note(&note) {
+                    Ok(()) => Said::Noted { note, accepted: true },
+                    Err(CallError::SessionLost(_)) => Said::Noted { note, accepted: false },
+                    Err(e) => return Err(failed(&e)),
+                }
+            }
+            (Order::Read | Order::Write | Order::Note, None) => return Err(failed(&"it has no lock")),
         };
         say(&said).map_err(|e| failed(&e))?;
     }

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use palisade_fence::{PublicKey, Verifier};
 use rustix::process::Signal;
 
 use super::gate::{Resource, answer, send_with, start_with};
@@ -239,4 +240,34 @@ fn a_gate_that_wants_signatures_says_what_it_lacks() {
     assert!(wrong.code == Some(78) && wrong.stderr.contains("-pubout"), "{}", wrong.stderr);
     let bad = start(&["--cluster", "prod", "--require-signed", private.to_str().unwrap()]);
     assert!(bad.code == Some(64) && bad.stderr.contains("palisade status"), "{}", bad.stderr);
+}
+
+#[test]
+fn a_grant_with_a_note_is_signed_whether_it_waited_or_not_and_so_is_a_run() {
+    let _one = one_cluster();
+    let dir = tempfile::tempdir().unwrap();
+    let private = dir.path().join("fence.pem");
+    write(&private, OLD[0]);
+    let cluster = Cluster::start_with(&format!("fence_signing_key = \"{}\"", private.display()));
+    let (lock, show) = (
+        "palisade lock --resource r k",
+        "-- sh -c 'echo $(palisade note get) $PALISADE_SIGNATURE $PALISADE_FENCE'",
+    );
+    cluster
+        .prints(&format!("{lock} -- palisade note set n; palisade once j --slot 1 -- palisade note set n"));
+    let mut holder = cluster.spawn(&format!("{lock} --hold"));
+    holder.line();
+    let mut waiter = cluster.spawn(&format!("{lock} {show}"));
+    cluster.until_waiting("k", 1);
+    holder.signal(Signal::TERM);
+    assert!(waiter.wait().success());
+    let verifier =
+        Verifier::new(identity(&cluster).parse().unwrap(), [PublicKey::from_pem(OLD[1]).unwrap()]).unwrap();
+    for shown in [
+        waiter.line(),
+        cluster.prints(&format!("{lock} {show}")),
+        cluster.prints(&format!("palisade once j --slot 2 {show}")),
+    ] {
+        verifier.verify(shown.strip_prefix("n ").unwrap().parse().unwrap()).unwrap();
+    }
 }

@@ -10,7 +10,7 @@ use crate::kill::{eventually, everybody_caught_up, status};
 use crate::support::{Cluster, PATIENCE, one_cluster};
 
 /// A snapshot every quarter of a megabyte, in segments of one.
-const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
+pub(crate) const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
 /// Of a value; it is what the log is made of here.
 const VALUE: usize = 15_000;
 

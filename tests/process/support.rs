@@ -63,8 +63,13 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 
 /// The `palisade` of this build, without anything of the user's environment that would change it.
 pub(crate) fn palisade() -> Command {
+    program(env!("CARGO_BIN_EXE_palisade"))
+}
+
+/// The same for another program.
+pub(crate) fn program(path: impl AsRef<OsStr>) -> Command {
     hear_signals();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_palisade"));
+    let mut command = Command::new(path);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("PALISADE_") || name == "RUST_LOG" {
             command.env_remove(name);
@@ -316,7 +321,15 @@ impl Cluster {
 
     /// The same with another stderr, of which nothing is gathered.
     pub(crate) fn start_node_saying(&mut self, node: u16, stderr: Stdio) {
-        let mut serve = palisade();
+        self.serve(palisade(), node, stderr);
+    }
+
+    /// Starts a node with another build.
+    pub(crate) fn start_node_of(&mut self, node: u16, build: &Path) {
+        self.serve(program(build), node, Stdio::piped());
+    }
+
+    fn serve(&mut self, mut serve: Command, node: u16, stderr: Stdio) {
         serve.arg("serve").arg(self.node_dir(node));
         let process = match &self.host {
             Some(host) => Process::start_saying(&mut run_at(host, &serve), stderr),

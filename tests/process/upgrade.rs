@@ -35,7 +35,7 @@ fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     all
 }
 
-async fn all_at(cluster: &Cluster, version: ClusterVersion) {
+pub(crate) async fn all_at(cluster: &Cluster, version: ClusterVersion) {
     eventually("all nodes are at the version", || async {
         for node in 1..=3 {
             status(cluster, node).await.filter(|s| s.version == version)?;

@@ -1,42 +1,43 @@
-//! A nightly job that runs on several hosts and must run once: each tries to take the lock, one gets it,
-//! and the file it writes refuses whoever has been replaced.
+//! A nightly job that every host starts, and that runs once for each day. A late host finds it done, a waiting host
+//! takes over if it fails, and the file refuses a run that has been replaced.
 //!
-//!     cargo run --example nightly_job -p palisade-client -- /tmp/report.txt
+//!     cargo run --example nightly_job -p palisade-client -- /tmp/report.txt "$(date +%F)"
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use palisade_client::blocking::Client;
-use palisade_client::{AcquireError, ClientConfig, Fence, Floor};
+use palisade_client::blocking::{Client, Session};
+use palisade_client::{ClientConfig, Fence, Floor, Once};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let path = std::env::args().nth(1).ok_or("usage: nightly_job FILE")?;
+    let mut arguments = std::env::args().skip(1);
+    let (path, day) = arguments.next().zip(arguments.next()).ok_or("usage: nightly_job FILE DAY")?;
     let endpoints = std::env::var("PALISADE_ENDPOINTS")
         .unwrap_or_else(|_| "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403".to_owned());
     let client = Client::connect(ClientConfig::new(endpoints.split(',')))?;
     let session = client.session().ttl(Duration::from_secs(15)).owner(host()).open()?;
-    let guard = match session.fenced("nightly-report", path.as_str()).no_wait().acquire() {
-        Ok(guard) => guard,
-        Err(AcquireError::Held { holder, .. }) => {
-            println!("another host is at it: {holder:?}");
-            return Ok(());
-        }
-        Err(error) => return Err(error.into()),
-    };
-    guard.on_lost(|reason| {
-        // Nothing written from here on would be accepted once a successor has acted: stop, also where nobody can
-        // read why, which `eprintln!` would not survive.
-        let _ = writeln!(std::io::stderr(), "stopping: {reason}");
-        std::process::exit(84);
-    });
-    for part in 1..=3 {
-        write_fenced(Path::new(&path), guard.fence(), &format!("part {part} of 3"))?;
-    }
-    println!("written under {}", guard.fence());
-    guard.release()?;
+    let reported = report(&session, Path::new(&path), &day);
     session.close()?;
+    reported
+}
+
+pub(crate) fn report(session: &Session, path: &Path, day: &str) -> Result<(), Box<dyn std::error::Error>> {
+    let end = session.once("nightly-report", day, |run| {
+        run.on_lost(|reason| {
+            // Another host may run the slot now. `eprintln!` would panic before the exit if stderr is closed.
+            let _ = writeln!(std::io::stderr(), "stopping: {reason}");
+            std::process::exit(84);
+        });
+        write_fenced(path, run.fence(), &format!("report of {day}"))
+    })?;
+    match end {
+        Once::Ran(()) => println!("wrote the report of {day}"),
+        Once::AlreadyDone(run) => {
+            println!("already written by {}", run.owner.as_deref().unwrap_or("another host"))
+        }
+    }
     Ok(())
 }
 

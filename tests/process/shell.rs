@@ -1,0 +1,63 @@
+//! Shell lines against a cluster, with this build as `palisade` and the cluster's directory to write in.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::support::{Cluster, Process, finish, program, until};
+
+impl Cluster {
+    pub(crate) fn shell(&self, script: &str) -> Command {
+        let ours = Path::new(env!("CARGO_BIN_EXE_palisade")).parent().expect("a directory");
+        let path = format!("{}:{}", ours.display(), std::env::var("PATH").expect("a PATH"));
+        let mut command = program("sh");
+        command.args(["-c", script]).current_dir(self.path("."));
+        command.env("PATH", path).env("PALISADE_ENDPOINTS", self.endpoints().join(","));
+        command
+    }
+
+    /// Starts one command, in place of the shell.
+    pub(crate) fn spawn(&self, line: &str) -> Process {
+        Process::start(&mut self.shell(&format!("exec {line}")))
+    }
+
+    /// The stdout of a script that must succeed.
+    #[track_caller]
+    pub(crate) fn prints(&self, script: &str) -> String {
+        let end = finish(&mut self.shell(&format!("set -e; {script}")));
+        assert_eq!(end.code, Some(0), "{script}: {}\n{}", end.stdout, end.stderr);
+        end.stdout
+    }
+
+    /// The one object that a command prints with `--json`.
+    #[track_caller]
+    pub(crate) fn object(&self, arguments: &str) -> Value {
+        serde_json::from_str(&self.prints(&format!("palisade --json {arguments}"))).expect("JSON")
+    }
+
+    /// Runs a script that must end with this status, these words on stderr, and nothing on stdout.
+    #[track_caller]
+    pub(crate) fn ends(&self, script: &str, status: i32, words: &str) {
+        let end = finish(&mut self.shell(script));
+        assert_eq!((end.code, &*end.stdout), (Some(status), ""), "{script}: {}", end.stderr);
+        has(&end.stderr, words);
+    }
+
+    pub(crate) fn until_waiting(&self, key: &str, count: u32) {
+        until("the queue", || (self.object(&format!("describe {key}"))["waiting"] == count).then_some(()));
+    }
+}
+
+/// Waits in a command until the test has made the file `go`.
+pub(crate) const UNTIL_GO: &str = "until [ -e go ]; do sleep 0.02; done";
+
+#[track_caller]
+pub(crate) fn has(text: &str, words: &str) {
+    assert!(text.contains(words), "{words:?} is not in: {text}");
+}
+
+/// The next line that has these words.
+pub(crate) fn line_with(process: &mut Process, words: &str) -> String {
+    until(words, || Some(process.line()).filter(|line| line.contains(words)))
+}

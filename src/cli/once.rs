@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use palisade::{clock, stdio};
 use palisade_client::{
-    AcquireError, CallError, Cause, Guard, LostReason, Refusal, Renewals, Run, RunState, Session, SlotRun,
-    Turn,
+    AcquireError, CallError, Cause, Client, Guard, LostReason, Refusal, Renewals, Run, RunState, Session,
+    SessionId, SlotRun, Turn,
 };
 
 use super::args::{Global, OnceArgs, WaitArgs};
@@ -29,18 +29,23 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
     let left = || wait.time().unwrap_or_default().saturating_sub(clock::moment().since(began));
     let (mut signals, client) = (args.session.signals()?, connect::client(global)?);
     // The outage that ends the run ends the waiters' sessions too. If they all left, nobody would run the slot.
-    let has_expired = Cell::new(false);
+    let abandoned = Cell::new(None);
     loop {
         let get = async |session: &Session, queued: LastHolder| {
+            if let Some(old) = abandoned.get() {
+                end_session(&client, old).await;
+            }
             let job = session.job(&*args.key, &slot).tries(args.tries).wait(left());
             let turn = job.on_queued(move |now| queued.note(now)).begin().await;
-            has_expired.set(turn.as_ref().is_err_and(is_expiry));
+            abandoned.set(turn.as_ref().is_err_and(is_expiry).then(|| session.id()));
             judge(&args, &slot, turn)
         };
         let (key, session, command) = (&*args.key, &args.session, &*args.command);
         let wanted = Wanted { key, session, wait, command, tells_wait: args.verbose };
         match in_session(global, &client, &mut signals, wanted, get).await {
-            Err(failure) if has_expired.get() && failure.code == exit::UNAVAILABLE && !left().is_zero() => {
+            Err(failure)
+                if abandoned.get().is_some() && failure.code == exit::UNAVAILABLE && !left().is_zero() =>
+            {
                 tell(&args, format_args!("{failure}; asking again"));
             }
             end => return end,
@@ -55,6 +60,15 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
 fn is_expiry(error: &AcquireError) -> bool {
     let AcquireError::Call(CallError::SessionLost(reason)) = error else { return false };
     matches!(reason, LostReason::DeadlinePassed | LostReason::Ended(Cause::Expired { .. }))
+}
+
+/// Ends a session under which this process waited and ran nothing. After an outage the cluster keeps it for another TTL,
+/// and a grant to it would use up a try. The client cannot close a session that it has given up.
+async fn end_session(client: &Client, session: SessionId) {
+    if let Ok(operator) = client.operator("palisade-once") {
+        // It is refused if the session has expired already.
+        let _ = operator.report_dead(session, "its own process gave it up while it waited").await;
+    }
 }
 
 fn tell(args: &OnceArgs, what: std::fmt::Arguments<'_>) {

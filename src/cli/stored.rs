@@ -75,8 +75,7 @@ impl Stored {
             .iter()
             .map(|note| format!("note      epoch {}: {}", note.epoch, bytes_text(&note.value)));
         let heading = self.is_job().then(|| "last slots, newest first".to_owned());
-        note.chain(heading)
-            .chain(self.runs.iter().map(|run| format!("  {} {}", word(&run.slot), run_text(run))))
+        note.chain(heading).chain(self.runs.iter().map(|run| format!("  {} {}", run.slot, run_text(run))))
     }
 }
 

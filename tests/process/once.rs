@@ -85,7 +85,8 @@ fn a_success_that_cannot_be_recorded_is_84_and_a_waiter_outlasts_the_outage() {
     let session = cluster.object("describe j")["waiters"][0]["session"].to_string();
     cluster.prints(&format!("palisade evict {session} --reason drill"));
     assert_eq!(evicted.wait().code(), Some(69));
-    let mut waiter = cluster.spawn("palisade once j --slot s -v --ttl 2s --timeout 2s -- echo ran");
+    // Its first session would outlive that of the run, and get the last try.
+    let mut waiter = cluster.spawn("palisade once j --slot s -v --ttl 5s --timeout 2s -- echo ran");
     cluster.until_waiting("j", 1);
     cluster.kill_all();
     cluster.prints("touch go");

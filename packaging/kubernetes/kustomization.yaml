@@ -1,0 +1,20 @@
+# Three nodes in Kubernetes: docs/containers.md
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+# The addresses in settings.env contain the namespace too.
+namespace: palisade
+resources:
+  - namespace.yaml
+  - services.yaml
+  - statefulset.yaml
+  - disruption-budget.yaml
+  - network-policy.yaml
+images:
+  - name: palisade
+    # Replace this with the place that you have pushed the image to.
+    newName: registry.invalid/palisade
+    newTag: 0.1.0
+# The generated name changes with the content, so a change restarts the pods one by one.
+configMapGenerator:
+  - name: palisade
+    envs: [settings.env]

@@ -1,0 +1,26 @@
+# Whoever reaches port 7400 can release any lock. Access is by namespace, because anybody can label their own pods.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: palisade
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: palisade
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: palisade
+      ports: [{ port: 7400 }, { port: 7500 }]
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              palisade-client: "true"
+      ports: [{ port: 7400 }]
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              palisade-monitoring: "true"
+      ports: [{ port: 7500 }]

@@ -1,0 +1,26 @@
+# Gives each pod a name that outlasts its IP address.
+apiVersion: v1
+kind: Service
+metadata:
+  name: palisade-nodes
+spec:
+  clusterIP: None
+  # Nodes must find each other to become ready.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: palisade
+  ports:
+    - { name: palisade, port: 7400 }
+    - { name: admin, port: 7500 }
+---
+# One name for the nodes that are ready. A client learns the addresses of the members from any of them.
+apiVersion: v1
+kind: Service
+metadata:
+  name: palisade
+spec:
+  clusterIP: None
+  selector:
+    app.kubernetes.io/name: palisade
+  ports:
+    - { name: palisade, port: 7400 }

@@ -1,0 +1,98 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: palisade
+spec:
+  serviceName: palisade-nodes
+  # One for each of PALISADE_PEERS. Scaling does not change the members.
+  replicas: 3
+  # No node becomes ready alone, so all must start together. Updates still go one by one.
+  podManagementPolicy: Parallel
+  # Cached DNS answers with the old address of a pod should expire before the next pod stops.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: palisade
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: palisade
+    spec:
+      automountServiceAccountToken: false
+      # The variables of service links could collide with Palisade's own.
+      enableServiceLinks: false
+      # A node takes at most 10 s to stop.
+      terminationGracePeriodSeconds: 20
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        # Otherwise every start opens the node's files to the group.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      # Two nodes on one machine would fail together. Remove this to try Palisade on fewer than three machines.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: palisade
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: palisade
+      containers:
+        - name: palisade
+          image: palisade
+          envFrom:
+            - configMapRef: { name: palisade }
+          ports:
+            - { name: palisade, containerPort: 7400 }
+            - { name: admin, containerPort: 7500 }
+          startupProbe:
+            httpGet: { path: /healthz, port: admin }
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe:
+            httpGet: { path: /healthz, port: admin }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # Three failures take longer than an election.
+          readinessProbe:
+            httpGet: { path: /readyz, port: admin }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          # No limits: a throttled leader misses heartbeats, and all nodes would reach a memory limit together.
+          resources:
+            requests: { cpu: 500m, memory: 512Mi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/palisade }
+            - { name: fence-key, mountPath: /etc/palisade, readOnly: true }
+      volumes:
+        - name: fence-key
+          secret:
+            secretName: palisade-fence
+            # A node refuses a key that everybody may read.
+            defaultMode: 0440
+            # A node does not start if its settings name a key that is missing.
+            optional: true
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          # The log may grow to 8 GiB, and snapshots lie beside it.
+          requests: { storage: 16Gi }

@@ -261,12 +261,16 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Reads and checks `DIR/palisade.toml`. The variable `PALISADE_IO` wins over its `io`.
+    /// Reads and checks `DIR/palisade.toml`. The variables `PALISADE_IO` and `PALISADE_FENCE_SIGNING_KEY` win over
+    /// the keys of those names.
     ///
     /// # Errors
     /// See [`ConfigError`].
     pub fn read(dir: &Path) -> Result<NodeConfig, ConfigError> {
-        let all = NodeConfig::read_file(dir)?;
+        let mut all = NodeConfig::read_file(dir)?;
+        if let Some(path) = std::env::var_os("PALISADE_FENCE_SIGNING_KEY").filter(|path| !path.is_empty()) {
+            all.base.fence_signing_key = Some(path.into());
+        }
         let refuse = |why| ConfigError::Value { file: "the environment".into(), key: Io::VARIABLE, why };
         Ok(NodeConfig { io: Io::of_environment().map_err(refuse)?.unwrap_or(all.io), ..all })
     }

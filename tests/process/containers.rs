@@ -32,6 +32,55 @@ pub(crate) fn root_file_system() -> Option<PathBuf> {
     Some(fs::canonicalize(path).unwrap_or_else(|e| panic!("{ROOTFS}: {e}")))
 }
 
+/// Whether all these programs are installed. If not, says what is SKIPPED.
+pub(crate) fn installed(programs: &[&str]) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_there = |program: &str| std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+    let missing: Vec<&str> = programs.iter().copied().filter(|program| !is_there(program)).collect();
+    if !missing.is_empty() {
+        note(&format!("SKIPPED: not installed: {}", missing.join(", ")));
+    }
+    missing.is_empty()
+}
+
+/// The output of a command that must succeed.
+pub(crate) fn output_of(command: &mut Command) -> String {
+    let end = finish(command);
+    assert_eq!(end.code, Some(0), "{command:?}\n{}\n{}", end.stdout, end.stderr);
+    end.stdout
+}
+
+/// A script of `packaging/`, called for the binary of this build.
+pub(crate) fn packaging(script: &str, out: &Path) -> Command {
+    let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(script));
+    command.arg(env!("CARGO_BIN_EXE_palisade")).arg(out);
+    command
+}
+
+/// A temporary directory outside /tmp, which may be a tmpfs: a node wants a disk.
+pub(crate) fn disk_directory() -> tempfile::TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory")
+}
+
+/// runc, with its state in this directory.
+pub(crate) fn runc(dir: &Path) -> Command {
+    let mut runc = Command::new("runc");
+    runc.arg("--root").arg(dir.join("state"));
+    runc
+}
+
+/// A file system of the kernel, for the configuration of runc.
+pub(crate) fn mount(at: &str, kind: &str, options: &[&str]) -> Value {
+    json!({ "destination": at, "type": kind, "source": kind, "options": options })
+}
+
+/// New namespaces and the network of this host, for the configuration of runc.
+pub(crate) fn namespaces(host: &Host) -> Vec<Value> {
+    let mut all = ["pid", "ipc", "uts", "mount", "cgroup"].map(|kind| json!({ "type": kind })).to_vec();
+    all.push(json!({ "type": "network", "path": format!("/run/netns/{}", host.name()) }));
+    all
+}
+
 /// A running host.
 pub(crate) struct Container {
     pub(crate) address: String,
@@ -44,11 +93,11 @@ impl Container {
     /// Boots a host and plugs it into the switch. The files lie in the user's home directory.
     pub(crate) fn boot(rootfs: &Path, switch: &Switch, address: &str, files: &[&Path]) -> Container {
         let host = switch.plug(address).expect("a network namespace");
-        // Not in /tmp, which may be a tmpfs: a node wants a disk.
-        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+        let dir = disk_directory();
         write_bundle(dir.path(), rootfs, &specification(&host, files)).expect("the files of a container");
         // The overlay is in a mount namespace of its own, and so disappears with the container.
-        let script = "mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work root \
+        let script = "cp -a lower/var/lib/. disk \
+                      && mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work root \
                       && exec runc --root state run \"$0\"";
         let mut run = Command::new("unshare");
         run.args(["--mount", "sh", "-c", script, host.name()]).current_dir(&dir);
@@ -60,8 +109,7 @@ impl Container {
             (end.code == Some(0)).then_some(())
         });
         let user = format!("useradd -u {USER} -U admin && echo '{SUDOERS}' >/etc/sudoers.d/admin");
-        let end = finish(&mut container.shell("0", &user));
-        assert_eq!(end.code, Some(0), "{}", end.stderr);
+        output_of(&mut container.shell("0", &user));
         container
     }
 
@@ -72,9 +120,7 @@ impl Container {
 
     /// The same for a line that must succeed. Returns its output.
     pub(crate) fn output(&self, line: &str) -> String {
-        let end = self.run(line);
-        assert_eq!(end.code, Some(0), "on {}: {line}\n{}\n{}", self.address, end.stdout, end.stderr);
-        end.stdout
+        output_of(&mut self.shell(USER, line))
     }
 
     fn shell(&self, user: &str, line: &str) -> Command {
@@ -82,8 +128,8 @@ impl Container {
     }
 
     fn control(&self, words: &[&str]) -> Command {
-        let mut runc = Command::new("runc");
-        runc.arg("--root").arg(self.dir.path().join("state")).args(words);
+        let mut runc = runc(self.dir.path());
+        runc.args(words);
         runc
     }
 }
@@ -114,7 +160,6 @@ fn write_bundle(dir: &Path, rootfs: &Path, specification: &Value) -> std::io::Re
 
 /// The configuration that runc reads.
 fn specification(host: &Host, files: &[&Path]) -> Value {
-    let mount = |at: &str, kind: &str, options: &[&str]| json!({ "destination": at, "type": kind, "source": kind, "options": options });
     let mut mounts = vec![
         mount("/proc", "proc", &[]),
         mount("/dev", "tmpfs", &["mode=755"]),
@@ -129,9 +174,6 @@ fn specification(host: &Host, files: &[&Path]) -> Value {
         let at = Path::new(HOME).join(file.file_name().expect("a file"));
         json!({ "destination": at, "source": file, "options": ["bind", "ro"] })
     }));
-    let mut namespaces =
-        ["pid", "ipc", "uts", "mount", "cgroup"].map(|kind| json!({ "type": kind })).to_vec();
-    namespaces.push(json!({ "type": "network", "path": format!("/run/netns/{}", host.name()) }));
     let capabilities: Vec<String> = CAPABILITIES.split(' ').map(|name| format!("CAP_{name}")).collect();
     json!({
         "ociVersion": "1.0.2",
@@ -146,7 +188,7 @@ fn specification(host: &Host, files: &[&Path]) -> Value {
         },
         "mounts": mounts,
         "linux": {
-            "namespaces": namespaces,
+            "namespaces": namespaces(host),
             "resources": { "devices": [{ "allow": false, "access": "rwm" }] },
             "readonlyPaths": ["/proc/sys", "/proc/sysrq-trigger", "/proc/irq", "/proc/bus", "/proc/fs"],
         },

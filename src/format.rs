@@ -74,6 +74,16 @@ impl FormatSpec {
         ClusterId(hash128(&bytes))
     }
 
+    /// The configuration that this node would get; `file` is for the messages. Use it to check a spec before
+    /// anything is written.
+    ///
+    /// # Errors
+    /// When [`format`] would refuse the spec, or the node its configuration.
+    pub fn config(&self, file: &Path) -> Result<config::Config, FormatError> {
+        self.check()?;
+        Ok(config::Config::parse(file, &config::template(self.listen()?, self.insecure, &self.peers))?)
+    }
+
     fn check(&self) -> Result<(), FormatError> {
         let bad = |why: String| Err(FormatError::Spec(why));
         if self.peers.is_empty() || self.peers.len() > INITIAL_MEMBERS_MAX {
@@ -237,15 +247,20 @@ fn refuse_strangers(dir: &Path) -> Result<(), FormatError> {
     if names.iter().any(|n| n == IDENTITY_FILE) {
         return Err(FormatError::AlreadyFormatted(dir.display().to_string()));
     }
-    match names.into_iter().find(|n| !directory::is_ours(n)) {
+    match names.into_iter().find(|n| directory::is_foreign(n)) {
         Some(entry) => Err(FormatError::NotEmpty { dir: dir.display().to_string(), entry }),
         None => Ok(()),
     }
 }
 
 /// Under the lock: what an interrupted format left may be written over, a log may not.
-fn refuse_used(dir: &Path) -> Result<(), FormatError> {
+pub(crate) fn refuse_used(dir: &Path) -> Result<(), FormatError> {
     refuse_strangers(dir)?;
+    refuse_log(dir)
+}
+
+/// Refuses a shard that holds more than a format writes.
+pub(crate) fn refuse_log(dir: &Path) -> Result<(), FormatError> {
     let shard = dir.join(shard_dir(ShardId(0)));
     if !shard.exists() {
         return Ok(());

@@ -21,3 +21,4 @@ pub mod server;
 pub mod status;
 pub mod stdio;
 pub mod sys;
+pub mod volume;

@@ -94,6 +94,13 @@ pub(crate) enum Verb {
     /// Run a node.
     ///
     /// Its configuration is DIR/palisade.toml.
+    ///
+    /// If PALISADE_PEERS (1=HOST:PORT,2=HOST:PORT,…) and PALISADE_CLUSTER_NAME are set, the node formats an empty
+    /// DIR itself. It is the peer with this host's name, unless PALISADE_NODE gives its number. PALISADE_LISTEN
+    /// and PALISADE_INSECURE=yes work like the options of `format`.
+    ///
+    /// If DIR is empty and the cluster exists already, the node exits with 78. With PALISADE_REPLACE=yes it takes
+    /// a new number and replaces the member at its address.
     Serve(ServeArgs),
     /// Run a command while holding a lock.
     ///

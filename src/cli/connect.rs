@@ -88,6 +88,18 @@ pub(crate) fn client_of(endpoints: Vec<String>, timeout: Duration) -> Result<Cli
     start(config)
 }
 
+/// A client that uses only those of the endpoints that belong to this cluster.
+pub(crate) fn client_in(
+    cluster: ClusterId,
+    endpoints: Vec<String>,
+    timeout: Duration,
+) -> Result<Client, Failure> {
+    let mut config = ClientConfig::new(endpoints);
+    config.call_timeout = timeout;
+    config.cluster = Some(cluster);
+    start(config)
+}
+
 fn start(config: ClientConfig) -> Result<Client, Failure> {
     Client::connect(config).map_err(|e| {
         let code = if matches!(e, ConnectError::Config(_)) { exit::USAGE } else { exit::OS };
@@ -105,10 +117,7 @@ pub(crate) async fn until_usable(
     endpoints: Vec<String>,
     cluster: ClusterId,
 ) -> Result<(), Failure> {
-    let mut config = ClientConfig::new(endpoints);
-    config.call_timeout = STILL_WAITING;
-    config.cluster = Some(cluster);
-    let client = start(config)?;
+    let client = client_in(cluster, endpoints, STILL_WAITING)?;
     loop {
         match client.locks(None, 1).await {
             Ok(_) => return Ok(()),

@@ -170,7 +170,7 @@ pub(crate) fn format_failure(error: &FormatError) -> Failure {
 }
 
 /// Whose directory it is, if it is a node's.
-fn identity(dir: &Path) -> Result<Option<Identity>, Failure> {
+pub(crate) fn identity(dir: &Path) -> Result<Option<Identity>, Failure> {
     let path = dir.join(IDENTITY_FILE);
     match std::fs::read(&path) {
         Ok(bytes) => match read_identity(&bytes) {

@@ -214,13 +214,17 @@ async fn relocate(global: &Global, client: &Client, place: &str, why: &Why) -> R
     Ok(0)
 }
 
+/// The addresses of the voters other than `but`, at which a newcomer finds the cluster.
+pub(crate) fn voters_but(report: &ClusterReport, but: Option<NodeId>) -> BTreeMap<NodeId, String> {
+    let voter = |row: &&MemberRow| row.member.suffrage != Suffrage::Learner && Some(row.member.node) != but;
+    report.members.iter().filter(voter).map(|r| (r.member.node, r.member.address.to_string())).collect()
+}
+
 /// Makes the directory of a new member and adds it as a learner.
 async fn add(global: &Global, client: &Client, args: &MemberAddArgs) -> Result<u8, Failure> {
     let (node, address) = node_at(&args.node)?;
     let report = report(client).await?;
-    let voter = |row: &&MemberRow| row.member.suffrage != Suffrage::Learner && row.member.node.0 != node;
-    let voters: BTreeMap<NodeId, String> =
-        report.members.iter().filter(voter).map(|r| (r.member.node, r.member.address.to_string())).collect();
+    let voters = voters_but(&report, Some(NodeId(node)));
     let newcomer = Newcomer {
         node: NodeId(node),
         address: address.to_owned(),

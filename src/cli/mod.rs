@@ -15,6 +15,7 @@ mod dev_dir;
 mod doctor;
 mod elect;
 mod exit;
+mod forming;
 mod gate;
 mod generate;
 mod interrupt;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use palisade::config::Config;
 use palisade::format::FormatSpec;
-use palisade::server::ServeOptions;
+use palisade::server::{ServeError, ServeOptions, Startup};
 use palisade_types::{Name, NodeId};
 use palisade_wal::Identity;
 use rustix::fs::Mode;
@@ -80,7 +80,7 @@ pub(crate) fn said(out: &mut Output, args: &FormatArgs, identity: &Identity) -> 
 }
 
 /// Reads `1=HOST:PORT,2=HOST:PORT`.
-fn peers(text: &str) -> Result<BTreeMap<NodeId, String>, String> {
+pub(crate) fn peers(text: &str) -> Result<BTreeMap<NodeId, String>, String> {
     let mut peers = BTreeMap::new();
     // As people write lists: with blanks, an end of line, a comma too many.
     for part in text.trim_matches(|c: char| c == ',' || c.is_whitespace()).split(',') {
@@ -99,9 +99,14 @@ pub(crate) fn serve(global: &Global, args: &ServeArgs) -> Result<u8, Failure> {
     // Whatever a node writes is for its owner alone.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let options = ServeOptions { log: global.log.clone() };
-    palisade::server::serve(&args.dir, &options)
-        .map(|()| 0)
-        .map_err(|e| Failure::new(e.exit_code(), e.to_string()))
+    let mut startup = Startup::begin().map_err(serve_failure)?;
+    super::forming::prepare(global, &args.dir, &mut startup)?;
+    startup.serve(&args.dir, &options).map(|()| 0).map_err(serve_failure)
+}
+
+/// Why a node did not start, with its exit status.
+pub(crate) fn serve_failure(error: ServeError) -> Failure {
+    Failure::new(error.exit_code(), error.to_string())
 }
 
 #[cfg(test)]

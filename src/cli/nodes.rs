@@ -211,6 +211,8 @@ impl Keeper {
     fn spawn(&self) -> std::io::Result<(Child, Said)> {
         let mut command = std::process::Command::new(&self.program);
         command.arg0("palisade").arg("serve").arg(&self.dir).process_group(0).stdin(Stdio::null());
+        // These are meant for the process that they were given to.
+        command.env_remove(super::forming::PEERS).env_remove("NOTIFY_SOCKET");
         // Tables in huge pages, where the host allows it to those who ask: see docs/tuning.md.
         if std::env::var_os(MALLOC_TUNABLES).is_none() {
             command.env(MALLOC_TUNABLES, "glibc.malloc.hugetlb=1");

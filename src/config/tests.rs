@@ -1,4 +1,3 @@
-
 use super::*;
 
 const GOOD: &str = "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"127.0.0.1:7401\"\n2 = \"db2.example:7401\"\n";

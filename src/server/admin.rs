@@ -22,6 +22,7 @@ use crate::{status, stdio};
 use super::heartbeat::Heartbeat;
 use super::inbox::{Event, Inbox, Report};
 use super::metrics::{self, Metrics};
+use super::startup::Pending;
 use super::visitors::Visitors;
 
 /// What waits for a core at most.
@@ -37,12 +38,18 @@ pub(crate) struct CoreView {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) heartbeat: Arc<Heartbeat>,
+    pub(crate) pending: Pending,
 }
 
 impl CoreView {
     /// That of a core to come.
     pub(crate) fn new() -> std::io::Result<CoreView> {
-        Ok(CoreView { inbox: Arc::new(Inbox::new()?), metrics: Arc::default(), heartbeat: Arc::default() })
+        Ok(CoreView {
+            inbox: Arc::new(Inbox::new()?),
+            metrics: Arc::default(),
+            heartbeat: Arc::default(),
+            pending: Pending::default(),
+        })
     }
 }
 
@@ -83,33 +90,41 @@ async fn healthz(State(cores): State<Cores>) -> Response {
     }
 }
 
-async fn ask(core: &CoreView) -> Result<Report, (StatusCode, &'static str)> {
+async fn ask(core: &CoreView) -> Result<Report, (StatusCode, String)> {
     if core.heartbeat.age().is_none() {
-        return Err((StatusCode::SERVICE_UNAVAILABLE, "recovering: this node is reading its log\n"));
+        let why = core.pending.get().unwrap_or_else(|| "recovering: this node is reading its log".to_owned());
+        return Err((StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")));
     }
     let (reply, answer) = tokio::sync::oneshot::channel();
     if core.inbox.len() >= INBOX_MAX {
-        return Err((StatusCode::SERVICE_UNAVAILABLE, "the core has too much to do, or has ended\n"));
+        return Err((
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the core has too much to do, or has ended\n".to_owned(),
+        ));
     }
     core.inbox.send(Event::Status(reply));
     match tokio::time::timeout(ANSWER_WITHIN, answer).await {
         Ok(Ok(report)) => Ok(report),
-        _ => Err((StatusCode::GATEWAY_TIMEOUT, "the core does not answer\n")),
+        _ => Err((StatusCode::GATEWAY_TIMEOUT, "the core does not answer\n".to_owned())),
     }
 }
 
 async fn readyz(State(cores): State<Cores>) -> Response {
     for core in cores.iter() {
-        match ask(core).await {
-            Err(refused) => return refused.into_response(),
-            Ok(report) => {
-                if let Some(why) = unready(&report) {
-                    return (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response();
-                }
-            }
+        if let Err(refused) = readiness(core).await {
+            return refused.into_response();
         }
     }
     "ready\n".into_response()
+}
+
+/// Whether a core is ready; if not, the answer of `/readyz`.
+pub(super) async fn readiness(core: &CoreView) -> Result<(), (StatusCode, String)> {
+    let report = ask(core).await?;
+    match core.pending.get().or_else(|| unready(&report)) {
+        Some(why) => Err((StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))),
+        None => Ok(()),
+    }
 }
 
 /// Why a node cannot take part; `None` when it can.
@@ -135,7 +150,7 @@ async fn status(State(cores): State<Cores>) -> Response {
     let mut all = Vec::new();
     for core in cores.iter() {
         match ask(core).await {
-            Ok(report) => all.push(as_json(&report)),
+            Ok(report) => all.push(as_json(&report, &core.pending)),
             Err(refused) => return refused.into_response(),
         }
     }
@@ -144,13 +159,13 @@ async fn status(State(cores): State<Cores>) -> Response {
     axum::Json(body).into_response()
 }
 
-fn as_json(report: &Report) -> serde_json::Value {
+fn as_json(report: &Report, pending: &Pending) -> serde_json::Value {
     let mut all = status::fields(&report.status);
     all.extend(status::host_fields(&report.host));
     let nodes = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     all.insert("formed".to_owned(), report.formed.into());
     all.insert("serving".to_owned(), report.serving.into());
-    all.insert("ready".to_owned(), unready(report).is_none().into());
+    all.insert("ready".to_owned(), (pending.get().is_none() && unready(report).is_none()).into());
     all.insert("missing".to_owned(), nodes(&report.missing).into());
     all.insert("linked".to_owned(), nodes(&report.linked).into());
     serde_json::Value::Object(all)

@@ -17,6 +17,9 @@ use palisade_wal::{
 /// The lock file. It is never unlinked: a lock on a name that others can replace protects nothing.
 pub const LOCK_FILE: &str = "LOCK";
 
+/// The root of a new file system may have this and is still empty.
+const LOST_AND_FOUND: &str = "lost+found";
+
 /// Files of a node hold the tokens of live sessions, and whoever knows one owns the session.
 pub(crate) const PRIVATE: u32 = 0o600;
 
@@ -213,7 +216,7 @@ fn explain_missing(dir: &Path) -> Result<(), DirectoryError> {
             Err(DirectoryError::Missing { dir: dir.to_owned() })
         }
         Err(other) => Err(other),
-        Ok(entries) => Err(match entries.into_iter().next() {
+        Ok(entries) => Err(match entries.into_iter().find(|name| name != LOST_AND_FOUND) {
             None => DirectoryError::Unformatted { dir: dir.to_owned() },
             Some(entry) => DirectoryError::Foreign { dir: dir.to_owned(), entry },
         }),
@@ -257,17 +260,23 @@ pub(crate) fn identity(dir: &Path) -> Result<Identity, DirectoryError> {
 fn no_identity(dir: &Path) -> DirectoryError {
     match entries(dir) {
         Err(error) => error,
-        Ok(names) => match names.into_iter().find(|n| !is_ours(n)) {
+        Ok(names) => match names.into_iter().find(|n| is_foreign(n)) {
             Some(entry) => DirectoryError::Foreign { dir: dir.to_owned(), entry },
             None => DirectoryError::Unformatted { dir: dir.to_owned() },
         },
     }
 }
 
+/// Whether a name keeps a directory from being formatted.
+pub(crate) fn is_foreign(name: &str) -> bool {
+    name != LOST_AND_FOUND && !is_ours(name)
+}
+
 /// Whether an unfinished format leaves a name like this.
-pub(crate) fn is_ours(name: &str) -> bool {
+fn is_ours(name: &str) -> bool {
     name == LOCK_FILE
         || name == BOOT_FILE
+        || name == crate::volume::REPLACING_FILE
         || name == crate::config::FILE
         || name == "shard-0000"
         || name.ends_with(".tmp")

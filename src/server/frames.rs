@@ -13,8 +13,8 @@ use super::conn::Role;
 use super::core::Core;
 use super::inbox::Owner;
 use super::members::Met;
-use super::outdated;
 use super::sockets::Chunk;
+use super::startup::rejected;
 
 /// The most bytes of an unfinished frame a client or a stranger may leave here.
 const UNFINISHED_MAX: usize = HEADER_BYTES + REQUEST_BODY_BYTES_MAX;
@@ -194,14 +194,16 @@ impl Core {
 
     fn end_if_outdated(&self, hello: &PeerHello) {
         if let Some(why) = self.members.is_outdated(hello) {
-            outdated(&why);
+            rejected(&why, self.members.is_formed());
         }
     }
 
     /// A peer that this node has dialled will not talk to it.
     fn refused(&mut self, id: ConnId, node: NodeId, frame: &Frame<'_>, now: Time) {
         match HelloRefused::decode(frame) {
-            Ok(HelloRefused { reason: RefusedReason::Outdated, text }) => outdated(&text),
+            Ok(HelloRefused { reason: RefusedReason::Outdated, text }) => {
+                rejected(&text, self.members.is_formed())
+            }
             Ok(HelloRefused { reason: RefusedReason::Twice, text }) => self.peers.on_busy(node, &text, now),
             Ok(refused) => {
                 self.peers.on_refused(node, &format!("it refused this node: {}", refused.text), now);

@@ -274,6 +274,17 @@ impl Members {
             );
             return Err((RefusedReason::Stranger, text));
         }
+        // A member that dials a newer member at this address may not know its incarnation yet. If that counted as a
+        // meeting, two empty directories could form a second cluster with it, and be a majority there.
+        let has_cluster =
+            !hello.known.is_empty() || hello.holds.is_some_and(|holds| holds.term > self.holds.term);
+        if !self.is_formed() && has_cluster && hello.expects.is_none() {
+            let text = format!(
+                "node {} has formed a cluster without this directory of node {}",
+                hello.node, own.node
+            );
+            return Err((RefusedReason::Stranger, text));
+        }
         Ok(())
     }
 

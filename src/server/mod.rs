@@ -1,6 +1,6 @@
 //! The node: from a formatted directory to a process that serves.
 //!
-//! Start: lock the directory, read its configuration and identity, check the host, bind the ports,
+//! Start: handle signals, lock the directory, read its configuration and identity, check the host, bind the ports,
 //! start the administration thread, recover the log, raise the boot counter durably; then one thread per core.
 //! The main thread waits for SIGTERM or SIGINT, upon which a
 //! leader hands over before it stops. An impossible state or a
@@ -25,12 +25,15 @@ mod log;
 mod mark;
 mod members;
 mod metrics;
+mod notify;
 mod peers;
 mod repair;
 mod scrub;
+mod signals;
 mod signing;
 mod sockets;
 mod stages;
+mod startup;
 mod stopping;
 mod sys;
 #[cfg(test)]
@@ -44,6 +47,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::mpsc::Receiver;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -53,10 +57,9 @@ use palisade_wal::{Identity, RecoverError, Recovered, SourceError, WalConfig};
 use palisade_wire::Member;
 
 use crate::clock;
-use crate::config::{ADMIN_PORT_OFFSET, Config, ConfigError, NodeConfig};
+use crate::config::{Config, ConfigError, NodeConfig};
 use crate::format::read_random;
 use crate::stdio;
-use crate::sys::is_ignored;
 
 use self::admin::CoreView;
 use self::core::{Core, CoreParts, Settings};
@@ -69,6 +72,7 @@ use self::signing::SigningKeyError;
 use self::sockets::SocketLimits;
 
 pub use self::core::CoreError;
+pub use self::startup::{Pending, Startup};
 
 /// The most bytes of blocks in one message to a peer: with the largest block it still fits a frame.
 const APPEND_BYTES_MAX: usize = 256 << 10;
@@ -235,7 +239,20 @@ pub(crate) fn outdated(why: &str) -> ! {
 /// # Errors
 /// When it cannot start; see [`ServeError`]. A failure after the start ends the process.
 pub fn serve(dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
-    palisade_tuning::free_at_once();
+    Startup::begin()?.serve(dir, options)
+}
+
+impl Startup {
+    /// Goes on as [`serve`] does.
+    ///
+    /// # Errors
+    /// As [`serve`].
+    pub fn serve(self, dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
+        run(self, dir, options)
+    }
+}
+
+fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
     let lock = directory::lock(dir)?;
     let NodeConfig { base: config, io } = NodeConfig::read(dir)?;
     log::start(options.log.as_deref().unwrap_or(&config.log));
@@ -245,17 +262,13 @@ pub fn serve(dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
     let plan = host::plan(io)?;
     let room = host::room(config.connections_max)?;
     let listener = listen(config.listen)?;
-    let mut admin_address = config.listen;
-    admin_address.set_port(config.listen.port() + ADMIN_PORT_OFFSET);
-    let admin_listener = listen(admin_address)?;
-
-    let view = CoreView::new().map_err(|error| ServeError::Host { what: "making an eventfd", error })?;
     // Whoever looks after this process learns at once that it lives, however long the log is.
-    admin::start(admin_listener, vec![view.clone()])
-        .map_err(|error| ServeError::Host { what: "starting the administration thread", error })?;
+    startup.administer(config.listen)?;
+    let Startup { view, stops, .. } = startup;
     let parts = prepare(dir, &config, identity, room, listener, &view, plan)?;
     // A list of cores, of one; pinned if the configuration names its CPU.
-    let result = run_cores(vec![(parts, view, config.cores.first().copied())], config.election_min);
+    let result =
+        run_cores(vec![(parts, view, config.cores.first().copied())], config.election_min, stops.take());
     drop(lock);
     result
 }
@@ -447,18 +460,17 @@ fn others(config: &Config, own: NodeId) -> BTreeMap<NodeId, String> {
 fn run_cores(
     cores: Vec<(CoreParts, CoreView, Option<usize>)>,
     election_min: Duration,
+    stops: Receiver<()>,
 ) -> Result<(), ServeError> {
     let host = |what| move |error| ServeError::Host { what, error };
     let views: Vec<CoreView> = cores.iter().map(|(_, view, _)| view.clone()).collect();
     // SIGUSR2 is harmless to a node, whichever form its disk has.
     sys::install_wake_signal().map_err(host("handling signals"))?;
-    let heeded = [libc::SIGTERM, libc::SIGINT].into_iter().filter(|signal| !is_ignored(*signal));
-    let signals = signal_hook::iterator::Signals::new(heeded).map_err(host("waiting for signals"))?;
     let mut threads = Vec::new();
     for (index, (parts, _, cpu)) in cores.into_iter().enumerate() {
         threads.push(spawn(index, parts, cpu).map_err(host("starting a core"))?);
     }
-    wait_for_signal(signals, &views, election_min + STOP_WITHIN)?;
+    wait_for_signal(stops, &views, election_min + STOP_WITHIN)?;
     for thread in threads {
         thread.join().map_err(|_| ServeError::Executor("its thread has panicked".to_owned()))?;
     }
@@ -482,19 +494,14 @@ fn spawn(index: usize, parts: CoreParts, cpu: Option<usize>) -> io::Result<JoinH
 
 /// Waits for SIGTERM or SIGINT and passes it on; a second one, or patience running out, ends the
 /// process.
-fn wait_for_signal(
-    mut signals: signal_hook::iterator::Signals,
-    cores: &[CoreView],
-    patience: Duration,
-) -> Result<(), ServeError> {
-    let Some(signal) = signals.forever().next() else { return Ok(()) };
-    tracing::info!(signal, "asked to stop");
+fn wait_for_signal(stops: Receiver<()>, cores: &[CoreView], patience: Duration) -> Result<(), ServeError> {
+    let Ok(()) = stops.recv() else { return Ok(()) };
     for core in cores {
         core.inbox.send(Event::Stop);
     }
     let impatient = move || {
         std::thread::spawn(move || {
-            signals.forever().next();
+            let _ = stops.recv();
             std::process::exit(EXIT_FATAL)
         });
         std::thread::sleep(patience);

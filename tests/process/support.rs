@@ -66,7 +66,7 @@ pub(crate) fn palisade() -> Command {
     hear_signals();
     let mut command = Command::new(env!("CARGO_BIN_EXE_palisade"));
     for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("PALISADE_") || name == "RUST_LOG" {
+        if name.to_string_lossy().starts_with("PALISADE_") || name == "RUST_LOG" || name == "NOTIFY_SOCKET" {
             command.env_remove(name);
         }
     }

@@ -61,7 +61,7 @@ pub(crate) struct FormatArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ServeArgs {
-    /// The node's directory, made by `palisade format`.
+    /// The node's data directory.
     pub(crate) dir: PathBuf,
 }
 

@@ -123,7 +123,7 @@ const OPERATE: &[Topic] = &[
     ),
     topic("serve", LOG, &["palisade serve /var/lib/palisade"]).exits(&[
         "74  the disk failed, or the node did not stop in time",
-        "75  the node found damage that its next start repairs",
+        "75  start the node again: it then repairs damage, or asks to join",
         "78  the configuration is wrong, or the directory must not be used",
     ]),
     topic(

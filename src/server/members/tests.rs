@@ -256,3 +256,17 @@ fn a_hello_that_was_meant_for_another_node_is_refused_and_stops_nobody() {
     let formatted_anew = start(identity(2, 99), BootRecord::default(), 999);
     assert!(formatted_anew.is_outdated(&for_the_second).is_some_and(|why| why.contains("formatted anew")));
 }
+
+#[test]
+fn a_member_that_dials_a_newer_one_does_not_complete_a_formation_at_that_address() {
+    let for_a_newer_one = formed()[2].hello(NodeId(4));
+    let holds = Some(Holding { term: Term(3), last: LogIndex(9) });
+    let without_records = PeerHello { known: Vec::new(), holds, ..for_a_newer_one.clone() };
+    let mut one = start(identity(1, 98), BootRecord::default(), 998);
+    let two = start(identity(2, 99), BootRecord::default(), 999);
+    one.met(&two.hello(NodeId(1))).unwrap();
+    for hello in [for_a_newer_one, without_records] {
+        assert_eq!(one.met(&hello), Err(RefusedReason::Stranger));
+    }
+    assert_eq!(one.missing(), [NodeId(3)]);
+}

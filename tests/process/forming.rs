@@ -1,0 +1,326 @@
+//! Nodes that format their own directories, and that replace a member whose volume is lost.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use palisade::join::{Newcomer, join};
+use palisade::volume;
+use palisade_client::{Client, ClientConfig, ClusterReport, NodeId, Suffrage};
+use rustix::process::Signal;
+
+use crate::support::{Permit, Process, finish, free_ports, one_cluster, palisade, until};
+
+/// A leader soon notices that a member is gone.
+const QUICK: &str = "heartbeat_ms = 30\nelection_min_ms = 300\nelection_max_ms = 500\n";
+
+/// Three places for a node, each with an address and a volume.
+struct Pods {
+    running: [Option<Process>; 3],
+    dir: tempfile::TempDir,
+    base: u16,
+    _permit: Permit,
+}
+
+impl Pods {
+    fn empty() -> Pods {
+        let _permit = one_cluster();
+        Pods {
+            running: [None, None, None],
+            dir: tempfile::tempdir().expect("a directory"),
+            base: free_ports(),
+            _permit,
+        }
+    }
+
+    /// A running cluster with short timeouts.
+    fn formed() -> Pods {
+        let mut pods = Pods::empty();
+        for pod in 1..=3 {
+            let format =
+                ["format", "--cluster", "test", "--node", &pod.to_string(), "--peers", &pods.peers()];
+            assert_eq!(finish(palisade().args(format).arg(pods.volume(pod))).code, Some(0));
+            let file = pods.volume(pod).join("palisade.toml");
+            fs::write(&file, QUICK.to_owned() + &fs::read_to_string(&file).expect("a file")).expect("a file");
+            pods.start(pod);
+        }
+        (1..=3).for_each(|pod| pods.until_ready(pod));
+        pods
+    }
+
+    fn address(&self, pod: u16) -> String {
+        format!("localhost:{}", self.base + pod)
+    }
+
+    fn peers(&self) -> String {
+        [1, 2, 3].map(|pod| format!("{pod}={}", self.address(pod))).join(",")
+    }
+
+    fn volume(&self, pod: u16) -> PathBuf {
+        self.dir.path().join(pod.to_string())
+    }
+
+    fn serve(&self, pod: u16) -> Command {
+        let mut command = serve(&self.volume(pod), &self.peers());
+        command.env("PALISADE_NODE", pod.to_string()).env("PALISADE_REPLACE", "yes");
+        command
+    }
+
+    fn start(&mut self, pod: u16) {
+        self.running[usize::from(pod) - 1] = Some(Process::start(&mut self.serve(pod)));
+    }
+
+    /// The process is killed when it is dropped.
+    fn take(&mut self, pod: u16) -> Process {
+        self.running[usize::from(pod) - 1].take().expect("it runs")
+    }
+
+    fn lose(&mut self, pod: u16) {
+        self.take(pod).kill();
+        fs::remove_dir_all(self.volume(pod)).expect("a volume");
+    }
+
+    fn until_says(&self, pod: u16, text: &str) {
+        until_says(self.base + pod, "/readyz", text);
+    }
+
+    fn until_ready(&self, pod: u16) {
+        self.until_says(pod, " 200 ");
+    }
+
+    fn client<T>(&self, work: impl AsyncFnOnce(Client) -> T) -> T {
+        let config = ClientConfig::new([1, 2, 3].map(|pod| self.address(pod)));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        runtime.block_on(async { work(Client::connect(config).expect("a client")).await })
+    }
+
+    fn report(&self) -> ClusterReport {
+        until("a leader", || self.client(async |client| client.members().await.ok())).value
+    }
+
+    /// The members, all of which must vote.
+    fn voters(&self) -> Vec<u32> {
+        let members = self.report().members;
+        assert!(members.iter().all(|row| row.member.suffrage == Suffrage::Voter), "{members:?}");
+        members.iter().map(|row| row.member.node.0).collect()
+    }
+
+    fn remove(&self, node: u32) {
+        let remove = async |client: Client| {
+            client.operator("test")?.change_voters(None, Some(NodeId(node)), "test").await
+        };
+        until("the removal", || self.client(remove).ok());
+    }
+
+    /// Leaves the volume as a replacement that was killed after its format does.
+    fn format_replacement(&self, pod: u16, node: u32) -> palisade_wal::Identity {
+        let (report, address) = (self.report(), self.address(pod));
+        volume::begin_replacing(&self.volume(pod), report.charter.cluster).expect("a mark");
+        let members = report.members.iter().map(|row| (row.member.node, row.member.address.to_string()));
+        let voters = members.filter(|(_, other)| *other != address).collect();
+        let newcomer = Newcomer { node: NodeId(node), address, listen: None, insecure: false };
+        join(&self.volume(pod), &report.charter, &voters, &newcomer).expect("a directory")
+    }
+
+    fn comes_back(&mut self, pod: u16, voters: [u32; 3]) {
+        self.start(pod);
+        self.until_ready(pod);
+        assert_eq!(self.voters(), voters);
+        assert!(!volume::is_replacing(&self.volume(pod)));
+    }
+}
+
+impl Drop for Pods {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.running.iter().flatten().for_each(|process| eprintln!("---\n{}", process.stderr()));
+        }
+    }
+}
+
+fn serve(dir: &Path, peers: &str) -> Command {
+    let mut command = palisade();
+    command.arg("serve").arg(dir).env("PALISADE_PEERS", peers).env("PALISADE_CLUSTER_NAME", "test");
+    command
+}
+
+/// Waits until the administration of the node at `port` has this in its answer.
+pub(crate) fn until_says(port: u16, path: &str, text: &str) {
+    until(&format!("{path} of port {port} says {text:?}"), || {
+        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port + 100)).ok()?;
+        stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).ok()?;
+        answer.contains(text).then_some(())
+    });
+}
+
+#[track_caller]
+fn refused(command: &mut Command, text: &str) {
+    let end = finish(command);
+    assert!(end.code == Some(78) && end.stderr.contains(text), "{:?}: {}", end.code, end.stderr);
+}
+
+#[test]
+fn empty_volumes_form_a_cluster_once() {
+    let mut pods = Pods::empty();
+    fs::create_dir_all(pods.volume(1).join("lost+found")).unwrap();
+    pods.start(1);
+    pods.until_says(1, "have not been met");
+    let identity = fs::read(pods.volume(1).join("IDENTITY")).unwrap();
+    pods.take(1).kill();
+    refused(pods.serve(1).env("PALISADE_CLUSTER_NAME", "other"), "never taken part");
+    (1..=3).for_each(|pod| pods.start(pod));
+    (1..=3).for_each(|pod| pods.until_ready(pod));
+    assert_eq!(pods.voters(), [1, 2, 3]);
+
+    pods.take(1).kill();
+    let _again = Process::start(pods.serve(1).env("PALISADE_PEERS", "no longer read"));
+    pods.until_ready(1);
+    assert_eq!(fs::read(pods.volume(1).join("IDENTITY")).unwrap(), identity);
+}
+
+#[test]
+fn a_lost_volume_is_replaced_only_where_allowed_and_until_no_founder_is_left() {
+    let mut pods = Pods::formed();
+    let charter = pods.report().charter;
+    pods.lose(2);
+    refused(pods.serve(2).env_remove("PALISADE_REPLACE"), "start with PALISADE_REPLACE=yes");
+    refused(pods.serve(2).env("PALISADE_CLUSTER_NAME", "other"), "leads to the cluster test");
+    let four = format!("{},4={}", pods.peers(), pods.address(4));
+    refused(pods.serve(4).env("PALISADE_PEERS", four), "none to replace");
+    assert!(!pods.volume(2).exists() && !pods.volume(4).exists());
+    pods.comes_back(2, [1, 3, 4]);
+    for (pod, voters) in [(2, [1, 3, 5]), (1, [3, 5, 6]), (3, [5, 6, 7])] {
+        pods.lose(pod);
+        pods.comes_back(pod, voters);
+    }
+    assert_eq!(pods.report().charter, charter);
+}
+
+#[test]
+fn a_replacement_goes_on_after_each_of_its_steps() {
+    let mut pods = Pods::formed();
+    for (steps, node) in (1..=5).zip(4..) {
+        pods.lose(3);
+        let identity = pods.format_replacement(3, node);
+        if steps == 1 {
+            fs::remove_file(pods.volume(3).join("IDENTITY")).unwrap();
+        }
+        if steps >= 3 {
+            pods.remove(node - 1);
+        }
+        if steps >= 4 {
+            let address = pods.address(3);
+            let add = async |client: Client| {
+                client
+                    .operator("test")?
+                    .add_member(identity.node, identity.incarnation, &address, "test")
+                    .await
+            };
+            until("the addition", || pods.client(add).ok());
+        }
+        if steps == 5 {
+            let learner = Process::start(&mut pods.serve(3));
+            until("its start", || learner.stderr().contains("starting").then_some(()));
+        }
+        pods.comes_back(3, [1, 2, node]);
+    }
+    // Killed between its promotion and the removal of the mark.
+    pods.take(3).kill();
+    volume::begin_replacing(&pods.volume(3), pods.report().charter.cluster).unwrap();
+    pods.comes_back(3, [1, 2, 8]);
+}
+
+#[test]
+fn a_member_that_answers_stays_and_a_directory_that_has_taken_part_is_kept() {
+    let mut pods = Pods::formed();
+    let mut twin = pods.serve(4);
+    twin.env("PALISADE_NODE", "3").env("PALISADE_LISTEN", format!("127.0.0.1:{}", pods.base + 4));
+    let mut twin = Process::start(&mut twin);
+    pods.until_says(4, "still answers");
+    twin.kill();
+    assert!(!pods.volume(4).exists());
+    assert_eq!(pods.voters(), [1, 2, 3]);
+
+    pods.take(3).kill();
+    pods.remove(3);
+    let identity = fs::read(pods.volume(3).join("IDENTITY")).unwrap();
+    refused(&mut pods.serve(3), "has left the cluster");
+    assert!(volume::discard(&pods.volume(3)).is_err());
+    assert_eq!(fs::read(pods.volume(3).join("IDENTITY")).unwrap(), identity);
+    fs::remove_file(pods.volume(3).join("IDENTITY")).unwrap();
+    refused(&mut pods.serve(3), "left alone");
+
+    fs::remove_dir_all(pods.volume(3)).unwrap();
+    pods.comes_back(3, [1, 2, 4]);
+}
+
+#[test]
+fn two_empty_volumes_make_no_second_cluster_and_a_rejected_founder_replaces_once_there_is_a_quorum() {
+    let mut pods = Pods::formed();
+    pods.take(3).kill();
+    pods.take(2).kill();
+    pods.lose(1);
+    fs::rename(pods.volume(2), pods.volume(9)).unwrap();
+    (1..=2).for_each(|pod| pods.start(pod));
+    (1..=2).for_each(|pod| pods.until_says(pod, "have not been met"));
+    pods.start(3);
+    pods.until_says(3, "no leader");
+    until_says(pods.base + 3, "/status", "\"cluster\":\"");
+    for pod in 1..=2 {
+        let mut founder = pods.take(pod);
+        assert_eq!(founder.wait().code(), Some(75), "{}", founder.stderr());
+        refused(pods.serve(pod).env_remove("PALISADE_REPLACE"), "start with PALISADE_REPLACE=yes");
+        pods.start(pod);
+    }
+    for pod in 1..=2 {
+        pods.until_says(pod, "no quorum: 1 of 3 answers");
+        until_says(pods.base + pod, "/healthz", " 200 ");
+    }
+    let mut waiting = pods.take(2);
+    waiting.signal(Signal::TERM);
+    assert_eq!(waiting.wait().code(), Some(0));
+
+    fs::remove_dir_all(pods.volume(2)).unwrap();
+    fs::rename(pods.volume(9), pods.volume(2)).unwrap();
+    pods.start(2);
+    pods.until_ready(1);
+    assert_eq!(pods.voters(), [2, 3, 4]);
+}
+
+#[test]
+fn a_node_finds_its_number_by_the_name_of_its_host_although_no_name_resolves() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports() + 1);
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    if host.contains('.') {
+        return crate::support::note("SKIPPED: the number by a host's name needs a name of one label");
+    }
+    // The resolver refuses an empty label without asking any server.
+    let mut command = serve(dir.path(), &format!("1=x{host}..invalid:{port},2={host}..invalid:{port}"));
+    let _node = Process::start(command.env("PALISADE_LISTEN", format!("127.0.0.1:{port}")));
+    until_says(port, "/status", "\"missing\":[1]");
+}
+
+#[test]
+fn wrong_variables_are_refused_before_anything_is_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let peers = format!("1=127.0.0.1:{}", free_ports() + 1);
+    for (name, value, text) in [
+        ("PALISADE_PEERS", "localhost:1", "ID=HOST:PORT"),
+        ("PALISADE_PEERS", "1=localhost", "host:port"),
+        ("PALISADE_CLUSTER_NAME", " ", "must be set too"),
+        ("PALISADE_NODE", "", "set PALISADE_NODE"),
+        ("PALISADE_NODE", "2", "not among the peers"),
+        ("PALISADE_LISTEN", "7400", "IP:PORT"),
+        ("PALISADE_LISTEN", "0.0.0.0:7400", "PALISADE_INSECURE=yes"),
+        ("PALISADE_REPLACE", "perhaps", "yes or no"),
+    ] {
+        refused(serve(dir.path(), &peers).env("PALISADE_NODE", "1").env(name, value), text);
+    }
+    fs::write(dir.path().join("thesis.tex"), "x").unwrap();
+    refused(serve(dir.path(), &peers).env("PALISADE_NODE", "1"), "left alone");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+}

@@ -72,7 +72,8 @@ pub(crate) fn program(path: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(path);
     for (name, _) in std::env::vars_os() {
         // The one that stays lets the same tests run on either form of the disk.
-        if (name.to_string_lossy().starts_with("PALISADE_") && name != "PALISADE_IO") || name == "RUST_LOG" {
+        let ours = name.to_string_lossy().starts_with("PALISADE_") && name != "PALISADE_IO";
+        if ours || name == "RUST_LOG" || name == "NOTIFY_SOCKET" {
             command.env_remove(name);
         }
     }

@@ -6,14 +6,16 @@
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use palisade_client::blocking::{Client, Session};
 use palisade_client::{ClientConfig, Fence, Floor, Once};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = std::env::args().skip(1);
-    let (path, day) = arguments.next().zip(arguments.next()).ok_or("usage: nightly_job FILE DAY")?;
+    let path = arguments.next().ok_or("usage: nightly_job FILE [DAY]")?;
+    let today = format!("day-{}", UNIX_EPOCH.elapsed()?.as_secs() / 86_400);
+    let day = arguments.next().unwrap_or(today);
     let endpoints = std::env::var("PALISADE_ENDPOINTS")
         .unwrap_or_else(|_| "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403".to_owned());
     let client = Client::connect(ClientConfig::new(endpoints.split(',')))?;

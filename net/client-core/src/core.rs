@@ -334,7 +334,7 @@ impl Core {
     /// The refusal of a request that the connected node would not understand.
     pub(crate) fn too_new(&self, request: &Request) -> Option<Refusal> {
         let up =
-            self.net.link.as_ref()?.up().filter(|up| up.version < VERSION_NOTES && request.needs_notes())?;
+            self.net.link.as_ref()?.up().filter(|up| up.version < VERSION_NOTES && request.needs_wire_5())?;
         // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
         let present =
             if up.version < VERSION_ERRANDS { ClusterVersion::MEMBERS } else { ClusterVersion::ROLL_CALL };

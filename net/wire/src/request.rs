@@ -257,7 +257,7 @@ impl Request {
     }
 
     /// Whether only connections of [`crate::VERSION_NOTES`] and later may carry it. An older server would hang up.
-    pub fn needs_notes(&self) -> bool {
+    pub fn needs_wire_5(&self) -> bool {
         (Kind::SetNote..=Kind::Host).contains(&self.kind())
     }
 

@@ -82,7 +82,8 @@ fn versions_before_5_get_plain_grants_and_no_events_of_notes() {
 
 #[test]
 fn version_5_changes_no_earlier_message_and_knows_which_requests_are_new() {
-    let is_new = |message: &Message| matches!(message, Message::Request(_, request) if request.needs_notes());
+    let is_new =
+        |message: &Message| matches!(message, Message::Request(_, request) if request.needs_wire_5());
     for (name, message) in samples::up_to_version_4() {
         assert!(
             !is_new(&message) && [3, 4].iter().all(|old| sent(*old, &message) == sent(5, &message)),

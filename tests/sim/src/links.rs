@@ -239,7 +239,7 @@ impl World {
                 format!("a client sent {:?}", frame.kind)
             })?;
             let request = Request::decode(&frame).map_err(|e| broken(e.to_string()))?;
-            demand(c.version >= VERSION_NOTES || !request.needs_notes(), "codec", || {
+            demand(c.version >= VERSION_NOTES || !request.needs_wire_5(), "codec", || {
                 format!("a client sent {request:?} to a node of an older build")
             })?;
             let asked = Asked { request: request.clone(), committed };

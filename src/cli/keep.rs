@@ -114,7 +114,7 @@ pub(super) async fn in_session<G: Granted>(
     let queued = LastHolder::default();
     let getting = async {
         tokio::select! {
-            got = patient(get(&session, queued.clone()), global.timeout, began, &queued) => got,
+            got = patient(get(&session, queued.clone()), global.timeout, wanted.wait, began, &queued) => got,
             never = say_who_holds(&wanted, &queued) => match never {},
         }
     };
@@ -329,20 +329,28 @@ fn is_held_around_us(why: &AcquireError, queued: &LastHolder) -> bool {
     session.is_some_and(within::runs_us)
 }
 
-/// Awaits an acquire or a campaign: its first answer must come within `usable` of the beginning.
+/// Awaits an acquire or a campaign: its first answer must come within `usable` of the beginning. The cluster
+/// ends a limited wait, and has `usable` more to say so.
 async fn patient<T>(
     acquiring: impl Future<Output = Result<T, AcquireError>>,
     usable: Duration,
+    wait: &WaitArgs,
     began: Time,
     queued: &LastHolder,
 ) -> Result<T, NotHeld> {
     let mut acquiring = std::pin::pin!(acquiring);
-    let end =
-        match tokio::time::timeout(usable.saturating_sub(clock::now().since(began)), &mut acquiring).await {
-            Ok(end) => end,
-            Err(_) if queued.get().is_some() => acquiring.await,
-            Err(_) => return Err(NotHeld::Failed(connect::outage(usable))),
-        };
+    let left = |of: Duration| of.saturating_sub(clock::now().since(began));
+    let outage = |_| NotHeld::Failed(connect::outage(usable));
+    let asked = clock::now().since(began);
+    let end = match (tokio::time::timeout(left(usable), &mut acquiring).await, wait.time()) {
+        (Ok(end), _) => end,
+        (Err(elapsed), _) if queued.get().is_none() => return Err(outage(elapsed)),
+        (Err(_), None) => acquiring.await,
+        (Err(_), Some(wait)) => {
+            let longest = wait.saturating_add(usable).saturating_add(asked);
+            tokio::time::timeout(left(longest), acquiring).await.map_err(outage)?
+        }
+    };
     end.map_err(|e| match e {
         AcquireError::Call(e) => NotHeld::Failed(connect::failure(&e)),
         conflict => NotHeld::Conflict(conflict),

@@ -24,9 +24,9 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
     args.session.check("KEY", &args.key)?;
     let slot = slot::resolve(&args.slot, clock::wall_ms() / 1_000)?;
     let OnceArgs { no_wait, quiet, conflict_code, .. } = args;
-    let wait = &WaitArgs { no_wait, wait: Some(args.wait), quiet, conflict_code };
+    let longest = if no_wait { Duration::ZERO } else { args.wait };
     let began = clock::moment();
-    let left = || wait.time().unwrap_or_default().saturating_sub(clock::moment().since(began));
+    let left = || longest.saturating_sub(clock::moment().since(began));
     let (mut signals, client) = (args.session.signals()?, connect::client(global)?);
     // The outage that ends the run ends the waiters' sessions too. If they all left, nobody would run the slot.
     let abandoned = Cell::new(None);
@@ -41,6 +41,7 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
             judge(&args, &slot, turn)
         };
         let (key, session, command) = (&*args.key, &args.session, &*args.command);
+        let wait = &WaitArgs { no_wait, wait: Some(left()), quiet, conflict_code };
         let wanted = Wanted { key, session, wait, command, tells_wait: args.verbose };
         match in_session(global, &client, &mut signals, wanted, get).await {
             Err(failure)
@@ -108,7 +109,7 @@ fn given_up(last: &SlotRun) -> Failure {
     let SlotRun { key, slot, state, tries, .. } = last;
     let code = if let RunState::Failed(status) = state { status.get() } else { exit::LOST };
     let (run, more) = (run_text(last), tries.saturating_add(1));
-    let again = format!("To run it again, use --slot {:?} --tries {more}", slot.as_str());
+    let again = format!("To run it again, use --slot '{}' --tries {more}", slot.replace('\'', r"'\''"));
     Failure::new(code, format!("{key}: slot {slot} is given up: its last run {run}. {again}"))
 }
 

@@ -116,3 +116,33 @@ fn a_restore_keeps_the_notes_and_slots_of_its_backup() {
     assert_eq!(cluster.prints("palisade once j --slot before -- echo again"), "");
     assert_eq!(cluster.prints("palisade once j --slot s -- palisade note get"), "kept");
 }
+
+#[test]
+fn a_limited_wait_ends_in_an_outage_however_long_its_session_lives() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start();
+    let mut processes = Vec::new();
+    for (key, command) in [("j", "once j --slot s"), ("k", "lock --advisory k"), ("e", "elect --value v e")] {
+        let mut holder = cluster.spawn(&format!("palisade {command} -- sh -c 'echo up; {UNTIL_GO}'"));
+        assert_eq!(holder.line(), "up");
+        processes.push((holder, key, command));
+    }
+    let wait = |command| cluster.spawn(&format!("palisade {command} -w 8s --timeout 3s --ttl 1h -- true"));
+    let waiters: Vec<Process> = processes.iter().map(|(_, _, command)| wait(command)).collect();
+    processes.iter().for_each(|(_, key, _)| cluster.until_waiting(key, 1));
+    cluster.kill_all();
+    for mut waiter in waiters {
+        assert_eq!(waiter.wait().code(), Some(69));
+    }
+}
+
+#[test]
+fn the_advice_for_a_slot_that_is_given_up_can_be_pasted() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let slot = "it's e\u{301} * !";
+    let fails = format!("palisade once j --slot \"{slot}\" --tries 1 -- false");
+    let said = cluster.prints(&format!("! {fails}; ! {fails} 2>&1"));
+    let (_, advice) = said.split_once("again, use ").expect(&said);
+    assert_eq!(cluster.prints(&format!("palisade once j {advice} -- printenv PALISADE_SLOT")), slot);
+}

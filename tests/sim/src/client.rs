@@ -333,7 +333,9 @@ impl World {
             | Told::SessionClosed { handle } => {
                 let known = c.sessions.remove(&handle);
                 c.claims.retain(|_, claim| claim.session != handle);
-                if let (Some(session), true) = (known, is_by_silence(&event)) {
+                if let (Some(session), true) = (known, is_by_silence(&event))
+                    && !session.id.is_some_and(|id| self.keeping.ousted.contains(&id))
+                {
                     self.keeping.on_lost(now, client, session.ttl)?;
                 }
             }

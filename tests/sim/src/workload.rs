@@ -414,6 +414,9 @@ impl World {
             (_, _, Some((key, epoch))) => OperatorAct::ForceRelease { key, epoch },
             _ => return,
         };
+        if let OperatorAct::ReportDead { session } | OperatorAct::Evict { session } = act {
+            self.keeping.ousted.insert(session);
+        }
         let name = |text| Name::new(text).expect("a name");
         self.call(client, CallRequest::Operate { by: name("operator"), reason: name("a drill"), act });
     }

@@ -560,9 +560,10 @@ impl World {
 
     fn become_quiet(&mut self) -> Checked {
         self.phase = Phase::Quiet;
-        // A server refuses so low a limit. The log may never get below it, so the leader takes a snapshot every 5 s,
-        // and each restarts a transfer. Reordered chunks wait for a retry each, and that takes longer.
-        if self.options.shard.log_bytes_max < 4 * self.options.disk.segment_bytes {
+        // Reordered chunks wait for a retry each, so a late transfer outlasts the run. TCP reorders none. Transfers begin
+        // late if a snapshot keeps no log, or if the log never gets below its limit and so causes a snapshot every 5 s.
+        let is_always_full = self.options.shard.log_bytes_max < 4 * self.options.disk.segment_bytes;
+        if is_always_full || self.options.snapshots.keep_bytes == 0 {
             self.network.keep_order();
         }
         self.trace.line(|| "the clients stop".into());

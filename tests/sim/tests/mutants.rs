@@ -13,7 +13,7 @@ const SEEDS_MAX: u64 = 150;
 
 /// Where the hunt begins. For a bug that few seeds show, near one that does.
 fn first_seed(mutant: Mutant) -> u64 {
-    if mutant == Mutant::InvitationOfAnyTerm { 200 } else { 0 }
+    if mutant == Mutant::InvitationOfAnyTerm { 690 } else { 0 }
 }
 
 /// The profile whose seeds hunt this bug.
@@ -374,7 +374,8 @@ fn every_mutant_has_its_test() {
     .concat();
     for mutant in Mutant::ALL.into_iter().filter(|m| !beside.contains(m)) {
         let hunted = |how: &str| source.contains(&format!("{how}(Mutant::{mutant:?});"));
-        assert!(hunted("hunt") || hunted("hunt_in_raft"), "{mutant:?} is hunted by no test");
+        let by_rule = source.contains(&format!("hunt_by(Mutant::{mutant:?},"));
+        assert!(hunted("hunt") || hunted("hunt_in_raft") || by_rule, "{mutant:?} is hunted by no test");
     }
 }
 

@@ -23,7 +23,7 @@ const EACH_ANSWER: u64 = 100;
 const LINES: usize = 60;
 
 /// Seeds that failed once, kept for good.
-const KEPT: [Job; 24] = [
+const KEPT: [Job; 25] = [
     // S1 blamed a client that was told of its grant only after an operator had evicted it.
     Job::new(Profile::Pauses, 77),
     // Readers asked for more than nodes with little room could answer, and were not done in time.
@@ -46,6 +46,8 @@ const KEPT: [Job; 24] = [
     // S12 judged a session whose open a full or busy leader had never answered.
     Job::new(Profile::Crowds, 555),
     Job::new(Profile::SlowDisk, 763),
+    // S12 judged a session whose reported death waited for a commit.
+    Job::new(Profile::Swarm, 137),
     // S13 went on counting after a full log had said that all sessions were heard.
     Job::new(Profile::Rough, 173),
     Job::new(Profile::Rough, 409),

@@ -1,8 +1,9 @@
 //! S12: a live client that can reach a serving leader keeps its session.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
-use palisade_types::{ConnId, Time};
+use palisade_types::{ConnId, SessionId, Time};
 
 use super::sessions::Serving;
 use super::{Checked, demand};
@@ -37,6 +38,8 @@ pub struct KeepingCheck {
     search: Duration,
     /// How long a client may take to notice that a connection is broken.
     notice: Duration,
+    /// Sessions that an operator has asked to end. Until that is committed, their clients see only failed renewals.
+    pub ousted: BTreeSet<SessionId>,
     /// Sessions that were lost although their clients lived, for want of a leader in time.
     pub lost: u64,
     /// The longest that the way was open before one of them was lost.

@@ -84,34 +84,42 @@ impl Model {
                 self.quarantined = kept;
                 Ok(action)
             }
-            OperatorAct::Retire { key, epoch } => {
-                let last = self.locks.get(key).map_or(self.epoch_floor, |lock| lock.epoch);
-                let Some(lock) = self.locks.get(key).filter(|lock| lock.epoch == epoch.0) else {
-                    let refusal = Refusal::NotAtEpoch { asked: *epoch, last: Epoch(last) };
-                    let known = self.locks.contains_key(key);
-                    let claims = self.resources.iter().any(|(_, claimant)| claimant == key);
-                    if let Some(action) = self.done_before(act) {
-                        return Ok(action);
-                    }
-                    if !known && last == epoch.0 && claims {
-                        self.resources.retain(|(_, claimant)| claimant != key);
-                        return Ok(action);
-                    }
-                    return Err(refusal);
-                };
-                if !lock.holders.is_empty() {
-                    return Err(Refusal::InUse);
-                }
-                let (session, epoch) = (SessionId::default(), Epoch(lock.epoch));
-                self.epoch_floor = self.epoch_floor.max(epoch.0);
-                self.tell(Some(key), session, None, Happened::Retired { epoch });
-                self.change_note(key, session, None, Value::from([]));
-                self.locks.remove(key);
-                self.idle.retain(|k| k != key);
-                self.resources.retain(|(_, claimant)| claimant != key);
-                Ok(action)
-            }
+            OperatorAct::Retire { key, epoch } => self.retire(action, act, key, *epoch),
         }
+    }
+
+    fn retire(
+        &mut self,
+        action: LogIndex,
+        act: &OperatorAct,
+        key: &Key,
+        epoch: Epoch,
+    ) -> Result<LogIndex, Refusal> {
+        let last = self.locks.get(key).map_or(self.epoch_floor, |lock| lock.epoch);
+        let Some(lock) = self.locks.get(key).filter(|lock| lock.epoch == epoch.0) else {
+            let refusal = Refusal::NotAtEpoch { asked: epoch, last: Epoch(last) };
+            let known = self.locks.contains_key(key);
+            let claims = self.resources.iter().any(|(_, claimant)| claimant == key);
+            if let Some(action) = self.done_before(act) {
+                return Ok(action);
+            }
+            if !known && last == epoch.0 && claims {
+                self.resources.retain(|(_, claimant)| claimant != key);
+                return Ok(action);
+            }
+            return Err(refusal);
+        };
+        if !lock.holders.is_empty() {
+            return Err(Refusal::InUse);
+        }
+        let (session, epoch) = (SessionId::default(), Epoch(lock.epoch));
+        self.epoch_floor = self.epoch_floor.max(epoch.0);
+        self.tell(Some(key), session, None, Happened::Retired { epoch });
+        self.change_note(key, session, None, Value::from([]));
+        self.locks.remove(key);
+        self.idle.retain(|k| k != key);
+        self.resources.retain(|(_, claimant)| claimant != key);
+        Ok(action)
     }
 
     /// The revision of the same action, if it is on record.

@@ -67,7 +67,7 @@ fn typed(command: &str, endpoints: &str) -> Command {
     shell
 }
 
-/// What is the same in every run: numbers, names with numbers, units and who leads are not.
+/// What is the same in every run: numbers, names with numbers, units, who leads and a host's `io` are not.
 pub(crate) fn gist(text: &str) -> String {
     let word = |word: &str| match word.trim_end_matches([',', ';', ':']) {
         word if word.contains(|c: char| c.is_ascii_digit()) => "#".to_owned(),
@@ -75,7 +75,8 @@ pub(crate) fn gist(text: &str) -> String {
         "leader" | "follower" => "role".to_owned(),
         word => word.to_owned(),
     };
-    text.split_whitespace().map(word).collect::<Vec<_>>().join(" ")
+    let lines = text.lines().map(|line| line.split_once("  io ").map_or(line, |(before, _)| before));
+    lines.flat_map(str::split_whitespace).map(word).collect::<Vec<_>>().join(" ")
 }
 
 #[test]

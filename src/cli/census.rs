@@ -182,6 +182,11 @@ impl Census {
             let are = if needed == 1 { "is" } else { "are" };
             return Some(format!("{there} of {all} {answer}, {needed} {are} needed{unasked}"));
         }
+        if self.answers().all(|status| status.role == "forming") {
+            return Some(format!(
+                "{there} of {all} {answer}, and none takes part yet: to form a cluster, all founders must run"
+            ));
+        }
         self.newest().is_none_or(|status| status.leader.is_none()).then(|| {
             format!(
                 "{there} of {all} {answer}, and none leads: an election takes a few seconds; where it does not end, the \

@@ -470,6 +470,9 @@ impl Core {
                     self.peers.on_closed(node, id, now, "the peer closed the connection");
                     if self.peers.conn(node).is_none() {
                         self.note_version(now, node, None);
+                        if role == Role::PeerOut(node) {
+                            self.members.on_link_lost(node);
+                        }
                     }
                 }
                 Role::Waiting => self.reception.closed(id),

@@ -109,6 +109,11 @@ impl Members {
         self.formation.on_members(members.clone());
     }
 
+    /// See [`Formation::on_link_lost`].
+    pub(crate) fn on_link_lost(&mut self, node: NodeId) {
+        self.formation.on_link_lost(node);
+    }
+
     /// Whether a node was a member and is none any more.
     pub(crate) fn has_left(&self, node: NodeId) -> bool {
         self.formation.has_left(node)

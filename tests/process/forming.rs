@@ -324,3 +324,19 @@ fn wrong_variables_are_refused_before_anything_is_written() {
     refused(serve(dir.path(), &peers).env("PALISADE_NODE", "1"), "left alone");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
+
+#[test]
+fn a_founder_that_loses_its_volume_before_the_last_has_started_is_met_again() {
+    let mut pods = Pods::empty();
+    (1..=2).for_each(|pod| pods.start(pod));
+    let first = pods.take(1);
+    until("two have met", || first.stderr().contains("linked to a peer").then_some(()));
+    let status =
+        finish(palisade().args(["status", "--endpoints", &[1, 2, 3].map(|pod| pods.address(pod)).join(",")]));
+    assert!(status.stderr.contains("all founders must run"), "{}", status.stderr);
+    pods.lose(2);
+    pods.until_says(1, "nodes [2, 3]");
+    pods.start(3);
+    pods.until_says(1, "nodes [2]");
+    pods.comes_back(2, [1, 2, 3]);
+}

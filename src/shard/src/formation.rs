@@ -5,7 +5,7 @@
 //! A node that is behind does not know the newest members yet, and they may lead: numbers rise and are
 //! never given twice, so one above all it has heard of is let in until the log says more.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use palisade_types::{Incarnation, Members, NodeId};
@@ -16,6 +16,8 @@ pub struct Formation {
     own: NodeId,
     voters: Vec<NodeId>,
     met: BTreeMap<NodeId, Incarnation>,
+    /// Those that were met and have gone since. They may come back with another directory.
+    away: BTreeSet<NodeId>,
     /// Those that the log names, committed; none before they changed for the first time.
     members: Option<Members>,
     state: State,
@@ -84,7 +86,7 @@ impl Formation {
         let mut met: BTreeMap<NodeId, Incarnation> = stored.iter().copied().collect();
         met.insert(own, incarnation);
         let state = if stored.is_empty() { State::Meeting } else { State::Formed };
-        Formation { own, voters: voters.to_vec(), met, members: None, state }
+        Formation { own, voters: voters.to_vec(), met, away: BTreeSet::new(), members: None, state }
     }
 
     /// Whether this node may vote, stand and answer.
@@ -92,9 +94,9 @@ impl Formation {
         self.state == State::Formed
     }
 
-    /// The members not met yet.
+    /// The members that are still to be met.
     pub fn missing(&self) -> Vec<NodeId> {
-        self.voters.iter().filter(|n| !self.met.contains_key(n)).copied().collect()
+        self.voters.iter().filter(|n| !self.met.contains_key(n) || self.away.contains(n)).copied().collect()
     }
 
     /// The incarnation a member is known by.
@@ -127,7 +129,7 @@ impl Formation {
         }
         let highest = self.members.as_ref().map(Members::highest).or(self.voters.last().copied());
         match self.known(node) {
-            Some(known) if known == shown => Verdict::Accept,
+            Some(known) if known == shown && self.state != State::Meeting => Verdict::Accept,
             // Until the cluster is formed nobody has voted: a directory formatted anew is as good as the first.
             Some(known) if self.state != State::Meeting => {
                 Verdict::Refuse(Stranger::OtherIncarnation { node, shown, known })
@@ -137,8 +139,17 @@ impl Formation {
             _ if !self.voters.contains(&node) => Verdict::Refuse(Stranger::NotAMember(node)),
             _ => {
                 self.met.insert(node, shown);
+                self.away.remove(&node);
                 self.complete().map_or(Verdict::Accept, Verdict::Store)
             }
+        }
+    }
+
+    /// The link to a peer is lost. A founder must then be met again: if it has lost its directory, those who come later
+    /// could never meet the one that this node would store.
+    pub fn on_link_lost(&mut self, node: NodeId) {
+        if self.state == State::Meeting {
+            self.away.insert(node);
         }
     }
 

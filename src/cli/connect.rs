@@ -25,7 +25,7 @@ const GLANCE: Duration = Duration::from_millis(500);
 
 /// Starts logging on stderr, as the flags say.
 pub(crate) fn start_log(global: &Global) {
-    let filter = EnvFilter::builder().parse_lossy(global.log.as_deref().unwrap_or("error"));
+    let filter = EnvFilter::builder().parse_lossy(global.log.as_deref().map_or("error", str::trim));
     // A second subscriber in one process is a test's business.
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| stdio::Stderr).try_init();
 }

@@ -4,6 +4,7 @@
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 use crate::stdio;
@@ -16,12 +17,10 @@ const HARMLESS: &str = "glommio::sys::uring=error";
 pub(crate) fn start(filter: &str) {
     // Here, and not on a CPU that a core is bound to.
     stdio::start();
-    let (filter, refused) = match EnvFilter::try_from_default_env() {
-        Ok(from_environment) => (from_environment, None),
-        Err(_) => match EnvFilter::try_new(filter) {
-            Ok(filter) => (filter, None),
-            Err(error) => (EnvFilter::new("info"), Some(error)),
-        },
+    let from_environment = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|text| !text.trim().is_empty());
+    let (filter, refused) = match parse(from_environment.as_deref().unwrap_or(filter)) {
+        Ok(filter) => (filter, None),
+        Err(error) => (EnvFilter::new("info"), Some(error)),
     };
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter.add_directive(HARMLESS.parse().expect("it is well formed")))
@@ -39,6 +38,17 @@ pub(crate) fn start(filter: &str) {
     }
 }
 
+/// `tracing` takes any single word for the name of a crate, so `warning` or `verbose` would silence the node.
+fn parse(filter: &str) -> Result<EnvFilter, String> {
+    let filter = filter.trim();
+    let names_a_crate = filter.contains(['=', ',', ':'])
+        || ["palisade", "glommio"].iter().any(|name| filter.starts_with(name));
+    if !names_a_crate && filter.parse::<LevelFilter>().is_err() {
+        return Err(format!("{filter:?} is none of error, warn, info and debug"));
+    }
+    EnvFilter::try_new(filter).map_err(|error| error.to_string())
+}
+
 fn end_on_panic() {
     std::panic::set_hook(Box::new(|info| {
         tracing::error!(%info, "a bug: this node ends now");
@@ -52,4 +62,21 @@ fn end_on_panic() {
         stdio::flush();
         std::process::abort();
     }));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistyped_level_does_not_silence_the_node() {
+        for (typed, meant) in
+            [("info\r", "info"), (" WARN", "warn"), ("off", "off"), ("palisade", "palisade=trace")]
+        {
+            assert_eq!(parse(typed).unwrap().to_string(), meant);
+        }
+        for typed in ["warning", "verbose", "\"info\"", "palisade=loud"] {
+            assert!(parse(typed).is_err(), "{typed}");
+        }
+    }
 }

@@ -67,9 +67,11 @@ impl Wanted {
     }
 }
 
-/// A variable of blanks counts as not set.
+/// A variable of blanks counts as not set. Quotes around it are dropped: some readers of env files pass them on.
 pub(super) fn value(name: &str) -> Option<String> {
-    variable(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+    variable(name)
+        .map(|value| value.trim().trim_matches(['"', '\'']).to_owned())
+        .filter(|value| !value.is_empty())
 }
 
 fn parsed<T: std::str::FromStr>(name: &str, form: &str) -> Result<Option<T>, Failure> {

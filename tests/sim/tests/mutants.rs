@@ -369,6 +369,7 @@ fn every_mutant_has_its_test() {
         &Mutant::OF_BACKUPS,
         &Mutant::OF_SHARDS,
         &Mutant::OF_MEMBERS,
+        &Mutant::OF_NOTES,
         &elsewhere,
     ]
     .concat();

@@ -4,10 +4,12 @@ use ::core::num::NonZeroU16;
 use ::core::time::Duration;
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+use palisade_types::access::Document;
 use palisade_types::{
-    Cause, Class, Fence, HolderInfo, Key, Mode, Name, NodeId, OnDeath, OperatorAct, Outcome, Refusal, Reply,
-    SessionId, SlotRun, Ticket, Time, Value,
+    Cause, Class, Fence, HolderInfo, Key, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct, Outcome,
+    Refusal, Reply, SessionId, SlotRun, Ticket, Time, Value,
 };
 use palisade_wire::{Query, RefusedReason, Wait};
 
@@ -244,6 +246,13 @@ pub enum CallRequest {
         reason: Name,
         /// What.
         act: OperatorAct,
+    },
+    /// Replaces the access document.
+    SetAccess {
+        /// The new one.
+        document: Arc<Document>,
+        /// Only if the one in force has this revision; 0 if there must be none.
+        if_revision: Option<LogIndex>,
     },
 }
 

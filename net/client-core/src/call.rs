@@ -35,7 +35,7 @@ impl Call {
     /// Whether an operator waits for it: who looks after a cluster gets in where it is full.
     pub(crate) fn is_operators(&self) -> bool {
         match &self.request_body {
-            Request::Operate { .. } | Request::Status => true,
+            Request::SetAccess { .. } | Request::Operate { .. } | Request::Status => true,
             Request::Read { query, .. } => match query {
                 // What programs read at work, perhaps many of them: they must not go ahead of those who renew.
                 Query::Get { .. }
@@ -45,12 +45,17 @@ impl Call {
                 | Query::ListJobs { .. }
                 | Query::ListValues { .. }
                 | Query::Describe { .. }
+                | Query::KeyActors { .. }
                 | Query::ListLocks { .. }
                 | Query::ListResources { .. } => false,
                 Query::ListSessions { .. }
                 | Query::ListOperatorActs { .. }
                 | Query::Members
                 | Query::Host
+                | Query::Access
+                | Query::WhoAmI
+                | Query::SessionActors { .. }
+                | Query::Audit { .. }
                 | Query::PlanBackup
                 | Query::ReadSnapshot { .. }
                 | Query::ReadBlocks { .. } => true,
@@ -79,6 +84,9 @@ impl Core {
             CallRequest::ReadStale { query } => (read(Consistency::Stale, query), false),
             CallRequest::Status => (Request::Status, false),
             CallRequest::Operate { by, reason, act } => (Request::Operate { by, reason, act }, true),
+            CallRequest::SetAccess { document, if_revision } => {
+                (Request::SetAccess { document, if_revision }, true)
+            }
         };
         let id = CallId(self.new_handle());
         // Calls that any node answers, one after the other without end, must not keep those waiting
@@ -126,9 +134,8 @@ impl Core {
         let Some(call) = self.calls.get(&id) else { return true };
         let fits = match (&call.request_body, &reply) {
             (Request::Read { consistency, query }, reply) => answers(*consistency, query, reply),
-            (Request::Status, Reply::Status(_)) | (Request::Operate { .. }, Reply::OperatorDone { .. }) => {
-                true
-            }
+            (Request::Status, Reply::Status(_))
+            | (Request::Operate { .. } | Request::SetAccess { .. }, Reply::OperatorDone { .. }) => true,
             _ => false,
         };
         if fits {
@@ -179,6 +186,9 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::GetNote { .. }, Reply::Note { read, .. })
         | (Query::ListNotes { .. }, Reply::Notes { read, .. })
         | (Query::ListRuns { .. } | Query::ListJobs { .. }, Reply::Runs { read, .. })
+        | (Query::Access | Query::WhoAmI, Reply::Access { read, .. })
+        | (Query::KeyActors { .. } | Query::SessionActors { .. }, Reply::Actors { read, .. })
+        | (Query::Audit { .. }, Reply::Audit { read, .. })
         | (Query::Members, Reply::Members { read, .. })
         | (Query::PlanBackup, Reply::BackupPlanned { read, .. })
         | (Query::ReadSnapshot { .. }, Reply::SnapshotChunk { read, .. })

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::ToString;
 use palisade_types::{ClusterVersion, Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time};
 use palisade_wire::{
-    Frame, Frames, Push, RefusedReason, Request, ServerHello, VERSION_ERRANDS, VERSION_NOTES,
+    Frame, Frames, Push, RefusedReason, Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES,
 };
 
 use crate::api::{
@@ -333,12 +333,19 @@ impl Core {
 
     /// The refusal of a request that the connected node would not understand.
     pub(crate) fn too_new(&self, request: &Request) -> Option<Refusal> {
-        let up =
-            self.net.link.as_ref()?.up().filter(|up| up.version < VERSION_NOTES && request.needs_wire_5())?;
+        let up = self.net.link.as_ref()?.up()?;
+        let needed = match up.version {
+            ..VERSION_NOTES if request.needs_wire_5() => ClusterVersion::NOTES,
+            ..VERSION_ACCESS if request.needs_wire_6() => ClusterVersion::ACCESS,
+            _ => return None,
+        };
         // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
-        let present =
-            if up.version < VERSION_ERRANDS { ClusterVersion::MEMBERS } else { ClusterVersion::ROLL_CALL };
-        Some(Refusal::NotYet { needed: ClusterVersion::NOTES, present, held_by: alloc::vec![up.node] })
+        let present = match up.version {
+            ..VERSION_ERRANDS => ClusterVersion::MEMBERS,
+            VERSION_ERRANDS => ClusterVersion::ROLL_CALL,
+            _ => ClusterVersion::NOTES,
+        };
+        Some(Refusal::NotYet { needed, present, held_by: alloc::vec![up.node] })
     }
 
     /// Sends a request on the connection; there must be one that has greeted.

@@ -136,6 +136,22 @@ kinds! {
     ListJobs = 0x0196, Request;
     /// [`crate::Query::Host`].
     Host = 0x0197, Request;
+    /// [`crate::Request::OpenSessionFor`].
+    OpenSessionFor = 0x01a0, Request;
+    /// [`crate::Request::AttachMany`].
+    AttachMany = 0x01a1, Request;
+    /// [`crate::Request::SetAccess`].
+    SetAccess = 0x01a2, Request;
+    /// [`crate::Query::Access`].
+    Access = 0x01a3, Request;
+    /// [`crate::Query::WhoAmI`].
+    WhoAmI = 0x01a4, Request;
+    /// [`crate::Query::KeyActors`].
+    KeyActors = 0x01a5, Request;
+    /// [`crate::Query::SessionActors`].
+    SessionActors = 0x01a6, Request;
+    /// [`crate::Query::Audit`].
+    Audit = 0x01a7, Request;
 
     /// `Reply::Opened`.
     Opened = 0x0201, Reply;
@@ -201,6 +217,14 @@ kinds! {
     Runs = 0x0294, Reply;
     /// `Reply::Host`.
     HostIs = 0x0295, Reply;
+    /// `Reply::AttachedMany`.
+    AttachedMany = 0x02a0, Reply;
+    /// `Reply::Access`.
+    AccessIs = 0x02a1, Reply;
+    /// `Reply::Actors`.
+    Actors = 0x02a2, Reply;
+    /// `Reply::Audit`.
+    AuditRows = 0x02a3, Reply;
     /// `Reply::Refused`.
     Refused = 0x02ff, Reply;
 

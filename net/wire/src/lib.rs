@@ -24,8 +24,8 @@ mod signed;
 pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
 pub use hello::{
     ClientHello, Errand, HelloRefused, MAGIC, Member, PeerHello, ProtocolError, RefusedReason, ServerHello,
-    VERSION, VERSION_ERRANDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MIN, VERSION_NOTES, VERSION_SIGNED,
-    common_version,
+    VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MIN, VERSION_NOTES,
+    VERSION_SIGNED, common_version,
 };
 pub use kind::{Group, Kind};
 pub use push::{Push, WatchEnd};
@@ -51,6 +51,8 @@ pub const EVENTS_BODY_BYTES_MAX: usize = 64 * 1024;
 pub const EVENTS_BYTES_MAX: usize = EVENTS_BODY_BYTES_MAX - push::EVENTS_HEAD_BYTES;
 /// The most sessions one renewal names.
 pub const RENEW_SESSIONS_MAX: usize = 1_000;
+/// The most sessions that one request attaches.
+pub const ATTACH_SESSIONS_MAX: usize = 500;
 /// The longest explaining text in a message, in bytes; longer ones are cut when they are encoded.
 pub const TEXT_BYTES_MAX: usize = 512;
 /// The longest credentials a client shows, in bytes.

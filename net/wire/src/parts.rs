@@ -1,6 +1,7 @@
 //! Fields that several messages share.
 
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::reply::Consistency;
 use palisade_types::{
@@ -187,4 +188,22 @@ pub(crate) fn outcome(r: &mut Reader<'_>) -> Result<Outcome, DecodeError> {
         8 => Outcome::Done,
         other => return Err(DecodeError::Unknown { what: "outcome", value: u64::from(other) }),
     })
+}
+
+pub(crate) fn sessions(r: &mut Reader<'_>) -> Result<Vec<SessionId>, DecodeError> {
+    let count = r.u32()? as usize;
+    if count > crate::RENEW_SESSIONS_MAX {
+        return Err(DecodeError::TooLong { what: "the list of sessions", max: crate::RENEW_SESSIONS_MAX });
+    }
+    let mut sessions = Vec::with_capacity(count.min(r.remaining() / 12));
+    for _ in 0..count {
+        sessions.push(r.session()?);
+    }
+    Ok(sessions)
+}
+
+pub(crate) fn put_sessions(w: &mut Writer<'_>, sessions: &[SessionId]) {
+    assert!(sessions.len() <= crate::RENEW_SESSIONS_MAX, "{} sessions in one request", sessions.len());
+    w.u32(sessions.len() as u32);
+    sessions.iter().for_each(|session| w.session(*session));
 }

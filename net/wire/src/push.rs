@@ -13,7 +13,7 @@ use crate::hello::{members, put_members};
 use crate::once::{noted_grant, put_noted_grant, put_run, run};
 use crate::parts::{claim, fence, outcome, put_claim, put_fence, put_outcome};
 use crate::signed::{put_signature, signature};
-use crate::{Group, Kind, Member, MessageError, VERSION_NOTES, VERSION_SIGNED};
+use crate::{Group, Kind, Member, MessageError, VERSION_ACCESS, VERSION_NOTES, VERSION_SIGNED};
 
 /// Bytes of a push of events before the events.
 pub(crate) const EVENTS_HEAD_BYTES: usize = 8 + 1 + 8 + 4;
@@ -115,7 +115,7 @@ pub enum Push {
 
 impl Push {
     /// Appends the push as one frame for a connection of a version: a grant with the signature behind it, if one is given and
-    /// the version knows them. A version that knows no notes gets none.
+    /// the version knows them. A version that knows no notes or no actors gets none.
     pub fn encode_in(&self, version: u16, signature: Option<&Signature>, out: &mut Vec<u8>) {
         match self {
             Push::GrantedWithNote(grant) if version < VERSION_NOTES => {
@@ -123,9 +123,10 @@ impl Push {
                 Push::Granted { session, ticket, fence }.encode_in(version, signature, out);
             }
             &Push::Events { watch, present, coalesced, continued, upto, ref events }
-                if version < VERSION_NOTES =>
+                if version < VERSION_ACCESS =>
             {
-                let events = events.without_notes();
+                let events =
+                    if version < VERSION_NOTES { events.without_notes() } else { events.without_actors() };
                 Push::Events { watch, present, coalesced, continued, upto, events }.encode(out);
             }
             _ => self.encode_signed(signature.filter(|_| version >= VERSION_SIGNED), out),

@@ -2,9 +2,12 @@
 //! of the frame. Another read is another variant here: on its way through client, shard and rounds
 //! nobody looks inside but who encodes it and who answers it.
 
+use alloc::vec::Vec;
+
 use palisade_types::{DecodeError, Epoch, Key, LogIndex, Name, Reader, SessionId, SnapshotId, Writer};
 
 use crate::Kind;
+use crate::parts::{put_sessions, sessions};
 
 /// A read of the applied state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +97,29 @@ pub enum Query {
     Members,
     /// How the node uses its host. It answers for itself and at once, whatever the consistency.
     Host,
+    /// The access document.
+    Access,
+    /// The names of this connection, and whether an access document is in force.
+    WhoAmI,
+    /// Whom the sessions belong to that [`Query::Describe`] shows as holders and waiters.
+    KeyActors {
+        /// Of this key.
+        key: Key,
+    },
+    /// Whom sessions belong to.
+    SessionActors {
+        /// At most [`crate::RENEW_SESSIONS_MAX`].
+        sessions: Vec<SessionId>,
+    },
+    /// A page of all that has changed. It is refused as `Compacted` if the node has forgotten any of that.
+    Audit {
+        /// Behind this revision.
+        after: LogIndex,
+        /// Without the first so many rows. A page may end within a revision.
+        skip: u32,
+        /// The most rows wanted.
+        rows: u32,
+    },
     /// What a backup is to be made of.
     PlanBackup,
     /// A chunk of a snapshot that a plan has named.
@@ -120,6 +146,9 @@ impl Query {
             | Query::Get { .. }
             | Query::GetNote { .. }
             | Query::Members
+            | Query::Access
+            | Query::WhoAmI
+            | Query::KeyActors { .. }
             | Query::Host
             | Query::PlanBackup
             | Query::ReadSnapshot { .. }
@@ -131,7 +160,9 @@ impl Query {
             | Query::ListNotes { rows, .. }
             | Query::ListRuns { rows, .. }
             | Query::ListJobs { rows, .. }
+            | Query::Audit { rows, .. }
             | Query::ListResources { rows, .. } => Some(*rows),
+            Query::SessionActors { sessions } => Some(sessions.len() as u32),
         }
     }
 
@@ -150,6 +181,11 @@ impl Query {
             Query::ListRuns { .. } => Kind::ListRuns,
             Query::ListJobs { .. } => Kind::ListJobs,
             Query::Host => Kind::Host,
+            Query::Access => Kind::Access,
+            Query::WhoAmI => Kind::WhoAmI,
+            Query::KeyActors { .. } => Kind::KeyActors,
+            Query::SessionActors { .. } => Kind::SessionActors,
+            Query::Audit { .. } => Kind::Audit,
             Query::Members => Kind::ListMembers,
             Query::PlanBackup => Kind::PlanBackup,
             Query::ReadSnapshot { .. } => Kind::ReadSnapshot,
@@ -173,7 +209,13 @@ impl Query {
                 w.u64(after.0);
                 w.u32(*rows);
             }
-            Query::Get { key } | Query::GetNote { key } => w.name(key),
+            Query::Get { key } | Query::KeyActors { key } | Query::GetNote { key } => w.name(key),
+            Query::SessionActors { sessions } => put_sessions(w, sessions),
+            Query::Audit { after, skip, rows } => {
+                w.u64(after.0);
+                w.u32(*skip);
+                w.u32(*rows);
+            }
             Query::ListRuns { key, before, rows } => {
                 w.name(key);
                 w.u64(before.map_or(0, |epoch| epoch.0));
@@ -191,7 +233,7 @@ impl Query {
                 w.opt_name(after.as_deref());
                 w.u32(*rows);
             }
-            Query::Members | Query::Host | Query::PlanBackup => {}
+            Query::Members | Query::Host | Query::Access | Query::WhoAmI | Query::PlanBackup => {}
             Query::ReadSnapshot { id, chunk } => {
                 id.encode(w);
                 w.u32(*chunk);
@@ -231,6 +273,11 @@ impl Query {
                 Query::ListRuns { key, before: (before > 0).then_some(Epoch(before)), rows: r.u32()? }
             }
             Kind::Host => Query::Host,
+            Kind::Access => Query::Access,
+            Kind::WhoAmI => Query::WhoAmI,
+            Kind::KeyActors => Query::KeyActors { key: r.name()? },
+            Kind::SessionActors => Query::SessionActors { sessions: sessions(r)? },
+            Kind::Audit => Query::Audit { after: LogIndex(r.u64()?), skip: r.u32()?, rows: r.u32()? },
             Kind::ListMembers => Query::Members,
             Kind::PlanBackup => Query::PlanBackup,
             Kind::ReadSnapshot => Query::ReadSnapshot { id: SnapshotId::decode(r)?, chunk: r.u32()? },

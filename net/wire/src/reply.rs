@@ -3,10 +3,11 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
+use palisade_types::access::AccessReport;
 use palisade_types::reply::{HostStatus, ReadMark};
 use palisade_types::{
-    BackupPlan, ClusterIdentity, DecodeError, LogIndex, Note, NotedGrant, Reader, Reply, RequestId,
-    SNAPSHOT_CHUNK_MAX, ShardId, Signature, Writer, block,
+    Actor, AuditRow, BackupPlan, ClusterIdentity, DecodeError, LogIndex, Note, NotedGrant, Reader, Reply,
+    RequestId, SNAPSHOT_CHUNK_MAX, ShardId, Signature, Writer, block,
 };
 
 use crate::frame::{Frame, begin};
@@ -58,6 +59,10 @@ fn kind_of(reply: &Reply) -> Kind {
         Reply::Notes { .. } => Kind::Notes,
         Reply::Runs { .. } => Kind::Runs,
         Reply::Host(_) => Kind::HostIs,
+        Reply::AttachedMany { .. } => Kind::AttachedMany,
+        Reply::Access { .. } => Kind::AccessIs,
+        Reply::Actors { .. } => Kind::Actors,
+        Reply::Audit { .. } => Kind::AuditRows,
         Reply::Refused(_) => Kind::Refused,
     }
 }
@@ -114,7 +119,7 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
             w.session(*session);
             w.u32(*ttl_ms);
         }
-        Reply::Renewed { refused } => {
+        Reply::Renewed { refused } | Reply::AttachedMany { refused } => {
             w.u32(refused.len() as u32);
             for refusal in refused {
                 put_refusal(w, refusal);
@@ -171,10 +176,8 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
             put_run(w, run);
         }
         Reply::Described { read, description } => put_description(after_read(w, *read), description),
-        Reply::Value { read, row } => put_optional(after_read(w, *read), row.as_deref(), put_value_row),
-        Reply::Note { read, note } => {
-            put_optional(after_read(w, *read), note.as_ref(), |w, note| note.encode(w))
-        }
+        Reply::Value { read, row } => after_read(w, *read).optional(row.as_deref(), put_value_row),
+        Reply::Note { read, note } => after_read(w, *read).optional(note.as_ref(), |w, note| note.encode(w)),
         Reply::Members { read, report } => put_report(after_read(w, *read), report),
         Reply::BackupPlanned { read, plan } => plan.encode(after_read(w, *read)),
         Reply::SnapshotChunk { read, chunk } => after_read(w, *read).bytes(chunk),
@@ -189,6 +192,15 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
         Reply::Resources { read, rows, more } => put_rows(w, *read, rows, *more, put_resource_row),
         Reply::Notes { read, rows, more } => put_rows(w, *read, rows, *more, put_note_row),
         Reply::Runs { read, rows, more } => put_rows(w, *read, rows, *more, put_run),
+        Reply::Audit { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
+        Reply::Access { read, report } => report.encode(after_read(w, *read)),
+        Reply::Actors { read, rows } => {
+            after_read(w, *read).u32(rows.len() as u32);
+            for (session, actor) in rows {
+                w.session(*session);
+                actor.encode(w);
+            }
+        }
     }
 }
 
@@ -197,13 +209,6 @@ fn after_read<'w, 'b>(w: &'w mut Writer<'b>, read: ReadMark) -> &'w mut Writer<'
     put_consistency(w, read.consistency);
     w.u64(read.revision.0);
     w
-}
-
-fn put_optional<T>(w: &mut Writer<'_>, it: Option<&T>, put: impl Fn(&mut Writer<'_>, &T)) {
-    w.bool(it.is_some());
-    if let Some(it) = it {
-        put(w, it);
-    }
 }
 
 /// The whole body of a page.
@@ -285,12 +290,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             let (session, ticket) = claim(&mut r)?;
             Reply::Deleted { session, ticket, existed: r.bool("existed")? }
         }
-        Kind::Value => {
-            let read = read(&mut r)?;
-            let there = r.bool("presence")?;
-            let row = if there { Some(Box::new(value_row(&mut r)?)) } else { None };
-            Reply::Value { read, row }
-        }
+        Kind::Value => Reply::Value { read: read(&mut r)?, row: r.optional(value_row)?.map(Box::new) },
         Kind::HostIs => Reply::Host(Box::new(HostStatus::new(text(&mut r)?, text(&mut r)?))),
         Kind::StatusIs => Reply::Status(Box::new(status(&mut r)?)),
         Kind::ResourceClaimed => {
@@ -315,10 +315,15 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             let (session, ticket) = claim(&mut r)?;
             Reply::SlotOver { session, ticket, run: Box::new(run(&mut r)?) }
         }
-        Kind::Note => {
-            let read = read(&mut r)?;
-            Reply::Note { read, note: r.bool("presence")?.then(|| Note::decode(&mut r)).transpose()? }
+        Kind::Note => Reply::Note { read: read(&mut r)?, note: r.optional(Note::decode)? },
+        Kind::AttachedMany => Reply::AttachedMany { refused: list(&mut r, refusal)? },
+        Kind::AccessIs => {
+            Reply::Access { read: read(&mut r)?, report: Box::new(AccessReport::decode(&mut r)?) }
         }
+        Kind::Actors => Reply::Actors {
+            read: read(&mut r)?,
+            rows: list(&mut r, |r| Ok((r.session()?, Actor::decode(r)?)))?,
+        },
         _ => decode_page(kind, &mut r)?,
     };
     r.finish()?;
@@ -335,6 +340,7 @@ fn decode_page(kind: Kind, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {
         Kind::Resources => Reply::Resources { read, more, rows: list(r, resource_row)? },
         Kind::Notes => Reply::Notes { read, more, rows: list(r, note_row)? },
         Kind::Runs => Reply::Runs { read, more, rows: list(r, run)? },
+        Kind::AuditRows => Reply::Audit { read, more, rows: list(r, AuditRow::decode)? },
         _ => return Err(DecodeError::Unknown { what: "reply kind", value: kind.number().into() }),
     })
 }

@@ -1,19 +1,22 @@
 //! What a client asks.
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::num::NonZeroU16;
+use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Class, Cursor, DecodeError, Key, Mode, Name, OnDeath, OperatorAct, Reader, RequestId, Selector,
+    Class, Cursor, DecodeError, Key, LogIndex, Mode, Name, OnDeath, OperatorAct, Reader, RequestId, Selector,
     SessionId, SessionToken, Ticket, Value, Writer,
 };
 
 use crate::frame::{Frame, begin};
 use crate::parts::{
     claim, class, consistency, mode, on_death, put_claim, put_class, put_consistency, put_mode, put_on_death,
-    value,
+    put_sessions, sessions, value,
 };
-use crate::{Group, Kind, MessageError, Query, RENEW_SESSIONS_MAX};
+use crate::{ATTACH_SESSIONS_MAX, Group, Kind, MessageError, Query};
 
 /// How long an acquire waits for a key that is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -48,7 +51,7 @@ pub enum Request {
         /// The session.
         session: SessionId,
     },
-    /// Renews sessions attached to this connection, at most [`RENEW_SESSIONS_MAX`].
+    /// Renews sessions attached to this connection, at most [`crate::RENEW_SESSIONS_MAX`].
     Renew {
         /// Which.
         sessions: Vec<SessionId>,
@@ -221,6 +224,29 @@ pub enum Request {
         /// 0 is a success.
         status: u8,
     },
+    /// Opens a session for a name below one of the connection's own. It is answered like [`Request::OpenSession`].
+    OpenSessionFor {
+        /// The connection's name, a slash, and more.
+        name: Name,
+        /// Drawn at random by the client, for this session alone.
+        token: SessionToken,
+        /// The TTL asked for, in milliseconds; 0 takes the default.
+        ttl_ms: u32,
+        /// The tags: owner and incarnation. Boxed, or every request would be larger for them.
+        tags: Box<[Option<Name>; 2]>,
+    },
+    /// Presents the tokens of at most [`ATTACH_SESSIONS_MAX`] sessions.
+    AttachMany {
+        /// Each with its token.
+        sessions: Vec<(SessionToken, SessionId)>,
+    },
+    /// Replaces the access document. The answer is `OperatorDone` with its revision.
+    SetAccess {
+        /// The new one.
+        document: Arc<Document>,
+        /// Only if the one in force has this revision; 0 if there must be none.
+        if_revision: Option<LogIndex>,
+    },
     /// Ends a watch.
     Unwatch {
         /// Its number.
@@ -253,6 +279,9 @@ impl Request {
             Request::FinishRun { .. } => Kind::FinishRun,
             Request::Watch { .. } => Kind::Watch,
             Request::Unwatch { .. } => Kind::Unwatch,
+            Request::OpenSessionFor { .. } => Kind::OpenSessionFor,
+            Request::AttachMany { .. } => Kind::AttachMany,
+            Request::SetAccess { .. } => Kind::SetAccess,
         }
     }
 
@@ -261,7 +290,12 @@ impl Request {
         (Kind::SetNote..=Kind::Host).contains(&self.kind())
     }
 
-    /// Appends the request as one frame. At most [`RENEW_SESSIONS_MAX`] sessions may be renewed at
+    /// The same for [`crate::VERSION_ACCESS`].
+    pub fn needs_wire_6(&self) -> bool {
+        (Kind::OpenSessionFor..=Kind::Audit).contains(&self.kind())
+    }
+
+    /// Appends the request as one frame. At most [`crate::RENEW_SESSIONS_MAX`] sessions may be renewed at
     /// once; more is a bug and panics.
     pub fn encode(&self, id: RequestId, out: &mut Vec<u8>) {
         let open = begin(out, self.kind(), id);
@@ -272,22 +306,22 @@ impl Request {
     fn encode_body(&self, w: &mut Writer<'_>) {
         match self {
             Request::OpenSession { token, ttl_ms, owner, incarnation } => {
-                w.u128(token.0);
-                w.u32(*ttl_ms);
-                w.opt_name(owner.as_deref());
-                w.opt_name(incarnation.as_deref());
+                put_open(w, *token, *ttl_ms, [owner, incarnation])
+            }
+            Request::OpenSessionFor { name, token, ttl_ms, tags } => {
+                w.name(name);
+                put_open(w, *token, *ttl_ms, tags.each_ref());
+            }
+            Request::AttachMany { sessions } => put_tokens(w, sessions),
+            Request::SetAccess { document, if_revision } => {
+                w.optional(*if_revision, |w, revision| w.u64(revision.0));
+                document.encode(w);
             }
             Request::Attach { token, session } => {
                 w.u128(token.0);
                 w.session(*session);
             }
-            Request::Renew { sessions } => {
-                assert!(sessions.len() <= RENEW_SESSIONS_MAX, "{} sessions in one renewal", sessions.len());
-                w.u32(sessions.len() as u32);
-                for session in sessions {
-                    w.session(*session);
-                }
-            }
+            Request::Renew { sessions } => put_sessions(w, sessions),
             Request::CloseSession { session } => w.session(*session),
             Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
                 put_claim(w, *session, *ticket);
@@ -339,10 +373,7 @@ impl Request {
                 w.u64(*watch);
                 selector.encode(w);
                 w.bool(*present);
-                w.bool(cursor.is_some());
-                if let Some(cursor) = cursor {
-                    cursor.encode(w);
-                }
+                w.optional(cursor.as_ref(), |w, cursor| cursor.encode(w));
             }
             Request::SetNote { session, ticket, holds, value, release } => {
                 put_holder(w, *session, *ticket, *holds);
@@ -438,7 +469,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
             watch: r.u64()?,
             selector: Selector::decode(&mut r)?,
             present: r.bool("present")?,
-            cursor: if r.bool("presence")? { Some(Cursor::decode(&mut r)?) } else { None },
+            cursor: r.optional(Cursor::decode)?,
         },
         Kind::SetNote => {
             let (session, ticket) = claim(&mut r)?;
@@ -455,6 +486,17 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
             Request::FinishRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? }
         }
         Kind::Unwatch => Request::Unwatch { watch: r.u64()? },
+        Kind::OpenSessionFor => Request::OpenSessionFor {
+            name: r.name()?,
+            token: SessionToken(r.u128()?),
+            ttl_ms: r.u32()?,
+            tags: Box::new([r.opt_name()?, r.opt_name()?]),
+        },
+        Kind::AttachMany => Request::AttachMany { sessions: tokens(&mut r)? },
+        Kind::SetAccess => Request::SetAccess {
+            if_revision: r.optional(Reader::u64)?.map(LogIndex),
+            document: Arc::new(Document::decode(&mut r)?),
+        },
         _ => read(kind, &mut r)?,
     };
     r.finish()?;
@@ -470,16 +512,30 @@ fn read(kind: Kind, r: &mut Reader<'_>) -> Result<Request, DecodeError> {
     }
 }
 
-fn sessions(r: &mut Reader<'_>) -> Result<Vec<SessionId>, DecodeError> {
+fn put_open(w: &mut Writer<'_>, token: SessionToken, ttl_ms: u32, tags: [&Option<Name>; 2]) {
+    w.u128(token.0);
+    w.u32(ttl_ms);
+    tags.into_iter().for_each(|tag| w.opt_name(tag.as_deref()));
+}
+
+fn put_tokens(w: &mut Writer<'_>, sessions: &[(SessionToken, SessionId)]) {
+    assert!(sessions.len() <= ATTACH_SESSIONS_MAX, "{} sessions in one request", sessions.len());
+    w.u32(sessions.len() as u32);
+    for (token, session) in sessions {
+        w.u128(token.0);
+        w.session(*session);
+    }
+}
+
+fn tokens(r: &mut Reader<'_>) -> Result<Vec<(SessionToken, SessionId)>, DecodeError> {
     let count = r.u32()? as usize;
-    if count > RENEW_SESSIONS_MAX {
-        return Err(DecodeError::TooLong { what: "the list of sessions to renew", max: RENEW_SESSIONS_MAX });
+    if count > ATTACH_SESSIONS_MAX {
+        return Err(DecodeError::TooLong {
+            what: "the list of sessions to attach",
+            max: ATTACH_SESSIONS_MAX,
+        });
     }
-    let mut sessions = Vec::with_capacity(count.min(r.remaining() / 12));
-    for _ in 0..count {
-        sessions.push(r.session()?);
-    }
-    Ok(sessions)
+    (0..count).map(|_| Ok((SessionToken(r.u128()?), r.session()?))).collect()
 }
 
 /// The beginning of a holder's command: its own ticket, then that of the grant.

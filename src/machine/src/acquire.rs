@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use palisade_types::limits::TICKET_RANGES_MAX;
 use palisade_types::{Class, HolderInfo, Mutant, Outcome, Refusal, Reply, SessionId, Ticket};
 
+use crate::access::Use;
 use crate::account::cost_of_new;
 use crate::claims::{Claim, State, flag};
 use crate::locks::Lock;
@@ -45,9 +46,17 @@ impl Machine {
         if record.tickets.count() + record.open.len() >= TICKET_RANGES_MAX {
             return effects.push(Effect::Reply(tickets_full()));
         }
+        if !self.may_claim(owner, &wish.key) && !self.mutants.has(Mutant::AdmittedIsAllowed) {
+            return effects.push(Effect::Reply(self.no_claim(owner, ticket, &wish.key)));
+        }
         if let Some((outcome, reply)) = self.refusal(at, owner, ticket, &wish) {
             self.sessions.records[owner].tickets.finish(ticket, outcome);
             return effects.push(Effect::Reply(reply));
+        }
+        if self.access.has_bounds()
+            && let Some(refusal) = self.over_bounds(owner, &wish)
+        {
+            return effects.push(Effect::Reply(self.refuse_ticket(owner, ticket, refusal)));
         }
         effects.push(Effect::Reply(self.claim_key(at, session, owner, ticket, wish)));
     }
@@ -114,6 +123,19 @@ impl Machine {
         Some((Outcome::Denied, Reply::Denied { session, ticket, waiting: lock.queue.len, holder }))
     }
 
+    /// Which limit of the access document forbids a claim that would be granted or queued.
+    #[inline(never)]
+    fn over_bounds(&mut self, owner: Slot, wish: &Wish) -> Option<Refusal> {
+        let key = wish.key.name(&self.locks);
+        self.access.over_bounds(owner, key, Use::Key).or_else(|| match wish.key {
+            Wanted::Known(lock) if !self.may_enter(&self.locks.records[lock], wish.flags) => {
+                self.access.over_bounds(owner, wish.key.name(&self.locks), Use::Waiter)
+            }
+            Wanted::New(ref key) if wish.once.is_some() => self.access.over_prefix(key, Use::Kept),
+            _ => None,
+        })
+    }
+
     /// Whether the value of a campaign exceeds the quota. Other claims of keys with records are never
     /// refused for its sake.
     fn over_value(&self, wish: &Wish) -> Option<Refusal> {
@@ -138,6 +160,7 @@ impl Machine {
         let claim = Claim::new(owner, lock, ticket, flags, resource, at.when());
         let claim = self.claims.insert(claim);
         self.sessions.records[owner].open.add(ticket, claim);
+        self.count_claim(owner, lock, Use::Key, 1);
         if let Some(value) = value {
             self.candidates.insert(claim, value);
         }
@@ -146,6 +169,7 @@ impl Machine {
         }
         if !self.may_enter(&self.locks.records[lock], flags) {
             let place = self.join_queue(lock, claim);
+            self.count_claim(owner, lock, Use::Waiter, 1);
             return Reply::Queued { session, ticket, place, holder: self.holder_box(lock, at.clock_ms) };
         }
         if is_known && self.locks.records[lock].holder == NONE {

@@ -203,6 +203,11 @@ pub enum Command {
         /// 0 is a success.
         status: u8,
     },
+    /// A command that names its caller.
+    Named {
+        /// See [`crate::Named`].
+        bytes: Vec<u8>,
+    },
 }
 
 /// A [`Command`] whose names are borrowed from its bytes. Those of an acquire are not yet checked.
@@ -393,10 +398,15 @@ pub enum CommandRef<'a> {
         /// 0 is a success.
         status: u8,
     },
+    /// See [`Command::Named`].
+    Named {
+        /// Not yet checked.
+        bytes: &'a [u8],
+    },
 }
 
 impl Command {
-    /// No command has more bytes than this.
+    /// No command has more bytes than this, not counting a caller that it names.
     pub const BYTES_MAX: usize = bytes::CAMPAIGN_BYTES_MAX;
     /// No command but those that carry a value, and those of roll calls, has more bytes than this.
     pub const PLAIN_BYTES_MAX: usize = bytes::OPERATOR_BYTES_MAX;
@@ -469,6 +479,7 @@ impl Command {
             Command::FinishRun { session, ticket, holds, status } => {
                 CommandRef::FinishRun { session, ticket, holds, status }
             }
+            Command::Named { ref bytes } => CommandRef::Named { bytes },
             Command::Heard { ref sessions } => CommandRef::Heard { sessions },
             Command::Leaderships { ref began } => CommandRef::Leaderships { began },
         }
@@ -530,6 +541,7 @@ impl CommandRef<'_> {
             CommandRef::FinishRun { session, ticket, holds, status } => {
                 Command::FinishRun { session, ticket, holds, status }
             }
+            CommandRef::Named { bytes } => Command::Named { bytes: crate::Named::decode(bytes)?.to_bytes() },
             CommandRef::Heard { sessions } => Command::Heard { sessions: sessions.to_vec() },
             CommandRef::Leaderships { began } => Command::Leaderships { began: began.to_vec() },
         })

@@ -81,7 +81,18 @@ impl Machine {
     /// A page of records in the order of their keys, from behind `after`, of at most
     /// `PAGE_ROWS_MAX` rows; and whether more follow.
     pub fn list_locks(&self, after: Option<&str>, rows: u32, clock_ms: u64) -> (Vec<LockRow>, bool) {
-        page(self.locks.after(after), rows, |slot| {
+        self.list_locks_under("", after, rows, clock_ms)
+    }
+
+    /// The same for the keys with a prefix.
+    pub fn list_locks_under(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        rows: u32,
+        clock_ms: u64,
+    ) -> (Vec<LockRow>, bool) {
+        page(self.locks.walk(Some(prefix), after), rows, |slot| {
             let lock = &self.locks.records[slot];
             LockRow {
                 key: lock.key.clone(),
@@ -159,7 +170,7 @@ impl Machine {
         }
     }
 
-    fn holding(&self, slot: Slot) -> u32 {
+    pub(crate) fn holding(&self, slot: Slot) -> u32 {
         match self.alone_or_group(slot) {
             (Some(_), _) => 1,
             (None, NONE) => 0,

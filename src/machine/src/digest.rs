@@ -10,6 +10,7 @@ use crate::machine::Machine;
 use crate::session::Session;
 
 use crate::slab::Slot;
+use crate::snapshot::v3;
 use crate::values::Value;
 
 /// Feeds fields to the hash, each with its length fixed or said.
@@ -150,6 +151,9 @@ impl Machine {
             self.digest_roll(&mut d);
         }
         self.digest_kept(&mut d);
+        if self.access().is_some() {
+            d.bytes(&self.access_record().in_force);
+        }
         for ended in self.ended.iter() {
             d.u64(ended.opened.0);
             d.u128(ended.token.0);
@@ -201,6 +205,9 @@ impl Machine {
         d.u64(u64::from(session.ttl_ms()));
         d.name(session.owner.as_ref());
         d.name(session.incarnation.as_ref());
+        if let Some(caller) = self.owner_of(self.id(session.opened)) {
+            d.bytes(&v3::bytes_of(caller));
+        }
         let (low, ranges) = session.tickets.ranges();
         d.u64(low);
         d.u64(ranges.len() as u64);

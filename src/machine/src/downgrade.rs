@@ -62,6 +62,7 @@ impl Machine {
         if self.mutants.has(Mutant::DowngradeKeepsEpoch) {
             self.locks.records[lock].epoch.0 -= 1;
         }
+        self.access.sign(self.news.len(), owner);
         let owner = &mut self.sessions.records[owner];
         owner.open.remove(before);
         owner.open.add(ticket, claim);

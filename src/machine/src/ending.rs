@@ -1,13 +1,16 @@
 //! How sessions open and end, and what becomes of the keys of those that ended.
 
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use palisade_types::access::Need;
 use palisade_types::limits::{RELEASES_PER_ENTRY, SESSION_COST, TTL_DEFAULT, TTL_MAX, TTL_MIN};
 use palisade_types::{
-    Cause, Happened, Mutant, Name, Refusal, Reply, SessionId, SessionToken, Ticket, TransitionKind,
+    Caller, Cause, Happened, Mutant, Name, Refusal, Reply, SessionId, SessionToken, Ticket, TransitionKind,
 };
 
+use crate::access::Use;
 use crate::claims::{State, flag};
 use crate::ended::EndedSession;
 use crate::machine::{Applied, Effect, Machine};
@@ -21,17 +24,24 @@ impl Machine {
     pub(crate) fn open_session(
         &mut self,
         at: Applied,
+        caller: Arc<Caller>,
         token: SessionToken,
         ttl_ms: u32,
         tags: [Option<&str>; 2],
         effects: &mut Vec<Effect>,
     ) {
         if let Some(slot) = self.sessions.find_token(token) {
-            let known = &self.sessions.records[slot];
-            return effects.push(Effect::Reply(opened(self.id(known.opened), known.ttl_ms())));
+            let session = self.id(self.sessions.records[slot].opened);
+            let reply = self
+                .take_over(&caller, session, token)
+                .map_or_else(Reply::Refused, |ttl_ms| opened(session, ttl_ms));
+            return effects.push(Effect::Reply(reply));
         }
         if let Some(ended) = self.ended.find_token(token) {
             let refusal = Refusal::SessionEnded { session: self.id(ended.opened), cause: ended.cause };
+            return effects.push(Effect::Reply(Reply::Refused(refusal)));
+        }
+        if let Some(refusal) = self.no_session(&caller) {
             return effects.push(Effect::Reply(Reply::Refused(refusal)));
         }
         let ttl_ms = if ttl_ms == 0 { TTL_DEFAULT.as_millis() as u32 } else { ttl_ms };
@@ -59,11 +69,21 @@ impl Machine {
             owner,
             incarnation,
         });
+        self.access.assign(slot, caller);
+        self.count_session(slot, 1);
         self.roll.hear(at.index);
         self.tell_session(slot, Happened::SessionOpened { ttl_ms });
         let session = self.id(at.index);
         effects.push(Effect::Reply(opened(session, ttl_ms)));
         effects.push(Effect::SessionOpened { session, ttl_ms });
+    }
+
+    /// Why the access document refuses a caller one more session.
+    fn no_session(&self, caller: &Caller) -> Option<Refusal> {
+        match self.must(caller, Need::Session) {
+            Ok(rights) => self.access.over_name(caller.name(), rights?.bounds(), Use::Session),
+            Err(refusal) => Some(refusal),
+        }
     }
 
     /// Takes a session out of the live set, withdraws its waits, releases up to `release_now` of its
@@ -100,7 +120,9 @@ impl Machine {
         effects.push(Effect::SessionEnded { session, cause });
         self.tell_session(slot, Happened::SessionEnded { cause });
         let token = self.sessions.records[slot].token;
+        self.count_session(slot, -1);
         self.sessions.mark_ended(slot, cause);
+        self.count_session(slot, 1);
         self.roll.strike_off(session.opened);
         self.ended.push(EndedSession { opened: session.opened, token, cause });
         if !self.mutants.has(Mutant::GrantToEndedSession) {
@@ -193,6 +215,7 @@ impl Machine {
         let keys: Vec<Slot> = self.sessions.records[slot].open.iter().filter(held).map(|c| c.1).collect();
         if self.sessions.records[slot].open.is_empty() {
             self.sessions.records.remove(slot);
+            self.access.forget(slot);
             return budget;
         }
         let is_wanted = |&claim: &Slot| {

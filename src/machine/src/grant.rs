@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use palisade_types::limits::SHARED_GRANTS_PER_ENTRY;
 use palisade_types::{Class, Epoch, Fence, Happened, Mutant, SessionId, TransitionKind};
 
+use crate::access::Use;
 use crate::claims::{Claim, State};
 use crate::locks::{Tenure, bytes_of};
 use crate::machine::{Applied, Effect, Machine};
@@ -50,6 +51,7 @@ impl Machine {
             Class::Election => Happened::Elected { epoch, value: self.candidates.value(claim) },
             _ => Happened::Granted { epoch, barrier },
         };
+        self.access.sign(self.news.len(), by);
         self.news.push(of_grant(at.index, held, session, owner.owner.as_ref(), what));
         Fence::new(held.key.clone(), epoch, barrier).expect("a grant's epoch is in range")
     }
@@ -108,9 +110,11 @@ impl Machine {
         let what = Happened::Released { epoch, barrier, how };
         let lock = &self.locks.records[ended.lock];
         let is_kept = lock.is_kept();
+        self.access.sign(self.news.len(), ended.session);
         self.news.push(of_grant(at.index, lock, id, owner.owner.as_ref(), what));
         if !owner.is_live() && owner.open.is_empty() {
             self.sessions.records.remove(ended.session);
+            self.access.forget(ended.session);
         }
         self.leave_holders(&ended);
         let tenure = Tenure { session, epoch, granted: ended.since, ended: at.when(), how };
@@ -168,6 +172,10 @@ impl Machine {
                 self.shared_grants += 1;
             }
             self.claims.dequeue(&mut self.locks.records[lock].queue, next);
+            if self.dismiss_waiter(next, effects) {
+                continue;
+            }
+            self.count_claim(self.claims.records[next].session, lock, Use::Waiter, -1);
             let fence = self.grant(at, lock, next);
             let record = &self.claims.records[next];
             let session = self.id(self.sessions.records[record.session].opened);
@@ -238,6 +246,10 @@ impl Machine {
     /// Removes a claim's record, and the value or bid that came with it.
     pub(crate) fn remove_claim(&mut self, claim: Slot) -> Claim {
         let record = self.claims.remove(claim);
+        self.count_claim(record.session, record.lock, Use::Key, -1);
+        if record.state == State::Queued {
+            self.count_claim(record.session, record.lock, Use::Waiter, -1);
+        }
         let lock = &self.locks.records[record.lock];
         if lock.class == Class::Election {
             self.candidates.remove(claim);

@@ -24,16 +24,17 @@
 //!   as silence what has passed since the next one began.
 //! - Everything is bounded by the cluster's limits, and one command does a bounded amount of work:
 //!   at most 50 releases, at most 1,000 grants, and the withdrawal of at most the waits of one session. The end of a
-//!   run also answers the waiters of its slot, which the length of a queue bounds.
+//!   run also answers the waiters of its slot, which the length of a queue bounds. So does it bound the waiters
+//!   that are passed over for lack of a right. Only a change of the document's limits looks at the whole state.
 //!
 //! An acquire is judged in this order, and the first that fits is the answer:
 //! the session is not live (`SessionEnded`) · the ticket is 0 or too large (`BadRequest`) · it is open
 //! (the answer again, or `TicketMismatch`) · it is finished (`TicketFinished`) · the session's record
-//! of tickets is full (`SessionFull`) · and from here on a refusal finishes the ticket: a fenced claim
-//! names no resource (`BadRequest`) · the key lives under another class (`ClassMismatch`) · the key is
+//! of tickets is full (`SessionFull`) · and from here on a refusal finishes the ticket: the access
+//! document does not allow it (`BadRequest`) · a fenced claim names no resource (`BadRequest`) · the key lives under another class (`ClassMismatch`) · the key is
 //! held, cannot be shared at once, and the claim would not wait (`Denied`) · the session (`SessionFull`), the shard or the key's
 //! queue (`QuotaExceeded`) has no room · the key has no record, and the state no room for one
-//! (`QuotaExceeded`) · it is granted or queued.
+//! (`QuotaExceeded`) · a limit of the access document is reached (`QuotaExceeded`) · it is granted or queued.
 //!
 //! A put is judged in the same order up to the record of tickets, and then: the key is another
 //! session's (`OwnedByOther`) · the session has no room for one more (`SessionFull`) · the state has no
@@ -55,7 +56,7 @@
 //! 3. The life of a lock: `acquire`, `grant`, `release`, then `idle`. Shared mode adds `holders` and `downgrade`.
 //! 4. The end of a session: `ending`, `ended`. `roll` records under which leadership a session was heard.
 //! 5. The other commands: `election`, `put` with `values`, `notes`, `once` with `jobs`, `resources` (what keys
-//!    protect), `operate` (operators).
+//!    protect), `operate` (operators), `access` (names, rights and limits).
 //! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `account` for the count of bytes.
 //! 7. The whole state: `check`, `digest`, `snapshot`, and `restored`, which starts a new cluster from a backup.
 //! 8. Bounded latency: `slab`, `index` and `queue` grow in parts, `steps` does long work in parts, `remains`
@@ -67,6 +68,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+mod access;
 mod account;
 mod acquire;
 mod check;
@@ -110,6 +112,7 @@ mod tickets;
 mod values;
 mod warm;
 
+pub use access::{Ask, Deed, InForce, Named, Party, Tie};
 pub use command::{Command, CommandRef};
 pub use index::Index;
 pub use machine::{Applied, ApplyError, ClaimView, Counts, Effect, KeptCounts, Machine, SessionView};

@@ -11,6 +11,7 @@ use palisade_types::{
     Ticket, Value,
 };
 
+use crate::access::{Access, Deed, Named};
 use crate::claims::{Claims, List, State, flag};
 use crate::command::CommandRef;
 use crate::election::Candidates;
@@ -20,7 +21,7 @@ use crate::jobs::Jobs;
 use crate::locks::{Locks, When};
 use crate::notes::{ByHolder, Notes};
 use crate::once::SlotWish;
-use crate::operate::{Acts, Order};
+use crate::operate::Acts;
 use crate::remains::Remains;
 use crate::resources::Resources;
 use crate::roll::Roll;
@@ -55,6 +56,13 @@ pub enum Effect {
     },
     /// An operator took a claim's key away; its session lives on.
     Forced {
+        /// Whose claim.
+        session: SessionId,
+        /// Which claim.
+        ticket: Ticket,
+    },
+    /// A waiter has lost the right to its key. The ticket is finished as refused.
+    Dismissed {
         /// Whose claim.
         session: SessionId,
         /// Which claim.
@@ -217,6 +225,16 @@ pub(crate) enum Wanted {
     New(Key),
 }
 
+impl Wanted {
+    #[inline]
+    pub(crate) fn name<'a>(&'a self, locks: &'a Locks) -> &'a Key {
+        match self {
+            Wanted::Known(lock) => &locks.records[*lock].key,
+            Wanted::New(key) => key,
+        }
+    }
+}
+
 /// The state of one shard.
 pub struct Machine {
     pub(crate) limits: ClusterLimits,
@@ -245,6 +263,7 @@ pub struct Machine {
     pub(crate) values: Values,
     pub(crate) notes: Notes,
     pub(crate) jobs: Jobs,
+    pub(crate) access: Access,
     /// Which keys claim to protect which resources.
     pub(crate) resources: Resources,
     /// Who was heard under which leadership.
@@ -285,6 +304,7 @@ impl Machine {
             values: Values::default(),
             notes: Notes::default(),
             jobs: Jobs::default(),
+            access: Access::new(),
             resources: Resources::default(),
             roll: Roll::default(),
             members: None,
@@ -311,7 +331,7 @@ impl Machine {
         assert!(at.index > self.applied, "commands are applied once, in order");
         self.applied = at.index;
         self.shared_grants = 0;
-        self.news.clear();
+        self.clear_news();
         if command.is_empty() {
             self.begin_leadership(at.index, effects);
             return Ok(());
@@ -322,9 +342,6 @@ impl Machine {
             return Ok(());
         }
         match CommandRef::decode(command).map_err(refuse)? {
-            CommandRef::OpenSession { token, ttl_ms, owner, incarnation } => {
-                self.open_session(at, token, ttl_ms, [owner, incarnation], effects);
-            }
             CommandRef::EndSession { session, cause, release_now } => {
                 self.end_session(at, session, cause, release_now, effects);
             }
@@ -336,12 +353,9 @@ impl Machine {
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Release { session, ticket } => self.release(at, session, ticket, effects),
+            command if let Some(reply) = self.refuse_step(command) => effects.push(Effect::Reply(reply)),
             CommandRef::Cancel { session, ticket, timeout } => {
                 self.cancel(at, session, ticket, timeout, effects);
-            }
-            CommandRef::Operator { by, reason, act, release_now } => {
-                let order = Order::new(by, reason, act).map_err(|e| refuse(e.into()))?;
-                self.operate(at, order, release_now, effects);
             }
             CommandRef::Downgrade { session, ticket, holds } => {
                 self.downgrade(at, session, ticket, holds, effects);
@@ -378,9 +392,14 @@ impl Machine {
                 let reply = self.delete(session, ticket, key);
                 effects.push(Effect::Reply(reply));
             }
-            CommandRef::ClaimResource { resource, key } => {
-                let reply = self.claim_resource(at, resource, key);
-                effects.push(Effect::Reply(reply));
+            command @ (CommandRef::OpenSession { .. }
+            | CommandRef::Operator { .. }
+            | CommandRef::ClaimResource { .. }) => {
+                let named = Named { caller: self.access.nobody(), deed: Deed::Plain(command) };
+                self.apply_named(at, named, effects).map_err(refuse)?;
+            }
+            CommandRef::Named { bytes } => {
+                Named::decode(bytes).and_then(|named| self.apply_named(at, named, effects)).map_err(refuse)?
             }
             CommandRef::RaiseVersion { version } if version > ClusterVersion::NEWEST => {
                 return Err(ApplyError::Newer { index: at.index, version });

@@ -83,6 +83,12 @@ impl Machine {
         &self.news
     }
 
+    #[inline]
+    pub(crate) fn clear_news(&mut self) {
+        self.news.clear();
+        self.access.trailers.clear();
+    }
+
     /// Walks on over the present state of what is selected, past at most `most` records, fewer where
     /// values are large, and shows who holds keys, of a single key also that it is free, the ephemeral
     /// keys, and the sessions that live. Returns where the walk has come, or nothing when it is over.
@@ -328,6 +334,7 @@ impl Machine {
     /// A session was opened, or has ended.
     pub(crate) fn tell_session(&mut self, slot: Slot, what: Happened) {
         let event = self.of_session(&self.sessions.records[slot], what);
+        self.access.sign(self.news.len(), slot);
         self.news.push(event);
     }
 
@@ -341,12 +348,16 @@ impl Machine {
         let (id, value) = (self.id(owner.opened), self.candidates.value(claim));
         let what = Happened::Proclaimed { epoch: lock.epoch, value };
         let event = of_grant(self.applied, lock, id, owner.owner.as_ref(), what);
+        self.access.sign(self.news.len(), record.session);
         self.news.push(event);
     }
 
     /// Something happened to an ephemeral key.
     pub(crate) fn tell_value(&mut self, key: &Key, value: &Value, what: Happened) {
         let event = self.of_value(key, value, what);
+        if let Some(session) = self.sessions.find(value.session) {
+            self.access.sign(self.news.len(), session);
+        }
         self.news.push(event);
     }
 
@@ -370,7 +381,7 @@ pub(crate) fn of_grant(
 
 impl Locks {
     /// Records whose keys begin so, from behind a key, in order.
-    fn walk<'a>(
+    pub(crate) fn walk<'a>(
         &'a self,
         prefix: Option<&'a str>,
         after: Option<&'a str>,

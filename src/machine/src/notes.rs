@@ -11,6 +11,7 @@ use palisade_types::{
     Key, Mutant, Note, NoteEvent, NoteRow, Outcome, Refusal, Reply, SessionId, Ticket, Value,
 };
 
+use crate::access::Use;
 use crate::machine::{Applied, Effect, Machine};
 use crate::page::{page_of_values, with_prefix};
 use crate::slab::Slot;
@@ -126,6 +127,7 @@ impl Machine {
                     limit: NOTES_MAX as u64,
                 });
             }
+            0 if let Some(refusal) = self.access.over_prefix(key, Use::Kept) => return Some(refusal),
             0 => (NOTE_COST + longer, KEY_COST + key.len() as u64),
             _ => (longer, 0),
         };
@@ -139,6 +141,12 @@ impl Machine {
         if !lock.has_note && value.is_empty() {
             return;
         }
+        self.access.count(
+            None,
+            &lock.key,
+            Use::Kept,
+            i32::from(!value.is_empty()) - i32::from(lock.has_note),
+        );
         lock.has_note = !value.is_empty();
         let (key, note) = (lock.key.clone(), Note { value: Value::from(value), epoch: lock.epoch });
         self.notes.set(&key, note.clone());

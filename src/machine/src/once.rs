@@ -15,6 +15,7 @@ use alloc::vec::Vec;
 use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST};
 use palisade_types::{Epoch, Key, Mutant, Name, Outcome, Refusal, Reply, RunState, SlotRun, Ticket};
 
+use crate::access::Use;
 use crate::claims::{Claim, State};
 use crate::jobs::{Bid, Run};
 use crate::locks::Lock;
@@ -97,7 +98,9 @@ impl Machine {
         claim: Slot,
         SlotWish { slot, tries }: SlotWish,
     ) {
-        self.locks.records[lock].is_job = true;
+        let record = &mut self.locks.records[lock];
+        self.access.count(None, &record.key, Use::Kept, i32::from(!record.is_job));
+        record.is_job = true;
         let is_new = self.jobs.add_bid(claim, Bid { lock, slot, tries, asked: at.index });
         assert!(is_new, "a command makes one claim");
     }

@@ -2,14 +2,16 @@
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::format;
 use alloc::vec::Vec;
 
 use palisade_types::limits::{OPERATOR_ACTS_KEPT, PAGE_ROWS_MAX};
 use palisade_types::{
-    ActRef, Cause, ClusterVersion, Epoch, Key, LogIndex, Mutant, Name, NameError, OperatorAct, OperatorRow,
-    Outcome, Refusal, Reply, SessionId, TransitionKind,
+    ActRef, Caller, Cause, ClusterVersion, Epoch, Key, LogIndex, Mutant, Name, NameError, OperatorAct,
+    OperatorRow, Outcome, Refusal, Reply, SessionId, TransitionKind,
 };
 
+use crate::access::Use;
 use crate::claims::State;
 use crate::machine::{Applied, Effect, Machine};
 use crate::remains::Remains;
@@ -113,7 +115,17 @@ pub(crate) fn not_by_order() -> Refusal {
 impl Machine {
     /// Carries an action out and records it. One that was carried out before is answered with the
     /// revision it had then; one that fits nothing is refused. Neither leaves a record.
-    pub(crate) fn operate(&mut self, at: Applied, order: Order, release_now: u32, effects: &mut Vec<Effect>) {
+    pub(crate) fn operate(
+        &mut self,
+        at: Applied,
+        caller: &Caller,
+        order: Order,
+        release_now: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        if let Err(refusal) = self.must(caller, self.need_of_act(caller, &order.act)) {
+            return effects.push(Effect::Reply(Reply::Refused(refusal)));
+        }
         let answer = effects.len();
         effects.push(Effect::Reply(Reply::OperatorDone { action: at.index }));
         let done = match &order.act {
@@ -134,6 +146,9 @@ impl Machine {
         match done {
             Ok(action) if action == at.index => {
                 let Order { act, by, reason } = order;
+                let row = self.audit(act.verb(), caller);
+                (row.key, row.session, row.detail) =
+                    (act.key().cloned(), act.ends(), format!("{act}: {reason}"));
                 self.acts.push(Record { revision: at.index, clock_ms: at.clock_ms, act, by, reason });
             }
             Ok(action) => effects[answer] = Effect::Reply(Reply::OperatorDone { action }),
@@ -262,6 +277,7 @@ impl Machine {
         self.tell_retired(key, self.locks.records[slot].epoch);
         self.write_note(slot, None, &[]);
         self.jobs.forget(key);
+        self.access.count(None, key, Use::Kept, -i32::from(self.locks.records[slot].is_job));
         self.locks.reclaim(slot);
         self.withdraw_claims(key);
         if self.mutants.has(Mutant::RetiredKeyReusesEpoch) {
@@ -318,7 +334,7 @@ impl Machine {
     }
 
     /// The session that a death report would find: a live one, or one with keys in quarantine.
-    fn ends_of(&self, session: SessionId) -> Option<Slot> {
+    pub(crate) fn ends_of(&self, session: SessionId) -> Option<Slot> {
         let is_here = session.shard == self.shard;
         let closed = || self.sessions.find_quarantined(session.opened).filter(|_| is_here);
         self.find_session(session).or_else(closed)

@@ -10,6 +10,7 @@ use palisade_types::{
     Cause, Happened, Key, LogIndex, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, ValueRow,
 };
 
+use crate::access::Use;
 use crate::acquire::{KEYS_OF_A_SESSION, bad_ticket, tickets_full};
 use crate::machine::{Applied, Machine};
 use crate::page::page_of_values;
@@ -88,7 +89,7 @@ impl Machine {
     }
 
     /// Why a session may not put a key.
-    fn no_put(&self, owner: Slot, key: &str, value: &[u8]) -> Option<Refusal> {
+    fn no_put(&mut self, owner: Slot, key: &str, value: &[u8]) -> Option<Refusal> {
         if let Some(refusal) = self.owned_by_other(owner, key)
             && !self.mutants.has(Mutant::PutOverwritesForeignKey)
         {
@@ -100,7 +101,9 @@ impl Machine {
                 let what = String::from(KEYS_OF_A_SESSION);
                 return Some(Refusal::SessionFull { what, limit: u64::from(keys_max) });
             }
-            return self.over_quota(VALUE_COST + key.len() as u64 + size);
+            return self
+                .over_quota(VALUE_COST + key.len() as u64 + size)
+                .or_else(|| self.access.over_bounds(owner, key, Use::Key));
         };
         let more = size.checked_sub(before.bytes.len() as u64).filter(|more| *more > 0)?;
         self.over_quota(more)
@@ -122,25 +125,27 @@ impl Machine {
         let what = Happened::Put { created, value: bytes.clone() };
         let value = Value { bytes, session, owner: tag, created, modified: at.index, ending: None };
         self.tell_value(&key, &value, what);
-        let before = self.values.insert(key, value);
+        let before = self.values.insert(key.clone(), value);
         if before.as_ref().is_none_or(|value| value.session != session) {
-            self.count_value(session, true);
+            self.count_value(session, &key, true);
         }
         if let Some(robbed) = before.filter(|value| value.session != session) {
-            self.count_value(robbed.session, false);
+            self.count_value(robbed.session, &key, false);
         }
     }
 
     /// The one place where an ephemeral key goes, whatever the reason.
     fn remove_value(&mut self, key: &Key) -> Option<Value> {
         let value = self.values.remove(key)?;
-        self.count_value(value.session, false);
+        self.count_value(value.session, key, false);
         Some(value)
     }
 
-    /// A live session has one key more or less.
-    fn count_value(&mut self, session: LogIndex, more: bool) {
-        let Some(slot) = self.sessions.find(session) else { return };
+    /// A session has one key more or less.
+    fn count_value(&mut self, session: LogIndex, key: &Key, more: bool) {
+        let slot = self.sessions.find(session);
+        self.access.count(slot, key, Use::Key, if more { 1 } else { -1 });
+        let Some(slot) = slot else { return };
         if let Life::Live { values, .. } = &mut self.sessions.records[slot].life {
             *values = if more { *values + 1 } else { *values - 1 };
         }

@@ -77,6 +77,7 @@ impl Machine {
     fn take_apart(self, remains: &mut Remains) {
         let Machine { sessions, ended, locks, claims, holders, candidates, acts, values, .. } = self;
         sessions.discard(remains);
+        self.access.discard(remains);
         ended.discard(remains);
         locks.discard(remains);
         claims.discard(remains);

@@ -10,10 +10,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use palisade_types::access::{Need, Verb};
 use palisade_types::limits::{
     PAGE_ROWS_MAX, RESOURCE_CLAIM_COST, RESOURCE_KEYS_SHOWN, RESOURCES_PER_KEY_MAX,
 };
-use palisade_types::{Key, LogIndex, Mutant, Name, Refusal, Reply, ResourceRow};
+use palisade_types::{Caller, Key, LogIndex, Mutant, Name, Refusal, Reply, ResourceRow};
 
 use crate::machine::{Applied, Machine};
 use crate::remains::Remains;
@@ -224,7 +225,16 @@ fn checked(text: &str) -> Name {
 
 impl Machine {
     /// Puts a claim on record. One that is on record already becomes the newest, whatever the quota.
-    pub(crate) fn claim_resource(&mut self, at: Applied, resource: &str, key: &str) -> Reply {
+    pub(crate) fn claim_resource(
+        &mut self,
+        at: Applied,
+        caller: &Caller,
+        resource: &str,
+        key: &str,
+    ) -> Reply {
+        if let Err(refusal) = self.must(caller, Need::Key(Verb::Lock, key)) {
+            return Reply::Refused(refusal);
+        }
         if self.resources.find(resource, key).is_none() {
             let claimed = self.resources.by_key.get(key).map_or(0, BTreeSet::len);
             if claimed >= RESOURCES_PER_KEY_MAX {
@@ -234,6 +244,8 @@ impl Machine {
             if let Some(refusal) = self.over_quota(RESOURCE_CLAIM_COST + size(resource, key)) {
                 return Reply::Refused(refusal);
             }
+            let row = self.audit("resource-claimed", caller);
+            (row.key, row.detail) = (Some(checked(key)), resource.into());
         }
         self.resources.claim(resource, key);
         if self.resources.len() > self.limits.resource_claims as usize {

@@ -48,8 +48,8 @@ impl Machine {
     /// Makes this the first state of a new cluster, as of the next index: ends all sessions, which empties all
     /// queues, releases all holds that did not ask for quarantine, and removes all ephemeral keys; raises
     /// every epoch to the highest of `floor` and of all there are; and puts that on record. Keeps records of
-    /// keys with their classes, pasts, notes and slots, the registry of resources, and what operators did. Equal states
-    /// and arguments give equal states. Unlike a command it does as much work as there is state.
+    /// keys with their classes, pasts, notes and slots, the registry of resources, the access document, and what
+    /// operators did. Equal states and arguments give equal states. Unlike a command it does as much work as there is state.
     ///
     /// # Errors
     /// [`FloorError`] when the floor would be above [`RESTORE_FLOOR_MAX`]; nothing has changed then.
@@ -84,7 +84,7 @@ impl Machine {
         }
         let act = OperatorAct::Restore { floor };
         self.acts.push(Record { revision: at.index, clock_ms: at.clock_ms, act, by, reason });
-        self.news.clear();
+        self.clear_news();
         let quarantined = self.held_keys();
         Ok(Restored { floor, sessions, released: held - quarantined, quarantined, waits, values })
     }
@@ -116,7 +116,7 @@ impl Machine {
         let mut effects = Vec::new();
         for slot in self.live_slots() {
             self.end_live(at, slot, cause, RELEASES_PER_ENTRY, &mut effects);
-            self.news.clear();
+            self.clear_news();
             effects.clear();
         }
         self.sweep_all(at);
@@ -126,7 +126,7 @@ impl Machine {
         let mut effects = Vec::new();
         while self.has_backlog() {
             self.sweep(at, RELEASES_PER_ENTRY, &mut effects);
-            self.news.clear();
+            self.clear_news();
             effects.clear();
         }
     }

@@ -75,10 +75,7 @@ impl Shard {
                 });
                 break;
             }
-            if let Some(noted) = self.replica.machine.noted() {
-                self.watches.record_note(noted);
-            }
-            self.watches.record(self.replica.machine.news());
+            self.watches.record(&self.replica.machine);
             let origin = origins.get(place).copied();
             for effect in effects.drain(..) {
                 self.replica.agreement.note(&effect);

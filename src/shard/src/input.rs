@@ -1,7 +1,9 @@
 //! All that can happen to a shard.
 
+use alloc::sync::Arc;
+
 use palisade_raft::Message;
-use palisade_types::{ClusterVersion, ConnId, NodeId, RequestId};
+use palisade_types::{Caller, ClusterVersion, ConnId, NodeId, RequestId};
 use palisade_wal::{DiskResult, OpId};
 use palisade_wire::Request;
 
@@ -18,6 +20,13 @@ pub enum Input {
         id: RequestId,
         /// What it wants.
         request: Request,
+    },
+    /// A client's connection has proved who it is, before its first request. Without this it is anonymous.
+    Identified {
+        /// Which.
+        conn: ConnId,
+        /// Who.
+        caller: Arc<Caller>,
     },
     /// A client's connection is gone.
     ConnClosed {

@@ -53,6 +53,7 @@ pub use counters::Counters;
 pub use formation::{Formation, Stranger, Verdict};
 pub use input::{CoreId, DrainId, Input};
 pub use palisade_machine::{Machine, Restored};
+pub use replica::access::REVOKED_WITHIN;
 pub use replica::agreement::{Compared, StateReport};
 pub use replica::snapshot::{StateError, read_state};
 pub use replica::versions::version_needed;

@@ -7,9 +7,10 @@ use palisade_wire::Request;
 
 use crate::action::Actions;
 use crate::refusals::bad;
+use crate::replica::access::need_of_watch;
 use crate::replica::queries::Read;
 use crate::shard::Shard;
-use crate::watch::Wish;
+use crate::watch::{Sight, Wish};
 
 impl Shard {
     /// Takes a request; every one gets exactly one answer, now or later.
@@ -22,7 +23,9 @@ impl Shard {
         out: &mut Actions,
     ) {
         if let Request::Status = request {
-            out.replies.push((conn, id, Reply::Status(Box::new(self.status()))));
+            let status =
+                self.shows_status(self.replica.clients.caller(conn)).map(|()| Box::new(self.status()));
+            out.replies.push((conn, id, status.map_or_else(Reply::Refused, Reply::Status)));
             return;
         }
         if let Request::Watch { .. } | Request::Unwatch { .. } = request {
@@ -52,11 +55,23 @@ impl Shard {
     fn take_watch(&mut self, now: Time, conn: ConnId, request: Request) -> Reply {
         match request {
             // Whatever it told could be old for ever.
-            Request::Watch { .. } if self.leader().is_none() || self.replica.shows_nothing() => {
+            Request::Watch { .. }
+                if self.leader().is_none()
+                    || self.replica.shows_nothing()
+                    || self.replica.has_old_rights() =>
+            {
                 Reply::Refused(Refusal::NotLeader { leader: self.leader() })
             }
             Request::Watch { watch, selector, present, cursor } => {
-                let wish = Wish { watch, selector, present, cursor };
+                let allowed = self.replica.must(conn, need_of_watch(&selector));
+                if let Err(refusal) =
+                    allowed.and_then(|()| self.replica.count_read(conn, need_of_watch(&selector)))
+                {
+                    return Reply::Refused(refusal);
+                }
+                let sight =
+                    Sight::of(&mut self.replica.clients, conn, self.replica.machine.access(), &selector);
+                let wish = Wish { watch, selector, present, cursor, sight };
                 self.watches.watch(now, self.replica.applied, conn, wish)
             }
             Request::Unwatch { watch } => self.watches.unwatch(conn, watch),

@@ -96,7 +96,9 @@ impl Shard {
         self.pass_time(now, out);
         match input {
             Input::Request { conn, id, request } => self.handle_request(now, conn, id, request, out),
+            Input::Identified { conn, caller } => self.replica.clients.open(conn, caller),
             Input::ConnClosed { conn } => {
+                self.replica.clients.close(conn);
                 if let Some(lead) = &mut self.lead {
                     lead.attachments.close(conn);
                 }
@@ -111,6 +113,7 @@ impl Shard {
             }
             Input::Peer { from, message } => {
                 self.floors.heard(from, message.term());
+                self.replica.hear_commit(now, &message);
                 self.replica.raft.step(now, from, message);
                 if let Some(contradiction) = self.replica.raft.contradiction() {
                     out.stop.get_or_insert(Stop::Lacking(contradiction));
@@ -161,7 +164,9 @@ impl Shard {
             return self.replica.seen;
         }
         let mut next = self.replica.raft.next_deadline().min(self.replica.wal.next_deadline());
-        next = next.min(self.watches.next_deadline(self.replica.seen));
+        if !self.replica.has_old_rights() {
+            next = next.min(self.watches.next_deadline(self.replica.seen));
+        }
         if self.replica.raft.has_committed() {
             // Nobody waits for what a follower applies: the turn that ends the disk's work will do.
             let patience = self.deferred && self.lead.is_none() && self.reads.len() == 0;

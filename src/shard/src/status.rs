@@ -5,7 +5,9 @@ use core::time::Duration;
 use palisade_machine::Machine;
 use palisade_raft::{Raft, Role};
 use palisade_types::reply::{NodeStatus, REPAIR_ROLE};
-use palisade_types::{ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, SnapshotId};
+use palisade_types::{
+    Caller, ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, SnapshotId,
+};
 use palisade_wal::{Repair, Wal};
 
 use crate::counters::Counters;
@@ -40,6 +42,14 @@ impl Shard {
             version: self.replica.machine.version(),
             supports: self.replica.config.supports,
         }
+    }
+
+    /// Whether a caller may see the status and the metrics of this node.
+    ///
+    /// # Errors
+    /// The refusal that names the right.
+    pub fn shows_status(&self, caller: &Caller) -> Result<(), Refusal> {
+        self.replica.shows_status(caller)
     }
 
     /// What another member must at least hold when it is started again, by all that this node has heard of it.

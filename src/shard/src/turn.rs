@@ -27,9 +27,13 @@ impl Shard {
             }
             self.remains.drop_some();
         }
-        let (applied, in_touch) = (self.replica.applied, self.leader().is_some());
-        let turn = Turn { now, applied, machine: &self.replica.machine, in_touch, pushes: &mut out.pushes };
-        self.watches.feed(turn);
+        self.replica.follow_rates();
+        self.replica.note_currency(now, self.is_serving());
+        if !self.replica.has_old_rights() {
+            let (applied, in_touch) = (self.replica.applied, self.leader().is_some());
+            let (machine, clients) = (&self.replica.machine, &mut self.replica.clients);
+            self.watches.feed(Turn { now, applied, machine, clients, in_touch, pushes: &mut out.pushes });
+        }
     }
 
     fn apply_committed(&mut self, now: Time, out: &mut Actions) {

@@ -87,6 +87,14 @@ impl Writer<'_> {
         self.name(v.unwrap_or(""));
     }
 
+    /// A byte that says whether something follows, and that.
+    pub fn optional<T>(&mut self, v: Option<T>, put: impl FnOnce(&mut Self, T)) {
+        self.bool(v.is_some());
+        if let Some(v) = v {
+            put(self, v);
+        }
+    }
+
     /// A node or none, which is 0: nodes are numbered from 1.
     pub fn opt_node(&mut self, v: Option<NodeId>) {
         self.u32(v.map_or(0, |node| node.0));
@@ -264,6 +272,22 @@ impl<'a> Reader<'a> {
             return Err(DecodeError::TooLong { what, max });
         }
         self.take(len)
+    }
+
+    /// What [`Writer::optional`] wrote.
+    ///
+    /// # Errors
+    /// When the first byte is neither 0 nor 1, or `get` fails.
+    pub fn optional<T>(
+        &mut self,
+        get: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Option<T>, DecodeError> {
+        self.bool("presence")?.then(|| get(self)).transpose()
+    }
+
+    /// The bytes that are not read yet.
+    pub fn rest(&self) -> &'a [u8] {
+        self.0
     }
 
     /// How many bytes are left.

@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::audit::{Actor, AuditRow};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::happened::{self, Happened};
 use crate::ids::{Epoch, LogIndex, SessionId};
 use crate::name::{Key, Name};
-use crate::note::NoteEvent;
+use crate::note::{Note, NoteEvent};
 use crate::watch::Selector;
 
 /// Where the key stands in an encoded event: behind the kind, the revision and the session.
@@ -96,6 +97,9 @@ impl Event {
 impl Selector {
     /// Whether an encoded event is about something selected.
     pub fn selects(&self, encoded: &[u8]) -> bool {
+        if AuditRow::begins(encoded) {
+            return false;
+        }
         let key = Event::key_in(encoded);
         match self {
             Selector::Key(own) => own.as_bytes() == key,
@@ -123,6 +127,18 @@ impl AnyEvent {
             AnyEvent::Plain(event) => event.encode(w),
             AnyEvent::Note(event) => event.encode(w),
         }
+    }
+
+    /// Reads an event, and the actor behind it if there is one.
+    ///
+    /// # Errors
+    /// When the bytes do not begin with an event.
+    pub fn decode(r: &mut Reader<'_>) -> Result<(AnyEvent, Option<Actor>), DecodeError> {
+        let event = match NoteEvent::begins(r.rest()) {
+            true => AnyEvent::Note(NoteEvent::decode(r)?),
+            false => AnyEvent::Plain(Event::decode(r)?),
+        };
+        Ok((event, Actor::follows(r).then(|| Actor::decode(r)).transpose()?))
     }
 
     /// The revision of the change, or of the present state.
@@ -181,35 +197,69 @@ impl Events {
     /// # Errors
     /// When these are not so many events and nothing else.
     pub fn decode_all(&self) -> Result<Vec<AnyEvent>, DecodeError> {
+        Ok(self.decode_with_actors()?.into_iter().map(|(event, _)| event).collect())
+    }
+
+    /// Reads all of them, each with the owner of its session if that has a name.
+    ///
+    /// # Errors
+    /// When these are not so many events and nothing else.
+    pub fn decode_with_actors(&self) -> Result<Vec<(AnyEvent, Option<Actor>)>, DecodeError> {
         let mut r = Reader::new(&self.bytes);
-        let mut all = Vec::new();
-        for _ in 0..self.count {
-            all.push(match NoteEvent::begins(&self.bytes[self.bytes.len() - r.remaining()..]) {
-                true => AnyEvent::Note(NoteEvent::decode(&mut r)?),
-                false => AnyEvent::Plain(Event::decode(&mut r)?),
-            });
-        }
+        let all = (0..self.count).map(|_| AnyEvent::decode(&mut r)).collect::<Result<_, _>>()?;
         r.finish()?;
         Ok(all)
     }
 
-    /// The same events without those of notes, for clients that do not know notes.
-    pub fn without_notes(&self) -> Events {
-        // Most batches have none. Names are skipped unread, since this runs for every such watcher.
-        let mut r = Reader::new(&self.bytes);
-        let mut skip_plain = || {
-            let kind = r.take(KEY_AT)?[0];
-            for _name in 0..2 {
-                let len = r.u16()?;
-                r.take(usize::from(len))?;
-            }
-            Happened::decode(kind, &mut r)
-        };
-        if (0..self.count).all(|_| skip_plain().is_ok()) {
-            return self.clone();
-        }
-        self.decode().map_or_else(|_| self.clone(), Events::from_iter)
+    /// The events for whose bytes `keep` holds.
+    pub fn filter(&self, mut keep: impl FnMut(&[u8]) -> bool) -> Events {
+        self.cut(|whole, _| if keep(whole) { whole.len() } else { 0 })
     }
+
+    /// The same events without their actors, for clients that know none.
+    pub fn without_actors(&self) -> Events {
+        self.cut(|_, bare| bare)
+    }
+
+    /// The same without the events of notes either, for still older clients.
+    pub fn without_notes(&self) -> Events {
+        self.cut(|whole, bare| if NoteEvent::begins(whole) { 0 } else { bare })
+    }
+
+    /// Keeps the first bytes of each event. `keep` gets the event and its length without the actor, and says how many.
+    /// Nothing is copied unless something is cut.
+    fn cut(&self, mut keep: impl FnMut(&[u8], usize) -> usize) -> Events {
+        let (mut copy, mut count, mut at) = (None::<Vec<u8>>, 0, 0);
+        while let Ok((bare, whole)) = lengths(&self.bytes[at..]) {
+            let kept = keep(&self.bytes[at..at + whole], bare);
+            if kept < whole || copy.is_some() {
+                copy.get_or_insert_with(|| self.bytes[..at].to_vec())
+                    .extend_from_slice(&self.bytes[at..at + kept]);
+            }
+            count += u32::from(kept > 0);
+            at += whole;
+        }
+        Events { count, bytes: copy.map_or_else(|| self.bytes.slice(..at), Bytes::from) }
+    }
+}
+
+/// The length of the first event, without and with its actor. Names are skipped unread: this runs for each watcher.
+fn lengths(bytes: &[u8]) -> Result<(usize, usize), DecodeError> {
+    let skip_two_names = |r: &mut Reader<'_>| {
+        (0..2).try_for_each(|_| r.u16().and_then(|len| r.take(usize::from(len))).map(drop))
+    };
+    let mut r = Reader::new(bytes);
+    let kind = r.take(KEY_AT)?[0];
+    skip_two_names(&mut r)?;
+    match NoteEvent::begins(bytes) {
+        true => drop(Note::decode(&mut r)?),
+        false => drop(Happened::decode(kind, &mut r)?),
+    }
+    let bare = bytes.len() - r.remaining();
+    if Actor::follows(&mut r) {
+        skip_two_names(&mut r)?;
+    }
+    Ok((bare, bytes.len() - r.remaining()))
 }
 
 impl FromIterator<Event> for Events {

@@ -5,7 +5,9 @@
 
 extern crate alloc;
 
+pub mod access;
 pub mod address;
+pub mod audit;
 pub mod backup;
 pub mod block;
 pub mod caller;
@@ -38,6 +40,7 @@ pub mod version;
 pub mod watch;
 
 pub use address::AddressError;
+pub use audit::{Actor, AuditRow};
 pub use backup::{BACKUP_BLOCKS_BYTES, BackupPlan};
 pub use block::{Block, BlockBuilder, BlockError};
 pub use caller::Caller;

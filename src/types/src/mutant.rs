@@ -237,6 +237,14 @@ mutants! {
     /// A run that reports no result counts as a success.
     J8: LostRunIsDone = 98,
 
+    // Rights.
+    /// A command that the leader has admitted is not judged again by the document at its place in the log.
+    X1: AdmittedIsAllowed = 105,
+    /// A waiter is granted its key although it has lost the right meanwhile.
+    X2: RevokedWaiterIsGranted = 106,
+    /// A watch goes on by the document under which it began.
+    X3: WatchKeepsOldRights = 107,
+
     // Admission of clients.
     /// While many wait to be let in, who has waited longest is turned away, and soon comes again.
     A1: RejectLongestWaiting = 114,

@@ -181,13 +181,17 @@ pub enum Refusal {
          cursors are void; begin anew"
     )]
     ClusterReset,
-    /// The request breaks a rule; sending it again is useless.
-    #[error("bad request: {reason}")]
+    /// The request breaks a rule, or the caller lacks a right ([`Refusal::is_not_allowed`]). Sending it again is useless.
+    #[error("{}{reason}", if reason.starts_with(NOT_ALLOWED) { "" } else { "bad request: " })]
     BadRequest {
         /// Which rule.
         reason: String,
     },
 }
+
+/// Begins the reason of a refusal for lack of a right. That has no variant and no number of its own, because released
+/// programs match on all variants and hang up on a number that they do not know.
+const NOT_ALLOWED: &str = "not allowed: ";
 
 struct Hint(Option<NodeId>);
 
@@ -247,6 +251,16 @@ impl fmt::Display for Gone {
 }
 
 impl Refusal {
+    /// The refusal of a caller that lacks a right.
+    pub fn not_allowed(why: &str) -> Refusal {
+        Refusal::BadRequest { reason: [NOT_ALLOWED, why].concat() }
+    }
+
+    /// Whether the caller lacks a right. Only other credentials or another access document help.
+    pub fn is_not_allowed(&self) -> bool {
+        matches!(self, Refusal::BadRequest { reason } if reason.starts_with(NOT_ALLOWED))
+    }
+
     /// Whether sending the same request again, here or elsewhere, can never succeed.
     pub fn is_final(&self) -> bool {
         !matches!(

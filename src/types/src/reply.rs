@@ -7,6 +7,8 @@ use core::fmt;
 
 use bytes::Bytes;
 
+use crate::access::AccessReport;
+use crate::audit::{Actor, AuditRow};
 use crate::backup::BackupPlan;
 use crate::cause::TransitionKind;
 use crate::fence::Fence;
@@ -598,6 +600,34 @@ pub enum Reply {
     },
     /// How this node uses its host.
     Host(Box<HostStatus>),
+    /// Sessions are attached, except for those that the refusals name.
+    AttachedMany {
+        /// `SessionEnded`, or `NotAttached` for a session that must be attached by itself.
+        refused: Vec<Refusal>,
+    },
+    /// The access document, or only who the client is.
+    Access {
+        /// How new the answer is.
+        read: ReadMark,
+        /// The answer.
+        report: Box<AccessReport>,
+    },
+    /// Whom sessions belong to.
+    Actors {
+        /// How new the answer is.
+        read: ReadMark,
+        /// Anonymous and unknown sessions have no row.
+        rows: Vec<(SessionId, Actor)>,
+    },
+    /// A page of the audit.
+    Audit {
+        /// Unless there is more, the page reaches up to this revision.
+        read: ReadMark,
+        /// In the order of the log.
+        rows: Vec<AuditRow>,
+        /// Whether rows follow.
+        more: bool,
+    },
     /// Nothing was done.
     Refused(Refusal),
 }

@@ -14,6 +14,7 @@ use core::fmt;
 /// | 2 | changes of members: blocks of kind "members", and the operators' acts that lead to them |
 /// | 3 | roll calls: the log says who was heard under which leadership |
 /// | 4 | notes, jobs that run once, and snapshots of format 2 |
+/// | 5 | names of clients, the access document, and snapshots of format 3 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -26,8 +27,10 @@ impl ClusterVersion {
     pub const ROLL_CALL: ClusterVersion = ClusterVersion(3);
     /// From here on keys may have notes, and jobs slots.
     pub const NOTES: ClusterVersion = ClusterVersion(4);
+    /// From here on commands may name their callers, and an access document may be in force.
+    pub const ACCESS: ClusterVersion = ClusterVersion(5);
     /// The highest that this build supports.
-    pub const NEWEST: ClusterVersion = ClusterVersion::NOTES;
+    pub const NEWEST: ClusterVersion = ClusterVersion::ACCESS;
 }
 
 impl Default for ClusterVersion {

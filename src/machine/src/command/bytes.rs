@@ -24,6 +24,7 @@
 //! 18 set note     session, ticket u64, holds u64, release u8 (0 or 1), value: as of a put
 //! 19 once         session, ticket u64, wait u8 (0 or 1), tries u16 (not 0), key name, slot name
 //! 20 finish run   session, ticket u64, holds u64, status u8
+//! 21 named        as in `access/named.rs`
 //! session: shard u32, opened u64
 //! ```
 
@@ -58,6 +59,7 @@ const LEADERSHIPS: u8 = 17;
 const SET_NOTE: u8 = 18;
 const ONCE: u8 = 19;
 const FINISH_RUN: u8 = 20;
+const NAMED: u8 = 21;
 
 const CAUSE_CLOSED: u8 = 1;
 const CAUSE_EXPIRED: u8 = 2;
@@ -188,6 +190,7 @@ impl<'a> CommandRef<'a> {
                 w.u64(holds.0);
                 w.u8(status);
             }
+            CommandRef::Named { bytes } => w.0.extend([NAMED].iter().chain(bytes)),
             CommandRef::Heard { sessions } => put_list(&mut w, HEARD, sessions),
             CommandRef::Leaderships { began } => put_list(&mut w, LEADERSHIPS, began),
         }
@@ -281,6 +284,7 @@ impl<'a> CommandRef<'a> {
             }
             CLAIM_RESOURCE => CommandRef::ClaimResource { resource: r.name_str()?, key: r.name_str()? },
             RAISE_VERSION => CommandRef::RaiseVersion { version: ClusterVersion(r.u16()?) },
+            NAMED => CommandRef::Named { bytes: r.take(r.remaining())? },
             HEARD => CommandRef::Heard { sessions: get_list(&mut r, HEARD_MAX)? },
             LEADERSHIPS => CommandRef::Leaderships { began: get_list(&mut r, LEADERSHIPS_MAX)? },
             other => return Err(DecodeError::Unknown { what: "command", value: other.into() }),

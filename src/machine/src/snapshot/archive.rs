@@ -9,7 +9,7 @@ use rkyv::rancor;
 use rkyv::ser::allocator::ArenaHandle;
 use rkyv::util::AlignedVec;
 
-use super::{code, format_at, frame, records, roll, seal, section, v1, v2};
+use super::{code, format_at, frame, records, roll, seal, section, v1, v2, v3};
 use crate::machine::Machine;
 use crate::operate;
 use crate::slab::Slot;
@@ -32,6 +32,7 @@ pub(crate) struct Freeze {
     roll: Option<roll::Roll>,
     format: u16,
     kept: Option<v2::Counts>,
+    access: Option<v3::Access>,
 }
 
 impl Machine {
@@ -48,8 +49,17 @@ impl Machine {
         let (section, roll) = (section::HEAD, self.frozen_roll());
         let format = format_at(ClusterVersion(head.version as u16));
         let kept = (format >= 2).then(|| self.kept_records());
-        self.frozen =
-            Some(Box::new(Freeze { section, head: Some(head), due, due_given: 0, roll, format, kept }));
+        let access = (format >= 3).then(|| self.access_record());
+        self.frozen = Some(Box::new(Freeze {
+            section,
+            head: Some(head),
+            due,
+            due_given: 0,
+            roll,
+            format,
+            kept,
+            access,
+        }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
         self.claims.records.freeze(is_leaky);
@@ -62,6 +72,7 @@ impl Machine {
         self.roll.freeze();
         self.notes.by_key.freeze();
         self.jobs.freeze();
+        self.access.callers.freeze();
     }
 
     /// Whether a snapshot is being taken.
@@ -85,6 +96,7 @@ impl Machine {
         self.roll.thaw(remains);
         self.notes.by_key.thaw(remains);
         self.jobs.thaw(remains);
+        self.access.callers.thaw(remains);
     }
 
     /// The next chunk of the state as it was at the freeze: at most
@@ -193,6 +205,8 @@ impl Machine {
             section::NOTES => self.note_chunk(BYTES),
             section::RUNS => self.run_chunk(BYTES),
             section::BIDS => self.bid_chunk(BYTES),
+            section::ACCESS => freeze.access.take().map(|access| chunk(at, &Vec::from([access]))),
+            section::OWNERS => self.owner_chunk(BYTES),
             _ => self.plain_chunk(at),
         }
     }

@@ -41,6 +41,7 @@ impl Machine {
         require(seen.waiting == seen.ending.len(), "an ephemeral key is to go, and no sweep finds it")?;
         self.link_values(pace).await?;
         self.judge(pace).await?;
+        self.count_all(pace).await;
         for _ in seen.dead {
             pace.one().await;
         }

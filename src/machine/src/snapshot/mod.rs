@@ -22,6 +22,7 @@ mod roll;
 mod semantics;
 pub(crate) mod v1;
 mod v2;
+pub(crate) mod v3;
 
 pub(crate) use archive::Freeze;
 pub use restore::Restore;
@@ -29,7 +30,7 @@ pub use restore::Restore;
 /// Of every chunk, in its first four bytes.
 const MAGIC: u32 = u32::from_le_bytes(*b"PSNP");
 /// The newest format. This build reads all up to it.
-const FORMAT_MAX: u16 = 2;
+const FORMAT_MAX: u16 = 3;
 /// magic 4, format 2, section 2, count 4, payload length 4, crc32 4.
 const HEADER: usize = 20;
 const CRC_AT: usize = 16;
@@ -59,12 +60,15 @@ pub(crate) mod section {
     /// From here on only in clusters with roll calls: see [`super::roll`].
     pub(crate) const ROLL: u16 = 20;
     pub(crate) const HEARD: u16 = 21;
-    /// From here on only in format 2: see [`super::v2`].
+    /// From here on only from format 2 on: see [`super::v2`].
     pub(crate) const KEPT: u16 = 22;
     pub(crate) const NOTES: u16 = 23;
     pub(crate) const RUNS: u16 = 24;
     pub(crate) const BIDS: u16 = 25;
-    pub(crate) const LAST: u16 = BIDS;
+    /// From here on only in format 3: see [`super::v3`].
+    pub(crate) const ACCESS: u16 = 26;
+    pub(crate) const OWNERS: u16 = 27;
+    pub(crate) const LAST: u16 = OWNERS;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }
@@ -118,7 +122,7 @@ pub enum SnapshotFault {
 /// The format of a cluster's snapshots. It follows the cluster's version and not the build, because members of an older
 /// build must read them, and replicas compare their bytes.
 fn format_at(version: ClusterVersion) -> u16 {
-    if version < ClusterVersion::NOTES { 1 } else { 2 }
+    1 + u16::from(version >= ClusterVersion::NOTES) + u16::from(version >= ClusterVersion::ACCESS)
 }
 
 /// The frame of a chunk around its archive, to be completed by [`seal`].

@@ -14,7 +14,7 @@ use rkyv::rancor;
 use rkyv::string::ArchivedString;
 use rkyv::vec::ArchivedVec;
 
-use super::{SnapshotFault, code, format_at, roll, section, unframe, v1, v2};
+use super::{SnapshotFault, code, format_at, roll, section, unframe, v1, v2, v3};
 use crate::TICKET_MAX;
 use crate::claims::{Claim, List};
 use crate::ended::EndedSession;
@@ -190,9 +190,10 @@ impl Restore {
         let counts = head.counts.map(|count| count.to_native());
         self.missing[usize::from(section::HEAD)] = 1;
         self.missing[1..=section::COUNTED].copy_from_slice(&counts);
-        // Each of these two has one record, which counts the sections behind it.
+        // Each of these has one record, which counts the sections behind it.
         self.missing[usize::from(section::ROLL)] = u64::from(self.machine.calls_roll());
         self.missing[usize::from(section::KEPT)] = u64::from(format_at(self.machine.version) >= 2);
+        self.missing[usize::from(section::ACCESS)] = u64::from(format_at(self.machine.version) >= 3);
         self.has_head = true;
         Ok(1)
     }
@@ -271,12 +272,19 @@ impl Restore {
                 })
             }
             section::KEPT => to.all(FIELD, v2::counts, |counts| {
-                missing[usize::from(section::NOTES)..].copy_from_slice(&counts);
+                missing[usize::from(section::NOTES)..=usize::from(section::BIDS)].copy_from_slice(&counts);
                 true
             }),
             section::NOTES => to.all("a note does not fit its key", v2::note, |note| m.restore_note(note)),
             section::RUNS => to.all("a run does not fit its job", v2::run, |run| m.restore_run(run)),
             section::BIDS => to.all("a bid does not fit its claim", v2::bid, |bid| m.restore_bid(bid)),
+            section::ACCESS => to.all("the access document is of later", v3::access, |(owners, in_force)| {
+                missing[usize::from(section::OWNERS)] = owners;
+                m.restore_access(in_force)
+            }),
+            section::OWNERS => {
+                to.all("an owner does not fit its session", v3::owner, |owner| m.restore_owner(owner))
+            }
             _ => to.all("claims to resources are not in order", resource, |(number, resource, key)| {
                 m.resources.restore(number, resource, key)
             }),

@@ -13,6 +13,7 @@ use palisade_wire::Push;
 use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::pending::Origin;
+use crate::lead::screen::hide_other_key;
 use crate::lead::session_clocks::{bound, span};
 use crate::replica::Replica;
 
@@ -66,6 +67,12 @@ impl Lead {
                     out.pushes.push((conn, Push::Finished { session, ticket, outcome: Outcome::Forced }));
                 }
             }
+            Effect::Dismissed { session, ticket } => {
+                self.waits.stop(session, ticket);
+                if let Some(conn) = self.attachments.conn_of(session) {
+                    out.pushes.push((conn, Push::Finished { session, ticket, outcome: Outcome::Refused }));
+                }
+            }
             Effect::SessionOpened { session, ttl_ms } => {
                 if self.serving {
                     self.clocks.start(now, session, span(ttl_ms, replica.config.expiry_slack));
@@ -96,7 +103,10 @@ impl Lead {
             Some(Origin::Client { conn, id, wait_until }) => {
                 complete(replica, &mut reply);
                 match &reply {
-                    Reply::Opened { session, .. } => self.attachments.attach(conn, *session),
+                    Reply::Opened { session, .. } | Reply::Attached { session, .. } => {
+                        self.attached(replica, conn, *session, out)
+                    }
+                    Reply::ResourceClaimed { .. } => hide_other_key(replica, conn, &mut reply),
                     Reply::Queued { session, ticket, .. } => {
                         if let Some(deadline) = wait_until {
                             self.waits.start(*session, *ticket, deadline);

@@ -45,6 +45,8 @@ pub(crate) enum Item {
         /// For which session.
         session: SessionId,
     },
+    /// The same for many sessions.
+    AttachMany { conn: ConnId, id: RequestId, sessions: Vec<(SessionToken, SessionId)> },
     /// A key claims a resource, as it did not long ago.
     Claim {
         /// Who asks.
@@ -64,9 +66,10 @@ impl Item {
     /// Sends the client that waits for this to the leader.
     pub(crate) fn redirect(&self, leader: Option<NodeId>, out: &mut Actions) {
         let (conn, id): (ConnId, RequestId) = match self {
-            Item::Renew { conn, id, .. } | Item::Attach { conn, id, .. } | Item::Claim { conn, id, .. } => {
-                (*conn, *id)
-            }
+            Item::Renew { conn, id, .. }
+            | Item::Attach { conn, id, .. }
+            | Item::AttachMany { conn, id, .. }
+            | Item::Claim { conn, id, .. } => (*conn, *id),
             Item::Expire(_) => return,
         };
         out.replies.push((conn, id, Reply::Refused(Refusal::NotLeader { leader })));
@@ -180,6 +183,7 @@ impl Rounds {
         }
         self.served_in_turn += match &item {
             Some(Item::Renew { sessions, .. }) => sessions.len().max(1),
+            Some(Item::AttachMany { sessions, .. }) => sessions.len().max(1),
             _ => 1,
         };
         item

@@ -1,8 +1,7 @@
 //! Starts confirmation rounds, and serves what they confirm: renewals, attachments, expiries.
 
 use palisade_raft::RoundError;
-use palisade_types::{ConnId, Mutant, Outcome, Refusal, Reply, RequestId, SessionId, SessionToken, Time};
-use palisade_wire::Push;
+use palisade_types::{Mutant, Refusal, Reply, Time};
 
 use crate::action::Actions;
 use crate::lead::Lead;
@@ -33,7 +32,13 @@ impl Lead {
                 }
                 out.replies.push((conn, id, Reply::Renewed { refused }));
             }
-            Item::Attach { conn, id, token, session } => self.attach(replica, conn, id, token, session, out),
+            Item::Attach { conn, id, token, session } => {
+                self.attach(replica, (conn, id), token, session, out)
+            }
+            Item::AttachMany { conn, id, sessions } => {
+                let reply = self.attach_many(replica, conn, &sessions, out);
+                out.replies.push((conn, id, reply));
+            }
             Item::Claim { conn, id, resource, key } => {
                 self.serve_claim(replica, conn, id, resource, key, out)
             }
@@ -42,34 +47,6 @@ impl Lead {
                 self.end_silent(replica, now);
             }
         }
-    }
-
-    /// A connection that shows the session's token may use it. This is no renewal.
-    fn attach(
-        &mut self,
-        replica: &Replica,
-        conn: ConnId,
-        id: RequestId,
-        token: SessionToken,
-        session: SessionId,
-        out: &mut Actions,
-    ) {
-        let reply = match replica.machine.session(session) {
-            Some(view) if view.token == token => {
-                self.attachments.attach(conn, session);
-                // It was said when it happened, on a connection that may have been gone.
-                let outcome = Outcome::Forced;
-                let missed = replica.machine.forced(session);
-                let news = missed.map(|ticket| (conn, Push::Finished { session, ticket, outcome }));
-                out.pushes.extend(news);
-                Reply::Attached { session, ttl_ms: view.ttl_ms }
-            }
-            Some(_) => {
-                Reply::Refused(Refusal::BadRequest { reason: "the token is not that session's".into() })
-            }
-            None => Reply::Refused(replica.machine.gone(session)),
-        };
-        out.replies.push((conn, id, reply));
     }
 
     pub(crate) fn start_round(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {

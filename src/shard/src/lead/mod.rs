@@ -1,13 +1,14 @@
 //! One leadership, as a value. [`Lead`] is made when this node wins an election and consumed when it is deposed, so
 //! nothing that was decided in one leadership can be proposed in another. What must outlive it is in [`Replica`].
 //!
-//! A command goes through `requests`, `admission`, `pending` and `answers`. A renewal goes through `roll_call`,
-//! `confirmation`, `confirmed` and `session_clocks`. A silent session goes through `expiry`, which explains its way.
-//! The rules of sessions are in `docs/internals/sessions.md`.
+//! A command goes through `screen`, `requests`, `admission`, `pending` and `answers`. A renewal goes through
+//! `roll_call`, `confirmation`, `confirmed` and `session_clocks`. A silent session goes through `expiry`, which
+//! explains its way. The rules of sessions are in `docs/internals/sessions.md`.
 
 mod admission;
 mod answers;
 mod attachments;
+mod callers;
 mod confirmation;
 mod confirmed;
 mod expiry;
@@ -17,6 +18,7 @@ mod pending;
 mod requests;
 mod resources;
 mod roll_call;
+mod screen;
 mod session_clocks;
 mod socket_drains;
 mod stages;

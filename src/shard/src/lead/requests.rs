@@ -1,17 +1,20 @@
 //! Requests at a leader: each is refused at once, joins the open block, or joins a round.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use palisade_machine::CommandRef;
+use palisade_machine::{CommandRef, Deed, Named};
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
 use palisade_types::{
-    Cause, Class, ClusterVersion, ConnId, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId, Time,
+    Cause, Class, ClusterVersion, ConnId, Mutant, Name, OperatorAct, Refusal, RequestId, SessionId,
+    SessionToken, Time,
 };
 use palisade_wire::{Request, Wait};
 
 use crate::lead::Lead;
 use crate::lead::admission::{Priority, priority_of_end};
+use crate::lead::callers::{delegated, on_record};
 use crate::lead::confirmation::Item;
 use crate::lead::pending::Origin;
 use crate::refusals::bad;
@@ -26,19 +29,9 @@ impl Lead {
         id: RequestId,
         request: Request,
     ) -> Result<(), Refusal> {
+        self.screen(replica, conn, &request)?;
         let origin = Origin::Client { conn, id, wait_until: None };
         match request {
-            Request::OpenSession { token, ttl_ms, owner, incarnation } => {
-                let ttl_ms = granted_ttl(ttl_ms)?;
-                let (owner, incarnation) = (owner.as_deref(), incarnation.as_deref());
-                let command = CommandRef::OpenSession { token, ttl_ms, owner, incarnation };
-                self.submit(replica, command, origin, Priority::Growth)
-            }
-            // It is how a session is kept, so it always passes, as a renewal does.
-            Request::Attach { token, session } => {
-                self.rounds.join(Item::Attach { conn, id, token, session });
-                Ok(())
-            }
             Request::Renew { sessions } => self.take_renewal(replica, now, conn, id, &sessions),
             Request::CloseSession { session } => {
                 self.must_own(replica, conn, session)?;
@@ -109,18 +102,61 @@ impl Lead {
             Request::SetNote { .. } | Request::Once { .. } | Request::FinishRun { .. } => {
                 self.take_kept(replica, now, conn, id, &request)
             }
+            request => self.take_sessionless(replica, now, conn, id, request),
+        }
+    }
+
+    /// Takes a request that needs no attached session.
+    #[inline(never)]
+    fn take_sessionless(
+        &mut self,
+        replica: &mut Replica,
+        now: Time,
+        conn: ConnId,
+        id: RequestId,
+        request: Request,
+    ) -> Result<(), Refusal> {
+        match request {
+            Request::OpenSession { token, ttl_ms, owner, incarnation } => self.submit_deed(
+                replica,
+                (conn, id),
+                open(token, ttl_ms, &[owner, incarnation])?,
+                Priority::Growth,
+            ),
+            Request::OpenSessionFor { name, token, ttl_ms, tags } => {
+                self.requires_names(replica)?;
+                let named = Named {
+                    caller: delegated(replica.clients.caller(conn), &name)?,
+                    deed: open(token, ttl_ms, &tags)?,
+                };
+                self.admit_deed(replica, &named.caller, Priority::Growth)?;
+                self.push_deed(replica, &named, Origin::Client { conn, id, wait_until: None });
+                Ok(())
+            }
+            // It is how a session is kept, so it always passes, as a renewal does.
+            Request::Attach { token, session } => {
+                self.rounds.join(Item::Attach { conn, id, token, session });
+                Ok(())
+            }
+            Request::AttachMany { sessions } => {
+                self.rounds.join(Item::AttachMany { conn, id, sessions });
+                Ok(())
+            }
+            // It passes like a release: it is how a tenant is stopped that fills the log.
+            Request::SetAccess { document, if_revision } => {
+                self.requires_names(replica)?;
+                self.submit_deed(
+                    replica,
+                    (conn, id),
+                    Deed::SetAccess { document, if_revision },
+                    Priority::Release,
+                )
+            }
             Request::ClaimResource { resource, key } => self.take_claim(replica, conn, id, resource, key),
             Request::Operate { by, reason, act } => {
-                let origin = match act {
-                    OperatorAct::Transfer { term, to } => Origin::Transfer { conn, id, term, to },
-                    _ if act.is_of_members() => Origin::Members { conn, id },
-                    _ => origin,
-                };
-                self.take_order(replica, now, origin, by, reason, act)
+                self.take_order(replica, now, (conn, id), by, reason, act)
             }
-            Request::Status | Request::Read { .. } | Request::Watch { .. } | Request::Unwatch { .. } => {
-                Err(bad("that is answered by any node"))
-            }
+            _ => Err(bad("that is answered by any node")),
         }
     }
 
@@ -167,7 +203,7 @@ impl Lead {
         &mut self,
         replica: &mut Replica,
         now: Time,
-        origin: Origin,
+        (conn, id): (ConnId, RequestId),
         by: Name,
         reason: Name,
         act: OperatorAct,
@@ -184,17 +220,29 @@ impl Lead {
         // A leader that has no room is one to hand over, or to replace.
         let is_of_nodes = matches!(act, OperatorAct::Transfer { .. }) || act.is_of_members();
         let passes = replica.machine.frees(&act) || is_of_nodes;
-        self.admit(replica, if passes { Priority::Release } else { Priority::Growth })?;
+        let caller = Arc::clone(replica.clients.caller(conn));
+        self.admit_deed(replica, &caller, if passes { Priority::Release } else { Priority::Growth })?;
         let release_now = ends.map_or(0, |session| self.releases_of(replica, now, session));
+        let by = on_record(&caller, &by);
         let command = CommandRef::Operator { by: &by, reason: &reason, act: act.as_ref(), release_now };
-        self.push(replica, command, origin);
+        let origin = match act {
+            OperatorAct::Transfer { term, to } => Origin::Transfer { conn, id, term, to },
+            _ if act.is_of_members() => Origin::Members { conn, id },
+            _ => Origin::Client { conn, id, wait_until: None },
+        };
+        self.push_deed(replica, &Named { caller, deed: Deed::Plain(command) }, origin);
         if let Some(session) = ends {
             self.mark_ending(replica, session);
         }
         Ok(())
     }
 
-    fn must_own(&self, replica: &Replica, conn: ConnId, session: SessionId) -> Result<(), Refusal> {
+    pub(super) fn must_own(
+        &self,
+        replica: &Replica,
+        conn: ConnId,
+        session: SessionId,
+    ) -> Result<(), Refusal> {
         if session.shard != replica.config.shard {
             return Err(bad("that session lives in another shard"));
         }
@@ -232,6 +280,11 @@ impl Lead {
         self.hear(replica, Item::Renew { conn, id, sessions: accepted, refused, arrived: now });
         Ok(())
     }
+}
+
+fn open(token: SessionToken, ttl_ms: u32, tags: &[Option<Name>; 2]) -> Result<Deed<'_>, Refusal> {
+    let [owner, incarnation] = tags.each_ref().map(Option::as_deref);
+    Ok(Deed::Plain(CommandRef::OpenSession { token, ttl_ms: granted_ttl(ttl_ms)?, owner, incarnation }))
 }
 
 fn granted_ttl(asked_ms: u32) -> Result<u32, Refusal> {

@@ -1,6 +1,6 @@
 //! Claims of keys to resources.
 //!
-//! A claim is admitted as an open is, from any connection that has greeted, and needs no session: it gives
+//! A claim is admitted as an open is, from any connection that may lock the key, and needs no session: it gives
 //! nothing to whoever makes it, making it again is harmless, and how many there are is bounded by limits that
 //! are replicated. Where there are several shards, the one that keeps a resource does not know the sessions
 //! of the others.
@@ -13,14 +13,15 @@
 //! comes from apply. What is looked at on arrival only chooses between the two: the answer does not rest on
 //! it.
 
-use palisade_machine::CommandRef;
+use palisade_machine::{CommandRef, Deed};
+use palisade_types::access::{Need, Verb};
 use palisade_types::{ConnId, Key, Name, Refusal, Reply, RequestId};
 
 use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::admission::Priority;
 use crate::lead::confirmation::Item;
-use crate::lead::pending::Origin;
+use crate::lead::screen::hide_other_key;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 
@@ -46,18 +47,21 @@ impl Lead {
     /// The leadership was confirmed after the claim arrived.
     pub(crate) fn serve_claim(
         &mut self,
-        replica: &Replica,
+        replica: &mut Replica,
         conn: ConnId,
         id: RequestId,
         resource: Name,
         key: Key,
         out: &mut Actions,
     ) {
-        if let Some(reply) = replica.machine.fresh_claim(&resource, &key) {
+        if replica.may(conn, Need::Key(Verb::Lock, &key))
+            && let Some(mut reply) = replica.machine.fresh_claim(&resource, &key)
+        {
+            hide_other_key(replica, conn, &mut reply);
             out.replies.push((conn, id, reply));
             return;
         }
-        // Withdrawn or grown old since it arrived.
+        // Withdrawn, grown old or forbidden since it arrived.
         if let Err(refusal) = self.propose_claim(replica, conn, id, resource, key) {
             out.replies.push((conn, id, Reply::Refused(refusal)));
         }
@@ -71,12 +75,7 @@ impl Lead {
         resource: Name,
         key: Key,
     ) -> Result<(), Refusal> {
-        let origin = Origin::Client { conn, id, wait_until: None };
-        self.submit(
-            replica,
-            CommandRef::ClaimResource { resource: &resource, key: &key },
-            origin,
-            Priority::Growth,
-        )
+        let command = CommandRef::ClaimResource { resource: &resource, key: &key };
+        self.submit_deed(replica, (conn, id), Deed::Plain(command), Priority::Growth)
     }
 }

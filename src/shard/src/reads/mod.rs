@@ -9,12 +9,15 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_raft::{AskId, NotLeader, ReadAnswer, RoundId};
-use palisade_types::reply::Consistency;
-use palisade_types::{Mutant, NodeId, Refusal, Time};
+use palisade_types::access::Need;
+use palisade_types::reply::{Consistency, ReadMark};
+use palisade_types::{Mutant, NodeId, Refusal, Reply, Time};
+use palisade_wire::Query;
 
 use self::queue::Via;
 use crate::action::Actions;
 use crate::refusals::{BUSY, bad};
+use crate::replica::access::need_of_query;
 use crate::replica::queries::Read;
 use crate::shard::Shard;
 
@@ -32,12 +35,16 @@ impl Shard {
         if read.query.rows() == Some(0) {
             return Err(bad("a page has at least one row"));
         }
-        if self.replica.shows_nothing() {
+        let need = need_of_query(&read.query);
+        let is_about_data = need.is_some_and(|need| need != Need::Status);
+        let is_too_old = consistency == Consistency::Stale && is_about_data && self.replica.has_old_rights();
+        if self.replica.shows_nothing() || is_too_old {
             return Err(Refusal::NotLeader { leader: self.leader() });
         }
+        need.map_or(Ok(()), |need| self.replica.count_read(read.conn, need))?;
         if consistency == Consistency::Stale {
             self.replica.counters.stale_reads += 1;
-            self.replica.answer_read(now, consistency, &read, out);
+            self.answer_read(now, consistency, &read, out);
             return Ok(());
         }
         let without_index = match &self.lead {
@@ -60,6 +67,23 @@ impl Shard {
             None => self.follower_reads.join(read),
         }
         Ok(())
+    }
+
+    /// Judges a read and answers it, both by the applied state. That this is as new as the answer says is the caller's
+    /// business.
+    fn answer_read(&mut self, now: Time, consistency: Consistency, read: &Read, out: &mut Actions) {
+        self.replica.counters.reads += 1;
+        let mark = ReadMark { consistency, revision: self.replica.applied };
+        let allowed = match need_of_query(&read.query) {
+            Some(Need::Status) => self.shows_status(self.replica.clients.caller(read.conn)),
+            need => need.map_or(Ok(()), |need| self.replica.must(read.conn, need)),
+        };
+        let reply = match (allowed, &read.query) {
+            (Err(refusal), _) => Reply::Refused(refusal),
+            (_, &Query::Audit { after, skip, rows }) => self.watches.audit(mark, after, skip, rows),
+            _ => return self.replica.answer_read(now, mark, read, out),
+        };
+        out.replies.push((read.conn, read.id, reply));
     }
 
     /// Raft has news of rounds: one is confirmed, or followers ask for a read index.
@@ -89,7 +113,7 @@ impl Shard {
             self.replica.counters.lease_reads += u64::from(via == Via::Lease);
             self.replica.counters.follower_reads += u64::from(via == Via::Leader);
             let consistency = if via == Via::Lease { Consistency::Lease } else { Consistency::Linearizable };
-            self.replica.answer_read(now, consistency, &read, out);
+            self.answer_read(now, consistency, &read, out);
         }
     }
 

@@ -128,6 +128,7 @@ fn numbers(effect: &Effect) -> [u64; 5] {
         Effect::Forced { session, ticket } => of_claim(13, session, ticket, [0, 0]),
         Effect::SessionOpened { session, ttl_ms } => [14, session.opened.0, u64::from(*ttl_ms), 0, 0],
         Effect::SessionEnded { session, .. } => [15, session.opened.0, 0, 0, 0],
+        Effect::Dismissed { session, ticket } => of_claim(21, session, ticket, [0, 0]),
         Effect::Leaderships => [16, 0, 0, 0, 0],
     }
 }

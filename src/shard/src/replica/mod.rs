@@ -2,6 +2,7 @@
 //!
 //! Nothing here knows of [`crate::lead`].
 
+pub(crate) mod access;
 pub(crate) mod agreement;
 pub(crate) mod budget;
 mod cluster_clock;
@@ -18,6 +19,7 @@ use palisade_raft::{ConfigError, InDoubt, Raft, Restored};
 use palisade_types::{Edge, LogIndex, NodeId, Term, Time};
 use palisade_wal::{Recovered, Repair, RepairKind, Wal};
 
+use self::access::{Clients, Currency, Rates};
 use self::agreement::Agreement;
 use self::budget::Budget;
 use self::cluster_clock::ClusterClock;
@@ -48,6 +50,9 @@ pub(crate) struct Replica {
     pub(crate) space: Space,
     pub(crate) versions: Versions,
     pub(crate) agreement: Agreement,
+    pub(crate) clients: Clients,
+    currency: Currency,
+    rates: Rates,
     /// What this replica may have lost, until a leader has repaired it.
     pub(crate) repair: Option<Repair>,
     pub(crate) counters: Counters,
@@ -81,6 +86,7 @@ impl Replica {
         let machine = state
             .unwrap_or_else(|| Machine::new(config.limits, config.shard, config.hash_seed, config.mutants));
         assert_eq!(machine.applied(), start.index, "the state is that of the snapshot");
+        let currency = Currency::new(&recovered.blocks);
         let restored = Restored {
             hard_state: recovered.hard_state,
             snapshot: recovered.snapshot,
@@ -107,6 +113,9 @@ impl Replica {
             space: Space::default(),
             versions: Versions::default(),
             agreement: Agreement::default(),
+            clients: Clients::new(config.hash_seed),
+            currency,
+            rates: Rates::default(),
             repair: recovered.repair,
             counters: Counters::default(),
             seen: now,

@@ -1,10 +1,13 @@
 //! Answers to reads, from the state that this node has applied.
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 
+use palisade_types::access::{AccessReport, Prefixes, Verb};
 use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{ConnId, NodeId, Refusal, Reply, RequestId, Time};
+use palisade_types::reply::ReadMark;
+use palisade_types::{Actor, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, Time};
 use palisade_wire::Query;
 
 use crate::action::Actions;
@@ -31,17 +34,8 @@ impl Read {
 }
 
 impl Replica {
-    /// Answers a read from the applied state. That the answer is as new as it says is the caller's
-    /// business.
-    pub(crate) fn answer_read(
-        &mut self,
-        now: Time,
-        consistency: Consistency,
-        read: &Read,
-        out: &mut Actions,
-    ) {
-        self.counters.reads += 1;
-        let mark = ReadMark { consistency, revision: self.applied };
+    /// Answers a read that is allowed.
+    pub(crate) fn answer_read(&mut self, now: Time, mark: ReadMark, read: &Read, out: &mut Actions) {
         let reply = match &read.query {
             Query::PlanBackup => self.plan_backup(now, mark, out),
             Query::ReadBlocks { after, upto } => self.lend_blocks(now, mark, *after, *upto),
@@ -50,21 +44,34 @@ impl Replica {
                 Ok(()) => return,
                 Err(refusal) => Reply::Refused(refusal),
             },
-            query => self.look_up(now, mark, query),
+            query => self.look_up(now, read.conn, mark, query),
         };
         out.replies.push((read.conn, read.id, reply));
     }
 
+    fn access_report(&self, conn: ConnId, with_document: bool) -> Box<AccessReport> {
+        let in_force = self.machine.access();
+        let revision = in_force.map_or(LogIndex(0), |in_force| in_force.revision);
+        let mut report = AccessReport::new(self.clients.caller(conn).as_ref().clone(), revision);
+        report.document =
+            in_force.filter(|_| with_document).map(|it| (Arc::clone(&it.document), it.by.clone()));
+        Box::new(report)
+    }
+
     /// The answer to a query. A page is bounded by [`PAGE_ROWS_MAX`].
-    fn look_up(&self, now: Time, read: ReadMark, query: &Query) -> Reply {
+    fn look_up(&mut self, now: Time, conn: ConnId, read: ReadMark, query: &Query) -> Reply {
         let clock_ms = self.clock.now_ms(now);
+        let readable =
+            self.machine.access().map(|in_force| self.clients.rights(conn, in_force).keys(Verb::Read));
         let page = |rows: u32| rows.min(PAGE_ROWS_MAX);
         match query {
             Query::Describe { key } => {
                 Reply::Described { read, description: Box::new(self.machine.describe(key, clock_ms)) }
             }
             Query::ListLocks { after, rows } => {
-                let (rows, more) = self.machine.list_locks(after.as_deref(), page(*rows), clock_ms);
+                let (rows, more) = visible(readable, None, *rows, |prefix, rows| {
+                    self.machine.list_locks_under(prefix, after.as_deref(), rows, clock_ms)
+                });
                 Reply::Locks { read, rows, more }
             }
             Query::ListSessions { after, rows } => {
@@ -77,8 +84,9 @@ impl Replica {
             }
             Query::Get { key } => Reply::Value { read, row: self.machine.get(key) },
             Query::ListValues { prefix, after, rows } => {
-                let prefix = prefix.as_deref().unwrap_or_default();
-                let (rows, more) = self.machine.list_values(prefix, after.as_deref(), page(*rows));
+                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                    self.machine.list_values(prefix, after.as_deref(), rows)
+                });
                 Reply::Values { read, rows, more }
             }
             Query::ListResources { conflicts, after, rows } => {
@@ -87,8 +95,9 @@ impl Replica {
             }
             Query::GetNote { key } => Reply::Note { read, note: self.machine.note(key).cloned() },
             Query::ListNotes { prefix, after, rows } => {
-                let prefix = prefix.as_deref().unwrap_or_default();
-                let (rows, more) = self.machine.list_notes(prefix, after.as_deref(), page(*rows));
+                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                    self.machine.list_notes(prefix, after.as_deref(), rows)
+                });
                 Reply::Notes { read, rows, more }
             }
             Query::ListRuns { key, before, rows } => {
@@ -96,18 +105,49 @@ impl Replica {
                 Reply::Runs { read, rows, more }
             }
             Query::ListJobs { prefix, after, rows } => {
-                let prefix = prefix.as_deref().unwrap_or_default();
-                let (rows, more) = self.machine.list_jobs(prefix, after.as_deref(), page(*rows), clock_ms);
+                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                    self.machine.list_jobs(prefix, after.as_deref(), rows, clock_ms)
+                });
                 Reply::Runs { read, rows, more }
+            }
+            Query::Access | Query::WhoAmI => {
+                Reply::Access { read, report: self.access_report(conn, *query == Query::Access) }
+            }
+            Query::KeyActors { key } => Reply::Actors { read, rows: self.machine.actors_of(key) },
+            Query::SessionActors { sessions } => {
+                let row = |&session| Some((session, Actor::of(self.machine.owner_of(session)?)));
+                Reply::Actors { read, rows: sessions.iter().filter_map(row).collect() }
             }
             Query::Host => Reply::Refused(bad("the server answers that, not its shard")),
             Query::Members => match self.cluster_report() {
                 Some(report) => Reply::Members { read, report },
                 None => Reply::Refused(Refusal::NotLeader { leader: self.raft.leader() }),
             },
-            Query::PlanBackup | Query::ReadSnapshot { .. } | Query::ReadBlocks { .. } => {
-                unreachable!("the caller answers what is of a backup")
+            Query::PlanBackup
+            | Query::ReadSnapshot { .. }
+            | Query::ReadBlocks { .. }
+            | Query::Audit { .. } => {
+                unreachable!("the callers answer what is of a backup or of the history")
             }
         }
     }
+}
+
+/// A page of the keys that have a prefix and may be read, and whether more follow. It ends with the first readable prefix
+/// that has rows, so hidden keys cost nothing and leave no trace.
+fn visible<R>(
+    readable: Option<&Prefixes>,
+    prefix: Option<&str>,
+    rows: u32,
+    list: impl Fn(&str, u32) -> (Vec<R>, bool),
+) -> (Vec<R>, bool) {
+    let prefix = prefix.unwrap_or_default();
+    let Some(readable) = readable.map(|readable| readable.within(prefix)) else { return list(prefix, rows) };
+    let mut prefixes = readable.iter();
+    let (page, more) = prefixes
+        .by_ref()
+        .map(|prefix| list(prefix, rows))
+        .find(|(page, _)| !page.is_empty())
+        .unwrap_or_default();
+    (page, more || prefixes.any(|prefix| list(prefix, 0).1))
 }

@@ -4,11 +4,12 @@
 use alloc::vec::Vec;
 
 use palisade_machine::{Machine, Place};
-use palisade_types::{AnyEvent, ConnId, Events, LogIndex, Time, Writer};
+use palisade_types::{AnyEvent, ConnId, Events, LogIndex, Reader, Time, Writer};
 use palisade_wire::{Push, WatchEnd};
 
 use super::scan::{Reach, Scan, forward, newest};
 use super::{State, WatchConfig, Watcher, Watches};
+use crate::replica::access::Clients;
 
 /// Events that one step looks at.
 const STEP: usize = 4_096;
@@ -25,6 +26,7 @@ pub(crate) struct Turn<'a> {
     /// The revision of the state.
     pub(crate) applied: LogIndex,
     pub(crate) machine: &'a Machine,
+    pub(crate) clients: &'a mut Clients,
     /// This node knows a leader, so that it cannot be cut off for long without noticing.
     pub(crate) in_touch: bool,
     pub(crate) pushes: &'a mut Vec<(ConnId, Push)>,
@@ -255,11 +257,12 @@ impl Watches {
             let reach = Reach { events: STEP.min(left.looks), bytes: PUSH_BYTES };
             let found = forward(&self.history, selector, next, reach, turn.applied);
             self.spend(left, &found);
-            let changes = found.events.decode_all().expect("the history holds events");
-            let told = Events::of(changes.into_iter().filter(|event| match event {
-                AnyEvent::Plain(event) => place.is_past(event),
-                AnyEvent::Note(event) => place.is_past_note(event),
-            }));
+            let told = found.events.filter(|event| {
+                match AnyEvent::decode(&mut Reader::new(event)).expect("the history holds events").0 {
+                    AnyEvent::Plain(event) => place.is_past(&event),
+                    AnyEvent::Note(event) => place.is_past_note(&event),
+                }
+            });
             let flags = Flags { present: true, coalesced: false, continued: true };
             match told.count() {
                 0 => self.moved(number, found.next, found.upto),
@@ -277,6 +280,9 @@ impl Watches {
         {
             at = turn.machine.present_all(selector, from, ROWS, |row| {
                 row.encode(&mut Writer(&mut bytes));
+                if let AnyEvent::Plain(row) = row {
+                    bytes.extend_from_slice(turn.machine.trailer_of(row.session));
+                }
                 count += 1;
             });
             looked += ROWS;
@@ -296,9 +302,14 @@ impl Watches {
 
     /// What the watcher has not been told is no longer kept.
     fn resync(&mut self, number: u64, turn: &mut Turn<'_>, left: &mut Budget) {
-        let Some(watcher) = self.watchers.get(number) else { return };
         left.deliveries -= 1;
         self.counters.resyncs += 1;
+        self.end_with_resync(number, turn);
+    }
+
+    /// Ends a watch so that its client begins it anew.
+    pub(super) fn end_with_resync(&mut self, number: u64, turn: &mut Turn<'_>) {
+        let Some(watcher) = self.watchers.get(number) else { return };
         let (watch, oldest) = (watcher.id, self.history.floor());
         turn.pushes.push((watcher.conn, Push::WatchEnded { watch, why: WatchEnd::Resync, oldest }));
         self.remove(number);
@@ -311,6 +322,10 @@ impl Watches {
         {
             left.looks -= 1;
             self.checks.pop_front();
+            if !self.keeps_sight(number, turn) {
+                left.deliveries -= 1;
+                continue;
+            }
             let end = self.history.end();
             let Some(watcher) = self.watchers.get_mut(number) else { continue };
             self.checks.push_back((turn.now + self.config.progress / 2, number));
@@ -360,9 +375,18 @@ impl Watches {
         Flags { present, coalesced, continued }: Flags,
         turn: &mut Turn<'_>,
     ) {
+        if !self.keeps_sight(number, turn) {
+            return;
+        }
         self.moved(number, next, upto);
         let Some(watcher) = self.watchers.get_mut(number) else { return };
-        watcher.spoke = true;
+        let events = watcher.sight.filter(events);
+        // An empty push would tell when hidden keys change. It is sent only to end what the client waits for.
+        let ends = !continued && (present || watcher.continued);
+        if events.count() == 0 && !ends {
+            return;
+        }
+        (watcher.spoke, watcher.continued) = (true, continued);
         self.counters.deliveries += 1;
         self.counters.coalesced += u64::from(coalesced);
         if let Some(conn) = self.conns.get_mut(&watcher.conn) {

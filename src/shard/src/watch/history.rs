@@ -90,9 +90,14 @@ impl History {
         }
     }
 
-    /// Remembers the next event, and returns its number.
-    pub(crate) fn push(&mut self, event: &Event) -> u64 {
-        self.push_with(event.size_max(), |w| event.encode(w))
+    /// Remembers the next event with the trailer that names its actor, and returns its number.
+    pub(crate) fn push(&mut self, event: &Event, trailer: &[u8]) -> u64 {
+        self.push_with(event.size_max() + trailer.len(), |w| {
+            event.encode(w);
+            if !trailer.is_empty() {
+                w.0.extend_from_slice(trailer);
+            }
+        })
     }
 
     /// The same for any event that begins like an [`Event`].
@@ -216,7 +221,7 @@ mod tests {
             let all: Vec<u64> = revisions.collect();
             for (n, &revision) in all.iter().enumerate() {
                 assert_eq!(h.end(), n as u64);
-                h.push(&event(revision));
+                h.push(&event(revision), &[]);
                 let kept = (h.end() - h.start()) as usize;
                 assert!(kept <= most, "{kept} of {most}");
                 assert!(kept >= (n + 1).min(most.saturating_sub(most / 8).max(1)), "{kept} of {most}");
@@ -238,17 +243,17 @@ mod tests {
     fn behind_a_gap_nothing_from_before_is_known_and_what_follows_is() {
         let mut h = History::new(100, 1 << 20);
         for revision in 1..10 {
-            h.push(&event(revision));
+            h.push(&event(revision), &[]);
         }
         let before = h.end();
         h.begin_behind(LogIndex(50));
         assert!(h.start() > before && h.get(before - 1).is_none(), "who would be told next is overtaken");
         assert_eq!((h.floor(), h.start(), h.bytes()), (LogIndex(50), h.end(), 0));
-        let number = h.push(&event(51));
+        let number = h.push(&event(51), &[]);
         assert_eq!(h.get(number).map(revision_of), Some(LogIndex(51)));
         assert_eq!((h.after(LogIndex(50)), h.after(LogIndex(51))), (number, number + 1));
         for revision in 52..400 {
-            h.push(&event(revision));
+            h.push(&event(revision), &[]);
         }
         assert!(h.floor() > LogIndex(50) && h.end() - h.start() <= 100);
     }
@@ -257,7 +262,7 @@ mod tests {
     fn its_bytes_are_bounded_whatever_the_events() {
         let mut h = History::new(100_000, 4_096);
         for revision in 1..5_000 {
-            h.push(&event(revision));
+            h.push(&event(revision), &[]);
             assert!(h.bytes() <= 4_096 + 64, "{} bytes", h.bytes());
         }
         assert!(h.end() - h.start() > 40);
@@ -275,7 +280,7 @@ mod tests {
         let mut h = History::new(100_000, most);
         for revision in 1..3_000 {
             // Small ones now and then: segments are used again by events of any size.
-            h.push(&put(revision, [16_384, 3, 900][revision as usize % 3]));
+            h.push(&put(revision, [16_384, 3, 900][revision as usize % 3]), &[]);
             assert!(h.bytes() <= most + 17_000, "{} bytes", h.bytes());
             let memory: usize = h.segments.iter().map(|s| s.bytes.capacity()).sum();
             assert!(memory <= 3 * most / 2 + 17_000, "{memory} bytes of memory");

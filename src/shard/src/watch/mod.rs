@@ -18,6 +18,7 @@ mod feed;
 mod groups;
 mod history;
 mod scan;
+mod sight;
 #[cfg(test)]
 mod tests;
 
@@ -26,15 +27,18 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use palisade_machine::Place;
+use palisade_machine::{Machine, Place};
+use palisade_types::limits::PAGE_ROWS_MAX;
+use palisade_types::reply::ReadMark;
 use palisade_types::{
-    ClusterIdentity, ConnId, Cursor, Event, LogIndex, Mutant, Mutants, NoteEvent, Refusal, Reply, Selector,
-    ShardId, Time,
+    AuditRow, ClusterIdentity, ConnId, Cursor, LogIndex, Mutant, Mutants, NoteEvent, Refusal, Reply,
+    Selector, ShardId, Time,
 };
 
 pub(crate) use feed::Turn;
 use groups::Groups;
 use history::History;
+pub(crate) use sight::Sight;
 
 use crate::table::Table;
 
@@ -120,6 +124,9 @@ struct Watcher {
     state: State,
     /// Something was told since the last look.
     spoke: bool,
+    /// Its last push said that more belongs to it.
+    continued: bool,
+    sight: Sight,
 }
 
 /// A connection with watches.
@@ -191,20 +198,58 @@ impl Watches {
         WatchCounters { watches: self.watchers.len() as u64, ..self.counters }
     }
 
-    /// Remembers what a command changed.
-    pub(crate) fn record(&mut self, news: &[Event]) {
-        for event in news {
-            let number = self.history.push(event);
+    /// Remembers what the last command changed.
+    #[inline]
+    pub(crate) fn record(&mut self, machine: &Machine) {
+        if let Some(row) = machine.audited() {
+            self.record_row(row);
+        }
+        if let Some(event) = machine.noted() {
+            self.record_note(event, machine.trailer_of(event.session));
+        }
+        let mut trailers = machine.trailers();
+        for (at, event) in machine.news().iter().enumerate() {
+            let trailer: &[u8] = match trailers {
+                [(of, trailer), rest @ ..] if *of == at => {
+                    trailers = rest;
+                    trailer
+                }
+                _ => &[],
+            };
+            let number = self.history.push(event, trailer);
             if !self.watchers.is_empty() {
                 self.groups.tell(event.key.as_ref(), number);
             }
         }
     }
 
-    /// The same for a note.
-    pub(crate) fn record_note(&mut self, event: &NoteEvent) {
-        let number = self.history.push_with(event.size_max(), |w| event.encode(w));
+    #[cold]
+    fn record_note(&mut self, event: &NoteEvent, trailer: &[u8]) {
+        let number = self.history.push_with(event.size_max() + trailer.len(), |w| {
+            event.encode(w);
+            w.0.extend_from_slice(trailer);
+        });
         self.groups.tell(Some(&event.key), number);
+    }
+
+    #[cold]
+    fn record_row(&mut self, row: &AuditRow) {
+        let record = row.to_record();
+        self.history.push_with(record.len(), |w| w.0.extend_from_slice(&record));
+    }
+
+    /// A page of the audit: all of the history behind a revision, nothing coalesced.
+    pub(crate) fn audit(&self, read: ReadMark, after: LogIndex, skip: u32, rows: u32) -> Reply {
+        let oldest = self.history.floor();
+        if after < oldest {
+            return Reply::Refused(Refusal::Compacted { oldest });
+        }
+        let first = self.history.after(after) + u64::from(skip);
+        let end = self.history.end().min(first + u64::from(rows.min(PAGE_ROWS_MAX)));
+        let records = (first..end).filter_map(|number| self.history.get(number));
+        let rows =
+            records.map(|record| AuditRow::of_record(record).expect("the history holds records")).collect();
+        Reply::Audit { read, rows, more: end < self.history.end() }
     }
 
     /// The state is another one now, or the first one is not of the beginning: what happened up to this
@@ -221,7 +266,7 @@ impl Watches {
 
     /// Begins a watch. `applied` is the revision of this node's state.
     pub(crate) fn watch(&mut self, now: Time, applied: LogIndex, conn: ConnId, wish: Wish) -> Reply {
-        let Wish { watch, selector, present, cursor } = wish;
+        let Wish { watch, selector, present, cursor, sight } = wish;
         let from = match self.admit(conn, watch, cursor.as_ref(), present) {
             Ok(from) => from,
             Err(refusal) => return Reply::Refused(refusal),
@@ -231,8 +276,18 @@ impl Watches {
         let group = self.groups.join(&selector, number, end);
         let place = self.groups.get(group).members.len() - 1;
         let upto = from.unwrap_or(applied);
-        let watcher =
-            Watcher { conn, id: watch, group, place, next: end, upto, state: State::Live, spoke: false };
+        let watcher = Watcher {
+            conn,
+            id: watch,
+            group,
+            place,
+            next: end,
+            upto,
+            state: State::Live,
+            spoke: false,
+            continued: false,
+            sight,
+        };
         self.watchers.insert(number, watcher);
         self.conns.entry(conn).or_default().watches.insert(watch, number);
         self.checks.push_back((now + self.config.progress / 2, number));
@@ -382,4 +437,5 @@ pub(crate) struct Wish {
     pub(crate) selector: Selector,
     pub(crate) present: bool,
     pub(crate) cursor: Option<Cursor>,
+    pub(crate) sight: Sight,
 }

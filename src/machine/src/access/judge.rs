@@ -1,0 +1,129 @@
+//! The right that each command needs. Giving something up needs none.
+
+use alloc::vec::Vec;
+
+use palisade_types::access::{Need, Rights, Verb};
+use palisade_types::{Caller, Mutant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket};
+
+use crate::command::CommandRef;
+use crate::machine::{Effect, Machine, Wanted};
+use crate::slab::Slot;
+
+/// What a session asks for.
+#[derive(Clone, Copy, Debug)]
+pub enum Ask<'a> {
+    /// To claim this key.
+    Lock(&'a str),
+    /// To put this ephemeral key.
+    Put(&'a str),
+    /// To delete it. Unless it is the session's own, the answer would tell whether it exists.
+    Delete(&'a str),
+    /// To change something as the holder under this ticket.
+    AsHolder(Ticket),
+}
+
+impl Machine {
+    /// Why the document refuses a session's command. A repetition is never refused: it changes nothing, and its client
+    /// must learn what became of the first.
+    pub fn objection(&mut self, session: SessionId, ticket: Ticket, ask: Ask<'_>) -> Option<Refusal> {
+        let owner = self.find_session(session).filter(|_| !self.has_seen(session, ticket))?;
+        let need = match ask {
+            Ask::Lock(key) => Need::Key(Verb::Lock, key),
+            Ask::Delete(key)
+                if self.values.find(key).is_some_and(|value| value.session == session.opened) =>
+            {
+                return None;
+            }
+            Ask::Put(key) | Ask::Delete(key) => Need::Key(Verb::Put, key),
+            Ask::AsHolder(holds) => {
+                let claim = self.sessions.records[owner].open.find(holds)?;
+                Need::Key(Verb::Lock, &self.locks.records[self.claims.records[claim].lock].key)
+            }
+        };
+        (!self.access.rights_of(owner)?.meet(need)).then(|| need.refusal(self.access.caller_of(owner)))
+    }
+
+    /// The answer to a command of one step that the document refuses. Claims are judged by [`Machine::may_claim`].
+    pub(crate) fn refuse_step(&mut self, command: CommandRef<'_>) -> Option<Reply> {
+        self.access().filter(|_| !self.mutants.has(Mutant::AdmittedIsAllowed))?;
+        let (session, ticket, ask) = match command {
+            CommandRef::Put { session, ticket, key, .. } => (session, ticket, Ask::Put(key)),
+            CommandRef::Delete { session, ticket, key } => (session, ticket, Ask::Delete(key)),
+            CommandRef::Downgrade { session, ticket, holds }
+            | CommandRef::Proclaim { session, ticket, leads: holds, .. }
+            | CommandRef::SetNote { session, ticket, holds, .. } => (session, ticket, Ask::AsHolder(holds)),
+            _ => return None,
+        };
+        let refusal = self.objection(session, ticket, ask)?;
+        Some(
+            self.new_ticket(session, ticket)
+                .map_or_else(|reply| reply, |owner| self.refuse_ticket(owner, ticket, refusal)),
+        )
+    }
+
+    /// Whether a session may claim a key.
+    #[inline]
+    pub(crate) fn may_claim(&mut self, owner: Slot, key: &Wanted) -> bool {
+        self.access
+            .rights_of(owner)
+            .is_none_or(|rights| rights.keys(Verb::Lock).covers(key.name(&self.locks)))
+    }
+
+    /// Answers a claim that [`Machine::may_claim`] has refused.
+    #[cold]
+    pub(crate) fn no_claim(&mut self, owner: Slot, ticket: Ticket, key: &Wanted) -> Reply {
+        let refusal = Need::Key(Verb::Lock, key.name(&self.locks)).refusal(self.access.caller_of(owner));
+        self.refuse_ticket(owner, ticket, refusal)
+    }
+
+    /// Ends the wait of a claim that has just left its queue, if it has lost the right to its key. Says whether it has.
+    pub(crate) fn dismiss_waiter(&mut self, claim: Slot, effects: &mut Vec<Effect>) -> bool {
+        let record = &self.claims.records[claim];
+        if self.may_claim(record.session, &Wanted::Known(record.lock))
+            || self.mutants.has(Mutant::RevokedWaiterIsGranted)
+        {
+            return false;
+        }
+        let (session, ticket) = self.finish_waiter(claim, Outcome::Refused);
+        effects.push(Effect::Dismissed { session, ticket });
+        true
+    }
+
+    /// Whether a caller has a right. With a document in force it returns all its rights.
+    pub(crate) fn must(&self, caller: &Caller, need: Need<'_>) -> Result<Option<Rights>, Refusal> {
+        match self.access().map(|in_force| in_force.document.rights(caller)) {
+            Some(rights) if !rights.meet(need) && !self.mutants.has(Mutant::AdmittedIsAllowed) => {
+                Err(need.refusal(caller))
+            }
+            rights => Ok(rights),
+        }
+    }
+
+    /// The right that a caller needs for an operator's action.
+    pub fn need_of_act<'a>(&'a self, caller: &Caller, act: &'a OperatorAct) -> Need<'a> {
+        match act {
+            OperatorAct::ForceRelease { key, .. } | OperatorAct::Retire { key, .. } => {
+                Need::Key(Verb::Operate, key)
+            }
+            OperatorAct::ReportDead { session } => {
+                let as_runner = self.only_job_of(caller, *session).map(|job| Need::Key(Verb::Lock, job));
+                as_runner.filter(|need| self.must(caller, *need).is_ok()).unwrap_or(Need::All(Verb::Operate))
+            }
+            OperatorAct::Evict { .. } | OperatorAct::Restore { .. } => Need::All(Verb::Operate),
+            OperatorAct::Transfer { .. }
+            | OperatorAct::AddMember { .. }
+            | OperatorAct::ChangeVoters { .. } => Need::All(Verb::Members),
+        }
+    }
+
+    /// The job of a session that has the caller's name and nothing but a claim to that job. `palisade once` reports such
+    /// a session dead when it has given it up, so that a grant to it does not use a try.
+    fn only_job_of(&self, caller: &Caller, session: SessionId) -> Option<&str> {
+        let slot =
+            self.find_session(session).filter(|slot| caller.holds(self.access.caller_of(*slot).name()))?;
+        let record = &self.sessions.records[slot];
+        let (_, claim) = record.open.iter().next().filter(|_| record.keys() == 1)?;
+        let lock = &self.locks.records[self.claims.records[claim].lock];
+        lock.is_job.then_some(lock.key.as_str())
+    }
+}

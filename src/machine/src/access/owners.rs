@@ -1,0 +1,103 @@
+//! A session belongs to the name that opened it.
+
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use palisade_types::limits::DESCRIBE_WAITERS_MAX;
+use palisade_types::{Actor, Caller, Key, Refusal, Reply, SessionId, SessionToken};
+
+use crate::machine::Machine;
+use crate::slab::Slot;
+
+/// How a caller that may use a session stands to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tie {
+    /// The session has the caller's names.
+    Same,
+    /// The session is anonymous, or its owner's certificate has gained or lost other names. The log must record the
+    /// caller first, because commands are judged by the names of their session.
+    Changed,
+}
+
+impl Machine {
+    /// How a caller that shows a token stands to a session.
+    ///
+    /// # Errors
+    /// When the session has ended, has another token, or belongs to another name.
+    pub fn tie(&self, caller: &Caller, session: SessionId, token: SessionToken) -> Result<Tie, Refusal> {
+        let slot = self.find_session(session).ok_or_else(|| self.gone(session))?;
+        if self.sessions.records[slot].token != token {
+            return Err(Refusal::BadRequest { reason: "the token is not that session's".into() });
+        }
+        let owner = self.access.caller_of(slot);
+        let holds_all = |a: &Caller, b: &Caller| b.names().iter().all(|name| a.holds(name));
+        let is_direct = caller.via().is_none();
+        let is_equal = owner.via() == caller.via() && holds_all(owner, caller) && holds_all(caller, owner);
+        if is_equal || (is_direct && owner.via().is_some_and(|via| caller.holds(via))) {
+            return Ok(Tie::Same);
+        }
+        if is_direct && (owner.is_anonymous() || caller.holds(owner.name())) {
+            return Ok(Tie::Changed);
+        }
+        Err(Refusal::not_allowed(&format!(
+            "session {session} belongs to another name than {caller}: connect with the credentials that opened it, or \
+             open a new session"
+        )))
+    }
+
+    /// Records the caller's names as those of a session, if they differ. Returns the session's TTL.
+    pub(crate) fn take_over(
+        &mut self,
+        caller: &Caller,
+        session: SessionId,
+        token: SessionToken,
+    ) -> Result<u32, Refusal> {
+        let tie = self.tie(caller, session, token)?;
+        let slot = self.find_session(session).expect("it has a tie");
+        if tie == Tie::Changed {
+            let before = self.access.caller_of(slot).name().clone();
+            let caller = caller.known_as(&before);
+            let row = self.audit("session-taken-over", &caller);
+            (row.session, row.detail) = (Some(session), format!("from {before}"));
+            self.count_session(slot, -1);
+            self.access.assign(slot, Arc::new(caller));
+            self.count_session(slot, 1);
+        }
+        Ok(self.sessions.records[slot].ttl_ms())
+    }
+
+    /// The answer to [`super::Deed::TakeOver`].
+    pub(super) fn attach(&mut self, caller: &Caller, session: SessionId, token: SessionToken) -> Reply {
+        self.take_over(caller, session, token)
+            .map_or_else(Reply::Refused, |ttl_ms| Reply::Attached { session, ttl_ms })
+    }
+
+    /// The owner of a session that lives or has keys in quarantine, unless it is anonymous.
+    pub fn owner_of(&self, session: SessionId) -> Option<&Caller> {
+        Some(self.access.owner(self.ends_of(session)?)?.party.caller())
+    }
+
+    /// The [`Actor::trailer`] of that owner, or no bytes.
+    pub fn trailer_of(&self, session: SessionId) -> &[u8] {
+        self.ends_of(session).and_then(|slot| self.access.owner(slot)).map_or(&[], |owner| &owner.trailer)
+    }
+
+    /// The owners of the holders and waiters that [`Machine::describe`] shows.
+    pub fn actors_of(&self, key: &Key) -> Vec<(SessionId, Actor)> {
+        let Some(lock) = self.locks.find(key.as_bytes()) else { return Vec::new() };
+        let waiters = self.claims.iter(&self.locks.records[lock].queue).map(|(claim, _)| claim);
+        let row = |claim: Slot| {
+            let session = self.claims.records[claim].session;
+            Some((
+                self.id(self.sessions.records[session].opened),
+                Actor::of(self.access.owner(session)?.party.caller()),
+            ))
+        };
+        self.holders_of(lock)
+            .take(DESCRIBE_WAITERS_MAX)
+            .chain(waiters.take(DESCRIBE_WAITERS_MAX))
+            .filter_map(row)
+            .collect()
+    }
+}

@@ -1,0 +1,137 @@
+//! What a leader refuses for lack of a right before it costs a log entry. The state machine has the last word.
+
+use palisade_machine::Ask;
+use palisade_types::access::{Need, Verb};
+use palisade_types::{ConnId, Refusal, Reply, SessionId, Ticket};
+use palisade_wire::Request;
+
+use crate::lead::Lead;
+use crate::lead::callers::delegated;
+use crate::refusals::BUSY;
+use crate::replica::Replica;
+
+impl Lead {
+    /// Judges and counts a request.
+    #[inline]
+    pub(crate) fn screen(
+        &self,
+        replica: &mut Replica,
+        conn: ConnId,
+        request: &Request,
+    ) -> Result<(), Refusal> {
+        let Some(in_force) = replica.machine.access() else { return Ok(()) };
+        // Nearly all requests are these two. The connection's rights are in the cache, and the session's are not.
+        let passes = match request {
+            Request::Release { .. } => true,
+            Request::Acquire { key, .. } => {
+                let client = replica.clients.get(conn);
+                !client.is_early && client.party.rights(in_force).keys(Verb::Lock).covers(key)
+            }
+            _ => false,
+        };
+        if passes && !replica.limits_rates() {
+            return Ok(());
+        }
+        // A new leader may not have applied the newest document yet, and a refusal is final.
+        self.screen_closely(replica, conn, request)
+            .map_err(|refusal| if self.serving { refusal } else { BUSY })
+    }
+
+    #[inline(never)]
+    fn screen_closely(&self, replica: &mut Replica, conn: ConnId, request: &Request) -> Result<(), Refusal> {
+        let mut of_session = |session, ticket, ask| self.screen_session(replica, conn, session, ticket, ask);
+        let key = match *request {
+            Request::Acquire { session, ticket, ref key, .. }
+            | Request::Campaign { session, ticket, ref key, .. }
+            | Request::Once { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Lock(key))?,
+            Request::Put { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Put(key))?,
+            Request::Delete { session, ticket, ref key } => of_session(session, ticket, Ask::Delete(key))?,
+            Request::Downgrade { session, ticket, holds }
+            | Request::Proclaim { session, ticket, leads: holds, .. }
+            | Request::SetNote { session, ticket, holds, .. } => {
+                of_session(session, ticket, Ask::AsHolder(holds))?
+            }
+            Request::Release { session, ticket }
+            | Request::Cancel { session, ticket }
+            | Request::FinishRun { session, holds: ticket, .. } => {
+                match replica.machine.claim(session, ticket) {
+                    Some(_) => return Ok(()),
+                    None => None,
+                }
+            }
+            Request::ClaimResource { ref key, .. } => {
+                replica.must(conn, Need::Key(Verb::Lock, key)).map(|()| Some(&**key))?
+            }
+            Request::OpenSession { .. } | Request::OpenSessionFor { .. } | Request::Operate { .. } => {
+                screen_deed(replica, conn, request).map(|()| None)?
+            }
+            // No rate may keep an administrator from lifting it.
+            Request::SetAccess { .. } => return screen_deed(replica, conn, request),
+            // These keep or end a session, which is its owner's business.
+            Request::Attach { .. }
+            | Request::AttachMany { .. }
+            | Request::Renew { .. }
+            | Request::CloseSession { .. } => return Ok(()),
+            // Every node judges these.
+            Request::Status | Request::Read { .. } | Request::Watch { .. } | Request::Unwatch { .. } => {
+                return Ok(());
+            }
+        };
+        replica.count_request(conn, key)
+    }
+
+    /// Judges a command by the names of its session. Returns the key that it was allowed.
+    fn screen_session<'a>(
+        &self,
+        replica: &mut Replica,
+        conn: ConnId,
+        session: SessionId,
+        ticket: Ticket,
+        ask: Ask<'a>,
+    ) -> Result<Option<&'a str>, Refusal> {
+        self.must_own(replica, conn, session)?;
+        if replica.machine.owner_of(session).is_none() && !replica.clients.caller(conn).is_anonymous() {
+            // Attaching it again takes it over.
+            return Err(Refusal::NotAttached { session });
+        }
+        match (replica.machine.objection(session, ticket, ask), ask) {
+            (Some(refusal), _) => Err(refusal),
+            (None, Ask::Lock(key) | Ask::Put(key) | Ask::Delete(key))
+                if !replica.machine.has_seen(session, ticket) =>
+            {
+                Ok(Some(key))
+            }
+            (None, _) => Ok(None),
+        }
+    }
+}
+
+/// Judges a request that belongs to no session. Repetitions pass, as they do in the state machine.
+fn screen_deed(replica: &mut Replica, conn: ConnId, request: &Request) -> Result<(), Refusal> {
+    let Replica { machine, clients, .. } = replica;
+    let (Some(in_force), party) = (machine.access(), &mut clients.get(conn).party) else { return Ok(()) };
+    match request {
+        Request::OpenSession { token, .. } | Request::OpenSessionFor { token, .. }
+            if machine.session_by_token(*token).is_some() =>
+        {
+            Ok(())
+        }
+        Request::OpenSessionFor { name, .. } => {
+            party.must(in_force, Need::All(Verb::Delegate))?;
+            palisade_machine::Party::new(delegated(party.caller(), name)?).must(in_force, Need::Session)
+        }
+        Request::Operate { act, .. } => party.must(in_force, machine.need_of_act(party.caller(), act)),
+        Request::SetAccess { document, .. } if machine.applied_by(party.caller(), document).is_some() => {
+            Ok(())
+        }
+        Request::SetAccess { .. } => party.must(in_force, Need::All(Verb::Access)),
+        _ => party.must(in_force, Need::Session),
+    }
+}
+
+/// Takes the other key out of the answer to a claim of a resource, if the client may not read that key.
+pub(crate) fn hide_other_key(replica: &mut Replica, conn: ConnId, reply: &mut Reply) {
+    if let Reply::ResourceClaimed { other, .. } = reply {
+        other.take_if(|key| !replica.may(conn, Need::Key(Verb::Read, key)));
+    }
+}

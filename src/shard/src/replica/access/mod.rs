@@ -1,0 +1,122 @@
+//! Who is on each connection, and what every node does with that: it judges reads and watches, and counts requests
+//! (`docs/internals/access.md`).
+
+mod currency;
+mod rates;
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+use palisade_machine::{InForce, Party};
+use palisade_types::access::{Need, Rights, Verb};
+use palisade_types::{Caller, ConnId, Refusal, Selector};
+use palisade_wire::Query;
+
+pub(crate) use self::currency::Currency;
+pub use self::currency::REVOKED_WITHIN;
+pub(crate) use self::rates::Rates;
+use crate::replica::Replica;
+use crate::table::Table;
+
+/// A client's connection.
+pub(crate) struct Client {
+    pub(crate) party: Party,
+    /// It got a session while the cluster's version had no names, so the session may still be anonymous.
+    pub(crate) is_early: bool,
+}
+
+/// All of them. A connection that was not introduced is anonymous.
+pub(crate) struct Clients {
+    by_conn: Table<ConnId, Box<Client>>,
+    anonymous: Client,
+}
+
+impl Client {
+    fn new(caller: Arc<Caller>) -> Client {
+        Client { party: Party::new(caller), is_early: false }
+    }
+}
+
+impl Clients {
+    pub(crate) fn new(hash_seed: u64) -> Clients {
+        Clients { by_conn: Table::new(hash_seed), anonymous: Client::new(Arc::new(Caller::anonymous())) }
+    }
+
+    pub(crate) fn open(&mut self, conn: ConnId, caller: Arc<Caller>) {
+        self.close(conn);
+        self.by_conn.insert(conn, Box::new(Client::new(caller)));
+    }
+
+    pub(crate) fn close(&mut self, conn: ConnId) {
+        self.by_conn.remove(conn);
+    }
+
+    #[inline]
+    pub(crate) fn get(&mut self, conn: ConnId) -> &mut Client {
+        self.by_conn.get_mut(conn).map_or(&mut self.anonymous, |client| client)
+    }
+
+    pub(crate) fn caller(&self, conn: ConnId) -> &Arc<Caller> {
+        self.by_conn.get(conn).map_or(&self.anonymous, |client| client).party.caller()
+    }
+
+    pub(crate) fn rights(&mut self, conn: ConnId, in_force: &InForce) -> &Rights {
+        self.get(conn).party.rights(in_force)
+    }
+}
+
+impl Replica {
+    /// Whether a connection has a right by the newest document that is applied here.
+    pub(crate) fn must(&mut self, conn: ConnId, need: Need<'_>) -> Result<(), Refusal> {
+        self.machine.access().map_or(Ok(()), |in_force| self.clients.get(conn).party.must(in_force, need))
+    }
+
+    /// The same, where no refusal is sent.
+    pub(crate) fn may(&mut self, conn: ConnId, need: Need<'_>) -> bool {
+        self.machine.access().is_none_or(|in_force| self.clients.rights(conn, in_force).meet(need))
+    }
+
+    /// Whether a caller may see the status of this node. That needs no leader: it is wanted most when there is none.
+    pub(crate) fn shows_status(&self, caller: &Caller) -> Result<(), Refusal> {
+        let document =
+            self.currency.unapplied().or(self.machine.access().map(|in_force| &*in_force.document));
+        match document.is_none_or(|document| document.rights(caller).meet(Need::Status)) {
+            true => Ok(()),
+            false => Err(Need::Status.refusal(caller)),
+        }
+    }
+}
+
+/// The right that a read needs. A listing shows only the keys that may be read.
+pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
+    Some(match query {
+        Query::WhoAmI => return None,
+        Query::Describe { key }
+        | Query::Get { key }
+        | Query::GetNote { key }
+        | Query::ListRuns { key, .. }
+        | Query::KeyActors { key } => Need::Key(Verb::Read, key),
+        Query::ListLocks { .. } => Need::Some(Verb::Read, ""),
+        Query::ListValues { prefix, .. }
+        | Query::ListNotes { prefix, .. }
+        | Query::ListJobs { prefix, .. } => Need::Some(Verb::Read, prefix.as_deref().unwrap_or_default()),
+        Query::ListSessions { .. }
+        | Query::SessionActors { .. }
+        | Query::ListOperatorActs { .. }
+        | Query::ListResources { .. }
+        | Query::Audit { .. } => Need::All(Verb::Read),
+        Query::Members | Query::Host => Need::Status,
+        Query::PlanBackup | Query::ReadSnapshot { .. } | Query::ReadBlocks { .. } => Need::All(Verb::Backup),
+        Query::Access => Need::All(Verb::Access),
+    })
+}
+
+/// The right that a watch needs.
+pub(crate) fn need_of_watch(selector: &Selector) -> Need<'_> {
+    match selector {
+        Selector::Key(key) => Need::Key(Verb::Read, key),
+        Selector::Prefix(prefix) => Need::Some(Verb::Read, prefix),
+        Selector::Keys => Need::Some(Verb::Read, ""),
+        Selector::Sessions => Need::All(Verb::Read),
+    }
+}

@@ -1,0 +1,63 @@
+//! What a watcher may see of the keys that it has selected.
+
+use palisade_machine::InForce;
+use palisade_types::access::{Prefixes, Verb};
+use palisade_types::{ConnId, Event, Events, LogIndex, Mutant, Selector};
+
+use super::{Turn, Watches};
+use crate::replica::access::Clients;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Sight {
+    /// The revision of the document that it follows.
+    judged: LogIndex,
+    /// `None` if it sees all that it has selected.
+    only: Option<Prefixes>,
+}
+
+impl Sight {
+    pub(crate) fn of(
+        clients: &mut Clients,
+        conn: ConnId,
+        in_force: Option<&InForce>,
+        selector: &Selector,
+    ) -> Sight {
+        let Some(in_force) = in_force else { return Sight::default() };
+        let readable = clients.rights(conn, in_force).keys(Verb::Read);
+        let selected = match selector {
+            Selector::Key(text) | Selector::Prefix(text) => text.as_str(),
+            Selector::Keys | Selector::Sessions => "",
+        };
+        Sight {
+            judged: in_force.revision,
+            only: (!readable.covers(selected)).then(|| readable.within(selected)),
+        }
+    }
+
+    /// The events that it sees.
+    pub(super) fn filter(&self, events: Events) -> Events {
+        let Some(only) = &self.only else { return events };
+        events.filter(|event| str::from_utf8(Event::key_in(event)).is_ok_and(|key| only.covers(key)))
+    }
+}
+
+impl Watches {
+    /// Whether a watcher sees the same keys under the newest document as before. If not, its watch is ended: its client
+    /// would otherwise keep keys that it hears no more of, or lack some that it may now see.
+    pub(super) fn keeps_sight(&mut self, number: u64, turn: &mut Turn<'_>) -> bool {
+        let Some(in_force) = turn.machine.access() else { return true };
+        let Some(watcher) = self.watchers.get_mut(number) else { return false };
+        if watcher.sight.judged == in_force.revision || self.mutants.has(Mutant::WatchKeepsOldRights) {
+            return true;
+        }
+        let sight =
+            Sight::of(turn.clients, watcher.conn, Some(in_force), &self.groups.get(watcher.group).selector);
+        let is_same = sight.only == watcher.sight.only;
+        watcher.sight = sight;
+        if !is_same {
+            self.end_with_resync(number, turn);
+        }
+        is_same
+    }
+}

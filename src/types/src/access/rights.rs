@@ -1,0 +1,178 @@
+//! What one document allows one caller. It is worked out once, so that a request costs the same under any number of
+//! rules.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+
+use super::pattern::{fill, fit};
+use super::{Bounds, Document, Verb};
+use crate::caller::Caller;
+use crate::name::Name;
+use crate::refusal::Refusal;
+
+/// A set of keys, as prefixes in order of which none covers another.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Prefixes(Vec<String>);
+
+impl Prefixes {
+    fn of(mut all: Vec<String>) -> Prefixes {
+        all.sort_unstable();
+        all.dedup_by(|later, earlier| later.starts_with(earlier.as_str()));
+        all.shrink_to_fit();
+        Prefixes(all)
+    }
+
+    /// Whether a key is in the set. For a prefix this says whether all its keys are.
+    #[inline]
+    pub fn covers(&self, key: &str) -> bool {
+        match &self.0[..] {
+            [only] => key.starts_with(only.as_str()),
+            _ => self.search(key),
+        }
+    }
+
+    #[inline(never)]
+    fn search(&self, key: &str) -> bool {
+        let behind = self.0.partition_point(|prefix| prefix.as_str() <= key);
+        self.0[..behind].last().is_some_and(|prefix| key.starts_with(prefix.as_str()))
+    }
+
+    /// The keys of the set that have a prefix.
+    pub fn within(&self, prefix: &str) -> Prefixes {
+        if self.covers(prefix) {
+            return Prefixes(Vec::from([prefix.into()]));
+        }
+        Prefixes(self.0.iter().filter(|own| own.starts_with(prefix)).cloned().collect())
+    }
+
+    /// The prefixes, in order.
+    pub fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+
+    /// Whether no key is in the set.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// The right that a request needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Need<'a> {
+    /// A verb for this key.
+    Key(Verb, &'a str),
+    /// A verb for at least some keys with this prefix.
+    Some(Verb, &'a str),
+    /// A verb for all keys, or one that is about the whole cluster.
+    All(Verb),
+    /// A reason to have a session: `lock` or `put` for any key.
+    Session,
+    /// A reason to look at the nodes: `read` for any key, `members` or `backup`.
+    Status,
+}
+
+impl fmt::Display for Need<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Need::Key(verb, key) => write!(f, "`{verb}` for the key {key:?}"),
+            Need::Some(verb, "") => write!(f, "`{verb}` for any key"),
+            Need::Some(verb, prefix) => write!(f, "`{verb}` for any key under {prefix:?}"),
+            Need::All(verb) if verb.has_keys() => write!(f, "`{verb}` for all keys"),
+            Need::All(verb) => write!(f, "`{verb}`"),
+            Need::Session => f.write_str("`lock` or `put` for any key"),
+            Need::Status => f.write_str("`read` for any key"),
+        }
+    }
+}
+
+impl Need<'_> {
+    /// The refusal for a caller that lacks this right.
+    #[cold]
+    pub fn refusal(self, caller: &Caller) -> Refusal {
+        let next = match caller.via() {
+            _ if caller.is_anonymous() => "connect with a certificate or a token".into(),
+            Some(via) => format!("it needs a rule in the access document, and {via} needs `delegate`"),
+            None => "ask for a rule in the access document (`palisade access apply`)".into(),
+        };
+        Refusal::not_allowed(&format!("{caller} lacks the right {self}: {next}"))
+    }
+}
+
+/// All that a caller may do.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rights {
+    /// By the number of the verb. A verb without keys has the empty prefix, or none.
+    keys: [Prefixes; Verb::ALL.len()],
+    bounds: Bounds,
+}
+
+impl Rights {
+    /// The keys for which it has a verb.
+    #[inline]
+    pub fn keys(&self, verb: Verb) -> &Prefixes {
+        &self.keys[verb as usize]
+    }
+
+    /// Whether it has a right.
+    pub fn meet(&self, need: Need<'_>) -> bool {
+        let has_any = |verbs: &[Verb]| verbs.iter().any(|verb| !self.keys(*verb).is_empty());
+        match need {
+            Need::Key(verb, key) => self.keys(verb).covers(key),
+            Need::Some(verb, prefix) => !self.keys(verb).within(prefix).is_empty(),
+            Need::All(verb) => self.keys(verb).covers(""),
+            Need::Session => has_any(&[Verb::Lock, Verb::Put]),
+            Need::Status => has_any(&[Verb::Read, Verb::Members, Verb::Backup]),
+        }
+    }
+
+    /// The lowest bounds of all limits that name it.
+    pub fn bounds(&self) -> Bounds {
+        self.bounds
+    }
+}
+
+impl Document {
+    /// What a caller may do under any of its names. A delegated caller may do nothing once the name that vouches for it
+    /// has lost `delegate`.
+    pub fn rights(&self, caller: &Caller) -> Rights {
+        let may_vouch =
+            |via: &Name| self.rights_of(core::slice::from_ref(via), false).meet(Need::All(Verb::Delegate));
+        match caller.via().is_none_or(may_vouch) {
+            true => self.rights_of(caller.names(), caller.is_admin()),
+            false => Rights::default(),
+        }
+    }
+
+    fn rights_of(&self, names: &[Name], is_admin: bool) -> Rights {
+        let mut keys: [Vec<String>; Verb::ALL.len()] = Default::default();
+        keys[Verb::Access as usize].extend(is_admin.then(String::new));
+        for rule in &self.rules {
+            for filling in fillings(&rule.who, names) {
+                for verb in Verb::ALL.iter().filter(|verb| rule.may.contains(verb)) {
+                    let keys = &mut keys[*verb as usize];
+                    match verb.has_keys() {
+                        true => keys.extend(rule.keys.iter().map(|prefix| fill(prefix, filling))),
+                        false => keys.push(String::new()),
+                    }
+                }
+            }
+        }
+        let own = self.limits.iter().filter(|limit| !fillings(&limit.who, names).is_empty());
+        Rights {
+            keys: keys.map(Prefixes::of),
+            bounds: own.fold(Bounds::default(), |all, limit| all.and(limit.bounds)),
+        }
+    }
+}
+
+/// What the names have in the holes of the patterns that they fit, each once.
+fn fillings<'n>(patterns: &[String], names: &'n [Name]) -> Vec<&'n str> {
+    let mut all: Vec<&str> =
+        patterns.iter().flat_map(|pattern| names.iter().filter_map(|name| fit(pattern, name))).collect();
+    all.sort_unstable();
+    all.dedup();
+    all
+}

@@ -1,0 +1,109 @@
+use alloc::string::ToString;
+use alloc::vec;
+
+use super::*;
+use crate::{Name, Reader, Rng, Writer};
+
+fn caller(names: &[&str]) -> Caller {
+    Caller::new(names.iter().map(|name| Name::new(name).unwrap()).collect(), None).unwrap()
+}
+
+fn lets_lock(who: &str, prefix: &str) -> Result<Document, DocumentError> {
+    Document::new(vec![Rule::new(&[who], &[Verb::Lock], &[prefix])], vec![])
+}
+
+#[test]
+fn a_name_gets_its_own_folder_and_no_other() {
+    for (who, prefix, names, key, may) in [
+        ("cn:{t}", "{t}/", &["cn:a"][..], "a/x", true),
+        ("cn:{t}", "{t}/", &["cn:a"], "ab/x", false),
+        ("cn:{t}", "{t}/", &["cn:a/b"], "a/b/x", false),
+        ("cn:{t}", "{t}/", &["cn:*"], "a/x", false),
+        ("dns:{t}.example", "teams/{t}/", &["uri:x:y", "dns:a.example"], "teams/a/x", true),
+        ("dns:{t}.example", "teams/{t}/", &["dns:.example"], "teams//x", false),
+        ("dns:*.example", "", &["dns:host.other/x.example"], "x", false),
+        ("uri:spiffe://prod/*", "", &["uri:spiffe://prod/a/b"], "x", true),
+        ("token:nightly", "", &["cn:token:nightly"], "x", false),
+        ("cn:a", "", &["cn:ab"], "x", false),
+        ("*", "", &["cn:a"], "x", true),
+        ("*", "", &[], "x", false),
+        ("anonymous", "", &[], "x", true),
+        ("anonymous", "", &["cn:anonymous"], "x", false),
+    ] {
+        let rights = lets_lock(who, prefix).unwrap().rights(&caller(names));
+        assert_eq!(rights.meet(Need::Key(Verb::Lock, key)), may, "{who} {prefix} {names:?} {key}");
+        assert!(!rights.meet(Need::Key(Verb::Read, key)));
+    }
+}
+
+#[test]
+fn a_rule_that_would_not_do_what_it_seems_to_is_refused() {
+    for (who, prefix, advice) in [
+        ("reports", "a/", "its kind"),
+        ("cn: reports", "a/", "spaces"),
+        ("dns:Batch.example", "a/", "lower case"),
+        ("cn:{a}-{b}", "a/", "at most one"),
+        ("cn:a", "a/*", "write \"a/\""),
+        ("cn:{t}", "{t}", "put a / behind"),
+        ("cn:{t}", "{t/", "braces"),
+        ("cn:*", "{t}/", "lacks"),
+    ] {
+        let error = lets_lock(who, prefix).unwrap_err().to_string();
+        assert!(error.contains(advice), "{error}");
+    }
+    assert!(Document::new(vec![Rule::new(&["cn:a"], &[Verb::Backup], &["a/"])], vec![]).is_err());
+    let many = vec![Rule::new(&["cn:a"], &[Verb::Lock], &["a/"]); 70_000];
+    assert!(matches!(Document::new(many, vec![]), Err(DocumentError::TooLarge(_))));
+}
+
+#[test]
+fn a_delegated_name_has_rights_only_while_its_parent_may_delegate() {
+    let below = |name| caller(&["cn:x", "dns:host"]).delegate(&Name::new(name).unwrap());
+    assert!(["dns:host", "dns:host/", "dns:hostile/a"].into_iter().all(|name| below(name).is_none()));
+    for (parent, may) in [("dns:host", true), ("cn:x", false)] {
+        let rules = vec![
+            Rule::new(&["dns:host/a"], &[Verb::Lock], &[""]),
+            Rule::new(&[parent], &[Verb::Delegate], &[]),
+        ];
+        let rights = Document::new(rules, vec![]).unwrap().rights(&below("dns:host/a").unwrap());
+        assert_eq!(rights.meet(Need::Session), may);
+    }
+}
+
+#[test]
+fn sets_of_prefixes_agree_with_trying_each() {
+    let mut rng = Rng::new(22);
+    let mut word =
+        || -> String { (0..=rng.below(3)).map(|_| ['a', 'b', '/'][rng.below(3) as usize]).collect() };
+    for count in (1..7).cycle().take(3_000) {
+        let prefixes: Vec<String> = (0..count).map(|_| word()).collect();
+        let document =
+            Document::new(vec![Rule::new(&["*".into()], &[Verb::Read], &prefixes)], vec![]).unwrap();
+        let (rights, key, within) = (document.rights(&caller(&["cn:a"])), word() + &word(), word());
+        let covers = prefixes.iter().any(|prefix| key.starts_with(prefix));
+        assert_eq!(rights.keys(Verb::Read).covers(&key), covers);
+        assert_eq!(rights.keys(Verb::Read).within(&within).covers(&key), covers && key.starts_with(&within));
+    }
+}
+
+#[test]
+fn damaged_bytes_are_refused_or_are_exactly_another_document() {
+    let bounds = Bounds { keys: Some(3), ..Bounds::default() };
+    let limits = vec![
+        Limit { who: vec!["*".into()], prefix: None, bounds },
+        Limit { who: vec![], prefix: Some("".into()), bounds },
+    ];
+    let document =
+        Document::new(vec![Rule::new(&["cn:{t}é"], &[Verb::Lock], &["", "{t}/"])], limits).unwrap();
+    let mut bytes = Vec::new();
+    document.encode(&mut Writer(&mut bytes));
+    assert_eq!(Document::decode(&mut Reader::new(&bytes)), Ok(document));
+    for (at, byte) in (0..bytes.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+        let mut damaged = bytes.clone();
+        damaged[at] = byte;
+        if let Ok(other) = Document::decode(&mut Reader::new(&damaged)) {
+            assert_eq!(other.to_bytes(), damaged[4..]);
+            other.rights(&caller(&["cn:aé"]));
+        }
+    }
+}

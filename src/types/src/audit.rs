@@ -1,0 +1,177 @@
+//! Who did what: the names that events carry, and the rows of the audit.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use crate::caller::Caller;
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::event::AnyEvent;
+use crate::happened::Happened;
+use crate::ids::{Epoch, LogIndex, SessionId};
+use crate::name::{Key, NAME_BYTES_MAX, Name, NameError};
+
+/// Begins the actor behind an encoded event. No event has this kind.
+const ACTOR_FOLLOWS: u8 = 0xff;
+/// The kind of a record in a node's history that only the audit shows.
+const AUDIT_ONLY: u8 = 0xfe;
+/// The longest text of a row: an operator's reason, with what was done.
+const TEXT_BYTES_MAX: usize = 4 * NAME_BYTES_MAX;
+
+/// A client, as it is put on record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Actor {
+    /// Its name, with the kind.
+    pub name: Name,
+    /// Its address. For a session, the one from which it was opened or last taken over.
+    pub from: Option<Name>,
+}
+
+impl Actor {
+    /// How a caller is put on record.
+    pub fn of(caller: &Caller) -> Actor {
+        Actor { name: caller.name().clone(), from: caller.address().cloned() }
+    }
+
+    /// Appends the actor.
+    pub fn encode(&self, w: &mut Writer<'_>) {
+        w.name(&self.name);
+        w.opt_name(self.from.as_deref());
+    }
+
+    /// Reads an actor.
+    ///
+    /// # Errors
+    /// When the bytes do not begin with one.
+    pub fn decode(r: &mut Reader<'_>) -> Result<Actor, DecodeError> {
+        Ok(Actor { name: r.name()?, from: r.opt_name()? })
+    }
+
+    /// The bytes that follow the events of its session.
+    pub fn trailer(&self) -> Vec<u8> {
+        let mut bytes = Vec::from([ACTOR_FOLLOWS]);
+        self.encode(&mut Writer(&mut bytes));
+        bytes
+    }
+
+    /// Whether a trailer comes next. Its first byte is taken.
+    pub(crate) fn follows(r: &mut Reader<'_>) -> bool {
+        r.rest().first() == Some(&ACTOR_FOLLOWS) && r.u8().is_ok()
+    }
+}
+
+/// One change, as the audit shows it. It holds no values and no notes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AuditRow {
+    /// When. Several rows may share a revision.
+    pub revision: LogIndex,
+    /// One word, such as `granted` or `access-applied`.
+    pub what: String,
+    /// The operator, or the owner of the session. `None` where the log has no name.
+    pub by: Option<Actor>,
+    /// The key.
+    pub key: Option<Key>,
+    /// The session.
+    pub session: Option<SessionId>,
+    /// The epoch of the grant.
+    pub epoch: Option<Epoch>,
+    /// More about it, for people. It may be empty.
+    pub detail: String,
+}
+
+impl AuditRow {
+    /// A row about something that a caller did.
+    pub fn new(revision: LogIndex, what: &str, caller: &Caller) -> AuditRow {
+        AuditRow { revision, what: what.into(), by: Some(Actor::of(caller)), ..AuditRow::default() }
+    }
+
+    fn of_event(event: AnyEvent, by: Option<Actor>) -> AuditRow {
+        let revision = event.revision();
+        let (what, key, session, epoch, detail) = match event {
+            AnyEvent::Note(event) => {
+                let what = if event.note.value.is_empty() { "note-removed" } else { "noted" };
+                (what, Some(event.key), event.session, Some(event.note.epoch), String::new())
+            }
+            AnyEvent::Plain(event) => {
+                let (what, said) = (word(&event.what), event.what.to_string());
+                let detail = if what.ends_with(&said) { String::new() } else { said };
+                (what, event.key, event.session, event.what.grant().map(|(epoch, _)| epoch), detail)
+            }
+        };
+        let session = Some(session).filter(|session| *session != SessionId::default());
+        AuditRow { revision, what: what.into(), by, key, session, epoch, detail }
+    }
+
+    /// Appends the row.
+    pub fn encode(&self, w: &mut Writer<'_>) {
+        w.u64(self.revision.0);
+        w.name(&self.what);
+        w.optional(self.by.as_ref(), |w, by| by.encode(w));
+        w.opt_name(self.key.as_deref());
+        w.optional(self.session, Writer::session);
+        w.optional(self.epoch, |w, epoch| w.u64(epoch.0));
+        w.bytes(&self.detail.as_bytes()[..self.detail.floor_char_boundary(TEXT_BYTES_MAX)]);
+    }
+
+    /// Reads a row.
+    ///
+    /// # Errors
+    /// When the bytes do not begin with one.
+    pub fn decode(r: &mut Reader<'_>) -> Result<AuditRow, DecodeError> {
+        Ok(AuditRow {
+            revision: LogIndex(r.u64()?),
+            what: r.name_str()?.into(),
+            by: r.optional(Actor::decode)?,
+            key: r.opt_name()?,
+            session: r.optional(Reader::session)?,
+            epoch: r.optional(Reader::u64)?.map(Epoch),
+            detail: str::from_utf8(r.bytes("detail", TEXT_BYTES_MAX)?)
+                .map_err(|_| NameError::NotUtf8)?
+                .into(),
+        })
+    }
+
+    /// The row as a record of a history of events. Like an event it begins with a kind and its revision.
+    pub fn to_record(&self) -> Vec<u8> {
+        let mut bytes = Vec::from([AUDIT_ONLY]);
+        self.encode(&mut Writer(&mut bytes));
+        bytes
+    }
+
+    /// Whether a record of a history was made by [`AuditRow::to_record`].
+    pub(crate) fn begins(record: &[u8]) -> bool {
+        record.first() == Some(&AUDIT_ONLY)
+    }
+
+    /// The row for any record of a history.
+    ///
+    /// # Errors
+    /// When the bytes are neither an event nor a row.
+    pub fn of_record(record: &[u8]) -> Result<AuditRow, DecodeError> {
+        if AuditRow::begins(record) {
+            return AuditRow::decode(&mut Reader::new(&record[1..]));
+        }
+        AnyEvent::decode(&mut Reader::new(record)).map(|(event, by)| AuditRow::of_event(event, by))
+    }
+}
+
+fn word(what: &Happened) -> &'static str {
+    match what {
+        Happened::Granted { .. } => "granted",
+        Happened::Released { .. } => "released",
+        Happened::Elected { .. } => "elected",
+        Happened::Proclaimed { .. } => "proclaimed",
+        Happened::Retired { .. } => "retired",
+        Happened::SessionOpened { .. } => "session-opened",
+        Happened::SessionEnded { .. } => "session-ended",
+        Happened::Put { .. } => "put",
+        Happened::Deleted => "deleted",
+        Happened::Vanished { .. } => "vanished",
+        Happened::Held { .. }
+        | Happened::Free { .. }
+        | Happened::Leads { .. }
+        | Happened::SessionLives { .. }
+        | Happened::Stands { .. } => "present",
+    }
+}

@@ -5,18 +5,22 @@
 //! below the noise of a clock:
 //!
 //!     valgrind --tool=callgrind --toggle-collect='*Server*::turn' --zero-before='*::fixed_cycles' BINARY --fixed
+//!
+//! With `--named` as well, the client has a certificate's name. With `--rights`, a document of 100 rules is also in force.
 
 #[allow(dead_code, reason = "no bench needs all of it")]
 mod common;
 
 use std::hint::black_box;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::{BLOCK_COMMANDS, Cycle, SHARD};
 use criterion::{Criterion, Throughput};
 use palisade_raft::Config;
 use palisade_shard::{Actions, Input, Shard, ShardConfig};
-use palisade_types::{ConnId, Reply, RequestId, SessionId, SessionToken, Time};
+use palisade_types::access::{Document, Rule, Verb};
+use palisade_types::{Caller, ConnId, Name, Reply, RequestId, SessionId, SessionToken, Time};
 use palisade_wal::{WalConfig, recover_shard};
 use palisade_wire::Request;
 
@@ -36,6 +40,10 @@ struct Server {
     turns: u32,
 }
 
+fn is_asked(flag: &str) -> bool {
+    std::env::args().any(|word| word == flag)
+}
+
 fn boot(now: Time) -> Shard {
     let (identity, disk) = common::formatted();
     let recovered = recover_shard(&disk, &identity, SHARD).expect("an empty log");
@@ -53,6 +61,7 @@ impl Server {
         while !server.shard.is_serving() {
             server.turn(Vec::new(), Duration::from_millis(100));
         }
+        server.introduce();
         let open = |n| Request::OpenSession {
             token: SessionToken(n as u128),
             ttl_ms: 3_600_000,
@@ -72,6 +81,30 @@ impl Server {
         }
         server.turns = 0;
         server
+    }
+
+    /// Names the client and applies a document, as far as the arguments ask for it.
+    fn introduce(&mut self) {
+        let who = |team| format!("uri:spiffe://prod/team-{team}");
+        if is_asked("--named") || is_asked("--rights") {
+            let caller =
+                Caller::new(Name::new(&who(0)).into_iter().collect(), Name::new("10.0.0.1:40000").ok());
+            let input = Input::Identified { conn: CONN, caller: Arc::new(caller.expect("one name")) };
+            self.shard.handle(self.now, input, &mut Actions::default());
+            // The cluster's version rises.
+            self.turn(Vec::new(), BETWEEN_TURNS);
+        }
+        if is_asked("--rights") {
+            let rule = |team| {
+                Rule::new(&[who(team)], &[Verb::Lock, Verb::Read], &[format!("bench-0123abcd-{team}-")])
+            };
+            let document = Document::new((0..100).rev().map(rule).collect(), Vec::new()).expect("a document");
+            self.turn(
+                vec![Request::SetAccess { document: Arc::new(document), if_revision: None }],
+                BETWEEN_TURNS,
+            );
+            assert!(self.shard.machine().access().is_some());
+        }
     }
 
     /// A turn with the next requests of the clients.
@@ -144,7 +177,7 @@ fn fixed_cycles(server: &mut Server) {
 }
 
 fn main() {
-    if std::env::args().any(|word| word == "--fixed") {
+    if is_asked("--fixed") {
         return fixed_cycles(&mut Server::new());
     }
     common::run(&[turn]);

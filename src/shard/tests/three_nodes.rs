@@ -14,14 +14,18 @@ use palisade_types::{
 use palisade_wal::{
     DiskOp, Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard,
 };
-use palisade_wire::{Query, Request, Wait};
+use palisade_wire::{Push, Query, Request, Wait};
 
+#[path = "three_nodes/access.rs"]
+mod access;
 #[path = "three_nodes/agreement.rs"]
 mod agreement;
 #[path = "three_nodes/backups.rs"]
 mod backups;
 #[path = "three_nodes/members.rs"]
 mod members;
+#[path = "three_nodes/rights.rs"]
+mod rights;
 #[path = "three_nodes/roll.rs"]
 mod roll;
 #[path = "three_nodes/room.rs"]
@@ -39,6 +43,7 @@ struct Node {
     shard: Shard,
     disk: SimDisk,
     replies: Vec<(RequestId, Reply)>,
+    pushes: Vec<Push>,
 }
 
 struct Cluster {
@@ -58,6 +63,8 @@ struct Cluster {
     /// arrival of the input.
     pause: Duration,
     next_id: u64,
+    /// Where requests come from.
+    conn: ConnId,
 }
 
 fn node(id: u32, nodes: u32, change: &dyn Fn(&mut ShardConfig), now: Time) -> Node {
@@ -78,7 +85,7 @@ fn node(id: u32, nodes: u32, change: &dyn Fn(&mut ShardConfig), now: Time) -> No
     let mut config = ShardConfig::new(identity.node, raft, wal, identity.limits);
     change(&mut config);
     let shard = Shard::new(config, recovered, None, u64::from(id), now).expect("a valid configuration");
-    Node { identity, shard, disk, replies: Vec::new() }
+    Node { identity, shard, disk, replies: Vec::new(), pushes: Vec::new() }
 }
 
 impl Cluster {
@@ -99,6 +106,7 @@ impl Cluster {
             put_off: None,
             pause: Duration::ZERO,
             next_id: 0,
+            conn: CONN,
         };
         cluster.pass_until(|c| c.leader().is_some());
         cluster.pass(Duration::from_millis(500));
@@ -145,6 +153,7 @@ impl Cluster {
                 self.stopped.push((at, stop));
                 return;
             }
+            n.pushes.extend(out.pushes.drain(..).map(|(_, push)| push));
             n.replies.extend(out.replies.drain(..).map(|(_, id, reply)| (id, reply)));
             for (to, message) in out.peers.drain(..) {
                 self.wire.push_back((at, to.0 as usize - 1, message));
@@ -212,7 +221,7 @@ impl Cluster {
     fn send(&mut self, at: usize, request: Request) -> RequestId {
         self.next_id += 1;
         let id = RequestId(self.next_id);
-        self.turn(at, Some(Input::Request { conn: CONN, id, request }));
+        self.turn(at, Some(Input::Request { conn: self.conn, id, request }));
         id
     }
 

@@ -25,6 +25,9 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::Attach { .. }
         | Request::Read { .. }
         | Request::Status
+        | Request::OpenSessionFor { .. }
+        | Request::AttachMany { .. }
+        | Request::SetAccess { .. }
         | Request::Operate { .. }
         | Request::ClaimResource { .. }
         | Request::Watch { .. }

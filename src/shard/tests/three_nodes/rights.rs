@@ -1,0 +1,171 @@
+//! The table of rights in the manual, row by row.
+
+use std::num::NonZeroU16;
+
+use palisade_types::access::{Rule, Verb};
+use palisade_types::{Epoch, Selector, SnapshotId, Value};
+use palisade_wire::{Group, Kind};
+
+use super::access::{is_not_allowed, name, set_access, watch};
+use super::*;
+
+const TABLE: &str = include_str!("../../../../docs/internals/access.md");
+
+/// Each request that the table names, with its verbs and what they are needed for.
+fn rows() -> Vec<(&'static str, Vec<Verb>, &'static str)> {
+    let words = |cell: &'static str| cell.split('`').skip(1).step_by(2);
+    let mut rows = Vec::new();
+    for line in TABLE.lines().filter(|line| line.starts_with("| `")) {
+        let cells: Vec<&str> = line.split('|').collect();
+        let verbs: Vec<Verb> = words(cells[2]).map(|word| Verb::parse(word).expect("a verb")).collect();
+        rows.extend(words(cells[1]).map(|what| (what, verbs.clone(), cells[3].trim())));
+    }
+    rows
+}
+
+/// A request about the key "k", which the session holds under ticket 1.
+fn request(what: &str, session: SessionId) -> Request {
+    let (key, ticket, holds, token) = (key(), Ticket(2), Ticket(1), SessionToken(1));
+    let (value, wait) = (Value::from(&b"v"[..]), Wait::No);
+    let operate = |act| Request::Operate { by: name("ann"), reason: name("a test"), act };
+    match what {
+        "OpenSession" => {
+            Request::OpenSession { token: SessionToken(2), ttl_ms: 0, owner: None, incarnation: None }
+        }
+        "OpenSessionFor" => Request::OpenSessionFor {
+            name: name("cn:a/b"),
+            token: SessionToken(2),
+            ttl_ms: 0,
+            tags: Box::default(),
+        },
+        "Attach" => Request::Attach { token, session },
+        "AttachMany" => Request::AttachMany { sessions: vec![(token, session)] },
+        "Renew" => Request::Renew { sessions: vec![session] },
+        "CloseSession" => Request::CloseSession { session },
+        "Release" => Request::Release { session, ticket: holds },
+        "Cancel" => Request::Cancel { session, ticket: holds },
+        "FinishRun" => Request::FinishRun { session, ticket, holds, status: 0 },
+        "Acquire" => acquire(session, 2),
+        "Campaign" => Request::Campaign { session, ticket, key, value, wait },
+        "Once" => Request::Once { session, ticket, key, slot: name("s"), tries: NonZeroU16::MIN, wait },
+        "Downgrade" => Request::Downgrade { session, ticket, holds },
+        "Proclaim" => Request::Proclaim { session, ticket, leads: holds, value },
+        "SetNote" => Request::SetNote { session, ticket, holds, value, release: false },
+        "ClaimResource" => Request::ClaimResource { resource: name("r"), key },
+        "Put" => Request::Put { session, ticket, key, value },
+        "Delete" => Request::Delete { session, ticket, key },
+        "Watch key" => watch(Selector::Key(key)),
+        "Watch prefix" => watch(Selector::Prefix(key)),
+        "Watch keys" => watch(Selector::Keys),
+        "Watch sessions" => watch(Selector::Sessions),
+        "Unwatch" => Request::Unwatch { watch: 1 },
+        "Status" => Request::Status,
+        "SetAccess" => set_access(vec![], vec![]),
+        "Operate force-release" => operate(OperatorAct::ForceRelease { key, epoch: Epoch(1) }),
+        "Operate retire" => operate(OperatorAct::Retire { key, epoch: Epoch(1) }),
+        "Operate report-dead" => operate(OperatorAct::ReportDead { session }),
+        "Operate evict" => operate(OperatorAct::Evict { session }),
+        "Operate transfer" => transfer(99, None),
+        "Operate add-member" => operate(OperatorAct::AddMember {
+            node: NodeId(4),
+            incarnation: Incarnation(4),
+            address: name("d:1"),
+        }),
+        "Operate change-voters" => operate(OperatorAct::ChangeVoters { come: Some(NodeId(9)), go: None }),
+        read => Request::Read { consistency: Consistency::Linearizable, query: query(read, session) },
+    }
+}
+
+fn query(what: &str, session: SessionId) -> Query {
+    let (prefix, key, rows, start) = (Some(key()), key(), 9, LogIndex(0));
+    match what {
+        "Describe" => Query::Describe { key },
+        "KeyActors" => Query::KeyActors { key },
+        "Get" => Query::Get { key },
+        "GetNote" => Query::GetNote { key },
+        "ListRuns" => Query::ListRuns { key, before: None, rows },
+        "ListValues" => Query::ListValues { prefix, after: None, rows },
+        "ListNotes" => Query::ListNotes { prefix, after: None, rows },
+        "ListJobs" => Query::ListJobs { prefix, after: None, rows },
+        "ListLocks" => Query::ListLocks { after: None, rows },
+        "ListSessions" => Query::ListSessions { after: None, rows },
+        "SessionActors" => Query::SessionActors { sessions: vec![session] },
+        "ListOperatorActs" => Query::ListOperatorActs { after: start, rows },
+        "ListResources" => Query::ListResources { conflicts: false, after: None, rows },
+        "Audit" => Query::Audit { after: start, skip: 0, rows },
+        "ListMembers" => Query::Members,
+        "Host" => Query::Host,
+        "PlanBackup" => Query::PlanBackup,
+        "ReadSnapshot" => Query::ReadSnapshot {
+            id: SnapshotId::decode(&mut palisade_types::Reader::new(&[1; 99])).expect("an id"),
+            chunk: 0,
+        },
+        "ReadBlocks" => Query::ReadBlocks { after: start, upto: start },
+        "Access" => Query::Access,
+        "WhoAmI" => Query::WhoAmI,
+        other => panic!("{other} needs a sample"),
+    }
+}
+
+#[test]
+fn every_kind_of_request_has_a_row() {
+    let kinds: Vec<Kind> =
+        rows().iter().map(|(what, ..)| request(what, SessionId::default()).kind()).collect();
+    for kind in Kind::ALL.iter().filter(|kind| kind.group() == Group::Request) {
+        assert!(kinds.contains(kind), "add {kind:?} to the table in docs/internals/access.md");
+    }
+}
+
+/// Whether a name with these rights gets past them with a request about a session of "cn:a". A follower must say the same
+/// as the leader, or send the client there.
+fn passes(what: &str, who: &str, rights: &[(Verb, &str)]) -> bool {
+    let mut c = Cluster::with_names();
+    let owner = c.connect(&["cn:a"]);
+    let session = c.open();
+    let (leader, follower) = (c.leader().expect("a leader"), c.follower());
+    c.ask(leader, acquire(session, 1));
+    let rule = |&(verb, prefix): &(Verb, &str)| {
+        Rule::new(&[who], &[verb], &[if verb.has_keys() { prefix } else { "" }])
+    };
+    c.apply(rights.iter().map(rule).chain([Rule::new(&["cn:a/b"], &[Verb::Lock], &[""])]).collect(), vec![]);
+    c.conn = if who == "cn:a" { owner } else { c.connect(&[who]) };
+    let request = request(what, session);
+    let is_refused = |reply: &Reply| match reply {
+        Reply::Refused(Refusal::NotAttached { .. }) => true,
+        Reply::Renewed { refused } | Reply::AttachedMany { refused } => !refused.is_empty(),
+        reply => is_not_allowed(reply),
+    };
+    let (elsewhere, last) = (c.ask(follower, request.clone()), c.nodes[leader].shard.status().last);
+    let refused = is_refused(&c.ask(leader, request.clone()));
+    match request {
+        Request::Read { .. } | Request::Watch { .. } | Request::Unwatch { .. } | Request::Status => {
+            assert_eq!(is_refused(&elsewhere), refused, "{what}: {elsewhere:?}");
+        }
+        _ => assert!(matches!(elsewhere, Reply::Refused(Refusal::NotLeader { .. })), "{what}: {elsewhere:?}"),
+    }
+    assert!(!refused || c.nodes[leader].shard.status().last == last, "refusing {what} has cost a log entry");
+    !refused
+}
+
+#[test]
+fn the_right_of_a_row_is_enough_and_all_others_together_are_not() {
+    for (what, verbs, scope) in rows() {
+        let others = Verb::ALL.iter().filter(|verb| !verbs.contains(verb));
+        let mut others: Vec<(Verb, &str)> = others.map(|verb| (*verb, "")).collect();
+        let (enough, too_little) = match scope {
+            "everybody" | "its own session" => {
+                assert!(passes(what, "cn:a", &[]), "{what}");
+                assert_eq!(passes(what, "cn:thief", &others), scope == "everybody", "{what}");
+                continue;
+            }
+            "the key" => ("k", Some("k/")),
+            "a key with the prefix" => ("k/", Some("j")),
+            "all keys" => ("", Some("k")),
+            "any key" | "the cluster" => ("j", None),
+            other => panic!("{other} is no scope"),
+        };
+        assert!(verbs.iter().all(|verb| passes(what, "cn:a", &[(*verb, enough)])), "{what}");
+        others.extend(too_little.map(|prefix| (verbs[0], prefix)));
+        assert!(!passes(what, "cn:a", &others), "{what}");
+    }
+}

@@ -97,7 +97,15 @@ fn query(what: &str, session: SessionId) -> Query {
         "Host" => Query::Host,
         "PlanBackup" => Query::PlanBackup,
         "ReadSnapshot" => Query::ReadSnapshot {
-            id: SnapshotId::decode(&mut palisade_types::Reader::new(&[1; 99])).expect("an id"),
+            id: SnapshotId {
+                last: start,
+                term: Term(1),
+                chain: 0,
+                clock_ms: 0,
+                bytes: 1,
+                chunks: 1,
+                digest: 0,
+            },
             chunk: 0,
         },
         "ReadBlocks" => Query::ReadBlocks { after: start, upto: start },

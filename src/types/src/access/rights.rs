@@ -28,7 +28,7 @@ impl Prefixes {
     #[inline]
     pub fn covers(&self, key: &str) -> bool {
         match &self.0[..] {
-            [only] => key.starts_with(only.as_str()),
+            [only] => begins_with(key.as_bytes(), only.as_bytes()),
             _ => self.search(key),
         }
     }
@@ -56,6 +56,21 @@ impl Prefixes {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+}
+
+/// Every acquire asks this. Prefixes are short, and two overlapping words cost less than a call of `memcmp`.
+#[inline(always)]
+fn begins_with(key: &[u8], prefix: &[u8]) -> bool {
+    #[inline(always)]
+    fn ends_equal<const N: usize>(a: &[u8], b: &[u8]) -> bool {
+        a.first_chunk::<N>() == b.first_chunk() && a.last_chunk::<N>() == b.last_chunk()
+    }
+    key.get(..prefix.len()).is_some_and(|key| match prefix.len() {
+        16..=32 => ends_equal::<16>(key, prefix),
+        8..16 => ends_equal::<8>(key, prefix),
+        4..8 => ends_equal::<4>(key, prefix),
+        _ => key == prefix,
+    })
 }
 
 /// The right that a request needs.

@@ -107,3 +107,14 @@ fn damaged_bytes_are_refused_or_are_exactly_another_document() {
         }
     }
 }
+
+#[test]
+fn every_byte_of_a_prefix_counts_whatever_its_length() {
+    for len in 1..40 {
+        let rights = lets_lock("*", &"a".repeat(len)).unwrap().rights(&caller(&["cn:a"]));
+        for at in 0..=len {
+            assert_eq!(rights.keys(Verb::Lock).covers(&"a".repeat(at)), at == len);
+            assert_eq!(rights.keys(Verb::Lock).covers(&("a".repeat(at) + "b" + &"a".repeat(len))), at == len);
+        }
+    }
+}

@@ -6,6 +6,7 @@ mod rates;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use palisade_machine::{InForce, Party};
 use palisade_types::access::{Need, Rights, Verb};
@@ -27,37 +28,62 @@ pub(crate) struct Client {
 
 /// All of them. A connection that was not introduced is anonymous.
 pub(crate) struct Clients {
-    by_conn: Table<ConnId, Box<Client>>,
-    anonymous: Client,
+    places: Table<ConnId, usize>,
+    /// The first is the anonymous one.
+    clients: Vec<Option<Box<Client>>>,
+    free: Vec<usize>,
+    /// The last connection that was asked for, and its place: requests come in runs.
+    last: (ConnId, usize),
 }
 
+const PLACED: &str = "a connection's place holds its client";
+
 impl Client {
-    fn new(caller: Arc<Caller>) -> Client {
-        Client { party: Party::new(caller), is_early: false }
+    fn new(caller: Arc<Caller>) -> Box<Client> {
+        Box::new(Client { party: Party::new(caller), is_early: false })
     }
 }
 
 impl Clients {
     pub(crate) fn new(hash_seed: u64) -> Clients {
-        Clients { by_conn: Table::new(hash_seed), anonymous: Client::new(Arc::new(Caller::anonymous())) }
+        let clients = Vec::from([Some(Client::new(Arc::new(Caller::anonymous())))]);
+        Clients { places: Table::new(hash_seed), clients, free: Vec::new(), last: (ConnId(0), 0) }
     }
 
     pub(crate) fn open(&mut self, conn: ConnId, caller: Arc<Caller>) {
         self.close(conn);
-        self.by_conn.insert(conn, Box::new(Client::new(caller)));
+        let place = self.free.pop().unwrap_or_else(|| {
+            self.clients.push(None);
+            self.clients.len() - 1
+        });
+        self.clients[place] = Some(Client::new(caller));
+        self.places.insert(conn, place);
+        self.last = (conn, place);
     }
 
     pub(crate) fn close(&mut self, conn: ConnId) {
-        self.by_conn.remove(conn);
+        if let Some(place) = self.places.remove(conn) {
+            self.clients[place] = None;
+            self.free.push(place);
+            self.last = (conn, 0);
+        }
+    }
+
+    #[inline(never)]
+    fn place(&self, conn: ConnId) -> usize {
+        self.places.get(conn).copied().unwrap_or(0)
     }
 
     #[inline]
     pub(crate) fn get(&mut self, conn: ConnId) -> &mut Client {
-        self.by_conn.get_mut(conn).map_or(&mut self.anonymous, |client| client)
+        if self.last.0 != conn {
+            self.last = (conn, self.place(conn));
+        }
+        self.clients[self.last.1].as_mut().expect(PLACED)
     }
 
     pub(crate) fn caller(&self, conn: ConnId) -> &Arc<Caller> {
-        self.by_conn.get(conn).map_or(&self.anonymous, |client| client).party.caller()
+        self.clients[self.place(conn)].as_ref().expect(PLACED).party.caller()
     }
 
     pub(crate) fn rights(&mut self, conn: ConnId, in_force: &InForce) -> &Rights {

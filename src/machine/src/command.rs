@@ -487,7 +487,11 @@ impl Command {
 }
 
 impl CommandRef<'_> {
-    fn to_command(self) -> Result<Command, DecodeError> {
+    /// The same command with names of its own.
+    ///
+    /// # Errors
+    /// When a name is none.
+    pub fn to_command(self) -> Result<Command, DecodeError> {
         Ok(match self {
             CommandRef::OpenSession { token, ttl_ms, owner, incarnation } => Command::OpenSession {
                 token,

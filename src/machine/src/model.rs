@@ -7,18 +7,22 @@ use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
+use palisade_types::access::Need;
 use palisade_types::{
-    Cause, Class, ClusterLimits, ClusterVersion, Description, Epoch, Event, Fence, Happened, HolderInfo, Key,
-    LockRow, LogIndex, Members, Mode, Name, Note, NoteEvent, OnDeath, OperatorAct, OperatorRow, Outcome,
-    Refusal, Reply, ResourceRow, SessionId, SessionRow, SessionToken, ShardId, SlotRun, Standing, Ticket,
-    Transition, TransitionKind, Value, ValueRow, WaiterInfo,
+    Caller, Cause, Class, ClusterLimits, ClusterVersion, Description, Epoch, Event, Fence, Happened,
+    HolderInfo, Key, LockRow, LogIndex, Members, Mode, Name, Note, NoteEvent, OnDeath, OperatorAct,
+    OperatorRow, Outcome, Refusal, Reply, ResourceRow, SessionId, SessionRow, SessionToken, ShardId, SlotRun,
+    Standing, Ticket, Transition, TransitionKind, Value, ValueRow, WaiterInfo,
 };
 
-use crate::{Applied, ApplyError, Command, Effect};
+use crate::{Applied, ApplyError, Command, Deed, Effect, InForce, Named};
 use account::len;
 use reads::holder;
+pub use rights::allows;
 
+mod access;
 mod account;
+mod bounds;
 mod convert;
 mod ending;
 mod kept;
@@ -27,6 +31,7 @@ mod no_claim;
 mod operate;
 mod reads;
 mod resources;
+mod rights;
 mod roll;
 mod values;
 
@@ -134,6 +139,10 @@ pub struct Model {
     /// Which key claims which resource, the claim that was not made again for longest ahead.
     resources: Vec<(Name, Key)>,
     roll: roll::Roll,
+    in_force: Option<InForce>,
+    /// Of every session that ever had a name.
+    callers: BTreeMap<SessionId, Caller>,
+    nobody: Caller,
 }
 
 impl Model {
@@ -160,6 +169,9 @@ impl Model {
             noted: None,
             resources: Vec::new(),
             roll: roll::Roll::default(),
+            in_force: None,
+            callers: BTreeMap::new(),
+            nobody: Caller::anonymous(),
         }
     }
 
@@ -192,21 +204,30 @@ impl Model {
         self.shared_grants = 0;
         let command =
             Command::decode(command).map_err(|error| ApplyError::Malformed { index: at.index, error })?;
-        self.carry_out(at, command, effects)
+        self.carry_out(at, &self.nobody.clone(), command, effects)
     }
 
     fn carry_out(
         &mut self,
         at: Applied,
+        caller: &Caller,
         command: Command,
         effects: &mut Vec<Effect>,
     ) -> Result<(), ApplyError> {
         match command {
+            _ if let Some(refusal) = self.forbid(caller, &command) => {
+                effects.push(Effect::Reply(Reply::Refused(refusal)))
+            }
+            Command::Named { bytes } => self.named(at, &bytes, effects)?,
             Command::OpenSession { token, ttl_ms, owner, incarnation } => {
                 let id = SessionId { shard: self.shard, opened: at.index };
                 let ttl_ms = if ttl_ms == 0 { 30_000 } else { ttl_ms };
                 let (finished, order) = (BTreeMap::new(), Vec::new());
-                self.open(Session { id, token, ttl_ms, owner, incarnation, finished, order }, effects);
+                self.open(
+                    caller,
+                    Session { id, token, ttl_ms, owner, incarnation, finished, order },
+                    effects,
+                );
             }
             Command::EndSession { session, cause, release_now } => {
                 self.end(at, session, cause, release_now, effects);
@@ -294,15 +315,18 @@ impl Model {
         Ok(())
     }
 
-    fn open(&mut self, fresh: Session, effects: &mut Vec<Effect>) {
+    fn open(&mut self, caller: &Caller, fresh: Session, effects: &mut Vec<Effect>) {
         let (session, ttl_ms) = (fresh.id, fresh.ttl_ms);
         if let Some(s) = self.sessions.iter().find(|s| s.token == fresh.token) {
-            let (session, ttl_ms) = (s.id, s.ttl_ms);
-            let reply = Reply::Opened { session, ttl_ms, gone_within_ms: 0, short_ttl: false };
+            let session = s.id;
+            let opened = |ttl_ms| Reply::Opened { session, ttl_ms, gone_within_ms: 0, short_ttl: false };
+            let reply = self.attach(caller, session, fresh.token).map_or_else(|no| no, opened);
             return effects.push(Effect::Reply(reply));
         }
         let refusal = if let Some(&(session, _, cause)) = self.ended.iter().find(|e| e.1 == fresh.token) {
             Some(Refusal::SessionEnded { session, cause })
+        } else if let Some(refusal) = self.lacks(caller, Need::Session).or(self.too_many_sessions(caller)) {
+            Some(refusal)
         } else if !(500..=3_600_000).contains(&ttl_ms) {
             Some(Refusal::BadRequest { reason: "a TTL is between 500 ms and 1 h".to_string() })
         } else if self.sessions.len() >= self.limits.sessions as usize {
@@ -316,6 +340,7 @@ impl Model {
         }
         self.tell(None, session, fresh.owner.as_ref(), Happened::SessionOpened { ttl_ms });
         self.sessions.push(fresh);
+        self.callers.extend((!caller.is_anonymous()).then(|| (session, caller.clone())));
         self.hear(&[session.opened.0.to_le_bytes()]);
         effects.push(Effect::Reply(Reply::Opened { session, ttl_ms, gone_within_ms: 0, short_ttl: false }));
         effects.push(Effect::SessionOpened { session, ttl_ms });
@@ -408,6 +433,10 @@ impl Model {
         if let Some(reply) = self.old_or_bad_ticket(at, s, &key, class, &claim) {
             return reply;
         }
+        if let Some(refusal) = self.may_not_lock(session, &key) {
+            self.finish(session, ticket, Outcome::Refused);
+            return Reply::Refused(refusal);
+        }
         if let Some((outcome, reply)) = self.no_run(at, &key, &claim) {
             self.finish(session, ticket, outcome);
             return reply;
@@ -485,6 +514,12 @@ impl Model {
             }
             self.shared_grants += u32::from(joins);
             let (session, ticket) = (next.session, next.ticket);
+            if self.may_not_lock(session, key).is_some() {
+                self.locks.get_mut(key).expect("found").queue.remove(0);
+                self.finish(session, ticket, Outcome::Refused);
+                effects.push(Effect::Dismissed { session, ticket });
+                continue;
+            }
             let fence = self.grant(at, key);
             effects.push(Effect::Granted { session, ticket, fence });
         }

@@ -336,7 +336,9 @@ impl World {
                 self.locks.on_granted(session, ticket, fence)?;
             }
             match &reply {
-                Reply::Opened { .. } | Reply::Attached { .. } => self.nodes[node].door.keeps(conn),
+                Reply::Opened { .. } | Reply::Attached { .. } | Reply::AttachedMany { .. } => {
+                    self.nodes[node].door.keeps(conn)
+                }
                 Reply::SessionClosed { .. } => self.session_is_over(node, conn),
                 _ => {}
             }

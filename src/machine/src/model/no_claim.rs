@@ -93,6 +93,7 @@ impl Model {
             None => 448 + key.len() as u64 + 96 + 2 * len(&claim.resource) + said,
             Some(_) => said,
         };
-        if more > 0 { self.over_quota(more).map(Reply::Refused) } else { None }
+        let over = if more > 0 { self.over_quota(more) } else { None };
+        over.or_else(|| self.too_many_for(key, claim)).map(Reply::Refused)
     }
 }

@@ -96,7 +96,9 @@ impl Model {
             Some(_) => None,
             None => {
                 let more = 192 + key.len() as u64 + value.len() as u64;
-                self.full(session).or_else(|| self.over_quota(more))
+                self.full(session)
+                    .or_else(|| self.over_quota(more))
+                    .or_else(|| self.too_many_keys(session, &key))
             }
         };
         if let Some(refusal) = refusal {

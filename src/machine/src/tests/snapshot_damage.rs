@@ -99,7 +99,7 @@ fn refuses_any_bytes_and_order((limits, mut machine): (ClusterLimits, Machine)) 
         let mut chunk: Vec<u8> = (0..rng.below(200)).map(|_| rng.below(256) as u8).collect();
         if chunk.len() >= HEADER && rng.per_mille(700) {
             chunk[..6].copy_from_slice(&whole[0][..6]);
-            chunk[6..8].copy_from_slice(&(rng.below(27) as u16).to_le_bytes());
+            chunk[6..8].copy_from_slice(&(rng.below(29) as u16).to_le_bytes());
             let len = (chunk.len() - HEADER) as u32;
             chunk[12..16].copy_from_slice(&len.to_le_bytes());
             seal(&mut chunk);
@@ -132,11 +132,11 @@ fn what_is_wrong_with_a_chunk_is_said() {
     flipped[HEADER] ^= 1;
     assert!(matches!(restore().push(&flipped), Err(SnapshotFault::Damaged { chunk: 0, .. })));
     let mut newer = whole[0].clone();
-    newer[4] = 3;
+    newer[4] = 4;
     seal(&mut newer);
-    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 3 }));
+    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 4 }));
     let mut other_format = whole[0].clone();
-    other_format[4] ^= 3;
+    other_format[4] = other_format[4] % 3 + 1;
     seal(&mut other_format);
     assert!(matches!(restore().push(&other_format), Err(SnapshotFault::Misplaced { chunk: 0, .. })));
     let mut other = Restore::new(limits, ShardId(5), 1, Mutants::NONE);

@@ -3,6 +3,8 @@
 
 use core::fmt;
 
+use palisade_machine::{Command, Deed, Named};
+
 pub mod durability;
 pub mod keeping;
 pub mod ledger;
@@ -45,6 +47,16 @@ impl Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.rule, self.text)
+    }
+}
+
+/// The command of a log entry. One that can also be anonymous is returned without its caller.
+pub(crate) fn unwrapped(bytes: &[u8]) -> Option<Command> {
+    match Command::decode(bytes).ok()? {
+        Command::Named { ref bytes } if let Deed::Plain(command) = Named::decode(bytes).ok()?.deed => {
+            command.to_command().ok()
+        }
+        command => Some(command),
     }
 }
 

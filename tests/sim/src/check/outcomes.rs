@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_machine::Command;
+use palisade_machine::{Command, Deed, Named};
 use palisade_types::limits::THE_LOG;
 use palisade_types::{Cause, Mode, OperatorAct, Outcome, Refusal, Reply, RunState};
 use palisade_wire::{Query, Request};
@@ -212,11 +212,16 @@ pub fn shortcomings(seen: &Counts, rows: &[Row], rare: &[Row], least: u64) -> Ve
     all
 }
 
+/// The kind of a command that is [`super::unwrapped`].
 pub(crate) fn kind_of_command(command: &Command) -> &'static str {
     match command {
         Command::OpenSession { .. } => "open",
         Command::EndSession { cause: Cause::Closed, .. } => "close",
         Command::EndSession { .. } => "expire",
+        Command::Named { bytes } => match Named::decode(bytes).map(|named| named.deed) {
+            Ok(Deed::TakeOver { .. }) => "take over",
+            _ => "set access",
+        },
         Command::Sweep { .. } => "sweep",
         Command::RaiseVersion { .. } => "raise version",
         Command::Heard { .. } | Command::Leaderships { .. } => "call the roll",
@@ -251,6 +256,7 @@ pub(crate) fn kind_of_command(command: &Command) -> &'static str {
 pub(crate) fn kind_of_reply(reply: &Reply) -> &'static str {
     match reply {
         Reply::Opened { .. } => "opened",
+        Reply::Attached { .. } => "attached",
         Reply::SessionClosed { .. } => "closed",
         Reply::Granted { .. } => "granted",
         Reply::Queued { .. } => "queued",
@@ -284,6 +290,7 @@ pub(crate) fn kind_of_reply(reply: &Reply) -> &'static str {
             Refusal::NotAtEpoch { .. } => "not at epoch",
             Refusal::OwnedByOther { .. } => "owned by other",
             Refusal::InUse => "in use",
+            _ if refusal.is_not_allowed() => "not allowed",
             Refusal::BadRequest { .. } => "bad request",
             Refusal::NotLeader { .. }
             | Refusal::Interrupted { .. }
@@ -306,8 +313,9 @@ pub(crate) fn kind_of_reply(reply: &Reply) -> &'static str {
 /// The kind of a request.
 pub(crate) fn kind_of_request(request: &Request) -> &'static str {
     match request {
-        Request::OpenSession { .. } => "open",
-        Request::Attach { .. } => "attach",
+        Request::OpenSession { .. } | Request::OpenSessionFor { .. } => "open",
+        Request::Attach { .. } | Request::AttachMany { .. } => "attach",
+        Request::SetAccess { .. } => "set access",
         Request::Renew { .. } => "renew",
         Request::CloseSession { .. } => "close",
         Request::Acquire { .. } => "acquire",
@@ -340,6 +348,9 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::ListResources { .. } => "list resources",
             Query::Members => "list members",
             Query::Host => "host",
+            Query::Access | Query::WhoAmI => "access",
+            Query::KeyActors { .. } | Query::SessionActors { .. } => "actors",
+            Query::Audit { .. } => "audit",
             Query::PlanBackup => "plan backup",
             Query::ReadSnapshot { .. } => "read snapshot",
             Query::ReadBlocks { .. } => "read blocks",
@@ -364,6 +375,7 @@ pub(crate) fn kind_of_service_refusal(refusal: &Refusal) -> &'static str {
         Refusal::NotYet { .. } => "not yet",
         Refusal::Members(_) => "members",
         Refusal::NotCaughtUp { .. } => "not caught up",
+        _ if refusal.is_not_allowed() => "not allowed",
         Refusal::BadRequest { .. } => "bad request",
         Refusal::SessionEnded { .. } => "session ended",
         _ => "a refusal of apply",
@@ -381,7 +393,7 @@ pub(crate) fn kind_of_service(reply: &Reply) -> &'static str {
     }
     match reply {
         Reply::Refused(refusal) => kind_of_service_refusal(refusal),
-        Reply::Attached { .. } => "attached",
+        Reply::Attached { .. } | Reply::AttachedMany { .. } => "attached",
         Reply::Renewed { .. } => "renewed",
         Reply::Status(_) => "status",
         Reply::Watching { .. } => "watching",

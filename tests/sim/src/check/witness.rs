@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use palisade_machine::model::Model;
-use palisade_machine::{Applied, Command, Effect};
+use palisade_machine::{Applied, Command, Deed, Effect, Named};
 use palisade_types::limits::{THE_LOG, TTL_MAX, TTL_MIN};
 use palisade_types::reply::Consistency;
 use palisade_types::{
@@ -30,7 +30,7 @@ use super::reads::mark_of;
 use super::sessions::SessionsCheck;
 use super::slots::{self, SlotsCheck};
 use super::values::ValuesCheck;
-use super::{Checked, Violation, demand};
+use super::{Checked, Violation, demand, unwrapped};
 use crate::links::Asked;
 use crate::node::SHARD;
 
@@ -44,6 +44,8 @@ enum Subject {
     Act(String),
     /// A key's claim to a resource.
     Resource(Name, Key),
+    /// The access document.
+    Access,
 }
 
 /// The witness.
@@ -181,7 +183,7 @@ impl Witness {
 
     fn apply(&mut self, now: Time, clock_ms: u64, command: &[u8], sessions: &mut SessionsCheck) -> Checked {
         let mut effects = Vec::new();
-        let decoded = if command.is_empty() { None } else { Command::decode(command).ok() };
+        let decoded = unwrapped(command);
         decoded.iter().for_each(|command| self.kept_before(command));
         self.model
             .apply(Applied { index: self.index, clock_ms }, command, &mut effects)
@@ -215,6 +217,11 @@ impl Witness {
                     if let Some(Subject::Token(token)) = &subject {
                         self.opened.insert(session, *token);
                     }
+                }
+                Effect::Dismissed { session, ticket } => {
+                    let said = Reply::Finished { session, ticket, outcome: Outcome::Refused };
+                    self.said.entry(Subject::Claim(session, ticket)).or_default().push((self.index, said));
+                    *self.outcomes.entry(("wait", "not allowed")).or_default() += 1;
                 }
                 Effect::Leaderships => {}
                 Effect::SessionEnded { session, cause } => {
@@ -277,6 +284,13 @@ impl Witness {
                 ),
             ) => Ok(()),
             (Request::Attach { session, token }, reply) => self.attached(*session, *token, reply),
+(Request::AttachMany { sessions }, Reply::AttachedMany { refused }) => sessions.iter().try_for_each(|&(token, session)| {
+let is_ended = |no: &&Refusal| matches!(no, Refusal::SessionEnded { session: s, .. } if *s == session);
+match refused.iter().find(is_ended) {
+Some(ended) => self.attached(session, token, &Reply::Refused(ended.clone())),
+None if refused.contains(&Refusal::NotAttached { session }) => Ok(()),
+None => self.attached(session, token, &Reply::Attached { session, ttl_ms: 0 }),
+}}),
             (Request::Renew { sessions }, Reply::Renewed { refused }) => {
                 refused.iter().try_for_each(|refusal| match refusal {
                     Refusal::SessionEnded { session, cause } if sessions.contains(session) => {
@@ -583,6 +597,9 @@ fn subject_of_command(command: Command) -> Option<Subject> {
         | Command::Delete { session, ticket, .. } => Some(Subject::Claim(session, ticket)),
         Command::Operator { act, .. } => Some(Subject::Act(act.to_string())),
         Command::ClaimResource { resource, key } => Some(Subject::Resource(resource, key)),
+        Command::Named { bytes } => {
+            matches!(Named::decode(&bytes).ok()?.deed, Deed::SetAccess { .. }).then_some(Subject::Access)
+        }
         Command::Sweep { .. }
         | Command::RaiseVersion { .. }
         | Command::Heard { .. }
@@ -592,7 +609,10 @@ fn subject_of_command(command: Command) -> Option<Subject> {
 
 fn subject_of_request(request: &Request) -> Option<Subject> {
     match request {
-        Request::OpenSession { token, .. } => Some(Subject::Token(*token)),
+        Request::SetAccess { .. } => Some(Subject::Access),
+        Request::OpenSession { token, .. } | Request::OpenSessionFor { token, .. } => {
+            Some(Subject::Token(*token))
+        }
         Request::CloseSession { session } => Some(Subject::Session(*session)),
         Request::Acquire { session, ticket, .. }
         | Request::Release { session, ticket }

@@ -89,6 +89,26 @@ impl Core {
         self.settle(now);
     }
 
+    /// Shows this token in the next hello. Call it before each [`Input::Connected`] whose connection may carry one.
+    pub fn show_token(&mut self, token: &[u8]) {
+        self.net.token = token.to_vec();
+    }
+
+    /// Replaces a working connection by a new one to the same node, for example to show a new certificate. It does
+    /// nothing while an operator's call is unanswered, whose repeat might be refused: ask again later.
+    pub fn reconnect(&mut self, now: Time, link: LinkId) {
+        self.run_timers(now);
+        let must_stay = self.calls.values().any(|call| call.request.is_some() && call.is_operators());
+        if self.net.is_current(link)
+            && !must_stay
+            && let Some(old) = self.hang_up(LinkError::Closed)
+        {
+            self.actions.push_back(Action::Hangup { link });
+            self.net.redial(now, &old);
+        }
+        self.settle(now);
+    }
+
     /// The next thing to do, until there is none.
     pub fn poll_action(&mut self) -> Option<Action> {
         if let Some(action) = self.actions.pop_front() {

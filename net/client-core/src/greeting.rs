@@ -4,7 +4,6 @@
 use ::core::time::Duration;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
-use alloc::vec::Vec;
 use palisade_types::{Reply, RequestId, Signature, Time};
 use palisade_wire::{
     ClientHello, Errand, Frame, Group, HelloRefused, Kind, MessageError, ProtocolError, Push, RefusedReason,
@@ -86,7 +85,8 @@ impl Net {
             return;
         }
         let (version_min, version_max) = (VERSION_MIN, VERSION_MAX);
-        let hello = ClientHello { version_min, version_max, cluster, credentials: Vec::new() };
+        let credentials = ::core::mem::take(&mut self.token);
+        let hello = ClientHello { version_min, version_max, cluster, credentials };
         hello.encode_for(Some(errand), &mut link.out);
         link.stage = Stage::Greeting;
         link.give_up = give_up;

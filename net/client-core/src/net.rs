@@ -174,6 +174,8 @@ pub(crate) struct Net {
     /// Without a connection, none is tried before.
     pub(crate) rest_until: Time,
     pub(crate) cluster: Option<ClusterId>,
+    /// What the next hello shows.
+    pub(crate) token: Vec<u8>,
     /// Where servers are sought.
     pub(crate) places: Places,
     /// Addresses that have answered for another cluster since a server of ours last did what it was asked.
@@ -202,6 +204,7 @@ impl Net {
             link: None,
             rest_until: now,
             cluster: config.cluster,
+            token: Vec::new(),
             places: Places::new(&config.endpoints, rng.below(config.endpoints.len() as u64) as usize),
             strangers: BTreeSet::new(),
             prefer: None,

@@ -116,6 +116,13 @@ impl Net {
         self.rest(now, config, rng);
     }
 
+    /// Plans to dial the same server again at once. Nothing has failed.
+    pub(crate) fn redial(&mut self, now: Time, link: &Link) {
+        let why = if link.is_to_leader() { Why::Leads } else { Why::Turn };
+        self.prefer = Some((link.endpoint.clone(), why));
+        self.rest_until = now;
+    }
+
     /// Plans the next attempt after a server named the leader, or knew none.
     pub(crate) fn hinted(
         &mut self,

@@ -245,6 +245,25 @@ impl Watch {
         self.settle(now);
     }
 
+    /// As [`crate::Core::show_token`].
+    pub fn show_token(&mut self, token: &[u8]) {
+        self.net.token = token.to_vec();
+    }
+
+    /// The endpoint of the connection, once the node there has accepted the hello.
+    pub fn endpoint(&self) -> Option<&str> {
+        self.net.link.as_ref().filter(|link| link.up().is_some()).map(|link| &*link.endpoint)
+    }
+
+    /// As [`crate::Core::reconnect`]. It does nothing during a listing, which would have to begin again.
+    pub fn reconnect(&mut self, now: Time, link: LinkId) {
+        let Some(old) = self.net.link.take_if(|old| old.id == link && !self.listing) else { return };
+        self.actions.push_back(WatchAction::Hangup { link });
+        self.phase = Phase::Idle;
+        self.net.redial(now, &old);
+        self.settle(now);
+    }
+
     /// The next thing to do, until there is none.
     pub fn poll_action(&mut self) -> Option<WatchAction> {
         if let Some(action) = self.actions.pop_front() {

@@ -40,6 +40,7 @@ const LAYERS: &[Layer] = &[
         imports: &["palisade-types", "palisade-wire", "palisade-client-core", "palisade-dial"],
     },
     Layer { name: "palisade-dial", dir: "net/dial", pure: false, imports: &[] },
+    Layer { name: "palisade-tls", dir: "net/tls", pure: false, imports: &["palisade-types"] },
     Layer { name: "palisade-fence", dir: "net/fence", pure: false, imports: &["palisade-types"] },
     Layer {
         name: "palisade-gate",
@@ -82,6 +83,7 @@ const LAYERS: &[Layer] = &[
             "palisade-client",
             "palisade-fence",
             "palisade-gate",
+            "palisade-tls",
             "palisade-tuning",
         ],
     },

@@ -1,0 +1,146 @@
+//! Turns the errors and alerts of a handshake into a cause and a next step.
+
+use std::io;
+
+use rustls::{AlertDescription as Alert, CertificateError, Error, InvalidMessage};
+
+/// The side on which an error was seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// It has dialled.
+    Client,
+    /// It has accepted.
+    Server,
+}
+
+/// What kind of failure it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The other side does not speak TLS. A node with `tls = "off"`, or of a build without TLS, answers so.
+    NotTls,
+    /// This side refuses the other's certificate.
+    Distrusted,
+    /// The other side refuses this one's certificate. A client learns that at its first read after the handshake.
+    Refused,
+    /// Anything else.
+    Protocol,
+}
+
+/// A failure of TLS for people.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct Explained {
+    /// Its kind.
+    pub cause: Cause,
+    /// The cause and the next step.
+    pub text: String,
+}
+
+/// As [`explain`], for the error of a stream. `None` if it is the network's and not one of TLS.
+pub fn explain_io(error: &io::Error, side: Side) -> Option<Explained> {
+    error.get_ref()?.downcast_ref().map(|error| explain(error, side))
+}
+
+/// Explains an error that was seen on this side.
+pub fn explain(error: &Error, side: Side) -> Explained {
+    let (this, other) = if side == Side::Client { ("client", "server") } else { ("server", "client") };
+    let (cause, text) = match error {
+        Error::InvalidMessage(
+            InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
+        ) => {
+            let step = match side {
+                Side::Client => "turn it on there (on a node: `tls = \"accept\"`), or connect without TLS",
+                Side::Server => "give it the server's authority",
+            };
+            (Cause::NotTls, format!("the {other} does not speak TLS: {step}"))
+        }
+        Error::InvalidCertificate(why) => {
+            (Cause::Distrusted, format!("the {other}'s certificate {}", flaw(why, this, other)))
+        }
+        Error::NoCertificatesPresented => {
+            (Cause::Distrusted, format!("the {other} showed no certificate: give it one"))
+        }
+        Error::PeerIncompatible(_)
+        | Error::AlertReceived(Alert::ProtocolVersion | Alert::HandshakeFailure) => (
+            Cause::Protocol,
+            format!("the {other} has no settings in common with this {this} ({error}): enable TLS 1.3 there"),
+        ),
+        Error::AlertReceived(alert) if let Some(why) = refusal(*alert, this, other) => {
+            (Cause::Refused, format!("the {other} {why}"))
+        }
+        _ => (Cause::Protocol, format!("TLS failed: {error}")),
+    };
+    Explained { cause, text }
+}
+
+fn flaw(error: &CertificateError, this: &str, other: &str) -> String {
+    match error {
+        CertificateError::ExpiredContext { time, not_after } => {
+            let ago = span(time.as_secs().saturating_sub(not_after.as_secs()));
+            format!("expired {ago} ago: renew it, or correct this host's clock")
+        }
+        CertificateError::NotValidYetContext { time, not_before } => {
+            let wait = span(not_before.as_secs().saturating_sub(time.as_secs()));
+            format!("is not valid for another {wait}: check the clocks of this host and of the issuer")
+        }
+        // A foreign authority with the name of a trusted one shows as a bad signature.
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
+            "is from an authority that this {this} does not trust: add that authority here, or issue the certificate \
+             from a trusted one"
+        ),
+        CertificateError::NotValidForNameContext { expected, presented } => {
+            let names: Vec<String> = presented.iter().filter_map(|name| host_in(name)).collect();
+            let names = if names.is_empty() { "no host".to_owned() } else { names.join(", ") };
+            let host = expected.to_str();
+            format!(
+                "is not valid for {host} (it names {names}): connect by a name that it holds, or issue one for {host}"
+            )
+        }
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            format!("is not meant for a {other}: issue one with the extended key usage {other}Auth")
+        }
+        _ => format!("cannot be used ({error}): issue a new one, for example with `palisade certs`"),
+    }
+}
+
+/// The host in a name as the verifier prints it.
+fn host_in(printed: &str) -> Option<String> {
+    let inside = printed.strip_prefix("DnsName(").or(printed.strip_prefix("IpAddress("))?;
+    Some(inside.trim_matches(['"', ')']).escape_debug().to_string())
+}
+
+fn refusal(alert: Alert, this: &str, other: &str) -> Option<String> {
+    Some(match alert {
+        Alert::CertificateRequired => format!("requires a certificate: give this {this} one"),
+        Alert::CertificateExpired => {
+            format!(
+                "says that this {this}'s certificate has expired or is not valid yet: renew it, or correct the {other}'s clock"
+            )
+        }
+        Alert::UnknownCA | Alert::DecryptError => format!(
+            "does not trust the authority of this {this}'s certificate: add that authority there, or use a certificate \
+             from one that it trusts"
+        ),
+        Alert::UnsupportedCertificate => {
+            format!(
+                "says that the certificate is not meant for a {this}: issue one with the extended key usage {this}Auth"
+            )
+        }
+        Alert::BadCertificate
+        | Alert::CertificateUnknown
+        | Alert::CertificateRevoked
+        | Alert::AccessDenied => {
+            format!(
+                "refuses this {this}'s certificate ({alert:?}): check its names, and see the {other}'s log"
+            )
+        }
+        _ => return None,
+    })
+}
+
+/// So many seconds in the largest unit of which there are at least two, rounded down.
+pub fn span(seconds: u64) -> String {
+    let units = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];
+    let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, "s"));
+    format!("{} {unit}", seconds / size)
+}

@@ -1,0 +1,40 @@
+//! What nodes, clients and the gate share of TLS: certificates, keys and tokens from files that are replaced while
+//! a program runs, one set of algorithms, and explanations of failed handshakes. It opens no socket.
+//!
+//! ```no_run
+//! use std::path::Path;
+//! use palisade_tls::{Reloading, client_config};
+//!
+//! let config = Reloading::new(|files| {
+//!     let authorities = files.authorities(Path::new("ca.crt"))?;
+//!     let identity = files.identity(Path::new("tls.crt"), Path::new("tls.key"))?;
+//!     Ok(client_config(&authorities, Some(&identity)))
+//! })?;
+//! // Before each connection. After an error the files read before stay in use.
+//! if let Err(error) = config.reload_if_due() {
+//!     eprintln!("{error}");
+//! }
+//! let for_this_connection = config.current();
+//! # Ok::<(), palisade_tls::FileError>(())
+//! ```
+
+mod certificate;
+mod config;
+mod explain;
+mod files;
+mod member;
+mod pem;
+mod reload;
+mod sniff;
+mod token;
+
+pub use certificate::{Certificate, EXPIRY_WARNING, unix_now};
+pub use config::{ClientCertificates, client_config, host_of, provider, server_config, server_name};
+pub use explain::{Cause, Explained, Side, explain, explain_io, span};
+pub use files::{FileError, Files, Problem, is_exposed};
+pub use member::{MEMBER_PROTOCOL, NODE_URI, NotMember, check_member, member_config};
+pub use pem::{Authorities, Identity};
+pub use reload::{RELOAD_INTERVAL, Reloading};
+pub use rustls;
+pub use sniff::is_tls;
+pub use token::{TOKEN_BYTES_MAX, Token, TokenHash, Tokens, token_name};

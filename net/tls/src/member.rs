@@ -1,0 +1,129 @@
+//! Which certificates are those of a cluster's members. A host's name is not enough: every program on the host may
+//! have a certificate for it from the same authority.
+
+use std::sync::Arc;
+
+use palisade_types::NodeId;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+use crate::{Authorities, Certificate, Identity, client_config, host_of, provider};
+
+/// The URI that marks a node's certificate. With `:N` behind it, it marks that of node N.
+pub const NODE_URI: &str = "palisade:node";
+/// A node offers this application protocol when it dials another. It proves nothing, and only selects a queue.
+pub const MEMBER_PROTOCOL: &[u8] = b"palisade-member";
+
+/// Why a trusted certificate is not that of a member.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotMember {
+    /// The node claimed, and the number in the certificate.
+    #[error(
+        "the certificate is that of node {1}, not of node {0}: issue one with `palisade certs node --id {0}`"
+    )]
+    Another(NodeId, String),
+    /// The node claimed, and the name in the certificate.
+    #[error(
+        "the certificate ({1}) is a client's, not that of node {0}: issue one with `palisade certs node --id {0}`, \
+         or with the URI {NODE_URI}:{0}, or from an authority in `tls_peer_authorities`"
+    )]
+    Unmarked(NodeId, String),
+    /// The node claimed, and its host.
+    #[error("the certificate is not valid for {1}, the host of node {0}: issue one that names this host")]
+    Host(NodeId, String),
+    /// The certificate has no number, and the node has no known address.
+    #[error(
+        "the certificate has no node's number, and the address of node {0} is not known here yet: add the node to \
+         `peers`, or issue a certificate with the URI {NODE_URI}:{0}"
+    )]
+    NoAddress(NodeId),
+}
+
+/// Checks that a trusted certificate is that of this member, which is known at these addresses.
+///
+/// # Errors
+/// Unless it holds the member's number, or holds no number, is valid for the member's host, and is marked as a
+/// node's by [`NODE_URI`] or by its authority.
+pub fn check_member(
+    certificate: &Certificate,
+    is_of_peer_authority: bool,
+    node: NodeId,
+    addresses: &[&str],
+) -> Result<(), NotMember> {
+    let marks =
+        || certificate.names().iter().filter_map(|name| name.strip_prefix("uri:")?.strip_prefix(NODE_URI));
+    let numbers = || marks().filter_map(|mark| mark.strip_prefix(':'));
+    if let Some(other) = numbers().find(|number| *number != node.0.to_string()) {
+        return Err(NotMember::Another(node, other.to_owned()));
+    }
+    if numbers().next().is_some() {
+        return Ok(());
+    }
+    if !is_of_peer_authority && !marks().any(str::is_empty) {
+        return Err(NotMember::Unmarked(node, certificate.label().to_owned()));
+    }
+    if addresses.iter().any(|address| certificate.is_valid_for(address)) {
+        return Ok(());
+    }
+    Err(addresses
+        .first()
+        .map_or(NotMember::NoAddress(node), |at| NotMember::Host(node, host_of(at).to_owned())))
+}
+
+/// The settings of a node that dials another. The handshake checks the chain but no name, so the caller must pass
+/// the certificate to [`check_member`] before it sends or believes anything.
+pub fn member_config(authorities: &Authorities, identity: &Identity) -> ClientConfig {
+    let mut config = client_config(authorities, Some(identity));
+    let algorithms = provider().signature_verification_algorithms;
+    let verifier = ChainOnly { roots: Arc::clone(&authorities.roots), algorithms };
+    config.dangerous().set_certificate_verifier(Arc::new(verifier));
+    config.alpn_protocols = vec![MEMBER_PROTOCOL.to_vec()];
+    config
+}
+
+#[derive(Debug)]
+struct ChainOnly {
+    roots: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for ChainOnly {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let own = ParsedCertificate::try_from(own)?;
+        verify_server_cert_signed_by_trust_anchor(&own, &self.roots, others, now, self.algorithms.all)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

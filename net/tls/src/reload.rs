@@ -1,0 +1,99 @@
+//! A value made from files, and made again when their contents change.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use crate::{FileError, Files};
+
+/// How often files are compared.
+pub const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+
+type Loader<T> = Box<dyn Fn(&mut Files) -> Result<T, FileError> + Send + Sync>;
+
+/// The value of the last good set of files. It starts no thread: its owner asks it to reload.
+pub struct Reloading<T> {
+    load: Loader<T>,
+    /// Has a lock of its own, so that no user of the value waits for a disk.
+    current: Mutex<Arc<T>>,
+    source: Mutex<Source>,
+}
+
+struct Source {
+    files: Files,
+    compared: Instant,
+    reported: Option<FileError>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl<T> Reloading<T> {
+    /// Loads the value. The files that `load` reads through its argument are the set.
+    ///
+    /// # Errors
+    /// Those of `load`.
+    pub fn new(
+        load: impl Fn(&mut Files) -> Result<T, FileError> + Send + Sync + 'static,
+    ) -> Result<Reloading<T>, FileError> {
+        let mut files = Files::default();
+        let current = Mutex::new(Arc::new(load(&mut files)?));
+        let source = Mutex::new(Source { files, compared: Instant::now(), reported: None });
+        Ok(Reloading { load: Box::new(load), current, source })
+    }
+
+    /// The value in use. This reads no file.
+    pub fn current(&self) -> Arc<T> {
+        Arc::clone(&lock(&self.current))
+    }
+
+    /// Reads the files, and returns whether the value was replaced.
+    ///
+    /// # Errors
+    /// When the set is bad; the old value stays. The same error is returned only once in a row, so each can be logged.
+    pub fn reload(&self) -> Result<bool, FileError> {
+        self.reload_checked(|_| Ok(()))
+    }
+
+    /// As [`Reloading::reload`], but at most once in [`RELOAD_INTERVAL`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn reload_if_due(&self) -> Result<bool, FileError> {
+        let is_due = self.source.try_lock().is_ok_and(|source| source.compared.elapsed() >= RELOAD_INTERVAL);
+        if is_due { self.reload() } else { Ok(false) }
+    }
+
+    /// As [`Reloading::reload`], but a new value must pass `check`, and its files must be unchanged after that.
+    ///
+    /// # Errors
+    /// As there, and those of `check`.
+    pub fn reload_checked(&self, check: impl FnOnce(&T) -> Result<(), FileError>) -> Result<bool, FileError> {
+        let mut source = lock(&self.source);
+        source.compared = Instant::now();
+        let reported = source.reported.take();
+        if !source.files.have_changed() {
+            return Ok(false);
+        }
+        let mut files = Files::default();
+        match (self.load)(&mut files).and_then(|value| check(&value).map(|()| value)) {
+            Ok(_) if files.have_changed() => Ok(false),
+            Ok(value) => {
+                source.files = files;
+                *lock(&self.current) = Arc::new(value);
+                Ok(true)
+            }
+            Err(error) => {
+                source.reported = Some(error.clone());
+                if source.reported == reported { Ok(false) } else { Err(error) }
+            }
+        }
+    }
+}
+
+impl<T> fmt::Debug for Reloading<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reloading").finish_non_exhaustive()
+    }
+}

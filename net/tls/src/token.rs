@@ -1,0 +1,149 @@
+//! Bearer tokens: a client's secret, and a node's list of their hashes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+
+use palisade_types::Name;
+use ring::digest::{SHA256, digest};
+
+use crate::files::Secrecy;
+use crate::{FileError, Files, Problem};
+
+/// The longest token: what a hello carries.
+pub const TOKEN_BYTES_MAX: usize = 8 << 10;
+
+/// A client's token. `Debug` does not print it.
+#[derive(Clone)]
+pub struct Token(String);
+
+impl Token {
+    /// The token in this text, without surrounding white space. `None` unless that is one line of at most
+    /// [`TOKEN_BYTES_MAX`] bytes.
+    pub fn new(text: &str) -> Option<Token> {
+        let text = text.trim_ascii();
+        let is_token = (1..=TOKEN_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
+        is_token.then(|| Token(text.to_owned()))
+    }
+
+    /// The secret itself.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// What nodes keep of it.
+    pub fn hash(&self) -> TokenHash {
+        TokenHash::of(self.0.as_bytes())
+    }
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Token(..)")
+    }
+}
+
+/// The hash of a token. It prints as `sha256:HEX`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TokenHash([u8; 32]);
+
+impl TokenHash {
+    /// The hash of what a client has shown, without surrounding white space.
+    pub fn of(shown: &[u8]) -> TokenHash {
+        let mut hash = [0; 32];
+        hash.copy_from_slice(digest(&SHA256, shown.trim_ascii()).as_ref());
+        TokenHash(hash)
+    }
+
+    fn parse(text: &str) -> Option<TokenHash> {
+        let (pairs, []) = text.strip_prefix("sha256:")?.as_bytes().as_chunks() else { return None };
+        let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
+        let bytes: Option<Vec<u8>> =
+            pairs.iter().map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?)).collect();
+        // An unset variable in a script yields the hash of nothing, which anybody could show.
+        bytes?.try_into().ok().map(TokenHash).filter(|hash| *hash != TokenHash::of(b""))
+    }
+}
+
+impl fmt::Display for TokenHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("sha256:")?;
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+/// `token:NAME`, if NAME can stand in a list of tokens: it is one word without `#`.
+pub fn token_name(name: &str) -> Option<Name> {
+    let is_word = !name.is_empty() && !name.contains(|c: char| c == '#' || c.is_whitespace());
+    Name::new(&format!("token:{name}")).ok().filter(|_| is_word)
+}
+
+/// The tokens that a node accepts. A name may have several, so that one can replace another.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tokens(BTreeMap<TokenHash, Name>);
+
+impl Tokens {
+    /// The name of a token, as `token:NAME`. The time that this takes tells only of hashes, which open nothing.
+    pub fn name_of(&self, hash: &TokenHash) -> Option<&Name> {
+        self.0.get(hash)
+    }
+
+    fn parse(text: &str) -> Result<Tokens, Problem> {
+        let mut tokens = BTreeMap::new();
+        for (line, number) in text.lines().zip(1..) {
+            let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
+            let entry = match words[..] {
+                [] => continue,
+                [name, hash] => token_name(name).zip(TokenHash::parse(hash)),
+                _ => None,
+            };
+            let (name, hash) = entry.ok_or(Problem::TokenLine(number))?;
+            if tokens.insert(hash, name.clone()).is_some_and(|other| other != name) {
+                return Err(Problem::TokenTwice(number));
+            }
+        }
+        Ok(Tokens(tokens))
+    }
+}
+
+impl Files {
+    /// Reads a client's token.
+    ///
+    /// # Errors
+    /// When the file holds anything else, or others may read it.
+    pub fn token(&mut self, file: &Path) -> Result<Token, FileError> {
+        Token::new(&self.text(file, Secrecy::Secret)?).ok_or_else(|| Problem::NoToken.of(file))
+    }
+
+    /// Reads a node's list: lines `NAME sha256:HEX`, and comments from `#` on.
+    ///
+    /// # Errors
+    /// When a line is malformed. The message does not quote it, since it may hold a token.
+    pub fn tokens(&mut self, file: &Path) -> Result<Tokens, FileError> {
+        Tokens::parse(&self.text(file, Secrecy::Public)?).map_err(|problem| problem.of(file))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ABC: &str = "sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+
+    #[test]
+    fn a_listed_token_has_its_name_and_no_other_has_one() {
+        assert_eq!(Token::new(" abc\r\n").unwrap().hash().to_string(), ABC);
+        let tokens = Tokens::parse(&format!("# jobs\r\n\n nightly\t{ABC} # since May\n")).unwrap();
+        assert_eq!(tokens.name_of(&TokenHash::of(b"abc\n")).unwrap().as_str(), "token:nightly");
+        assert_eq!(tokens.name_of(&TokenHash::of(ABC.as_bytes())), None);
+    }
+
+    #[test]
+    fn a_list_with_a_bad_line_is_refused_whole() {
+        let of_nothing = format!("b {}", TokenHash::of(b""));
+        for bad in ["b", "b abc", ABC, &format!("b {}", &ABC[..69]), &format!("b {ABC} c"), &of_nothing] {
+            assert_eq!(Tokens::parse(&format!("a {ABC}\n{bad}")), Err(Problem::TokenLine(2)), "{bad}");
+        }
+        assert_eq!(Tokens::parse(&format!("a {ABC}\nb {ABC}")), Err(Problem::TokenTwice(2)));
+    }
+}

@@ -77,6 +77,8 @@ pub(crate) struct Global {
     /// configuration.
     #[arg(long, global = true, env = "PALISADE_LOG", value_name = "FILTER")]
     pub(crate) log: Option<String>,
+    #[command(flatten)]
+    pub(crate) credentials: super::credentials::CredentialArgs,
 }
 
 #[derive(Subcommand, Debug)]
@@ -93,6 +95,10 @@ pub(crate) enum Verb {
     Dev(DevArgs),
     /// Create a node's data directory.
     Format(FormatArgs),
+    /// Make an authority, certificates and tokens.
+    ///
+    /// Use it if you have no certificate authority of your own. It needs no cluster.
+    Certs(super::certs::CertsArgs),
     /// Run a node.
     ///
     /// Its configuration is DIR/palisade.toml.
@@ -220,6 +226,7 @@ pub(crate) fn read() -> Result<Cli, clap::Error> {
     cli.global.endpoints = endpoints.map(str::to_owned).collect();
     cli.global.timeout_given =
         matches.value_source("timeout") != Some(clap::parser::ValueSource::DefaultValue);
+    cli.global.credentials.prefer_options(&matches);
     Ok(cli)
 }
 

@@ -10,7 +10,7 @@ use palisade_client::{
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::connect::{CLUSTER, client_of};
+use super::connect::{self, CLUSTER, client_of};
 use super::exit::{self, Failure};
 
 /// How long a node that has just answered may take to say who belongs to its cluster.
@@ -37,8 +37,18 @@ pub(crate) struct Census {
 /// Asks every endpoint for itself, all at once. Whoever says nothing is given so much time.
 ///
 /// # Errors
-/// With 64 for endpoints that are none.
+/// With 64 for endpoints that are none, and with 77 if authentication fails with all that answer.
 pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Census, Failure> {
+    let census = survey(endpoints, within).await?;
+    let mut errors = census.seen.iter().filter_map(|one| one.answer.as_ref().err());
+    match errors.find(|error| matches!(error, CallError::Authentication(_))) {
+        Some(error) if census.answers().next().is_none() => Err(connect::failure(error)),
+        _ => Ok(census),
+    }
+}
+
+/// As [`take`], but an endpoint with which authentication fails is only one that does not answer.
+pub(crate) async fn survey(endpoints: &[String], within: Duration) -> Result<Census, Failure> {
     let mut asked = JoinSet::new();
     for (place, endpoint) in endpoints.iter().cloned().enumerate() {
         let client = client_of(vec![endpoint.clone()], within)?;
@@ -229,6 +239,7 @@ pub(crate) fn why(endpoint: &str, error: &CallError) -> String {
         CallError::Unavailable { last, .. } => {
             last.strip_prefix(endpoint).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(last).to_owned()
         }
+        CallError::Authentication(error) => error.text.clone(),
         other => other.to_string(),
     }
 }

@@ -9,6 +9,7 @@ use tracing_subscriber::EnvFilter;
 
 use super::advice;
 use super::args::{Global, variable};
+use super::credentials;
 use super::exit::{self, Failure};
 use super::terminal;
 
@@ -100,7 +101,8 @@ pub(crate) fn client_in(
     start(config)
 }
 
-fn start(config: ClientConfig) -> Result<Client, Failure> {
+fn start(mut config: ClientConfig) -> Result<Client, Failure> {
+    config.credentials = credentials::chosen()?;
     Client::connect(config).map_err(|e| {
         let code = if matches!(e, ConnectError::Config(_)) { exit::USAGE } else { exit::OS };
         Failure::new(code, e.to_string())
@@ -170,6 +172,7 @@ pub(crate) fn code(error: &CallError) -> u8 {
             | Refusal::SessionEnded { .. },
         ) => exit::REFUSED,
         CallError::Refused(refusal) if refusal.is_final() => exit::SOFTWARE,
+        CallError::Authentication(_) => exit::NOT_ALLOWED,
         CallError::Stopped => exit::SOFTWARE,
         _ => exit::UNAVAILABLE,
     }

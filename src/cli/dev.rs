@@ -2,11 +2,12 @@
 
 use std::fs::File;
 use std::net::TcpListener;
+use std::path::Path;
 use std::time::Duration;
 
 use palisade::{clock, stdio};
+use palisade_client::CredentialFiles;
 
-use super::advice;
 use super::args::{DEFAULT_PORT, DevArgs, Global};
 use super::dev_dir::{self, Layout};
 use super::exit::{self, Failure};
@@ -14,6 +15,7 @@ use super::node_log::Logs;
 use super::nodes::Nodes;
 use super::output;
 use super::signals::Ends;
+use super::{advice, credentials, dev_tls};
 
 /// How often a port that is taken is looked at again.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -33,6 +35,11 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
         dev_dir::wipe(&layout)?;
     }
     dev_dir::prepare(&layout)?;
+    let client = args.tls.then(|| dev_tls::turn_on(&layout)).transpose()?;
+    match &client {
+        Some(dir) => credentials::choose(CredentialFiles::in_dir(dir)),
+        None => dev_tls::turn_off(&layout)?,
+    }
 
     let mut ends = Ends::listen()?;
     let logs = global.log.clone().map_or(Logs::Files, Logs::Here);
@@ -44,7 +51,7 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
     ));
     let mut nodes = Nodes::start("palisade dev", &layout, &logs);
     let end = tokio::select! {
-        end = announce(&layout, &mut nodes) => end,
+        end = announce(&layout, &mut nodes, client.as_deref()) => end,
         _ = ends.next() => Ok(0),
     };
     nodes.stop().await;
@@ -70,11 +77,17 @@ async fn ports_are_free(layout: &Layout) -> Result<(), Failure> {
 }
 
 /// Says `ready:` when the cluster is, then reports what happens to nodes, for ever.
-async fn announce(layout: &Layout, nodes: &mut Nodes) -> Result<u8, Failure> {
+async fn announce(layout: &Layout, nodes: &mut Nodes, client: Option<&Path>) -> Result<u8, Failure> {
     nodes.ready(layout).await?;
     let ready = async {
         // Nobody may be there to read it, or may be late: the nodes run all the same.
         let _ = output::print_aside(format!("ready: {}", layout.endpoints().join(","))).await;
+        if let Some(dir) = client {
+            stdio::say(format_args!(
+                "palisade dev: clients need a certificate: export {}",
+                credentials::assignment(dir)
+            ));
+        }
         stdio::say(format_args!("palisade dev: now try in another terminal: {}", first_command(layout)));
         stdio::say("palisade dev: Ctrl-C stops the nodes, and keeps their data");
         std::future::pending::<std::convert::Infallible>().await

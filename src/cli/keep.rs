@@ -430,5 +430,5 @@ fn environment(global: &Global, guard: &Guard) -> Vec<(&'static str, String)> {
         (within::VARIABLE, within::and(guard.session())),
         ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
     ];
-    always.into_iter().chain(signature).collect()
+    always.into_iter().chain(signature).chain(global.credentials.environment()).collect()
 }

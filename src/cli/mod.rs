@@ -6,12 +6,15 @@ mod args;
 mod backup;
 mod bound;
 mod census;
+mod certs;
 mod check;
 mod child;
 mod connect;
+mod credentials;
 mod demo;
 mod dev;
 mod dev_dir;
+mod dev_tls;
 mod doctor;
 mod elect;
 mod exit;
@@ -97,6 +100,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
         // The server brings its own threads and its own log set-up.
         Verb::Serve(args) => node::serve(&global, &args),
         Verb::Format(args) => node::format(&global, &args),
+        Verb::Certs(args) => certs::run(&global, args),
         Verb::Doctor(args) => doctor::run(&global, &args),
         Verb::Log(args) => log::run(&global, &args),
         Verb::Restore(args) => backup::restore(&global, &args),
@@ -106,6 +110,10 @@ fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::DemoWorker(args) => demo::worker::run(&global, &args),
         verb => {
             connect::start_log(&global);
+            // These two speak only to the cluster that they start.
+            if !matches!(verb, Verb::Demo | Verb::Dev(_)) {
+                credentials::choose(global.credentials.files());
+            }
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
@@ -141,6 +149,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Gate(args) => gate::run(args).await,
                     Verb::Serve(_)
                     | Verb::Format(_)
+                    | Verb::Certs(_)
                     | Verb::Doctor(_)
                     | Verb::Log(_)
                     | Verb::Restore(_)

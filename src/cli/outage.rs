@@ -7,7 +7,7 @@ use clap::CommandFactory;
 use super::args::{Cli, Global};
 use super::census::{self, Census};
 use super::connect;
-use super::exit::Failure;
+use super::exit::{self, Failure};
 
 /// How long a last look at each endpoint may take.
 const LAST_LOOK: Duration = Duration::from_secs(1);
@@ -36,8 +36,10 @@ fn is_default(global: &Global) -> bool {
 /// A failure; and where there was no usable cluster, what each endpoint says, and what to do.
 pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
     let Some(last) = failure.outage.clone() else { return failure };
-    let Ok(census) = census::take(&global.endpoints, global.timeout.min(LAST_LOOK)).await else {
-        return failure;
+    let census = match census::take(&global.endpoints, global.timeout.min(LAST_LOOK)).await {
+        Ok(census) => census,
+        Err(rejected) if rejected.code == exit::NOT_ALLOWED => return rejected,
+        Err(_) => return failure,
     };
     let code = failure.code;
     // Nodes of different clusters do not add up to a majority, so counting them would mislead.

@@ -101,6 +101,7 @@ async fn keep(
         ("PALISADE_SESSION", session),
         ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
     ];
+    environment.extend(global.credentials.environment());
     environment.extend(lookout.for_check().await);
     run_command(present, (&args.command[..], &environment[..], args.session.at_end()), signals).await
 }

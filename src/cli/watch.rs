@@ -70,6 +70,7 @@ async fn print_all(
 pub(super) fn failure(error: &WatchError) -> Failure {
     let code = match error {
         WatchError::ClusterReset => exit::REFUSED,
+        WatchError::Authentication(_) => exit::NOT_ALLOWED,
         _ => exit::SOFTWARE,
     };
     Failure::new(code, error.to_string())

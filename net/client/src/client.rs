@@ -20,7 +20,8 @@ use crate::command::{Command, Tag};
 use crate::config::ClientConfig;
 use crate::driver::Driver;
 use crate::error::{CallError, ConnectError};
-use crate::link;
+use crate::link::{self, Dialer};
+use crate::rejections::AuthenticationError;
 use crate::session::SessionBuilder;
 use crate::watch::WatchRequest;
 
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) trouble: Trouble,
     /// For connections of their own.
     pub(crate) config: CoreConfig,
+    pub(crate) dialer: Dialer,
     /// The task is in another process: see [`crate::blocking`].
     gone: Arc<AtomicBool>,
 }
@@ -43,8 +45,8 @@ pub(crate) struct Trouble(Arc<Known>);
 struct Known {
     note: Mutex<Note>,
     endpoints: Vec<String>,
-    /// Told whenever each of them has answered in HTTP: then no waiting helps.
-    mistaken: watch::Sender<()>,
+    /// Told whenever each of them has answered in HTTP, or authentication has failed: then no waiting helps.
+    mistaken: watch::Sender<Option<AuthenticationError>>,
 }
 
 #[derive(Default)]
@@ -79,7 +81,7 @@ impl Trouble {
 
     /// Remembers how a link has ended.
     pub(crate) fn note_end(&self, endpoint: &str, error: &io::Error) {
-        self.note(format!("{endpoint}: {error}"));
+        self.note(link::describe(endpoint, error));
         if !link::is_http(error) {
             return;
         }
@@ -87,15 +89,26 @@ impl Trouble {
         note.web.insert(endpoint.to_owned());
         if self.0.endpoints.iter().all(|endpoint| note.web.contains(endpoint)) {
             note.web.clear();
-            self.0.mistaken.send_replace(());
+            self.0.mistaken.send_replace(None);
         }
     }
 
-    /// Completes when from now on every endpoint has answered in HTTP.
-    async fn mistaken(&self) {
+    /// Fails the calls that wait, if there is an error.
+    pub(crate) fn reject(&self, error: Option<AuthenticationError>) {
+        if let Some(error) = error {
+            if self.0.mistaken.borrow().as_ref().is_none_or(|before| before.cause != error.cause) {
+                tracing::warn!(%error, "authentication failed");
+            }
+            self.0.mistaken.send_replace(Some(error));
+        }
+    }
+
+    /// Completes when from now on every endpoint has answered in HTTP, or with the error when authentication fails.
+    async fn mistaken(&self) -> Option<AuthenticationError> {
         if self.0.mistaken.subscribe().changed().await.is_err() {
             std::future::pending().await
         }
+        self.0.mistaken.borrow().clone()
     }
 
     /// Remembers why a link was given up, unless it merely broke: the reason is then known better.
@@ -171,7 +184,10 @@ impl Shared {
                 Ok(Err(_)) => Err(CallError::Stopped),
                 Err(_) => unavailable(waited),
             },
-            () = self.trouble.mistaken() => unavailable(clock::now().since(began)),
+            rejected = self.trouble.mistaken() => match rejected {
+                Some(error) => Err(CallError::Authentication(error)),
+                None => unavailable(clock::now().since(began)),
+            },
         }
     }
 }
@@ -243,9 +259,9 @@ impl Client {
         let trouble = Trouble::new(config.endpoints.clone());
         let call_timeout = config.call_timeout;
         let driver = Driver::new(&config, orders, trouble.clone())?;
-        let config = config.for_core();
+        let (dialer, config) = (Dialer::of(&config), config.for_core());
         let (tags, gone) = (AtomicU64::new(1), Arc::default());
-        let shared = Shared { commands, tags, call_timeout, trouble, config, gone };
+        let shared = Shared { commands, tags, call_timeout, trouble, config, dialer, gone };
         Ok((Client { shared: Arc::new(shared) }, driver))
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use palisade_client_core::CoreConfig;
 use palisade_types::{ClusterId, ClusterIdentity, address};
 
+use crate::credentials::Credentials;
 use crate::error::ConnectError;
 
 /// How to reach a cluster. Start from [`ClientConfig::new`] and change what differs.
@@ -40,6 +41,8 @@ pub struct ClientConfig {
     pub backoff_min: Duration,
     /// The longest pause between two tries. 1 s by default.
     pub backoff_max: Duration,
+    /// Set this to use TLS, a certificate or a token. With `None`, the default, connections are plain and anonymous.
+    pub credentials: Option<Credentials>,
 }
 
 impl ClientConfig {
@@ -52,6 +55,7 @@ impl ClientConfig {
         ClientConfig {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
             cluster: None,
+            credentials: None,
             call_timeout: Duration::from_secs(10),
             dial_timeout: Duration::from_secs(1),
             silence_timeout: Duration::from_secs(2),

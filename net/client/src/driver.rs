@@ -24,7 +24,8 @@ use crate::command::{
 };
 use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason};
-use crate::link::{Link, LinkEvent};
+use crate::link::{Dialer, Link, LinkEvent};
+use crate::rejections::Rejections;
 
 /// Commands and link events taken in one turn before the core's actions are carried out.
 const TURN: usize = 256;
@@ -74,7 +75,8 @@ pub(crate) struct Driver {
     write_tags: HashMap<Tag, WriteId>,
     writes: HashMap<WriteId, (Tag, Answer<()>)>,
     trouble: Trouble,
-    dial_timeout: Duration,
+    dialer: Dialer,
+    rejections: Rejections,
     /// Nobody holds a handle any more.
     alone: bool,
 }
@@ -113,7 +115,8 @@ impl Driver {
             write_tags: HashMap::new(),
             writes: HashMap::new(),
             trouble,
-            dial_timeout: config.dial_timeout,
+            dialer: Dialer::of(config),
+            rejections: Rejections::new(&config.endpoints),
             alone: false,
         })
     }
@@ -182,13 +185,18 @@ impl Driver {
     fn link_event(&mut self, event: LinkEvent) {
         let now = clock::now();
         match event {
-            LinkEvent::Up(link) => self.core.handle(now, Input::Connected { link }),
+            LinkEvent::Up(link, shown) => {
+                self.core.show_token(shown.token_bytes());
+                self.core.handle(now, Input::Connected { link });
+            }
+            LinkEvent::Outdated(link) => self.core.reconnect(now, link),
             LinkEvent::Received(link, bytes) => {
                 self.core.handle(now, Input::Received { link, bytes: &bytes })
             }
             LinkEvent::Down(link, endpoint, error) => {
                 if self.links.remove(&link).is_some() {
                     self.trouble.note_end(&endpoint, &error);
+                    self.trouble.reject(self.rejections.ended(&endpoint, &error));
                     self.core.handle(now, Input::Disconnected { link });
                 }
             }
@@ -331,7 +339,7 @@ impl Driver {
         match action {
             Action::Dial { link, endpoint } => {
                 self.links
-                    .insert(link, Link::start(link, endpoint, self.dial_timeout, self.events_in.clone()));
+                    .insert(link, Link::start(link, endpoint, self.dialer.clone(), self.events_in.clone()));
             }
             Action::Hangup { link } => {
                 self.links.remove(&link);
@@ -381,6 +389,7 @@ impl Driver {
             }
             Event::LinkUp { endpoint, node, leader } => {
                 tracing::debug!(endpoint, %node, ?leader, "connected");
+                self.rejections.admitted(&endpoint);
                 if leader.is_none() {
                     // The client may stay there until there is one.
                     self.trouble.note_link(&endpoint, &LinkError::NotLeader { leader });
@@ -389,6 +398,7 @@ impl Driver {
             Event::LinkDown { endpoint, error } => {
                 tracing::debug!(endpoint, ?error, "disconnected");
                 self.trouble.note_link(&endpoint, &error);
+                self.trouble.reject(self.rejections.left(&endpoint, &error));
             }
             Event::ClaimQueued { claim, place, holder } => {
                 if let Some(entry) = self.claims.get(&claim) {

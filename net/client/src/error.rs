@@ -9,6 +9,8 @@ use palisade_types::{
     Cause, HolderInfo, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing,
 };
 
+use crate::rejections::AuthenticationError;
+
 /// Why a session or a lock was lost. Stop the work that depended on it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -125,6 +127,10 @@ pub enum CallError {
     /// The client's task no longer runs: its runtime has shut down. Final.
     #[error("the client has stopped")]
     Stopped,
+    /// The nodes refuse this client's credentials, or it refuses theirs. This ends no session, and a request that was
+    /// sent before may have taken effect. Final.
+    #[error("authentication failed: {0}")]
+    Authentication(AuthenticationError),
 }
 
 /// A name of a caller's.
@@ -141,6 +147,7 @@ impl CallError {
             CallError::SessionLost(_)
             | CallError::Name { .. }
             | CallError::Beyond { .. }
+            | CallError::Authentication(_)
             | CallError::Stopped => true,
         }
     }

@@ -40,6 +40,7 @@ mod client;
 mod clock;
 mod command;
 mod config;
+mod credentials;
 mod driver;
 mod election;
 mod error;
@@ -51,6 +52,7 @@ mod once;
 mod operator;
 mod protect;
 mod reads;
+mod rejections;
 mod renewals;
 mod session;
 mod set;
@@ -61,6 +63,7 @@ mod watch;
 pub use backup::{Backup, BackupPiece};
 pub use client::{Answer, Client, Page};
 pub use config::ClientConfig;
+pub use credentials::{CredentialFiles, Credentials};
 pub use election::{CampaignRequest, Leader, Leadership};
 pub use error::{
     AcquireError, CallError, ConnectError, LostReason, NotDowngraded, ReportError, ShutDownError, TooLate,
@@ -80,6 +83,7 @@ pub use palisade_types::{
     WaiterInfo,
 };
 pub use reads::{LeaseReader, Reader, StaleReader};
+pub use rejections::{AuthenticationCause, AuthenticationError};
 pub use renewals::{LeaseTimes, Renewals};
 pub use session::{Session, SessionBuilder};
 pub use set::{SetError, SetGuard, SetRequest};

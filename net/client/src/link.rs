@@ -1,14 +1,24 @@
-//! One TCP connection: a task that dials, reads into the driver's queue and writes what it is given.
+//! One connection: a task that dials, reads into the driver's queue and writes what it is given.
+
+mod rotation;
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::LinkId;
+use palisade_tls::{rustls, server_name};
 use palisade_types::address::ADMIN_PORT_OFFSET;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use crate::config::ClientConfig;
+use crate::credentials::{Credentials, Loaded};
+use crate::rejections::{AuthenticationCause, AuthenticationError};
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 64 * 1024;
@@ -17,12 +27,28 @@ const WRITE_BYTES: usize = 64 * 1024;
 
 /// What a link tells the driver.
 pub(crate) enum LinkEvent {
-    /// The connection stands.
-    Up(LinkId),
+    /// The connection stands, with these credentials. With TLS, nothing is sent before the node has proved itself.
+    Up(LinkId, Arc<Loaded>),
+    /// There is a newer certificate, and the node accepts it. Repeated until the link is replaced.
+    Outdated(LinkId),
     /// Bytes came in.
     Received(LinkId, Vec<u8>),
     /// The link to this endpoint could not be made, or has ended. Always the last event of a link.
     Down(LinkId, String, io::Error),
+}
+
+/// How links are made.
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    /// The core gives an attempt up after this time or later.
+    within: Duration,
+    credentials: Option<Credentials>,
+}
+
+impl Dialer {
+    pub(crate) fn of(config: &ClientConfig) -> Dialer {
+        Dialer { within: config.dial_timeout, credentials: config.credentials.clone() }
+    }
 }
 
 /// A link's handle. Dropping it ends the connection at once.
@@ -32,16 +58,16 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Dials, on the current tokio runtime. The core gives it up after `within` or later.
+    /// Dials, on the current tokio runtime.
     pub(crate) fn start(
         link: LinkId,
         endpoint: String,
-        within: Duration,
+        dialer: Dialer,
         events: mpsc::Sender<LinkEvent>,
     ) -> Link {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let task = tokio::spawn(async move {
-            let Err(end) = carry(link, &endpoint, within, inbox, &events).await;
+            let Err(end) = carry(link, &endpoint, &dialer, inbox, &events).await;
             tracing::debug!(endpoint, error = %end, "link ended");
             // Nobody listens any more once the client has stopped.
             let _ = events.send(LinkEvent::Down(link, endpoint, end)).await;
@@ -86,29 +112,79 @@ pub(crate) fn is_http(end: &io::Error) -> bool {
     end.get_ref().is_some_and(|cause| cause.is::<Http>())
 }
 
+/// Says why the link to an endpoint has ended.
+pub(crate) fn describe(endpoint: &str, end: &io::Error) -> String {
+    match AuthenticationError::of_end(endpoint, end) {
+        Some(error) => error.to_string(),
+        // The words of rustls for this point to its manual.
+        None if end.kind() == io::ErrorKind::UnexpectedEof => format!("{endpoint}: {}", end.kind()),
+        None => format!("{endpoint}: {end}"),
+    }
+}
+
 async fn carry(
     link: LinkId,
     endpoint: &str,
-    within: Duration,
+    dialer: &Dialer,
     inbox: mpsc::UnboundedReceiver<Vec<u8>>,
     events: &mpsc::Sender<LinkEvent>,
 ) -> Result<Never, io::Error> {
-    let stream = palisade_dial::connect(endpoint, within, (link.0 as usize).saturating_sub(1)).await?;
+    let shown = match &dialer.credentials {
+        Some(credentials) => credentials.fresh().await,
+        None => Arc::default(),
+    };
+    let mut stream =
+        palisade_dial::connect(endpoint, dialer.within, (link.0 as usize).saturating_sub(1)).await?;
     stream.set_nodelay(true)?;
-    if events.send(LinkEvent::Up(link)).await.is_err() {
+    let address = stream.peer_addr()?;
+    if shown.token.is_some() && shown.tls.is_none() && !address.ip().to_canonical().is_loopback() {
+        let text = "a token is sent only over TLS or loopback: give this client the authorities of the nodes";
+        return Err(io::Error::other(AuthenticationError::new(AuthenticationCause::NoTls, endpoint, text)));
+    }
+    if events.send(LinkEvent::Up(link, Arc::clone(&shown))).await.is_err() {
         return Err(io::ErrorKind::Interrupted.into());
     }
-    let (input, output) = stream.into_split();
-    tokio::select! {
-        end = read(link, endpoint, input, events) => end,
-        end = write(output, inbox) => end,
-    }
+    let Some((tls, credentials)) = shown.tls.as_ref().zip(dialer.credentials.as_ref()) else {
+        let (input, output) = stream.split();
+        return tokio::select! {
+            end = read(link, endpoint, input, events) => end,
+            end = write(output, inbox) => end,
+        };
+    };
+    // Boxed, so that the task of a plain link stays small.
+    Box::pin(async {
+        let (input, output) = tokio::io::split(secure(stream, endpoint, tls).await?);
+        let writing = async {
+            // If a write fails, the node's alert may still be unread. The reader ends too, and knows the cause.
+            let Err(_) = write(output, inbox).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            end = read(link, endpoint, input, events) => end,
+            end = writing => end,
+            end = rotation::follow(link, (endpoint, address), credentials, &shown, events) => end,
+        }
+    })
+    .await
+}
+
+/// Makes the handshake, and checks the node's certificate against the host that was dialled.
+async fn secure(
+    stream: TcpStream,
+    endpoint: &str,
+    tls: &Arc<rustls::ClientConfig>,
+) -> io::Result<TlsStream<TcpStream>> {
+    let name = server_name(endpoint).ok_or_else(|| {
+        let text = "no certificate can name this host: connect by a DNS name or an IP address";
+        io::Error::other(AuthenticationError::new(AuthenticationCause::Untrusted, endpoint, text))
+    })?;
+    TlsConnector::from(Arc::clone(tls)).connect(name, stream).await
 }
 
 async fn read(
     link: LinkId,
     endpoint: &str,
-    mut input: OwnedReadHalf,
+    mut input: impl AsyncRead + Unpin,
     events: &mpsc::Sender<LinkEvent>,
 ) -> Result<Never, io::Error> {
     let mut is_first = true;
@@ -127,7 +203,7 @@ async fn read(
 }
 
 async fn write(
-    mut output: OwnedWriteHalf,
+    mut output: impl AsyncWrite + Unpin,
     mut inbox: mpsc::UnboundedReceiver<Vec<u8>>,
 ) -> Result<Never, io::Error> {
     while let Some(mut bytes) = inbox.recv().await {
@@ -138,6 +214,7 @@ async fn write(
             }
         }
         output.write_all(&bytes).await?;
+        output.flush().await?;
     }
     Err(io::ErrorKind::Interrupted.into())
 }

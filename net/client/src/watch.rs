@@ -18,6 +18,7 @@ use crate::client::Shared;
 use crate::clock::{self, Alarm};
 use crate::driver::random;
 use crate::link::{Link, LinkEvent};
+use crate::rejections::{AuthenticationError, Rejections};
 
 /// Items that may wait for the application.
 const QUEUE: usize = 256;
@@ -38,6 +39,9 @@ pub enum WatchError {
     /// The watch's task no longer runs: its runtime has shut down, or the system gives no timer.
     #[error("the watch has stopped")]
     Stopped,
+    /// The nodes refuse this client's credentials, or it refuses theirs.
+    #[error("authentication failed: {0}")]
+    Authentication(AuthenticationError),
 }
 
 impl WatchError {
@@ -45,7 +49,7 @@ impl WatchError {
     pub fn is_final(&self) -> bool {
         match self {
             WatchError::Refused(refusal) => refusal.is_final(),
-            WatchError::ClusterReset | WatchError::Stopped => true,
+            WatchError::ClusterReset | WatchError::Stopped | WatchError::Authentication(_) => true,
         }
     }
 }
@@ -178,12 +182,12 @@ async fn run(
     };
     let (events_in, mut events) = mpsc::channel(LINK_EVENTS);
     let mut link: Option<(LinkId, Link)> = None;
+    let (mut rejections, mut rejected) = (Rejections::new(&shared.config.endpoints), None);
     loop {
         while let Some(action) = watch.poll_action() {
             match action {
                 WatchAction::Dial { link: id, endpoint } => {
-                    link =
-                        Some((id, Link::start(id, endpoint, shared.config.dial_timeout, events_in.clone())));
+                    link = Some((id, Link::start(id, endpoint, shared.dialer.clone(), events_in.clone())));
                 }
                 WatchAction::Hangup { link: id } => drop(link.take_if(|(current, _)| *current == id)),
                 WatchAction::Send { link: id, bytes } => {
@@ -214,8 +218,15 @@ async fn run(
                 WatchAction::LinkDown { endpoint, error } => {
                     tracing::debug!(endpoint, ?error, "a watch lost its connection");
                     shared.trouble.note_link(&endpoint, &error);
+                    rejected = rejected.or(rejections.left(&endpoint, &error));
                 }
             }
+        }
+        if let Some(error) = rejected {
+            return drop(items.send(Err(WatchError::Authentication(error))).await);
+        }
+        if let Some(endpoint) = watch.endpoint() {
+            rejections.admitted(endpoint);
         }
         if alarm.set(watch.next_deadline()).is_err() {
             return;
@@ -224,12 +235,17 @@ async fn run(
             // What has arrived before the time: it may have waited while the application did not read.
             biased;
             Some(event) = events.recv() => match event {
-                LinkEvent::Up(id) => watch.handle(clock::now(), Input::Connected { link: id }),
+                LinkEvent::Up(id, shown) => {
+                    watch.show_token(shown.token_bytes());
+                    watch.handle(clock::now(), Input::Connected { link: id });
+                }
+                LinkEvent::Outdated(id) => watch.reconnect(clock::now(), id),
                 LinkEvent::Received(id, bytes) => {
                     watch.handle(clock::now(), Input::Received { link: id, bytes: &bytes });
                 }
                 LinkEvent::Down(id, endpoint, error) => {
                     shared.trouble.note_end(&endpoint, &error);
+                    rejected = rejections.ended(&endpoint, &error);
                     watch.handle(clock::now(), Input::Disconnected { link: id });
                 }
             },

@@ -22,19 +22,28 @@ mod certificate;
 mod config;
 mod explain;
 mod files;
+#[cfg(feature = "issue")]
+pub mod issue;
 mod member;
 mod pem;
 mod reload;
 mod sniff;
 mod token;
 
+pub use self::pem::{Authorities, Identity};
 pub use certificate::{Certificate, EXPIRY_WARNING, unix_now};
 pub use config::{ClientCertificates, client_config, host_of, provider, server_config, server_name};
 pub use explain::{Cause, Explained, Side, explain, explain_io, span};
 pub use files::{FileError, Files, Problem, is_exposed};
 pub use member::{MEMBER_PROTOCOL, NODE_URI, NotMember, check_member, member_config};
-pub use pem::{Authorities, Identity};
 pub use reload::{RELOAD_INTERVAL, Reloading};
 pub use rustls;
 pub use sniff::is_tls;
 pub use token::{TOKEN_BYTES_MAX, Token, TokenHash, Tokens, token_name};
+
+/// The trusted authorities in a directory of credentials. The names are those of a Kubernetes secret.
+pub const AUTHORITIES_FILE: &str = "ca.crt";
+/// The certificate in such a directory.
+pub const CERTIFICATE_FILE: &str = "tls.crt";
+/// Its key.
+pub const KEY_FILE: &str = "tls.key";

@@ -4,6 +4,7 @@ use clap::{Arg, Command, CommandFactory};
 
 use super::Cli;
 use super::topics::{GROUPS, Topic};
+use crate::cli::credentials;
 
 /// The argument tree with its help. Parser, completions and man pages all use it.
 pub(crate) fn tree() -> Command {
@@ -14,8 +15,10 @@ pub(crate) fn tree() -> Command {
         let mut topics = GROUPS.iter().flat_map(|(_, topics)| *topics);
         let topic = topics.find(|topic| topic.name == command.get_name());
         let shown = topic.map(|topic| topic.globals).unwrap_or_default();
+        let is_shown =
+            |id: &str| shown.contains(if credentials::OPTIONS.contains(&id) { &"endpoints" } else { &id });
         // A command's own copy of a global option replaces the inherited one.
-        let ignored = globals.iter().filter(|arg| !shown.contains(&arg.get_id().as_str()));
+        let ignored = globals.iter().filter(|arg| !is_shown(arg.get_id().as_str()));
         let command = command.args(ignored.map(|arg| arg.clone().hide(true)));
         match topic {
             Some(topic) => with_examples(command, "palisade", topic),
@@ -113,9 +116,18 @@ mod tests {
             let (options, _) = text.split_once("\nExamples:").unwrap();
             let (own, global) = options.split_once("\nGlobal options:").unwrap_or((options, ""));
             let is_global = |line: &str| {
-                ["--endpoints ", "--json", "--timeout ", "--log "]
-                    .iter()
-                    .any(|name| line.trim_start().starts_with(name))
+                [
+                    "--endpoints ",
+                    "--json",
+                    "--timeout ",
+                    "--log ",
+                    "--credentials ",
+                    "--authorities ",
+                    "--certificate",
+                    "--token-file ",
+                ]
+                .iter()
+                .any(|name| line.trim_start().starts_with(name))
             };
             assert!(!own.lines().any(is_global), "{text}");
             assert!(

@@ -31,6 +31,11 @@ pub(crate) struct DevArgs {
     /// Only directories with the identity of a Palisade node are deleted.
     #[arg(long)]
     pub(crate) fresh: bool,
+    /// Require TLS and client certificates.
+    ///
+    /// The certificates are made in DIR/tls. The output says what to export.
+    #[arg(long)]
+    pub(crate) tls: bool,
 }
 
 #[derive(Args, Debug)]

@@ -51,7 +51,11 @@ pub(super) const GROUPS: &[(&str, &[Topic])] = &[
 
 const TRY: &[Topic] = &[
     topic("demo", &["json", "log"], &["palisade demo"]),
-    topic("dev", LOG, &["palisade dev", "palisade dev --nodes 5 --port 8400 --dir second-cluster"]),
+    topic(
+        "dev",
+        LOG,
+        &["palisade dev", "palisade dev --tls", "palisade dev --nodes 5 --port 8400 --dir second-cluster"],
+    ),
 ];
 
 const USE: &[Topic] = &[
@@ -146,6 +150,17 @@ const OPERATE: &[Topic] = &[
         JSON,
         &[r"palisade format --cluster prod --node 1 --insecure \
     --peers 1=10.0.0.1:7400,2=10.0.0.2:7400,3=10.0.0.3:7400 /var/lib/palisade"],
+    ),
+    topic(
+        "certs",
+        JSON,
+        &[
+            "palisade certs init ca",
+            "palisade certs node --ca ca --id 1 --host 10.0.0.1 node-1",
+            "palisade certs client --ca ca reports reports",
+            "palisade certs gate --ca ca --host gate.example gate",
+            "palisade certs token nightly nightly.token >> tokens",
+        ],
     ),
     topic("serve", LOG, &["palisade serve /var/lib/palisade"]).exits(&[
         "74  the disk failed, or the node did not stop in time",

@@ -81,7 +81,7 @@ async fn tell(teller: &mut Teller, dir: &TempDir, layout: &Layout, nodes: &mut N
     let told = async {
         let fenced = story::tell(teller, Part::WithFence, dir.path(), &endpoints).await?;
         let bare = story::tell(teller, Part::WithoutFence, dir.path(), &endpoints).await?;
-        Ok((fenced, bare))
+        Ok::<_, Failure>((fenced, bare))
     };
     let (fenced, bare) = tokio::select! {
         told = told => told?,

@@ -104,7 +104,7 @@ fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Fa
 
 /// Asks the peers and acts on their answers. `exists` remembers that one of them has had a cluster.
 async fn attempt(dir: &Path, wanted: &Wanted, exists: &mut bool) -> Result<(), Halt> {
-    let census = census::take(&wanted.endpoints(), ANSWER_WITHIN).await?;
+    let census = census::survey(&wanted.endpoints(), ANSWER_WITHIN).await?;
     let found = volume::examine(dir).map_err(unusable)?;
     *exists |= census.cluster.is_some() || census.answers().any(|status| status.cluster.is_some());
     if !*exists {

@@ -1,0 +1,105 @@
+//! Notices that the certificate of a link has been renewed. A node closes a connection when its certificate ends, so
+//! the link is replaced before that. It is kept until the node has accepted the new certificate on a trial connection.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use palisade_client_core::LinkId;
+use palisade_tls::{Certificate, unix_now};
+use palisade_types::Rng;
+use palisade_types::time::nanos;
+use palisade_wire::{ClientHello, Frames, HelloRefused, Kind, VERSION_MAX, VERSION_MIN};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+
+use super::{LinkEvent, Never, describe, secure};
+use crate::clock;
+use crate::credentials::{Credentials, Loaded};
+use crate::driver::random;
+
+/// The longest pause between two looks. Each is random, so that clients with the same files do not reconnect together.
+const PAUSE: Duration = Duration::from_secs(4);
+/// The same just before the certificate ends.
+const PAUSE_AT_END: Duration = Duration::from_millis(500);
+/// How long a trial may take.
+const TRIAL_TIME: Duration = Duration::from_secs(5);
+/// After each failed trial, one more look passes without a trial, up to so many.
+const SKIPS_MAX: u32 = 10;
+
+/// Runs beside a link to this endpoint, which was reached at this address.
+pub(super) async fn follow(
+    link: LinkId,
+    (endpoint, address): (&str, SocketAddr),
+    credentials: &Credentials,
+    shown: &Loaded,
+    events: &mpsc::Sender<LinkEvent>,
+) -> io::Result<Never> {
+    let mut rng = Rng::new(u64::from_le_bytes(random()?));
+    let end =
+        (!shown.chain.is_empty()).then(|| clock::now() + Certificate::time_left(&shown.chain, unix_now()));
+    let (mut refused, mut failures, mut skips) = (Vec::new(), 0, 0);
+    loop {
+        let longest = end.map_or(PAUSE, |end| (end.since(clock::now()) / 3).clamp(PAUSE_AT_END, PAUSE));
+        tokio::time::sleep(longest - Duration::from_nanos(rng.below(nanos(longest * 3 / 4)))).await;
+        let new = credentials.fresh().await;
+        if new.chain == shown.chain {
+            continue;
+        }
+        if new.chain == refused && skips > 0 {
+            skips -= 1;
+            continue;
+        }
+        let tried = tokio::time::timeout(TRIAL_TIME, trial(endpoint, address, shown, &new)).await;
+        match tried.unwrap_or_else(|late| Err(late.into())) {
+            Ok(()) => {
+                tracing::info!(endpoint, "reconnecting with the new certificate");
+                events.send(LinkEvent::Outdated(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
+            }
+            Err(_) if new.chain == refused => {
+                failures = SKIPS_MAX.min(failures + 1);
+                skips = failures;
+            }
+            Err(error) => {
+                let error = describe(endpoint, &error);
+                tracing::warn!(
+                    error,
+                    "the new certificate does not work; keeping the connection with the old one"
+                );
+                (refused, failures, skips) = (new.chain.clone(), 0, 0);
+            }
+        }
+    }
+}
+
+/// Succeeds if the sessions of the old credentials can go on at this node with the new ones.
+async fn trial(endpoint: &str, address: SocketAddr, old: &Loaded, new: &Loaded) -> io::Result<()> {
+    if let Some(name) = old.chain.first().and_then(|own| own.names().first())
+        && !new.chain.first().is_some_and(|own| own.names().contains(name))
+    {
+        return Err(io::Error::other(format!(
+            "it lacks the name {name}, to which open sessions belong: issue it with that name, or restart this client"
+        )));
+    }
+    let tls = new.tls.as_ref().ok_or(io::ErrorKind::InvalidInput)?;
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    let mut stream = secure(stream, endpoint, tls).await?;
+    let (mut bytes, credentials) = (Vec::new(), new.token_bytes().to_vec());
+    ClientHello { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster: None, credentials }
+        .encode(&mut bytes);
+    stream.write_all(&bytes).await?;
+    stream.flush().await?;
+    bytes.clear();
+    while stream.read_buf(&mut bytes).await? > 0 {
+        match Frames::new(&bytes).next_frame().map_err(io::Error::other)? {
+            Some(frame) if frame.kind == Kind::ServerHello => return Ok(()),
+            Some(frame) => {
+                return Err(io::Error::other(HelloRefused::decode(&frame).map_err(io::Error::other)?.text));
+            }
+            None => {}
+        }
+    }
+    Err(io::ErrorKind::UnexpectedEof.into())
+}

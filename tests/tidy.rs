@@ -52,7 +52,7 @@ const LAYERS: &[Layer] = &[
         name: "palisade-gate",
         dir: "net/gate",
         pure: false,
-        imports: &["palisade-types", "palisade-dial", "palisade-fence"],
+        imports: &["palisade-types", "palisade-dial", "palisade-fence", "palisade-tls"],
     },
     Layer {
         name: "palisade-sim",
@@ -73,7 +73,7 @@ const LAYERS: &[Layer] = &[
         name: "palisade-bench",
         dir: "bench",
         pure: false,
-        imports: &["palisade-types", "palisade-wire", "palisade-client", "palisade-tuning"],
+        imports: &["palisade-types", "palisade-wire", "palisade-client", "palisade-tuning", "palisade-tls"],
     },
     Layer { name: "palisade-tuning", dir: "tuning", pure: false, imports: &[] },
     Layer {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use palisade_fence::{ClusterIdentity, Epoch, Key, NotLowered, PublicKey, RedbLedger, Verifier};
-use palisade_gate::{Config, Gate, GateError, Route, Upstream};
+use palisade_gate::{Config, Gate, GateError, Route, Tls, Upstream};
 use tokio::net::TcpListener;
 
 use super::args::duration;
@@ -17,7 +17,7 @@ use super::signals::Ends;
 
 #[derive(Args, Debug)]
 pub(crate) struct GateArgs {
-    /// The service, as http://HOST:PORT with an optional path.
+    /// The service, as http://HOST:PORT or https://HOST:PORT with an optional path.
     ///
     /// Only the gate may be able to write to it.
     #[arg(long, value_name = "URL", env = "PALISADE_GATE_UPSTREAM", required_unless_present = "lower_floor")]
@@ -85,6 +85,57 @@ pub(crate) struct GateArgs {
     /// Allow listening beyond loopback, although there is no authentication.
     #[arg(long)]
     insecure: bool,
+    /// Listen with TLS, and show this certificate.
+    #[arg(long, value_name = "FILE", env = "PALISADE_GATE_TLS_CERTIFICATE")]
+    tls_certificate: Option<PathBuf>,
+    /// Its private key [default: in the certificate's file].
+    #[arg(long, value_name = "FILE", env = "PALISADE_GATE_TLS_KEY", requires = "tls_certificate")]
+    tls_key: Option<PathBuf>,
+    /// Require a certificate of these authorities from every client.
+    #[arg(long, value_name = "FILE", env = "PALISADE_GATE_CLIENT_AUTHORITIES", requires = "tls_certificate")]
+    client_authorities: Option<PathBuf>,
+    /// Trust these authorities for a service at https://.
+    #[arg(long, value_name = "FILE", env = "PALISADE_GATE_UPSTREAM_AUTHORITIES")]
+    upstream_authorities: Option<PathBuf>,
+    /// Show this certificate to the service.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "PALISADE_GATE_UPSTREAM_CERTIFICATE",
+        requires = "upstream_authorities"
+    )]
+    upstream_certificate: Option<PathBuf>,
+    /// Its private key [default: in the certificate's file].
+    #[arg(long, value_name = "FILE", env = "PALISADE_GATE_UPSTREAM_KEY", requires = "upstream_certificate")]
+    upstream_key: Option<PathBuf>,
+}
+
+impl GateArgs {
+    /// Reads the certificates of both sides.
+    fn tls(&self, upstream: &Upstream) -> Result<Tls, Failure> {
+        let mut tls = match (&self.upstream_authorities, upstream.is_https()) {
+            (None, false) => Ok(Tls::default()),
+            (Some(authorities), true) => {
+                let own = self.upstream_certificate.as_deref();
+                Tls::default().upstream(authorities, own.zip(self.upstream_key.as_deref().or(own)))
+            }
+            (None, true) => {
+                return Err(Failure::usage(
+                    "a service at https:// needs --upstream-authorities: for a public certificate give the system's bundle, \
+                 such as /etc/ssl/certs/ca-certificates.crt",
+                ));
+            }
+            (Some(_), false) => {
+                return Err(Failure::usage("with --upstream-authorities, --upstream must be https://"));
+            }
+        };
+        if let Some(own) = &self.tls_certificate {
+            tls = tls.and_then(|tls| {
+                tls.listen(own, self.tls_key.as_ref().unwrap_or(own), self.client_authorities.as_deref())
+            });
+        }
+        tls.map_err(|e| Failure::new(exit::CONFIG, e.to_string()))
+    }
 }
 
 /// Serves until SIGTERM or SIGINT, then finishes what is under way.
@@ -93,7 +144,8 @@ pub(crate) async fn run(args: GateArgs) -> Result<u8, Failure> {
         let key = Key::new(key).map_err(|e| Failure::usage(format!("--lower-floor: {e}")))?;
         return lower_floor(&args.dir, &key, Epoch(to));
     }
-    let Some(upstream) = args.upstream else { return Err(Failure::usage("give --upstream")) };
+    let Some(upstream) = args.upstream.clone() else { return Err(Failure::usage("give --upstream")) };
+    let tls = args.tls(&upstream)?;
     let require_signed = verifier(&args.require_signed, args.cluster)?;
     let admin = match args.admin {
         Some(admin) => admin,
@@ -103,11 +155,11 @@ pub(crate) async fn run(args: GateArgs) -> Result<u8, Failure> {
             SocketAddr::from((Ipv4Addr::LOCALHOST, port))
         }
     };
-    for address in [args.listen, admin] {
+    let may_write = "whoever reaches the gate may write unless it has --client-authorities";
+    let open = args.client_authorities.is_none().then_some((args.listen, may_write));
+    for (address, risk) in open.into_iter().chain([(admin, "the administration port has no TLS")]) {
         if !address.ip().is_loopback() && !args.insecure {
-            let why = format!(
-                "{address} is not loopback, and whoever reaches the gate may write: give --insecure if that is wanted"
-            );
+            let why = format!("{address} is not loopback, and {risk}: give --insecure if that is wanted");
             return Err(Failure::new(exit::CONFIG, why));
         }
     }
@@ -134,7 +186,7 @@ pub(crate) async fn run(args: GateArgs) -> Result<u8, Failure> {
         body_max: args.body_max,
         requests_max: args.requests_max,
     };
-    let gate = Gate::open(config).map_err(|e| failure(&e))?;
+    let gate = Gate::open_with(config, tls).map_err(|e| failure(&e))?;
     // Nobody may be there to read it, or may be late.
     tokio::spawn(output::print_aside(format!("ready: {}", args.listen)));
     gate.serve(listener, admin, stop).await.map_err(|e| failure(&e))?;

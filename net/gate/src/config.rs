@@ -40,16 +40,17 @@ pub struct Config {
     pub requests_max: usize,
 }
 
-/// The root of the resource: `http://HOST:PORT`, perhaps with a path.
+/// The root of the resource: `http://HOST:PORT` or `https://HOST:PORT`, perhaps with a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upstream {
+    scheme: Scheme,
     authority: Authority,
     prefix: String,
 }
 
 /// Why a text is no [`Upstream`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the resource is given as http://HOST:PORT or http://HOST:PORT/PATH, without query")]
+#[error("the resource is given as http://HOST:PORT or https://HOST:PORT, with an optional path and no query")]
 pub struct UpstreamError;
 
 impl FromStr for Upstream {
@@ -59,16 +60,24 @@ impl FromStr for Upstream {
         let uri: Uri = text.parse().map_err(|_| UpstreamError)?;
         let (scheme, authority) = (uri.scheme(), uri.authority());
         match (scheme, authority, uri.query()) {
-            (Some(scheme), Some(authority), None) if *scheme == Scheme::HTTP => Ok(Upstream {
-                authority: authority.clone(),
-                prefix: uri.path().trim_end_matches('/').to_owned(),
-            }),
+            (Some(scheme), Some(authority), None) if [Scheme::HTTP, Scheme::HTTPS].contains(scheme) => {
+                Ok(Upstream {
+                    scheme: scheme.clone(),
+                    authority: authority.clone(),
+                    prefix: uri.path().trim_end_matches('/').to_owned(),
+                })
+            }
             _ => Err(UpstreamError),
         }
     }
 }
 
 impl Upstream {
+    /// Whether it is reached with TLS.
+    pub fn is_https(&self) -> bool {
+        self.scheme == Scheme::HTTPS
+    }
+
     /// Host and port.
     pub fn authority(&self) -> &Authority {
         &self.authority
@@ -78,7 +87,7 @@ impl Upstream {
     pub(crate) fn at(&self, asked: &Uri) -> Option<Uri> {
         let path = asked.path_and_query().map_or("/", PathAndQuery::as_str);
         Uri::builder()
-            .scheme(Scheme::HTTP)
+            .scheme(self.scheme.clone())
             .authority(self.authority.clone())
             .path_and_query(format!("{}{path}", self.prefix))
             .build()
@@ -98,7 +107,7 @@ mod tests {
         };
         assert_eq!(at("http://h:1", "/a?b=c"), "http://h:1/a?b=c");
         assert_eq!(at("http://h:1/root/", "/a"), "http://h:1/root/a");
-        for bad in ["h:1", "https://h:1", "http://h:1/?q", "", "/x"] {
+        for bad in ["h:1", "ftp://h:1", "http://h:1/?q", "", "/x"] {
             assert!(bad.parse::<Upstream>().is_err(), "{bad}");
         }
     }

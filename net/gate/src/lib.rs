@@ -13,12 +13,13 @@
 //! `config.rs` says what can be set, `routes.rs` which key protects which paths, `paths.rs` what a path stands for; `serve.rs` takes
 //! connections; `proxy.rs` is the way of one request, `turns.rs` keeps those of one key in order and remembers unknown outcomes;
 //! `resource.rs` sends requests on, `body.rs` and `relay.rs` watch the bodies of request and answer pass, `outcome.rs` says what a status tells;
-//! `answers.rs` is what the gate itself answers.
+//! `answers.rs` is what the gate itself answers. `door.rs` and `tls.rs` make the handshakes.
 
 mod answers;
 mod body;
 mod config;
 mod connector;
+mod door;
 mod metrics;
 mod outcome;
 mod paths;
@@ -27,6 +28,7 @@ mod relay;
 mod resource;
 mod routes;
 mod serve;
+mod tls;
 mod turns;
 
 use palisade_fence::LedgerError;
@@ -34,8 +36,10 @@ use palisade_fence::LedgerError;
 pub use answers::{FENCE_HEADER, SIGNATURE_HEADER};
 pub use config::{Config, Upstream, UpstreamError};
 pub use metrics::Metrics;
+pub use palisade_tls::FileError;
 pub use routes::{Route, RouteError};
 pub use serve::Gate;
+pub use tls::Tls;
 
 /// Why a gate ended.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +52,7 @@ pub enum GateError {
     /// Its routes do not go together.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// A socket failed.
+    /// A socket failed, or the TLS settings do not fit the scheme of the resource.
     #[error("cannot serve: {0}")]
     Io(#[from] std::io::Error),
 }

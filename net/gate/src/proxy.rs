@@ -21,6 +21,7 @@ use crate::relay::{Patience, Relay};
 use crate::resource::{NoAnswer, Resource};
 use crate::routes::Routes;
 use crate::serve::KEEP_ALIVE;
+use crate::tls::Tls;
 use crate::turns::{Turn, Turns};
 
 /// How long the ledger may take to show that it can be written.
@@ -41,7 +42,7 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// What was on its way when the last gate of this ledger ended has an unknown outcome.
-    pub(crate) fn new(config: Config, ledger: RedbLedger) -> Result<Proxy, GateError> {
+    pub(crate) fn new(config: Config, ledger: RedbLedger, tls: &Tls) -> Result<Proxy, GateError> {
         let turns = Turns::new(config.queue, config.queue_within, config.upstream_max);
         for (key, epoch) in ledger.in_flight()? {
             tracing::warn!(%key, %epoch, "a write was on its way when the gate ended; its outcome is unknown");
@@ -53,7 +54,7 @@ impl Proxy {
             turns,
             ledger: Arc::new(ledger),
             look: Arc::default(),
-            resource: Resource::new(&config),
+            resource: Resource::new(&config, tls),
             metrics: Arc::default(),
             config,
         })

@@ -13,11 +13,13 @@ use hyper::body::{Body as HttpBody, Incoming};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::capture_connection;
 use hyper_util::rt::TokioExecutor;
+use palisade_tls::{Side, explain_io};
 
 use crate::answers::{FENCE_HEADER, SIGNATURE_HEADER};
 use crate::body::{Passage, Watched, watched};
 use crate::config::Config;
 use crate::connector::Connector;
+use crate::tls::Tls;
 
 /// How long a connection may take to come about: time for two repeats of its first packet.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
@@ -45,9 +47,9 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    pub(crate) fn new(config: &Config) -> Resource {
+    pub(crate) fn new(config: &Config, tls: &Tls) -> Resource {
         // So that a host that is down is told from one that is slow.
-        let connector = Connector { within: CONNECT_WITHIN.min(config.answer_within / 2) };
+        let connector = Connector { within: CONNECT_WITHIN.min(config.answer_within / 2), tls: tls.clone() };
         let client = |idle| {
             let mut client = Client::builder(TokioExecutor::new());
             // A request that may have been heard is never sent again behind our back.
@@ -167,10 +169,11 @@ fn strip_hop_by_hop(headers: &mut HeaderMap) {
     }
 }
 
-fn root_cause(e: &dyn Error) -> String {
+fn root_cause(e: &(dyn Error + 'static)) -> String {
     let mut cause = e;
     while let Some(deeper) = cause.source() {
         cause = deeper;
     }
-    cause.to_string()
+    let explained = cause.downcast_ref().and_then(|error| explain_io(error, Side::Client));
+    explained.map_or_else(|| cause.to_string(), |explained| explained.text)
 }

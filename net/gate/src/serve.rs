@@ -9,15 +9,17 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::graceful::GracefulShutdown;
 use hyper_util::service::TowerToHyperService;
 use palisade_fence::RedbLedger;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
 
 use crate::GateError;
 use crate::config::Config;
+use crate::door::Door;
 use crate::proxy::{self, Proxy};
+use crate::tls::{Accepted, Tls};
 
 /// How long the head of a request may take, and a connection be idle.
 const HEAD_WITHIN: Duration = Duration::from_secs(15);
@@ -25,8 +27,6 @@ const HEAD_WITHIN: Duration = Duration::from_secs(15);
 pub(crate) const KEEP_ALIVE: &str = "timeout=10";
 /// Beyond the time that a write may take, how long a gate that was asked to end waits for what is under way.
 const END_WITHIN: Duration = Duration::from_secs(2);
-/// Where a connection could not be taken: the process has too many files open, mostly.
-const PAUSE: Duration = Duration::from_millis(50);
 
 /// A gate whose ledger is open.
 pub struct Gate {
@@ -34,6 +34,7 @@ pub struct Gate {
     /// Connections, of which each has at most one request under way.
     connections: usize,
     end_within: Duration,
+    tls: Tls,
 }
 
 impl Gate {
@@ -42,11 +43,23 @@ impl Gate {
     /// # Errors
     /// When the ledger cannot be opened.
     pub fn open(config: Config) -> Result<Gate, GateError> {
+        Gate::open_with(config, Tls::default())
+    }
+
+    /// As [`Gate::open`], with TLS on one side or both.
+    ///
+    /// # Errors
+    /// Also when the resource is at `https://` without [`Tls::upstream`], or at `http://` with it.
+    pub fn open_with(config: Config, tls: Tls) -> Result<Gate, GateError> {
+        if config.upstream.is_https() != tls.has_upstream() {
+            let why = "a resource at https:// needs its authorities, and one at http:// takes none";
+            return Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, why).into());
+        }
         let ledger = RedbLedger::open(&config.ledger)?;
         // Those beyond the bound on requests are told so, and as many may be idle.
         let connections = config.requests_max.saturating_mul(2).clamp(16, u32::MAX as usize);
         let end_within = config.answer_within + END_WITHIN;
-        Ok(Gate { proxy: Arc::new(Proxy::new(config, ledger)?), connections, end_within })
+        Ok(Gate { proxy: Arc::new(Proxy::new(config, ledger, &tls)?), connections, end_within, tls })
     }
 
     /// Serves until `stop` completes: requests on `listener`, and `/metrics` and `/healthz` on `admin`. Requests under
@@ -66,6 +79,8 @@ impl Gate {
             .route("/healthz", get(health).with_state(Arc::clone(&self.proxy)))
             .route("/metrics", get(move || async move { metrics.render() }));
         let watched = tokio::spawn(async move { axum::serve(admin, watch).await });
+        let mut reloading = JoinSet::new();
+        reloading.spawn(self.tls.clone().reload());
         self.accept(listener, stop).await;
         watched.abort();
         Ok(())
@@ -73,45 +88,28 @@ impl Gate {
 
     async fn accept(self, listener: TcpListener, stop: impl Future<Output = ()>) {
         let room = Arc::new(Semaphore::new(self.connections));
-        let graceful = GracefulShutdown::new();
+        let (mut door, ending) = (Door::new(listener, self.tls.clone()), watch::Sender::new(()));
         let app = Router::new().fallback(proxy::handle).with_state(Arc::clone(&self.proxy));
         let mut stop = std::pin::pin!(stop);
         loop {
             let accepted = async {
                 let permit = Arc::clone(&room).acquire_owned().await;
-                (listener.accept().await, permit)
+                (door.next().await, permit)
             };
-            let (stream, permit) = tokio::select! {
+            let (accepted, permit) = tokio::select! {
                 () = &mut stop => break,
-                (accepted, permit) = accepted => match accepted {
-                    Ok((stream, _)) => {
-                        // An answer in two pieces does not wait for the first to be acknowledged. Without it all works, only later.
-                        let _ = stream.set_nodelay(true);
-                        (stream, permit)
-                    }
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot take a connection");
-                        tokio::time::sleep(PAUSE).await;
-                        continue;
-                    }
-                },
+                next = accepted => next,
             };
-            let connection = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEAD_WITHIN)
-                .serve_connection(TokioIo::new(stream), TowerToHyperService::new(app.clone()));
-            let connection = graceful.watch(connection);
+            let connection = converse(accepted, app.clone(), ending.subscribe());
             tokio::spawn(async move {
-                // Who breaks off has heard of it; a connection that fails ends nothing else.
-                let _ = connection.await;
+                connection.await;
                 drop(permit);
             });
         }
-        drop(listener);
+        drop((door, ending));
         // Whoever still needs the ledger is done, or has had its time: another gate may open it.
         let all = u32::try_from(self.connections).unwrap_or(u32::MAX);
         let over = async {
-            graceful.shutdown().await;
             let _ = room.acquire_many(all).await;
             self.proxy.idle().await;
         };
@@ -119,6 +117,30 @@ impl Gate {
             tracing::warn!("some requests were not over in time");
         }
     }
+}
+
+/// Serves one connection. When the gate or the client's certificate ends, the request in progress is its last.
+async fn converse(Accepted { stream, proof }: Accepted, app: Router, mut ending: watch::Receiver<()>) {
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_WITHIN)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(app));
+    let mut connection = std::pin::pin!(connection);
+    let void = async {
+        match proof {
+            Some(proof) => proof.void().await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        () = void => {}
+        _ = ending.changed() => {}
+        // A connection that fails ends nothing else.
+        _ = &mut connection => return,
+    }
+    connection.as_mut().graceful_shutdown();
+    let _ = connection.await;
 }
 
 /// Whether writes can be admitted.

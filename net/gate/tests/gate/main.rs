@@ -4,4 +4,5 @@
 mod outcomes;
 mod signed;
 mod support;
+mod tls;
 mod turns;

@@ -14,7 +14,7 @@ use hyper::body::{Body as HttpBody, Frame};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use palisade_gate::{Config, FENCE_HEADER};
+use palisade_gate::{Config, FENCE_HEADER, Tls};
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -50,12 +50,16 @@ pub(crate) fn config(dir: &Path, upstream: SocketAddr) -> Config {
 
 impl Gate {
     pub(crate) async fn start(config: Config) -> Gate {
+        Gate::start_with(config, Tls::default()).await
+    }
+
+    pub(crate) async fn start_with(config: Config, tls: Tls) -> Gate {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let admin = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, at_admin) = (listener.local_addr().unwrap(), admin.local_addr().unwrap());
         let (stop, stopped) = oneshot::channel();
         let ended = tokio::spawn(async move {
-            let gate = palisade_gate::Gate::open(config).unwrap();
+            let gate = palisade_gate::Gate::open_with(config, tls).unwrap();
             gate.serve(listener, admin, async { drop(stopped.await) }).await.unwrap();
         });
         let client = Client::builder(TokioExecutor::new()).build_http();

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal};
 
 use crate::error::BenchError;
+use crate::tls::{self, Secured};
 use crate::{host, sys};
 
 /// How long the nodes may take to elect a leader.
@@ -34,6 +35,7 @@ pub(crate) struct Cluster {
     /// The server processes, one a node, as they were at the start.
     pub(crate) pids: Vec<u32>,
     dev: Child,
+    secured: Option<Secured>,
     /// Removed at the end: nobody named it.
     scratch: Option<PathBuf>,
 }
@@ -41,25 +43,33 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts so many nodes at the ports behind `port`, on a fresh directory, and waits until they
     /// have a leader. Call from the main thread: the cluster ends with the thread that started it.
-    pub(crate) fn start(nodes: u32, dir: &Path, port: u16, palisade: &Path) -> Result<Cluster, BenchError> {
+    pub(crate) fn start(
+        nodes: u32,
+        dir: &Path,
+        port: u16,
+        palisade: &Path,
+        tls: bool,
+    ) -> Result<Cluster, BenchError> {
         fs::create_dir_all(dir).map_err(|e| BenchError::io(dir.display(), e))?;
         refuse_memory(dir)?;
         let log_path = dir.join(LOG_FILE);
         let log = File::create(&log_path).map_err(|e| BenchError::io(log_path.display(), e))?;
         let mut command = Command::new(palisade);
         command.arg("dev").args(["--nodes", &nodes.to_string()]).arg("--dir").arg(dir).arg("--fresh");
-        command.args(["--port", &port.to_string()]);
+        command.args(["--port", &port.to_string()]).args(tls.then_some("--tls"));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
         sys::stop_with_parent(&mut command);
         let mut dev = command.spawn().map_err(|e| BenchError::io(palisade.display(), e))?;
         let stdout = dev.stdout.take();
         // From here on, dropping stops it.
-        let mut cluster = Cluster { endpoints: Vec::new(), pids: Vec::new(), dev, scratch: None };
+        let mut cluster =
+            Cluster { endpoints: Vec::new(), pids: Vec::new(), dev, scratch: None, secured: None };
         let ready = stdout.and_then(wait_until_ready);
         let Some(endpoints) = ready else {
             return Err(BenchError::Cluster(last_lines(&log_path)));
         };
         cluster.endpoints = endpoints;
+        cluster.secured = tls.then(|| Secured::with(&tls::client_dir(dir))).transpose()?;
         cluster.pids = host::children(cluster.dev.id());
         if cluster.pids.len() != nodes as usize {
             let found = cluster.pids.len();
@@ -72,9 +82,14 @@ impl Cluster {
     }
 
     /// The same on a directory nobody named, which is removed at the end.
-    pub(crate) fn start_in_scratch(nodes: u32, port: u16, palisade: &Path) -> Result<Cluster, BenchError> {
+    pub(crate) fn start_in_scratch(
+        nodes: u32,
+        port: u16,
+        palisade: &Path,
+        tls: bool,
+    ) -> Result<Cluster, BenchError> {
         let dir = scratch_dir()?;
-        let started = Cluster::start(nodes, &dir, port, palisade);
+        let started = Cluster::start(nodes, &dir, port, palisade, tls);
         if started.is_err() {
             // The error has quoted the messages in there.
             let _ = fs::remove_dir_all(&dir);
@@ -252,7 +267,7 @@ mod tests {
     #[test]
     fn a_program_that_is_no_server_is_an_error() {
         let dir = std::env::temp_dir().join(format!("bench-cluster-test-{}", std::process::id()));
-        let started = Cluster::start(3, &dir, 7900, Path::new("/bin/false"));
+        let started = Cluster::start(3, &dir, 7900, Path::new("/bin/false"), false);
         let _ = fs::remove_dir_all(&dir);
         assert!(matches!(started, Err(BenchError::Cluster(_) | BenchError::Usage(_))));
     }

@@ -36,6 +36,9 @@ pub(crate) enum BenchError {
         /// How many sessions there were.
         all: u64,
     },
+    /// Certificates cannot be made or read.
+    #[error(transparent)]
+    Certificates(#[from] palisade_tls::issue::IssueError),
     /// The options make no sense together.
     #[error("{0}")]
     Usage(String),

@@ -10,6 +10,7 @@ use palisade_wire::{ClientHello, Frames, Kind, ServerHello, VERSION_MAX, VERSION
 use crate::error::BenchError;
 use crate::pace::Clock;
 use crate::poller::Poller;
+use crate::stream::{RECORD_ROOM, Stream};
 
 /// How long a node may take to accept and greet: one that does not may be stopped or half dead.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -21,15 +22,15 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// A connection that has been greeted.
 struct Greeted {
-    stream: TcpStream,
+    stream: Stream,
     hello: ServerHello,
     /// What came behind the greeting.
     rest: Vec<u8>,
 }
 
 /// Connects to the one server there is; nothing has been read.
-pub(crate) fn plain(address: &str) -> Result<(TcpStream, Vec<u8>), BenchError> {
-    Ok((dial(address, LONG_PATIENCE)?, Vec::new()))
+pub(crate) fn plain(address: &str) -> Result<(Stream, Vec<u8>), BenchError> {
+    Ok((dial(address, LONG_PATIENCE)?.into(), Vec::new()))
 }
 
 fn dial(address: &str, patience: Duration) -> Result<TcpStream, BenchError> {
@@ -43,14 +44,15 @@ fn dial(address: &str, patience: Duration) -> Result<TcpStream, BenchError> {
 }
 
 /// Connects and exchanges hellos, with what came behind the server's.
-pub(crate) fn greeted(address: &str) -> Result<(TcpStream, Vec<u8>), BenchError> {
+pub(crate) fn greeted(address: &str) -> Result<(Stream, Vec<u8>), BenchError> {
     greet(address).map(|greeted| (greeted.stream, greeted.rest))
 }
 
 fn greet(address: &str) -> Result<Greeted, BenchError> {
     let fail = |e: io::Error| BenchError::io(address, e);
-    let mut stream = dial(address, PATIENCE)?;
+    let stream = dial(address, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE)).map_err(fail)?;
+    let mut stream = Stream::open(stream, address).map_err(fail)?;
     let hello = ClientHello {
         version_min: VERSION_MIN,
         version_max: VERSION_MAX,
@@ -62,7 +64,7 @@ fn greet(address: &str) -> Result<Greeted, BenchError> {
     stream.write_all(&bytes).map_err(fail)?;
     let mut input = Vec::new();
     loop {
-        let mut chunk = [0; 4096];
+        let mut chunk = [0; RECORD_ROOM];
         let n = match stream.read(&mut chunk) {
             Ok(n) => n,
             // A read with a time limit says so after this process was stopped and continued.

@@ -12,6 +12,7 @@ use crate::options::{LoadOptions, Target};
 use crate::pace::{Clock, Pacer};
 use crate::poller::Poller;
 use crate::report::{Report, host};
+use crate::tls::Secured;
 use crate::work::Measured;
 
 /// How long the leader is looked for at the start.
@@ -23,7 +24,8 @@ const RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// ends with the thread that started it.
 pub(crate) fn run(options: &LoadOptions) -> Result<Report, BenchError> {
     options.check()?;
-    let cluster = start_cluster(&options.target)?;
+    let cluster = start_cluster(&options.target, options.tls_only)?;
+    let _secured = options.credentials.as_deref().map(Secured::with).transpose()?;
     let endpoints = cluster.as_ref().map_or(&options.target.endpoints, |c| &c.endpoints);
     let sampler = match &cluster {
         Some(cluster) => Sampler::children_of(cluster.keeper()),
@@ -36,12 +38,12 @@ pub(crate) fn run(options: &LoadOptions) -> Result<Report, BenchError> {
     Ok(report(options, nodes, seen, outcome))
 }
 
-fn start_cluster(target: &Target) -> Result<Option<Cluster>, BenchError> {
+fn start_cluster(target: &Target, tls: bool) -> Result<Option<Cluster>, BenchError> {
     let Some(nodes) = target.nodes else { return Ok(None) };
     let palisade = cluster::palisade_path(target.palisade.as_deref())?;
     match &target.dir {
-        Some(dir) => Cluster::start(nodes, dir, target.port, &palisade).map(Some),
-        None => Cluster::start_in_scratch(nodes, target.port, &palisade).map(Some),
+        Some(dir) => Cluster::start(nodes, dir, target.port, &palisade, tls).map(Some),
+        None => Cluster::start_in_scratch(nodes, target.port, &palisade, tls).map(Some),
     }
 }
 

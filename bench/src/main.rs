@@ -23,6 +23,7 @@ mod load;
 mod nodes;
 mod observer;
 mod options;
+mod overhead;
 mod pace;
 #[cfg(feature = "peers")]
 mod peers;
@@ -30,7 +31,9 @@ mod poller;
 mod report;
 mod scrape;
 mod starts;
+mod stream;
 mod sys;
+mod tls;
 mod told;
 mod watch;
 mod work;
@@ -78,6 +81,8 @@ enum Command {
     FleetPart {
         /// What they do.
         job: Job,
+        /// Their directory of credentials, for TLS.
+        credentials: Option<std::path::PathBuf>,
     },
     /// Kills a follower, starts it again under load, and says how clients fare while it catches up.
     #[command(name = "catchup")]
@@ -91,6 +96,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let done = match Cli::parse().command {
+        Command::Load(options) if options.tls => overhead::run(&options),
         Command::Load(options) => load(&options),
         Command::Compare(options) => compare::run(&options),
         Command::Record(options) => history::run(&options),
@@ -98,7 +104,7 @@ fn main() -> ExitCode {
         Command::Deaths(options) => crowd::deaths(&options).map(|text| println!("{text}")),
         Command::Idle(options) => crowd::idle(&options).map(|text| println!("{text}")),
         Command::Fleet(options) => failover::run(&options),
-        Command::FleetPart { job } => failover::part(&job),
+        Command::FleetPart { job, credentials } => failover::part(&job, credentials.as_deref()),
         Command::CatchUp(options) => starts::catch_up(&options).map(|text| println!("{text}")),
         Command::StartUp(options) => starts::start_up(&options).map(|text| println!("{text}")),
         Command::Echo(options) => echo(&options),

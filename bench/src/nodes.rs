@@ -2,7 +2,7 @@
 //! `palisade dev` starts a node again as soon as it ends.
 
 use std::fs::{self, File, OpenOptions};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal};
 use crate::cluster::{self, palisade_path, refuse_memory};
 use crate::error::BenchError;
 use crate::options::Target;
+use crate::tls::{self, Secured};
 use crate::{host, scrape, sys};
 
 /// How long a node may take to stop.
@@ -68,13 +69,26 @@ impl Nodes {
     /// Writes these lines in front of what `format` wrote into every node's configuration, in place of
     /// those of the last call.
     pub(crate) fn configure(&self, settings: &str) -> Result<(), BenchError> {
+        self.configure_each(|_| settings.to_owned())
+    }
+
+    /// Makes certificates, and configures the nodes to require them.
+    pub(crate) fn secure(&self) -> Result<Secured, BenchError> {
+        self.configure_each(|node| {
+let [trusted, own, key] = tls::files(&tls::node_dir(Path::new(".."), node));
+format!("tls = \"require\"\ntls_authorities = {trusted:?}\ntls_certificate = {own:?}\ntls_key = {key:?}")
+})?;
+        Secured::issue(&self.dir, self.processes.len())
+    }
+
+    fn configure_each(&self, settings: impl Fn(usize) -> String) -> Result<(), BenchError> {
         const MARK: &str = "# set by the benchmark above\n";
         for node in 0..self.processes.len() {
             let path = self.node_dir(node).join(CONFIG);
             let fail = |e| BenchError::io(path.display(), e);
             let text = fs::read_to_string(&path).map_err(fail)?;
             let own = text.split_once(MARK).map_or(text.as_str(), |(_, own)| own);
-            fs::write(&path, format!("{settings}\n{MARK}{own}")).map_err(fail)?;
+            fs::write(&path, format!("{}\n{MARK}{own}", settings(node))).map_err(fail)?;
         }
         Ok(())
     }

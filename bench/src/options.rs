@@ -55,6 +55,18 @@ pub(crate) struct LoadOptions {
     /// Goes on when the leader changes or connections break, and judges all grants at the end.
     #[arg(long)]
     pub(crate) survive: bool,
+    /// Measures plain connections and mutual TLS by turns, and prints the medians and their ratios.
+    #[arg(long, requires = "nodes", conflicts_with_all = ["tls_only", "histogram"])]
+    pub(crate) tls: bool,
+    /// How often --tls measures each.
+    #[arg(long, default_value_t = 3, requires = "tls", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) rounds: u32,
+    /// Measures once, with mutual TLS on all links.
+    #[arg(long, requires = "nodes")]
+    pub(crate) tls_only: bool,
+    /// Reaches a running cluster with this directory's ca.crt, tls.crt and tls.key.
+    #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
+    pub(crate) credentials: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) target: Target,
     /// Prints one line of JSON instead of a table.

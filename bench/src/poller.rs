@@ -3,7 +3,6 @@
 //! something for.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::TcpStream;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
@@ -15,9 +14,10 @@ use rustix::io::Errno;
 
 use crate::error::BenchError;
 use crate::pace::Clock;
+use crate::stream::{RECORD_ROOM, Stream};
 
 /// How much is read at once; the largest frame fits.
-const READ_BYTES: usize = palisade_wire::FRAME_BYTES_MAX;
+const READ_BYTES: usize = palisade_wire::FRAME_BYTES_MAX + RECORD_ROOM;
 /// How many readable connections are learnt of at once.
 const EVENTS_MAX: usize = 1024;
 
@@ -89,7 +89,7 @@ impl Outbox {
 }
 
 struct Link {
-    stream: TcpStream,
+    stream: Stream,
     /// The beginning of a frame whose rest has not arrived.
     rest: Vec<u8>,
 }
@@ -121,12 +121,13 @@ impl Poller {
     }
 
     /// Takes over a connection, of which these bytes have been read already.
-    pub(crate) fn add(&mut self, stream: TcpStream, rest: Vec<u8>) -> Result<(), BenchError> {
+    pub(crate) fn add(&mut self, stream: impl Into<Stream>, rest: Vec<u8>) -> Result<(), BenchError> {
         let fail = |e: io::Error| BenchError::io("a socket", e);
-        stream.set_nonblocking(true).map_err(fail)?;
-        stream.set_nodelay(true).map_err(fail)?;
+        let stream: Stream = stream.into();
+        stream.socket.set_nonblocking(true).map_err(fail)?;
+        stream.socket.set_nodelay(true).map_err(fail)?;
         let data = EventData::new_u64(self.links.len() as u64);
-        epoll::add(&self.epoll, &stream, data, EventFlags::IN).map_err(|e| fail(e.into()))?;
+        epoll::add(&self.epoll, &stream.socket, data, EventFlags::IN).map_err(|e| fail(e.into()))?;
         self.links.push(Link { stream, rest });
         self.out.links.push(Out::default());
         Ok(())
@@ -214,7 +215,7 @@ impl Poller {
             out.blocked = blocked;
             let room = if blocked { EventFlags::OUT } else { EventFlags::empty() };
             let data = EventData::new_u64(n as u64);
-            epoll::modify(&self.epoll, &link.stream, data, EventFlags::IN | room)
+            epoll::modify(&self.epoll, &link.stream.socket, data, EventFlags::IN | room)
                 .map_err(|e| BenchError::io("epoll", e))?;
         }
         Ok(())

@@ -1,8 +1,10 @@
 //! The counters of the nodes, from their administration port.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
+
+use crate::stream::{RECORD_ROOM, Stream};
 
 /// The administration port lies so far above the clients'.
 const ADMIN_PORT_OFFSET: u16 = 100;
@@ -105,11 +107,20 @@ fn fetch_text(endpoint: &str) -> Option<String> {
     let (host, port) = endpoint.rsplit_once(':')?;
     let port = port.parse::<u16>().ok()?.checked_add(ADMIN_PORT_OFFSET)?;
     let address = (host, port).to_socket_addrs().ok()?.next()?;
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
+    let stream = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    let mut stream = Stream::open(stream, endpoint).ok()?;
     write!(stream, "GET /metrics HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
+    let (mut answer, mut chunk) = (Vec::new(), [0; RECORD_ROOM]);
+    loop {
+        match stream.read(&mut chunk) {
+            Ok(0) => break,
+            Ok(length) => answer.extend_from_slice(&chunk[..length]),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(_) => return None,
+        }
+    }
+    let answer = String::from_utf8(answer).ok()?;
     let (head, body) = answer.split_once("\r\n\r\n")?;
     head.starts_with("HTTP/1.1 200").then(|| body.to_owned())
 }

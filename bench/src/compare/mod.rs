@@ -27,6 +27,7 @@ use results::{Row, Telling};
 use systems::{Palisade, System, SystemError};
 use works::{Arrangement, PRESETS, Preset, Task};
 
+pub(crate) use results::OTHERS_MAX;
 pub(crate) use works::Peer;
 
 /// What `compare` does.
@@ -59,6 +60,9 @@ pub(crate) struct CompareOptions {
     /// Seconds of each work that are counted.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
     duration: u64,
+    /// Uses mutual TLS between clients and nodes, and among the nodes. Of the peers, only etcd is measured.
+    #[arg(long)]
+    tls: bool,
     /// Writes one line of JSON for each system, work and round to this file.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -70,6 +74,9 @@ pub(crate) fn run(options: &CompareOptions) -> Result<(), BenchError> {
     let mut systems: Vec<Box<dyn System>> = vec![Box::new(Palisade { program, port: options.port })];
     for peer in &options.peers {
         match systems::find(*peer, options.peers_dir.as_deref()) {
+            Ok(system) if options.tls && *peer != Peer::Etcd => {
+                println!("skipped: {}: it is not set up for TLS", system.name())
+            }
             Ok(system) => systems.push(system),
             Err(why) => println!("skipped: {why}"),
         }
@@ -91,6 +98,7 @@ fn order(systems: usize, round: u32) -> impl Iterator<Item = usize> {
 /// The rounds so far.
 struct Comparison {
     dir: PathBuf,
+    tls: bool,
     warmup: Duration,
     duration: Duration,
     works: Vec<&'static Preset>,
@@ -111,6 +119,7 @@ impl Comparison {
         };
         Ok(Comparison {
             dir,
+            tls: options.tls,
             warmup: Duration::from_secs(options.warmup),
             duration: Duration::from_secs(options.duration),
             works: if options.works.is_empty() { PRESETS.iter().collect() } else { options.works.clone() },
@@ -125,6 +134,9 @@ impl Comparison {
             for n in order(systems.len(), round) {
                 self.measure(systems[n].as_ref(), round)?;
             }
+        }
+        if self.tls {
+            println!("\nAll links used mutual TLS.");
         }
         println!("{}", table::render(&self.rows));
         match self.failed {
@@ -145,7 +157,7 @@ impl Comparison {
     }
 
     fn measure_in(&mut self, dir: PathBuf, system: &dyn System, round: u32) -> Result<(), BenchError> {
-        let mut running = match system.start(dir) {
+        let mut running = match system.start(dir, self.tls) {
             Ok(running) => running,
             Err(error) => return self.fail(system, "start", error),
         };
@@ -185,7 +197,10 @@ impl Comparison {
         Ok(())
     }
 
-    fn note(&mut self, row: Row) -> Result<(), BenchError> {
+    fn note(&mut self, mut row: Row) -> Result<(), BenchError> {
+        if self.tls {
+            row.version += " with mutual TLS";
+        }
         println!(
             "  {:<14} {:<10} {:>8.0}/s  p50 {} us  p99 {} us  servers {:.1} us/op  others {:.2} cores  \
              stolen {:.2}{}{}",

@@ -54,10 +54,10 @@ impl System for Installed {
         Some(self.peer)
     }
 
-    fn start(&self, dir: PathBuf) -> Result<Box<dyn Running>, SystemError> {
+    fn start(&self, dir: PathBuf, tls: bool) -> Result<Box<dyn Running>, SystemError> {
         let runtime = Builder::new_multi_thread().worker_threads(THREADS).enable_all().build();
         let runtime = runtime.map_err(PeerError::Socket)?;
-        let servers = runtime.block_on(Servers::start(self.program.clone(), dir))?;
+        let servers = runtime.block_on(Servers::start(self.program.clone(), dir, tls))?;
         let mut driven = Driven { servers, runtime };
         if self.peer == Peer::Zookeeper {
             driven.warm_up()?;

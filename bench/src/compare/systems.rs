@@ -42,7 +42,7 @@ pub(crate) trait System {
 
     /// Starts servers on a directory that is not there yet, and warms them up if they need more than a
     /// work's own warm-up.
-    fn start(&self, dir: PathBuf) -> Result<Box<dyn Running>, SystemError>;
+    fn start(&self, dir: PathBuf, tls: bool) -> Result<Box<dyn Running>, SystemError>;
 }
 
 /// Running servers; dropping them stops them.
@@ -90,8 +90,8 @@ impl System for Palisade {
         None
     }
 
-    fn start(&self, dir: PathBuf) -> Result<Box<dyn Running>, SystemError> {
-        Ok(Box::new(Cluster::start(NODES, &dir, self.port, &self.program)?))
+    fn start(&self, dir: PathBuf, tls: bool) -> Result<Box<dyn Running>, SystemError> {
+        Ok(Box::new(Cluster::start(NODES, &dir, self.port, &self.program, tls)?))
     }
 }
 

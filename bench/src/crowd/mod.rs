@@ -65,8 +65,8 @@ fn cluster_of(target: &Target) -> Result<(Option<Cluster>, Vec<String>), BenchEr
     let Some(nodes) = target.nodes else { return Ok((None, target.endpoints.clone())) };
     let palisade = cluster::palisade_path(target.palisade.as_deref())?;
     let cluster = match &target.dir {
-        Some(dir) => Cluster::start(nodes, dir, target.port, &palisade)?,
-        None => Cluster::start_in_scratch(nodes, target.port, &palisade)?,
+        Some(dir) => Cluster::start(nodes, dir, target.port, &palisade, false)?,
+        None => Cluster::start_in_scratch(nodes, target.port, &palisade, false)?,
     };
     let endpoints = cluster.endpoints.clone();
     Ok((Some(cluster), endpoints))

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_client::{AcquireError, Cause, Client, ClientConfig, Guard, LostReason, Session};
+use palisade_client::{AcquireError, Cause, Client, Guard, LostReason, Session};
 use palisade_types::Time;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -15,6 +15,7 @@ use super::messages::{Held, Holders, Moments};
 use super::now;
 use super::part::{Over, READY};
 use crate::error::BenchError;
+use crate::tls;
 
 /// Clients of a process that begin at the same time, so that the opening is no storm by itself.
 const BEGINNING: usize = 100;
@@ -55,7 +56,7 @@ type Follower = JoinHandle<Result<Held, BenchError>>;
 /// Starts a client; returns when each of its sessions holds its lock.
 async fn begin(job: Holders, number: u32, over: Over) -> Result<Vec<Follower>, BenchError> {
     let failed = |e: &dyn ToString| BenchError::Clients(e.to_string());
-    let client = Client::connect(ClientConfig::new(&job.endpoints)).map_err(|e| failed(&e))?;
+    let client = tls::client(&job.endpoints).map_err(|e| failed(&e))?;
     let (ttl, deadline) = (Duration::from_millis(job.ttl_ms), Instant::now() + PATIENCE);
     let mut followers = Vec::new();
     for n in 0..job.sessions_per_client {
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     const MOMENTS: Moments =
-        Moments { begin: 0, killed: 10_000_000, gone: 12_000_000, led: 20_000_000, end: 90_000_000 };
+        Moments { begin: 0, killed: 10_000_000, gone: 12_000_000, led: 20_000_000, back: 0, end: 90_000_000 };
 
     fn renewal(sent: u64, heard: u64, left: u64) -> Renewal {
         Renewal {

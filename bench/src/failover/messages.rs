@@ -57,6 +57,8 @@ pub(super) struct Moments {
     pub(super) gone: u64,
     /// Another node led.
     pub(super) led: u64,
+    /// The last session was renewed again. It is known only once the holders have reported.
+    pub(super) back: u64,
     /// What counts ends here.
     pub(super) end: u64,
 }
@@ -101,6 +103,8 @@ pub(super) struct Fared {
     pub(super) between: Vec<u64>,
     /// From then on.
     pub(super) after: Vec<u64>,
+    /// Those that were due while holders were still coming back, of clients that were connected again by then.
+    pub(super) meanwhile: Vec<u64>,
     /// Those that were never granted; they count with how long they had waited at the end.
     pub(super) unanswered: u64,
     /// Sessions of theirs that were lost.
@@ -152,7 +156,7 @@ mod tests {
 
     #[test]
     fn an_acquire_belongs_to_when_it_was_due_and_not_to_when_it_was_granted() {
-        let moments = Moments { begin: 10, killed: 20, gone: 21, led: 30, end: 40 };
+        let moments = Moments { begin: 10, killed: 20, gone: 21, led: 30, back: 35, end: 40 };
         let mut fared = Fared::default();
         for (due, us) in [(9, 1), (10, 2), (19, 3_000), (20, 4), (29, 5), (30, 6), (39, 7), (40, 8)] {
             fared.count(due, us, &moments);

@@ -54,6 +54,9 @@ pub(crate) struct FailoverOptions {
     /// What others acquire a second, all together, begun when it is due.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: u32,
+    /// Uses mutual TLS on all links.
+    #[arg(long)]
+    tls: bool,
     /// Prints one line of JSON instead of text.
     #[arg(long)]
     json: bool,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use palisade_client::{AcquireError, CallError, Client, ClientConfig, Guard, Session};
+use palisade_client::{AcquireError, CallError, Client, Guard, Session};
 use palisade_types::Time;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -15,6 +15,7 @@ use super::messages::{Fared, Others};
 use super::now;
 use super::part::{Over, READY};
 use crate::error::BenchError;
+use crate::tls;
 
 /// How long what is under way at the end may still take.
 const LAST: Duration = Duration::from_secs(10);
@@ -45,6 +46,8 @@ pub(super) async fn run(job: &Others, over: Over) -> Result<Fared, BenchError> {
         acquires.push(tokio::spawn(async move { worker.acquire(format!("other/{n}")).await }));
     };
     let (mut fared, last) = (Fared::default(), Instant::now() + LAST);
+    // When each client had its first grant from the new leader.
+    let mut connected = vec![Time::FAR; workers.len()];
     for (n, acquire) in acquires.into_iter().enumerate() {
         let due = from + due(n);
         let granted = match timeout_at(last, acquire).await {
@@ -56,6 +59,11 @@ pub(super) async fn run(job: &Others, over: Over) -> Result<Fared, BenchError> {
         };
         let us = u64::try_from(granted.since(due).as_micros()).unwrap_or(u64::MAX);
         fared.count(due.0, us, &moments);
+        if (moments.gone..moments.back).contains(&due.0) {
+            let connected = &mut connected[n % workers.len()];
+            fared.meanwhile.extend((*connected <= due).then_some(us));
+            *connected = granted.min(*connected);
+        }
     }
     fared.sessions_lost = workers.iter().map(|worker| worker.lost.load(Ordering::Relaxed)).sum();
     Ok(fared)
@@ -71,7 +79,7 @@ struct Worker {
 
 impl Worker {
     fn start(job: &Others) -> Result<Worker, BenchError> {
-        let client = Client::connect(ClientConfig::new(&job.endpoints));
+        let client = tls::client(&job.endpoints);
         Ok(Worker {
             client: client.map_err(|e| BenchError::Clients(e.to_string()))?,
             ttl: Duration::from_millis(job.ttl_ms),

@@ -2,6 +2,7 @@
 //! happened when, and reports on a last line.
 
 use std::io;
+use std::path::Path;
 use std::thread;
 
 use serde::Serialize;
@@ -11,12 +12,14 @@ use tokio::sync::watch;
 use super::messages::{Job, Moments};
 use super::{holders, others};
 use crate::error::BenchError;
+use crate::tls::Secured;
 
 /// What such a process says when its clients are ready.
 pub(super) const READY: &str = "ready";
 
 /// Does the job until the run is over.
-pub(crate) fn run(job: &Job) -> Result<(), BenchError> {
+pub(crate) fn run(job: &Job, credentials: Option<&Path>) -> Result<(), BenchError> {
+    let _secured = credentials.map(Secured::with).transpose()?;
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|e| BenchError::io("a runtime", e))?;
     let over = Over::hear();

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use super::messages::{Job, Moments};
 use super::part::READY;
 use crate::error::BenchError;
-use crate::sys;
+use crate::{sys, tls};
 
 /// A process of clients. Dropping it ends it.
 pub(super) struct Process {
@@ -23,6 +23,7 @@ impl Process {
         let job = serde_json::to_string(job).map_err(|e| BenchError::io("a job", e))?;
         let mut command = Command::new(own);
         command.arg("fleet-part").arg(job).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.args(tls::current().map(|settings| settings.dir.clone()));
         sys::stop_with_parent(&mut command);
         let mut child = command.spawn().map_err(|e| BenchError::io("a process of clients", e))?;
         let lines = BufReader::new(child.stdout.take().ok_or(BenchError::Thread)?);

@@ -159,6 +159,7 @@ impl Round {
                 fared.sessions_lost
             ),
         );
+        row("", format!("meanwhile{} (connected, until all were back)", Times::of(&fared.meanwhile).line()));
         row("CPU", format!("before   {}", self.before.line()));
         row("", format!("since    {}", self.after.line()));
         row("sockets", format!("survivors accepted {}, shed {}", self.after.accepted, self.after.shed));
@@ -185,6 +186,7 @@ impl Round {
             "others_before": Times::of(&self.fared.before).json(),
             "others_between": Times::of(&self.fared.between).json(),
             "others_after": Times::of(&self.fared.after).json(),
+            "others_meanwhile": Times::of(&self.fared.meanwhile).json(),
             "others_unanswered": self.fared.unanswered,
             "others_sessions_lost": self.fared.sessions_lost,
             "work_before": self.before.json(),
@@ -203,10 +205,11 @@ fn ms(time: Duration) -> f64 {
 pub(super) fn summary(rounds: &[Round]) -> String {
     let each = |of: &dyn Fn(&Round) -> String| rounds.iter().map(of).collect::<Vec<_>>().join(", ");
     format!(
-        "sessions lost: {}; last renewed after: {}; p99 of others after: {}",
+        "sessions lost: {}; last renewed after: {}; p99 of others after: {}; of those connected meanwhile: {}",
         each(&|r| r.sessions_lost().to_string()),
         each(&|r| shown(Times::of(&r.held.renewed_us).ms(1.0))),
         each(&|r| shown(Times::of(&r.fared.after).ms(0.99))),
+        each(&|r| shown(Times::of(&r.fared.meanwhile).ms(0.99))),
     )
 }
 
@@ -216,6 +219,7 @@ pub(super) fn json(options: &FailoverOptions, rounds: &[Round]) -> String {
         "clients": options.clients,
         "sessions": options.sessions(),
         "ttl_s": options.ttl.as_secs_f64(),
+        "tls": options.tls,
         "busy_threads": options.busy,
         "others": options.others,
         "rate": options.rate,

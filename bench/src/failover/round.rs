@@ -31,6 +31,7 @@ const POLL: Duration = Duration::from_millis(10);
 pub(super) fn run(options: &FailoverOptions, shares: &[Share], nth: u32) -> Result<Round, BenchError> {
     let dir = options.target.dir.as_ref().map(|dir| dir.join(format!("round-{nth}")));
     let mut nodes = Nodes::format(NODES, &Target { dir, ..options.target.clone() })?;
+    let _secured = options.tls.then(|| nodes.secure()).transpose()?;
     for node in 0..NODES {
         nodes.start(node)?;
     }
@@ -54,7 +55,7 @@ pub(super) fn run(options: &FailoverOptions, shares: &[Share], nth: u32) -> Resu
     let survivors: Vec<usize> = all.into_iter().filter(|node| *node != old).collect();
     let after = Look::at(&nodes, &survivors, &clients.pids())?;
     let [begin, killed, gone, end] = [begin, killed, gone, led + AFTER].map(|at| at.0);
-    let (held, fared) = clients.finish(&Moments { begin, killed, gone, led: led.0, end })?;
+    let (held, fared) = clients.finish(&Moments { begin, killed, gone, led: led.0, back: end, end })?;
     Ok(Round {
         opened,
         led_after: led.since(Time(killed)),
@@ -157,11 +158,13 @@ impl Clients {
 
     /// Tells them of the end, and adds up what they report.
     fn finish(mut self, moments: &Moments) -> Result<(Held, Fared), BenchError> {
-        self.holders.iter_mut().chain([&mut self.others]).try_for_each(|process| process.end(moments))?;
+        self.holders.iter_mut().try_for_each(|process| process.end(moments))?;
         let mut held = Held::default();
         for process in &mut self.holders {
             held.add(process.report()?);
         }
+        let back = moments.killed + held.renewed_us.iter().max().map_or(0, |us| us * 1_000);
+        self.others.end(&Moments { back, ..*moments })?;
         Ok((held, self.others.report()?))
     }
 }

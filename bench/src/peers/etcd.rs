@@ -2,11 +2,15 @@
 
 use std::time::Instant;
 
-use etcd_client::{Client, Compare, CompareOp, LockOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{
+    Certificate, Client, Compare, CompareOp, ConnectOptions, Identity, LockOptions, PutOptions, TlsOptions,
+    Txn, TxnOp,
+};
 use tokio::task::JoinSet;
 
 use super::window::{Tally, Window, gather, in_batches, lifetime};
 use super::{PeerError, fresh_name};
+use crate::tls;
 use crate::work::{Measured, Mix, Work};
 
 /// Does the work: connections go to the endpoints in turn, sessions to the connections in turn.
@@ -65,7 +69,14 @@ pub(super) fn at(endpoints: &[String], n: u32) -> String {
 
 /// A connection of its own; the client dials at its first call.
 pub(super) async fn connect(endpoint: String) -> Result<Client, PeerError> {
-    Ok(Client::connect([format!("http://{endpoint}")], None).await?)
+    let Some(settings) = tls::current() else {
+        return Ok(Client::connect([format!("http://{endpoint}")], None).await?);
+    };
+    let [trusted, own, key] = tls::files(&settings.dir).map(std::fs::read);
+    let tls = TlsOptions::new()
+        .ca_certificate(Certificate::from_pem(trusted?))
+        .identity(Identity::from_pem(own?, key?));
+    Ok(Client::connect([format!("https://{endpoint}")], Some(ConnectOptions::new().with_tls(tls))).await?)
 }
 
 #[derive(Clone)]

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::install::Program;
 use super::{PeerError, etcd, etcd_watch, redis, zookeeper};
 use crate::error::BenchError;
+use crate::tls::{self, Secured};
 use crate::told::{Told, Watching};
 use crate::work::{Measured, Work};
 use crate::{cluster, sys};
@@ -28,17 +29,19 @@ pub(crate) struct Servers {
     nodes: Vec<Child>,
     endpoints: Vec<String>,
     dir: PathBuf,
+    _secured: Option<Secured>,
 }
 
 impl Servers {
     /// Starts a cluster in a directory that is not there yet, and waits until each node has taken a
     /// write. Call from the main thread: the servers end with the thread that started them.
-    pub(crate) async fn start(program: Program, dir: PathBuf) -> Result<Servers, PeerError> {
+    pub(crate) async fn start(program: Program, dir: PathBuf, tls: bool) -> Result<Servers, PeerError> {
         fs::create_dir_all(&dir).map_err(|e| BenchError::io(dir.display(), e))?;
-        let mut servers = Servers { program, nodes: Vec::new(), endpoints: Vec::new(), dir };
+        let _secured = tls.then(|| Secured::issue(&dir, 3)).transpose()?;
+        let mut servers = Servers { program, nodes: Vec::new(), endpoints: Vec::new(), dir, _secured };
         cluster::refuse_memory(&servers.dir)?;
         let commands = match &servers.program {
-            Program::Etcd(path) => etcd_nodes(path, &servers.dir)?,
+            Program::Etcd(path) => etcd_nodes(path, &servers.dir, tls)?,
             Program::ZooKeeper(java, jars) => zookeeper_nodes(java, jars, &servers.dir)?,
             Program::Redis(path) => redis_nodes(path, &servers.dir)?,
         };
@@ -178,9 +181,10 @@ fn free_ports(count: usize) -> Result<Vec<u16>, PeerError> {
 /// A server's command line and the port its clients use.
 type Node = (Command, u16);
 
-fn etcd_nodes(program: &Path, dir: &Path) -> Result<Vec<Node>, PeerError> {
+fn etcd_nodes(program: &Path, dir: &Path, tls: bool) -> Result<Vec<Node>, PeerError> {
     let ports = free_ports(6)?;
-    let url = |port: u16| format!("http://127.0.0.1:{port}");
+    let scheme = if tls { "https" } else { "http" };
+    let url = |port: u16| format!("{scheme}://127.0.0.1:{port}");
     let (clients, peers) = ports.split_at(3);
     let cluster: Vec<_> = peers.iter().enumerate().map(|(n, p)| format!("n{n}={}", url(*p))).collect();
     let node = |n: usize| {
@@ -194,6 +198,15 @@ fn etcd_nodes(program: &Path, dir: &Path) -> Result<Vec<Node>, PeerError> {
             command.args([name, &url(peers[n])]);
         }
         command.args(["--initial-cluster", &cluster.join(","), "--initial-cluster-state", "new"]);
+        for side in ["--", "--peer-"].into_iter().filter(|_| tls) {
+            command.arg(format!("{side}client-cert-auth"));
+            for (name, file) in ["trusted-ca-file", "cert-file", "key-file"]
+                .into_iter()
+                .zip(tls::files(&tls::node_dir(dir, n)))
+            {
+                command.arg(format!("{side}{name}")).arg(file);
+            }
+        }
         (command, clients[n])
     };
     Ok((0..3).map(node).collect())

@@ -1,0 +1,82 @@
+//! The certificates of a run. A process measures one cluster at a time, so its choice of TLS is global.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use palisade_client::{Client, ClientConfig, ConnectError, Credentials};
+use palisade_tls::issue::{Authority, IssueError, Subject, Validity};
+use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Files, KEY_FILE, client_config, rustls};
+use palisade_types::NodeId;
+
+use crate::error::BenchError;
+
+static CURRENT: Mutex<Option<Arc<Settings>>> = Mutex::new(None);
+
+/// One client certificate, for each kind of connection.
+pub(crate) struct Settings {
+    pub(crate) dir: PathBuf,
+    pub(crate) config: Arc<rustls::ClientConfig>,
+    credentials: Credentials,
+}
+
+/// While it lives, all new connections of this process use mutual TLS.
+pub(crate) struct Secured(());
+
+impl Secured {
+    /// Uses the credentials in this directory.
+    pub(crate) fn with(dir: &Path) -> Result<Secured, BenchError> {
+        let [authorities, certificate, key] = files(dir);
+        let identity = Files::default().identity(&certificate, &key).map_err(IssueError::Read)?;
+        let authorities = Files::default().authorities(&authorities).map_err(IssueError::Read)?;
+        let config = Arc::new(client_config(&authorities, Some(&identity)));
+        let credentials = Credentials::from_dir(dir).map_err(|e| BenchError::Clients(e.to_string()))?;
+        *CURRENT.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Arc::new(Settings { dir: dir.to_owned(), config, credentials }));
+        Ok(Secured(()))
+    }
+
+    /// Makes certificates for so many nodes and a client below a cluster's directory, and uses the client's.
+    pub(crate) fn issue(cluster: &Path, nodes: usize) -> Result<Secured, BenchError> {
+        let validity = Validity::days(30);
+        let authority = Authority::create(&cluster.join("tls/ca"), validity)?;
+        for node in 0..nodes {
+            let subject = Subject::node(Some(NodeId(node as u32 + 1)), &["127.0.0.1"])?;
+            authority.issue(&subject, validity, &node_dir(cluster, node))?;
+        }
+        authority.issue(&Subject::client("bench")?, validity, &client_dir(cluster))?;
+        Secured::with(&client_dir(cluster))
+    }
+}
+
+impl Drop for Secured {
+    fn drop(&mut self) {
+        CURRENT.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
+}
+
+/// The settings in use; none for plain connections.
+pub(crate) fn current() -> Option<Arc<Settings>> {
+    CURRENT.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+/// A client as users have it, with the settings in use.
+pub(crate) fn client(endpoints: &[String]) -> Result<Client, ConnectError> {
+    let mut config = ClientConfig::new(endpoints);
+    config.credentials = current().map(|settings| settings.credentials.clone());
+    Client::connect(config)
+}
+
+/// The client's credentials below a cluster's directory. `palisade dev --tls` puts them there too.
+pub(crate) fn client_dir(cluster: &Path) -> PathBuf {
+    cluster.join("tls/client")
+}
+
+/// Those of a node, counted from 0.
+pub(crate) fn node_dir(cluster: &Path, node: usize) -> PathBuf {
+    cluster.join(format!("tls/node-{}", node + 1))
+}
+
+/// Authorities, certificate and key.
+pub(crate) fn files(dir: &Path) -> [PathBuf; 3] {
+    [AUTHORITIES_FILE, CERTIFICATE_FILE, KEY_FILE].map(|name| dir.join(name))
+}

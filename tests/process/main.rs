@@ -5,6 +5,7 @@
 mod backup;
 mod backup_places;
 mod bound;
+mod certs;
 mod check;
 mod containers;
 mod cut_off;

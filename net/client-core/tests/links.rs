@@ -371,3 +371,32 @@ fn clients_of_a_leader_that_died_spread_their_retries() {
         assert!(busiest < clients as usize / 4, "retry {nth}: {busiest} of {clients} within 5 ms");
     }
 }
+
+#[test]
+fn a_reconnect_goes_to_the_same_node_at_once_and_keeps_the_session_and_its_wait() {
+    let mut w = World::announcing();
+    let (handle, session) = w.open(TTL);
+    let (_, ticket) = w.queued(handle, session, Wait::Forever);
+    let (old, (_, leader)) = (w.link.unwrap(), w.dials.last().cloned().unwrap());
+    // The second is about a connection that is gone.
+    for _ in 0..2 {
+        w.core.reconnect(w.now, old);
+        w.run();
+    }
+    assert_eq!(w.dials.last(), Some(&(w.now, leader)));
+    let node = w.await_dial();
+    w.greet(Some(node));
+    w.reattach(session, TTL as u32);
+    assert_eq!(w.acquire_request().1, ticket);
+}
+
+#[test]
+fn a_token_is_shown_in_one_hello_only() {
+    let mut w = World::new();
+    w.core.call(w.now, list());
+    w.core.show_token(b"secret");
+    w.greet(None);
+    w.greet(None);
+    assert_eq!(w.greetings[0].credentials, b"secret");
+    assert_eq!(w.greetings[1].credentials, b"");
+}

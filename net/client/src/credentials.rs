@@ -1,5 +1,6 @@
 //! The authorities that a client trusts, and the certificate or token that it shows.
 
+use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -73,6 +74,11 @@ impl Loaded {
     /// What a hello carries.
     pub(crate) fn token_bytes(&self) -> &[u8] {
         self.token.as_ref().map_or(&[], |token| token.as_str().as_bytes())
+    }
+
+    /// Whether a connection to this address would carry a token over the network unencrypted.
+    pub(crate) fn exposes_token(&self, to: IpAddr) -> bool {
+        self.token.is_some() && self.tls.is_none() && !to.to_canonical().is_loopback()
     }
 
     fn is_in_date(&self) -> bool {
@@ -174,6 +180,22 @@ impl Source {
             Err(error) => {
                 tracing::warn!(%error, "the changed credentials cannot be used; keeping the old ones")
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_tls_a_token_goes_only_to_loopback() {
+        let with_token = Loaded { token: Token::new("secret"), ..Loaded::default() };
+        for (to, is_exposed) in
+            [("127.0.0.2", false), ("::1", false), ("::ffff:127.0.0.1", false), ("192.0.2.1", true)]
+        {
+            assert_eq!(with_token.exposes_token(to.parse().unwrap()), is_exposed, "{to}");
+            assert!(!Loaded::default().exposes_token(to.parse().unwrap()));
         }
     }
 }

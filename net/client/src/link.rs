@@ -137,7 +137,7 @@ async fn carry(
         palisade_dial::connect(endpoint, dialer.within, (link.0 as usize).saturating_sub(1)).await?;
     stream.set_nodelay(true)?;
     let address = stream.peer_addr()?;
-    if shown.token.is_some() && shown.tls.is_none() && !address.ip().to_canonical().is_loopback() {
+    if shown.exposes_token(address.ip()) {
         let text = "a token is sent only over TLS or loopback: give this client the authorities of the nodes";
         return Err(io::Error::other(AuthenticationError::new(AuthenticationCause::NoTls, endpoint, text)));
     }

@@ -1,6 +1,8 @@
 //! A node's configuration: `palisade.toml` in its directory. What all nodes must agree on (limits,
 //! members, shards) is not here but in the directory's identity; see [`crate::format`].
 
+mod security;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -12,15 +14,26 @@ pub use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterVersion, NodeId, address};
 use serde::Deserialize;
 
+use self::security::Variables;
+pub use self::security::{Security, TlsFiles, TlsMode};
+
 /// The name of the file.
 pub const FILE: &str = "palisade.toml";
 
-const KEYS: [&str; 25] = [
+const KEYS: [&str; 33] = [
     "listen",
     "peers",
     "cores",
     "io",
     "insecure",
+    "tls",
+    "tls_certificate",
+    "tls_key",
+    "tls_authorities",
+    "tls_peer_authorities",
+    "client_certificates",
+    "tokens",
+    "admins",
     "log",
     "log_bytes_max",
     "segment_bytes",
@@ -82,8 +95,8 @@ pub enum ConfigError {
     },
     /// The node would be reachable from elsewhere, and nothing says that this is wanted.
     #[error(
-        "{file}: `listen` is {listen}, which is reachable from other hosts, and there are no credentials: \
-         set `insecure = true` if that is what you want"
+        "{file}: `listen` is {listen}, which is reachable from other hosts, and plain connections need no credentials: \
+         set `tls = \"require\"`, or set `insecure = true` if that is what you want"
     )]
     Exposed {
         /// Which.
@@ -168,7 +181,7 @@ pub struct Config {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(default)]
 struct Raw {
     listen: String,
     peers: BTreeMap<String, String>,
@@ -235,7 +248,7 @@ impl Config {
     /// # Errors
     /// See [`ConfigError`].
     pub fn read(dir: &Path) -> Result<Config, ConfigError> {
-        NodeConfig::read_file(dir).map(|all| all.base)
+        NodeConfig::read_file(dir, &|_| None).map(|all| all.base)
     }
 
     /// Checks the text of a configuration; `file` is for the messages.
@@ -243,7 +256,7 @@ impl Config {
     /// # Errors
     /// See [`ConfigError`].
     pub fn parse(file: &Path, text: &str) -> Result<Config, ConfigError> {
-        NodeConfig::parse(file, text).map(|all| all.base)
+        NodeConfig::parse(file, text, &|_| None).map(|all| all.base)
     }
 }
 
@@ -255,16 +268,18 @@ pub struct NodeConfig {
     pub base: Config,
     /// How the node reaches its disk.
     pub io: Io,
+    /// Who may connect, and how.
+    pub security: Security,
 }
 
 impl NodeConfig {
     /// Reads and checks `DIR/palisade.toml`. The variables `PALISADE_IO` and `PALISADE_FENCE_SIGNING_KEY` win over
-    /// the keys of those names.
+    /// the keys of those names, and so do `PALISADE_TLS` and the others of [`Security`].
     ///
     /// # Errors
     /// See [`ConfigError`].
     pub fn read(dir: &Path) -> Result<NodeConfig, ConfigError> {
-        let mut all = NodeConfig::read_file(dir)?;
+        let mut all = NodeConfig::read_file(dir, &security::environment)?;
         if let Some(path) = std::env::var_os("PALISADE_FENCE_SIGNING_KEY").filter(|path| !path.is_empty()) {
             all.base.fence_signing_key = Some(path.into());
         }
@@ -272,15 +287,15 @@ impl NodeConfig {
         Ok(NodeConfig { io: Io::of_environment().map_err(refuse)?.unwrap_or(all.io), ..all })
     }
 
-    fn read_file(dir: &Path) -> Result<NodeConfig, ConfigError> {
+    fn read_file(dir: &Path, variables: Variables<'_>) -> Result<NodeConfig, ConfigError> {
         let file = dir.join(FILE);
         match std::fs::read_to_string(&file) {
-            Ok(text) => NodeConfig::parse(&file, &text),
+            Ok(text) => NodeConfig::parse(&file, &text, variables),
             Err(error) => Err(ConfigError::Read { file, error }),
         }
     }
 
-    fn parse(file: &Path, text: &str) -> Result<NodeConfig, ConfigError> {
+    fn parse(file: &Path, text: &str, variables: Variables<'_>) -> Result<NodeConfig, ConfigError> {
         let syntax = |e: toml::de::Error| ConfigError::Syntax {
             file: file.to_owned(),
             message: e.to_string().trim_end().to_owned(),
@@ -293,7 +308,8 @@ impl NodeConfig {
         let raw: Raw = toml::from_str(text).map_err(syntax)?;
         let io =
             raw.io.parse().map_err(|why| ConfigError::Value { file: file.to_owned(), key: "io", why })?;
-        Ok(NodeConfig { base: raw.check(file)?, io })
+        let security = toml::from_str::<security::Raw>(text).map_err(syntax)?.check(file, variables)?;
+        Ok(NodeConfig { base: raw.check(file, security.tls)?, io, security })
     }
 }
 
@@ -326,7 +342,7 @@ impl Raw {
         Ok(())
     }
 
-    fn check(self, file: &Path) -> Result<Config, ConfigError> {
+    fn check(self, file: &Path, tls: TlsMode) -> Result<Config, ConfigError> {
         let value = |key: &'static str, why: String| ConfigError::Value { file: file.to_owned(), key, why };
         if self.listen.is_empty() {
             return Err(value(
@@ -344,7 +360,7 @@ impl Raw {
             );
             return Err(value("listen", why));
         }
-        if !listen.ip().is_loopback() && !self.insecure {
+        if !listen.ip().is_loopback() && !self.insecure && tls != TlsMode::Require {
             return Err(ConfigError::Exposed { file: file.to_owned(), listen });
         }
         self.check_sizes().and_then(|()| self.check_version()).map_err(|(key, why)| value(key, why))?;
@@ -447,9 +463,10 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
         "# Clients and peers connect here; the administration port is {ADMIN_PORT_OFFSET} above."
     ));
     line(format_args!("listen = \"{listen}\""));
-    line(format_args!("# Must be true to listen beyond loopback: there are no credentials yet."));
+    line(format_args!("# Must be true to listen beyond loopback, unless TLS is required."));
     line(format_args!("insecure = {insecure}"));
     line(format_args!(""));
+    line(format_args!("{}", security::TEMPLATE));
     line(format_args!("# The CPU to pin the core to; none: the kernel places it."));
     line(format_args!("# cores = []"));
     line(format_args!(

@@ -5,10 +5,16 @@ use serde_json::{Map, Value, json};
 
 /// The fields that say how a node uses its host.
 pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
-    [("io", &host.io), ("io_why", &host.io_why)]
-        .into_iter()
-        .map(|(name, text)| (name.into(), json!(text)))
-        .collect()
+    let mut fields = vec![("io", json!(host.io)), ("io_why", json!(host.io_why))];
+    if let Some(tls) = &host.tls {
+        let seconds = tls.soonest_expiry.as_ref().map(|(_, seconds)| seconds);
+        fields.extend([
+            ("tls", json!(tls.mode)),
+            ("plain_clients", json!(tls.plain_clients)),
+            ("certificate_expires_seconds", json!(seconds)),
+        ]);
+    }
+    fields.into_iter().map(|(name, value)| (name.into(), value)).collect()
 }
 
 /// The fields that both show.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use palisade::config::Config;
+use palisade::config::NodeConfig;
 use palisade::format::FormatSpec;
 use palisade::server::{ServeError, ServeOptions, Startup};
 use palisade_types::{Name, NodeId};
@@ -48,7 +48,7 @@ pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
 
 /// Warns if the configuration of a new directory has to be edited before the node can start.
 pub(crate) fn warn_unless_servable(dir: &Path) {
-    if let Err(error) = Config::read(dir) {
+    if let Err(error) = NodeConfig::read(dir) {
         remark(&format!("warning: `palisade serve` will refuse this node: {error}"));
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use palisade::status;
 use palisade_client::{CallError, Client, ClusterIdentity, ClusterReport, HostStatus, NodeStatus};
+use palisade_tls::{EXPIRY_WARNING, span};
 use palisade_types::members::Charter;
 use palisade_types::time::Span;
 use serde_json::{Value, json};
@@ -25,6 +26,7 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let whole = tokio::spawn(is_usable(connect::quiet_client(global, time)?));
     let census = census::take(&global.endpoints, time).await?;
     print(global, &census)?;
+    census.seen.iter().filter_map(expiry_warning).for_each(|warning| remark(&warning));
     let in_repair = census.answers().filter(|status| status.repair().is_some()).count();
     if in_repair * 2 >= global.endpoints.len().max(2) {
         remark(&format!(
@@ -70,8 +72,9 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
                     all
                 },
                 || {
-                    as_text(endpoint, status)
-                        + &host.as_ref().map_or(String::new(), |host| format!("  {}", io_text(host)))
+                    host.iter()
+                        .flat_map(host_texts)
+                        .fold(as_text(endpoint, status), |line, text| line + "  " + &text)
                 },
             )?,
             Err(e) => out.line(
@@ -87,7 +90,7 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
         }
     }
     if as_table {
-        io_lines(census).try_for_each(|line| out.line(|| json!(null), || line))?;
+        host_lines(census).try_for_each(|line| out.line(|| json!(null), || line))?;
     }
     if let Some(cluster) = census.cluster.as_ref().filter(|_| as_table) {
         out.line(|| json!(null), || cluster_text(cluster, census.newest()))?;
@@ -95,17 +98,37 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
     out.flush()
 }
 
-fn io_text(host: &HostStatus) -> String {
-    format!("io {} ({})", host.io, host.io_why)
+/// How a node reaches its disk, and its TLS unless that is off.
+fn host_texts(host: &HostStatus) -> impl Iterator<Item = String> {
+    let tls = host.tls.as_ref().filter(|tls| tls.mode != "off").map(|tls| {
+        let plain = (tls.mode == "accept").then(|| format!("plain clients: {}", tls.plain_clients));
+        let end =
+            tls.soonest_expiry.as_ref().map(|(_, seconds)| format!("a certificate {}", expiry(*seconds)));
+        format!("tls {} ({})", tls.mode, plain.into_iter().chain(end).collect::<Vec<_>>().join(", "))
+    });
+    [format!("io {} ({})", host.io, host.io_why)].into_iter().chain(tls)
 }
 
-/// Under the table, a line for each way in which nodes reach their disks.
-fn io_lines(census: &Census) -> impl Iterator<Item = String> {
+fn expiry(seconds: i64) -> String {
+    let time = span(seconds.unsigned_abs());
+    if seconds < 0 { format!("expired {time} ago") } else { format!("expires in {time}") }
+}
+
+fn expiry_warning(seen: &Seen) -> Option<String> {
+    let (which, seconds) = seen.host.as_ref()?.tls.as_ref()?.soonest_expiry.as_ref()?;
+    let (node, end) = (seen.node?, expiry(*seconds));
+    (*seconds <= EXPIRY_WARNING.as_secs().cast_signed()).then(|| {
+        format!("warning: on node {node}, the {which} {end}: replace it in its file; no restart is needed")
+    })
+}
+
+/// Under the table, a line for each of those texts, with its nodes.
+fn host_lines(census: &Census) -> impl Iterator<Item = String> {
     let mut nodes: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (host, node) in census.seen.iter().filter_map(|seen| seen.host.as_ref().zip(seen.node)) {
-        nodes.entry(io_text(host)).or_default().push(node.to_string());
+        host_texts(host).for_each(|text| nodes.entry(text).or_default().push(node.to_string()));
     }
-    nodes.into_iter().map(|(io, nodes)| format!("{io} on node {}", nodes.join(", ")))
+    nodes.into_iter().map(|(text, nodes)| format!("{text} on node {}", nodes.join(", ")))
 }
 
 /// What a node says of itself, as an object.

@@ -90,3 +90,40 @@ fn values_that_make_no_sense_are_refused_with_their_key() {
         assert!(matches!(parse(bad).unwrap_err(), ConfigError::Value { .. }), "{bad}");
     }
 }
+
+const FILES: &str = "tls_certificate = \"c\"\ntls_key = \"k\"\ntls_authorities = \"a\"\n";
+
+#[test]
+fn only_required_tls_listens_beyond_loopback_without_insecure_and_variables_win() {
+    let text = format!("tls = \"accept\"\n{FILES}{}", GOOD.replacen("127.0.0.1", "0.0.0.0", 1));
+    assert!(matches!(parse(&text), Err(ConfigError::Exposed { .. })));
+    let set = BTreeMap::from([
+        ("PALISADE_TLS", "require"),
+        ("PALISADE_TLS_KEY", "/k"),
+        ("PALISADE_ADMINS", "cn:Ann Lee, dns:A.b,"),
+    ]);
+    let variables = |name: &str| set.get(name).map(|value| (*value).to_owned());
+    let security = NodeConfig::parse(Path::new(FILE), &text, &variables).unwrap().security;
+    assert_eq!((security.tls, security.files.unwrap().key), (TlsMode::Require, "/k".into()));
+    assert_eq!(
+        security.admins.iter().map(|name| name.as_str()).collect::<Vec<_>>(),
+        ["cn:Ann Lee", "dns:a.b"]
+    );
+}
+
+#[test]
+fn a_slip_in_the_keys_of_security_is_refused_and_never_means_off() {
+    for (extra, said) in [
+        ("tls = \"required\"", "`tls` is \"required\""),
+        ("tls = \"\"", "off, accept or require"),
+        ("tls = true", "line 1"),
+        ("tls = \"accept\"", "`tls_certificate` is missing"),
+        ("client_certificates = \"no\"", "required or optional"),
+        ("admins = [\"alice\"]", "behind its kind"),
+        ("admins = [\"anonymous\"]", "behind its kind"),
+    ] {
+        let error = parse(&format!("{extra}\n{GOOD}")).unwrap_err().to_string();
+        assert!(error.contains(said), "{extra}: {error}");
+    }
+    assert!(parse(&format!("{GOOD}tls = \"require\"")).is_err(), "below [peers] it is a peer");
+}

@@ -104,6 +104,7 @@ impl Core {
         self.warnings.turned_away(now, self.members.identity().node, self.metrics.told_to_come_again.get());
         self.stages.publish(now, &self.metrics);
         self.metrics.connections.set(self.sockets.len() as u64);
+        self.metrics.plain_clients.set(self.sockets.plain_clients() as u64);
         self.metrics.in_line.set(self.reception.in_line() as u64);
         let Some(shard) = &self.shard else { return };
         let counters = shard.counters();

@@ -3,14 +3,15 @@
 //! (the cluster is formed, a leader is known, the state is current). `/status`, `/metrics`. It answers from the start of the
 //! process on, also while the log is read, which may take minutes.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::TcpListener;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::extract::{ConnectInfo, State};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
@@ -19,10 +20,12 @@ use palisade_types::limits::BEHIND_MAX;
 
 use crate::{status, stdio};
 
+use super::entrance::{Admitted, Entrance, Origin};
 use super::heartbeat::Heartbeat;
 use super::inbox::{Event, Inbox, Report};
 use super::metrics::{self, Metrics};
 use super::startup::Pending;
+use super::tls::Guard;
 use super::visitors::Visitors;
 
 /// What waits for a core at most.
@@ -39,6 +42,8 @@ pub(crate) struct CoreView {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) heartbeat: Arc<Heartbeat>,
     pub(crate) pending: Pending,
+    /// Set once the configuration is known.
+    pub(crate) guard: Arc<OnceLock<Arc<Guard>>>,
 }
 
 impl CoreView {
@@ -49,7 +54,12 @@ impl CoreView {
             metrics: Arc::default(),
             heartbeat: Arc::default(),
             pending: Pending::default(),
+            guard: Arc::default(),
         })
+    }
+
+    pub(crate) fn guard(&self) -> Arc<Guard> {
+        self.guard.get().cloned().unwrap_or_default()
     }
 }
 
@@ -63,8 +73,10 @@ pub(crate) fn start(listener: TcpListener, cores: Vec<CoreView>) -> std::io::Res
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let cores: Cores = Arc::new(cores);
     let serve = move || {
-        let served =
-            runtime.block_on(async move { axum::serve(Visitors::at(listener)?, router(cores)).await });
+        let served = runtime.block_on(async move {
+            let entrance = Entrance::open(Visitors::at(listener)?, cores[0].clone());
+            axum::serve(entrance, router(cores).into_make_service_with_connect_info::<Origin>()).await
+        });
         if let Err(error) = served {
             tracing::error!(%error, "administration has ended");
         }
@@ -109,10 +121,16 @@ async fn ask(core: &CoreView) -> Result<Report, (StatusCode, String)> {
     }
 }
 
-async fn readyz(State(cores): State<Cores>) -> Response {
+async fn readyz(
+    State(cores): State<Cores>,
+    ConnectInfo(origin): ConnectInfo<Origin>,
+    headers: HeaderMap,
+) -> Response {
     for core in cores.iter() {
-        if let Err(refused) = readiness(core).await {
-            return refused.into_response();
+        if let Err((status, why)) = readiness(core).await {
+            // The reason may name members and their addresses.
+            let why = if origin.caller(&headers).is_ok() { why } else { "not ready\n".to_owned() };
+            return (status, why).into_response();
         }
     }
     "ready\n".into_response()
@@ -146,7 +164,8 @@ fn unready(report: &Report) -> Option<String> {
     None
 }
 
-async fn status(State(cores): State<Cores>) -> Response {
+async fn status(State(cores): State<Cores>, Admitted(caller): Admitted) -> Response {
+    tracing::trace!(%caller, "the status is read");
     let mut all = Vec::new();
     for core in cores.iter() {
         match ask(core).await {
@@ -171,17 +190,55 @@ fn as_json(report: &Report, pending: &Pending) -> serde_json::Value {
     serde_json::Value::Object(all)
 }
 
-async fn render_metrics(State(cores): State<Cores>) -> Response {
+async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) -> Response {
+    tracing::trace!(%caller, "the metrics are read");
     let mut out = String::new();
     let all: Vec<Arc<Metrics>> = cores.iter().map(|c| Arc::clone(&c.metrics)).collect();
     Metrics::render(&all, &mut out);
     heartbeats(&cores, &mut out);
+    credentials(&cores[0].guard(), &mut out);
     metrics::render_build(&mut out);
     let lost = "palisade_stderr_lines_lost_total";
     metrics::header(&mut out, lost, "counter", "Lines of the log that were lost, since nobody read them.");
     // Writing to a String cannot fail.
     let _ = writeln!(out, "{lost} {}", stdio::lost());
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], out).into_response()
+}
+
+fn credentials(guard: &Guard, out: &mut String) {
+    for (name, help, count) in [
+        ("palisade_tls_handshakes_total", "TLS handshakes completed.", &guard.handshakes),
+        (
+            "palisade_credentials_refused_total",
+            "Connections refused or closed for their credentials.",
+            &guard.refusals,
+        ),
+        (
+            "palisade_credentials_reloads_total",
+            "Changed certificates or tokens taken into use.",
+            &guard.reloads,
+        ),
+        (
+            "palisade_credentials_reloads_failed_total",
+            "Changed certificates or tokens refused.",
+            &guard.bad_reloads,
+        ),
+    ] {
+        metrics::header(out, name, "counter", help);
+        // Writing to a String cannot fail.
+        let _ = writeln!(out, "{name} {}", count.get());
+    }
+    let Some(set) = guard.certificates() else { return };
+    let name = "palisade_certificate_expires_seconds";
+    metrics::header(out, name, "gauge", "Seconds until a certificate in use expires.");
+    // A bundle may hold a certificate twice, and a series must appear once.
+    let ends: BTreeMap<_, _> =
+        set.all().map(|(role, one)| ((role, one.label(), one.serial()), one.not_after())).collect();
+    for ((role, label, serial), end) in ends {
+        let (label, left) =
+            (label.replace('\\', r"\\").replace('"', r#"\""#), end - palisade_tls::unix_now());
+        let _ = writeln!(out, r#"{name}{{role="{role}",name="{label}",serial="{serial}"}} {left}"#);
+    }
 }
 
 fn heartbeats(cores: &[CoreView], out: &mut String) {

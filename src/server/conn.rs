@@ -1,10 +1,12 @@
 //! One connection: its socket, what it is, and its buffers.
 
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, SocketAddr, TcpStream};
 
 use palisade_types::{ConnId, NodeId, RequestId};
 use palisade_wire::VERSION_MIN;
+
+use super::tls::{Channel, Pass, Session};
 
 /// A client whose unsent answers exceed this does not read them and is closed.
 pub(crate) const CLIENT_UNSENT_MAX: usize = 32 << 20;
@@ -54,6 +56,12 @@ pub(crate) struct Conn {
     /// The version of the protocol that was agreed on.
     pub(crate) version: u16,
     pub(super) stream: TcpStream,
+    /// The address of the other side.
+    pub(super) remote: SocketAddr,
+    /// Present after a handshake. `rest` and `out` hold plain bytes either way.
+    pub(super) tls: Option<Box<Session>>,
+    /// Present for a client, from its hello on.
+    pub(super) pass: Option<Box<Pass>>,
     /// Received, not yet a whole frame, or not taken because too much is in flight.
     pub(super) rest: Vec<u8>,
     pub(super) out: Vec<u8>,
@@ -88,13 +96,61 @@ pub(crate) enum Sent {
     Stuck,
 }
 
+/// What one receive has brought.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Received {
+    /// Plain bytes.
+    pub(crate) bytes: usize,
+    /// The socket may hold more.
+    pub(crate) full: bool,
+}
+
+/// One read, of no bytes if none are there. The orderly end is the error `UnexpectedEof`.
+pub(super) fn read_some(mut socket: impl Read, buffer: &mut [u8]) -> io::Result<usize> {
+    match socket.read(buffer) {
+        Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
+        result => result.or_else(none_for_now),
+    }
+}
+
+/// One write, of no bytes if the socket is full.
+pub(super) fn write_some(mut socket: impl Write, bytes: &[u8]) -> io::Result<usize> {
+    socket.write(bytes).or_else(none_for_now)
+}
+
+fn none_for_now(error: io::Error) -> io::Result<usize> {
+    if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) {
+        Ok(0)
+    } else {
+        Err(error)
+    }
+}
+
+impl Drop for Conn {
+    fn drop(&mut self) {
+        if let Some(tls) = &mut self.tls {
+            // The other side may be gone.
+            let _ = tls.close(&self.stream);
+        }
+    }
+}
+
 impl Conn {
-    pub(super) fn new(id: ConnId, role: Role, stream: TcpStream, heavy_weight: usize) -> Conn {
+    pub(super) fn new(
+        id: ConnId,
+        role: Role,
+        stream: TcpStream,
+        remote: SocketAddr,
+        heavy_weight: usize,
+    ) -> Conn {
         Conn {
             id,
             role,
             version: VERSION_MIN,
             stream,
+            remote,
+            tls: None,
+            pass: None,
             rest: Vec::new(),
             out: Vec::new(),
             sent: 0,
@@ -113,7 +169,16 @@ impl Conn {
 
     /// Bytes encoded and not yet taken by the socket.
     pub(crate) fn unsent(&self) -> usize {
-        self.out.len() - self.sent
+        self.out.len() - self.sent + self.tls.as_ref().map_or(0, |tls| tls.unsent())
+    }
+
+    /// How it is protected.
+    pub(crate) fn channel(&self) -> &Channel {
+        self.tls.as_ref().map_or(&Channel::Plain, |tls| &tls.channel)
+    }
+
+    pub(super) fn is_plain_client(&self) -> bool {
+        self.role == Role::Client && self.tls.is_none()
     }
 
     /// Whether the attempt to connect has not ended.
@@ -158,16 +223,25 @@ impl Conn {
         self.stream.peek(&mut [0]).is_ok_and(|n| n > 0)
     }
 
-    /// One receive into the buffer. `None` when nothing is there.
+    /// One receive into the buffer. TLS keeps its records in `scratch` meanwhile.
     ///
     /// # Errors
     /// When the connection is over; its orderly end is `UnexpectedEof`.
-    pub(super) fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Option<usize>> {
-        match (&self.stream).read(buffer) {
-            Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(n) => Ok(Some(n)),
-            Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => Ok(None),
-            Err(e) => Err(e),
+    pub(super) fn receive(&mut self, buffer: &mut [u8], scratch: &mut Vec<u8>) -> io::Result<Received> {
+        let Some(tls) = &mut self.tls else {
+            return read_some(&self.stream, buffer)
+                .map(|bytes| Received { bytes, full: bytes == buffer.len() });
+        };
+        let received = tls.receive(&self.stream, buffer, scratch)?;
+        self.notice_close();
+        Ok(received)
+    }
+
+    /// After close_notify the other side may leave its socket open. This makes epoll report the end all the same.
+    pub(super) fn notice_close(&self) {
+        if self.tls.as_ref().is_some_and(|tls| tls.is_over()) {
+            // It fails only on a broken socket, which epoll reports too.
+            let _ = self.stream.shutdown(Shutdown::Read);
         }
     }
 
@@ -175,13 +249,13 @@ impl Conn {
     ///
     /// # Errors
     /// When the connection is over.
-    pub(super) fn send(&mut self) -> io::Result<Sent> {
+    pub(super) fn send(&mut self, scratch: &mut Vec<u8>) -> io::Result<Sent> {
         if self.unsent() > 0 {
-            match (&self.stream).write(&self.out[self.sent..]) {
-                Ok(n) => self.sent += n,
-                Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
-                Err(e) => return Err(e),
-            }
+            let plain = &self.out[self.sent..];
+            self.sent += match &mut self.tls {
+                None => write_some(&self.stream, plain)?,
+                Some(tls) => tls.send(&self.stream, plain, scratch)?,
+            };
         }
         if self.unsent() > 0 {
             // What is sent must not pile up in front of what is not.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use palisade_fence::{Signer, SigningKey};
 use palisade_shard::reception::Reception;
 use palisade_shard::{Actions, CoreId, DrainId, Input, Machine, Shard, ShardConfig};
-use palisade_types::reply::NodeStatus;
+use palisade_types::reply::{HostStatus, NodeStatus};
 use palisade_types::{ClusterVersion, ConnId, LogIndex, NodeId, Term, Time};
 use palisade_wal::{DiskFault, DiskResult, Recovered};
 use palisade_wire::PeerHello;
@@ -24,7 +24,7 @@ use super::mark::Mark;
 use super::members::Members;
 use super::metrics::Metrics;
 use super::peers::Peers;
-use super::sockets::{Ready, Sockets};
+use super::sockets::{Ready, Secure, Sockets};
 use super::stages::Stages;
 use super::stopping::Stopping;
 use super::warnings::Warnings;
@@ -64,6 +64,7 @@ pub(crate) struct CoreParts {
     pub(crate) peers: BTreeMap<NodeId, String>,
     pub(crate) listener: std::net::TcpListener,
     pub(crate) limits: super::sockets::SocketLimits,
+    pub(crate) secure: Secure,
     /// How many clients it takes.
     pub(crate) clients_max: usize,
     pub(crate) metrics: Arc<Metrics>,
@@ -139,7 +140,8 @@ impl Core {
     /// What the sockets refused.
     pub(crate) fn new(parts: CoreParts) -> Result<Core, CoreError> {
         let (inbox, disk) = (parts.inbox, parts.disk);
-        let sockets = Sockets::new(parts.listener, parts.limits, Arc::clone(&parts.metrics))?;
+        let sockets =
+            Sockets::new(parts.listener, parts.limits, Arc::clone(&parts.metrics))?.secured(parts.secure);
         sockets.wake_for(&*inbox, sys::READ | sys::EDGE)?;
         disk.ring().map_or(Ok(()), |ring| sockets.wake_for(&ring, sys::READ))?;
         let mut core = Core {
@@ -198,6 +200,7 @@ impl Core {
             self.metrics.turns.one();
             self.begin_turn();
             self.take_inbox(now);
+            self.sockets.close_lapsed(now);
             // Sockets before time: what has arrived must count before anything expires, and after
             // every sleep, because the sleep may have been a long pause of the whole process.
             self.drain_sockets(now)?;
@@ -293,6 +296,8 @@ impl Core {
                 Event::Resolved { node, result } => {
                     self.peers.on_resolved(node, result, now, &mut self.sockets);
                 }
+                Event::Handshakes(all) => all.into_iter().for_each(|one| self.after_handshake(one, now)),
+                Event::Withdrawn => self.sockets.review_passes(now),
                 Event::Stop => {
                     tracing::info!("stopping");
                     self.begin_stop(now);
@@ -420,13 +425,7 @@ impl Core {
                     self.peers.on_closed(node, id, now, &error.to_string());
                     self.sockets.close(id);
                 }
-                None if write => {
-                    self.sockets.connected(id);
-                    let hello = self.members.hello(node);
-                    if let Some(out) = self.sockets.out(id) {
-                        hello.encode(out);
-                    }
-                }
+                None if write => self.open_link(id, node),
                 None => {}
             }
             return false;
@@ -467,7 +466,13 @@ impl Core {
                     }
                 }
                 Role::Dialled(node) | Role::PeerOut(node) => {
-                    self.peers.on_closed(node, id, now, "the peer closed the connection");
+                    let alert = self.sockets.take_alert(id);
+                    self.peers.on_closed(
+                        node,
+                        id,
+                        now,
+                        alert.as_deref().unwrap_or("the peer closed the connection"),
+                    );
                     if self.peers.conn(node).is_none() {
                         self.note_version(now, node, None);
                         if role == Role::PeerOut(node) {
@@ -532,10 +537,14 @@ impl Core {
         }
     }
 
+    pub(super) fn host_status(&self) -> HostStatus {
+        self.disk.status().with_tls(Some(self.sockets.tls_status()))
+    }
+
     fn report(&self) -> Report {
         Report {
             status: self.status(),
-            host: self.disk.status(),
+            host: self.host_status(),
             missing: self.members.missing(),
             formed: self.members.is_formed(),
             serving: self.shard.as_ref().is_some_and(Shard::is_serving),

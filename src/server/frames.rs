@@ -81,7 +81,15 @@ impl Core {
 
     fn peer_hello(&mut self, id: ConnId, frame: &Frame<'_>, now: Time) {
         match PeerHello::decode(frame) {
-            Ok(hello) => self.meet(id, hello, now),
+            Ok(hello) => match self.check_peer(id, hello.node, now) {
+                Ok(()) => self.meet(id, hello, now),
+                Err(why) => {
+                    if let Some(conn) = self.sockets.get(id) {
+                        self.sockets.guard().refused(&conn.remote, &why);
+                    }
+                    self.refuse(id, RefusedReason::Credentials, why);
+                }
+            },
             Err(error) => self.refuse(id, RefusedReason::Malformed, error.to_string()),
         }
     }
@@ -205,6 +213,10 @@ impl Core {
                 rejected(&text, self.members.is_formed())
             }
             Ok(HelloRefused { reason: RefusedReason::Twice, text }) => self.peers.on_busy(node, &text, now),
+            // A new certificate, or the next entry of the peer's log, may put that right at any moment.
+            Ok(HelloRefused { reason: RefusedReason::Credentials, text }) => {
+                self.peers.on_closed(node, id, now, &format!("it refused this node: {text}"));
+            }
             Ok(refused) => {
                 self.peers.on_refused(node, &format!("it refused this node: {}", refused.text), now);
             }
@@ -250,7 +262,7 @@ impl Core {
             conn.took(frame.id, heavy);
         }
         if let Request::Read { query: Query::Host, .. } = request {
-            return self.answer(id, frame.id, &Reply::Host(Box::new(self.disk.status())));
+            return self.answer(id, frame.id, &Reply::Host(Box::new(self.host_status())));
         }
         match &mut self.shard {
             Some(shard) => {
@@ -287,7 +299,7 @@ impl Core {
         }
         let signature = self.signature_with(conn, reply);
         let version = match reply {
-            Reply::Status(_) | Reply::GrantedWithNote(_) => {
+            Reply::Status(_) | Reply::Host(_) | Reply::GrantedWithNote(_) => {
                 self.sockets.get(conn).map_or(VERSION_MIN, |conn| conn.version)
             }
             // What is signed is signed for a version that knows of it, and all else is the same in all.

@@ -81,12 +81,13 @@ pub(crate) struct Room {
 }
 
 /// How many connections fit: as many clients as the configuration allows, less if the limit on open files is lower.
+/// So many descriptors are `taken` beyond the usual ones.
 ///
 /// # Errors
 /// When the limit cannot be read or leaves no room at all.
-pub(crate) fn room(configured: usize) -> Result<Room, ServeError> {
+pub(crate) fn room(configured: usize, taken: usize) -> Result<Room, ServeError> {
     let limit = sys::raise_limit(Limit::Files).map_err(host)?;
-    let room = room_within(usize::try_from(limit).unwrap_or(usize::MAX), configured);
+    let room = room_within(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(taken), configured);
     if room.clients == 0 {
         return Err(ServeError::Files { limit });
     }

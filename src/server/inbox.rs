@@ -14,6 +14,8 @@ use palisade_types::reply::{HostStatus, NodeStatus};
 use palisade_wal::{DiskResult, OpId};
 use rustix::event::{EventfdFlags, eventfd};
 
+use super::tls::Finished;
+
 /// For whom a disk operation was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
@@ -45,6 +47,10 @@ pub(crate) enum Event {
         /// Its addresses, or why there are none.
         result: Result<Vec<SocketAddr>, String>,
     },
+    /// Connections come back from their handshakes.
+    Handshakes(Vec<Finished>),
+    /// A token or an authority may have been taken out.
+    Withdrawn,
     /// The node is to end.
     Stop,
 }

@@ -25,6 +25,10 @@ impl Core {
             Ok(hello) => hello,
             Err(error) => return self.refuse(id, RefusedReason::Malformed, error.to_string()),
         };
+        // First, so that a stranger does not learn which cluster this is.
+        if let Err(text) = self.sockets.authenticate(id, &hello.credentials, now) {
+            return self.refuse(id, RefusedReason::Credentials, text);
+        }
         let identity = self.members.identity();
         let Some(version) = common_version(hello.version_min, hello.version_max) else {
             let text = format!("this node speaks protocol versions {VERSION_MIN} to {VERSION_MAX}");
@@ -82,6 +86,7 @@ impl Core {
 
     fn greet(&mut self, id: ConnId) {
         self.sockets.introduce(id, Role::Client);
+        tracing::debug!(conn = %id, caller = ?self.sockets.caller(id), "a client is let in");
         let Some(version) = self.sockets.get(id).map(|conn| conn.version) else { return };
         let identity = self.members.identity();
         let answer = ServerHello {

@@ -114,6 +114,8 @@ metrics! {
     watches, "gauge", "palisade_watches";
     /// Connections open.
     connections, "gauge", "palisade_connections";
+    /// Clients that are connected without TLS.
+    plain_clients, "gauge", "palisade_plain_clients";
     /// The current term.
     term, "gauge", "palisade_term";
     /// Whether this node leads.

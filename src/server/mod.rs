@@ -15,12 +15,14 @@ pub mod directory;
 mod disk;
 pub mod echo;
 mod endings;
+mod entrance;
 mod follow;
 mod frames;
 mod heartbeat;
 mod host;
 mod inbox;
 mod line;
+mod links;
 mod log;
 mod mark;
 mod members;
@@ -38,6 +40,7 @@ mod stopping;
 mod sys;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod versions;
 mod visitors;
 mod warnings;
@@ -69,7 +72,8 @@ use self::host::Room;
 use self::inbox::Event;
 use self::members::Members;
 use self::signing::SigningKeyError;
-use self::sockets::SocketLimits;
+use self::sockets::{Secure, SocketLimits};
+use self::tls::Handshakes;
 
 pub use self::core::CoreError;
 pub use self::startup::{Pending, Startup};
@@ -254,13 +258,15 @@ impl Startup {
 
 fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
     let lock = directory::lock(dir)?;
-    let NodeConfig { base: config, io } = NodeConfig::read(dir)?;
+    let NodeConfig { base: config, io, security } = NodeConfig::read(dir)?;
     log::start(options.log.as_deref().unwrap_or(&config.log));
     let identity = directory::identity(dir)?;
     check_members(dir, &config, &identity)?;
     host::check(dir)?;
     let plan = host::plan(io)?;
-    let room = host::room(config.connections_max)?;
+    startup.secure(dir, &security)?;
+    let taken = if startup.view.guard().has_files() { tls::DESCRIPTORS } else { 0 };
+    let room = host::room(config.connections_max, taken)?;
     let listener = listen(config.listen)?;
     // Whoever looks after this process learns at once that it lives, however long the log is.
     startup.administer(config.listen)?;
@@ -321,6 +327,7 @@ fn prepare(
         settings: settings(config),
         signing_key,
         peers: others(config, members.identity().node),
+        secure: secure(config, members.identity().node, view)?,
         members,
         listener,
         limits: SocketLimits {
@@ -334,6 +341,16 @@ fn prepare(
         heartbeat: Arc::clone(&view.heartbeat),
         inbox: Arc::clone(&view.inbox),
     })
+}
+
+/// Not on the core's thread, whose CPU the threads for handshakes would inherit.
+fn secure(config: &Config, node: NodeId, view: &CoreView) -> Result<Secure, ServeError> {
+    let guard = view.guard();
+    guard.serve(node, &config.peers[&node]);
+    let handshakes =
+        guard.certificates().map(|_| Handshakes::start(&guard, &view.inbox, config.hello_timeout));
+    let refused = |error| ServeError::Host { what: "starting the threads for handshakes", error };
+    Ok(Secure::new(guard, handshakes.transpose().map_err(refused)?))
 }
 
 /// Not on the core's thread: the threads of the disk are to run beside its CPU, not on it.

@@ -48,6 +48,8 @@ struct Link {
     turn: usize,
     /// The failures logged since it stood last: they are not logged again.
     reported: BTreeSet<String>,
+    /// The attempt that is made without TLS. The next one tries TLS again.
+    fallback: Option<ConnId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,10 +170,40 @@ impl Peers {
         }
     }
 
+    /// The peer does not speak TLS at this address: it is dialled there once without.
+    pub(crate) fn fall_back(&mut self, node: NodeId, address: SocketAddr, now: Time, sockets: &mut Sockets) {
+        self.dial(node, address, now, sockets);
+        if let Some(link) = self.links.get_mut(&node)
+            && let State::Dialling { conn, .. } = link.state
+        {
+            link.fallback = Some(conn);
+        }
+    }
+
+    /// Whether this connection was dialled by [`Peers::fall_back`].
+    pub(crate) fn is_fallback(&self, node: NodeId, conn: ConnId) -> bool {
+        self.links.get(&node).is_some_and(|link| link.fallback == Some(conn))
+    }
+
+    /// Whether this attempt is still waited for.
+    pub(crate) fn is_dialling(&self, node: NodeId, id: ConnId) -> bool {
+        self.links
+            .get(&node)
+            .is_some_and(|link| matches!(link.state, State::Dialling { conn, .. } if conn == id))
+    }
+
+    /// Where a peer may be. The address that is tried comes first.
+    pub(crate) fn addresses(&self, node: NodeId) -> Vec<&str> {
+        self.links.get(&node).into_iter().flat_map(|link| &link.addresses).map(String::as_str).collect()
+    }
+
     /// The peer has answered the hello and is let in.
     pub(crate) fn on_linked(&mut self, node: NodeId, conn: ConnId) {
         if let Some(link) = self.links.get_mut(&node) {
             tracing::info!(peer = %node, address = %link.address(), "linked to a peer");
+            if link.fallback == Some(conn) {
+                tracing::warn!(peer = %node, "the link is plain, because the peer does not speak TLS");
+            }
             link.state = State::Linked { conn };
             link.pause = PAUSE_MIN;
             link.reported.clear();
@@ -288,7 +320,7 @@ impl Peers {
 impl Link {
     fn new(addresses: VecDeque<String>) -> Link {
         let state = State::Pausing { until: Time::ZERO };
-        Link { addresses, state, pause: PAUSE_MIN, turn: 0, reported: BTreeSet::new() }
+        Link { addresses, state, pause: PAUSE_MIN, turn: 0, reported: BTreeSet::new(), fallback: None }
     }
 
     /// The address that is tried, or has worked.

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use palisade_fence::{KeyError, Signer, SigningKey};
+use palisade_tls::is_exposed;
 use palisade_types::{Class, ConnId, Fence, Reply, Signature};
 use palisade_wire::{Push, VERSION_SIGNED};
 
@@ -75,13 +76,6 @@ pub(crate) fn read_key(dir: &Path, path: &Path) -> Result<SigningKey, SigningKey
     let mut text = String::new();
     open.take(KEY_BYTES_MAX).read_to_string(&mut text).map_err(unreadable)?;
     SigningKey::from_pem(&text).map_err(|why| SigningKeyError::Key { file, why })
-}
-
-/// Whether others than those meant may use a file of this mode and owner. What root has made may be for a group to read: so
-/// systemd hands credentials over, with an access list whose rights show as the group's, and so Kubernetes does secrets.
-fn is_exposed(mode: u32, owner: u32) -> bool {
-    let allowed = if owner == 0 { 0o740 } else { 0o700 };
-    mode & 0o777 & !allowed != 0
 }
 
 impl Core {

@@ -4,6 +4,7 @@
 //! nothing. Nothing here understands frames beyond what bounds the memory of strangers.
 
 mod door;
+mod secure;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,15 +12,17 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_tls::is_tls;
 use palisade_types::{ConnId, NodeId};
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
-use super::conn::{CLIENT_UNSENT_MAX, Conn, PEER_UNSENT_MAX, Role, Sent, WATCH_UNSENT_MAX};
+use super::conn::{CLIENT_UNSENT_MAX, Conn, PEER_UNSENT_MAX, Received, Role, Sent, WATCH_UNSENT_MAX};
 use super::metrics::Metrics;
 use super::sys::{self, Epoll, Event};
 use door::{Door, LISTENER};
 
-pub(crate) use door::{RECOVERY, concerns_one};
+pub(crate) use door::{RECOVERY, SILENCE_MAX, concerns_one};
+pub(crate) use secure::{DialEnded, Secure};
 
 /// Room to receive into behind what is left of the last receive.
 const RECEIVE_BYTES: usize = 256 << 10;
@@ -82,6 +85,7 @@ impl Chunk {
 pub(crate) struct Sockets {
     epoll: Epoll,
     door: Door,
+    secure: Secure,
     limits: SocketLimits,
     metrics: Arc<Metrics>,
     slots: Vec<Option<Conn>>,
@@ -111,6 +115,7 @@ impl Sockets {
         Ok(Sockets {
             epoll: Epoll::new()?,
             door: Door::new(listener, limits.door, limits.hello),
+            secure: Secure::default(),
             events: vec![sys::NO_EVENT; limits.per_turn],
             limits,
             metrics,
@@ -172,27 +177,32 @@ impl Sockets {
         }
         let stream = TcpStream::from(socket);
         prepare(&stream, PEER_TIMEOUT)?;
-        self.insert(stream, Role::Dialled(node), sys::WRITE)
+        self.insert(stream, address, Role::Dialled(node), sys::WRITE)
             .ok_or_else(|| io::Error::other("the connection could not be watched"))
     }
 
-    fn insert(&mut self, stream: TcpStream, role: Role, interest: u32) -> Option<ConnId> {
+    fn insert(&mut self, stream: TcpStream, remote: SocketAddr, role: Role, interest: u32) -> Option<ConnId> {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.slots.len() - 1
         });
-        self.sequence += 1;
-        let id = ConnId(self.sequence << SLOT_BITS | slot as u64);
+        let id = self.name(slot);
         if let Err(error) = self.epoll.add(&stream, interest, id.0) {
             tracing::warn!(%error, "a connection cannot be watched");
             self.free.push(slot);
             return None;
         }
-        let mut conn = Conn::new(id, role, stream, (self.limits.in_flight / 16).max(1));
+        let mut conn = Conn::new(id, role, stream, remote, (self.limits.in_flight / 16).max(1));
         conn.interest = interest;
         conn.connecting = matches!(role, Role::Dialled(_));
         self.slots[slot] = Some(conn);
         Some(id)
+    }
+
+    /// A name that no connection has had, for one in this slot.
+    fn name(&mut self, slot: usize) -> ConnId {
+        self.sequence += 1;
+        ConnId(self.sequence << SLOT_BITS | slot as u64)
     }
 
     fn slot(id: ConnId) -> usize {
@@ -219,7 +229,11 @@ impl Sockets {
 
     /// The same, to change it.
     pub(crate) fn get_mut(&mut self, id: ConnId) -> Option<&mut Conn> {
-        self.slots.get_mut(Self::slot(id))?.as_mut().filter(|c| c.id == id)
+        Self::find(&mut self.slots, id)
+    }
+
+    fn find(slots: &mut [Option<Conn>], id: ConnId) -> Option<&mut Conn> {
+        slots.get_mut(Self::slot(id))?.as_mut().filter(|c| c.id == id)
     }
 
     /// Closes a connection, if it still is. Its end is reported by [`Sockets::take_closed`].
@@ -234,6 +248,7 @@ impl Sockets {
                 self.door.leave();
             }
             self.unread.remove(&id);
+            self.secure.forget(&conn);
             // Closing the descriptor takes it out of the set: it was never duplicated.
             self.closed.push((id, conn.role));
         }
@@ -273,7 +288,7 @@ impl Sockets {
     /// a connection that ended is closed. Hand the chunk back with [`Sockets::give_back`].
     pub(crate) fn receive(&mut self, id: ConnId) -> Option<Chunk> {
         let mut buffer = std::mem::take(&mut self.buffer);
-        let Some(conn) = self.get_mut(id).filter(|c| !c.closing) else {
+        let Some(conn) = Self::find(&mut self.slots, id).filter(|c| !c.closing) else {
             self.buffer = buffer;
             return None;
         };
@@ -282,16 +297,23 @@ impl Sockets {
             buffer.resize(held + RECEIVE_BYTES, 0);
         }
         buffer[..held].copy_from_slice(&conn.rest);
-        match conn.receive(&mut buffer[held..held + RECEIVE_BYTES]) {
-            Ok(Some(n)) => {
-                conn.rest.clear();
-                Some(Chunk { buffer, len: held + n, full: n == RECEIVE_BYTES })
-            }
-            Ok(None) => {
+        let is_undecided = conn.role == Role::New && conn.tls.is_none();
+        match conn.receive(&mut buffer[held..held + RECEIVE_BYTES], &mut self.secure.scratch) {
+            Ok(Received { bytes: 0, full: false }) => {
                 self.buffer = buffer;
                 None
             }
+            Ok(Received { bytes, .. }) if is_undecided && is_tls(&buffer[..held + bytes]) == Some(true) => {
+                self.accept_tls(id, &buffer[..held + bytes]);
+                self.buffer = buffer;
+                None
+            }
+            Ok(Received { bytes, full }) => {
+                conn.rest.clear();
+                Some(Chunk { buffer, len: held + bytes, full })
+            }
             Err(error) => {
+                self.secure.note_failure(conn, &error);
                 self.buffer = buffer;
                 tracing::trace!(conn = %id, %error, "a connection ended");
                 self.close(id);
@@ -419,12 +441,12 @@ impl Sockets {
 
     /// One send for one connection.
     pub(crate) fn send(&mut self, id: ConnId) {
-        let Some(conn) = self.get_mut(id) else { return };
+        let Some(conn) = Self::find(&mut self.slots, id) else { return };
         conn.dirty = false;
         if conn.connecting {
             return;
         }
-        match conn.send() {
+        match conn.send(&mut self.secure.scratch) {
             Ok(Sent::All) if conn.closing => self.close(id),
             Ok(_) => {
                 if conn.watched {
@@ -489,7 +511,7 @@ impl Sockets {
 
     /// A connection has introduced itself, or is let in.
     pub(crate) fn introduce(&mut self, id: ConnId, role: Role) {
-        let Some(conn) = self.get_mut(id) else { return };
+        let Some(conn) = Self::find(&mut self.slots, id) else { return };
         let before = std::mem::replace(&mut conn.role, role);
         if let Role::PeerIn(_) = role {
             // Peers are few and talk all the time: notice a dead one soon.
@@ -498,6 +520,7 @@ impl Sockets {
         if role.is_at_door() || !before.is_at_door() {
             return;
         }
+        self.secure.plain_clients += usize::from(conn.is_plain_client());
         // What it has sent meanwhile was held back.
         let resumes = std::mem::take(&mut conn.paused);
         self.door.leave();

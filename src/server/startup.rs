@@ -1,14 +1,18 @@
 //! The process of a node before it has a directory to serve: it stops on a signal, and says what it waits for.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+
+use palisade_types::NodeId;
 
 use super::admin::{self, CoreView};
 use super::notify::Notifier;
 use super::signals::Stops;
+use super::tls::{Guard, start_renewal};
 use super::{ServeError, listen, log, outdated, start_again};
-use crate::config::ADMIN_PORT_OFFSET;
+use crate::config::{ADMIN_PORT_OFFSET, Security};
 
 /// See [`Startup::start_again_if_rejected`].
 static ASKS_AGAIN: AtomicBool = AtomicBool::new(false);
@@ -32,6 +36,29 @@ impl Startup {
         let view = CoreView::new().map_err(host("making an eventfd"))?;
         let stops = Stops::start(|| Notifier::start(&view)).map_err(host("waiting for signals"))?;
         Ok(Startup { view, stops, admin: None })
+    }
+
+    /// Reads the certificates and tokens of the node of `dir`. Call it before [`Startup::show`], or the
+    /// administration port is open to all until the node is served. Only the first call counts.
+    ///
+    /// # Errors
+    /// When a file cannot be used.
+    pub fn secure(&mut self, dir: &Path, security: &Security) -> Result<(), ServeError> {
+        if self.view.guard.get().is_some() {
+            return Ok(());
+        }
+        let guard = Guard::new(dir, security)?;
+        let guard = self.view.guard.get_or_init(|| Arc::new(guard));
+        if !guard.has_files() {
+            return Ok(());
+        }
+        start_renewal(Arc::clone(guard), Arc::clone(&self.view.inbox))
+            .map_err(|error| ServeError::Host { what: "watching the files of credentials", error })
+    }
+
+    /// Why peers would refuse this process's certificate as that of this member. `None` without TLS.
+    pub fn certificate_flaw(&self, node: NodeId, address: &str) -> Option<String> {
+        self.view.guard().flaw(node, address)
     }
 
     /// Starts the log with this filter, and the administration of a node that will listen at `address`.

@@ -65,6 +65,11 @@ impl Epoll {
         self.control(libc::EPOLL_CTL_MOD, fd.as_raw_fd(), interest, token)
     }
 
+    /// Takes a descriptor out that stays open.
+    pub(crate) fn remove(&self, fd: &impl AsRawFd) -> io::Result<()> {
+        self.control(libc::EPOLL_CTL_DEL, fd.as_raw_fd(), 0, 0)
+    }
+
     /// Waits until something is ready, a signal or the end of something in the kernel interrupts, or
     /// the time is over, and fills `events` with what is ready, at most its length. Returns how many.
     pub(crate) fn wait(&self, events: &mut [Event], timeout: Duration) -> io::Result<usize> {

@@ -4,12 +4,12 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use axum::serve::Listener;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -44,10 +44,10 @@ impl Visitors {
         Ok(Visitors { listener, places, inside, warned: Seldom::default() })
     }
 
-    async fn next(&mut self) -> TcpStream {
+    async fn next(&mut self) -> (TcpStream, SocketAddr) {
         loop {
             match self.listener.accept().await {
-                Ok((stream, _)) => return stream,
+                Ok(accepted) => return accepted,
                 Err(error) if concerns_one(&error) => {}
                 Err(error) => {
                     if self.warned.is_time(clock::now()) {
@@ -58,14 +58,10 @@ impl Visitors {
             }
         }
     }
-}
 
-impl Listener for Visitors {
-    type Io = Visitor;
-    type Addr = ();
-
-    async fn accept(&mut self) -> (Visitor, ()) {
-        let stream = self.next().await;
+    /// The next visitor and its address.
+    pub(super) async fn accept(&mut self) -> (Visitor, SocketAddr) {
+        let (stream, from) = self.next().await;
         self.inside.retain(|visitor| !visitor.is_closed());
         if self.inside.len() >= PLACES {
             self.inside.pop_front();
@@ -74,11 +70,7 @@ impl Listener for Visitors {
         let (stays, is_told) = oneshot::channel();
         self.inside.push_back(stays);
         let silence = Box::pin(sleep(SILENCE_MAX));
-        (Visitor { stream, is_told, is_over: false, silence, _place: place }, ())
-    }
-
-    fn local_addr(&self) -> io::Result<()> {
-        Ok(())
+        (Visitor { stream, is_told, is_over: false, silence, _place: place }, from)
     }
 }
 

@@ -70,7 +70,9 @@ pub use observe::{NotAnElection, ObserveError, ObserveRequest, Observed, Observe
 pub use once::{JobRequest, Once, OnceError, Run, Turn};
 pub use operator::{HandedOver, Operator, OwnerReport};
 pub use palisade_client_core::Conflict;
-pub use palisade_types::reply::{ClusterReport, Consistency, HostStatus, MemberRow, NodeStatus, ReadMark};
+pub use palisade_types::reply::{
+    ClusterReport, Consistency, HostStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
+};
 pub use palisade_types::{
     BackupPlan, Cause, Class, ClusterId, ClusterIdentity, ClusterVersion, Cursor, CursorError, Description,
     Epoch, Event, Fence, FenceError, Floor, Happened, HolderInfo, Incarnation, LockRow, LogIndex,

@@ -37,8 +37,8 @@ pub enum NotMember {
     Host(NodeId, String),
     /// The certificate has no number, and the node has no known address.
     #[error(
-        "the certificate has no node's number, and the address of node {0} is not known here yet: add the node to \
-         `peers`, or issue a certificate with the URI {NODE_URI}:{0}"
+        "the certificate has no node's number, and the address of node {0} is not known here yet: issue a \
+         certificate with the URI {NODE_URI}:{0}"
     )]
     NoAddress(NodeId),
 }

@@ -15,7 +15,7 @@ use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, Me
 /// The first field of every hello: the bytes `PLSD`.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
 /// The protocol version this build speaks.
-pub const VERSION: u16 = 5;
+pub const VERSION: u16 = 6;
 /// The oldest version this build speaks.
 pub const VERSION_MIN: u16 = 1;
 /// From this version on a grant may carry a signature, and a node's status the identity of its cluster.
@@ -27,6 +27,8 @@ pub const VERSION_MEMBERS: u16 = 3;
 pub const VERSION_ERRANDS: u16 = 4;
 /// From this version on there are notes and jobs that run once.
 pub const VERSION_NOTES: u16 = 5;
+/// From this version on clients have names and rights, and a host's status tells of TLS.
+pub const VERSION_ACCESS: u16 = 6;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 

@@ -10,11 +10,10 @@ use palisade_types::{
 };
 
 use crate::frame::{Frame, begin};
+use crate::host::{host, put_host};
 use crate::members::{put_report, report};
 use crate::once::{note_row, noted_grant, put_note_row, put_noted_grant, put_run, run};
-use crate::parts::{
-    claim, consistency, fence, outcome, put_claim, put_consistency, put_fence, put_outcome, put_text, text,
-};
+use crate::parts::{claim, consistency, fence, outcome, put_claim, put_consistency, put_fence, put_outcome};
 use crate::refusal::{put_refusal, refusal};
 use crate::rows::{
     description, holder, list, lock_row, operator_row, put_description, put_holder, put_lock_row,
@@ -22,7 +21,7 @@ use crate::rows::{
     resource_row, session_row, status, value_row,
 };
 use crate::signed::{put_signature, signature};
-use crate::{Group, Kind, MessageError, VERSION_NOTES, VERSION_SIGNED};
+use crate::{Group, Kind, MessageError, VERSION_ACCESS, VERSION_NOTES, VERSION_SIGNED};
 
 fn kind_of(reply: &Reply) -> Kind {
     match reply {
@@ -90,6 +89,9 @@ pub fn encode_reply_in(
             put_status(&mut Writer(out), status);
             open.finish(out);
         }
+        Reply::Host(host) if version < VERSION_ACCESS => {
+            encode_reply(&Reply::Host(Box::new(HostStatus::clone(host).with_tls(None))), id, out);
+        }
         other => encode_reply(other, id, out),
     }
 }
@@ -139,10 +141,7 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
             put_status(w, status);
             put_since_2(w, status);
         }
-        Reply::Host(host) => {
-            put_text(w, &host.io);
-            put_text(w, &host.io_why);
-        }
+        Reply::Host(host) => put_host(w, host),
         Reply::OperatorDone { action } => w.u64(action.0),
         Reply::PutDone { session, ticket, revision } => {
             put_claim(w, *session, *ticket);
@@ -291,7 +290,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             let row = if there { Some(Box::new(value_row(&mut r)?)) } else { None };
             Reply::Value { read, row }
         }
-        Kind::HostIs => Reply::Host(Box::new(HostStatus::new(text(&mut r)?, text(&mut r)?))),
+        Kind::HostIs => Reply::Host(Box::new(host(&mut r)?)),
         Kind::StatusIs => Reply::Status(Box::new(status(&mut r)?)),
         Kind::ResourceClaimed => {
             Reply::ResourceClaimed { revision: LogIndex(r.u64()?), keys: r.u32()?, other: r.opt_name()? }

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use palisade_types::{ConnId, Time};
@@ -20,7 +20,7 @@ use crate::server::warnings::Seldom;
 /// Connections accepted in one turn.
 const ACCEPTS_PER_TURN: usize = 64;
 /// How long anybody may say nothing while others wait outside.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// Nobody is accepted for so long after the system had no descriptor, or no memory, for a connection.
 pub(crate) const RECOVERY: Duration = Duration::from_millis(50);
 
@@ -34,7 +34,7 @@ pub(super) struct Door {
     room: usize,
     /// … and in the places that clients leave free, …
     lent: usize,
-    /// … and so many do, silent or in line.
+    /// … and so many do, silent, in a handshake or in line.
     standing: usize,
     /// How long anybody may say nothing.
     hello: Duration,
@@ -71,6 +71,11 @@ impl Door {
         self.standing -= 1;
     }
 
+    /// The time for a connection's hello begins.
+    pub(super) fn await_hello(&mut self, id: ConnId, now: Time) {
+        self.accepted.push_back((now, id));
+    }
+
     fn has_room(&self) -> bool {
         self.standing < self.room + self.lent && self.recovers.is_none()
     }
@@ -80,14 +85,14 @@ impl Door {
     }
 
     /// The next who is outside, if there is room.
-    fn accept(&mut self, now: Time) -> Option<TcpStream> {
+    fn accept(&mut self, now: Time) -> Option<(TcpStream, SocketAddr)> {
         for _ in 0..ACCEPTS_PER_TURN {
             if !self.has_room() {
                 self.is_awaited = true;
                 return None;
             }
             match self.listener.as_ref()?.accept() {
-                Ok((stream, _)) => return Some(stream),
+                Ok(accepted) => return Some(accepted),
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => return None,
                 Err(e) if concerns_one(&e) => {}
                 Err(error) => {
@@ -156,15 +161,15 @@ impl Sockets {
     /// Takes in those who connect.
     pub(crate) fn accept(&mut self, now: Time) {
         for _ in 0..ACCEPTS_PER_TURN {
-            let Some(stream) = self.door.accept(now) else { return };
+            let Some((stream, from)) = self.door.accept(now) else { return };
             self.metrics.accepted.one();
             if let Err(error) = prepare(&stream, CLIENT_TIMEOUT) {
                 tracing::debug!(%error, "a connection was gone before it was set up");
                 continue;
             }
-            if let Some(id) = self.insert(stream, Role::New, sys::READ) {
+            if let Some(id) = self.insert(stream, from, Role::New, sys::READ) {
                 self.door.standing += 1;
-                self.door.accepted.push_back((now, id));
+                self.door.await_hello(id, now);
             }
         }
     }
@@ -179,18 +184,24 @@ impl Sockets {
             self.door.accepted.pop_front();
             // After a pause of this process, or in a crowd, its hello may have arrived and wait to be read.
             if is_silent && self.get(id).is_some_and(Conn::has_unread) {
-                self.door.accepted.push_back((now, id));
+                self.door.await_hello(id, now);
             } else if is_silent {
                 self.shed(id, "it did not introduce itself in time");
             }
         }
         self.door.watch(&self.epoll, now);
+        if let Some(handshakes) = &self.secure.handshakes {
+            handshakes.set_crowded(self.door.is_awaited);
+        }
     }
 
-    /// When [`Sockets::tend_door`] is due.
+    /// When [`Sockets::tend_door`] or [`Sockets::close_lapsed`] is due.
     pub(crate) fn next_deadline(&self) -> Time {
         let silent = self.door.accepted.front().map(|(since, _)| *since + self.door.patience());
-        silent.unwrap_or(Time::FAR).min(self.door.recovers.unwrap_or(Time::FAR))
+        silent
+            .unwrap_or(Time::FAR)
+            .min(self.door.recovers.unwrap_or(Time::FAR))
+            .min(self.secure.next_deadline())
     }
 }
 

@@ -71,12 +71,39 @@ pub struct HostStatus {
     pub io: String,
     /// Why so, for people.
     pub io_why: String,
+    /// How its connections are protected. A node of an earlier build does not say.
+    pub tls: Option<TlsStatus>,
+}
+
+/// How a node's connections are protected. Read it to learn whether TLS can be required, or a certificate ends soon.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TlsStatus {
+    /// `off`, `accept` or `require`.
+    pub mode: String,
+    /// Clients that are connected without TLS.
+    pub plain_clients: u64,
+    /// The certificate or authority that ends first, for people, and the seconds until then. They are negative after it.
+    pub soonest_expiry: Option<(String, i64)>,
+}
+
+impl TlsStatus {
+    /// Of these fields.
+    pub fn new(mode: String, plain_clients: u64, soonest_expiry: Option<(String, i64)>) -> TlsStatus {
+        TlsStatus { mode, plain_clients, soonest_expiry }
+    }
 }
 
 impl HostStatus {
     /// Of these fields. Servers and their stand-ins in tests need it.
     pub fn new(io: String, io_why: String) -> HostStatus {
-        HostStatus { io, io_why }
+        HostStatus { io, io_why, tls: None }
+    }
+
+    /// The same with this state of TLS.
+    #[must_use]
+    pub fn with_tls(self, tls: Option<TlsStatus>) -> HostStatus {
+        HostStatus { tls, ..self }
     }
 }
 

@@ -9,6 +9,7 @@ extern crate alloc;
 
 mod frame;
 mod hello;
+mod host;
 mod kind;
 mod members;
 mod once;

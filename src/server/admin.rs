@@ -129,7 +129,12 @@ async fn readyz(
     for core in cores.iter() {
         if let Err((status, why)) = readiness(core).await {
             // The reason may name members and their addresses.
-            let why = if origin.caller(&headers).is_ok() { why } else { "not ready\n".to_owned() };
+            let why =
+                if origin.caller(&headers).is_ok_and(|caller| core.guard().shows_status(&caller).is_ok()) {
+                    why
+                } else {
+                    "not ready\n".to_owned()
+                };
             return (status, why).into_response();
         }
     }
@@ -164,8 +169,7 @@ fn unready(report: &Report) -> Option<String> {
     None
 }
 
-async fn status(State(cores): State<Cores>, Admitted(caller): Admitted) -> Response {
-    tracing::trace!(%caller, "the status is read");
+async fn status(State(cores): State<Cores>, _: Admitted) -> Response {
     let mut all = Vec::new();
     for core in cores.iter() {
         match ask(core).await {
@@ -190,8 +194,7 @@ fn as_json(report: &Report, pending: &Pending) -> serde_json::Value {
     serde_json::Value::Object(all)
 }
 
-async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) -> Response {
-    tracing::trace!(%caller, "the metrics are read");
+async fn render_metrics(State(cores): State<Cores>, _: Admitted) -> Response {
     let mut out = String::new();
     let all: Vec<Arc<Metrics>> = cores.iter().map(|c| Arc::clone(&c.metrics)).collect();
     Metrics::render(&all, &mut out);
@@ -208,6 +211,7 @@ async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) 
 fn credentials(guard: &Guard, out: &mut String) {
     for (name, help, count) in [
         ("palisade_tls_handshakes_total", "TLS handshakes completed.", &guard.handshakes),
+        ("palisade_requests_not_allowed_total", "Requests refused for lack of a right.", &guard.not_allowed),
         (
             "palisade_credentials_refused_total",
             "Connections refused or closed for their credentials.",

@@ -10,6 +10,7 @@ use std::time::Duration;
 use palisade_fence::{Signer, SigningKey};
 use palisade_shard::reception::Reception;
 use palisade_shard::{Actions, CoreId, DrainId, Input, Machine, Shard, ShardConfig};
+use palisade_types::access::Document;
 use palisade_types::reply::{HostStatus, NodeStatus};
 use palisade_types::{ClusterVersion, ConnId, LogIndex, NodeId, Term, Time};
 use palisade_wal::{DiskFault, DiskResult, Recovered};
@@ -117,6 +118,8 @@ pub(crate) struct Core {
     /// Until it is known which cluster this is.
     pub(super) signing_key: Option<SigningKey>,
     pub(super) signer: Option<Signer>,
+    /// The access document that the administration was last given.
+    pub(super) document: Option<Arc<Document>>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) stages: Stages,
     pub(super) scratch: Vec<u8>,
@@ -163,6 +166,7 @@ impl Core {
             settings: parts.settings,
             signing_key: parts.signing_key,
             signer: None,
+            document: None,
             metrics: parts.metrics,
             stages: Stages::new(clock::now()),
             scratch: Vec::new(),
@@ -216,6 +220,7 @@ impl Core {
             if let Some(shard) = &mut self.shard {
                 shard.apply_turn(now, &mut self.actions);
             }
+            self.follow_access();
             if !self.actions.is_empty() {
                 self.carry_out(now);
             }
@@ -348,6 +353,8 @@ impl Core {
         match Shard::new(config, recovered, state, seed, now) {
             Ok(shard) => {
                 self.shard = Some(shard);
+                self.identify_all(now);
+                self.follow_access();
                 self.follow_members(now);
             }
             Err(error) => fatal(&format!("the shard cannot start: {error}")),

@@ -117,21 +117,26 @@ impl Connected<IncomingStream<'_, Entrance>> for Origin {
     }
 }
 
-/// As a handler's argument: the caller, who would be let in as a client. Any other gets 401.
-pub(super) struct Admitted(pub(super) Arc<Caller>);
+/// As a handler's argument: the caller would be let in as a client (or 401), and may see the status (or 403).
+pub(super) struct Admitted;
 
 impl<S: Sync> FromRequestParts<S> for Admitted {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Admitted, Response> {
         let ConnectInfo(origin) = parts.extensions.get::<ConnectInfo<Origin>>().expect("the router adds it");
-        origin.caller(&parts.headers).map(Admitted).map_err(|why| {
+        let caller = origin.caller(&parts.headers).map_err(|why| {
             origin.view.guard().refused(&origin.from, &why);
             let text = format!(
                 "{why}\nOn this port, use https with a certificate or with `Authorization: Bearer TOKEN`.\n"
             );
             let headers = [(header::WWW_AUTHENTICATE, "Bearer"), (header::CONNECTION, "close")];
             (StatusCode::UNAUTHORIZED, headers, text).into_response()
+        })?;
+        let guard = origin.view.guard();
+        guard.shows_status(&caller).map(|()| Admitted).map_err(|refusal| {
+            guard.not_allowed(&caller, &refusal);
+            (StatusCode::FORBIDDEN, format!("{refusal}\n")).into_response()
         })
     }
 }

@@ -262,7 +262,7 @@ impl Core {
             conn.took(frame.id, heavy);
         }
         if let Request::Read { query: Query::Host, .. } = request {
-            return self.answer(id, frame.id, &Reply::Host(Box::new(self.host_status())));
+            return self.answer(id, frame.id, &self.host_reply(id));
         }
         match &mut self.shard {
             Some(shard) => {
@@ -295,6 +295,7 @@ impl Core {
         match reply {
             Reply::Opened { .. } | Reply::Attached { .. } => self.reception.keeps(conn),
             Reply::SessionClosed { .. } => self.session_is_over(conn),
+            Reply::Refused(refusal) => self.note_refusal(conn, refusal),
             _ => {}
         }
         let signature = self.signature_with(conn, reply);

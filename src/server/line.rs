@@ -77,6 +77,7 @@ impl Core {
                         self.sockets.shed(visitor, "it makes room for a client that has a session");
                     }
                     self.greet(conn);
+                    self.identify(conn, now);
                 }
                 Some(Admission::TurnAway { conn, retry_after_ms }) => self.turn_away(conn, retry_after_ms),
                 None => return,

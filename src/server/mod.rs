@@ -30,6 +30,7 @@ mod metrics;
 mod notify;
 mod peers;
 mod repair;
+mod rights;
 mod scrub;
 mod signals;
 mod signing;

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use palisade_tls::rustls::CommonState;
 use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, unix_now};
+use palisade_types::access::{Document, Need};
 use palisade_types::reply::TlsStatus;
-use palisade_types::{Caller, Name, NodeId, Time};
+use palisade_types::{Caller, Name, NodeId, Refusal, Time};
 
 use super::certificates::{Certificates, Proof};
 use super::lock;
@@ -54,6 +55,9 @@ pub(crate) struct Guard {
     /// Proofs that the renewal has not seen yet, each with the set that verified it.
     pub(super) proofs: Mutex<Vec<(Weak<Proof>, Arc<Certificates>)>>,
     lines: Mutex<Lines>,
+    /// Says who may see the status of this node.
+    document: Mutex<Option<Arc<Document>>>,
+    pub(crate) not_allowed: Metric,
     pub(crate) handshakes: Metric,
     pub(crate) refusals: Metric,
     pub(crate) reloads: Metric,
@@ -203,6 +207,24 @@ impl Guard {
         self.refusals.one();
         let Some(skipped) = lock(&self.lines).take(clock::now()) else { return };
         tracing::warn!(%from, why, not_logged = (skipped > 0).then_some(skipped), "a connection is refused");
+    }
+
+    /// The same for a request that lacks a right.
+    pub(crate) fn not_allowed(&self, caller: &Caller, refusal: &Refusal) {
+        self.not_allowed.one();
+        let Some(skipped) = lock(&self.lines).take(clock::now()) else { return };
+        let (from, not_logged) = (caller.address().map(Name::as_str), (skipped > 0).then_some(skipped));
+        tracing::warn!(from, why = refusal.to_string(), not_logged, "a request is refused");
+    }
+
+    pub(crate) fn set_document(&self, document: Option<Arc<Document>>) {
+        *lock(&self.document) = document;
+    }
+
+    /// Whether a caller may see the status and the metrics of this node.
+    pub(crate) fn shows_status(&self, caller: &Caller) -> Result<(), Refusal> {
+        let document = lock(&self.document).clone();
+        document.map_or(Ok(()), |document| document.allows(caller, Need::Status))
     }
 
     /// For `palisade status`.

@@ -23,8 +23,7 @@ impl Shard {
         out: &mut Actions,
     ) {
         if let Request::Status = request {
-            let status =
-                self.shows_status(self.replica.clients.caller(conn)).map(|()| Box::new(self.status()));
+            let status = self.replica.shows_status(conn).map(|()| Box::new(self.status()));
             out.replies.push((conn, id, status.map_or_else(Reply::Refused, Reply::Status)));
             return;
         }

@@ -1,13 +1,13 @@
 //! What a shard shows of itself to drivers, metrics and checkers. Nothing here changes it.
 
+use alloc::sync::Arc;
 use core::time::Duration;
 
 use palisade_machine::Machine;
 use palisade_raft::{Raft, Role};
+use palisade_types::access::Document;
 use palisade_types::reply::{NodeStatus, REPAIR_ROLE};
-use palisade_types::{
-    Caller, ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, SnapshotId,
-};
+use palisade_types::{ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, SnapshotId};
 use palisade_wal::{Repair, Wal};
 
 use crate::counters::Counters;
@@ -44,12 +44,10 @@ impl Shard {
         }
     }
 
-    /// Whether a caller may see the status and the metrics of this node.
-    ///
-    /// # Errors
-    /// The refusal that names the right.
-    pub fn shows_status(&self, caller: &Caller) -> Result<(), Refusal> {
-        self.replica.shows_status(caller)
+    /// The document that says who may see the status and the metrics of this node. It counts however old it is: they are
+    /// wanted most when there is no leader.
+    pub fn status_document(&self) -> Option<&Arc<Document>> {
+        self.replica.status_document()
     }
 
     /// What another member must at least hold when it is started again, by all that this node has heard of it.

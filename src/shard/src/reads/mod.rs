@@ -75,7 +75,7 @@ impl Shard {
         self.replica.counters.reads += 1;
         let mark = ReadMark { consistency, revision: self.replica.applied };
         let allowed = match need_of_query(&read.query) {
-            Some(Need::Status) => self.shows_status(self.replica.clients.caller(read.conn)),
+            Some(Need::Status) => self.replica.shows_status(read.conn),
             need => need.map_or(Ok(()), |need| self.replica.must(read.conn, need)),
         };
         let reply = match (allowed, &read.query) {

@@ -161,6 +161,14 @@ impl Document {
         }
     }
 
+    /// Judges one request.
+    ///
+    /// # Errors
+    /// The refusal that names the right.
+    pub fn allows(&self, caller: &Caller, need: Need<'_>) -> Result<(), Refusal> {
+        if self.rights(caller).meet(need) { Ok(()) } else { Err(need.refusal(caller)) }
+    }
+
     fn rights_of(&self, names: &[Name], is_admin: bool) -> Rights {
         let mut keys: [Vec<String>; Verb::ALL.len()] = Default::default();
         keys[Verb::Access as usize].extend(is_admin.then(String::new));

@@ -39,8 +39,8 @@ impl Currency {
         Currency { until: Time::ZERO, goal: None, unapplied }
     }
 
-    pub(super) fn unapplied(&self) -> Option<&Document> {
-        self.unapplied.as_deref()
+    pub(super) fn unapplied(&self) -> Option<&Arc<Document>> {
+        self.unapplied.as_ref()
     }
 }
 

@@ -9,7 +9,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_machine::{InForce, Party};
-use palisade_types::access::{Need, Rights, Verb};
+use palisade_types::access::{Document, Need, Rights, Verb};
 use palisade_types::{Caller, ConnId, Refusal, Selector};
 use palisade_wire::Query;
 
@@ -102,14 +102,14 @@ impl Replica {
         self.machine.access().is_none_or(|in_force| self.clients.rights(conn, in_force).meet(need))
     }
 
-    /// Whether a caller may see the status of this node. That needs no leader: it is wanted most when there is none.
-    pub(crate) fn shows_status(&self, caller: &Caller) -> Result<(), Refusal> {
-        let document =
-            self.currency.unapplied().or(self.machine.access().map(|in_force| &*in_force.document));
-        match document.is_none_or(|document| document.rights(caller).meet(Need::Status)) {
-            true => Ok(()),
-            false => Err(Need::Status.refusal(caller)),
-        }
+    /// See [`crate::Shard::status_document`].
+    pub(crate) fn status_document(&self) -> Option<&Arc<Document>> {
+        self.currency.unapplied().or(self.machine.access().map(|in_force| &in_force.document))
+    }
+
+    pub(crate) fn shows_status(&self, conn: ConnId) -> Result<(), Refusal> {
+        self.status_document()
+            .map_or(Ok(()), |document| document.allows(self.clients.caller(conn), Need::Status))
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use palisade::config::ConfigError;
+use palisade::config::{ConfigError, Security, TlsMode};
 use palisade::format::{FormatError, FormatSpec};
 use palisade_types::{Name, NodeId};
 
@@ -26,6 +26,7 @@ pub(super) struct Wanted {
     /// This node as a founder.
     pub(super) spec: FormatSpec,
     pub(super) listen: SocketAddr,
+    pub(super) security: Security,
     pub(super) may_replace: bool,
 }
 
@@ -45,15 +46,22 @@ impl Wanted {
             insecure: is_yes(INSECURE)?,
             ..FormatSpec::new(name, node, peers)
         };
-        let config = spec.config(Path::new("the environment")).map_err(|error| match error {
-            FormatError::Config(ConfigError::Exposed { listen, .. }) => refusal(format!(
-                "this node would listen at {listen}, which other hosts can reach, and there are no credentials: \
-                 set {INSECURE}=yes if that is what you want"
+        let security = Security::of_environment().map_err(|error| refusal(error.to_string()))?;
+        let listen = match spec.config(Path::new("the environment")) {
+            Ok(config) => Ok(config.listen),
+            Err(FormatError::Config(ConfigError::Exposed { listen, .. }))
+                if security.tls == TlsMode::Require =>
+            {
+                Ok(listen)
+            }
+            Err(FormatError::Config(ConfigError::Exposed { listen, .. })) => Err(format!(
+                "this node would listen at {listen}, which other hosts can reach, and plain connections need no \
+                 credentials: set PALISADE_TLS=require, or set {INSECURE}=yes if that is what you want"
             )),
-            FormatError::Spec(why) => refusal(format!("{PEERS}: {why}")),
-            other => refusal(other.to_string()),
-        })?;
-        Ok(Wanted { spec, listen: config.listen, may_replace: is_yes(REPLACE)? })
+            Err(FormatError::Spec(why)) => Err(format!("{PEERS}: {why}")),
+            Err(other) => Err(other.to_string()),
+        };
+        Ok(Wanted { spec, listen: listen.map_err(refusal)?, security, may_replace: is_yes(REPLACE)? })
     }
 
     /// Where the others reach this node.

@@ -9,11 +9,11 @@ mod replace;
 use std::path::Path;
 use std::time::Duration;
 
-use palisade::config::Config;
+use palisade::config::{NodeConfig, Security};
 use palisade::format::{FormatError, format};
 use palisade::server::{Pending, ServeError, Startup};
 use palisade::volume::{self, Volume};
-use palisade_client::ClusterReport;
+use palisade_client::{ClusterReport, CredentialFiles};
 use palisade_wal::Identity;
 use tokio::runtime::Runtime;
 
@@ -22,7 +22,7 @@ use self::environment::{NAME, REPLACE, Wanted};
 use super::args::Global;
 use super::exit::{self, Failure};
 use super::node::serve_failure;
-use super::{advice, census};
+use super::{advice, census, credentials};
 
 /// How long a peer may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -61,26 +61,37 @@ fn form(
     wanted: &Wanted,
     startup: &mut Startup,
 ) -> Result<(), Failure> {
-    let (listen, log) = match found {
+    let (listen, log, security) = match found {
         Volume::Unused(identity) => {
             check_same(dir, identity, wanted)?;
-            let config = Config::read(dir).map_err(|error| refusal(error.to_string()))?;
-            (config.listen, config.log)
+            let config = NodeConfig::read(dir).map_err(|error| refusal(error.to_string()))?;
+            (config.base.listen, config.base.log, config.security)
         }
-        _ => (wanted.listen, "info".to_owned()),
+        _ => (wanted.listen, "info".to_owned(), wanted.security.clone()),
     };
+    startup.secure(dir, &security).map_err(serve_failure)?;
+    act_as_node(dir, &security);
     let pending = startup.pending();
     pending.set("forming: asking the peers whether the cluster exists");
     startup.show(listen, global.log.as_deref().unwrap_or(&log)).map_err(serve_failure)?;
     let mut exists = volume::is_replacing(dir);
     let runtime = runtime()?;
-    let done = runtime.block_on(persist(&pending, async || attempt(dir, wanted, &mut exists).await));
+    let done = runtime.block_on(persist(&pending, async || attempt(dir, wanted, startup, &mut exists).await));
     // The look-up of a name may still block one of its threads.
     runtime.shutdown_background();
     if !exists {
         startup.start_again_if_rejected();
     }
     done
+}
+
+/// Makes the clients of this process show the node's certificate, if it has one.
+fn act_as_node(dir: &Path, security: &Security) {
+    let Some(own) = &security.files else { return };
+    let mut files = CredentialFiles::default();
+    files.authorities = Some(dir.join(own.peer_authorities.as_ref().unwrap_or(&own.authorities)));
+    (files.certificate, files.key) = (Some(dir.join(&own.certificate)), Some(dir.join(&own.key)));
+    credentials::choose(files);
 }
 
 /// A founder that was formatted with other values would wait for ever for peers that refuse it.
@@ -103,7 +114,7 @@ fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Fa
 }
 
 /// Asks the peers and acts on their answers. `exists` remembers that one of them has had a cluster.
-async fn attempt(dir: &Path, wanted: &Wanted, exists: &mut bool) -> Result<(), Halt> {
+async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bool) -> Result<(), Halt> {
     let census = census::survey(&wanted.endpoints(), ANSWER_WITHIN).await?;
     let found = volume::examine(dir).map_err(unusable)?;
     *exists |= census.cluster.is_some() || census.answers().any(|status| status.cluster.is_some());
@@ -134,7 +145,9 @@ async fn attempt(dir: &Path, wanted: &Wanted, exists: &mut bool) -> Result<(), H
     match &found {
         // The others finished forming while this founder was down.
         Volume::Unused(identity) if identity.is_founder() && is_member(report, identity) => Ok(()),
-        _ if wanted.may_replace => replace::enter(dir, &found, wanted, &census, report.charter.cluster).await,
+        _ if wanted.may_replace => {
+            replace::enter(dir, &found, wanted, startup, &census, report.charter.cluster).await
+        }
         _ => Err(Halt::Fail(refusal(format!(
             "{}: the cluster {name} exists, and this directory has none of its data. If the volume of {address} is \
              not mounted, mount it. If it is lost, start with {REPLACE}=yes: this node then takes a new number in \

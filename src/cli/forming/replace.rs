@@ -6,15 +6,15 @@
 
 use std::path::Path;
 
-use palisade::config::Config;
+use palisade::config::NodeConfig;
 use palisade::join::{Newcomer, join};
-use palisade::server::Pending;
+use palisade::server::{Pending, Startup};
 use palisade::volume::{self, Volume};
 use palisade_client::{CallError, Client, ClusterId, ClusterReport, MembersError, NodeId, Operator, Refusal};
 use palisade_wal::Identity;
 
 use super::environment::{PEERS, Wanted};
-use super::{ANSWER_WITHIN, Halt, is_member, persist, refusal, runtime, unusable};
+use super::{ANSWER_WITHIN, Halt, act_as_node, is_member, persist, refusal, runtime, unusable};
 use crate::cli::census::Census;
 use crate::cli::exit::{self, Failure};
 use crate::cli::{connect, dev_dir, member};
@@ -38,6 +38,7 @@ pub(super) async fn enter(
     dir: &Path,
     found: &Volume,
     wanted: &Wanted,
+    startup: &Startup,
     census: &Census,
     cluster: ClusterId,
 ) -> Result<(), Halt> {
@@ -50,6 +51,7 @@ pub(super) async fn enter(
     let identity = match found {
         Volume::Unused(identity) if is_member(&report, identity) => identity.clone(),
         _ => {
+            check_certificate(startup, next_number(&report), wanted)?;
             let old = predecessor(dir, wanted, census, &report)?;
             // First, so that no member is removed for a directory that cannot be written.
             let identity = make_directory(dir, found, wanted, &report, old)?;
@@ -64,6 +66,18 @@ pub(super) async fn enter(
     operator.add_member(identity.node, identity.incarnation, wanted.address(), REASON).await?;
     tracing::info!(node = %identity.node, "added as a learner");
     Ok(())
+}
+
+fn next_number(report: &ClusterReport) -> NodeId {
+    NodeId(report.highest.0.saturating_add(1))
+}
+
+/// No member is removed for a node that the others would then refuse.
+fn check_certificate(startup: &Startup, node: NodeId, wanted: &Wanted) -> Result<(), Failure> {
+    let Some(why) = startup.certificate_flaw(node, wanted.address()) else { return Ok(()) };
+    Err(refusal(format!(
+        "this node would join as node {node}, but {why}. A certificate without a number serves every replacement"
+    )))
 }
 
 /// The member that has to go; none if it has gone already.
@@ -111,7 +125,7 @@ fn make_directory(
     report: &ClusterReport,
     old: Option<NodeId>,
 ) -> Result<Identity, Failure> {
-    let (cluster, node) = (report.charter.cluster, NodeId(report.highest.0.saturating_add(1)));
+    let (cluster, node) = (report.charter.cluster, next_number(report));
     if !volume::is_replacing_in(dir, cluster) {
         volume::begin_replacing(dir, cluster).map_err(unusable)?;
     }
@@ -138,13 +152,19 @@ pub(super) fn promote_in_background(dir: &Path, pending: Pending) -> Result<(), 
         return Ok(());
     }
     // The start itself says what is wrong with these files.
-    let (Ok(Some(identity)), Ok(config)) = (dev_dir::identity(dir), Config::read(dir)) else { return Ok(()) };
+    let (Ok(Some(identity)), Ok(config)) = (dev_dir::identity(dir), NodeConfig::read(dir)) else {
+        return Ok(());
+    };
+    act_as_node(dir, &config.security);
     pending.set(&format!("joining: {}", catching_up(identity.node)));
     let (dir, runtime) = (dir.to_owned(), runtime()?);
     let work = move || {
         let done = runtime.block_on(async {
-            let client =
-                connect::client_in(identity.cluster, config.peers.into_values().collect(), ANSWER_WITHIN)?;
+            let client = connect::client_in(
+                identity.cluster,
+                config.base.peers.into_values().collect(),
+                ANSWER_WITHIN,
+            )?;
             persist(&pending, async || promote(&dir, &client, &identity).await).await
         });
         if let Err(error) = done {

@@ -9,6 +9,7 @@ use std::process::Command;
 use palisade::join::{Newcomer, join};
 use palisade::volume;
 use palisade_client::{Client, ClientConfig, ClusterReport, NodeId, Suffrage};
+use palisade_tls::issue::{Authority, Subject, Validity};
 use rustix::process::Signal;
 
 use crate::support::{Permit, Process, finish, free_ports, one_cluster, palisade, until};
@@ -339,4 +340,35 @@ fn a_founder_that_loses_its_volume_before_the_last_has_started_is_met_again() {
     pods.start(3);
     pods.until_says(1, "nodes [2]");
     pods.comes_back(2, [1, 2, 3]);
+}
+
+#[test]
+fn a_node_replaces_itself_with_its_own_certificate_unless_that_holds_its_old_number() {
+    let mut pods = Pods::empty();
+    let dir = pods.dir.path().to_owned();
+    let authority = Authority::create(&dir.join("ca"), Validity::days(90)).unwrap();
+    for (name, number) in [("any", None), ("third", Some(NodeId(3)))] {
+        authority
+            .issue(&Subject::node(number, &["localhost"]).unwrap(), Validity::days(90), &dir.join(name))
+            .unwrap();
+    }
+    let serve = |pods: &Pods, pod, name: &str| {
+        let mut command = pods.serve(pod);
+        for (variable, file) in [("CERTIFICATE", "tls.crt"), ("KEY", "tls.key"), ("AUTHORITIES", "ca.crt")] {
+            command.env(format!("PALISADE_TLS_{variable}"), dir.join(name).join(file));
+        }
+        // The second is for commands in the node's container, and holds no certificate.
+        command.env("PALISADE_TLS", "require").env("PALISADE_CREDENTIALS", dir.join("ca"));
+        command
+    };
+    pods.running = [1, 2, 3].map(|pod| Some(Process::start(&mut serve(&pods, pod, "any"))));
+    (1..=3).for_each(|pod| pods.until_ready(pod));
+    pods.lose(3);
+    refused(&mut serve(&pods, 3, "third"), "that of node 3, not of node 4");
+    pods.running[2] = Some(Process::start(&mut serve(&pods, 3, "any")));
+    pods.until_ready(3);
+    let node = pods.take(3);
+    until("only now is the old member removed", || {
+        node.stderr().contains("is lost is removed").then_some(())
+    });
 }

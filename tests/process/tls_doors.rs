@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use palisade_tls::issue::{Authority, Subject, Validity, create_token};
-use palisade_tls::rustls::ClientConfig;
+use palisade_tls::rustls::{ClientConfig, HandshakeKind, NamedGroup};
 use palisade_types::reply::Consistency;
 use palisade_types::{ClusterId, ClusterVersion, Incarnation, NodeId, Reply, RequestId, Starts};
 use palisade_wire::{HelloRefused, Kind, PeerHello, Query, RefusedReason, Request, decode_reply};
@@ -214,6 +214,8 @@ fn records_may_be_cut_anywhere_pile_up_change_their_keys_and_end() {
     drip(&mut link);
     link.queue(|out| hello("", out));
     assert_eq!(link.kind(), Some(Kind::ServerHello));
+    let group = link.tls.conn.negotiated_key_exchange_group().unwrap().name();
+    assert_eq!((group, link.tls.conn.handshake_kind()), (NamedGroup::X25519, Some(HandshakeKind::Full)));
     link.tls.conn.refresh_traffic_keys().unwrap();
     link.queue(|out| {
         Request::Read { consistency: Consistency::Stale, query: Query::Host }.encode(RequestId(1), out)

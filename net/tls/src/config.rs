@@ -28,7 +28,8 @@ pub fn provider() -> Arc<CryptoProvider> {
                 cipher_suite::TLS13_AES_256_GCM_SHA384,
                 cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
             ],
-            kx_groups: vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1],
+            // A rustls server prefers P-384 wherever it stands in this list, and asks the client for a second hello.
+            kx_groups: vec![kx_group::X25519, kx_group::SECP256R1],
             ..rustls::crypto::ring::default_provider()
         })
     });

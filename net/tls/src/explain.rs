@@ -63,7 +63,9 @@ pub fn explain(error: &Error, side: Side) -> Explained {
         Error::PeerIncompatible(_)
         | Error::AlertReceived(Alert::ProtocolVersion | Alert::HandshakeFailure) => (
             Cause::Protocol,
-            format!("the {other} has no settings in common with this {this} ({error}): enable TLS 1.3 there"),
+            format!(
+                "the {other} has no settings in common with this {this} ({error}): enable TLS 1.3 with X25519 or P-256 there"
+            ),
         ),
         Error::AlertReceived(alert) if let Some(why) = refusal(*alert, this, other) => {
             (Cause::Refused, format!("the {other} {why}"))

@@ -49,6 +49,7 @@ fn parse(text: &str) -> Vec<(String, Vec<u8>)> {
 fn every_message_has_the_bytes_of_the_golden_file_and_reads_back() {
     compare("messages.txt", samples::up_to_version_4());
     compare("messages-5.txt", samples::notes::all());
+    compare("messages-6.txt", samples::access::all());
 }
 
 fn compare(file: &str, samples: Vec<(String, Message)>) {

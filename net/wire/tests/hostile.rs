@@ -5,18 +5,19 @@
 mod samples;
 
 use bytes::BytesMut;
+use palisade_types::access::{DOCUMENT_BYTES_MAX, Document, Rule, Verb};
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::signature::SIGNATURE_BYTES;
 use palisade_types::{
     Class, ClusterId, DecodeError, Epoch, HolderInfo, LockRow, LogIndex, Mode, Name, NameError, NodeId,
-    Refusal, Reply, RequestId, SessionId, Standing, Ticket, Value,
+    Refusal, Reply, RequestId, SessionId, SessionToken, Standing, Ticket, Value,
 };
 use palisade_wire::{
-    ADDRESS_BYTES_MAX, BODY_BYTES_MAX, CREDENTIALS_BYTES_MAX, ClientHello, Errand, Frame, FrameError, Frames,
-    HEADER_BYTES, Kind, LISTED_NODES_MAX, Member, MessageError, RENEW_SESSIONS_MAX, REQUEST_BODY_BYTES_MAX,
-    Request, ServerHello, TEXT_BYTES_MAX, VERSION_MAX, Wait, common_version, decode_reply, encode_peer,
-    encode_reply, take_frame,
+    ADDRESS_BYTES_MAX, ATTACH_SESSIONS_MAX, BODY_BYTES_MAX, CREDENTIALS_BYTES_MAX, ClientHello, Errand,
+    Frame, FrameError, Frames, HEADER_BYTES, Kind, LISTED_NODES_MAX, Member, MessageError, Push, Query,
+    RENEW_SESSIONS_MAX, REQUEST_BODY_BYTES_MAX, Request, ServerHello, TEXT_BYTES_MAX, VERSION_MAX, Wait,
+    common_version, decode_reply, encode_peer, encode_reply, take_frame,
 };
 use samples::{Message, all, only_frame};
 
@@ -92,9 +93,13 @@ fn earlier_end(message: &Message, body: &[u8]) -> Option<usize> {
     match message {
         Message::SignedReply(..) | Message::SignedPush(..) => Some(body.len() - SIGNATURE_BYTES),
         Message::Reply(_, Reply::Status(_)) => Some(body.len() - 21),
+        Message::Reply(_, Reply::Host(host)) => Some(4 + host.io.len() + host.io_why.len()),
         Message::ClientHello(_, Some(Errand::Keep { .. })) => Some(body.len() - 5),
         Message::ClientHello(_, Some(_)) => Some(body.len() - 1),
         Message::HelloRefused(_, Some(_)) => Some(body.len() - 4),
+        Message::Push(Push::Events { events, .. }) => {
+            Some(body.len() - events.decode_with_actors().unwrap().pop()?.1?.trailer().len())
+        }
         _ => None,
     }
 }
@@ -354,10 +359,57 @@ fn the_longest_note_fits_a_signed_push_and_one_byte_more_is_refused() {
         let grant =
             Box::new(NotedGrant { session, ticket, fence, note: Note { value: value.clone(), epoch } });
         let set = Request::SetNote { session, ticket, holds: Ticket(1), value, release: false };
-        let push = Message::SignedPush(palisade_wire::Push::GrantedWithNote(grant), Signature([9; 64]));
+        let push = Message::SignedPush(Push::GrantedWithNote(grant), Signature([9; 64]));
         for message in [Message::Request(RequestId(1), set), push] {
             let read = Message::decode(&only_frame(&message.encode()));
             assert!(read.ok() == (len == VALUE_BYTES_MAX).then_some(message));
         }
     }
+}
+
+/// Why a request that is sound is refused once its body is changed.
+fn fault(request: Request, change: impl FnOnce(&mut Vec<u8>)) -> DecodeError {
+    let bytes = Message::Request(RequestId(1), request.clone()).encode();
+    let frame = only_frame(&bytes);
+    assert_eq!(Request::decode(&frame), Ok(request));
+    let mut body = frame.body.to_vec();
+    change(&mut body);
+    match Request::decode(&Frame { body: &body, ..frame }) {
+        Err(MessageError::Body { error, .. }) => error,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn set_access(keys: &[String]) -> Request {
+    let rule = Rule::new(&["cn:{t}".to_owned()], &[Verb::Lock], keys);
+    Request::SetAccess { document: Document::new(vec![rule], vec![]).unwrap().into(), if_revision: None }
+}
+
+#[test]
+fn the_largest_requests_about_access_fit_a_frame_and_larger_ones_are_refused() {
+    let attach =
+        Request::AttachMany { sessions: vec![(SessionToken(1), SessionId::default()); ATTACH_SESSIONS_MAX] };
+    let query = Query::SessionActors { sessions: vec![SessionId::default(); RENEW_SESSIONS_MAX] };
+    let mut keys = vec!["k".repeat(510); 31];
+    keys.push("k".repeat(491));
+    for (request, count_at, most) in [
+        (attach, 0, ATTACH_SESSIONS_MAX),
+        (Request::Read { consistency: Consistency::Stale, query }, 1, RENEW_SESSIONS_MAX),
+        (set_access(&keys), 1, DOCUMENT_BYTES_MAX),
+    ] {
+        let error = fault(request, |body| body[count_at] += 1);
+        assert!(matches!(error, DecodeError::TooLong { max, .. } if max == most), "{error:?}");
+    }
+}
+
+#[test]
+fn a_document_that_no_client_has_checked_is_checked_when_it_is_read() {
+    let changed = |from_the_end: usize, byte| {
+        fault(set_access(&["{t}/".to_owned()]), |body| {
+            *body.iter_mut().nth_back(from_the_end).unwrap() = byte
+        })
+    };
+    // Without its slash, a part would reach into the keys of a longer name.
+    assert_eq!(changed(2, b'x'), DecodeError::Unknown { what: "form of rule", value: 1 });
+    assert_eq!(changed(10, 8), DecodeError::Unknown { what: "verb", value: 8 });
 }

@@ -4,7 +4,7 @@
 
 mod samples;
 
-use palisade_types::{Reply, Signature};
+use palisade_types::{Events, Reply, Signature};
 use palisade_wire::{Push, VERSION, VERSION_MAX, VERSION_MIN, decode_reply, encode_reply_in, signature_of};
 use samples::{Message, all, only_frame};
 
@@ -14,7 +14,7 @@ fn sample(name: &str) -> Message {
 
 #[test]
 fn what_version_1_knows_has_the_bytes_it_had() {
-    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 5, 5));
+    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 6, 6));
     let signature = Signature([9; 64]);
     for (name, message) in samples::up_to_version_4() {
         let Message::Reply(id, reply) = &message else { continue };
@@ -91,4 +91,33 @@ fn version_5_changes_no_earlier_message_and_knows_which_requests_are_new() {
         );
     }
     assert!(samples::notes::all().iter().all(|(name, m)| is_new(m) == name.starts_with("request")));
+}
+
+#[test]
+fn versions_before_6_get_events_without_actors_and_hosts_without_tls() {
+    let events = |message| match message {
+        Message::Push(Push::Events { events, .. }) => events,
+        other => panic!("{other:?}"),
+    };
+    for push in ["push events, rows with actors", "push events, changes with actors"].map(sample) {
+        let new = events(sent(6, &push));
+        let named = new.decode_with_actors().unwrap();
+        let names: Vec<_> = named.iter().map(|(_, by)| by.as_ref().map(|by| by.name.as_str())).collect();
+        assert_eq!(names, [Some("cn:ops"), None, Some("cn:ops")]);
+        assert_eq!(events(sent(5, &push)), Events::of(new.decode_all().unwrap()));
+        for version in 1..5 {
+            assert_eq!(events(sent(version, &push)), new.decode().unwrap().into_iter().collect());
+        }
+    }
+    assert_eq!(sent(5, &sample("reply host, with TLS")), sample("reply host"));
+}
+
+#[test]
+fn version_6_changes_no_earlier_message_and_knows_which_requests_are_new() {
+    let is_new =
+        |message: &Message| matches!(message, Message::Request(_, request) if request.needs_wire_6());
+    for (name, message) in [samples::up_to_version_4(), samples::notes::all()].concat() {
+        assert!(!is_new(&message) && sent(5, &message) == sent(6, &message), "{name}");
+    }
+    assert!(samples::access::all().iter().all(|(name, m)| is_new(m) == name.starts_with("request")));
 }

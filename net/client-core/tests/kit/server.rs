@@ -125,6 +125,9 @@ impl Server {
             | Request::SetNote { .. }
             | Request::Once { .. }
             | Request::FinishRun { .. }
+            | Request::OpenSessionFor { .. }
+            | Request::AttachMany { .. }
+            | Request::SetAccess { .. }
             | Request::Proclaim { .. } => unreachable!("nobody does that here"),
         }
     }

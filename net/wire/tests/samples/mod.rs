@@ -1,5 +1,6 @@
 //! One sample of every message, and of every variant inside them.
 
+pub(crate) mod access;
 mod backups;
 mod hellos;
 mod members;
@@ -125,7 +126,7 @@ fn read() -> ReadMark {
 
 /// Name and message, one line each in the golden file.
 pub(crate) fn all() -> Vec<(String, Message)> {
-    [up_to_version_4(), notes::all()].concat()
+    [up_to_version_4(), notes::all(), access::all()].concat()
 }
 
 pub(crate) fn up_to_version_4() -> Vec<(String, Message)> {

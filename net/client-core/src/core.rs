@@ -2,9 +2,12 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::ToString;
-use palisade_types::{ClusterVersion, Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time};
+use palisade_types::{
+    ClusterId, ClusterVersion, Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time,
+};
 use palisade_wire::{
-    Frame, Frames, Push, RefusedReason, Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES,
+    Frame, Frames, Member, Push, RefusedReason, Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS,
+    VERSION_NOTES,
 };
 
 use crate::api::{
@@ -349,6 +352,11 @@ impl Core {
 
     fn find_claim(&self, session: SessionId, ticket: Ticket) -> Option<ClaimId> {
         self.sessions.get(self.by_id.get(&session)?)?.tickets.get(&ticket).copied()
+    }
+
+    /// The cluster in use, and its members as a node last listed them.
+    pub fn cluster(&self) -> Option<(ClusterId, &[Member])> {
+        Some((self.net.cluster?, self.net.places.members()))
     }
 
     /// The refusal of a request that the connected node would not understand.

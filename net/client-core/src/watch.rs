@@ -10,8 +10,8 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::{
-    AnyEvent, ClusterIdentity, Cursor, Event, Events, LogIndex, NodeId, NoteEvent, Refusal, Reply, RequestId,
-    Rng, Selector, ShardId, Time,
+    Actor, AnyEvent, ClusterIdentity, Cursor, Event, Events, LogIndex, NodeId, NoteEvent, Refusal, Reply,
+    RequestId, Rng, Selector, ShardId, Time,
 };
 use palisade_wire::{Errand, Frame, Frames, Push, RefusedReason, Request, WatchEnd};
 
@@ -41,7 +41,7 @@ pub enum Listing {
     Asked,
     /// No node keeps what happened since the last event: changes may have been missed.
     Compacted,
-    /// This watch was read so slowly that changes were missed.
+    /// This watch was read so slowly that changes were missed, or the keys that it may read have changed.
     Lagged,
     /// The connection broke before the present state was whole.
     Interrupted,
@@ -172,6 +172,10 @@ pub struct Watch {
     compacted: BTreeSet<NodeId>,
     is_over: bool,
     actions: VecDeque<WatchAction>,
+    /// One for each item and note among the actions.
+    actors: VecDeque<Option<Actor>>,
+    /// That of the one that was polled last.
+    actor: Option<Actor>,
 }
 
 impl Watch {
@@ -214,6 +218,8 @@ impl Watch {
             compacted: BTreeSet::new(),
             is_over: false,
             actions: VecDeque::new(),
+            actors: VecDeque::new(),
+            actor: None,
         };
         watch.settle(now);
         Ok(watch)
@@ -264,9 +270,17 @@ impl Watch {
         self.settle(now);
     }
 
+    /// The owner of the session in the item or note that was polled last, if it has a name.
+    pub fn actor(&self) -> Option<&Actor> {
+        self.actor.as_ref()
+    }
+
     /// The next thing to do, until there is none.
     pub fn poll_action(&mut self) -> Option<WatchAction> {
         if let Some(action) = self.actions.pop_front() {
+            if let WatchAction::Item(_) | WatchAction::Note(_) = action {
+                self.actor = self.actors.pop_front().flatten();
+            }
             return Some(action);
         }
         let link = self.net.link.as_mut()?;
@@ -503,16 +517,20 @@ impl Watch {
     }
 
     fn item(&mut self, item: WatchItem) {
-        self.actions.push_back(WatchAction::Item(item));
+        self.tell(WatchAction::Item(item), None);
     }
 
-    fn change(&mut self, event: AnyEvent, coalesced: bool, cursor: Option<Cursor>) {
-        match event {
-            AnyEvent::Plain(event) => self.item(WatchItem::Change { event, coalesced, cursor }),
-            AnyEvent::Note(event) => {
-                self.actions.push_back(WatchAction::Note(NoteItem { event, coalesced, cursor }))
-            }
-        }
+    fn tell(&mut self, action: WatchAction, actor: Option<Actor>) {
+        self.actions.push_back(action);
+        self.actors.push_back(actor);
+    }
+
+    fn change(&mut self, event: AnyEvent, actor: Option<Actor>, coalesced: bool, cursor: Option<Cursor>) {
+        let action = match event {
+            AnyEvent::Plain(event) => WatchAction::Item(WatchItem::Change { event, coalesced, cursor }),
+            AnyEvent::Note(event) => WatchAction::Note(NoteItem { event, coalesced, cursor }),
+        };
+        self.tell(action, actor);
     }
 
     /// All is known up to a revision.
@@ -529,10 +547,12 @@ impl Watch {
     }
 
     fn rows(&mut self, continued: bool, upto: LogIndex, events: &Events) -> Result<(), LinkError> {
-        for event in decoded(events)? {
+        for (event, actor) in decoded(events)? {
             match event {
-                AnyEvent::Plain(row) if row.what.is_present() => self.item(WatchItem::Row(row)),
-                event => self.change(event, false, None),
+                AnyEvent::Plain(row) if row.what.is_present() => {
+                    self.tell(WatchAction::Item(WatchItem::Row(row)), actor)
+                }
+                event => self.change(event, actor, false, None),
             }
         }
         if !continued {
@@ -554,9 +574,9 @@ impl Watch {
     ) -> Result<(), LinkError> {
         let events = decoded(events)?;
         let Some((cluster, shard, known)) = self.known else { return Ok(()) };
-        let last = events.last().map(AnyEvent::revision);
+        let last = events.last().map(|(event, _)| event.revision());
         let mut rest = events.into_iter().peekable();
-        while let Some(event) = rest.next() {
+        while let Some((event, actor)) = rest.next() {
             let revision = event.revision();
             if revision <= known {
                 return Err(LinkError::Protocol("a change that was known already".to_string()));
@@ -566,8 +586,9 @@ impl Watch {
                 self.skip -= 1;
                 continue;
             }
-            let more =
-                rest.peek().map_or(continued && last == Some(revision), |next| next.revision() == revision);
+            let more = rest
+                .peek()
+                .map_or(continued && last == Some(revision), |(next, _)| next.revision() == revision);
             let told = if self.part.0 == revision { self.part.1 } else { 0 };
             self.part = (revision, told + 1);
             let upto = match (coalesced && rest.peek().is_some(), more) {
@@ -577,7 +598,7 @@ impl Watch {
                 (false, false) => revision,
             };
             let cursor = Some(Cursor::new(cluster, shard, upto));
-            self.change(event, coalesced, cursor);
+            self.change(event, actor, coalesced, cursor);
         }
         if !continued {
             self.skip = 0;
@@ -586,6 +607,6 @@ impl Watch {
     }
 }
 
-fn decoded(events: &Events) -> Result<Vec<AnyEvent>, LinkError> {
-    events.decode_all().map_err(|error| LinkError::Protocol(error.to_string()))
+fn decoded(events: &Events) -> Result<Vec<(AnyEvent, Option<Actor>)>, LinkError> {
+    events.decode_with_actors().map_err(|error| LinkError::Protocol(error.to_string()))
 }

@@ -32,6 +32,7 @@
 //! # Panics
 //! Blocking calls panic inside an async task on tokio, because they would stall its thread.
 
+mod access;
 mod notes;
 mod once;
 mod reads;
@@ -55,6 +56,7 @@ use crate::Queued;
 use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason, ShutDownError, TooLate};
 
+pub use access::Audit;
 pub use once::Run;
 pub use set::{SetGuard, SetRequest};
 

@@ -10,9 +10,10 @@ use std::time::Duration;
 use palisade_client_core::{CallRequest, CoreConfig, LinkError};
 use palisade_types::reply::{ClusterReport, NodeStatus, ReadMark};
 use palisade_types::{
-    Description, LockRow, LogIndex, OperatorRow, Reply, ResourceRow, Selector, SessionId, SessionRow,
+    ClusterId, Description, LockRow, LogIndex, OperatorRow, Reply, ResourceRow, Selector, SessionId,
+    SessionRow,
 };
-use palisade_wire::RefusedReason;
+use palisade_wire::{Member, RefusedReason};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::clock;
@@ -29,7 +30,7 @@ use crate::watch::WatchRequest;
 pub(crate) struct Shared {
     commands: mpsc::UnboundedSender<Command>,
     tags: AtomicU64,
-    call_timeout: Duration,
+    given: ClientConfig,
     pub(crate) trouble: Trouble,
     /// For connections of their own.
     pub(crate) config: CoreConfig,
@@ -58,6 +59,7 @@ struct Note {
     web: BTreeSet<String>,
     /// Endpoints that were reported as nodes of another cluster.
     strangers: BTreeSet<String>,
+    cluster: Option<KnownCluster>,
 }
 
 impl Trouble {
@@ -77,6 +79,14 @@ impl Trouble {
     fn keep(&self, text: String, is_full: bool) {
         let mut note = self.lock();
         (note.text, note.is_full) = (text, is_full);
+    }
+
+    /// Remembers what a node's hello said.
+    pub(crate) fn note_cluster(&self, cluster: Option<(ClusterId, &[Member])>) {
+        self.lock().cluster = cluster.map(|(id, members)| KnownCluster {
+            id,
+            addresses: members.iter().map(|member| member.address.clone()).collect(),
+        });
     }
 
     /// Remembers how a link has ended.
@@ -166,7 +176,7 @@ impl Shared {
         &self,
         answer: oneshot::Receiver<Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        self.answer_within(self.call_timeout, answer).await
+        self.answer_within(self.given.call_timeout, answer).await
     }
 
     /// Waits for an answer no longer than this, and no longer than calls may take.
@@ -175,7 +185,7 @@ impl Shared {
         time: Duration,
         answer: oneshot::Receiver<Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        let (waited, began) = (time.min(self.call_timeout), clock::now());
+        let (waited, began) = (time.min(self.given.call_timeout), clock::now());
         let unavailable = |waited| Err(CallError::Unavailable { waited, last: self.trouble.text() });
         tokio::select! {
             biased;
@@ -211,6 +221,16 @@ pub struct Page<T> {
     /// The consistency of this page, and the revision it describes. Pages of one listing are read
     /// one after the other and may describe different revisions.
     pub read: ReadMark,
+}
+
+/// What a node tells every client that connects. Returned by [`Client::known_cluster`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KnownCluster {
+    /// The id, as [`ClientConfig::cluster`] takes it.
+    pub id: ClusterId,
+    /// The members, as `HOST:PORT`.
+    pub addresses: Vec<String>,
 }
 
 /// The entry point: create one per cluster, then open sessions and read through it.
@@ -257,11 +277,11 @@ impl Client {
         }
         let (commands, orders) = mpsc::unbounded_channel();
         let trouble = Trouble::new(config.endpoints.clone());
-        let call_timeout = config.call_timeout;
+        let given = config.clone();
         let driver = Driver::new(&config, orders, trouble.clone())?;
         let (dialer, config) = (Dialer::of(&config), config.for_core());
         let (tags, gone) = (AtomicU64::new(1), Arc::default());
-        let shared = Shared { commands, tags, call_timeout, trouble, config, dialer, gone };
+        let shared = Shared { commands, tags, given, trouble, config, dialer, gone };
         Ok((Client { shared: Arc::new(shared) }, driver))
     }
 
@@ -280,6 +300,16 @@ impl Client {
             Err(error) => error,
             Ok(never) => match never {},
         }
+    }
+
+    /// The cluster as of the newest connection, or `None` before the first. Unlike [`Client::members`], this needs no
+    /// request and no right.
+    pub fn known_cluster(&self) -> Option<KnownCluster> {
+        self.shared.trouble.lock().cluster.clone()
+    }
+
+    pub(crate) fn config(&self) -> &ClientConfig {
+        &self.shared.given
     }
 
     /// Starts building a [`crate::Session`], which you need to hold locks, campaign or put ephemeral keys.

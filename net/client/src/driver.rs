@@ -390,6 +390,7 @@ impl Driver {
             Event::LinkUp { endpoint, node, leader } => {
                 tracing::debug!(endpoint, %node, ?leader, "connected");
                 self.rejections.admitted(&endpoint);
+                self.trouble.note_cluster(self.core.cluster());
                 if leader.is_none() {
                     // The client may stay there until there is one.
                     self.trouble.note_link(&endpoint, &LinkError::NotLeader { leader });

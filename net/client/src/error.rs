@@ -139,6 +139,12 @@ pub(crate) fn name(what: &'static str, text: &str) -> Result<Name, CallError> {
 }
 
 impl CallError {
+    /// Whether the client lacks a right. Only another access document or another name helps. Credentials that were
+    /// not accepted at all are [`CallError::Authentication`].
+    pub fn is_not_allowed(&self) -> bool {
+        matches!(self, CallError::Refused(refusal) | CallError::SessionLost(LostReason::Refused(refusal)) if refusal.is_not_allowed())
+    }
+
     /// Whether the same call can never succeed. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
@@ -267,6 +273,11 @@ pub enum AcquireError {
 }
 
 impl AcquireError {
+    /// As [`CallError::is_not_allowed`].
+    pub fn is_not_allowed(&self) -> bool {
+        matches!(self, AcquireError::Call(error) if error.is_not_allowed())
+    }
+
     /// Whether the same acquire, on the same session, can never succeed. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {

@@ -34,6 +34,8 @@
 //! Call `is_final()` on an error to learn whether a retry can succeed. An outage ([`CallError::Unavailable`])
 //! is never reported as the loss of a session ([`CallError::SessionLost`]).
 
+mod access;
+mod audit;
 mod backup;
 pub mod blocking;
 mod client;
@@ -60,8 +62,9 @@ mod shutdown;
 mod values;
 mod watch;
 
+pub use audit::{Audit, AuditCursor, AuditCursorError, AuditError};
 pub use backup::{Backup, BackupPiece};
-pub use client::{Answer, Client, Page};
+pub use client::{Answer, Client, KnownCluster, Page};
 pub use config::ClientConfig;
 pub use credentials::{CredentialFiles, Credentials};
 pub use election::{CampaignRequest, Leader, Leadership};
@@ -73,16 +76,19 @@ pub use observe::{NotAnElection, ObserveError, ObserveRequest, Observed, Observe
 pub use once::{JobRequest, Once, OnceError, Run, Turn};
 pub use operator::{HandedOver, Operator, OwnerReport};
 pub use palisade_client_core::Conflict;
+pub use palisade_types::access::{
+    AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, Verb,
+};
 pub use palisade_types::reply::{
     ClusterReport, Consistency, HostStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
 };
 pub use palisade_types::{
-    BackupPlan, Cause, Class, ClusterId, ClusterIdentity, ClusterVersion, Cursor, CursorError, Description,
-    Epoch, Event, Fence, FenceError, Floor, Happened, HolderInfo, Incarnation, LockRow, LogIndex,
-    MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow, OperatorAct, OperatorRow,
-    Outcome, Refusal, Refused, ResourceRow, RunState, Selector, SessionId, SessionRow, Signature,
-    SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind, Value, ValueRow,
-    WaiterInfo,
+    Actor, AuditRow, BackupPlan, Caller, Cause, Class, ClusterId, ClusterIdentity, ClusterVersion, Cursor,
+    CursorError, Description, Epoch, Event, Fence, FenceError, Floor, Happened, HolderInfo, Incarnation,
+    LockRow, LogIndex, MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow,
+    OperatorAct, OperatorRow, Outcome, Refusal, Refused, ResourceRow, RunState, Selector, SessionId,
+    SessionRow, Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind,
+    Value, ValueRow, WaiterInfo,
 };
 pub use reads::{LeaseReader, Reader, StaleReader};
 pub use rejections::{AuthenticationCause, AuthenticationError};

@@ -19,6 +19,13 @@ pub enum ObserveError {
     NotAnElection(#[from] NotAnElection),
 }
 
+impl ObserveError {
+    /// As [`crate::CallError::is_not_allowed`].
+    pub fn is_not_allowed(&self) -> bool {
+        matches!(self, ObserveError::Watch(error) if error.is_not_allowed())
+    }
+}
+
 impl Client {
     /// Prepares an [`Observer`]. Use it to follow an election's leader without campaigning.
     ///

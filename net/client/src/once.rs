@@ -203,6 +203,13 @@ pub enum OnceError<E> {
     NotRecorded(CallError),
 }
 
+impl<E> OnceError<E> {
+    /// As [`CallError::is_not_allowed`].
+    pub fn is_not_allowed(&self) -> bool {
+        matches!(self, OnceError::NotStarted(error) if error.is_not_allowed())
+    }
+}
+
 impl Client {
     /// Reads one page of a job's slots, newest run first, from below the epoch `before`. Use it to check that a slot
     /// succeeded. A key that is no job has none.

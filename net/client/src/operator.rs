@@ -62,7 +62,8 @@ pub struct OwnerReport {
 }
 
 impl Client {
-    /// Returns an [`Operator`] for administrative actions. `by` is recorded as their author.
+    /// Returns an [`Operator`] for administrative actions. `by` is recorded as their author, unless the client
+    /// has proved a name.
     ///
     /// # Errors
     /// [`CallError::Name`] when `by` is no name.

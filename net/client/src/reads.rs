@@ -2,9 +2,10 @@
 //! reads the past by a flag left on.
 
 use palisade_client_core::{CallRequest, Query, ReadFrom};
+use palisade_types::access::AccessReport;
 use palisade_types::reply::ClusterReport;
 use palisade_types::{
-    Description, Epoch, Key, LockRow, LogIndex, Name, Note, NoteRow, OperatorRow, Reply, ResourceRow,
+    Actor, Description, Epoch, Key, LockRow, LogIndex, Name, Note, NoteRow, OperatorRow, Reply, ResourceRow,
     SessionId, SessionRow, SlotRun, ValueRow,
 };
 
@@ -55,6 +56,54 @@ macro_rules! reader {
                     Reply::Locks { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
+            }
+
+            /// Reads this client's names. See [`Client::whoami`].
+            ///
+            /// # Errors
+            /// As [`Client::whoami`].
+            pub async fn whoami(&self) -> Result<Answer<AccessReport>, CallError> {
+                match self.client.call((self.ask)(Query::WhoAmI)).await? {
+                    Reply::Access { read, report } => Ok(Answer { value: *report, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Reads the access document. See [`Client::access`].
+            ///
+            /// # Errors
+            /// As [`Client::whoami`].
+            pub async fn access(&self) -> Result<Answer<AccessReport>, CallError> {
+                match self.client.call((self.ask)(Query::Access)).await? {
+                    Reply::Access { read, report } => Ok(Answer { value: *report, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Reads the names of a key's holders and waiters. See [`Client::key_actors`].
+            ///
+            /// # Errors
+            /// As [`Client::whoami`].
+            pub async fn key_actors(&self, key: &str) -> Result<Answer<Vec<(SessionId, Actor)>>, CallError> {
+                match self.client.call((self.ask)(Query::KeyActors { key: name("key", key)? })).await? {
+                    Reply::Actors { read, rows } => Ok(Answer { value: rows, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Reads the names of sessions. See [`Client::session_actors`].
+            ///
+            /// # Errors
+            /// As [`Client::whoami`].
+            pub async fn session_actors(&self, of: &[SessionId]) -> Result<Vec<(SessionId, Actor)>, CallError> {
+                let mut all = Vec::new();
+                for sessions in of.chunks(palisade_wire::RENEW_SESSIONS_MAX).map(Vec::from) {
+                    match self.client.call((self.ask)(Query::SessionActors { sessions })).await? {
+                        Reply::Actors { rows, .. } => all.extend(rows),
+                        other => return Err(unexpected(&other)),
+                    }
+                }
+                Ok(all)
             }
 
             /// Lists the live sessions. See [`Client::sessions`].

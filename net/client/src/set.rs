@@ -49,6 +49,11 @@ pub enum SetError {
 }
 
 impl SetError {
+    /// As [`crate::CallError::is_not_allowed`].
+    pub fn is_not_allowed(&self) -> bool {
+        matches!(self, SetError::Acquire { error, .. } if error.is_not_allowed())
+    }
+
     /// Whether the same set, on the same session, can never be acquired. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use palisade_client_core::{self as core, Input, LinkId, WatchAction, WatchFrom};
 pub use palisade_client_core::{Listing, NoteItem, WatchItem};
-use palisade_types::{Cursor, Refusal, Selector};
+use palisade_types::{Actor, Cursor, Refusal, Selector};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
@@ -45,6 +45,11 @@ pub enum WatchError {
 }
 
 impl WatchError {
+    /// As [`crate::CallError::is_not_allowed`].
+    pub fn is_not_allowed(&self) -> bool {
+        matches!(self, WatchError::Refused(refusal) if refusal.is_not_allowed())
+    }
+
     /// Whether restarting the same watch is pointless. After a cluster reset, start one without a cursor.
     pub fn is_final(&self) -> bool {
         match self {
@@ -86,7 +91,7 @@ impl WatchRequest {
         let (items, queue) = mpsc::channel(QUEUE);
         let WatchRequest { shared, selector, from } = self;
         let task = tokio::spawn(run(Arc::clone(&shared), selector, from, items)).abort_handle();
-        Watch { queue, task, over: None, _shared: shared }
+        Watch { queue, task, over: None, actor: None, _shared: shared }
     }
 }
 
@@ -111,9 +116,10 @@ impl WatchRequest {
 /// # }
 /// ```
 pub struct Watch {
-    queue: mpsc::Receiver<Result<Watched, WatchError>>,
+    queue: mpsc::Receiver<Result<(Watched, Option<Actor>), WatchError>>,
     task: AbortHandle,
     over: Option<WatchError>,
+    actor: Option<Actor>,
     /// The client's task must live as long: the blocking front runs both on one thread.
     _shared: Arc<Shared>,
 }
@@ -140,6 +146,7 @@ impl Watch {
                 Watched::Item(item) => return Ok(item),
                 // The server sends no marks while it sends notes, and a saved cursor must keep up.
                 Watched::Note(NoteItem { cursor: Some(cursor), .. }) => {
+                    self.actor = None;
                     return Ok(WatchItem::Progress { cursor });
                 }
                 Watched::Note(_) => {}
@@ -159,7 +166,15 @@ impl Watch {
         if let Err(error) = &next {
             self.over = Some(error.clone());
         }
-        next
+        let (watched, actor) = next?;
+        self.actor = actor;
+        Ok(watched)
+    }
+
+    /// The proved name of the session in the row, change or note that was returned last. An anonymous session has none,
+    /// and a node of an older release sends none.
+    pub fn actor(&self) -> Option<&Actor> {
+        self.actor.as_ref()
     }
 }
 
@@ -174,7 +189,7 @@ async fn run(
     shared: Arc<Shared>,
     selector: Selector,
     from: WatchFrom,
-    items: mpsc::Sender<Result<Watched, WatchError>>,
+    items: mpsc::Sender<Result<(Watched, Option<Actor>), WatchError>>,
 ) {
     let (Ok(seed), Ok(mut alarm)) = (random().map(u64::from_le_bytes), Alarm::new()) else { return };
     let Ok(mut watch) = core::Watch::new(shared.config.clone(), selector, from, seed, clock::now()) else {
@@ -197,12 +212,12 @@ async fn run(
                 }
                 // Nothing is read while the application does not read either.
                 WatchAction::Item(item) => {
-                    if items.send(Ok(Watched::Item(item))).await.is_err() {
+                    if items.send(Ok((Watched::Item(item), watch.actor().cloned()))).await.is_err() {
                         return;
                     }
                 }
                 WatchAction::Note(note) => {
-                    if items.send(Ok(Watched::Note(note))).await.is_err() {
+                    if items.send(Ok((Watched::Note(note), watch.actor().cloned()))).await.is_err() {
                         return;
                     }
                 }

@@ -1,9 +1,10 @@
 //! Reads that wait for their answers, of the same three strengths.
 
+use palisade_types::access::AccessReport;
 use palisade_types::reply::ClusterReport;
 use palisade_types::{
-    Description, Epoch, LockRow, LogIndex, Note, NoteRow, OperatorRow, ResourceRow, SessionId, SessionRow,
-    SlotRun, ValueRow,
+    Actor, Description, Epoch, LockRow, LogIndex, Note, NoteRow, OperatorRow, ResourceRow, SessionId,
+    SessionRow, SlotRun, ValueRow,
 };
 
 use super::{Client, Thread};
@@ -28,6 +29,38 @@ macro_rules! reads {
             /// As [`crate::Client::locks`].
             pub fn locks(&self, after: Option<&str>, rows: u32) -> Result<Page<LockRow>, CallError> {
                 self.thread.block_on(self.inner.locks(after, rows))
+            }
+
+            /// Reads this client's names. See [`crate::Client::whoami`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::whoami`].
+            pub fn whoami(&self) -> Result<Answer<AccessReport>, CallError> {
+                self.thread.block_on(self.inner.whoami())
+            }
+
+            /// Reads the access document. See [`crate::Client::access`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::whoami`].
+            pub fn access(&self) -> Result<Answer<AccessReport>, CallError> {
+                self.thread.block_on(self.inner.access())
+            }
+
+            /// Reads the names of a key's holders and waiters. See [`crate::Client::key_actors`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::whoami`].
+            pub fn key_actors(&self, key: &str) -> Result<Answer<Vec<(SessionId, Actor)>>, CallError> {
+                self.thread.block_on(self.inner.key_actors(key))
+            }
+
+            /// Reads the names of sessions. See [`crate::Client::session_actors`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::whoami`].
+            pub fn session_actors(&self, of: &[SessionId]) -> Result<Vec<(SessionId, Actor)>, CallError> {
+                self.thread.block_on(self.inner.session_actors(of))
             }
 
             /// Lists the live sessions. See [`crate::Client::sessions`].

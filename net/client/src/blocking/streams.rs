@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_types::{Cursor, NameError};
+use palisade_types::{Actor, Cursor, NameError};
 
 use super::{Client, Thread};
 use crate::{ObserveError, Observed, Selector, WatchError, WatchItem, Watched};
@@ -98,6 +98,11 @@ impl WatchRequest {
 }
 
 impl Watch {
+    /// The proved name of the session in the item that was returned last. See [`crate::Watch::actor`].
+    pub fn actor(&self) -> Option<&Actor> {
+        self.inner.actor()
+    }
+
     /// Waits for the next item or note. Use it instead of iterating to follow a holder's progress.
     ///
     /// # Errors

@@ -1,0 +1,57 @@
+//! The blocking front of the access document and the audit.
+
+use super::{Client, Thread};
+use crate::{AuditCursor, AuditError, AuditRow, CallError, Document, KnownCluster, LogIndex};
+
+/// A stream of who changed what: see [`crate::Audit`]. The iteration ends at the present, or after the first error.
+pub struct Audit {
+    inner: crate::Audit,
+    thread: Thread,
+    has_failed: bool,
+}
+
+impl Audit {
+    /// Waits for the next row. Use it instead of iterating to go on beyond the present.
+    ///
+    /// # Errors
+    /// As [`crate::Audit::follow`].
+    pub fn follow(&mut self) -> Result<(AuditRow, AuditCursor), AuditError> {
+        if self.thread.is_missing() {
+            return Err(CallError::Stopped.into());
+        }
+        self.thread.block_on(self.inner.follow())
+    }
+}
+
+impl Iterator for Audit {
+    type Item = Result<(AuditRow, AuditCursor), AuditError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if std::mem::take(&mut self.has_failed) {
+            return None;
+        }
+        let next = self.thread.block_on(self.inner.next());
+        self.has_failed = next.is_err();
+        next.transpose()
+    }
+}
+
+impl Client {
+    /// Replaces the access document. See [`crate::Client::apply_access`].
+    ///
+    /// # Errors
+    /// As [`crate::Client::apply_access`].
+    pub fn apply_access(&self, document: Document, if_revision: LogIndex) -> Result<LogIndex, CallError> {
+        self.thread.block_on(self.inner.apply_access(document, if_revision))
+    }
+
+    /// Prepares an [`Audit`]. See [`crate::Client::audit`].
+    pub fn audit(&self, from: Option<AuditCursor>) -> Audit {
+        Audit { inner: self.inner.audit(from), thread: self.thread.clone(), has_failed: false }
+    }
+
+    /// The cluster in use, without a request or a right. See [`crate::Client::known_cluster`].
+    pub fn known_cluster(&self) -> Option<KnownCluster> {
+        self.inner.known_cluster()
+    }
+}

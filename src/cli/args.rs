@@ -3,6 +3,7 @@
 //! Doc comments are the help texts: `-h` prints their first paragraph, `--help` all of them. A new command
 //! needs a variant of [`Verb`], its arguments in the module of its topic, and an entry in `topics`.
 
+mod access;
 mod generate;
 mod help;
 mod keep;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use clap::{Args, FromArgMatches, Parser, Subcommand};
 use palisade_types::address;
 
+pub(crate) use access::{AccessArgs, AccessTestArgs, AccessVerb, AuditArgs};
 pub(crate) use generate::{CompletionsArgs, ManPagesArgs};
 pub(crate) use help::{tree, visible};
 pub(crate) use keep::{ElectArgs, LockArgs, PutArgs, SessionArgs, WaitArgs};
@@ -191,6 +193,12 @@ pub(crate) enum Verb {
     ///
     /// It prints the last 1,000 actions, oldest first.
     Acts(ActsArgs),
+    /// Show, test or change who may do what.
+    Access(AccessArgs),
+    /// Print who changed what, as JSON lines.
+    ///
+    /// The lines are complete and in order. If the nodes no longer keep some, it says GAP and fails.
+    Audit(AuditArgs),
     /// Run a proxy that checks fences for an HTTP service.
     ///
     /// The proxy must be the only way to write to the service.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use palisade::clock;
 use palisade_client::{
-    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, HostStatus, NodeId, NodeStatus, Suffrage,
+    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, HostStatus, LogIndex, NodeId, NodeStatus,
+    Suffrage,
 };
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -25,6 +26,8 @@ pub(crate) struct Seen {
     pub(crate) cluster_id: Option<ClusterId>,
     /// Older releases do not say it.
     pub(crate) host: Option<HostStatus>,
+    /// The revision of its access document, 0 for none. Older releases do not say it either.
+    pub(crate) access: Option<LogIndex>,
     pub(crate) answer: Result<NodeStatus, CallError>,
 }
 
@@ -42,7 +45,7 @@ pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Censu
     let census = survey(endpoints, within).await?;
     let mut errors = census.seen.iter().filter_map(|one| one.answer.as_ref().err());
     match errors.find(|error| matches!(error, CallError::Authentication(_))) {
-        Some(error) if census.answers().next().is_none() => Err(connect::failure(error)),
+        Some(error) if census.is_silent() => Err(connect::failure(error)),
         _ => Ok(census),
     }
 }
@@ -54,7 +57,8 @@ pub(crate) async fn survey(endpoints: &[String], within: Duration) -> Result<Cen
         let client = client_of(vec![endpoint.clone()], within)?;
         asked.spawn(async move {
             let (answer, host, cluster) = ask(&client, &endpoint, within).await;
-            (place, endpoint, host, answer, cluster)
+            let access = access_of(&client, answer.as_ref().ok()).await;
+            (place, endpoint, host, access, answer, cluster)
         });
     }
     let mut answers = Vec::new();
@@ -66,7 +70,8 @@ pub(crate) async fn survey(endpoints: &[String], within: Duration) -> Result<Cen
         |answer: &Result<NodeStatus, CallError>| answer.as_ref().map_or(0, |status| status.applied.0);
     let newest = answers.iter().filter(|(.., cluster)| cluster.is_some()).max_by_key(|(.., a, _)| applied(a));
     let cluster = newest.and_then(|(.., cluster)| cluster.clone());
-    let seen = answers.into_iter().map(|(_, endpoint, host, answer, report)| Seen {
+    let seen = answers.into_iter().map(|(_, endpoint, host, access, answer, report)| Seen {
+        access,
         host,
         endpoint,
         node: None,
@@ -102,6 +107,12 @@ async fn ask(
     (answer, host.ok().and_then(Result::ok), members.ok().and_then(Result::ok).map(|report| report.value))
 }
 
+/// A node that is still applying its log may not have come to its document yet.
+async fn access_of(client: &Client, status: Option<&NodeStatus>) -> Option<LogIndex> {
+    status.filter(|status| !status.is_recovering())?;
+    Some(tokio::time::timeout(MEMBERS_TIME, client.read_stale().whoami()).await.ok()?.ok()?.value.revision)
+}
+
 impl Census {
     fn new(mut seen: Vec<Seen>, cluster: Option<ClusterReport>) -> Census {
         let at = |endpoint: &str| {
@@ -124,6 +135,16 @@ impl Census {
     /// Those who answer.
     pub(crate) fn answers(&self) -> impl Iterator<Item = &NodeStatus> {
         self.seen.iter().filter_map(|one| one.answer.as_ref().ok())
+    }
+
+    /// The refusals of nodes that run, but do not show this client their status.
+    pub(crate) fn refusals(&self) -> impl Iterator<Item = &CallError> {
+        self.seen.iter().filter_map(|one| one.answer.as_ref().err()).filter(|error| error.is_not_allowed())
+    }
+
+    /// Whether there is neither an answer nor a refusal.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.answers().count() + self.refusals().count() == 0
     }
 
     /// That they belong to several clusters, and which to which.
@@ -176,7 +197,7 @@ impl Census {
         };
         let there = self.answers().filter(counts).map(|status| status.node).collect::<BTreeSet<_>>().len();
         let all = if voters.is_empty() { self.seen.len() } else { voters.len() };
-        (there, all, all / 2 + 1)
+        (there + self.refusals().count(), all, all / 2 + 1)
     }
 
     /// Why nothing can be locked, in a sentence; none where it seems that it can.
@@ -191,6 +212,9 @@ impl Census {
             };
             let are = if needed == 1 { "is" } else { "are" };
             return Some(format!("{there} of {all} {answer}, {needed} {are} needed{unasked}"));
+        }
+        if self.answers().next().is_none() {
+            return None;
         }
         if self.answers().all(|status| status.role == "forming") {
             return Some(format!(
@@ -240,6 +264,7 @@ pub(crate) fn why(endpoint: &str, error: &CallError) -> String {
             last.strip_prefix(endpoint).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(last).to_owned()
         }
         CallError::Authentication(error) => error.text.clone(),
+        _ if error.is_not_allowed() => "answers, but this client may not see its status".to_owned(),
         other => other.to_string(),
     }
 }

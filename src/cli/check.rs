@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use palisade::clock;
-use palisade_client::{Client, Epoch, LogIndex, SessionId, Standing};
+use palisade_client::{CallError, Client, Epoch, LogIndex, SessionId, Standing};
 use serde_json::json;
 
 use super::answers::{self, Told};
@@ -102,13 +102,20 @@ impl Given {
         }
     }
 
-    /// What the cluster says.
+    /// What the cluster says. A client without `read` has only the word of the process that renews the session.
     async fn is_held(&self, client: &Client) -> Result<bool, Failure> {
+        match self.is_listed(client).await {
+            Err(error) if error.is_not_allowed() => Ok(true),
+            listed => listed.map_err(|e| connect::failure(&e)),
+        }
+    }
+
+    async fn is_listed(&self, client: &Client) -> Result<bool, CallError> {
         let Some(epoch) = self.epoch else {
-            let seen = client.get(&self.key).await.map_err(|e| connect::failure(&e))?.value;
+            let seen = client.get(&self.key).await?.value;
             return Ok(seen.is_some_and(|row| row.session == self.session && !row.ending));
         };
-        let seen = client.describe(&self.key).await.map_err(|e| connect::failure(&e))?.value;
+        let seen = client.describe(&self.key).await?.value;
         let ours = seen.holders.iter().find(|h| h.session == self.session && h.epoch == epoch);
         match ours {
             Some(holder) => Ok(holder.standing == Standing::Live),
@@ -121,9 +128,9 @@ impl Given {
     }
 
     /// Whether the session lives.
-    async fn lives(&self, client: &Client) -> Result<bool, Failure> {
+    async fn lives(&self, client: &Client) -> Result<bool, CallError> {
         let before = SessionId { opened: LogIndex(self.session.opened.0.saturating_sub(1)), ..self.session };
-        let page = client.sessions(Some(before), 1).await.map_err(|e| connect::failure(&e))?;
+        let page = client.sessions(Some(before), 1).await?;
         Ok(page.rows.first().is_some_and(|row| row.session == self.session))
     }
 

@@ -53,8 +53,13 @@ pub(super) fn client_for(global: &Global, named_by: &str) -> Result<Client, Fail
 /// Tells whoever sits at a terminal why nothing happens, unless something has by then.
 async fn say_what_is_tried(client: Client, endpoints: String, within: Duration) {
     tokio::time::sleep(SILENCE).await;
-    let there = tokio::time::timeout(GLANCE, client.status()).await;
-    if !matches!(there, Ok(Ok(status)) if status.leader.is_some()) {
+    let has_leader = async {
+        match client.status().await {
+            Ok(status) => status.leader.is_some(),
+            Err(error) => error.is_not_allowed() && client.whoami().await.is_ok(),
+        }
+    };
+    if tokio::time::timeout(GLANCE, has_leader).await != Ok(true) {
         let within = Span::from(within);
         stdio::say(format_args!(
             "palisade: no answer of a leader yet; trying {endpoints} for {within} (Ctrl-C ends it)"
@@ -123,6 +128,8 @@ pub(crate) async fn until_usable(
     loop {
         match client.locks(None, 1).await {
             Ok(_) => return Ok(()),
+            // A node judges the read only when the leader has confirmed it.
+            Err(e) if e.is_not_allowed() => return Ok(()),
             Err(e) if e.is_final() => return Err(failure(&e)),
             Err(e) => stdio::say(format_args!("{name}: the cluster is not usable yet: {e}")),
         }
@@ -156,6 +163,7 @@ pub(crate) fn outage(waited: Duration) -> Failure {
 /// The exit code for a failed call.
 pub(crate) fn code(error: &CallError) -> u8 {
     match error {
+        _ if error.is_not_allowed() => exit::NOT_ALLOWED,
         CallError::Name { .. } | CallError::Beyond { .. } => exit::USAGE,
         CallError::Refused(Refusal::ClassMismatch { .. } | Refusal::BadRequest { .. }) => exit::USAGE,
         CallError::Refused(
@@ -195,6 +203,7 @@ mod tests {
             (Refusal::BadRequest { reason: what.clone() }, exit::USAGE),
             (Refusal::NotHeld { asked, last }, exit::REFUSED),
             (Refusal::NotAtEpoch { asked, last }, exit::REFUSED),
+            (Refusal::not_allowed("no"), exit::NOT_ALLOWED),
             (Refusal::InUse, exit::REFUSED),
             (Refusal::OwnedByOther { session, owner: None }, exit::REFUSED),
             (Refusal::SessionEnded { session, cause: Cause::Forgotten }, exit::REFUSED),

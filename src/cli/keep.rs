@@ -136,7 +136,7 @@ pub(super) async fn in_session<G: Granted>(
                 None => hold(&kept, (grant_json(kept.guard()), G::LASTS), signals).await,
                 Some(notes) => {
                     let mut environment = environment(global, kept.guard());
-                    environment.extend(lookout.for_check().await);
+                    environment.extend(lookout.for_check());
                     environment.extend(kept.variable());
                     environment.push(notes.variable());
                     let job = (wanted.command, &environment[..], wanted.session.at_end());

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use palisade::stdio;
 use palisade_client::{Client, ClusterId};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::args::Global;
@@ -19,24 +18,24 @@ const LAST_WORD: Duration = Duration::from_millis(100);
 /// A look at the endpoints. It runs beside the work, so that an endpoint that is down does not delay a lock.
 pub(super) struct Lookout {
     looking: Option<JoinHandle<()>>,
-    used: watch::Receiver<Option<ClusterId>>,
+    used: Option<ClusterId>,
 }
 
 impl Lookout {
-    /// Begins to look, unless the client has no choice between clusters.
+    /// Begins to look, unless the client has no choice between clusters. The client must have opened a session.
     pub(super) fn start(global: &Global, client: &Client) -> Lookout {
-        let meant = connect::meant(global);
-        let (found, used) = watch::channel(meant);
-        let looking =
-            meant.is_none().then(|| tokio::spawn(look(client.clone(), global.endpoints.clone(), found)));
-        Lookout { looking, used }
+        let (known, endpoints) = (client.known_cluster(), &global.endpoints);
+        let is_member = |endpoint| known.as_ref().is_some_and(|known| known.addresses.contains(endpoint));
+        // The usual list names only members, and costs neither a request nor a right.
+        let has_choice =
+            connect::meant(global).is_none() && endpoints.len() > 1 && !endpoints.iter().all(is_member);
+        let looking = has_choice.then(|| tokio::spawn(look(client.clone(), endpoints.clone())));
+        Lookout { looking, used: known.map(|known| known.id) }
     }
 
-    /// The variable that tells `palisade check` which cluster the client uses. None if that has not answered in time.
-    pub(super) async fn for_check(&self) -> Option<(&'static str, String)> {
-        let mut used = self.used.clone();
-        let cluster = *tokio::time::timeout(ANSWER_TIME, used.wait_for(Option::is_some)).await.ok()?.ok()?;
-        Some((check::CLUSTER, cluster?.to_string()))
+    /// The variable that tells `palisade check` which cluster the client uses.
+    pub(super) fn for_check(&self) -> Option<(&'static str, String)> {
+        Some((check::CLUSTER, self.used?.to_string()))
     }
 
     /// Gives the warning a moment to appear after a short command.
@@ -47,15 +46,8 @@ impl Lookout {
     }
 }
 
-async fn look(client: Client, endpoints: Vec<String>, found: watch::Sender<Option<ClusterId>>) {
+async fn look(client: Client, endpoints: Vec<String>) {
     let Ok(report) = client.read_stale().members().await else { return };
-    found.send_replace(Some(report.value.charter.cluster));
-    let is_member =
-        |endpoint: &String| report.value.members.iter().any(|row| row.member.address.as_str() == endpoint);
-    // The usual list names only members, and costs no further connection.
-    if endpoints.len() == 1 || endpoints.iter().all(is_member) {
-        return;
-    }
     if let Some(mixture) =
         census::take(&endpoints, ANSWER_TIME).await.ok().and_then(|census| census.mixture())
     {

@@ -1,8 +1,10 @@
 //! The command line (docs/cli.md): arguments, exit codes, and one module for each verb.
 
+mod access;
 mod advice;
 mod answers;
 mod args;
+mod audit;
 mod backup;
 mod bound;
 mod census;
@@ -27,6 +29,7 @@ mod lock;
 mod log;
 mod member;
 mod mixture;
+mod names;
 mod node;
 mod node_log;
 mod nodes;
@@ -145,6 +148,8 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Transfer(args) => operator::transfer(&global, &args).await,
                     Verb::Member(args) => member::run(&global, args).await,
                     Verb::Acts(args) => operator::acts(&global, &args).await,
+                    Verb::Access(args) => access::run(&global, args).await,
+                    Verb::Audit(args) => audit::run(&global, &args).await,
                     Verb::Backup(args) => backup::backup(&global, &args).await,
                     Verb::Gate(args) => gate::run(args).await,
                     Verb::Serve(_)

@@ -184,9 +184,7 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
     let RetireArgs { key, epoch, why: Why { reason, by } } = args;
     let client = connect::client(global)?;
     let operator = operator_of(&client, by)?;
-    let description = client.describe(key).await.map_err(|e| connect::failure(&e))?.value;
-    let epoch = epoch.map_or(description.epoch, Epoch);
-    let stored = Stored::read(&client, How::default(), &description, u32::MAX).await?;
+    let (epoch, removed) = to_retire(&client, key, epoch.map(Epoch)).await?;
     let done = operator.retire(key, epoch, reason).await;
     match &done {
         Err(CallError::Refused(Refusal::NotAtEpoch { .. })) if has_no_record(&client, key).await => {
@@ -204,8 +202,6 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
     let mut text = format!(
         "{key} has no record any more, and claims no resource; the last epoch was {epoch} (action {action})"
     );
-    // A repeated command may have read a newer record, which stays.
-    let removed = if epoch == description.epoch { stored } else { Stored::default() };
     if let Some(note) = &removed.note {
         object["removed_note"] = stored::note_json(note);
         text += &format!("\nremoved its note: {}", output::bytes_text(&note.value));
@@ -218,6 +214,20 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
     out.line(|| object, || text)?;
     out.flush()?;
     Ok(0)
+}
+
+/// The epoch that is meant, and what is known to go with its record.
+async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(Epoch, Stored), Failure> {
+    match (client.describe(key).await.map(|answer| answer.value), given) {
+        // A repeated command may read a newer record, which stays.
+        (Ok(record), Some(epoch)) if epoch != record.epoch => Ok((epoch, Stored::default())),
+        (Ok(record), _) => Ok((record.epoch, Stored::read(client, How::default(), &record, u32::MAX).await?)),
+        (Err(error), Some(epoch)) if error.is_not_allowed() => Ok((epoch, Stored::default())),
+        (Err(error), None) if error.is_not_allowed() => {
+            Err(connect::failure_saying(&error, format!("{error}. With --epoch, `operate` is enough")))
+        }
+        (Err(error), _) => Err(connect::failure(&error)),
+    }
 }
 
 /// Hands leadership over and says who leads then.

@@ -14,7 +14,7 @@ const LAST_LOOK: Duration = Duration::from_secs(1);
 
 /// What to do when too few answer: a cluster for trying out is started only by who has none of its own.
 pub(crate) fn next_step(global: &Global, census: &Census) -> &'static str {
-    if census.answers().next().is_some() {
+    if !census.is_silent() {
         return "";
     }
     if is_default(global) {
@@ -70,7 +70,14 @@ mod tests {
         let refused = |endpoint: &String| {
             let last = format!("{endpoint}: refused");
             let answer = Err(CallError::Unavailable { waited: Duration::ZERO, last });
-            Seen { endpoint: endpoint.clone(), node: None, cluster_id: None, host: None, answer }
+            Seen {
+                endpoint: endpoint.clone(),
+                node: None,
+                cluster_id: None,
+                host: None,
+                access: None,
+                answer,
+            }
         };
         let seen = global.endpoints.iter().map(refused).collect();
         (global, Census { seen, cluster: None })

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::args::Global;
 use super::exit::{self, Failure};
+use super::names::{self, Names};
 use super::stored::{Stored, class_name};
 use super::terminal;
 
@@ -210,18 +211,20 @@ pub(crate) fn mark_text(read: ReadMark) -> String {
 }
 
 /// A description as an object.
-pub(crate) fn description_json(d: &Description, stored: &Stored, read: ReadMark) -> Value {
+pub(crate) fn description_json(d: &Description, stored: &Stored, names: &Names, read: ReadMark) -> Value {
+    let holders = d.holders.iter().map(|h| names::add_to(holder_json(h), names.get(&h.session)));
+    let waiters = d.waiters.iter().map(|w| names::add_to(waiter_json(w), names.get(&w.session)));
     stored.add_to(json!({
         "key": d.key.as_str(),
         "class": d.class.map(|class| class_name(class, stored.is_job())),
         "resource": d.resource.as_deref(),
         "epoch": d.epoch.0,
         "holding": d.holding,
-        "holders": d.holders.iter().map(holder_json).collect::<Vec<_>>(),
+        "holders": holders.collect::<Vec<_>>(),
         "value": d.value.as_deref().and_then(|value| std::str::from_utf8(value).ok()),
         "hex": d.value.as_deref().and_then(hex_unless_text),
         "waiting": d.waiting,
-        "waiters": d.waiters.iter().map(waiter_json).collect::<Vec<_>>(),
+        "waiters": waiters.collect::<Vec<_>>(),
         "transitions": d.transitions.iter().map(transition_json).collect::<Vec<_>>(),
         "consistency": read.consistency.to_string(),
         "revision": read.revision.0,
@@ -229,7 +232,7 @@ pub(crate) fn description_json(d: &Description, stored: &Stored, read: ReadMark)
 }
 
 /// A description for people.
-pub(crate) fn description_text(d: &Description, stored: &Stored, read: ReadMark) -> String {
+pub(crate) fn description_text(d: &Description, stored: &Stored, names: &Names, read: ReadMark) -> String {
     let mut lines = vec![format!("key       {}", d.key)];
     match d.class {
         Some(class) => lines.push(format!("class     {}", class_name(class, stored.is_job()))),
@@ -239,12 +242,13 @@ pub(crate) fn description_text(d: &Description, stored: &Stored, read: ReadMark)
         lines.push(format!("resource  {resource}"));
     }
     lines.push(format!("epoch     {}", d.epoch));
+    let named = |h: &HolderInfo| holder_text(h) + &names::text(names.get(&h.session));
     match &d.holders[..] {
         [] => lines.push("holder    nobody".to_owned()),
-        [holder] => lines.push(format!("holder    {}", holder_text(holder))),
+        [holder] => lines.push(format!("holder    {}", named(holder))),
         several => {
             lines.push(format!("holders   {}", d.holding));
-            lines.extend(several.iter().map(|h| format!("  {}", holder_text(h))));
+            lines.extend(several.iter().map(|h| format!("  {}", named(h))));
         }
     }
     if let Some(value) = &d.value {
@@ -255,10 +259,11 @@ pub(crate) fn description_text(d: &Description, stored: &Stored, read: ReadMark)
         let owner = w.owner.as_deref().map(|o| format!("{o}, ")).unwrap_or_default();
         let shared = if w.mode == Mode::Shared { ", shared" } else { "" };
         lines.push(format!(
-            "  {}. {owner}session {}{shared}, for {}",
+            "  {}. {owner}session {}{shared}, for {}{}",
             place + 1,
             w.session,
-            span(w.waited_ms)
+            span(w.waited_ms),
+            names::text(names.get(&w.session))
         ));
     }
     lines.extend(stored.lines());
@@ -501,15 +506,17 @@ mod tests {
             }],
         };
         let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(41) };
-        let json = description_json(&d, &Stored::default(), read);
+        let json = description_json(&d, &Stored::default(), &Names::new(), read);
         assert_eq!(json["transitions"][0]["cause"], "expired");
         assert_eq!(json["transitions"][0]["silent_ms"], 30_300);
         assert_eq!(json["holder"], Value::Null);
-        let text = description_text(&d, &Stored::default(), read);
+        let text = description_text(&d, &Stored::default(), &Names::new(), read);
         assert!(text.ends_with("(linearizable, revision 41)"), "{text}");
         let stale = ReadMark { consistency: Consistency::Stale, ..read };
-        assert!(description_text(&d, &Stored::default(), stale).contains("(stale, revision 41: "));
-        assert_eq!(description_json(&d, &Stored::default(), stale)["consistency"], "stale");
+        assert!(
+            description_text(&d, &Stored::default(), &Names::new(), stale).contains("(stale, revision 41: ")
+        );
+        assert_eq!(description_json(&d, &Stored::default(), &Names::new(), stale)["consistency"], "stale");
         assert!(text.contains("nobody") && text.contains("expired after 30.3 s of silence"), "{text}");
     }
 

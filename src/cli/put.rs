@@ -102,6 +102,6 @@ async fn keep(
         ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
     ];
     environment.extend(global.credentials.environment());
-    environment.extend(lookout.for_check().await);
+    environment.extend(lookout.for_check());
     run_command(present, (&args.command[..], &environment[..], args.session.at_end()), signals).await
 }

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::args::{DescribeArgs, GetArgs, Global, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs};
 use super::connect;
 use super::exit::{self, Failure};
+use super::names;
 use super::output::{self, Output, remark};
 use super::stored::{self, Stored};
 use super::terminal;
@@ -35,10 +36,11 @@ pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8,
     let answer = ask!(args.how, client, describe(&args.key)).map_err(|e| connect::failure(&e))?;
     let (description, read) = (&answer.value, answer.read);
     let stored = Stored::read(&client, args.how, description, SLOTS_SHOWN).await?;
+    let names = names::of(ask!(args.how, client, key_actors(&args.key)).map(|answer| answer.value))?;
     let mut out = Output::new(global.json);
     out.line(
-        || output::description_json(description, &stored, read),
-        || output::description_text(description, &stored, read),
+        || output::description_json(description, &stored, &names, read),
+        || output::description_text(description, &stored, &names, read),
     )?;
     out.flush()?;
     Ok(0)
@@ -196,7 +198,13 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
     let mut listing = Listing::new(global, args.paging, output::SESSIONS_HEADING);
     while let Some(rows) = listing.ask() {
         let page = ask!(args.how, client, sessions(after, rows)).map_err(|e| connect::failure(&e))?;
-        if !listing.show(&page, output::session_json, output::session_text)? {
+        let sessions: Vec<SessionId> = page.rows.iter().map(|row| row.session).collect();
+        let names = names::of(ask!(args.how, client, session_actors(&sessions)))?;
+        if !listing.show(
+            &page,
+            |row| names::add_to(output::session_json(row), names.get(&row.session)),
+            |row| output::session_text(row) + &names::text(names.get(&row.session)),
+        )? {
             if listing.shown > 0 && !global.json && terminal::shows_stderr() {
                 remark("what they hold: `palisade locks --held`, and `palisade ls` for ephemeral keys");
             }

@@ -15,7 +15,7 @@ use super::census::{self, Census, Seen};
 use super::connect;
 use super::exit::{self, Failure};
 use super::output::{Output, remark};
-use super::{outage, terminal};
+use super::{access, outage, terminal};
 
 /// How long `status` waits for a node that says nothing, if `--timeout` is not shorter.
 const STATUS_TIME: Duration = Duration::from_secs(3);
@@ -38,6 +38,9 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     if let Some(wrong) = census.wrong_cluster(connect::meant(global)) {
         return Err(Failure::new(exit::CONFIG, wrong));
     }
+    if let Some(refusal) = census.refusals().next() {
+        return Err(connect::failure(refusal));
+    }
     // Where nobody is there, nobody has to be waited for.
     if census.answers().next().is_some() && whole.await.unwrap_or(false) {
         return Ok(0);
@@ -59,13 +62,14 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
     if as_table {
         out.line(|| json!(null), || HEADING.to_owned())?;
     }
-    for Seen { endpoint, node, cluster_id, host, answer } in &census.seen {
+    for Seen { endpoint, node, cluster_id, host, access, answer } in &census.seen {
         match answer {
             Ok(status) if as_table => out.line(|| json!(null), || as_row(endpoint, status))?,
             Ok(status) => out.line(
                 || {
                     let mut all = as_json(endpoint, status);
                     all["cluster_id"] = cluster_id.map(|id| id.to_string()).into();
+                    all["access_revision"] = access.map(|revision| revision.0).into();
                     for (name, value) in host.iter().flat_map(status::host_fields) {
                         all[name] = value;
                     }
@@ -74,8 +78,13 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
                 || {
                     host.iter()
                         .flat_map(host_texts)
+.chain(access.map(access::in_force))
                         .fold(as_text(endpoint, status), |line, text| line + "  " + &text)
                 },
+            )?,
+            Err(e) if e.is_not_allowed() => out.line(
+                || json!({ "endpoint": endpoint, "reachable": true, "allowed": false, "error": e.to_string() }),
+                || format!("{endpoint:<22} {}", census::why(endpoint, e)),
             )?,
             Err(e) => out.line(
                 || json!({ "endpoint": endpoint, "reachable": false, "error": e.to_string() }),
@@ -90,7 +99,10 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
         }
     }
     if as_table {
-        host_lines(census).try_for_each(|line| out.line(|| json!(null), || line))?;
+        let access = census.seen.iter().filter_map(|seen| seen.access).max();
+        host_lines(census)
+            .chain(access.map(access::in_force))
+            .try_for_each(|line| out.line(|| json!(null), || line))?;
     }
     if let Some(cluster) = census.cluster.as_ref().filter(|_| as_table) {
         out.line(|| json!(null), || cluster_text(cluster, census.newest()))?;

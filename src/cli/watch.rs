@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::args::{Global, WatchArgs};
 use super::connect;
 use super::exit::{self, Failure};
+use super::names;
 use super::output::{self, Output, bytes_text, cause_name, hex_unless_text};
 use super::stored::keyed_note_json;
 
@@ -55,11 +56,14 @@ async fn print_all(
 ) -> Result<u8, Failure> {
     let mut next = first;
     loop {
+        let (actor, name) = (watch.actor(), names::text(watch.actor()));
         match next.map_err(|e| failure(&e))? {
             Watched::Item(item) if progress || !matches!(item, WatchItem::Progress { .. }) => {
-                out.line(|| item_json(&item), || item_text(&item))?;
+                out.line(|| names::add_to(item_json(&item), actor), || item_text(&item, &name))?;
             }
-            Watched::Note(note) => out.line(|| note_json(&note), || note_text(&note))?,
+            Watched::Note(note) => {
+                out.line(|| names::add_to(note_json(&note), actor), || note_text(&note, &name))?
+            }
             _ => (),
         }
         out.flush()?;
@@ -71,6 +75,7 @@ pub(super) fn failure(error: &WatchError) -> Failure {
     let code = match error {
         WatchError::ClusterReset => exit::REFUSED,
         WatchError::Authentication(_) => exit::NOT_ALLOWED,
+        _ if error.is_not_allowed() => exit::NOT_ALLOWED,
         _ => exit::SOFTWARE,
     };
     Failure::new(code, error.to_string())
@@ -89,7 +94,7 @@ fn why_text(why: Listing) -> &'static str {
     match why {
         Listing::Asked => "the present state:",
         Listing::Compacted => "GAP: what happened meanwhile is no longer kept; the present state:",
-        Listing::Lagged => "GAP: this watch was read too slowly; the present state:",
+        Listing::Lagged => "GAP: this watch was read too slowly, or its rights changed; the present state:",
         Listing::Interrupted => "the present state, from the beginning:",
     }
 }
@@ -226,32 +231,35 @@ fn note_json(NoteItem { event, coalesced, cursor, .. }: &NoteItem) -> Value {
     with_place(line, *coalesced, cursor.as_ref())
 }
 
-fn note_text(item: &NoteItem) -> String {
+fn note_text(item: &NoteItem, name: &str) -> String {
     let NoteEvent { revision, key, session, owner, note, .. } = &item.event;
     let owner = owner.as_deref().map(|o| format!("{o}, ")).unwrap_or_default();
-    let who =
-        if *session == SessionId::default() { String::new() } else { format!("{owner}session {session}, ") };
+    let who = if *session == SessionId::default() {
+        String::new()
+    } else {
+        format!("{owner}session {session}{name}, ")
+    };
     let value = if note.value.is_empty() { String::new() } else { format!(": {}", bytes_text(&note.value)) };
     let left_out = if item.coalesced { "  (earlier changes left out)" } else { "" };
     format!("{revision:>8}  {key} {}: {who}epoch {}{value}{left_out}", note_what(&item.event), note.epoch)
 }
 
-fn item_text(item: &WatchItem) -> String {
+fn item_text(item: &WatchItem, name: &str) -> String {
     match item {
         WatchItem::Listing(why) => why_text(*why).to_owned(),
-        WatchItem::Row(event) => event_text(event),
+        WatchItem::Row(event) => event_text(event, name),
         WatchItem::Listed { cursor } => format!("changes:  (cursor {cursor})"),
         WatchItem::Change { event, coalesced, .. } => {
             let left_out = if *coalesced { "  (earlier changes left out)" } else { "" };
-            format!("{}{left_out}", event_text(event))
+            format!("{}{left_out}", event_text(event, name))
         }
         WatchItem::Progress { cursor } => format!("nothing else so far  (cursor {cursor})"),
     }
 }
 
-fn event_text(event: &Event) -> String {
+fn event_text(event: &Event, name: &str) -> String {
     let owner = event.owner.as_deref().map(|o| format!("{o}, ")).unwrap_or_default();
-    let who = format!("{owner}session {}", event.session);
+    let who = format!("{owner}session {}{name}", event.session);
     let Event { revision, what, .. } = event;
     let Some(key) = &event.key else { return format!("{revision:>8}  {who} {what}") };
     match what {

@@ -7,7 +7,7 @@ use super::How;
 /// The operator's name.
 #[derive(Args, Debug)]
 pub(crate) struct By {
-    /// Operator's name, shown by `acts` [default: USER@HOST].
+    /// Operator's name, shown by `acts`. The name of a certificate or token replaces it [default: USER@HOST].
     #[arg(long, env = "PALISADE_BY", value_name = "TEXT")]
     pub(crate) by: Option<String>,
 }

@@ -31,11 +31,13 @@ const JSON: &[&str] = &["json"];
 const LOG: &[&str] = &["log"];
 
 const NO_CLUSTER: &str = "69  no usable cluster";
+const NOT_ALLOWED: &str = "77  not allowed";
 const HOLDING: &[&str] = &[
     "that of the command, or",
     "1   the key is taken",
     "64  wrong usage",
     NO_CLUSTER,
+    NOT_ALLOWED,
     "84  the key was lost while the command ran",
 ];
 
@@ -84,6 +86,7 @@ const USE: &[Topic] = &[
         "1   the job still runs elsewhere",
         "64  wrong usage",
         NO_CLUSTER,
+        NOT_ALLOWED,
         "84  the run lost its lock, or its success could not be recorded",
     ]),
     topic("elect", NO_JSON, &["palisade elect scheduler --value 10.0.0.7:9000 -- ./scheduler"])
@@ -125,6 +128,12 @@ const INSPECT: &[Topic] = &[
     topic("describe", ALL, &["palisade describe report"]),
     topic("sessions", ALL, &["palisade sessions --limit 20"]),
     topic("resources", ALL, &["palisade resources --conflicts"]),
+    topic("audit", NO_JSON, &["palisade audit", "palisade audit --follow --from 44ffb3c7556fd973-52-0"])
+        .exits(&[
+            "0   all is printed",
+            "1   there is a gap, or the cursor is of another cluster",
+            NOT_ALLOWED,
+        ]),
 ];
 
 const INTERVENE: &[Topic] = &[
@@ -179,6 +188,18 @@ const OPERATE: &[Topic] = &[
             "palisade member move 1=10.0.1.1:7400",
         ],
     ),
+    topic(
+        "access",
+        ALL,
+        &[
+            "palisade access whoami",
+            "palisade access show > access.toml",
+            "palisade access check access.toml",
+            "palisade access test --as cn:reports lock reports/daily --file access.toml",
+            "palisade access apply access.toml --if-revision 57",
+        ],
+    )
+    .exits(&["1   the document in force has another revision", NOT_ALLOWED, "78  the file is wrong"]),
     topic("transfer", ALL, &["palisade transfer --to 2"]),
     topic(
         "backup",

@@ -107,6 +107,8 @@ async fn attempt(dir: &Path, wanted: &Wanted, exists: &mut bool) -> Result<(), H
     let census = census::survey(&wanted.endpoints(), ANSWER_WITHIN).await?;
     let found = volume::examine(dir).map_err(unusable)?;
     *exists |= census.cluster.is_some() || census.answers().any(|status| status.cluster.is_some());
+    // Only a cluster has an access document.
+    *exists |= census.refusals().next().is_some();
     if !*exists {
         if found == Volume::Empty {
             format(dir, &wanted.spec).map_err(unusable)?;
@@ -121,7 +123,11 @@ async fn attempt(dir: &Path, wanted: &Wanted, exists: &mut bool) -> Result<(), H
         return Err(Halt::Wait(mixture));
     }
     let Some(report) = &census.cluster else {
-        return Err(Halt::Wait("the cluster exists, and no peer tells its members".to_owned()));
+        let why = census
+            .refusals()
+            .next()
+            .map_or(String::new(), |error| format!(" (that takes `members`): {error}"));
+        return Err(Halt::Wait(format!("the cluster exists, and no peer tells its members{why}")));
     };
     let (name, address) = (&report.charter.name, wanted.address());
     if *name != wanted.spec.cluster {

@@ -2,6 +2,7 @@
 //! directories of its own, waits for what it expects with a deadline, and leaves no process behind.
 //! Two clusters run at a time: more on two cores would test the scheduler.
 
+mod access;
 mod backup;
 mod backup_places;
 mod bound;

@@ -9,7 +9,8 @@ use std::fmt::Write as _;
 
 use palisade_machine::{Applied, Machine};
 use palisade_shard::{read_state, version_needed};
-use palisade_types::{ClusterVersion, Mutants, StartNonce, Value};
+use palisade_types::access::{Document, Limit, Rule, Verb};
+use palisade_types::{Caller, ClusterVersion, Mutants, StartNonce, Value};
 use palisade_wal::{
     BOOT_FILE, DiskOp, IDENTITY_FILE, PAGE, Preparation, RecoverError, Recovered, Source, format_files,
     prepare_shard, read_boot, read_identity, reseed_steps, shard_dir,
@@ -18,10 +19,11 @@ use palisade_wal::{
 use super::*;
 
 /// Each with the version of its cluster.
-const GOLDEN: [(&str, ClusterVersion); 3] = [
+const GOLDEN: [(&str, ClusterVersion); 4] = [
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1.txt"), ClusterVersion::MEMBERS),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-roll.txt"), ClusterVersion::ROLL_CALL),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-notes.txt"), ClusterVersion::NOTES),
+    (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-access.txt"), ClusterVersion::ACCESS),
 ];
 /// So many zeros are worth a line.
 const GAP: usize = 16;
@@ -131,6 +133,39 @@ fn run_jobs(node: &mut Node, session: SessionId, from: u64) {
     }
 }
 
+/// A document with limits, and three sessions with a lock each: a named, a delegated and a taken-over one.
+fn use_names(node: &mut Node, from: u32) {
+    let name = |text: &str| Name::new(text).expect("a name");
+    let (conn, first) = (ConnId(from.into()), u128::from(from));
+    let names = vec![name(&format!("cn:{from}")), name("token:t")];
+    let caller = Caller::new(names, Some(name("10.0.0.7:5100"))).expect("few names");
+    node.input(Some(Input::Identified { conn, caller: caller.with_admins(&[name("token:t")]).into() }));
+    let rules = vec![
+        Rule::new(&["anonymous", "token:t/*"], &[Verb::Lock, Verb::Put, Verb::Operate], &[""]),
+        Rule::new(&["cn:{team}"], &[Verb::Lock], &["{team}/"]),
+        Rule::new(&["token:t"], &[Verb::Delegate], &[]),
+    ];
+    let (mut by_name, mut by_prefix) = (Limit::default(), Limit::default());
+    (by_name.who, by_name.bounds.sessions) = (vec!["*".into()], Some(from));
+    (by_prefix.prefix, by_prefix.bounds.keys) = (Some(format!("{from}/")), Some(3));
+    let document = Document::new(rules, vec![by_name, by_prefix]).expect("a document").into();
+    let applied = node.ask_on(conn, Request::SetAccess { document, if_revision: None });
+    assert!(matches!(applied, Reply::OperatorDone { .. }), "{applied:?}");
+    let token = |more| SessionToken(first + more);
+    for request in [
+        Request::Attach { token: token(0), session: node.open(first, 0) },
+        Request::OpenSession { token: token(1), ttl_ms: 0, owner: None, incarnation: None },
+        Request::OpenSessionFor { name: name("token:t/a"), token: token(2), ttl_ms: 0, tags: Box::default() },
+    ] {
+        let (Reply::Opened { session, .. } | Reply::Attached { session, .. }) = node.ask_on(conn, request)
+        else {
+            panic!("no session");
+        };
+        let granted = node.ask_on(conn, acquire(session, 1, &format!("{from}/{session}"), Wait::No));
+        assert!(matches!(granted, Reply::Granted { .. }), "{granted:?}");
+    }
+}
+
 /// A node that has done a little of everything.
 fn make(version: ClusterVersion) -> Files {
     let mut node =
@@ -146,6 +181,9 @@ fn make(version: ClusterVersion) -> Files {
     }
     if version >= ClusterVersion::NOTES {
         run_jobs(&mut node, b, 50);
+    }
+    if version >= ClusterVersion::ACCESS {
+        use_names(&mut node, 10);
     }
     for ticket in 1..30 {
         node.acquire(a, ticket, &format!("key {}", ticket % 7), Wait::No);
@@ -170,6 +208,9 @@ fn make(version: ClusterVersion) -> Files {
     node.ask(Request::Operate { by: name("ops"), reason: name("golden"), act });
     if version >= ClusterVersion::NOTES {
         run_jobs(&mut node, a, 60);
+    }
+    if version >= ClusterVersion::ACCESS {
+        use_names(&mut node, 20);
     }
     assert!(node.shard.counters().snapshots_taken > 1 && node.shard.wal().is_idle());
     let mut boot = None;
@@ -212,7 +253,7 @@ fn chunk_formats(files: &Files) -> std::collections::BTreeSet<u8> {
 
 #[test]
 fn blocks_and_chunks_are_written_as_in_the_golden_files_and_format_2_begins_with_version_4() {
-    for ((file, version), format) in [(GOLDEN[1], 1), (GOLDEN[2], 2)] {
+    for ((file, version), format) in [(GOLDEN[1], 1), (GOLDEN[2], 2), (GOLDEN[3], 3)] {
         let files = make(version);
         assert_eq!(chunk_formats(&files), [format].into());
         let (_, golden) = of_text(&std::fs::read_to_string(file).expect("the golden file"));
@@ -233,6 +274,19 @@ fn goes_on(file: &str, version: ClusterVersion) {
     assert_eq!((boot.value().starts.number, boot.value().members.len()), (1, 1));
     let id = recovered.snapshot.expect("a snapshot");
     let start = read_state(&disk, &identity, &config_of(&identity), id).expect("a state");
+    if version >= ClusterVersion::ACCESS {
+        for (state, by) in [(&start, "cn:10"), (&machine, "cn:20")] {
+            assert_eq!(
+                state.access().expect("one document in the snapshot, one in the log").by.name.as_str(),
+                by
+            );
+        }
+        let owner = |token| {
+            machine.owner_of(machine.session_by_token(SessionToken(token))?.session).map(Caller::to_string)
+        };
+        let owners: Vec<String> = (1..30).filter_map(owner).collect();
+        assert_eq!(owners, ["cn:10", "cn:10", "token:t/a", "cn:20", "cn:20", "token:t/a"]);
+    }
     let now = Time::from_millis(1000);
     let shard = Shard::new(config_of(&identity), recovered, Some(start), 9, now).expect("a shard");
     let (replies, pushes) = (Vec::new(), Vec::new());

@@ -6,6 +6,7 @@ mod access;
 mod backup;
 mod backup_places;
 mod bound;
+mod certs;
 mod check;
 mod containers;
 mod cut_off;

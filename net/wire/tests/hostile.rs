@@ -146,8 +146,9 @@ fn a_body_with_something_behind_it_is_refused() {
         let mut body = frame.body.to_vec();
         body.push(0);
         let read = Message::decode(&Frame { body: &body, ..frame });
-        let refused = matches!(read, Err(MessageError::Body { error: DecodeError::Trailing(1), .. }));
-        assert!(refused, "{name}: {read:?}");
+        // Behind a host of version 5, the byte is the beginning of what version 6 adds.
+        let error = if name == "reply host" { DecodeError::Short } else { DecodeError::Trailing(1) };
+        assert_eq!(read, Err(MessageError::Body { kind: frame.kind, error }), "{name}");
     }
 }
 

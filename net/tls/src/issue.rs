@@ -167,7 +167,7 @@ impl Authority {
     /// # Errors
     /// When either file exists or cannot be written.
     pub fn create(dir: &Path, validity: Validity) -> Result<Authority, IssueError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = dated(authority_params(&key), validity).self_signed(&key)?;
         let _held = save::hold(dir)?;
         let file = dir.join(AUTHORITIES_FILE);
@@ -221,7 +221,7 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         let validity =
             Validity { not_after: validity.not_after.min(self.certificate.not_after()), ..validity };
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = dated(params, validity).signed_by(&key, &self.issuer)?.pem();
 
         let _held = save::hold(out)?;

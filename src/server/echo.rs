@@ -146,6 +146,9 @@ impl Echo {
             | Request::Watch { .. }
             | Request::ClaimResource { .. }
             | Request::Unwatch { .. }
+            | Request::OpenSessionFor { .. }
+            | Request::AttachMany { .. }
+            | Request::SetAccess { .. }
             | Request::Status => {
                 Reply::Refused(Refusal::BadRequest { reason: "an echo has no state to read".to_owned() })
             }

@@ -293,7 +293,9 @@ fn the_audit_is_complete_while_any_node_keeps_it_and_says_gap_after_that() {
     let text = cluster.prints(&audit);
     let rows = objects(&text);
     assert_eq!((rows.len(), client.audit(None).flatten().count()), (1_012, 1_012));
-    assert!(rows.iter().all(|row| row["name"] == "cn:put") && !text.contains("secret"));
+    // A key vanishes after the record of its session, which has the name.
+    assert!(rows.iter().all(|row| row["name"] == "cn:put" || row["what"] == "vanished"));
+    assert!(rows.iter().all(|row| row["session"] == rows[0]["session"]) && !text.contains("secret"));
     assert_eq!(rows[999]["revision"], rows[1_000]["revision"]);
     let change = |row: &Value| json!([row["revision"], row["what"], row["key"]]);
     for at in [0, 999, 1_000, 1_011] {

@@ -80,7 +80,7 @@ mod tests {
             0 => part.split_whitespace().collect(),
             _ => vec![part],
         });
-        let words = words.take_while(|word| !matches!(*word, "|" | ">" | "&&"));
+        let words = words.take_while(|word| !matches!(*word, "|" | ">" | ">>" | "&&"));
         let matches = tree().try_get_matches_from(words).unwrap_or_else(|e| panic!("{line}\n{e}"));
         Cli::from_arg_matches(&matches).unwrap()
     }

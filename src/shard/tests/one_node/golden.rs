@@ -107,11 +107,11 @@ fn state(disk: &SimDisk, identity: &Identity, recovered: &Recovered) -> Machine 
 }
 
 /// Its process ends, and the next one leads.
-fn start_again(node: &mut Node, supports: ClusterVersion) {
+fn start_again(node: &mut Node, supports: ClusterVersion, snapshot_bytes: u64) {
     let Node { identity, disk, .. } = &*node;
     let recovered = recover_shard(disk, identity, SHARD).expect("a whole directory");
     let mut config = config_of(identity);
-    config.snapshot_bytes = SNAPSHOT_BYTES;
+    config.snapshot_bytes = snapshot_bytes;
     config.supports = supports;
     config.wal.segment_bytes = 128 * 1024;
     let state = recovered.snapshot.map(|id| read_state(disk, identity, &config, id).expect("a state"));
@@ -173,7 +173,7 @@ fn make(version: ClusterVersion) -> Files {
     let name = |text: &str| Name::new(text).expect("a name");
     let (a, b) = (node.open(1, 0), node.open(2, 60_000));
     for _ in 0..2 {
-        start_again(&mut node, version);
+        start_again(&mut node, version, SNAPSHOT_BYTES);
         for (token, session) in [(1, a), (2, b)] {
             node.ask(Request::Attach { token: SessionToken(token), session });
         }
@@ -209,10 +209,12 @@ fn make(version: ClusterVersion) -> Files {
     if version >= ClusterVersion::NOTES {
         run_jobs(&mut node, a, 60);
     }
+    assert!(node.shard.counters().snapshots_taken > 1 && node.shard.wal().is_idle());
     if version >= ClusterVersion::ACCESS {
+        // These commands stay in the log behind the last snapshot.
+        start_again(&mut node, version, 1 << 20);
         use_names(&mut node, 20);
     }
-    assert!(node.shard.counters().snapshots_taken > 1 && node.shard.wal().is_idle());
     let mut boot = None;
     for (file, bytes) in format_files(&node.identity) {
         match &file[..] {

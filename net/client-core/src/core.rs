@@ -94,6 +94,12 @@ impl Core {
         self.net.token = token.to_vec();
     }
 
+    /// The node has proved itself in a TLS handshake, after [`Input::Connected`]. It gets more time to greet.
+    pub fn secured(&mut self, now: Time, link: LinkId) {
+        let left = self.time_left(now);
+        self.net.secured(now, link, &self.config, left);
+    }
+
     /// Replaces a working connection by a new one to the same node, for example to show a new certificate. It does
     /// nothing while an operator's call is unanswered, whose repeat might be refused: ask again later.
     pub fn reconnect(&mut self, now: Time, link: LinkId) {

@@ -9,6 +9,7 @@ use ::core::time::Duration;
 use alloc::string::String;
 use palisade_types::{NodeId, Rng, Time};
 
+use crate::api::LinkId;
 use crate::config::CoreConfig;
 use crate::net::{Link, Net};
 
@@ -61,6 +62,15 @@ impl Net {
         let rounds = self.timeouts / self.places.len();
         let usual = config.dial_timeout.saturating_mul(1 << (rounds + slow).min(DOUBLED_MAX));
         usual.min(half(left, config))
+    }
+
+    /// The server has done its part of a handshake, so it lives, and gets the longest time to greet. In a crowd, to
+    /// leave now would waste its work and add another handshake.
+    pub(crate) fn secured(&mut self, now: Time, link: LinkId, config: &CoreConfig, left: Duration) {
+        let longest = config.dial_timeout.saturating_mul(1 << DOUBLED_MAX).min(half(left, config));
+        if let Some(link) = self.link.as_mut().filter(|current| current.id == link) {
+            link.give_up = link.give_up.max(now + longest);
+        }
     }
 
     /// How long to wait, at a node that knows no leader, to be told of one. An election takes between one and two

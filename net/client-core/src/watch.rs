@@ -250,6 +250,11 @@ impl Watch {
         self.net.token = token.to_vec();
     }
 
+    /// As [`crate::Core::secured`].
+    pub fn secured(&mut self, now: Time, link: LinkId) {
+        self.net.secured(now, link, &self.config, Duration::MAX);
+    }
+
     /// The endpoint of the connection, once the node there has accepted the hello.
     pub fn endpoint(&self) -> Option<&str> {
         self.net.link.as_ref().filter(|link| link.up().is_some()).map(|link| &*link.endpoint)

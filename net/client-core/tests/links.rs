@@ -400,3 +400,16 @@ fn a_token_is_shown_in_one_hello_only() {
     assert_eq!(w.greetings[0].credentials, b"secret");
     assert_eq!(w.greetings[1].credentials, b"");
 }
+
+#[test]
+fn a_node_that_has_made_a_handshake_gets_longer_to_greet_but_not_for_ever() {
+    let mut w = World::new();
+    w.core.call(w.now, list());
+    w.await_dial();
+    w.accept();
+    w.core.secured(w.now, w.link.unwrap());
+    w.advance(3_999);
+    assert_eq!(w.log, []);
+    w.advance(1);
+    assert_eq!(down(&w), &LinkError::Timeout);
+}

@@ -189,6 +189,7 @@ impl Driver {
                 self.core.show_token(shown.token_bytes());
                 self.core.handle(now, Input::Connected { link });
             }
+            LinkEvent::Secured(link) => self.core.secured(now, link),
             LinkEvent::Outdated(link) => self.core.reconnect(now, link),
             LinkEvent::Received(link, bytes) => {
                 self.core.handle(now, Input::Received { link, bytes: &bytes })

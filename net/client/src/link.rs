@@ -29,6 +29,8 @@ const WRITE_BYTES: usize = 64 * 1024;
 pub(crate) enum LinkEvent {
     /// The connection stands, with these credentials. With TLS, nothing is sent before the node has proved itself.
     Up(LinkId, Arc<Loaded>),
+    /// The node has proved itself.
+    Secured(LinkId),
     /// There is a newer certificate, and the node accepts it. Repeated until the link is replaced.
     Outdated(LinkId),
     /// Bytes came in.
@@ -154,6 +156,7 @@ async fn carry(
     // Boxed, so that the task of a plain link stays small.
     Box::pin(async {
         let (input, output) = tokio::io::split(secure(stream, endpoint, tls).await?);
+        events.send(LinkEvent::Secured(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
         let writing = async {
             // If a write fails, the node's alert may still be unread. The reader ends too, and knows the cause.
             let Err(_) = write(output, inbox).await;

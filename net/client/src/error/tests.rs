@@ -103,6 +103,10 @@ fn side_of_reason(reason: &LostReason) -> bool {
     }
 }
 
+fn rejected() -> crate::AuthenticationError {
+    crate::AuthenticationError::new(crate::AuthenticationCause::Refused, "a:1", "the token is not listed")
+}
+
 /// Every error of a call.
 fn calls() -> Vec<CallError> {
     let others = [
@@ -110,6 +114,7 @@ fn calls() -> Vec<CallError> {
         CallError::Name { what: "key", error: NameError::Empty },
         CallError::Beyond { asked: LogIndex(2), end: LogIndex(1) },
         CallError::Stopped,
+        CallError::Authentication(rejected()),
     ];
     let lost = reasons().into_iter().map(CallError::SessionLost);
     others.into_iter().chain(lost).chain(refusals().into_iter().map(CallError::Refused)).collect()
@@ -120,7 +125,10 @@ fn side_of_call(error: &CallError) -> bool {
         CallError::Unavailable { .. } => MAYBE_LATER,
         CallError::Refused(refusal) => side_of_refusal(refusal),
         CallError::SessionLost(reason) => side_of_reason(reason),
-        CallError::Name { .. } | CallError::Beyond { .. } | CallError::Stopped => FINAL,
+        CallError::Name { .. }
+        | CallError::Beyond { .. }
+        | CallError::Authentication(_)
+        | CallError::Stopped => FINAL,
     }
 }
 
@@ -190,10 +198,12 @@ fn every_other_error_says_whether_it_is_final() {
         check(&error, error.is_final(), side);
     }
     let refused = refusals().into_iter().map(WatchError::Refused);
-    for error in refused.chain([WatchError::ClusterReset, WatchError::Stopped]) {
+    for error in
+        refused.chain([WatchError::ClusterReset, WatchError::Stopped, WatchError::Authentication(rejected())])
+    {
         let side = match &error {
             WatchError::Refused(refusal) => side_of_refusal(refusal),
-            WatchError::ClusterReset | WatchError::Stopped => FINAL,
+            WatchError::ClusterReset | WatchError::Authentication(_) | WatchError::Stopped => FINAL,
         };
         check(&error, error.is_final(), side);
     }

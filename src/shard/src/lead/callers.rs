@@ -62,6 +62,7 @@ impl Lead {
 
     /// Appends a deed that was admitted. Its caller is left out where it has no name, or members could not read it.
     pub(crate) fn push_deed(&mut self, replica: &Replica, named: &Named<'_>, origin: Origin) {
+        self.has_set_access |= matches!(named.deed, Deed::SetAccess { .. });
         match named.deed {
             Deed::Plain(command) if named.caller.is_anonymous() || !has_names(replica) => {
                 self.push(replica, command, origin);

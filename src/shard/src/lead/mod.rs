@@ -81,6 +81,8 @@ pub(crate) struct Lead {
     sweeping: bool,
     /// A raise of the cluster's version is on its way through the log.
     raising: bool,
+    /// This leader has appended an access document.
+    has_set_access: bool,
 }
 
 impl Lead {
@@ -111,6 +113,7 @@ impl Lead {
             orders: Vec::new(),
             sweeping: false,
             raising: false,
+            has_set_access: false,
         }
     }
 

@@ -231,7 +231,9 @@ impl Lead {
             _ => Origin::Client { conn, id, wait_until: None },
         };
         self.push_deed(replica, &Named { caller, deed: Deed::Plain(command) }, origin);
-        if let Some(session) = ends {
+        // A document may still refuse the action. The session would then be neither renewed nor expired.
+        let is_certain = replica.machine.access().is_none() && !self.has_set_access;
+        if let Some(session) = ends.filter(|_| is_certain) {
             self.mark_ending(replica, session);
         }
         Ok(())

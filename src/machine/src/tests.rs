@@ -5,18 +5,20 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use palisade_types::{
-    Cause, Class, ClusterLimits, ClusterVersion, Description, Fence, Key, LogIndex, Mode, Mutants, Name,
-    OnDeath, Outcome, Refusal, Reply, SessionId, SessionToken, ShardId, Standing, Ticket,
+    Actor, Cause, Class, ClusterLimits, ClusterVersion, Description, Fence, Happened, Key, LogIndex, Mode,
+    Mutants, Name, OnDeath, Outcome, Refusal, Reply, SessionId, SessionToken, ShardId, Standing, Ticket,
 };
 
 use crate::model::Model;
 use crate::{Applied, ApplyError, Command, Effect, Machine};
 
+mod bounds;
 mod command;
 mod elections;
 mod ends;
 mod limits;
 mod locks;
+mod names;
 mod news;
 mod notes;
 mod once;
@@ -25,6 +27,7 @@ mod quarantine;
 mod random;
 mod resources;
 mod restored;
+mod rights;
 mod roll;
 mod shared;
 mod snapshot;
@@ -115,8 +118,24 @@ impl World {
         assert_eq!(self.machine.noted(), self.model.noted(), "note of {:?} at {}", command(), self.index);
         assert_eq!(effects, models, "machine and model disagree on {:?} at {}", command(), self.index);
         assert_eq!(effects, twins, "the hash seed shows at {}", self.index);
+        self.compare_trailers();
         self.log.push((at, bytes));
         effects
+    }
+
+    /// Events carry the name of their session. A key that vanishes does not, because it can outlive the session's record.
+    fn compare_trailers(&self) {
+        let signed = self.model.news().iter().enumerate().filter_map(|(at, event)| {
+            let owner = self.model.caller_of(event.session);
+            let is_signed = !owner.is_anonymous() && !matches!(event.what, Happened::Vanished { .. });
+            is_signed.then(|| (at, Actor::of(owner).trailer().into()))
+        });
+        assert_eq!(
+            self.machine.trailers(),
+            signed.collect::<Vec<_>>(),
+            "names of the events at {}",
+            self.index
+        );
     }
 
     /// Asserts that machine and model look the same from every side.
@@ -126,8 +145,13 @@ impl World {
         assert_eq!(self.machine.state_bytes(), self.model.state_bytes());
         assert_eq!(self.machine.version(), self.model.version());
         assert_eq!(self.machine.leaderships(), self.model.leaderships());
+        assert_eq!(self.machine.access(), self.model.access());
         for live in self.machine.sessions_iter().map(|view| view.session) {
             assert_eq!(self.machine.last_heard(live), self.model.last_heard(live));
+            assert_eq!(
+                self.machine.owner_of(live),
+                Some(self.model.caller_of(live)).filter(|it| !it.is_anonymous())
+            );
         }
         self.watcher.compare(&self.model, &self.machine);
         self.compare_kept(keys);

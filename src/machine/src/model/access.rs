@@ -76,7 +76,7 @@ impl Model {
     }
 
     /// Whether a live session is the caller's, and has nothing but a claim to a job that the caller may run.
-    fn is_own_run(&self, caller: &Caller, session: SessionId) -> bool {
+    pub fn is_own_run(&self, caller: &Caller, session: SessionId) -> bool {
         let [(_, key, _)] = &self.claims_of(session)[..] else { return false };
         self.live(session).is_some()
             && caller.holds(self.caller_of(session).name())

@@ -15,6 +15,8 @@ fn samples() -> Vec<Command> {
     let session = SessionId { shard: ShardId(3), opened: LogIndex(77) };
     let ticket = Ticket(9);
     let longest = name(&"k".repeat(NAME_BYTES_MAX));
+    let caller = names::caller(&["cn:a", "dns:b"]);
+    let document = rights::some_of_everything().model.access().unwrap().document.clone();
     vec![
         Command::OpenSession { token: SessionToken(5), ttl_ms: 0, owner: None, incarnation: Some(name("i")) },
         Command::OpenSession {
@@ -77,6 +79,11 @@ fn samples() -> Vec<Command> {
         operator(OperatorAct::Evict { session }, 0),
         operator(OperatorAct::ForceRelease { key: longest.clone(), epoch: Epoch(7) }, 0),
         operator(OperatorAct::Retire { key: name("a@b"), epoch: Epoch(8) }, 0),
+        names::open(&caller.delegate(&name("cn:a/x")).unwrap(), 5),
+        names::by(&caller, &notes::retire("k", 1)),
+        names::by(&caller, &Command::ClaimResource { resource: name("db"), key: name("k") }),
+        names::attach(&caller, session, 5),
+        names::deed(&rights::admin(), crate::Deed::SetAccess { document, if_revision: Some(LogIndex(7)) }),
     ]
 }
 
@@ -130,5 +137,34 @@ fn a_flipped_bit_gives_an_error_or_another_command_whose_bytes_these_are() {
             }
             bytes[bit / 8] ^= 1 << (bit % 8);
         }
+    }
+}
+
+#[test]
+fn the_machine_applies_damaged_named_commands_exactly_if_they_decode() {
+    let mut machine = rights::some_of_everything().machine;
+    for command in samples().iter().filter(|command| matches!(command, Command::Named { .. })) {
+        let mut bytes = Vec::new();
+        command.encode(&mut bytes);
+        for bit in 8..bytes.len() * 8 {
+            let mut bytes = bytes.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            let at = Applied { index: machine.applied().next(), clock_ms: 0 };
+            assert_eq!(machine.apply(at, &bytes, &mut Vec::new()).is_ok(), Command::decode(&bytes).is_ok());
+            machine.check();
+        }
+    }
+}
+
+#[test]
+fn only_commands_without_a_session_can_name_a_caller() {
+    for command in samples() {
+        let mut bytes = Vec::new();
+        names::by(&rights::admin(), &command).encode(&mut bytes);
+        let may = matches!(
+            command,
+            Command::OpenSession { .. } | Command::Operator { .. } | Command::ClaimResource { .. }
+        );
+        assert_eq!(Command::decode(&bytes).is_ok(), may, "{command:?}");
     }
 }

@@ -1,5 +1,7 @@
 //! Random sequences of commands: machine, twin and model must agree on every effect and every read.
 
+mod named;
+
 use super::*;
 use palisade_types::{Epoch, NodeId, OperatorAct, Rng, Term, Value};
 use std::collections::BTreeMap;
@@ -19,6 +21,8 @@ struct Shape {
     shared: u64,
     /// Of a thousand commands, how many are about notes and jobs.
     kept: u64,
+    /// Whether callers have names, and documents come and go.
+    named: bool,
 }
 
 struct Run {
@@ -229,12 +233,14 @@ pub(super) fn log(seed: u64, world: usize) -> (ClusterLimits, Log) {
 }
 
 fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
-    let keys: Vec<Key> = (0..shape.keys).map(|n| name(&std::format!("key {n}"))).collect();
+    let key = |n| if shape.named { std::format!("key {}/{n}", n % 4) } else { std::format!("key {n}") };
+    let keys: Vec<Key> = (0..shape.keys).map(|n| name(&key(n))).collect();
     let world = World::with(shape.limits);
     let mut run = Run { world, rng: Rng::new(seed), keys, sessions: Vec::new(), reached: BTreeMap::new() };
     let mut leaders = Rng::new(seed ^ 0x1ead);
     if shape.kept > 0 {
-        run.world.apply(&Command::RaiseVersion { version: ClusterVersion::NOTES });
+        let version = if shape.named { ClusterVersion::ACCESS } else { ClusterVersion::NOTES };
+        run.world.apply(&Command::RaiseVersion { version });
     }
     for n in 0..shape.commands {
         if leaders.per_mille(60) {
@@ -242,6 +248,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         }
         let is_kept = shape.kept > 0 && !run.sessions.is_empty() && run.rng.per_mille(shape.kept);
         let command = if is_kept { run.kept_command(shape) } else { run.command(shape) };
+        let command = if shape.named { run.named(command) } else { command };
         run.world.clock_ms += run.rng.below(50);
         let is_unknown = match &command {
             Command::Operator { act: OperatorAct::Retire { key, .. }, .. } => {
@@ -251,6 +258,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         };
         let effects = run.world.apply(&command);
         run.note(&effects);
+        run.note_access(&effects);
         let done = match (&command, &effects[..]) {
             (Command::Downgrade { .. }, [Effect::Reply(Reply::Granted { .. }), ..]) => {
                 "Reply Granted again as shared"
@@ -331,7 +339,7 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 6] {
+fn shapes() -> [Shape; 8] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     [
         Shape {
@@ -343,6 +351,7 @@ fn shapes() -> [Shape; 6] {
             fresh: false,
             shared: 300,
             kept: 0,
+            named: false,
         },
         Shape {
             limits: small(),
@@ -353,6 +362,7 @@ fn shapes() -> [Shape; 6] {
             fresh: true,
             shared: 700,
             kept: 0,
+            named: false,
         },
         Shape {
             limits: roomy,
@@ -363,6 +373,7 @@ fn shapes() -> [Shape; 6] {
             fresh: true,
             shared: 500,
             kept: 0,
+            named: false,
         },
         Shape {
             limits: roomy,
@@ -373,6 +384,7 @@ fn shapes() -> [Shape; 6] {
             fresh: true,
             shared: 800,
             kept: 0,
+            named: false,
         },
         Shape {
             limits: small(),
@@ -383,6 +395,7 @@ fn shapes() -> [Shape; 6] {
             fresh: true,
             shared: 200,
             kept: 500,
+            named: false,
         },
         Shape {
             limits: roomy,
@@ -393,6 +406,29 @@ fn shapes() -> [Shape; 6] {
             fresh: true,
             shared: 200,
             kept: 600,
+            named: false,
+        },
+        Shape {
+            limits: small(),
+            tokens: 1_000_000,
+            keys: 5,
+            commands: 1_500,
+            ends: 25,
+            fresh: true,
+            shared: 500,
+            kept: 200,
+            named: true,
+        },
+        Shape {
+            limits: roomy,
+            tokens: 1_000_000,
+            keys: 12,
+            commands: 1_500,
+            ends: 20,
+            fresh: true,
+            shared: 300,
+            kept: 350,
+            named: true,
         },
     ]
 }
@@ -444,6 +480,16 @@ fn random_commands_have_the_same_effects_as_in_the_model() {
         "Reply SlotOver",
         "backlog",
         "floor",
+        "Dismissed",
+        "not allowed",
+        "access-applied",
+        "session-taken-over",
+        "sessions of",
+        "keys of",
+        "keys under",
+        "waiters of",
+        "waiters under",
+        "notes and jobs under",
     ] {
         let count: u64 = reached.get(kind).copied().unwrap_or(0);
         assert!(count >= 60, "{kind} was reached {count} times only: {reached:#?}");

@@ -52,7 +52,10 @@ fn same_after_restores(mutants: Mutants) -> bool {
     for (limits, log) in logs() {
         let (mut a, mut b) = (new(limits, mutants), new(limits, mutants));
         for entry in &log {
-            if apply(&mut a, entry) != apply(&mut b, entry) || a.news() != b.news() || a.noted() != b.noted()
+            if apply(&mut a, entry) != apply(&mut b, entry)
+                || a.news() != b.news()
+                || a.noted() != b.noted()
+                || (a.trailers(), a.audited()) != (b.trailers(), b.audited())
             {
                 return false;
             }
@@ -230,4 +233,10 @@ fn the_format_is_that_of_the_cluster_version_at_the_freeze() {
     w.apply(&notes::set(a, 2, 1, b"v", false));
     assert!(rest(&mut w.machine) == before && before.iter().all(|chunk| chunk[4] == 1));
     assert!(chunks(&mut w.machine).iter().all(|chunk| chunk[4] == 2));
+    let before = chunks(&mut w.machine);
+    w.machine.freeze();
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::ACCESS });
+    w.does(&names::attach(&names::caller(&["cn:a"]), a, 1));
+    w.enact(vec![], vec![]);
+    assert!(rest(&mut w.machine) == before && chunks(&mut w.machine).iter().all(|chunk| chunk[4] == 3));
 }

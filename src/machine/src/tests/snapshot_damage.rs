@@ -31,7 +31,7 @@ fn machine_at(world: usize, share: usize) -> (ClusterLimits, Machine) {
 fn a_changed_archive_is_refused_or_gives_a_sound_machine() {
     let mut rng = Rng::new(21);
     let (mut refused, mut sound) = (0, 0);
-    for (world, share) in [(0, 4), (1, 7), (2, 3), (3, 6), (4, 5)] {
+    for (world, share) in [(0, 4), (1, 7), (2, 3), (3, 6), (4, 5), (7, 5)] {
         let (limits, mut machine) = machine_at(world, share);
         let whole = chunks(&mut machine);
         for _ in 0..1_500 {
@@ -64,8 +64,17 @@ fn a_changed_archive_is_refused_or_gives_a_sound_machine() {
 
 #[test]
 fn any_flipped_bit_of_keys_notes_and_jobs_is_refused_or_gives_a_machine_that_goes_on() {
+    flip_each_bit(once::some_of_everything().machine);
+}
+
+#[test]
+fn any_flipped_bit_of_the_document_and_the_owners_is_refused_or_gives_a_machine_that_goes_on() {
+    flip_each_bit(rights::some_of_everything().machine);
+}
+
+fn flip_each_bit(mut machine: Machine) {
     use crate::snapshot::section;
-    let whole = chunks(&mut once::some_of_everything().machine);
+    let whole = chunks(&mut machine);
     let is_wanted =
         |at: &usize| matches!(whole[*at][6].into(), section::LOCKS | section::IDLE | section::KEPT..);
     for at in (0..whole.len()).filter(is_wanted) {
@@ -90,6 +99,7 @@ fn any_flipped_bit_of_keys_notes_and_jobs_is_refused_or_gives_a_machine_that_goe
 fn any_bytes_and_any_order_of_chunks_are_refused_without_a_panic() {
     refuses_any_bytes_and_order(machine_at(3, 7));
     refuses_any_bytes_and_order((random::small(), once::some_of_everything().machine));
+    refuses_any_bytes_and_order((random::small(), rights::some_of_everything().machine));
 }
 
 fn refuses_any_bytes_and_order((limits, mut machine): (ClusterLimits, Machine)) {
@@ -157,12 +167,12 @@ fn a_freeze_that_is_given_up_leaves_nothing_behind() {
     assert_eq!((machine.digest(), chunks(&mut machine)), (digest, whole));
 }
 
-/// Makes the golden file of format 2 anew, which is right only until the format is released:
+/// Makes the golden file of format 3 anew, which is right only until the format is released:
 /// `cargo test -p palisade-machine --lib print_the_golden -- --ignored --nocapture | sed -n 's/^golden //p' | xxd -r -p`
 #[test]
 #[ignore = "prints bytes"]
 fn print_the_golden_file() {
-    let mut machine = once::some_of_everything().machine;
+    let mut machine = rights::some_of_everything().machine;
     let member = |n| (NodeId(n), Incarnation(n.into()), Name::new("host:7400").unwrap());
     let mut members = alloc::vec![MEMBERS_COMMAND];
     members.extend(Members::initial((1..=3).map(member).collect()).to_bytes());
@@ -186,6 +196,16 @@ fn the_bytes_of_format_2_are_those_of_the_golden_file() {
     let (model, job) = (once::some_of_everything().model, name("job"));
     assert_eq!(machine.list_notes("", None, 9).0, model.notes());
     assert_eq!(machine.list_runs(&job, None, 9, 5_000).0, model.runs(&job, 5_000));
+}
+
+#[test]
+fn the_bytes_of_format_3_are_those_of_the_golden_file() {
+    let machine = read_and_write_again(include_bytes!("snapshot_v3.golden"));
+    let model = rights::some_of_everything().model;
+    assert_eq!(machine.access(), model.access());
+    for session in model.list_sessions(None, 9).0.iter().map(|row| row.session) {
+        assert_eq!(machine.owner_of(session), Some(model.caller_of(session)).filter(|it| !it.is_anonymous()));
+    }
 }
 
 fn read_and_write_again(golden: &[u8]) -> Machine {

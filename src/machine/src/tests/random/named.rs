@@ -1,0 +1,81 @@
+//! Random callers, take-overs and access documents.
+
+use palisade_types::Caller;
+use palisade_types::access::{Rule, Verb};
+
+use super::*;
+
+/// The folder of "cn:1" is "key 1/".
+const PREFIXES: [&str; 6] = ["", "", "key 0", "key 1/", "key 1/1", "key 2"];
+const WHO: [&str; 9] = ["*", "*", "anonymous", "cn:*", "cn:{n}", "cn:0", "cn:*/x", "dns:*.example", "cn:2"];
+
+fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
+    all[rng.below(all.len() as u64) as usize]
+}
+
+fn caller(rng: &mut Rng) -> Caller {
+    let own = pick(rng, &["cn:0", "cn:1", "cn:2", "cn:1/x"]);
+    match rng.below(8) {
+        0 | 1 => Caller::anonymous(),
+        2 => names::caller(&["dns:a.example", own]),
+        3 => names::caller(&["cn:1"]).delegate(&name("cn:1/x")).unwrap(),
+        _ => names::caller(&[own]),
+    }
+}
+
+fn document(rng: &mut Rng, world: &World) -> Command {
+    let mut rules = Vec::from([Rule::new(&["cn:{n}"], &[pick(rng, &Verb::ALL[..4])], &["key {n}/"])]);
+    for &verb in Verb::ALL.iter().chain(&[Verb::Lock]) {
+        let keys: Vec<&str> = (0..2).filter(|_| verb.has_keys()).map(|_| pick(rng, &PREFIXES)).collect();
+        rules.push(Rule::new(&[pick(rng, &WHO), pick(rng, &WHO)], &[verb], &keys));
+    }
+    let mut limits = world.machine.access().map_or(Vec::new(), |it| it.document.limits().to_vec());
+    limits.retain(|_| rng.per_mille(600));
+    let [sessions, keys, waiters] = [4, 9, 3].map(|most| Some(rng.below(most) as u32));
+    match rng.below(3) {
+        0 => limits.push(bounds::of(pick(rng, &WHO), [sessions, keys, waiters])),
+        1 => limits.push(bounds::under(pick(rng, &PREFIXES), [keys, waiters])),
+        _ if rng.per_mille(400) => limits.push(bounds::under(pick(rng, &PREFIXES), [None, waiters])),
+        _ => {}
+    }
+    let present = world.machine.access().map_or(0, |it| it.revision.0);
+    let by = if rng.per_mille(600) { rights::admin() } else { caller(rng) };
+    rights::set(&by, rules, limits, pick(rng, &[None, None, Some(present), Some(0)]))
+}
+
+impl Run {
+    /// Gives a command a caller, or replaces it by one about access.
+    pub(super) fn named(&mut self, command: Command) -> Command {
+        match (self.rng.below(100), &command) {
+            (0..=3, _) => document(&mut self.rng, &self.world),
+            (4..=8, _) if !self.sessions.is_empty() => {
+                let at = self.session();
+                let session = self.sessions[at].0;
+                let token = self.world.machine.session(session).map_or(0, |view| view.token.0);
+                let (caller, token) = (caller(&mut self.rng), token + u128::from(self.rng.per_mille(100)));
+                if self.rng.per_mille(700) {
+                    names::attach(&caller, session, token)
+                } else {
+                    names::open(&caller, token)
+                }
+            }
+            (
+                ..90,
+                Command::OpenSession { .. } | Command::Operator { .. } | Command::ClaimResource { .. },
+            ) => names::by(&caller(&mut self.rng), &command),
+            _ => command,
+        }
+    }
+
+    /// Counts the cases that are about access.
+    pub(super) fn note_access(&mut self, effects: &[Effect]) {
+        let case = match effects.first() {
+            Some(Effect::Reply(Reply::Refused(refusal))) if refusal.is_not_allowed() => "not allowed",
+            Some(Effect::Reply(Reply::Refused(Refusal::QuotaExceeded { what, .. }))) => {
+                what.trim_start_matches("by the access document, the number of ").split(" \"").next().unwrap()
+            }
+            _ => self.world.machine.audited().map_or("", |row| &row.what),
+        };
+        *self.reached.entry(case.into()).or_insert(0) += 1;
+    }
+}

@@ -184,6 +184,7 @@ impl World {
                         shard.handle(local, Input::ConnClosed { conn: visitor }, out);
                     }
                 }
+                self.identify(conn, local, shard, out);
                 self.greet(conn, node, shard.leader());
             }
             Admission::TurnAway { conn, retry_after_ms } => {

@@ -13,7 +13,7 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{kept, relays, upgrades};
+use crate::{kept, relays, tenants, upgrades};
 
 impl Options {
     /// Draws a run.
@@ -85,8 +85,11 @@ impl Options {
             // Nobody but the plan takes copies away while a node is made whole; nor do leaders here go otherwise.
             options.upgrades.clear();
         }
-        if profile == Profile::Notes {
+        if matches!(profile, Profile::Notes | Profile::Rights) {
             kept::aim(&mut options, &mut apart);
+        }
+        if profile == Profile::Rights {
+            tenants::aim(&mut options, &mut apart);
         }
         // A network or a disk that is as slow as an election timeout is long proves nothing about
         // progress; slow links and disks are faults of their own.
@@ -135,7 +138,7 @@ impl Options {
                 self.workload.ttl_max = Duration::from_secs(3);
                 self.clocks_ppm = 5_000;
             }
-            Profile::Watches | Profile::Notes => {
+            Profile::Watches | Profile::Notes | Profile::Rights => {
                 self.workload.watchers = rng.between(1, 4) as usize;
                 if rng.per_mille(700) {
                     self.shard.watch_history = rng.between(16, 400) as usize;

@@ -27,6 +27,7 @@ mod rot;
 pub mod rough;
 pub mod runner;
 mod scenario;
+mod tenants;
 pub mod trace;
 mod upgrades;
 pub mod watcher;

@@ -3,16 +3,17 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use palisade_client_core::LinkId;
-use palisade_types::{ConnId, LogIndex, NodeId, Reply, RequestId};
+use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId};
 use palisade_wire::{
     ClientHello, Group, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello,
-    VERSION_ERRANDS, VERSION_NOTES, common_version, encode_reply, take_frame,
+    VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, common_version, encode_reply, take_frame,
 };
 
-use crate::check::witness::Grant;
+use crate::check::witness::{Grant, Viewer};
 use crate::check::{Checked, Violation, demand};
 use crate::node::{CLUSTER, Node};
 use crate::world::{ClientInput, Event, NodeInput, World};
@@ -43,6 +44,8 @@ pub(crate) struct Connection {
     /// What both speak, once the client has said hello.
     version: u16,
     greeted: bool,
+    /// Who the node was told that it is.
+    pub(crate) caller: Option<Arc<Caller>>,
     asked: BTreeMap<RequestId, Asked>,
 }
 
@@ -68,6 +71,7 @@ impl Links {
             buffer: BytesMut::new(),
             version: 0,
             greeted: false,
+            caller: None,
             asked: BTreeMap::new(),
         });
         ConnId(self.all.len() as u64)
@@ -239,9 +243,9 @@ impl World {
                 format!("a client sent {:?}", frame.kind)
             })?;
             let request = Request::decode(&frame).map_err(|e| broken(e.to_string()))?;
-            demand(c.version >= VERSION_NOTES || !request.needs_wire_5(), "codec", || {
-                format!("a client sent {request:?} to a node of an older build")
-            })?;
+            let is_known = (c.version >= VERSION_NOTES || !request.needs_wire_5())
+                && (c.version >= VERSION_ACCESS || !request.needs_wire_6());
+            demand(is_known, "codec", || format!("a client sent {request:?} to a node of an older build"))?;
             let asked = Asked { request: request.clone(), committed };
             let twice = c.asked.insert(frame.id, asked);
             demand(twice.is_none(), "codec", || format!("a client used request id {} twice", frame.id))?;
@@ -307,6 +311,16 @@ impl World {
         }
     }
 
+    fn viewer(&self, conn: ConnId) -> Option<Viewer> {
+        let c = self.links.get(conn);
+        let n = &self.nodes[c.node];
+        Some(Viewer {
+            caller: c.caller.clone()?,
+            applied: n.applied_before..=n.shard.as_ref()?.applied(),
+            leaderless: self.now.since(n.led),
+        })
+    }
+
     /// Sends a turn's answers and pushes, gathered per connection. Each is looked at first.
     pub(crate) fn answer(
         &mut self,
@@ -331,7 +345,10 @@ impl World {
             let client = c.client;
             self.trace.line(|| format!("n{} -> c{client} {conn}/{id} {reply:?}", node + 1));
             self.reads.on_reply(conn, leads, &asked, &reply)?;
-            self.witness.on_reply(&asked, &reply)?;
+            match self.viewer(conn) {
+                Some(viewer) => self.witness.on_reply_to(&viewer, &asked, &reply)?,
+                None => self.witness.on_reply(&asked, &reply)?,
+            }
             if let Some(Grant { session, ticket, fence, .. }) = Grant::of_reply(&reply) {
                 self.locks.on_granted(session, ticket, fence)?;
             }
@@ -358,6 +375,9 @@ impl World {
             }
             self.trace.line(|| format!("n{} -> c{client} {conn} {push:?}", node + 1));
             self.witness.on_push(&push)?;
+            if let Some(viewer) = self.viewer(conn) {
+                self.witness.on_push_to(&viewer, &push)?;
+            }
             if !self.watchers.is_empty() {
                 self.watched.on_push(&push)?;
                 self.congest(node, conn);

@@ -38,11 +38,13 @@ pub enum Profile {
     Relays,
     /// Notes and jobs that run once, with watchers and upgrades.
     Notes,
+    /// Clients with names, and an access document that keeps changing.
+    Rights,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 12] = [
+    pub const ALL: [Profile; 13] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -55,6 +57,7 @@ impl Profile {
         Profile::Crowds,
         Profile::Relays,
         Profile::Notes,
+        Profile::Rights,
     ];
 
     /// Its name on the command line.
@@ -72,6 +75,7 @@ impl Profile {
             Profile::Crowds => "crowds",
             Profile::Relays => "relays",
             Profile::Notes => "notes",
+            Profile::Rights => "rights",
         }
     }
 

@@ -198,6 +198,13 @@ impl World {
                         self.send_to_node(conn, NodeInput::Bytes { conn, bytes });
                     }
                 }
+                // What a tenant may see keeps changing. Its pushes are judged where the node sends them.
+                WatchAction::Item(_) | WatchAction::Note(_) if self.is_tenant_watcher(watcher) => {}
+                WatchAction::Failed(WatchError::Refused(refusal))
+                    if refusal.is_not_allowed() && self.is_tenant_watcher(watcher) =>
+                {
+                    return self.watcher_step(watcher, self.watchers[watcher].life);
+                }
                 WatchAction::Item(item) => {
                     self.trace.line(|| format!("w{watcher} is told {item:?}"));
                     self.watchers[watcher].stream.on_item(&self.watched, &item)?;
@@ -274,7 +281,9 @@ impl World {
 
     /// The run is over: everybody was told everything.
     pub(crate) fn finish_watchers(&self) -> Checked {
-        self.watchers.iter().try_for_each(|w| w.stream.finish(&self.watched))
+        (0..self.watchers.len())
+            .filter(|w| !self.is_tenant_watcher(*w))
+            .try_for_each(|w| self.watchers[w].stream.finish(&self.watched))
     }
 
     /// Changes told, changes that stood for others, how often streams began anew, and what observers of

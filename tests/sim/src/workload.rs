@@ -78,7 +78,7 @@ fn draw_write(rng: &mut Rng, o: &WorkloadOptions) -> WriteSpec {
     WriteSpec::Put { key, value: vec![byte; len as usize].into() }
 }
 
-fn draw_query(rng: &mut Rng, o: &WorkloadOptions) -> Query {
+pub(crate) fn draw_query(rng: &mut Rng, o: &WorkloadOptions) -> Query {
     let rows = rng.between(1, 20) as u32;
     match rng.below(13) {
         12 => Query::Describe { key: Key::new(&format!("election-{}", rng.below(3))).expect("a name") },
@@ -159,6 +159,13 @@ impl World {
             // The nodes have little room in some runs: who waits for so much asks for no more.
             return Ok(());
         }
+        if self.has_tenants()
+            && let Some(request) = self.tenant_call(client)
+        {
+            self.call(client, request);
+            return self.after_client(client);
+        }
+        let c = &mut self.clients[client];
         if client >= o.clients {
             let request = match client - o.clients < o.lease_readers {
                 true => CallRequest::ReadByLease { query: draw_query(&mut c.rng, &o) },

@@ -26,7 +26,7 @@ use crate::kept::NoteCounts;
 use crate::links::Links;
 use crate::network::{Cut, Network};
 use crate::node::Node;
-use crate::options::Options;
+use crate::options::{Options, Profile};
 use crate::queue::Queue;
 use crate::report::Report;
 use crate::resource::{Resource, Write};
@@ -234,6 +234,10 @@ impl World {
         let mut others = Rng::new(options.seed ^ OTHER_WATCHERS);
         let watchers = (0..w).map(|_| Watcher::new(&options, &mut rng, &mut others)).collect();
         let roughs = (0..r).map(|_| Rough::new(&mut rng)).collect();
+        let mut witness = Witness::new(options.limits);
+        if options.profile == Profile::Rights {
+            witness.judge_gains(options.mutants);
+        }
         World {
             now: Time::ZERO,
             queue: Queue::default(),
@@ -249,7 +253,7 @@ impl World {
             resource: Resource::default(),
             phase: Phase::Storm,
             raft: RaftCheck::new(n),
-            witness: Witness::new(options.limits),
+            witness,
             reads: ReadsCheck::default(),
             watched: Committed::new(options.limits, options.shard.watch_history),
             locks: LocksCheck::default(),

@@ -43,6 +43,9 @@ fn profile(mutant: Mutant) -> Profile {
         | Mutant::WaitersRunAgain
         | Mutant::LostRunIsNoTry
         | Mutant::LostRunIsDone => Profile::Notes,
+        Mutant::AdmittedIsAllowed | Mutant::RevokedWaiterIsGranted | Mutant::WatchKeepsOldRights => {
+            Profile::Rights
+        }
         Mutant::VoteInRepair
         | Mutant::AckCountsInRepair
         | Mutant::RepairEndsAtContact
@@ -493,6 +496,21 @@ fn a_lost_run_that_is_not_counted_is_found() {
 #[test]
 fn a_lost_run_that_counts_as_a_success_is_found() {
     hunt_by(Mutant::LostRunIsDone, "O3");
+}
+
+#[test]
+fn a_command_that_is_not_judged_again_is_found() {
+    hunt_by(Mutant::AdmittedIsAllowed, "P1");
+}
+
+#[test]
+fn a_grant_to_a_waiter_that_has_lost_its_right_is_found() {
+    hunt_by(Mutant::RevokedWaiterIsGranted, "P1");
+}
+
+#[test]
+fn a_watch_that_keeps_its_old_rights_is_found() {
+    hunt_by(Mutant::WatchKeepsOldRights, "P2");
 }
 
 /// Nodes of an older build have none, and each of their leaders gives every session a full TTL.

@@ -3,6 +3,8 @@
 
 #[path = "seeds/notes.rs"]
 mod notes;
+#[path = "seeds/rights.rs"]
+mod rights;
 
 use std::time::Duration;
 

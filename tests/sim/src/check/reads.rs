@@ -44,6 +44,9 @@ pub fn mark_of(reply: &Reply) -> Option<ReadMark> {
         | Reply::Values { read, .. }
         | Reply::Note { read, .. }
         | Reply::Notes { read, .. }
+        | Reply::Access { read, .. }
+        | Reply::Actors { read, .. }
+        | Reply::Audit { read, .. }
         | Reply::Runs { read, .. }
         | Reply::Resources { read, .. }
         | Reply::BackupPlanned { read, .. }

@@ -5,6 +5,8 @@
 //! revision (R11; that the revision is new enough is the business of `reads.rs`).
 
 mod kept;
+mod rights;
+mod shown;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,22 +17,24 @@ use palisade_machine::{Applied, Command, Deed, Effect, Named};
 use palisade_types::limits::{THE_LOG, TTL_MAX, TTL_MIN};
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Block, Cause, Class, ClusterLimits, Epoch, Fence, Key, LogIndex, Mode, Name, Outcome, Refusal, Reply,
+    Block, Cause, Class, ClusterLimits, Epoch, Fence, Key, LogIndex, Name, Outcome, Refusal, Reply,
     SessionId, SessionToken, SlotRun, Ticket, Time,
 };
 use palisade_wire::{Push, Query, Request};
 
 pub(crate) use self::kept::Grant;
-use super::notes::{self, NotesCheck};
+pub(crate) use self::rights::Viewer;
+use self::shown::{one_leads, shows};
+use super::notes::NotesCheck;
 use super::outcomes::{
     Counts, LOG_FULL, kind_of_command, kind_of_reply, kind_of_request, kind_of_service,
     kind_of_service_refusal,
 };
 use super::reads::mark_of;
 use super::sessions::SessionsCheck;
-use super::slots::{self, SlotsCheck};
+use super::slots::SlotsCheck;
 use super::values::ValuesCheck;
-use super::{Checked, Violation, demand, unwrapped};
+use super::{Checked, Violation, demand, gains, unwrapped};
 use crate::links::Asked;
 use crate::node::SHARD;
 
@@ -69,6 +73,7 @@ pub struct Witness {
     values: ValuesCheck,
     pub(crate) notes: NotesCheck,
     slots: SlotsCheck,
+    rights: rights::Rights,
     /// Waiters that the end of a run has answered.
     slots_over: BTreeMap<(SessionId, Ticket), Box<SlotRun>>,
     limits: ClusterLimits,
@@ -99,6 +104,7 @@ impl Witness {
             values: ValuesCheck::default(),
             notes: NotesCheck::default(),
             slots: SlotsCheck::default(),
+            rights: rights::Rights::default(),
             slots_over: BTreeMap::new(),
             limits,
             answers: 0,
@@ -185,10 +191,13 @@ impl Witness {
         let mut effects = Vec::new();
         let decoded = unwrapped(command);
         decoded.iter().for_each(|command| self.kept_before(command));
-        self.model
-            .apply(Applied { index: self.index, clock_ms }, command, &mut effects)
-            .map_err(|e| Violation::new("R5", e.to_string()))?;
+        let at = Applied { index: self.index, clock_ms };
+        if let Some(machine) = &mut self.rights.machine {
+            gains::judge(machine, &self.model, at, command)?;
+        }
+        self.model.apply(at, command, &mut effects).map_err(|e| Violation::new("R5", e.to_string()))?;
         self.kept_after();
+        self.rights.documents.extend(self.model.access().map(|it| (it.revision, it.document.clone())));
         decoded.iter().for_each(|command| self.values.on_command(command));
         sessions.on_committed(self.index, decoded.as_ref());
         let kind = decoded.as_ref().map_or("nothing", kind_of_command);
@@ -494,6 +503,7 @@ None => self.attached(session, token, &Reply::Attached { session, ttl_ms: 0 }),
     }
 
     fn compare(&self, model: &Model, index: LogIndex) -> Checked {
+        self.rights.compare_pages(model, index)?;
         for (request, reply) in self.read.get(&index).into_iter().flatten() {
             let holds = match request {
                 Request::Read { query, .. } => shows(model, query, reply),
@@ -507,59 +517,6 @@ None => self.attached(session, token, &Reply::Attached { session, ttl_ms: 0 }),
             demand(one_leads(reply), "S9", || format!("several lead: {reply:?}"))?;
         }
         Ok(())
-    }
-}
-
-/// Whether nobody leads an election beside another, and each leads it alone.
-fn one_leads(reply: &Reply) -> bool {
-    let alone = |class: Class, holding: u32, mode: Option<Mode>| {
-        class != Class::Election || (holding <= 1 && mode != Some(Mode::Shared))
-    };
-    match reply {
-        Reply::Described { description: d, .. } => {
-            d.class.is_none_or(|class| alone(class, d.holding, d.holders.first().map(|h| h.mode)))
-        }
-        Reply::Locks { rows, .. } => {
-            rows.iter().all(|row| alone(row.class, row.holding, row.holder.as_ref().map(|h| h.mode)))
-        }
-        _ => true,
-    }
-}
-
-/// Whether an answer is what the model says, but for times.
-fn shows(model: &Model, query: &Query, reply: &Reply) -> bool {
-    match (query, reply) {
-        (Query::Describe { key }, Reply::Described { description, .. }) => {
-            timeless(model.describe(key, 0)) == timeless((**description).clone())
-        }
-        (Query::ListLocks { after, rows }, Reply::Locks { rows: shown, more, .. }) => {
-            let (mut own, own_more) = model.list_locks(after.as_deref(), *rows, 0);
-            let mut shown = shown.clone();
-            for row in own.iter_mut().chain(&mut shown) {
-                row.holder.iter_mut().for_each(|h| h.held_ms = 0);
-            }
-            own == shown && own_more == *more
-        }
-        (Query::ListSessions { after, rows }, Reply::Sessions { rows: shown, more, .. }) => {
-            model.list_sessions(*after, *rows) == (shown.clone(), *more)
-        }
-        (Query::ListOperatorActs { after, rows }, Reply::OperatorActs { rows: shown, more, .. }) => {
-            let (mut own, own_more) = model.list_operator_acts(*after, *rows, 0);
-            let mut shown = shown.clone();
-            own.iter_mut().chain(&mut shown).for_each(|row| row.ago_ms = 0);
-            own == shown && own_more == *more
-        }
-        (Query::GetNote { .. } | Query::ListNotes { .. }, _) => notes::shows(model, query, reply),
-        (Query::ListRuns { .. } | Query::ListJobs { .. }, _) => slots::shows(model, query, reply),
-        (Query::Get { key }, Reply::Value { row, .. }) => model.get(key) == *row,
-        (Query::ListValues { prefix, after, rows }, Reply::Values { rows: shown, more, .. }) => {
-            let prefix = prefix.as_deref().unwrap_or_default();
-            model.list_values(prefix, after.as_deref(), *rows) == (shown.clone(), *more)
-        }
-        (Query::ListResources { conflicts, after, rows }, Reply::Resources { rows: shown, more, .. }) => {
-            model.list_resources(*conflicts, after.as_deref(), *rows) == (shown.clone(), *more)
-        }
-        _ => false,
     }
 }
 
@@ -650,12 +607,4 @@ fn same(said: &Reply, reply: &Reply) -> bool {
         }
         (said, reply) => said == reply,
     }
-}
-
-/// A description without its times, which are the leader's to tell.
-fn timeless(mut d: palisade_types::Description) -> palisade_types::Description {
-    d.holders.iter_mut().for_each(|h| h.held_ms = 0);
-    d.waiters.iter_mut().for_each(|w| w.waited_ms = 0);
-    d.transitions.iter_mut().for_each(|t| t.ago_ms = 0);
-    d
 }

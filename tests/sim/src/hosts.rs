@@ -69,6 +69,15 @@ impl Host {
 }
 
 impl World {
+    /// Whether all clients with sessions are hosts that have finished their slots. Then nothing is left to commit.
+    pub(crate) fn is_out_of_work(&self) -> bool {
+        let o = &self.options.workload;
+        o.schedule.is_some()
+            && self.clients[..o.clients]
+                .iter()
+                .all(|c| c.host.as_ref().is_some_and(|host| host.due.is_empty()))
+    }
+
     /// A host asks for a slot that is due, or its job exits.
     pub(crate) fn host_step(&mut self, client: usize) {
         let (now, session) = (self.now, self.draw_session(client));

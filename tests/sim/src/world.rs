@@ -538,7 +538,7 @@ impl World {
 
     fn heal_all(&mut self) -> Checked {
         // A log that is full takes only what frees something, and soon there is nothing to free.
-        if !self.witness.log_was_full() && !self.doubted && !self.is_mending() {
+        if !self.witness.log_was_full() && !self.doubted && !self.is_mending() && !self.is_out_of_work() {
             let receives = |node: &Node| node.shard.as_ref().is_some_and(|s| s.raft().receiving().is_some());
             let is_receiving = self.nodes.iter().any(receives);
             let (committed, installs) = (self.raft.committed(), self.raft.installs);

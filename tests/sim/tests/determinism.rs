@@ -9,6 +9,7 @@ fn seeds_run_twice_give_equal_traces() {
     jobs.push(Job::new(Profile::Watches, 500));
     jobs.push(Job::new(Profile::Rough, 500));
     jobs.push(Job::new(Profile::Notes, 500));
+    jobs.push(Job::new(Profile::Rights, 500));
     for profile in [Profile::SlowDisk, Profile::Elections, Profile::Pauses, Profile::Replays, Profile::Leases]
     {
         jobs.extend((500..503).map(|seed| Job::new(profile, seed)));

@@ -1,20 +1,15 @@
 //! Bugs that other systems have shipped, switched on one at a time: the rules must find each of them
 //! within the seeds given here. A simulator that finds none of them would prove nothing.
 
-use palisade_sim::options::{Options, Profile};
+use palisade_sim::options::{FaultOptions, Options, Profile, Rate};
 use palisade_sim::runner::{Job, run};
 use palisade_sim::trace::Story;
 use palisade_sim::world::World;
-use palisade_types::Mutant;
+use palisade_types::{Mutant, Mutants};
 use std::time::Duration;
 
 /// How many seeds a bug may take.
 const SEEDS_MAX: u64 = 150;
-
-/// Where the hunt begins. For a bug that few seeds show, near one that does.
-fn first_seed(mutant: Mutant) -> u64 {
-    if mutant == Mutant::InvitationOfAnyTerm { 690 } else { 0 }
-}
 
 /// The profile whose seeds hunt this bug.
 fn profile(mutant: Mutant) -> Profile {
@@ -135,8 +130,7 @@ fn hunt_in_raft(mutant: Mutant) {
 }
 
 fn hunt_with(mutant: Mutant, job: fn(Profile, u64) -> Job) {
-    let first = first_seed(mutant);
-    for seed in first..first + SEEDS_MAX {
+    for seed in 0..SEEDS_MAX {
         if let Err(failure) = run(job(profile(mutant), seed).with(mutant), Story::No) {
             println!("{mutant:?} killed by seed {seed} ({}): {failure}", profile(mutant).name());
             return;
@@ -423,9 +417,29 @@ fn a_lease_that_is_kept_while_leadership_is_handed_over_is_found() {
     hunt(Mutant::LeaseDuringTransfer);
 }
 
+/// An old invitation must arrive while the leader is slow to hear of the election. Few plain seeds have that.
 #[test]
 fn an_invitation_that_counts_in_any_term_is_found() {
-    hunt(Mutant::InvitationOfAnyTerm);
+    let mutant = Mutant::InvitationOfAnyTerm;
+    let rule = |seed, mutants| {
+        let mut options = Options { mutants, ..Options::draw(seed, profile(mutant)) };
+        let (gap, low) = (Duration::from_millis(500), Duration::from_millis(300));
+        let often = Some(Rate { gap, low, high: gap });
+        options.faults = FaultOptions {
+            hand_overs: often,
+            slow_links: often,
+            slow_answers: true,
+            leader_per_mille: 1_000,
+            ..FaultOptions::default()
+        };
+        let network = &mut options.network;
+        (network.ordered, network.duplicate_per_mille, network.late_per_mille) = (false, 700, 900);
+        World::run(options, Story::No).err().map(|(violation, _)| violation.rule)
+    };
+    let seed =
+        (0..SEEDS_MAX).find(|seed| rule(*seed, Mutants::only(mutant)) == Some("R11")).expect("it is found");
+    println!("{mutant:?} killed by seed {seed}");
+    assert_eq!(rule(seed, Mutants::NONE), None);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-# Three nodes on one machine: docs/containers.md. No port is published, because there is no authentication.
+# Three nodes on one machine: docs/containers.md. No port is published, because TLS is off.
 name: palisade
 
 x-node: &node

@@ -80,6 +80,7 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/palisade }
             - { name: fence-key, mountPath: /etc/palisade, readOnly: true }
+            - { name: tls, mountPath: /etc/palisade-tls, readOnly: true }
       volumes:
         - name: fence-key
           secret:
@@ -87,6 +88,11 @@ spec:
             # A node refuses a key that everybody may read.
             defaultMode: 0440
             # A node does not start if its settings name a key that is missing.
+            optional: true
+        - name: tls
+          secret:
+            secretName: palisade-tls
+            defaultMode: 0440
             optional: true
   volumeClaimTemplates:
     - metadata:

@@ -46,6 +46,7 @@ mod repair;
 mod reset;
 mod resources;
 mod seccomp;
+mod secure;
 mod service;
 mod sessions;
 mod sets;

@@ -54,7 +54,7 @@ pub(crate) fn examples(page: &str, kinds: &[&str]) -> Vec<Example> {
 }
 
 /// The command as a user types it, with the binary of this build as `palisade`.
-fn typed(command: &str, endpoints: &str) -> Command {
+pub(crate) fn typed(command: &str, endpoints: &str) -> Command {
     let ours = palisade();
     let dir = Path::new(ours.get_program()).parent().expect("a binary is in a directory");
     let mut shell = Command::new("sh");

@@ -96,7 +96,8 @@ pub enum ConfigError {
     /// The node would be reachable from elsewhere, and nothing says that this is wanted.
     #[error(
         "{file}: `listen` is {listen}, which is reachable from other hosts, and plain connections need no credentials: \
-         set `tls = \"require\"`, or set `insecure = true` if that is what you want"
+         set `tls = \"require\"` with a certificate (`palisade certs node` makes one and prints the settings), \
+         or set `insecure = true` if you trust the network"
     )]
     Exposed {
         /// Which.

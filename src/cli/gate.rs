@@ -82,7 +82,7 @@ pub(crate) struct GateArgs {
     /// The new floor: the last granted epoch, as `palisade describe KEY` shows it.
     #[arg(long, value_name = "EPOCH", requires = "lower_floor")]
     to: Option<u64>,
-    /// Allow listening beyond loopback, although there is no authentication.
+    /// Allow listening beyond loopback without client certificates.
     #[arg(long)]
     insecure: bool,
     /// Listen with TLS, and show this certificate.

@@ -95,7 +95,7 @@ pub(crate) struct MemberAddArgs {
     /// Where the node listens [default: its address].
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: Option<std::net::SocketAddr>,
-    /// Allow listening beyond loopback, although there is no authentication.
+    /// Allow listening beyond loopback without requiring TLS.
     #[arg(long)]
     pub(crate) insecure: bool,
     #[command(flatten)]

@@ -57,7 +57,7 @@ pub(crate) struct FormatArgs {
     /// Where this node listens [default: its address in --peers].
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: Option<std::net::SocketAddr>,
-    /// Allow listening beyond loopback, although there is no authentication.
+    /// Allow listening beyond loopback without requiring TLS.
     #[arg(long)]
     pub(crate) insecure: bool,
     /// The data directory. It must be missing or empty.

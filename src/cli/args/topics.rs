@@ -157,7 +157,7 @@ const OPERATE: &[Topic] = &[
     topic(
         "format",
         JSON,
-        &[r"palisade format --cluster prod --node 1 --insecure \
+        &[r"palisade format --cluster prod --node 1 \
     --peers 1=10.0.0.1:7400,2=10.0.0.2:7400,3=10.0.0.3:7400 /var/lib/palisade"],
     ),
     topic(
@@ -181,7 +181,7 @@ const OPERATE: &[Topic] = &[
         ALL,
         &[
             "palisade member list",
-            "palisade member add 4=10.0.0.4:7400 --insecure /var/lib/palisade",
+            "palisade member add 4=10.0.0.4:7400 /var/lib/palisade",
             "palisade member replace 2 4 --reason 'the disk of node 2 failed'",
             "palisade member promote 4",
             "palisade member remove 2",
@@ -213,7 +213,7 @@ const OPERATE: &[Topic] = &[
     topic(
         "restore",
         JSON,
-        &[r"palisade restore cluster.backup --cluster prod --node 1 --insecure \
+        &[r"palisade restore cluster.backup --cluster prod --node 1 \
     --peers 1=10.0.0.1:7400,2=10.0.0.2:7400,3=10.0.0.3:7400 /var/lib/palisade"],
     ),
     topic("log", JSON, &["palisade log inspect /var/lib/palisade", "palisade log verify /var/lib/palisade"]),

@@ -56,7 +56,8 @@ impl Wanted {
             }
             Err(FormatError::Config(ConfigError::Exposed { listen, .. })) => Err(format!(
                 "this node would listen at {listen}, which other hosts can reach, and plain connections need no \
-                 credentials: set PALISADE_TLS=require, or set {INSECURE}=yes if that is what you want"
+                 credentials: set PALISADE_TLS=require with a certificate (`palisade certs node` makes one), \
+                 or set {INSECURE}=yes if you trust the network"
             )),
             Err(FormatError::Spec(why)) => Err(format!("{PEERS}: {why}")),
             Err(other) => Err(other.to_string()),

@@ -322,15 +322,21 @@ impl Core {
         }
     }
 
+    /// The claim that a pushed grant is for. During a downgrade, the old ticket's grant may be repeated with the old fence.
+    fn find_grantee(&self, session: SessionId, ticket: Ticket) -> Option<ClaimId> {
+        let id = self.find_claim(session, ticket)?;
+        (self.claims.get(&id)?.ticket == Some(ticket)).then_some(id)
+    }
+
     fn push(&mut self, now: Time, push: Push, signature: Option<Signature>) {
         match push {
             Push::Granted { session, ticket, fence } => {
-                if let Some(claim) = self.find_claim(session, ticket) {
+                if let Some(claim) = self.find_grantee(session, ticket) {
                     self.claim_granted(now, claim, fence, signature, None);
                 }
             }
             Push::GrantedWithNote(grant) => {
-                if let Some(claim) = self.find_claim(grant.session, grant.ticket) {
+                if let Some(claim) = self.find_grantee(grant.session, grant.ticket) {
                     self.claim_granted(now, claim, grant.fence, signature, Some(grant.note));
                 }
             }

@@ -84,6 +84,7 @@ pub(crate) struct Global {
 }
 
 #[derive(Subcommand, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub(crate) enum Verb {
     /// Show why a lock needs a fence (10 seconds).
     ///

@@ -213,9 +213,7 @@ impl Census {
             let are = if needed == 1 { "is" } else { "are" };
             return Some(format!("{there} of {all} {answer}, {needed} {are} needed{unasked}"));
         }
-        if self.answers().next().is_none() {
-            return None;
-        }
+        self.answers().next()?;
         if self.answers().all(|status| status.role == "forming") {
             return Some(format!(
                 "{there} of {all} {answer}, and none takes part yet: to form a cluster, all founders must run"

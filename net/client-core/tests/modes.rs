@@ -73,6 +73,16 @@ fn a_downgrade_gives_the_new_fence_and_release_names_the_new_ticket() {
 }
 
 #[test]
+fn the_old_grant_pushed_again_is_no_answer_to_a_downgrade() {
+    let mut w = World::new();
+    let (claim, session, id) = downgrading(&mut w);
+    w.push(Push::Granted { session, ticket: Ticket(1), fence: fence(3) });
+    assert_eq!(w.take_events(), []);
+    w.reply(id, Reply::Granted { session, ticket: Ticket(2), fence: fence(4) });
+    assert_eq!(w.take_events(), [Event::ClaimDowngraded { claim, fence: fence(4) }]);
+}
+
+#[test]
 fn a_downgrade_is_asked_again_on_another_connection_under_its_ticket() {
     let mut w = World::new();
     let (claim, session, _) = downgrading(&mut w);

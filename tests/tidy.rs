@@ -368,7 +368,12 @@ fn rules_and_mutants_are_there(text: &str) {
         match pair[0] {
             "rule" => assert!(rules.contains(pair[1]), "there is no rule {}", pair[1]),
             "mutant" => assert!(
-                Mutant::parse(pair[1]).is_some_and(|m| hunts.contains(&format!("hunt(Mutant::{m:?});"))),
+                Mutant::parse(pair[1]).is_some_and(|m| [
+                    format!("hunt(Mutant::{m:?});"),
+                    format!("let mutant = Mutant::{m:?};")
+                ]
+                .iter()
+                .any(|hunt| hunts.contains(hunt))),
                 "mutant {} is hunted nowhere",
                 pair[1]
             ),

@@ -230,7 +230,8 @@ pub(crate) fn free_ports() -> u16 {
     let free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     let start = u16::try_from(std::process::id() % 80).unwrap_or(0);
     for _ in 0..80 {
-        let base = 12_000 + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % 80 * 220;
+        // Between the ports that `palisade demo` picks, or it could take those of nodes that a test has killed.
+        let base = 12_010 + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % 80 * 220;
         if (1..=9).all(|n| free(base + n) && free(base + 100 + n)) {
             return base;
         }

@@ -373,7 +373,11 @@ fn every_mutant_has_its_test() {
     for mutant in Mutant::ALL.into_iter().filter(|m| !beside.contains(m)) {
         let hunted = |how: &str| source.contains(&format!("{how}(Mutant::{mutant:?});"));
         let by_rule = source.contains(&format!("hunt_by(Mutant::{mutant:?},"));
-        assert!(hunted("hunt") || hunted("hunt_in_raft") || by_rule, "{mutant:?} is hunted by no test");
+        let is_aimed = source.contains(&format!("let mutant = Mutant::{mutant:?};"));
+        assert!(
+            hunted("hunt") || hunted("hunt_in_raft") || by_rule || is_aimed,
+            "{mutant:?} is hunted by no test"
+        );
     }
 }
 

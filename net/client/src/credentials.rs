@@ -82,7 +82,7 @@ impl Loaded {
     }
 
     fn is_in_date(&self) -> bool {
-        self.chain.first().is_none_or(|own| (own.not_before()..=own.not_after()).contains(&unix_now()))
+        self.chain.first().is_none_or(|own| own.is_in_date(unix_now()))
     }
 }
 

@@ -108,8 +108,7 @@ impl Tls {
 }
 
 fn in_date(identity: Identity, file: &Path) -> Result<Identity, FileError> {
-    let own = identity.certificate();
-    if (own.not_before()..=own.not_after()).contains(&unix_now()) {
+    if identity.certificate().is_in_date(unix_now()) {
         return Ok(identity);
     }
     Err(Problem::Unfit(

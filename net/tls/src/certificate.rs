@@ -85,6 +85,11 @@ impl Certificate {
         self.not_after
     }
 
+    /// Whether this second, since 1970, lies within its validity.
+    pub fn is_in_date(&self, at: i64) -> bool {
+        (self.not_before()..=self.not_after()).contains(&at)
+    }
+
     /// Whether it names the host of this address.
     pub fn is_valid_for(&self, address: &str) -> bool {
         let both = ParsedCertificate::try_from(&self.der).ok().zip(crate::server_name(address));

@@ -10,8 +10,8 @@
 //!     let identity = files.identity(Path::new("tls.crt"), Path::new("tls.key"))?;
 //!     Ok(client_config(&authorities, Some(&identity)))
 //! })?;
-//! // Before each connection. After an error the files read before stay in use.
-//! if let Err(error) = config.reload_if_due() {
+//! // Once in every RELOAD_INTERVAL. After an error the files read before stay in use.
+//! if let Err(error) = config.reload() {
 //!     eprintln!("{error}");
 //! }
 //! let for_this_connection = config.current();

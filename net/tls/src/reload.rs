@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::{FileError, Files};
 
@@ -21,7 +21,6 @@ pub struct Reloading<T> {
 
 struct Source {
     files: Files,
-    compared: Instant,
     reported: Option<FileError>,
 }
 
@@ -39,7 +38,7 @@ impl<T> Reloading<T> {
     ) -> Result<Reloading<T>, FileError> {
         let mut files = Files::default();
         let current = Mutex::new(Arc::new(load(&mut files)?));
-        let source = Mutex::new(Source { files, compared: Instant::now(), reported: None });
+        let source = Mutex::new(Source { files, reported: None });
         Ok(Reloading { load: Box::new(load), current, source })
     }
 
@@ -56,22 +55,12 @@ impl<T> Reloading<T> {
         self.reload_checked(|_| Ok(()))
     }
 
-    /// As [`Reloading::reload`], but at most once in [`RELOAD_INTERVAL`].
-    ///
-    /// # Errors
-    /// As there.
-    pub fn reload_if_due(&self) -> Result<bool, FileError> {
-        let is_due = self.source.try_lock().is_ok_and(|source| source.compared.elapsed() >= RELOAD_INTERVAL);
-        if is_due { self.reload() } else { Ok(false) }
-    }
-
     /// As [`Reloading::reload`], but a new value must pass `check`, and its files must be unchanged after that.
     ///
     /// # Errors
     /// As there, and those of `check`.
     pub fn reload_checked(&self, check: impl FnOnce(&T) -> Result<(), FileError>) -> Result<bool, FileError> {
         let mut source = lock(&self.source);
-        source.compared = Instant::now();
         let reported = source.reported.take();
         if !source.files.have_changed() {
             return Ok(false);

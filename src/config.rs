@@ -1,6 +1,7 @@
 //! A node's configuration: `palisade.toml` in its directory. What all nodes must agree on (limits,
 //! members, shards) is not here but in the directory's identity; see [`crate::format`].
 
+mod cores;
 mod security;
 
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub use self::cores::Cores;
 pub use palisade_tuning::Io;
 pub use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterVersion, NodeId, address};
@@ -20,10 +22,12 @@ pub use self::security::{Security, TlsFiles, TlsMode};
 /// The name of the file.
 pub const FILE: &str = "palisade.toml";
 
-const KEYS: [&str; 33] = [
+const KEYS: [&str; 35] = [
     "listen",
     "peers",
     "cores",
+    "socket_cores",
+    "spin_us",
     "io",
     "insecure",
     "tls",
@@ -271,11 +275,13 @@ pub struct NodeConfig {
     pub io: Io,
     /// Who may connect, and how.
     pub security: Security,
+    /// Its threads.
+    pub cores: Cores,
 }
 
 impl NodeConfig {
     /// Reads and checks `DIR/palisade.toml`. The variables `PALISADE_IO` and `PALISADE_FENCE_SIGNING_KEY` win over
-    /// the keys of those names, and so do `PALISADE_TLS` and the others of [`Security`].
+    /// the keys of those names, and so do those of [`Security`] and [`Cores`].
     ///
     /// # Errors
     /// See [`ConfigError`].
@@ -310,7 +316,8 @@ impl NodeConfig {
         let io =
             raw.io.parse().map_err(|why| ConfigError::Value { file: file.to_owned(), key: "io", why })?;
         let security = toml::from_str::<security::Raw>(text).map_err(syntax)?.check(file, variables)?;
-        Ok(NodeConfig { base: raw.check(file, security.tls)?, io, security })
+        let cores = toml::from_str::<cores::Raw>(text).map_err(syntax)?.check(file, variables)?;
+        Ok(NodeConfig { base: raw.check(file, security.tls)?, io, security, cores })
     }
 }
 
@@ -377,9 +384,6 @@ impl Raw {
         }
         if peers.is_empty() {
             return Err(value("peers", "is missing: the address of every member".into()));
-        }
-        if self.cores.len() > 1 {
-            return Err(value("cores", "names several CPUs: this version runs one core a node".into()));
         }
         if self.heartbeat_ms < 10 || self.election_min_ms < 5 * self.heartbeat_ms {
             let why = "must be at least five heartbeats, and a heartbeat at least 10 ms".into();
@@ -468,8 +472,7 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
     line(format_args!("insecure = {insecure}"));
     line(format_args!(""));
     line(format_args!("{}", security::TEMPLATE));
-    line(format_args!("# The CPU to pin the core to; none: the kernel places it."));
-    line(format_args!("# cores = []"));
+    line(format_args!("{}", cores::TEMPLATE));
     line(format_args!(
         "# How the disk is written: io_uring, threads, or auto for io_uring where the host allows it."
     ));

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use palisade_shard::{Note, Stop, peer_codec};
 use palisade_types::{Cause, NodeId, ShardId, Time};
-use palisade_wire::{Push, VERSION_MAX};
 
 use super::core::Core;
 use super::disk::Shortage;
@@ -53,25 +52,12 @@ impl Core {
         for (node, report) in actions.reports.drain(..) {
             self.send_to_peer(node, |out| peer_codec::encode_report(ShardId(0), &report, out));
         }
+        self.metrics.replies.add(actions.replies.len() as u64);
         for (conn, id, reply) in actions.replies.drain(..) {
-            self.answer(conn, id, &reply);
+            self.answer(conn, id, reply);
         }
         for (conn, push) in actions.pushes.drain(..) {
-            if let Push::SessionEnded { .. } = push {
-                self.session_is_over(conn);
-            }
-            let signature = self.signature_with_push(conn, &push);
-            let version = self.sockets.get(conn).map_or(VERSION_MAX, |conn| conn.version);
-            let out = match push {
-                Push::Events { .. } | Push::Progress { .. } | Push::WatchEnded { .. } => {
-                    self.sockets.watch_out(conn)
-                }
-                _ => self.sockets.out(conn),
-            };
-            if let Some(out) = out {
-                self.metrics.pushes.one();
-                push.encode_in(version, signature.as_ref(), out);
-            }
+            self.push(conn, push);
         }
         if let Some(drain) = actions.drain.take() {
             self.begin_mark(drain);

@@ -1,4 +1,4 @@
-//! The loop of one core: everything that happened since the last turn goes into the shard, the turn
+//! The loop of the consensus core: everything that happened since the last turn goes into the shard, the turn
 //! is finished, and what the shard asks for is carried out. One thread, bounded turns, and one place where
 //! it sleeps: an epoll set of all sockets, the inbox and the log's ring.
 
@@ -7,15 +7,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_fence::{Signer, SigningKey};
+use palisade_fence::SigningKey;
 use palisade_shard::reception::Reception;
 use palisade_shard::{Actions, CoreId, DrainId, Input, Machine, Shard, ShardConfig};
 use palisade_types::access::Document;
 use palisade_types::reply::{HostStatus, NodeStatus};
-use palisade_types::{ClusterVersion, ConnId, LogIndex, NodeId, Term, Time};
+use palisade_types::{ClusterVersion, ConnId, LogIndex, NodeId, RequestId, Term, Time};
 use palisade_wal::{DiskFault, DiskResult, Recovered};
-use palisade_wire::PeerHello;
+use palisade_wire::{PeerHello, Request};
 
+use super::client_cores::{ClientCores, Order};
 use super::conn::Role;
 use super::disk::Disk;
 use super::endings::Endings;
@@ -29,8 +30,9 @@ use super::sockets::{Ready, Secure, Sockets};
 use super::stages::Stages;
 use super::stopping::Stopping;
 use super::warnings::Warnings;
-use super::{fatal, sys};
+use super::{fatal, pin, sys};
 use crate::clock;
+use crate::config::Cores;
 
 /// How long a stopping node waits for the disk.
 const STOP_PATIENCE: Duration = Duration::from_secs(3);
@@ -45,9 +47,6 @@ const DRAIN_LOOKS_MAX: usize = 1_000;
 
 /// How long a node that has started waits for the others to let it in. Those who are there do so at once.
 const INTRODUCTIONS: Duration = Duration::from_secs(1);
-
-/// The one core that has sockets of clients.
-const CORE: CoreId = CoreId(0);
 
 /// What a core is built from, on its own thread.
 pub(crate) struct CoreParts {
@@ -72,6 +71,7 @@ pub(crate) struct CoreParts {
     pub(crate) heartbeat: Arc<Heartbeat>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) disk: Disk,
+    pub(crate) cores: Cores,
 }
 
 /// What clients are told of this node.
@@ -92,6 +92,10 @@ impl Settings {
 /// One core.
 pub(crate) struct Core {
     pub(super) sockets: Sockets,
+    pub(super) client_cores: ClientCores,
+    /// Kept between chunks for its memory.
+    pub(super) requests: Vec<(RequestId, Request)>,
+    spin: Duration,
     pub(super) peers: Peers,
     pub(super) members: Members,
     pub(super) dir: PathBuf,
@@ -117,7 +121,7 @@ pub(crate) struct Core {
     pub(super) settings: Settings,
     /// Until it is known which cluster this is.
     pub(super) signing_key: Option<SigningKey>,
-    pub(super) signer: Option<Signer>,
+
     /// The access document that the administration was last given.
     pub(super) document: Option<Arc<Document>>,
     pub(super) metrics: Arc<Metrics>,
@@ -147,7 +151,14 @@ impl Core {
             Sockets::new(parts.listener, parts.limits, Arc::clone(&parts.metrics))?.secured(parts.secure);
         sockets.wake_for(&*inbox, sys::READ | sys::EDGE)?;
         disk.ring().map_or(Ok(()), |ring| sockets.wake_for(&ring, sys::READ))?;
+        let Cores { consensus, sockets: cpus, spin } = parts.cores;
+        let client_cores = ClientCores::start(&cpus, spin, &sockets, &inbox)?;
+        // Only now, or socket cores that are not pinned would inherit its CPU.
+        pin(consensus);
         let mut core = Core {
+            client_cores,
+            requests: Vec::new(),
+            spin,
             sockets,
             reception: Reception::new(parts.members.identity().node, parts.clients_max),
             telling_members: None,
@@ -165,7 +176,7 @@ impl Core {
             disk,
             settings: parts.settings,
             signing_key: parts.signing_key,
-            signer: None,
+
             document: None,
             metrics: parts.metrics,
             stages: Stages::new(clock::now()),
@@ -200,10 +211,12 @@ impl Core {
         self.sockets.open()?;
         loop {
             self.sleep()?;
+            // Before the clock is read: a renewal counts from a time after it arrived.
+            let events = self.inbox.take();
             let now = clock::now();
             self.metrics.turns.one();
             self.begin_turn();
-            self.take_inbox(now);
+            self.take_events(events, now);
             self.sockets.close_lapsed(now);
             // Sockets before time: what has arrived must count before anything expires, and after
             // every sleep, because the sleep may have been a long pause of the whole process.
@@ -227,8 +240,10 @@ impl Core {
             self.follow_members(now);
             self.bury_closed(now);
             self.receive_clients(now);
+            self.client_cores.watch(now);
             self.publish(now);
             if self.may_end(now) {
+                self.client_cores.stop();
                 return Ok(());
             }
         }
@@ -254,13 +269,15 @@ impl Core {
         let replies = self.actions.replies.len() + self.actions.pushes.len();
         let decided = self.stages.take(now, &mut self.actions.passed);
         self.perform();
-        self.sockets.flush();
+        self.flush();
         self.stages.replied(decided, replies);
     }
 
     /// Sleeps until a socket is ready, something is in the inbox or something is due. A step of the
     /// disk that leads only to its next step does not end the sleep.
     fn sleep(&mut self) -> Result<(), CoreError> {
+        let spins_until = clock::now() + self.spin;
+        let enough = self.shard.as_ref().map_or(1, Shard::commands_awaited);
         loop {
             let now = clock::now();
             self.heartbeat.beat(now);
@@ -270,11 +287,12 @@ impl Core {
                 || self.sockets.has_congestion()
                 || marking
                 || self.has_clients_to_receive();
-            let at_once = told || !self.inbox.is_empty();
-            let limit = if at_once { Duration::ZERO } else { deadline.since(now).min(PULSE) };
+            let sleeps = !told && now >= spins_until && self.inbox.may_sleep(enough);
+            let limit = if sleeps { deadline.since(now).min(PULSE) } else { Duration::ZERO };
             self.more = self.sockets.wait(limit, &mut self.ready)?;
+            self.inbox.woke();
             self.disk.reap();
-            let woken = at_once || !self.ready.is_empty() || !self.inbox.is_empty();
+            let woken = told || !self.ready.is_empty() || !self.inbox.is_empty();
             if woken || clock::now() >= deadline {
                 return Ok(());
             }
@@ -290,8 +308,8 @@ impl Core {
         shard.min(self.peers.next_deadline()).min(self.sockets.next_deadline()).min(stop).min(mark)
     }
 
-    fn take_inbox(&mut self, now: Time) {
-        for event in self.inbox.take() {
+    fn take_events(&mut self, events: Vec<Event>, now: Time) {
+        for event in events {
             match event {
                 Event::Disk(done) => self.disk_done(now, done),
                 Event::Status(reply) => {
@@ -302,7 +320,11 @@ impl Core {
                     self.peers.on_resolved(node, result, now, &mut self.sockets);
                 }
                 Event::Handshakes(all) => all.into_iter().for_each(|one| self.after_handshake(one, now)),
-                Event::Withdrawn => self.sockets.review_passes(now),
+                Event::Withdrawn => {
+                    self.sockets.review_passes(now);
+                    self.client_cores.tell_all(|| Order::Review);
+                }
+                Event::Clients(news) => self.take_news(news, now),
                 Event::Stop => {
                     tracing::info!("stopping");
                     self.begin_stop(now);
@@ -388,19 +410,15 @@ impl Core {
 
     /// The shard wants a mark: it begins with the next look.
     pub(super) fn begin_mark(&mut self, drain: DrainId) {
-        let held = self.sockets.unread_clients();
-        let (conns, per_look) = (self.sockets.len(), self.sockets.per_look());
-        self.mark = Some(Mark::begin(drain, clock::now(), held, conns, per_look));
+        self.mark = Some(Mark::of(drain, clock::now(), &self.sockets));
+        self.client_cores.tell_all(|| Order::Drain(drain));
     }
 
     fn advance_mark(&mut self, now: Time, complete: bool) {
-        let Some(mark) = &mut self.mark else { return };
-        let sockets = &self.sockets;
-        let unread = || sockets.unread_clients();
-        let Some(drain) = mark.looked(now, complete, |id| sockets.is_unread(id), unread) else { return };
-        self.mark = None;
-        if let Some(shard) = &mut self.shard {
-            shard.handle(now, Input::Drained { core: CORE, drain }, &mut self.actions);
+        if let Some(drain) = self.mark.as_mut().and_then(|mark| mark.looked_at(now, complete, &self.sockets))
+        {
+            self.mark = None;
+            self.tell_shard(now, Input::Drained { core: CoreId::CONSENSUS, drain });
         }
     }
 
@@ -437,28 +455,13 @@ impl Core {
             }
             return false;
         }
-        if write {
-            self.sockets.send(id);
-        }
-        if !read {
-            return false;
-        }
-        match self.sockets.receive(id) {
+        match self.sockets.serve(id, read, write) {
             Some(chunk) => {
                 let full = chunk.full;
                 self.take_frames(id, chunk, now);
                 full
             }
             None => false,
-        }
-    }
-
-    /// Tells the shard whose connections take no more of what watches push, and whose do again.
-    fn note_congestion(&mut self, now: Time) {
-        for (conn, congested) in self.sockets.take_congestion() {
-            let Some(shard) = &mut self.shard else { return };
-            let input = if congested { Input::Congested { conn } } else { Input::Cleared { conn } };
-            shard.handle(now, input, &mut self.actions);
         }
     }
 

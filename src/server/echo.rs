@@ -74,10 +74,7 @@ impl Echo {
                 match event {
                     Ready::Listener => self.sockets.accept(clock::now()),
                     Ready::Conn { id, read, write } => {
-                        if write {
-                            self.sockets.send(id);
-                        }
-                        if let Some(chunk) = read.then(|| self.sockets.receive(id)).flatten() {
+                        if let Some(chunk) = self.sockets.serve(id, read, write) {
                             self.take(id, chunk);
                         }
                     }

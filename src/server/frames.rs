@@ -1,13 +1,10 @@
-//! What arrives on connections, frame by frame: introductions, requests of clients, messages of
+//! What arrives on connections, frame by frame: introductions, and messages of
 //! peers. Whatever breaks the protocol gets an answer that says so and a closed connection.
 
 use bytes::Bytes;
-use palisade_shard::{Input, peer_codec};
-use palisade_types::{ConnId, Holding, NodeId, Refusal, Reply, RequestId, Time};
-use palisade_wire::{
-    Frame, Frames, HEADER_BYTES, HelloRefused, Kind, MessageError, PeerHello, ProtocolError, Query,
-    REQUEST_BODY_BYTES_MAX, RefusedReason, Request, VERSION_MAX, VERSION_MIN, encode_reply_in,
-};
+use palisade_shard::peer_codec;
+use palisade_types::{ConnId, Holding, NodeId, Time};
+use palisade_wire::{Frame, Frames, HelloRefused, Kind, PeerHello, RefusedReason};
 
 use super::conn::Role;
 use super::core::Core;
@@ -16,25 +13,20 @@ use super::members::Met;
 use super::sockets::Chunk;
 use super::startup::rejected;
 
-/// The most bytes of an unfinished frame a client or a stranger may leave here.
-const UNFINISHED_MAX: usize = HEADER_BYTES + REQUEST_BODY_BYTES_MAX;
-
 /// Why a peer is none that answers as a web server does.
 const IN_HTTP: &str = "it answers in HTTP, as an administration port does: `peers` names the ports of `listen`, which are 100 below";
 
 impl Core {
-    /// Works through the whole frames of a chunk, as far as there is room for what they ask.
+    /// Works through the whole frames of a chunk.
     pub(super) fn take_frames(&mut self, id: ConnId, chunk: Chunk, now: Time) {
+        if self.sockets.get(id).is_some_and(|conn| conn.role == Role::Client) {
+            return self.take_requests(id, chunk, now);
+        }
         let mut frames = Frames::new(chunk.bytes());
         let mut held_back = false;
         while let Some(conn) = self.sockets.get(id) {
-            let waits = match conn.role {
-                Role::Client => !self.sockets.has_room(id),
-                // It is read on, so that its end is noticed, unless it sends more than its hello.
-                Role::Waiting => frames.consumed() < chunk.bytes().len(),
-                _ => false,
-            };
-            if waits {
+            // One that waits is read on, so that its end is noticed, unless it sends more than its hello.
+            if conn.role == Role::Waiting && frames.consumed() < chunk.bytes().len() {
                 held_back = true;
                 break;
             }
@@ -53,10 +45,8 @@ impl Core {
             }
         }
         let consumed = frames.consumed();
-        let left = chunk.bytes().len() - consumed;
-        let known = self.sockets.get(id).map(|c| c.role);
-        if !held_back && left > UNFINISHED_MAX && matches!(known, Some(Role::New | Role::Client)) {
-            self.protocol_error(id, format!("a client's frame has at most {UNFINISHED_MAX} bytes"));
+        if self.sockets.get(id).is_some_and(|conn| conn.role == Role::New) {
+            self.sockets.bound_unfinished(id, chunk.bytes().len() - consumed);
         }
         self.sockets.give_back(id, chunk, consumed, held_back);
     }
@@ -69,13 +59,15 @@ impl Core {
             (Role::New, _) => {
                 self.refuse(id, RefusedReason::Malformed, "the first frame is a hello".to_owned())
             }
-            (Role::Client, _) => self.request(id, &frame, now),
+
             (Role::PeerIn(node) | Role::PeerOut(node), Kind::Peer) => {
                 self.peer_message(id, node, &frame, now)
             }
             (Role::Dialled(node), Kind::PeerHello) => self.peer_answer(id, node, &frame, now),
             (Role::Dialled(node), Kind::HelloRefused) => self.refused(id, node, &frame, now),
-            (role, kind) => self.protocol_error(id, format!("a {kind:?} frame has no place here ({role:?})")),
+            (role, kind) => {
+                self.sockets.protocol_error(id, format!("a {kind:?} frame has no place here ({role:?})"))
+            }
         }
     }
 
@@ -239,82 +231,8 @@ impl Core {
             }
             Err(error) => {
                 tracing::error!(peer = %from, %error, "a peer sent bytes that are no message");
-                self.protocol_error(id, error.to_string());
+                self.sockets.protocol_error(id, error.to_string());
             }
-        }
-    }
-
-    fn request(&mut self, id: ConnId, frame: &Frame<'_>, now: Time) {
-        let request = match Request::decode(frame) {
-            Ok(request) => request,
-            // Its frame is sound, so what follows can be read: others on this connection have done nothing wrong.
-            Err(MessageError::Body { error, .. }) => {
-                return self.bad_request(id, frame.id, error.to_string());
-            }
-            Err(error) => return self.protocol_error(id, error.to_string()),
-        };
-        self.metrics.requests.one();
-        let heavy = matches!(&request, Request::Read { query, .. } if query.rows().is_some());
-        if let Request::Renew { .. } = request {
-            self.metrics.renewals.one();
-        }
-        if let Some(conn) = self.sockets.get_mut(id) {
-            conn.took(frame.id, heavy);
-        }
-        if let Request::Read { query: Query::Host, .. } = request {
-            return self.answer(id, frame.id, &self.host_reply(id));
-        }
-        match &mut self.shard {
-            Some(shard) => {
-                let input = Input::Request { conn: id, id: frame.id, request };
-                shard.handle(now, input, &mut self.actions);
-            }
-            None => {
-                let reply = match request {
-                    Request::Status => Reply::Status(Box::new(self.status())),
-                    _ => Reply::Refused(Refusal::NotLeader { leader: None }),
-                };
-                self.answer(id, frame.id, &reply);
-            }
-        }
-    }
-
-    /// Answers a request that breaks a rule for what stands in it.
-    fn bad_request(&mut self, conn: ConnId, id: RequestId, reason: String) {
-        self.metrics.requests.one();
-        if let Some(conn) = self.sockets.get_mut(conn) {
-            conn.took(id, false);
-        }
-        self.answer(conn, id, &Reply::Refused(Refusal::BadRequest { reason }));
-    }
-
-    /// Encodes an answer into its connection's buffer.
-    pub(super) fn answer(&mut self, conn: ConnId, id: RequestId, reply: &Reply) {
-        self.metrics.replies.one();
-        self.sockets.answered(conn, id);
-        match reply {
-            Reply::Opened { .. } | Reply::Attached { .. } => self.reception.keeps(conn),
-            Reply::SessionClosed { .. } => self.session_is_over(conn),
-            Reply::Refused(refusal) => self.note_refusal(conn, refusal),
-            _ => {}
-        }
-        let signature = self.signature_with(conn, reply);
-        let version = match reply {
-            Reply::Status(_) | Reply::Host(_) | Reply::GrantedWithNote(_) => {
-                self.sockets.get(conn).map_or(VERSION_MIN, |conn| conn.version)
-            }
-            // What is signed is signed for a version that knows of it, and all else is the same in all.
-            _ => VERSION_MAX,
-        };
-        if let Some(out) = self.sockets.out(conn) {
-            encode_reply_in(version, reply, signature.as_ref(), id, out);
-        }
-    }
-
-    /// A client has heard of the end of a session. Once it has none left, it can be asked to make room.
-    pub(super) fn session_is_over(&mut self, conn: ConnId) {
-        if self.shard.as_ref().is_some_and(|shard| !shard.has_sessions(conn)) {
-            self.reception.keeps_nothing(conn);
         }
     }
 
@@ -336,15 +254,6 @@ impl Core {
         if let Some(Role::Dialled(node)) = self.sockets.get(id).map(|c| c.role) {
             self.peers.on_refused(node, &text, now);
         }
-        self.protocol_error(id, text);
-    }
-
-    fn protocol_error(&mut self, id: ConnId, text: String) {
-        self.metrics.shed.one();
-        tracing::debug!(conn = %id, text, "a connection broke the protocol");
-        if let Some(out) = self.sockets.out(id) {
-            ProtocolError { text }.encode(out);
-        }
-        self.sockets.close_when_sent(id);
+        self.sockets.protocol_error(id, text);
     }
 }

@@ -63,7 +63,7 @@ impl Core {
         if self.has_clients_to_receive() {
             self.admit_some(now);
             self.tell_some();
-            self.sockets.flush();
+            self.flush();
         }
         self.sockets.lend_places(self.reception.places_left());
         self.sockets.tend_door(now);
@@ -74,10 +74,11 @@ impl Core {
             match self.reception.admit(now) {
                 Some(Admission::Enter { conn, instead_of }) => {
                     if let Some(visitor) = instead_of {
-                        self.sockets.shed(visitor, "it makes room for a client that has a session");
+                        self.shed_client(visitor, "it makes room for a client that has a session");
                     }
                     self.greet(conn);
                     self.identify(conn, now);
+                    self.place_client(conn);
                 }
                 Some(Admission::TurnAway { conn, retry_after_ms }) => self.turn_away(conn, retry_after_ms),
                 None => return,
@@ -134,11 +135,6 @@ impl Core {
     }
 
     fn push_to(&mut self, clients: Vec<ConnId>, push: &Push) {
-        for conn in clients {
-            if let Some(out) = self.sockets.out(conn) {
-                self.metrics.pushes.one();
-                push.encode(out);
-            }
-        }
+        clients.into_iter().for_each(|conn| self.push(conn, push.clone()));
     }
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 use palisade_shard::DrainId;
 use palisade_types::{ConnId, Time};
 
+use super::sockets::Sockets;
+
 /// Receives that empty the largest buffer the system keeps for a connection.
 const RECEIVES_MAX: usize = 32;
 /// How long clients count that are not read because they have much in flight. Part of the time that a
@@ -26,9 +28,19 @@ pub(crate) struct Mark {
 impl Mark {
     /// Begins, with so many connections, of which one look takes so many. Epoll tells of those that are
     /// ready in turn, so within the looks allowed each is read until its buffer was empty once.
-    pub(crate) fn begin(drain: DrainId, now: Time, held: Vec<ConnId>, conns: usize, per_look: usize) -> Mark {
+    fn begin(drain: DrainId, now: Time, held: Vec<ConnId>, conns: usize, per_look: usize) -> Mark {
         let looks_left = (conns / per_look.max(1) + 1) * RECEIVES_MAX;
         Mark { drain, looks_left, held, until: now + HELD_MAX }
+    }
+
+    /// Begins for a set of sockets.
+    pub(crate) fn of(drain: DrainId, now: Time, sockets: &Sockets) -> Mark {
+        Mark::begin(drain, now, sockets.unread_clients(), sockets.len(), sockets.per_look())
+    }
+
+    /// [`Mark::looked`] for that set.
+    pub(crate) fn looked_at(&mut self, now: Time, complete: bool, sockets: &Sockets) -> Option<DrainId> {
+        self.looked(now, complete, |id| sockets.is_unread(id), || sockets.unread_clients())
     }
 
     /// Whether the next look should not be waited for.
@@ -43,7 +55,7 @@ impl Mark {
 
     /// A look at the sockets is over; `complete` says that nothing that was readable is left. Returns the
     /// mark's number once all is read that was readable when it began.
-    pub(crate) fn looked(
+    fn looked(
         &mut self,
         now: Time,
         complete: bool,

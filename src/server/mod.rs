@@ -9,6 +9,8 @@
 
 mod act;
 mod admin;
+mod client_cores;
+mod clients;
 mod conn;
 mod core;
 pub mod directory;
@@ -24,6 +26,7 @@ mod inbox;
 mod line;
 mod links;
 mod log;
+mod mailbox;
 mod mark;
 mod members;
 mod metrics;
@@ -52,7 +55,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::thread::JoinHandle;
+
 use std::time::Duration;
 
 use palisade_shard::{Machine, ShardConfig, read_state, version_needed};
@@ -70,7 +73,7 @@ use self::core::{Core, CoreParts, Settings};
 use self::directory::{DirectoryError, DirectorySource};
 use self::disk::{Disk, OpenError, Plan};
 use self::host::Room;
-use self::inbox::Event;
+use self::inbox::{Event, Inbox};
 use self::members::Members;
 use self::signing::SigningKeyError;
 use self::sockets::{Secure, SocketLimits};
@@ -259,23 +262,22 @@ impl Startup {
 
 fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
     let lock = directory::lock(dir)?;
-    let NodeConfig { base: config, io, security } = NodeConfig::read(dir)?;
+    let all = NodeConfig::read(dir)?;
+    let NodeConfig { base: config, io, security, cores } = &all;
     log::start(options.log.as_deref().unwrap_or(&config.log));
     let identity = directory::identity(dir)?;
-    check_members(dir, &config, &identity)?;
+    check_members(dir, config, &identity)?;
     host::check(dir)?;
-    let plan = host::plan(io)?;
-    startup.secure(dir, &security)?;
+    let plan = host::plan(*io)?;
+    startup.secure(dir, security)?;
     let taken = if startup.view.guard().has_files() { tls::DESCRIPTORS } else { 0 };
-    let room = host::room(config.connections_max, taken)?;
+    let room = host::room(config.connections_max, taken + cores.sockets.len() * client_cores::DESCRIPTORS)?;
     let listener = listen(config.listen)?;
     // Whoever looks after this process learns at once that it lives, however long the log is.
     startup.administer(config.listen)?;
     let Startup { view, stops, .. } = startup;
-    let parts = prepare(dir, &config, identity, room, listener, &view, plan)?;
-    // A list of cores, of one; pinned if the configuration names its CPU.
-    let result =
-        run_cores(vec![(parts, view, config.cores.first().copied())], config.election_min, stops.take());
+    let parts = prepare(dir, &all, identity, room, listener, &view, plan)?;
+    let result = run_cores(parts, config.election_min, stops.take());
     drop(lock);
     result
 }
@@ -284,7 +286,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
 /// know is refused before anything is changed.
 fn prepare(
     dir: &Path,
-    config: &Config,
+    NodeConfig { base: config, cores, .. }: &NodeConfig,
     identity: Identity,
     room: Room,
     listener: TcpListener,
@@ -296,6 +298,7 @@ fn prepare(
     let boot = directory::boot(dir, &identity)?;
     let recovered = repair::recover(dir, &identity)?;
     let mut shard = shard_config(config, &identity)?;
+    shard.client_cores += cores.sockets.len() as u16;
     let state = restore(dir, &identity, &shard, &recovered)?;
     let (version, supports) = (version_needed(state.as_ref(), &recovered.blocks), shard.supports);
     if version > supports {
@@ -319,6 +322,7 @@ fn prepare(
     // Whatever names it, in the log too, means the same from everywhere.
     let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     Ok(CoreParts {
+        cores: cores.clone(),
         disk: open_disk(&dir, plan, view)?,
         dir,
         shard,
@@ -474,49 +478,39 @@ fn others(config: &Config, own: NodeId) -> BTreeMap<NodeId, String> {
     config.peers.iter().filter(|(node, _)| **node != own).map(|(n, a)| (*n, a.clone())).collect()
 }
 
-/// Starts a thread per core and waits for the signal to stop.
-fn run_cores(
-    cores: Vec<(CoreParts, CoreView, Option<usize>)>,
-    election_min: Duration,
-    stops: Receiver<()>,
-) -> Result<(), ServeError> {
+/// Starts the consensus core, which starts the others, and waits for the signal to stop.
+fn run_cores(parts: CoreParts, election_min: Duration, stops: Receiver<()>) -> Result<(), ServeError> {
     let host = |what| move |error| ServeError::Host { what, error };
-    let views: Vec<CoreView> = cores.iter().map(|(_, view, _)| view.clone()).collect();
+    let inbox = Arc::clone(&parts.inbox);
     // SIGUSR2 is harmless to a node, whichever form its disk has.
     sys::install_wake_signal().map_err(host("handling signals"))?;
-    let mut threads = Vec::new();
-    for (index, (parts, _, cpu)) in cores.into_iter().enumerate() {
-        threads.push(spawn(index, parts, cpu).map_err(host("starting a core"))?);
-    }
-    wait_for_signal(stops, &views, election_min + STOP_WITHIN)?;
-    for thread in threads {
-        thread.join().map_err(|_| ServeError::Executor("its thread has panicked".to_owned()))?;
-    }
-    tracing::info!("stopped");
-    Ok(())
-}
-
-fn spawn(index: usize, parts: CoreParts, cpu: Option<usize>) -> io::Result<JoinHandle<()>> {
     let run = move || {
-        if let Some(cpu) = cpu.filter(|cpu| !palisade_tuning::pin_current_thread(*cpu)) {
-            tracing::warn!(cpu, "`cores` names a CPU that this process may not use: the core is not pinned");
-        }
         parts.heartbeat.start();
         if let Err(error) = Core::new(parts).and_then(Core::run) {
             // The main thread waits for a signal; nobody would hear it otherwise.
             fatal(&error.to_string());
         }
     };
-    std::thread::Builder::new().name(format!("core-{index}")).spawn(run)
+    let thread =
+        std::thread::Builder::new().name("core-0".into()).spawn(run).map_err(host("starting a core"))?;
+    wait_for_signal(stops, &inbox, election_min + STOP_WITHIN)?;
+    thread.join().map_err(|_| ServeError::Executor("its thread has panicked".to_owned()))?;
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Pins the calling thread, if a CPU is named for it.
+fn pin(cpu: Option<usize>) {
+    if let Some(cpu) = cpu.filter(|cpu| !palisade_tuning::pin_current_thread(*cpu)) {
+        tracing::warn!(cpu, "`cores` names a CPU that this process may not use: the core is not pinned");
+    }
 }
 
 /// Waits for SIGTERM or SIGINT and passes it on; a second one, or patience running out, ends the
 /// process.
-fn wait_for_signal(stops: Receiver<()>, cores: &[CoreView], patience: Duration) -> Result<(), ServeError> {
+fn wait_for_signal(stops: Receiver<()>, inbox: &Inbox, patience: Duration) -> Result<(), ServeError> {
     let Ok(()) = stops.recv() else { return Ok(()) };
-    for core in cores {
-        core.inbox.send(Event::Stop);
-    }
+    inbox.send(Event::Stop);
     let impatient = move || {
         std::thread::spawn(move || {
             let _ = stops.recv();

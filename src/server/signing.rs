@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use palisade_fence::{KeyError, Signer, SigningKey};
 use palisade_tls::is_exposed;
-use palisade_types::{Class, ConnId, Fence, Reply, Signature};
-use palisade_wire::{Push, VERSION_SIGNED};
+use palisade_types::{Class, Fence, Reply};
+use palisade_wire::Push;
 
 use super::core::Core;
 
@@ -78,6 +78,22 @@ pub(crate) fn read_key(dir: &Path, path: &Path) -> Result<SigningKey, SigningKey
     SigningKey::from_pem(&text).map_err(|why| SigningKeyError::Key { file, why })
 }
 
+pub(super) fn fence_of_reply(reply: &Reply) -> Option<&Fence> {
+    match reply {
+        Reply::Granted { fence, .. } => Some(fence),
+        Reply::GrantedWithNote(grant) => Some(&grant.fence),
+        _ => None,
+    }
+}
+
+pub(super) fn fence_of_push(push: &Push) -> Option<&Fence> {
+    match push {
+        Push::Granted { fence, .. } => Some(fence),
+        Push::GrantedWithNote(grant) => Some(&grant.fence),
+        _ => None,
+    }
+}
+
 impl Core {
     /// Signs from now on, if there is a key: which cluster this is is known.
     pub(super) fn begin_signing(&mut self) {
@@ -85,43 +101,16 @@ impl Core {
         if let Some(key) = self.signing_key.take() {
             let number = format!("{}-{cluster}", self.members.identity().cluster);
             tracing::info!(cluster = number, public_key = %key.public(), "grants are signed");
-            self.signer = Some(Signer::new(cluster, key));
+            self.sockets.signer.get_or_init(|| Signer::new(cluster, key));
         }
     }
 
-    /// The signature that goes with a reply, if it is a grant that is signed.
+    /// Whether a message holds a grant that is signed.
     #[inline]
-    pub(super) fn signature_with(&self, conn: ConnId, reply: &Reply) -> Option<Signature> {
-        let signer = self.signer.as_ref()?;
-        match reply {
-            Reply::Granted { fence, .. } => self.sign(signer, conn, fence),
-            Reply::GrantedWithNote(grant) => self.sign(signer, conn, &grant.fence),
-            _ => None,
-        }
-    }
-
-    /// The signature that goes with a push, if it is a grant that is signed.
-    #[inline]
-    pub(super) fn signature_with_push(&self, conn: ConnId, push: &Push) -> Option<Signature> {
-        let signer = self.signer.as_ref()?;
-        match push {
-            Push::Granted { fence, .. } => self.sign(signer, conn, fence),
-            Push::GrantedWithNote(grant) => self.sign(signer, conn, &grant.fence),
-            _ => None,
-        }
-    }
-
-    fn sign(&self, signer: &Signer, conn: ConnId, fence: &Fence) -> Option<Signature> {
-        if self.sockets.get(conn)?.version < VERSION_SIGNED {
-            return None;
-        }
+    pub(super) fn signs<'a>(&self, fence: impl FnOnce() -> Option<&'a Fence>) -> bool {
         // A grant without a record is over, and so would be what is signed.
-        let class = self.shard.as_ref()?.machine().class(fence.key())?;
-        if class == Class::Advisory {
-            return None;
-        }
-        self.metrics.fences_signed.one();
-        Some(signer.sign(fence))
+        let class = |_| self.shard.as_ref()?.machine().class(fence()?.key());
+        self.sockets.signer.get().and_then(class).is_some_and(|class| class != Class::Advisory)
     }
 }
 

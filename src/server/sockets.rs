@@ -1,17 +1,21 @@
 //! All sockets of one core, clients and peers, in one epoll set. One task works them in
 //! bounded turns: one receive and one send per connection and turn, all that a turn has to say to a
 //! connection in one buffer. Connections live in a slab; a name that outlived its connection finds
-//! nothing. Nothing here understands frames beyond what bounds the memory of strangers.
+//! nothing.
 
+mod clients;
 mod door;
+mod lending;
 mod secure;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use palisade_fence::Signer;
+use palisade_shard::SLOT_BITS;
 use palisade_tls::is_tls;
 use palisade_types::{ConnId, NodeId};
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
@@ -33,7 +37,6 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for a peer's: a partition that heals must not wait for TCP's retransmissions.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-const SLOT_BITS: u32 = 24;
 const WAKE: u64 = u64::MAX - 1;
 
 /// Bounds, from the configuration.
@@ -88,8 +91,14 @@ pub(crate) struct Sockets {
     secure: Secure,
     limits: SocketLimits,
     metrics: Arc<Metrics>,
-    slots: Vec<Option<Conn>>,
+    slots: Vec<Option<Box<Conn>>>,
     free: Vec<usize>,
+    /// By slot, the clients that socket cores have.
+    lent: Vec<Option<lending::Lent>>,
+    /// This is the set of a socket core, whose slots the lender gives out.
+    is_borrower: bool,
+    /// Set once it is known which cluster this is, if fences are signed.
+    pub(super) signer: Arc<OnceLock<Signer>>,
     sequence: u64,
     events: Vec<Event>,
     buffer: Vec<u8>,
@@ -112,6 +121,14 @@ impl Sockets {
         limits: SocketLimits,
         metrics: Arc<Metrics>,
     ) -> io::Result<Sockets> {
+        Sockets::with(Some(listener), limits, metrics)
+    }
+
+    fn with(
+        listener: Option<TcpListener>,
+        limits: SocketLimits,
+        metrics: Arc<Metrics>,
+    ) -> io::Result<Sockets> {
         Ok(Sockets {
             epoll: Epoll::new()?,
             door: Door::new(listener, limits.door, limits.hello),
@@ -121,6 +138,9 @@ impl Sockets {
             metrics,
             slots: Vec::new(),
             free: Vec::new(),
+            lent: Vec::new(),
+            is_borrower: false,
+            signer: Arc::default(),
             sequence: 0,
             buffer: Vec::new(),
             dirty: Vec::new(),
@@ -139,7 +159,7 @@ impl Sockets {
         self.epoll.add(fd, interest, WAKE)
     }
 
-    /// How many connections are open.
+    /// How many connections are open, those that are lent included. For a socket core it is an upper bound.
     pub(crate) fn len(&self) -> usize {
         self.slots.len() - self.free.len()
     }
@@ -195,7 +215,7 @@ impl Sockets {
         let mut conn = Conn::new(id, role, stream, remote, (self.limits.in_flight / 16).max(1));
         conn.interest = interest;
         conn.connecting = matches!(role, Role::Dialled(_));
-        self.slots[slot] = Some(conn);
+        self.slots[slot] = Some(Box::new(conn));
         Some(id)
     }
 
@@ -211,7 +231,7 @@ impl Sockets {
 
     /// A connection, if it still is.
     pub(crate) fn get(&self, id: ConnId) -> Option<&Conn> {
-        self.slots.get(Self::slot(id))?.as_ref().filter(|c| c.id == id)
+        self.slots.get(Self::slot(id))?.as_deref().filter(|c| c.id == id)
     }
 
     /// The clients in so many places from this one on that speak this version or a later one, and the next place, if
@@ -224,7 +244,9 @@ impl Sockets {
     ) -> (Vec<ConnId>, Option<usize>) {
         let conns = self.slots.iter().skip(at).take(places).flatten();
         let clients = conns.filter(|c| c.role == Role::Client && c.version >= version).map(|c| c.id);
-        (clients.collect(), Some(at + places).filter(|next| *next < self.slots.len()))
+        let lent =
+            self.lent.iter().skip(at).take(places).flatten().filter(|c| c.version >= version).map(|c| c.id);
+        (clients.chain(lent).collect(), Some(at + places).filter(|next| *next < self.slots.len()))
     }
 
     /// The same, to change it.
@@ -232,8 +254,8 @@ impl Sockets {
         Self::find(&mut self.slots, id)
     }
 
-    fn find(slots: &mut [Option<Conn>], id: ConnId) -> Option<&mut Conn> {
-        slots.get_mut(Self::slot(id))?.as_mut().filter(|c| c.id == id)
+    fn find(slots: &mut [Option<Box<Conn>>], id: ConnId) -> Option<&mut Conn> {
+        slots.get_mut(Self::slot(id))?.as_deref_mut().filter(|c| c.id == id)
     }
 
     /// Closes a connection, if it still is. Its end is reported by [`Sockets::take_closed`].
@@ -243,7 +265,9 @@ impl Sockets {
         }
         let slot = Self::slot(id);
         if let Some(conn) = self.slots[slot].take() {
-            self.free.push(slot);
+            if !self.is_borrower {
+                self.free.push(slot);
+            }
             if conn.role.is_at_door() {
                 self.door.leave();
             }
@@ -278,15 +302,17 @@ impl Sockets {
         !self.congestion.is_empty()
     }
 
-    /// As [`Sockets::out`], for what a watch pushes.
-    pub(crate) fn watch_out(&mut self, id: ConnId) -> Option<&mut Vec<u8>> {
-        self.get_mut(id)?.watched = true;
-        self.out(id)
+    /// Sends and receives once, as far as a connection is ready for it.
+    pub(crate) fn serve(&mut self, id: ConnId, read: bool, write: bool) -> Option<Chunk> {
+        if write {
+            self.send(id);
+        }
+        if read { self.receive(id) } else { None }
     }
 
     /// One receive, behind what the connection still held. `None` when there is nothing to work on;
     /// a connection that ended is closed. Hand the chunk back with [`Sockets::give_back`].
-    pub(crate) fn receive(&mut self, id: ConnId) -> Option<Chunk> {
+    fn receive(&mut self, id: ConnId) -> Option<Chunk> {
         let mut buffer = std::mem::take(&mut self.buffer);
         let Some(conn) = Self::find(&mut self.slots, id).filter(|c| !c.closing) else {
             self.buffer = buffer;
@@ -354,11 +380,6 @@ impl Sockets {
         self.update_interest(id);
     }
 
-    /// Whether another request of a client may be taken now.
-    pub(crate) fn has_room(&self, id: ConnId) -> bool {
-        self.get(id).is_some_and(|c| !c.closing && c.load() < self.limits.in_flight)
-    }
-
     /// Clients that are not read at present.
     pub(crate) fn unread_clients(&self) -> Vec<ConnId> {
         self.unread.iter().copied().collect()
@@ -403,18 +424,6 @@ impl Sockets {
             self.dirty.push(id);
         }
         self.get_mut(id).map(|c| &mut c.out)
-    }
-
-    /// A request of a client was answered.
-    pub(crate) fn answered(&mut self, id: ConnId, request: palisade_types::RequestId) {
-        let limit = self.limits.in_flight;
-        let Some(conn) = self.get_mut(id) else { return };
-        conn.answered(request);
-        // Half, so that a full connection is not opened and closed for every answer.
-        if conn.paused && conn.load() <= limit / 2 {
-            conn.paused = false;
-            self.resumable.push(id);
-        }
     }
 
     /// A connection reads no more and is closed once all is sent.

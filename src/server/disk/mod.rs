@@ -159,7 +159,7 @@ impl Disk {
     pub(crate) fn reap(&mut self) {
         let Form::Ring(ring, executor) = &mut self.form else { return };
         ring.reap(|batch, result| {
-            self.inbox.put(batch.end(result, &self.metrics));
+            self.inbox.send(batch.end(result, &self.metrics));
         });
         if executor.rescue() {
             self.metrics.rescues.one();

@@ -51,9 +51,9 @@ pub(super) struct Door {
 
 impl Door {
     /// With room for so many, who may be silent for so long.
-    pub(super) fn new(listener: TcpListener, room: usize, hello: Duration) -> Door {
+    pub(super) fn new(listener: Option<TcpListener>, room: usize, hello: Duration) -> Door {
         Door {
-            listener: Some(listener),
+            listener,
             room,
             lent: 0,
             standing: 0,

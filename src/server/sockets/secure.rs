@@ -24,7 +24,7 @@ const MEMBER_HELLO_BYTES: usize = 1 << 10;
 /// See the module. The default is that of a node without TLS or tokens.
 #[derive(Default)]
 pub(crate) struct Secure {
-    guard: Arc<Guard>,
+    pub(super) guard: Arc<Guard>,
     /// Present unless TLS is off.
     pub(super) handshakes: Option<Handshakes>,
     /// For the records of all connections.
@@ -48,6 +48,17 @@ impl Secure {
     /// A connection is closed.
     pub(super) fn forget(&mut self, conn: &Conn) {
         self.plain_clients -= usize::from(conn.is_plain_client());
+        self.stop_reviews(conn);
+    }
+
+    /// A client comes from another set. Its pass may have been withdrawn on the way.
+    pub(super) fn adopt(&mut self, conn: &Conn, now: Time) {
+        self.plain_clients += usize::from(conn.is_plain_client());
+        let ends = conn.pass.as_ref().and_then(|pass| pass.ends());
+        self.reviews.extend(ends.into_iter().chain([now]).map(|at| (at, conn.id)));
+    }
+
+    pub(super) fn stop_reviews(&mut self, conn: &Conn) {
         if let Some(ends) = conn.pass.as_ref().and_then(|pass| pass.ends()) {
             self.reviews.remove(&(ends, conn.id));
         }
@@ -81,7 +92,10 @@ impl Sockets {
 
     /// Who a client is, from its hello until it is closed.
     pub(crate) fn caller(&self, id: ConnId) -> Option<&Arc<Caller>> {
-        Some(&self.get(id)?.pass.as_ref()?.caller)
+        match self.get(id) {
+            Some(conn) => Some(&conn.pass.as_ref()?.caller),
+            None => self.lent(id)?.caller.as_ref(),
+        }
     }
 
     /// Clients that are in without TLS.
@@ -131,7 +145,7 @@ impl Sockets {
             return self.close(id);
         };
         if let Some(conn) = self.slots[Self::slot(id)].take() {
-            handshakes.begin(conn, purpose);
+            handshakes.begin(*conn, purpose);
         }
     }
 
@@ -152,7 +166,7 @@ impl Sockets {
         let watch =
             |()| self.epoll.add(&conn.stream, sys::READ, id.0).map_err(|error| error.to_string().into());
         let result = result.and_then(watch);
-        self.slots[slot] = Some(conn);
+        self.slots[slot] = Some(Box::new(conn));
         match &result {
             // epoll knows nothing of what was decrypted with the handshake.
             Ok(()) => self.resumable.push(id),
@@ -182,7 +196,9 @@ impl Sockets {
         let guard = &self.secure.guard;
         let has_lapsed =
             |conn: &&Conn| conn.pass.as_ref().is_some_and(|pass| guard.lapse(pass, now).is_some());
-        self.secure.reviews.extend(self.slots.iter().flatten().filter(has_lapsed).map(|conn| (now, conn.id)));
+        self.secure.reviews.extend(
+            self.slots.iter().flatten().map(Box::as_ref).filter(has_lapsed).map(|conn| (now, conn.id)),
+        );
     }
 
     /// Closes some of the clients whose passes have lapsed. Their sessions stay, and can be attached again.

@@ -93,3 +93,19 @@ pub struct DrainId(pub u64);
 /// A core that owns sockets of clients, counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CoreId(pub u16);
+
+/// So many low bits of a connection's number are its slot. A driver uses the slots of closed connections again, which keeps
+/// the cores evenly loaded.
+pub const SLOT_BITS: u32 = 24;
+
+impl CoreId {
+    /// The core that runs the shard.
+    pub const CONSENSUS: CoreId = CoreId(0);
+
+    /// The core that has a client's socket, of so many. The consensus core has clients only if it is alone.
+    #[inline]
+    pub fn of(conn: ConnId, cores: u16) -> CoreId {
+        let slot = (conn.0 & ((1 << SLOT_BITS) - 1)) as u32;
+        slot.checked_rem(u32::from(cores) - 1).map_or(CoreId::CONSENSUS, |at| CoreId(at as u16 + 1))
+    }
+}

@@ -51,7 +51,7 @@ pub use action::{Actions, Note, Passed, Stage, Stop};
 pub use config::{Founding, ShardConfig};
 pub use counters::Counters;
 pub use formation::{Formation, Stranger, Verdict};
-pub use input::{CoreId, DrainId, Input};
+pub use input::{CoreId, DrainId, Input, SLOT_BITS};
 pub use palisade_machine::{Machine, Restored};
 pub use replica::access::REVOKED_WITHIN;
 pub use replica::agreement::{Compared, StateReport};

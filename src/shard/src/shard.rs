@@ -108,7 +108,7 @@ impl Shard {
             Input::Cleared { conn } => self.watches.cleared(conn),
             Input::Drained { core, drain } => {
                 if let Some(lead) = &mut self.lead {
-                    lead.drained(core, drain);
+                    lead.drained(&self.replica, core, drain);
                 }
             }
             Input::Peer { from, message } => {
@@ -180,6 +180,12 @@ impl Shard {
             next = next.min(lead.next_deadline(&self.replica));
         }
         next
+    }
+
+    /// So many more commands would be sealed before [`Shard::next_deadline`]. Fewer would only join the open block, so the
+    /// driver need not wake up for them.
+    pub fn commands_awaited(&self) -> usize {
+        self.lead.as_ref().map_or(1, |lead| lead.commands_awaited(&self.replica))
     }
 
     /// Says whether a crowd of clients waits here for a leader: this node then stands first.

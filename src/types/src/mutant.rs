@@ -237,6 +237,12 @@ mutants! {
     /// A run that reports no result counts as a success.
     J8: LostRunIsDone = 98,
 
+    // Socket cores.
+    /// The first core that has read its sockets answers for all.
+    Y1: FirstCoreEndsDrain = 108,
+    /// The sessions of a core that is held up expire with the others.
+    Y2: StalledCoreNotCredited = 109,
+
     // Rights.
     /// A command that the leader has admitted is not judged again by the document at its place in the log.
     X1: AdmittedIsAllowed = 105,

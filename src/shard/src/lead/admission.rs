@@ -106,6 +106,15 @@ impl Lead {
         self.opened_at + replica.config.raft.heartbeat
     }
 
+    /// See [`crate::Shard::commands_awaited`]. A block that is still open after a turn waits for the disk or for the pace.
+    pub(crate) fn commands_awaited(&self, replica: &Replica) -> usize {
+        if self.open.is_empty() || !replica.raft.takes_proposals() {
+            return 1;
+        }
+        let absent = self.attachments.sessions().saturating_sub(self.pending.len());
+        absent.min(replica.config.block_commands as usize).saturating_sub(self.open_origins.len()).max(1)
+    }
+
     /// Proposes the open block once the disk is free, or has not been for too long, and the pace lets it.
     pub(crate) fn seal_open_block(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
         if self.open.is_empty() {

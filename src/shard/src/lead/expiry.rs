@@ -129,7 +129,15 @@ impl Lead {
             }
             self.drains.suspect(due);
         }
-        if let Some(drain) = self.drains.start(&mut replica.last_drain) {
+        if now >= self.drains.deadline() {
+            let is_credited = !replica.config.mutants.has(Mutant::StalledCoreNotCredited);
+            let conn_of = |session| self.attachments.conn_of(session).filter(|_| is_credited);
+            let others = self
+                .drains
+                .give_up(|session| Some(CoreId::of(conn_of(session)?, replica.config.client_cores)));
+            self.confirm(others);
+        }
+        if let Some(drain) = self.drains.start(now, &mut replica.last_drain) {
             out.drain = Some(drain);
         }
     }
@@ -158,12 +166,24 @@ impl Lead {
     pub(crate) fn next_end(&self, replica: &Replica) -> Time {
         let due = if self.ends.takes_more() { self.clocks.next() } else { Time::FAR };
         let waits = !self.ends.queue.is_empty() && self.has_share(replica, self.own.ends);
-        due.min(if waits { self.ends.next(&replica.expiry_budget) } else { Time::FAR })
+        due.min(self.drains.deadline()).min(if waits {
+            self.ends.next(&replica.expiry_budget)
+        } else {
+            Time::FAR
+        })
     }
 
     /// A core has read all that had arrived when this mark was asked for.
-    pub(crate) fn drained(&mut self, core: CoreId, drain: DrainId) {
-        let suspects = self.drains.drained(core, drain);
+    pub(crate) fn drained(&mut self, replica: &Replica, core: CoreId, drain: DrainId) {
+        let mut suspects = self.drains.drained(core, drain);
+        if replica.config.mutants.has(Mutant::FirstCoreEndsDrain) {
+            suspects.append(&mut self.drains.give_up(|_| None));
+        }
+        self.confirm(suspects);
+    }
+
+    /// All that had arrived from these is read: they wait for a round.
+    fn confirm(&mut self, suspects: Vec<Suspect>) {
         if !suspects.is_empty() {
             self.rounds.join(Item::Expire(suspects));
         }

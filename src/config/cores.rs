@@ -1,0 +1,70 @@
+//! The keys that say how many threads a node runs, and how they wait.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use super::ConfigError;
+use super::security::Variables;
+
+const SOCKET_CORES_MAX: u64 = 63;
+const SPIN_US_MAX: u64 = 10_000;
+
+/// These keys in the file that `format` writes.
+pub(super) const TEMPLATE: &str = "\
+# CPUs to pin to. The first runs consensus, and each further one the sockets of clients. None: the kernel places it.
+# cores = []
+# At least so many threads for the sockets of clients. Those beyond `cores` are not pinned.
+# socket_cores = 0
+# Each core polls for so many microseconds before it sleeps. Only for CPUs that run nothing else.
+# spin_us = 0";
+
+/// The cores of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cores {
+    /// The CPU of the consensus core, if it is pinned.
+    pub consensus: Option<usize>,
+    /// The same for each socket core.
+    pub sockets: Vec<Option<usize>>,
+    /// How long a core polls before it sleeps.
+    pub spin: Duration,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Raw {
+    cores: Vec<usize>,
+    socket_cores: u64,
+    spin_us: u64,
+}
+
+impl Raw {
+    /// The variable of a key wins over the file.
+    pub(super) fn check(self, file: &Path, variables: Variables<'_>) -> Result<Cores, ConfigError> {
+        let number = |key: &'static str, own: u64, most: u64| {
+            let name = format!("PALISADE_{}", key.to_ascii_uppercase());
+            let (file, value) = variables(&name)
+                .map_or((file.to_owned(), Some(own)), |text| (name.into(), text.parse().ok()));
+            value.filter(|value| *value <= most).ok_or_else(|| ConfigError::Value {
+                file,
+                key,
+                why: format!("must be a number from 0 to {most}"),
+            })
+        };
+        let refuse = |why| Err(ConfigError::Value { file: file.to_owned(), key: "cores", why });
+        if self.cores.len() as u64 > SOCKET_CORES_MAX + 1 {
+            return refuse(format!("names more than {} CPUs", SOCKET_CORES_MAX + 1));
+        }
+        if let Some(at) = (1..self.cores.len()).find(|at| self.cores[..*at].contains(&self.cores[*at])) {
+            return refuse(format!("names CPU {} twice: each core needs its own", self.cores[at]));
+        }
+        let count = number("socket_cores", self.socket_cores, SOCKET_CORES_MAX)? as usize;
+        Ok(Cores {
+            consensus: self.cores.first().copied(),
+            sockets: (1..self.cores.len().max(count + 1)).map(|at| self.cores.get(at).copied()).collect(),
+            spin: Duration::from_micros(number("spin_us", self.spin_us, SPIN_US_MAX)?),
+        })
+    }
+}

@@ -151,7 +151,9 @@ impl Raft {
         match self.state {
             State::Leader(_) => true,
             State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
-                self.is_new_here() || self.heard_at.is_some_and(|at| self.now < at + self.config.election_min)
+                self.is_new_here()
+                    || self.now < self.upholds_until
+                    || self.heard_at.is_some_and(|at| self.now < at + self.config.election_min)
             }
         }
     }
@@ -202,6 +204,8 @@ impl Raft {
             && free
             && self.leader.is_none()
             && !self.is_new_here()
+// A leader that invites has given up its lease, and those of earlier terms had ended when it was elected.
+&& (m.invited || self.now >= self.upholds_until)
             && self.is_as_new(m.last_term, m.last_index)
             && self.may_vote_for(m.last_term, m.last_index);
         if granted {

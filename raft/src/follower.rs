@@ -84,6 +84,9 @@ impl Raft {
         }
         self.leader = Some(from);
         self.heard_at = Some(self.now);
+        if self.config.leases {
+            self.upholds_until = self.now + self.config.election_min;
+        }
         self.draw_election_at();
         if self.config.mutants.has(Mutant::RepairEndsAtContact) {
             self.end_repair();

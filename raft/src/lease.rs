@@ -17,7 +17,9 @@
 //! ```
 //! Counted from the answer, the lease would last until 1300, and the read would miss C's write.
 //!
-//! Three more cases each force a rule:
+//! Four more cases each force a rule:
+//! - At 500 a late message tells B of a higher term, in which it has heard no leader. A knows nothing of that. So B's
+//!   promise outlasts the term in which it was given.
 //! - B restarts at 500 and forgets that it heard A. So with leases, a node grants no vote for `election_min`
 //!   after its start.
 //! - A's machine sleeps from 500 to 1200. So the driver hands in a clock that runs on during sleep, and a long

@@ -87,6 +87,8 @@ pub struct Raft {
     pub(crate) stands_first: bool,
     /// When a leader of the present term was last heard.
     pub(crate) heard_at: Option<Time>,
+    /// A leader that this node has heard may count on its lease until then, whatever term this node has learnt of since.
+    pub(crate) upholds_until: Time,
     pub(crate) log: Log,
     pub(crate) ledger: Ledger,
     pub(crate) outbox: Outbox,
@@ -154,6 +156,7 @@ impl Raft {
             election_at: now,
             stands_first: false,
             heard_at: None,
+            upholds_until: Time::ZERO,
             ledger: Ledger::new(last.index, config.mutants.has(Mutant::StaleSyncCounts)),
             outbox: Outbox::new(config.mutants.has(Mutant::VoteBeforeDurable)),
             log,

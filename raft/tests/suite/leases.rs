@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use palisade_raft::{Config, LEASE_DRIFT_PERCENT, Role};
-use palisade_types::Time;
+use palisade_raft::{Config, LEASE_DRIFT_PERCENT, Message, PreVoteReply, Role, Vote, VoteReply};
+use palisade_types::{NodeId, Term, Time};
 
 use crate::cluster::{Cluster, Packet};
 
@@ -52,6 +52,28 @@ fn a_lease_lasts_for_the_shortest_election_timeout_less_the_allowance_for_clocks
     assert!(holds(&mut cluster, sent));
     assert!(holds(&mut cluster, Time(sent.0 + LEASE.as_nanos() as u64 - 1)));
     assert!(!holds(&mut cluster, sent + LEASE));
+}
+
+#[test]
+fn a_follower_that_learns_of_a_higher_term_still_upholds_the_lease() {
+    let term = Term(9);
+    let news = [
+        Message::PreVoteReply(PreVoteReply { term, asked: Term(1), granted: false }),
+        Message::VoteReply(VoteReply { term, granted: false }),
+    ];
+    for (news, term) in news.iter().flat_map(|news| [(news, term), (news, term.next())]) {
+        let mut cluster = led();
+        let sent = round(&mut cluster);
+        let raft = &mut cluster.node(2).raft;
+        raft.step(sent, NodeId(3), news.clone());
+        let own = raft.status();
+        let vote =
+            Message::Vote(Vote { term, last_term: own.last_term, last_index: own.last, invited: false });
+        for (after, voted) in [(LEASE, None), (Duration::from_secs(1), Some(NodeId(3)))] {
+            raft.step(sent + after, NodeId(3), vote.clone());
+            assert_eq!(raft.status().vote, voted, "{after:?} after {news:?}");
+        }
+    }
 }
 
 #[test]

@@ -97,7 +97,8 @@ impl Fleet {
             )));
         }
         let key = session.key;
-        if now < session.lease_until {
+        // A session whose close is on its way passes the key on without a release, so grants may be read in any order.
+        if now < session.lease_until && !matches!(self.phase, Phase::Closing { .. }) {
             if let Some(holder) = self.ledger.holder(key)
                 && self.sessions[holder as usize].lease_until <= now
             {

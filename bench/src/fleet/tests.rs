@@ -146,6 +146,14 @@ fn a_session_acquires_releases_and_begins_anew() {
 }
 
 #[test]
+fn grants_to_sessions_that_are_being_closed_may_arrive_in_any_order() {
+    let mut world = world(contend).begun();
+    let (first, second) = (world.acquire(), world.acquire());
+    world.fleet.close(world.now, &mut world.out);
+    assert!(world.grant(&second, 8).and_then(|()| world.grant(&first, 7)).is_ok());
+}
+
+#[test]
 fn an_epoch_granted_twice_and_a_key_not_asked_for_are_violations() {
     let mut world = world(|o| o.keys = Some(2)).begun();
     let (first, second) = (world.acquire(), world.acquire());

@@ -38,9 +38,19 @@ impl Log {
         self.bytes
     }
 
+    /// The place of the first block that is not before what is sought. Most searches end among the newest blocks,
+    /// and a binary search over many small ones would miss the caches at every step.
+    fn partition_point(&self, is_before: impl Fn(&Block) -> bool) -> usize {
+        const NEWEST: usize = 4;
+        match self.blocks.iter().rev().take(NEWEST).position(&is_before) {
+            Some(behind) => self.blocks.len() - behind,
+            None => self.blocks.partition_point(is_before),
+        }
+    }
+
     /// The block that holds this index.
     pub(crate) fn block_at(&self, index: LogIndex) -> Option<&Block> {
-        let at = self.blocks.partition_point(|b| b.last() < index);
+        let at = self.partition_point(|b| b.last() < index);
         self.blocks.get(at).filter(|b| b.first() <= index)
     }
 
@@ -68,8 +78,8 @@ impl Log {
     /// The last edge that is neither above `index` nor of a later term than `term`. Terms never
     /// fall along the log, so both bounds cut it once. None when it lies before the start.
     pub(crate) fn edge_at_most(&self, index: LogIndex, term: Term) -> Option<Edge> {
-        let by_index = self.blocks.partition_point(|b| b.last() <= index);
-        let by_term = self.blocks.partition_point(|b| b.term() <= term);
+        let by_index = self.partition_point(|b| b.last() <= index);
+        let by_term = self.partition_point(|b| b.term() <= term);
         match by_index.min(by_term).checked_sub(1) {
             Some(at) => Some(self.blocks[at].edge()),
             None => Some(self.start).filter(|s| s.index <= index && s.term <= term),
@@ -78,7 +88,7 @@ impl Log {
 
     /// The blocks after an edge.
     pub(crate) fn after(&self, edge: LogIndex) -> Iter<'_, Block> {
-        let at = self.blocks.partition_point(|b| b.last() <= edge);
+        let at = self.partition_point(|b| b.last() <= edge);
         self.blocks.range(at..)
     }
 
@@ -102,14 +112,14 @@ impl Log {
     /// Drops all blocks after an edge.
     pub(crate) fn truncate_after(&mut self, edge: LogIndex) {
         assert!(self.edge(edge).is_some(), "the log is cut at an edge");
-        let keep = self.blocks.partition_point(|b| b.last() <= edge);
+        let keep = self.partition_point(|b| b.last() <= edge);
         self.bytes -= self.blocks.drain(keep..).map(|b| b.bytes().len() as u64).sum::<u64>();
     }
 
     /// Drops blocks at the beginning, those up to the edge `upto` at most, as long as more than
     /// `keep_bytes` of them are there. Whether any was dropped.
     pub(crate) fn compact(&mut self, upto: LogIndex, keep_bytes: u64) -> bool {
-        let behind = self.blocks.partition_point(|b| b.last() <= upto);
+        let behind = self.partition_point(|b| b.last() <= upto);
         let mut bytes: u64 = self.blocks.range(..behind).map(|b| b.bytes().len() as u64).sum();
         let before = self.start;
         while bytes > keep_bytes

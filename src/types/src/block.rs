@@ -332,6 +332,8 @@ impl BlockBuilder {
     pub fn seal(mut self, seal: Seal) -> Block {
         assert!(self.count > 0 && seal.term.0 > 0 && seal.first.0 > 0, "a block needs commands, term, index");
         let body_len = self.body_len() as u32;
+        // The log keeps blocks in memory, and counts only their length.
+        self.bytes.shrink_to_fit();
         let b = &mut self.bytes;
         b[0..4].copy_from_slice(&MAGIC.to_le_bytes());
         b[4..6].copy_from_slice(&FORMAT.to_le_bytes());

@@ -48,14 +48,11 @@ pub fn check(text: &str) -> Result<(), NameError> {
         return Err(NameError::TooLong(text.len()));
     }
     // Of most names every byte tells; only beyond ASCII the characters must be looked at.
-    let mut ascii = true;
-    for byte in text.bytes() {
-        if byte < b' ' || byte == 0x7f {
-            return Err(NameError::Control);
-        }
-        ascii &= byte.is_ascii();
+    // A fold without an early exit is compiled to vector instructions.
+    if text.bytes().fold(false, |found, byte| found | byte.is_ascii_control()) {
+        return Err(NameError::Control);
     }
-    if ascii { Ok(()) } else { check_beyond_ascii(text) }
+    if text.is_ascii() { Ok(()) } else { check_beyond_ascii(text) }
 }
 
 fn check_beyond_ascii(text: &str) -> Result<(), NameError> {

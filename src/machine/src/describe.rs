@@ -30,6 +30,11 @@ impl Machine {
         self.locks.find(key.as_bytes()).map(|slot| self.locks.records[slot].class)
     }
 
+    /// Whether somebody waits for a key.
+    pub fn is_awaited(&self, key: &[u8]) -> bool {
+        self.locks.find(key).is_some_and(|slot| self.locks.records[slot].queue.len > 0)
+    }
+
     /// All about a key; `clock_ms` is the cluster's clock at the moment of asking.
     pub fn describe(&self, key: &Key, clock_ms: u64) -> Description {
         let Some(slot) = self.locks.find(key.as_bytes()) else {

@@ -232,9 +232,15 @@ impl Locks {
         self.by_key.find(hash, |&slot| self.records[slot].key.as_bytes() == key).copied()
     }
 
-    /// A record that is the key's if it has one.
-    pub(crate) fn guess(&self, key: &[u8]) -> Slot {
-        self.by_key.find(hash(&self.hasher, key), |_| true).copied().unwrap_or(NONE)
+    #[inline]
+    pub(crate) fn hash_of(&self, key: &[u8]) -> u64 {
+        hash(&self.hasher, key)
+    }
+
+    /// A record that is that of the key with this hash, if it has one.
+    #[inline]
+    pub(crate) fn guess(&self, hash: u64) -> Slot {
+        self.by_key.find(hash, |_| true).copied().unwrap_or(NONE)
     }
 
     /// Reads from an idle key's place in the order, for the sake of reading.

@@ -149,6 +149,7 @@ impl Sessions {
     }
 
     /// A record that is the session's if it lives.
+    #[inline]
     pub(crate) fn guess(&self, opened: LogIndex) -> Slot {
         self.by_id.find(self.hasher.hash_one(opened.0), |_| true).copied().unwrap_or(NONE)
     }

@@ -2,28 +2,51 @@
 //!
 //! Each command looks a session and a key up, and every step of that waits for memory before the next
 //! can begin. Across commands the steps do not depend on each other, so a pass over several commands
-//! that takes one step of each at a time waits once where applying them would wait for each.
+//! that takes one step of each at a time waits once where applying them would wait for each. The shorter
+//! the body of a pass, the more of its loads the CPU has under way at once.
 
 use core::hint::black_box;
 
-use palisade_types::Ticket;
+use palisade_types::{LogIndex, Name, Ticket};
 
 use crate::command::CommandRef;
+use crate::locks::Lock;
 use crate::machine::Machine;
-use crate::slab::{NONE, Slot};
 
 /// How many commands are looked at together: enough to wait in common, and what they fetch stays in the
 /// first cache until it is used.
-const AHEAD: usize = 16;
+const AHEAD: usize = 32;
 
-/// What is known of a command so far. Found by hash are guesses: that it fits is all that is looked at.
-#[derive(Clone, Copy)]
-struct Look {
-    session: Slot,
-    /// Of a release.
-    ticket: Ticket,
-    claim: Slot,
-    lock: Slot,
+/// At most one item for each command.
+struct Few<T> {
+    items: [T; AHEAD],
+    len: usize,
+}
+
+impl<T: Copy + Default> Few<T> {
+    fn new() -> Few<T> {
+        Few { items: [T::default(); AHEAD], len: 0 }
+    }
+
+    #[inline]
+    fn push(&mut self, item: T) {
+        self.items[self.len] = item;
+        self.len += 1;
+    }
+
+    /// One step for each item.
+    #[inline]
+    fn pass<U: Copy + Default>(&self, step: impl Fn(T) -> U) -> Few<U> {
+        let mut items = [U::default(); AHEAD];
+        items.iter_mut().zip(&self.items[..self.len]).for_each(|(to, &item)| *to = step(item));
+        Few { items, len: self.len }
+    }
+
+    /// A last step, which only reads.
+    #[inline]
+    fn touch(&self, read: impl Fn(T) -> Option<u64>) {
+        black_box(self.items[..self.len].iter().fold(0, |sum, &item| sum ^ read(item).unwrap_or(0)));
+    }
 }
 
 impl Machine {
@@ -31,52 +54,49 @@ impl Machine {
     /// it has looked at: come back when they have been applied. Changes nothing and decides nothing; a
     /// wrong guess costs time.
     pub fn warm<'a>(&self, commands: &mut impl Iterator<Item = &'a [u8]>) -> usize {
-        let mut looks = [Look { session: NONE, ticket: Ticket(0), claim: NONE, lock: NONE }; AHEAD];
-        let mut count = 0;
-        for (look, command) in looks.iter_mut().zip(commands) {
-            self.look(look, command);
+        let (mut acquires, mut releases, mut count) = (Few::new(), Few::new(), 0);
+        for command in commands.take(AHEAD) {
             count += 1;
-        }
-        let looks = &mut looks[..count];
-        let mut sum = 0;
-        for look in looks.iter_mut() {
-            if let Some(session) = self.sessions.records.get(look.session) {
-                // What watchers are told of it stands in its second line.
-                sum ^= session.opened.0 ^ session.owner.as_ref().map_or(0, |owner| owner.len() as u64);
-                look.claim = session.open.find(look.ticket).unwrap_or(NONE);
-            }
-            if let Some(lock) = self.locks.records.get(look.lock) {
-                sum ^= lock.epoch.0;
+            match CommandRef::decode(command) {
+                Ok(CommandRef::Acquire { session, key, .. }) => {
+                    acquires.push((session.opened, self.locks.hash_of(key)))
+                }
+                Ok(CommandRef::Release { session, ticket }) => releases.push((session.opened, ticket)),
+                _ => {}
             }
         }
-        for look in looks.iter_mut() {
-            if let Some(claim) = self.claims.records.get(look.claim) {
-                look.lock = claim.lock;
-            } else if let Some(lock) = self.locks.records.get(look.lock) {
-                sum ^= lock.key.as_bytes().first().map_or(0, |&byte| u64::from(byte));
-                sum ^= self.locks.look_idle(lock);
-            }
+        if acquires.len > 1 {
+            self.warm_acquires(&acquires);
         }
-        for look in looks.iter().filter(|look| look.claim != NONE) {
-            if let Some(lock) = self.locks.records.get(look.lock) {
-                sum ^= self.locks.history(look.lock).tenure(lock.epoch).map_or(0, |t| t.session.0);
-            }
+        if releases.len > 1 {
+            self.warm_releases(&releases);
         }
-        black_box(sum);
         count
     }
 
-    fn look(&self, look: &mut Look, command: &[u8]) {
-        match CommandRef::decode(command) {
-            Ok(CommandRef::Acquire { session, key, .. }) => {
-                look.session = self.sessions.guess(session.opened);
-                look.lock = self.locks.guess(key);
-            }
-            Ok(CommandRef::Release { session, ticket }) => {
-                look.session = self.sessions.guess(session.opened);
-                look.ticket = ticket;
-            }
-            _ => {}
-        }
+    fn warm_acquires(&self, acquires: &Few<(LogIndex, u64)>) {
+        let locks = acquires.pass(|(_, hash)| self.locks.guess(hash));
+        let sessions = acquires.pass(|(opened, _)| self.sessions.guess(opened));
+        let locks = locks.pass(|slot| self.locks.records.get(slot));
+        sessions.touch(|slot| Some(self.sessions.records.get(slot)?.opened.0));
+        locks.touch(|lock| lock.map(|lock| names(lock) ^ self.locks.look_idle(lock)));
     }
+
+    fn warm_releases(&self, releases: &Few<(LogIndex, Ticket)>) {
+        let sessions = releases.pass(|(opened, ticket)| (self.sessions.guess(opened), ticket));
+        let claims = sessions.pass(|(slot, ticket)| self.sessions.records.get(slot)?.open.find(ticket));
+        let locks = claims.pass(|claim| Some(self.claims.records.get(claim?)?.lock));
+        let locks = locks.pass(|slot| slot.zip(self.locks.records.get(slot?)));
+        locks.touch(|found| found.map(|(_, lock)| names(lock)));
+        locks.touch(|found| {
+            found.and_then(|(slot, lock)| self.locks.history(slot).tenure(lock.epoch)).map(|t| t.session.0)
+        });
+    }
+}
+
+/// Reads both ends of a lock's names, which lie apart from it.
+#[inline]
+fn names(lock: &Lock) -> u64 {
+    let ends = |name: &Name| name.bytes().next().unwrap_or(0) ^ name.bytes().next_back().unwrap_or(0);
+    u64::from(ends(&lock.key) ^ lock.resource.as_ref().map_or(0, ends))
 }

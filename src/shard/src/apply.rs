@@ -77,20 +77,21 @@ impl Shard {
             }
             self.watches.record(&self.replica.machine);
             let origin = origins.get(place).copied();
-            for effect in effects.drain(..) {
-                self.replica.agreement.note(&effect);
-                match effect {
+            for effect in &effects {
+                self.replica.agreement.note(effect);
+                match *effect {
                     Effect::Leaderships => self.replica.learn_leaderships(now),
                     Effect::SessionEnded { session, cause } => {
                         out.notes.push(Note::SessionEnded { session, cause })
                     }
                     _ => {}
                 }
-                if let Some(lead) = &mut self.lead {
-                    lead.act_on_effect(&mut self.replica, now, origin, effect, out);
-                }
             }
-            if let (Some(lead), Some(origin)) = (&mut self.lead, origin) {
+            let Some(lead) = &mut self.lead else { continue };
+            for effect in effects.drain(..) {
+                lead.act_on_effect(&mut self.replica, now, origin, effect, out);
+            }
+            if let Some(origin) = origin {
                 lead.on_applied(origin);
             }
         }

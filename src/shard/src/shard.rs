@@ -1,7 +1,6 @@
 //! The shard: what it holds, how inputs enter, when it wants to be called again.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use palisade_machine::{Effect, Machine, Remains};
 use palisade_raft::ConfigError;
@@ -18,9 +17,6 @@ use crate::reads::follower::FollowerReads;
 use crate::reads::queue::ReadQueue;
 use crate::replica::Replica;
 use crate::watch::Watches;
-
-/// How long a follower may leave committed blocks for a turn that comes anyway.
-const APPLY_WITHIN: Duration = Duration::from_millis(2);
 
 /// One Raft group wired to its log and its state machine.
 ///
@@ -45,10 +41,6 @@ pub struct Shard {
     has_crowd: bool,
     /// The last persist that Raft was told is durable.
     pub(crate) persisted: u64,
-    /// The last turn left committed blocks for this one.
-    pub(crate) deferred: bool,
-    /// This turn gave the disk something to do.
-    pub(crate) fed_disk: bool,
     /// Kept between commands for its memory.
     pub(crate) effects: Vec<Effect>,
 }
@@ -85,8 +77,6 @@ impl Shard {
             remains: Remains::default(),
             leftovers: Leftovers::default(),
             has_crowd: false,
-            deferred: false,
-            fed_disk: false,
             effects: Vec::new(),
         })
     }
@@ -155,22 +145,16 @@ impl Shard {
         self.run_urgent(now, out);
         self.floors.committed(self.replica.raft.commit(), self.replica.raft.acknowledged());
         self.note_stages(now, out);
-        self.fed_disk = !out.disk.is_empty();
     }
 
     /// When to begin another turn if nothing happens before.
     pub fn next_deadline(&self) -> Time {
-        if self.replica.raft.has_urgent() {
+        if self.replica.raft.has_urgent() || self.replica.raft.has_committed() {
             return self.replica.seen;
         }
         let mut next = self.replica.raft.next_deadline().min(self.replica.wal.next_deadline());
         if !self.replica.has_old_rights() {
             next = next.min(self.watches.next_deadline(self.replica.seen));
-        }
-        if self.replica.raft.has_committed() {
-            // Nobody waits for what a follower applies: the turn that ends the disk's work will do.
-            let patience = self.deferred && self.lead.is_none() && self.reads.len() == 0;
-            next = next.min(if patience { self.replica.seen + APPLY_WITHIN } else { self.replica.seen });
         }
         next = next.min(self.next_read_deadline());
         if self.replica.has_slices() || !self.remains.is_empty() {

@@ -15,9 +15,8 @@ use crate::shard::Shard;
 use crate::watch::Turn;
 
 impl Shard {
-    /// Ends a turn: applies what is committed, within the bound of a turn, and answers. If this turn
-    /// gave the disk something to do, not now but in the next turn, so that the disk works meanwhile;
-    /// but not twice in a row. Then tells watchers, as many as a turn may.
+    /// Ends a turn: applies what is committed, within the bound of a turn, and answers, while disks and peers
+    /// work. Then tells watchers, as many as a turn may.
     pub fn apply_turn(&mut self, now: Time, out: &mut Actions) {
         self.apply_committed(now, out);
         if out.stop.is_none() {
@@ -37,12 +36,7 @@ impl Shard {
     }
 
     fn apply_committed(&mut self, now: Time, out: &mut Actions) {
-        let was_deferred = core::mem::take(&mut self.deferred);
         if !self.replica.raft.has_committed() {
-            return;
-        }
-        if self.fed_disk && !was_deferred {
-            self.deferred = true;
             return;
         }
         let mut commands = self.replica.config.commands_per_turn;

@@ -1,6 +1,7 @@
 //! The open block: which commands may join it, and when it is sealed and proposed.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use palisade_machine::{Command, CommandRef};
 use palisade_types::block::{BODY_BYTES_MAX, COMMANDS_MAX};
@@ -108,7 +109,7 @@ impl Lead {
 
     /// See [`crate::Shard::commands_awaited`]. A block that is still open after a turn waits for the disk or for the pace.
     pub(crate) fn commands_awaited(&self, replica: &Replica) -> usize {
-        if self.open.is_empty() || !replica.raft.takes_proposals() {
+        if self.queuers == self.open.count() || !replica.raft.takes_proposals() {
             return 1;
         }
         let absent = self.attachments.sessions().saturating_sub(self.pending.len());
@@ -124,6 +125,10 @@ impl Lead {
             return;
         }
         let all_in = self.pending.len() + self.open_origins.len() >= self.attachments.sessions();
+        // A block of its own would bring a waiter no nearer to its key, and keep the disk from the holder's release.
+        if self.queuers == self.open.count() && now < replica.pace.next() {
+            return;
+        }
         if replica.raft.takes_proposals() && replica.pace.may_seal(now, self.open.count(), all_in) {
             self.propose_open_block(replica, now, out);
         }
@@ -134,9 +139,11 @@ impl Lead {
         if self.open.is_empty() {
             return;
         }
+        self.queuers = 0;
         let own = core::mem::take(&mut self.own);
         let builder = core::mem::take(&mut self.open);
-        let origins = core::mem::take(&mut self.open_origins);
+        let next = Vec::with_capacity(self.open_origins.len());
+        let origins = core::mem::replace(&mut self.open_origins, next);
         match replica.raft.propose(builder, replica.clock.now_ms(now)) {
             Ok(block) => {
                 assert_eq!(block.term(), self.term, "proposed in the term this shard leads in");

@@ -61,6 +61,8 @@ pub(crate) struct Lead {
     open_origins: Vec<Origin>,
     /// When the first command joined the open block.
     opened_at: Time,
+    /// So many commands at the start of the open block will only join a queue behind other waiters.
+    queuers: u32,
     /// What this leader has put into the open block by itself.
     own: Own,
     pending: Pending,
@@ -98,6 +100,7 @@ impl Lead {
             open: BlockBuilder::new(),
             open_origins: Vec::new(),
             opened_at: replica.seen,
+            queuers: 0,
             own: Own::default(),
             pending: Pending::default(),
             stages: Stages::default(),

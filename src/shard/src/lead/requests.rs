@@ -55,7 +55,11 @@ impl Lead {
                 let (key, resource) = (key.as_bytes(), resource.as_ref().map(|name| name.as_bytes()));
                 let command =
                     CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death };
-                self.submit(replica, command, origin, Priority::Growth)
+                self.submit(replica, command, origin, Priority::Growth)?;
+                self.queuers += u32::from(
+                    wait && self.queuers + 1 == self.open.count() && replica.machine.is_awaited(key),
+                );
+                Ok(())
             }
             Request::Campaign { session, ticket, key, value, wait } => {
                 self.must_own(replica, conn, session)?;

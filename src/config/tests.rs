@@ -61,7 +61,9 @@ fn nothing_listens_beyond_loopback_unless_the_configuration_says_insecure() {
 #[test]
 fn values_that_make_no_sense_are_refused_with_their_key() {
     for (extra, expected) in [
-        ("cores = [0, 1]", "cores"),
+        ("cores = [1, 0, 1]", "cores"),
+        ("socket_cores = 64", "socket_cores"),
+        ("spin_us = 10001", "spin_us"),
         ("segment_bytes = 1000", "segment_bytes"),
         ("log_bytes_max = 1048576", "log_bytes_max"),
         ("election_min_ms = 100", "election_min_ms"),

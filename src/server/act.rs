@@ -42,15 +42,17 @@ impl Core {
                 Stop::Split { .. } | Stop::Disk(_) | Stop::Apply(_) => fatal(&stop.to_string()),
             }
         }
-        // The disk first: its operation is under way while the rest is encoded.
-        for op in actions.disk.drain(..) {
-            self.disk.start(Owner::Shard, op);
-        }
         for (node, message) in actions.peers.drain(..) {
             self.send_to_peer(node, |out| peer_codec::encode(ShardId(0), &message, out));
         }
         for (node, report) in actions.reports.drain(..) {
             self.send_to_peer(node, |out| peer_codec::encode_report(ShardId(0), &report, out));
+        }
+        // A follower's disk is a round trip further away than this node's, so its block leaves first. Both work while the
+        // answers are encoded.
+        self.sockets.flush();
+        for op in actions.disk.drain(..) {
+            self.disk.start(Owner::Shard, op);
         }
         self.metrics.replies.add(actions.replies.len() as u64);
         for (conn, id, reply) in actions.replies.drain(..) {

@@ -273,6 +273,25 @@ impl Conn {
         Ok(Sent::All)
     }
 
+    /// Appends what is unsent as it goes on the wire, for the caller to send.
+    pub(super) fn take_unsent(&mut self, wire: &mut Vec<u8>, scratch: &mut Vec<u8>) {
+        let plain = &self.out[self.sent..];
+        self.sent += match &mut self.tls {
+            None => write_some(wire, plain),
+            Some(tls) => tls.send(wire, plain, scratch),
+        }
+        // The bytes stay, and `send` meets the error.
+        .unwrap_or(0);
+    }
+
+    /// The socket has not taken this end of [`Conn::take_unsent`].
+    pub(super) fn put_back(&mut self, wire: &[u8]) {
+        match &mut self.tls {
+            None => self.sent -= wire.len(),
+            Some(tls) => tls.put_back(wire),
+        }
+    }
+
     /// The error a failed connection attempt left, if any.
     pub(crate) fn attempt_error(&self) -> Option<io::Error> {
         match self.stream.take_error() {

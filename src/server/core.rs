@@ -38,10 +38,6 @@ use crate::config::Cores;
 const STOP_PATIENCE: Duration = Duration::from_secs(3);
 /// A loop that did not run for so long was held up.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Looks at the sockets in one turn of the loop, that of the sleep among them …
-const LOOKS_PER_TURN: usize = 2;
-/// … if fewer than this were ready at the first.
-const FEW_READY: usize = 16;
 /// Looks after a pause, at most: others wait too.
 const DRAIN_LOOKS_MAX: usize = 1_000;
 
@@ -121,7 +117,6 @@ pub(crate) struct Core {
     pub(super) settings: Settings,
     /// Until it is known which cluster this is.
     pub(super) signing_key: Option<SigningKey>,
-
     /// The access document that the administration was last given.
     pub(super) document: Option<Arc<Document>>,
     pub(super) metrics: Arc<Metrics>,
@@ -147,10 +142,13 @@ impl Core {
     /// What the sockets refused.
     pub(crate) fn new(parts: CoreParts) -> Result<Core, CoreError> {
         let (inbox, disk) = (parts.inbox, parts.disk);
-        let sockets =
+        let mut sockets =
             Sockets::new(parts.listener, parts.limits, Arc::clone(&parts.metrics))?.secured(parts.secure);
         sockets.wake_for(&*inbox, sys::READ | sys::EDGE)?;
-        disk.ring().map_or(Ok(()), |ring| sockets.wake_for(&ring, sys::READ))?;
+        if let Some(ring) = disk.ring() {
+            sockets.wake_for(&ring, sys::READ)?;
+            sockets.send_in_bulk();
+        }
         let Cores { consensus, sockets: cpus, spin } = parts.cores;
         let client_cores = ClientCores::start(&cpus, spin, &sockets, &inbox)?;
         // Only now, or socket cores that are not pinned would inherit its CPU.
@@ -176,7 +174,6 @@ impl Core {
             disk,
             settings: parts.settings,
             signing_key: parts.signing_key,
-
             document: None,
             metrics: parts.metrics,
             stages: Stages::new(clock::now()),
@@ -384,20 +381,15 @@ impl Core {
         self.tell_versions(now);
     }
 
-    /// Works what the sleep found ready, and takes a second look when it found few: what arrived
-    /// meanwhile shares the block, and so the sync, of what it found. After a pause of this process as
-    /// many looks as it takes to read all that arrived, so that no renewal that is already here is
-    /// taken for silence.
+    /// Works what the sleep found ready. After a pause of this process it takes as many looks as it needs to read all that
+    /// arrived, so that no renewal that is already here is taken for silence.
     fn drain_sockets(&mut self, now: Time) -> Result<(), CoreError> {
-        let paused = now.since(self.turned) > PAUSE;
-        let looks = if paused { DRAIN_LOOKS_MAX } else { LOOKS_PER_TURN };
+        let looks = if now.since(self.turned) > PAUSE { DRAIN_LOOKS_MAX } else { 1 };
         for look in 1..=looks {
-            let found = self.ready.len();
             let more = self.work_sockets(now);
             self.advance_mark(now, !more);
             // What the sleep found may be older than the pause.
-            let again = if paused { more || look == 1 } else { (1..FEW_READY).contains(&found) };
-            if !again || look == looks {
+            if look == looks || (look > 1 && !more) {
                 break;
             }
             self.more = self.sockets.wait(Duration::ZERO, &mut self.ready)?;

@@ -59,7 +59,6 @@ impl Core {
             (Role::New, _) => {
                 self.refuse(id, RefusedReason::Malformed, "the first frame is a hello".to_owned())
             }
-
             (Role::PeerIn(node) | Role::PeerOut(node), Kind::Peer) => {
                 self.peer_message(id, node, &frame, now)
             }

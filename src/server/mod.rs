@@ -55,7 +55,6 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-
 use std::time::Duration;
 
 use palisade_shard::{Machine, ShardConfig, read_state, version_needed};
@@ -478,23 +477,19 @@ fn others(config: &Config, own: NodeId) -> BTreeMap<NodeId, String> {
     config.peers.iter().filter(|(node, _)| **node != own).map(|(n, a)| (*n, a.clone())).collect()
 }
 
-/// Starts the consensus core, which starts the others, and waits for the signal to stop.
+/// Runs the consensus core, which starts the others, until a signal stops it.
+///
+/// It runs on the main thread for the sake of glibc's allocator. The heap of any other thread grows page by page, with
+/// a system call for each step, and so gets no huge pages.
 fn run_cores(parts: CoreParts, election_min: Duration, stops: Receiver<()>) -> Result<(), ServeError> {
     let host = |what| move |error| ServeError::Host { what, error };
-    let inbox = Arc::clone(&parts.inbox);
     // SIGUSR2 is harmless to a node, whichever form its disk has.
     sys::install_wake_signal().map_err(host("handling signals"))?;
-    let run = move || {
-        parts.heartbeat.start();
-        if let Err(error) = Core::new(parts).and_then(Core::run) {
-            // The main thread waits for a signal; nobody would hear it otherwise.
-            fatal(&error.to_string());
-        }
-    };
-    let thread =
-        std::thread::Builder::new().name("core-0".into()).spawn(run).map_err(host("starting a core"))?;
-    wait_for_signal(stops, &inbox, election_min + STOP_WITHIN)?;
-    thread.join().map_err(|_| ServeError::Executor("its thread has panicked".to_owned()))?;
+    let inbox = Arc::clone(&parts.inbox);
+    let wait = move || wait_for_signal(&stops, &inbox, election_min + STOP_WITHIN);
+    std::thread::Builder::new().name("stop".into()).spawn(wait).map_err(host("starting a thread"))?;
+    parts.heartbeat.start();
+    Core::new(parts).and_then(Core::run).unwrap_or_else(|error| fatal(&error.to_string()));
     tracing::info!("stopped");
     Ok(())
 }
@@ -508,19 +503,12 @@ fn pin(cpu: Option<usize>) {
 
 /// Waits for SIGTERM or SIGINT and passes it on; a second one, or patience running out, ends the
 /// process.
-fn wait_for_signal(stops: Receiver<()>, inbox: &Inbox, patience: Duration) -> Result<(), ServeError> {
-    let Ok(()) = stops.recv() else { return Ok(()) };
+fn wait_for_signal(stops: &Receiver<()>, inbox: &Inbox, patience: Duration) {
+    let Ok(()) = stops.recv() else { return };
     inbox.send(Event::Stop);
-    let impatient = move || {
-        std::thread::spawn(move || {
-            let _ = stops.recv();
-            std::process::exit(EXIT_FATAL)
-        });
-        std::thread::sleep(patience);
+    if stops.recv_timeout(patience).is_err() {
         tracing::error!("the cores do not end");
         stdio::flush();
-        std::process::exit(EXIT_FATAL)
-    };
-    let spawned = std::thread::Builder::new().name("stop".into()).spawn(impatient);
-    spawned.map(drop).map_err(|error| ServeError::Host { what: "starting a thread", error })
+    }
+    std::process::exit(EXIT_FATAL)
 }

@@ -3,10 +3,12 @@
 //! connection in one buffer. Connections live in a slab; a name that outlived its connection finds
 //! nothing.
 
+mod bulk;
 mod clients;
 mod door;
 mod lending;
 mod secure;
+mod sys;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,7 +24,7 @@ use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use super::conn::{CLIENT_UNSENT_MAX, Conn, PEER_UNSENT_MAX, Received, Role, Sent, WATCH_UNSENT_MAX};
 use super::metrics::Metrics;
-use super::sys::{self, Epoll, Event};
+use super::sys::{BROKEN, Epoll, Event, NO_EVENT, READ, WRITE};
 use door::{Door, LISTENER};
 
 pub(crate) use door::{RECOVERY, SILENCE_MAX, concerns_one};
@@ -99,6 +101,7 @@ pub(crate) struct Sockets {
     is_borrower: bool,
     /// Set once it is known which cluster this is, if fences are signed.
     pub(super) signer: Arc<OnceLock<Signer>>,
+    bulk: Option<bulk::Bulk>,
     sequence: u64,
     events: Vec<Event>,
     buffer: Vec<u8>,
@@ -133,7 +136,7 @@ impl Sockets {
             epoll: Epoll::new()?,
             door: Door::new(listener, limits.door, limits.hello),
             secure: Secure::default(),
-            events: vec![sys::NO_EVENT; limits.per_turn],
+            events: vec![NO_EVENT; limits.per_turn],
             limits,
             metrics,
             slots: Vec::new(),
@@ -141,6 +144,7 @@ impl Sockets {
             lent: Vec::new(),
             is_borrower: false,
             signer: Arc::default(),
+            bulk: None,
             sequence: 0,
             buffer: Vec::new(),
             dirty: Vec::new(),
@@ -171,8 +175,8 @@ impl Sockets {
         for event in &self.events[..n] {
             let (events, token) = (event.events, event.u64);
             // A broken connection is read: the error or the end is found there.
-            let read = events & (sys::READ | sys::BROKEN) != 0;
-            let write = events & (sys::WRITE | sys::BROKEN) != 0;
+            let read = events & (READ | BROKEN) != 0;
+            let write = events & (WRITE | BROKEN) != 0;
             match token {
                 // Whoever waits looks at the disk and the inbox after every wait.
                 WAKE => {}
@@ -197,7 +201,7 @@ impl Sockets {
         }
         let stream = TcpStream::from(socket);
         prepare(&stream, PEER_TIMEOUT)?;
-        self.insert(stream, address, Role::Dialled(node), sys::WRITE)
+        self.insert(stream, address, Role::Dialled(node), WRITE)
             .ok_or_else(|| io::Error::other("the connection could not be watched"))
     }
 
@@ -436,18 +440,6 @@ impl Sockets {
         }
     }
 
-    /// One send for each connection that has something to send.
-    pub(crate) fn flush(&mut self) {
-        let mut dirty = std::mem::take(&mut self.dirty);
-        for id in dirty.drain(..) {
-            self.send(id);
-        }
-        // Sending adds nothing to the list; keep its allocation.
-        if self.dirty.is_empty() {
-            self.dirty = dirty;
-        }
-    }
-
     /// One send for one connection.
     pub(crate) fn send(&mut self, id: ConnId) {
         let Some(conn) = Self::find(&mut self.slots, id) else { return };
@@ -485,7 +477,7 @@ impl Sockets {
     pub(crate) fn connected(&mut self, id: ConnId) {
         if let Some(conn) = self.get_mut(id) {
             conn.connecting = false;
-            self.set_interest(id, sys::READ);
+            self.set_interest(id, READ);
         }
     }
 
@@ -494,8 +486,8 @@ impl Sockets {
     fn update_interest(&mut self, id: ConnId) {
         let Some(conn) = self.get(id) else { return };
         let stuck = conn.unsent() > 0;
-        let write = if stuck { sys::WRITE } else { 0 };
-        let read = if conn.paused || conn.closing || (stuck && !conn.role.is_peer()) { 0 } else { sys::READ };
+        let write = if stuck { WRITE } else { 0 };
+        let read = if conn.paused || conn.closing || (stuck && !conn.role.is_peer()) { 0 } else { READ };
         if conn.connecting {
             return;
         }
@@ -507,7 +499,7 @@ impl Sockets {
     fn set_interest(&mut self, id: ConnId, interest: u32) {
         let Some(conn) = self.slots.get_mut(Self::slot(id)).and_then(Option::as_mut) else { return };
         conn.interest = interest;
-        if conn.role == Role::Client && interest & sys::READ == 0 && !conn.closing {
+        if conn.role == Role::Client && interest & READ == 0 && !conn.closing {
             self.unread.insert(id);
         } else if !self.unread.is_empty() {
             self.unread.remove(&id);

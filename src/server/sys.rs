@@ -1,12 +1,9 @@
-//! The system calls the standard library does not offer. The only module of the server with unsafe
-//! code; everything here is a thin, checked wrapper.
+//! The system calls the standard library does not offer. Everything here is a thin, checked wrapper.
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
-use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -173,15 +170,14 @@ pub(crate) fn raise_limit(which: Limit) -> io::Result<u64> {
 
 /// Whether a path lies in memory (tmpfs or ramfs), where nothing outlives the host.
 pub(crate) fn is_in_memory(path: &Path) -> io::Result<bool> {
-    let text = CString::new(path.as_os_str().as_bytes())?;
-    // SAFETY: the path is a terminated string and the kernel fills the struct; both live here.
-    let kind = unsafe {
-        let mut fs: libc::statfs = std::mem::zeroed();
-        check(libc::statfs(text.as_ptr(), &raw mut fs))?;
-        fs.f_type
-    };
     const RAMFS_MAGIC: i64 = 0x8584_58f6;
-    Ok(kind == libc::TMPFS_MAGIC || kind == RAMFS_MAGIC)
+    Ok([libc::TMPFS_MAGIC, RAMFS_MAGIC].contains(&rustix::fs::statfs(path)?.f_type))
+}
+
+/// Whether an asynchronous direct write with `RWF_DSYNC` is known to end only when it is durable. Each file system has
+/// to see to that itself. ext4 and XFS share the kernel's iomap code, which does.
+pub(crate) fn honours_dsync(path: &Path) -> io::Result<bool> {
+    Ok([libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC].contains(&rustix::fs::statfs(path)?.f_type))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use palisade_types::limits::{PAGE_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
@@ -56,18 +57,19 @@ fn node_with(members: u32, door: usize, change: impl FnOnce(&mut Config)) -> Nod
     let peers = (1..=members).map(|n| (NodeId(n), format!("127.0.0.{n}:7401"))).collect();
     format(dir.path(), &FormatSpec::new(Name::new("lone").unwrap(), NodeId(1), peers)).unwrap();
     let identity = directory::identity(dir.path()).unwrap();
-    let mut config = Config::read(dir.path()).unwrap();
+    let mut all = NodeConfig::read(dir.path()).unwrap();
+    let config = &mut all.base;
     (config.heartbeat, config.election_min) = (Duration::from_millis(20), Duration::from_millis(100));
     // After so long without an answer of the disk it would give its leadership up.
     (config.election_max, config.segment_bytes) = (Duration::from_secs(1), 1 << 20);
-    change(&mut config);
+    change(config);
     // Any free port: the configuration's is only what clients are told.
     let listener = listen("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = listener.local_addr().unwrap();
     let room = Room { clients: config.connections_max, door };
     let (view, plan) = (CoreView::new().unwrap(), Plan::RingOrThreads);
-    let parts = prepare(dir.path(), &config, identity.clone(), room, listener, &view, plan).unwrap();
-    let thread = Some(spawn(0, parts, None).unwrap());
+    let parts = prepare(dir.path(), &all, identity.clone(), room, listener, &view, plan).unwrap();
+    let thread = Some(std::thread::spawn(|| Core::new(parts).and_then(Core::run).unwrap()));
     Node { _dir: dir, address, view, identity, thread }
 }
 

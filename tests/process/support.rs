@@ -71,8 +71,10 @@ pub(crate) fn program(path: impl AsRef<OsStr>) -> Command {
     hear_signals();
     let mut command = Command::new(path);
     for (name, _) in std::env::vars_os() {
-        // The one that stays lets the same tests run on either form of the disk.
-        let ours = name.to_string_lossy().starts_with("PALISADE_") && name != "PALISADE_IO";
+        // Those that stay let the same tests run on either form of the disk, and with socket cores.
+        let ours = name.to_string_lossy().starts_with("PALISADE_")
+            && name != "PALISADE_IO"
+            && name != "PALISADE_SOCKET_CORES";
         if ours || name == "RUST_LOG" || name == "NOTIFY_SOCKET" {
             command.env_remove(name);
         }

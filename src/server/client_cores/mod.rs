@@ -22,8 +22,8 @@ use super::mailbox::Mailbox;
 use super::sockets::Sockets;
 use super::{fatal, pin, start_again};
 
-/// The descriptors of one socket core: its epoll set and its bell.
-pub(crate) const DESCRIPTORS: usize = 2;
+/// The descriptors of one socket core: its epoll set, its bell and its ring.
+pub(crate) const DESCRIPTORS: usize = 3;
 /// How often the consensus core looks whether the others run.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// After so many looks in vain the node ends. The sessions of a core that is held up do not expire, so it must not last.

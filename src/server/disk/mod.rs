@@ -90,7 +90,10 @@ impl Disk {
     ) -> Result<Disk, OpenError> {
         let files = Arc::new(Files::open(dir, Arc::clone(&metrics)).map_err(OpenError::Disk)?);
         let ring = || match files.is_direct() {
-            true => Ok(Form::Ring(Box::new(RingWriter::new()?), Executor::start(FILE_THREADS)?)),
+            true => Ok(Form::Ring(
+                Box::new(RingWriter::new(super::sys::honours_dsync(dir)?)?),
+                Executor::start(FILE_THREADS)?,
+            )),
             false => Err(io::Error::other("the file system refuses O_DIRECT")),
         };
         let threads = || -> io::Result<Form> {

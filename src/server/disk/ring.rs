@@ -2,6 +2,9 @@
 //! arrived, one fdatasync. A ring apart because its descriptor can be waited for beside the sockets,
 //! and a step costs one system call; through the executor's rings the same took two to three times
 //! the CPU.
+//!
+//! Where the file system is known to honour it, the log's parts carry `RWF_DSYNC` and no fdatasync follows. The disk then
+//! needs no second step from a core that may be busy, and no worker thread of the ring.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,9 +14,9 @@ use palisade_wal::op::Part;
 use palisade_wal::{DiskFault, PAGE};
 
 use super::batch::Batch;
-use super::io_fault;
 use super::progress::{Next, Progress};
 use super::sys::{Completion, Pages, Ring, Tag};
+use super::{io_fault, is_segment};
 
 /// Operations in flight at most; each batch has two or three parts, and few are under way at once.
 const ENTRIES: u32 = 64;
@@ -26,13 +29,20 @@ pub(super) struct RingWriter {
     started: u64,
     /// Buffers to use again.
     pool: Vec<Pages>,
+    has_dsync: bool,
 }
 
 impl RingWriter {
     /// # Errors
     /// When the kernel gives no ring that works.
-    pub(super) fn new() -> io::Result<RingWriter> {
-        Ok(RingWriter { ring: Ring::new(ENTRIES)?, batches: BTreeMap::new(), started: 0, pool: Vec::new() })
+    pub(super) fn new(has_dsync: bool) -> io::Result<RingWriter> {
+        Ok(RingWriter {
+            ring: Ring::new(ENTRIES)?,
+            batches: BTreeMap::new(),
+            started: 0,
+            pool: Vec::new(),
+            has_dsync,
+        })
     }
 
     /// Starts a batch. It ends in [`RingWriter::reap`].
@@ -49,7 +59,14 @@ impl RingWriter {
             pages.fill(buffers);
             progress.push(Progress::new(*at, pages.len()));
             assert!(self.ring.has_room(), "the log has few batches under way");
-            self.ring.write(Tag { batch: self.started, part: Some(part) }, &batch.file, *at, 0, pages);
+            self.ring.write(
+                Tag { batch: self.started, part: Some(part) },
+                &batch.file,
+                *at,
+                0,
+                pages,
+                parts_sync(self.has_dsync, &batch),
+            );
         }
         self.ring.submit().map_err(|e| io_fault(&batch.name, "io_uring_enter", e.raw_os_error()))?;
         self.batches.insert(self.started, (batch, progress));
@@ -65,7 +82,8 @@ impl RingWriter {
                 // A part of a batch that has already failed.
                 continue;
             };
-            let result = step(&mut self.ring, &mut self.pool, batch, parts, completion);
+            let syncs = parts_sync(self.has_dsync, batch);
+            let result = step(&mut self.ring, &mut self.pool, batch, parts, syncs, completion);
             if result == Ok(false) {
                 follows = true;
             } else if let Some((batch, _)) = self.batches.remove(&number) {
@@ -87,6 +105,11 @@ impl AsRawFd for RingWriter {
     }
 }
 
+/// Whether each part syncs itself. That covers only its own pages, and a snapshot's sync must cover earlier writes too.
+fn parts_sync(has_dsync: bool, batch: &Batch) -> bool {
+    has_dsync && batch.sync && is_segment(&batch.name)
+}
+
 /// One completion of a batch. Returns whether the batch is durable, or written where no sync is asked for: this is
 /// the line.
 fn step(
@@ -94,6 +117,7 @@ fn step(
     pool: &mut Vec<Pages>,
     batch: &Batch,
     parts: &mut [Progress],
+    parts_sync: bool,
     completion: Completion,
 ) -> Result<bool, DiskFault> {
     let Completion { tag, result, pages } = completion;
@@ -103,10 +127,10 @@ fn step(
     let progress = &mut parts[part];
     match progress.advance(&batch.name, n)? {
         Next::Done => pool.push(pages),
-        Next::Again(from) => ring.write(tag, &batch.file, progress.at(), from, pages),
+        Next::Again(from) => ring.write(tag, &batch.file, progress.at(), from, pages, parts_sync),
     }
     if parts.iter().all(Progress::is_done) {
-        if !batch.sync {
+        if !batch.sync || parts_sync {
             return Ok(true);
         }
         ring.sync(Tag { part: None, ..tag }, &batch.file);

@@ -122,12 +122,21 @@ impl Ring {
     }
 
     /// Queues a write of the pages from `first` on, to their place in a stretch that begins at byte
-    /// `at`.
-    pub(super) fn write(&mut self, tag: Tag, file: &Arc<File>, at: u64, first: usize, pages: Pages) {
+    /// `at`. If it `syncs`, it ends only when these pages are durable.
+    pub(super) fn write(
+        &mut self,
+        tag: Tag,
+        file: &Arc<File>,
+        at: u64,
+        first: usize,
+        pages: Pages,
+        syncs: bool,
+    ) {
         let rest = &pages.0[first..];
         let len = u32::try_from(rest.len() * PAGE).expect("a batch is far below 4 GiB");
         let op = opcode::Write::new(Fd(file.as_raw_fd()), rest.as_ptr().cast(), len)
             .offset(at + (first * PAGE) as u64)
+            .rw_flags(if syncs { libc::RWF_DSYNC } else { 0 })
             .build();
         self.push(op, Held { tag, _file: Arc::clone(file), pages: Some(pages) });
     }

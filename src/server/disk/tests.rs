@@ -19,7 +19,7 @@ fn wait(disk: &mut Disk, inbox: &Inbox) -> Vec<Event> {
     let set = Epoll::new().unwrap();
     set.add(inbox, sys::READ | sys::EDGE, 0).unwrap();
     disk.ring().inspect(|ring| set.add(ring, sys::READ, 0).unwrap());
-    while inbox.is_empty() {
+    while inbox.may_sleep(1) {
         set.wait(&mut [sys::NO_EVENT], PULSE).unwrap();
         disk.reap();
     }

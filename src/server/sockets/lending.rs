@@ -25,7 +25,10 @@ pub(super) struct Lent {
 impl Sockets {
     /// An empty set for a socket core, with the limits, the guard and the signer of this one.
     pub(crate) fn borrower(&self) -> io::Result<Sockets> {
-        let empty = Sockets::with(None, self.limits, Arc::clone(&self.metrics))?;
+        let mut empty = Sockets::with(None, self.limits, Arc::clone(&self.metrics))?;
+        if self.bulk.is_some() {
+            empty.send_in_bulk();
+        }
         let secure = Secure::new(Arc::clone(&self.secure.guard), None);
         Ok(Sockets { signer: Arc::clone(&self.signer), secure, is_borrower: true, ..empty })
     }

@@ -133,6 +133,11 @@ impl Session {
         Ok(taken)
     }
 
+    /// These records, the last that were handed out, have not reached the socket after all.
+    pub(crate) fn put_back(&mut self, records: &[u8]) {
+        self.unsent.splice(..0, records.iter().copied());
+    }
+
     /// Sends what the socket did not take before.
     pub(super) fn flush(&mut self, socket: impl Write) -> io::Result<()> {
         if !self.unsent.is_empty() {

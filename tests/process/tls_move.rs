@@ -1,82 +1,171 @@
 //! A cluster under load goes from plain connections to required certificates, and then to another authority.
 
+use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use palisade_client::{Client, ClientConfig, Credentials};
+use palisade_client::{
+    AuthenticationCause, CallError, Client, ClientConfig, CredentialFiles, Credentials, Selector, WatchItem,
+    blocking,
+};
+use palisade_tls::issue::create_token;
 use rustix::process::Signal;
 
 use crate::forming::until_says;
-use crate::snapshots::run;
-use crate::support::{Cluster, finish, one_cluster, until};
+use crate::support::{Cluster, finish, note, one_cluster, until};
 use crate::tls_kit::{
     FILES, Link, authority, certify, certify_client, configure, https, trust, until_logged,
 };
 
-/// A client that holds one lock all the time, and takes another over and over.
+/// A client that starts plain. It holds, awaits and watches one lock all the time, and takes another over and over.
 struct Load {
-    cycles: Arc<AtomicU64>,
-    stops: Arc<AtomicBool>,
+    client: blocking::Client,
+    progress: Arc<Progress>,
     thread: JoinHandle<()>,
 }
 
+#[derive(Default)]
+struct Progress {
+    cycles: AtomicU64,
+    longest_ms: AtomicU64,
+    stops: AtomicBool,
+}
+
+async fn work(client: &Client, key: &str, name: &str, progress: &Progress) {
+    let open = async || client.session().ttl(Duration::from_secs(30)).open().await.expect("a session");
+    let (session, rival) = (open().await, open().await);
+    let held = session.advisory(key).acquire().await.expect("a grant");
+    let (tell, mut queued) = tokio::sync::mpsc::unbounded_channel();
+    let waiter = tokio::spawn(rival.advisory(key).on_queued(move |at| tell.send(at).unwrap_or(())).acquire());
+    queued.recv().await.expect("a place");
+    let mut watch = client.watch(Selector::prefix(key).expect("a prefix")).start();
+    while !matches!(watch.next().await.expect("an item"), WatchItem::Listed { .. }) {}
+
+    while !progress.stops.load(Relaxed) {
+        let began = Instant::now();
+        let guard = session.advisory("contended").acquire().await.expect("a grant");
+        guard.release().await.expect("a release");
+        assert!(held.is_valid() && !waiter.is_finished());
+        progress.longest_ms.fetch_max(began.elapsed().as_millis() as u64, Relaxed);
+        progress.cycles.fetch_add(1, Relaxed);
+    }
+
+    assert_eq!(client.describe(key).await.expect("an answer").value.epoch, held.fence().epoch());
+    let actors = client.key_actors(key).await.expect("an answer").value;
+    assert!(actors.len() == 2 && actors.iter().any(|(session, _)| *session == held.session()));
+    assert!(actors.iter().all(|(_, actor)| actor.name.as_str() == name), "{actors:?}");
+    held.release().await.expect("a release");
+    let _next = waiter.await.expect("a task").expect("the wait was kept");
+    loop {
+        match watch.next().await.expect("the watch was kept") {
+            WatchItem::Change { .. } => return,
+            item => assert!(matches!(item, WatchItem::Progress { .. }), "{item:?}"),
+        }
+    }
+}
+
 impl Load {
-    fn start(cluster: &Cluster, credentials: Option<&'static str>) -> Load {
-        let mut config = ClientConfig::new(cluster.endpoints());
-        config.credentials =
-            credentials.map(|dir| Credentials::from_dir(cluster.path(dir)).expect("credentials"));
-        let (cycles, stops) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-        let (count, stop) = (Arc::clone(&cycles), Arc::clone(&stops));
-        let work = async move {
-            let client = Client::connect(config).expect("a client");
-            let session = client.session().ttl(Duration::from_secs(30)).open().await.expect("a session");
-            let key = credentials.unwrap_or("plain");
-            let held = session.advisory(key).acquire().await.expect("a grant");
-            while !stop.load(Relaxed) {
-                let guard = session.advisory("contended").acquire().await.expect("a grant");
-                guard.release().await.expect("a release");
-                assert!(held.is_valid());
-                count.fetch_add(1, Relaxed);
-            }
-            let rival = client.session().open().await.expect("a session");
-            assert!(
-                rival.advisory(key).try_acquire().await.expect("an answer").is_none(),
-                "it is still held"
-            );
-            held.release().await.expect("a release");
-        };
-        let load = Load { cycles, stops, thread: std::thread::spawn(|| run(work)) };
+    /// Its sessions must have this name in the end.
+    fn start(cluster: &Cluster, key: &'static str, name: &'static str) -> Load {
+        let client = blocking::Client::connect(ClientConfig::new(cluster.endpoints())).expect("a client");
+        let progress = Arc::<Progress>::default();
+        let (clone, shared) = (client.clone(), Arc::clone(&progress));
+        let thread =
+            std::thread::spawn(move || clone.wait_for(async |client| work(client, key, name, &shared).await));
+        let load = Load { client, progress, thread };
         load.goes_on();
         load
     }
 
+    fn takes(&self, credentials: Credentials, name: &str) {
+        self.client.use_credentials(credentials).expect("good credentials");
+        let report = self.client.wait_for(async |client| client.whoami().await).expect("an answer");
+        assert_eq!(report.value.caller.name().as_str(), name);
+        self.goes_on();
+    }
+
+    fn refuses(&self, credentials: Credentials, cause: AuthenticationCause, text: &str) {
+        let result = self.client.use_credentials(credentials);
+        let Err(CallError::Authentication(error)) = result else { panic!("{text}: {result:?}") };
+        assert!(error.cause == cause && error.text.contains(text), "{error:?}");
+        self.goes_on();
+    }
+
     fn goes_on(&self) {
-        let before = self.cycles.load(Relaxed);
+        let before = self.progress.cycles.load(Relaxed);
         until("more grants", || {
             assert!(!self.thread.is_finished(), "a client has failed");
-            (self.cycles.load(Relaxed) > before + 3).then_some(())
+            (self.progress.cycles.load(Relaxed) > before + 3).then_some(())
         });
     }
 
     fn end(self) {
-        self.stops.store(true, Relaxed);
+        self.progress.stops.store(true, Relaxed);
+        until("the last checks", || self.thread.is_finished().then_some(()));
         self.thread.join().expect("no grant was lost");
     }
 }
 
+/// The files of a directory and a token, by their names in the cluster's directory.
+fn files(cluster: &Cluster, dir: Option<&str>, token: Option<&str>) -> Credentials {
+    let mut files = dir.map(|dir| CredentialFiles::in_dir(cluster.path(dir))).unwrap_or_default();
+    files.token = token.map(|token| cluster.path(token));
+    Credentials::read(files).expect("credentials")
+}
+
+/// Prints the longest cycle since the last report.
+fn report(phase: &str, loads: &[&Load]) {
+    loads.iter().for_each(|load| load.goes_on());
+    let longest = loads.iter().map(|load| load.progress.longest_ms.swap(0, Relaxed)).fold(0, u64::max);
+    note(&format!("longest interruption, {phase}: {longest} ms"));
+}
+
+fn restart(cluster: &mut Cluster, node: u16, key: &str, value: &str) {
+    configure(cluster, node, key, value);
+    cluster.stop_node(node);
+    cluster.start_node(node);
+    until_says(cluster.base() + node, "/readyz", " 200 ");
+    until("both links", || (cluster.log_of(node).matches("linked to a peer").count() >= 2).then_some(()));
+}
+
 fn roll(cluster: &mut Cluster, key: &str, value: &str, loads: &[&Load]) {
     for node in 1..=3 {
-        configure(cluster, node, key, value);
-        cluster.stop_node(node);
-        cluster.start_node(node);
-        until_says(cluster.base() + node, "/readyz", " 200 ");
-        until("both links", || (cluster.log_of(node).matches("linked to a peer").count() >= 2).then_some(()));
+        restart(cluster, node, key, value);
         let is_plain = cluster.log_of(node).contains("the link is plain");
         assert!(!is_plain || (value == "accept" && node < 3), "only a peer without TLS is dialled without");
         loads.iter().for_each(|load| load.goes_on());
     }
+    report(&format!("rolling restart with {key} = {value}"), loads);
+}
+
+#[test]
+fn credentials_that_would_cost_the_locks_are_an_error_and_change_nothing() {
+    use AuthenticationCause::{NoTls, Refused, Untrusted};
+    let _one = one_cluster();
+    let mut cluster = Cluster::format(&format!("{FILES}tls = \"accept\"\ntokens = \"../tokens\""));
+    let (ca, foreign) = (authority(&cluster, "ca"), authority(&cluster, "foreign"));
+    (1..=3).for_each(|node| drop(certify(&cluster, &ca, node, 90)));
+    certify_client(&cluster, &ca, "app", 3_600);
+    certify_client(&cluster, &foreign, "stranger", 3_600);
+    trust(&cluster, &cluster.path("stranger"), &["ca"]);
+    let [token, _] = ["token", "wrong"].map(|file| create_token(&cluster.path(file)).unwrap());
+    fs::write(cluster.path("tokens"), format!("nightly {}\n", token.hash())).unwrap();
+    cluster.start_all();
+    let load = Load::start(&cluster, "job", "token:nightly");
+
+    load.refuses(files(&cluster, Some("foreign"), None), Untrusted, "authority");
+    load.refuses(files(&cluster, Some("stranger"), None), Refused, "certificate");
+    load.refuses(files(&cluster, Some("ca"), Some("wrong")), Refused, "does not know the token");
+    // One follower is enough to refuse, unless it is down.
+    restart(&mut cluster, 3, "tls", "off");
+    load.refuses(files(&cluster, Some("app"), None), NoTls, "TLS");
+    cluster.stop_node(3);
+    load.takes(files(&cluster, Some("ca"), Some("token")), "token:nightly");
+    load.refuses(files(&cluster, None, Some("token")), NoTls, "never goes back to plain");
+    load.refuses(files(&cluster, Some("app"), None), Refused, "the name token:nightly");
+    load.end();
 }
 
 #[test]
@@ -87,19 +176,23 @@ fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority
     (1..=3).for_each(|node| drop(certify(&cluster, &old, node, 90)));
     certify_client(&cluster, &old, "app", 3_600);
 
-    let plain = Load::start(&cluster, None);
-    roll(&mut cluster, "tls", "accept", &[&plain]);
-    let (anonymous, app) = (Load::start(&cluster, Some("old")), Load::start(&cluster, Some("app")));
+    let [app, stepwise] = ["app", "stepwise"].map(|key| Load::start(&cluster, key, "cn:app"));
+    let loads = [&app, &stepwise];
+    roll(&mut cluster, "tls", "off", &loads);
+    roll(&mut cluster, "tls", "accept", &loads);
     let without_plain_clients = || {
         let status = finish(cluster.command(["status", "--credentials"]).arg(cluster.path("app")));
         status.stdout.matches("tls accept (plain clients: 0,").count()
     };
     assert!(without_plain_clients() < 3);
-    plain.end();
+    app.takes(files(&cluster, Some("app"), None), "cn:app");
+    stepwise.takes(files(&cluster, Some("old"), None), "anonymous");
     until("no plain client is left", || (without_plain_clients() == 3).then_some(()));
-    roll(&mut cluster, "tls", "require", &[&anonymous, &app]);
-    anonymous.end();
-    roll(&mut cluster, "client_certificates", "required", &[&app]);
+    report("clients move to TLS", &loads);
+    roll(&mut cluster, "tls", "require", &loads);
+    stepwise.takes(files(&cluster, Some("app"), None), "cn:app");
+    report("a client gets a certificate", &loads);
+    roll(&mut cluster, "client_certificates", "required", &loads);
 
     let mut left_behind =
         Link::client(&cluster.endpoint(1), &certify_client(&cluster, &old, "late", 3_600), "");
@@ -111,7 +204,7 @@ fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority
             change(node);
             cluster.signal_node(node, Signal::HUP);
             until("the new files", || (counts("new certificates are in use") != before).then_some(()));
-            app.goes_on();
+            loads.iter().for_each(|load| load.goes_on());
         }
     };
     trust(&cluster, &cluster.path("app"), &["old", "new"]);
@@ -127,9 +220,11 @@ fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority
     let metrics = https(&cluster, 1, &renewed, "/metrics");
     assert!(metrics.contains(new.certificate().serial()) && !metrics.contains(old.certificate().serial()));
     assert_eq!(counts("the link to a peer is lost"), lost, "links made under the old authority stay");
+    report("another authority", &loads);
 
     cluster.kill_and_restart(1);
     until_says(cluster.base() + 1, "/readyz", " 200 ");
-    app.goes_on();
+    report("a node is killed", &loads);
     app.end();
+    stepwise.end();
 }

@@ -199,8 +199,8 @@ async fn page_of_any(client: &Client, from: Option<AuditCursor>) -> Result<Fetch
     };
     let (from, mut asked) = (from.unwrap_or(resume.behind(after)), JoinSet::new());
     let members = client.known_cluster().into_iter().flat_map(|known| known.addresses);
-    for endpoint in members.chain(client.config().endpoints.clone()).collect::<BTreeSet<_>>() {
-        let mut config = client.config().clone();
+    for endpoint in members.chain(client.config().endpoints).collect::<BTreeSet<_>>() {
+        let mut config = client.config();
         config.endpoints = vec![endpoint];
         if let Ok(node) = Client::connect(config) {
             asked.spawn(async move { page_of(&node, Some(from)).await });

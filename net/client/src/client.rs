@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use palisade_client_core::{CallRequest, CoreConfig, LinkError};
 use palisade_types::reply::{ClusterReport, NodeStatus, ReadMark};
 use palisade_types::{
-    ClusterId, Description, LockRow, LogIndex, OperatorRow, Reply, ResourceRow, Selector, SessionId,
+    ClusterId, Description, LockRow, LogIndex, Name, OperatorRow, Reply, ResourceRow, Selector, SessionId,
     SessionRow,
 };
 use palisade_wire::{Member, RefusedReason};
@@ -35,6 +36,8 @@ pub(crate) struct Shared {
     /// For connections of their own.
     pub(crate) config: CoreConfig,
     pub(crate) dialer: Dialer,
+    /// The names that the last [`Client::use_credentials`] proved, which the link may not show yet. Locked during that call.
+    pub(crate) promised: AssertUnwindSafe<tokio::sync::Mutex<Vec<Name>>>,
     /// The task is in another process: see [`crate::blocking`].
     gone: Arc<AtomicBool>,
 }
@@ -251,7 +254,7 @@ pub struct KnownCluster {
 /// ```
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl Client {
@@ -277,11 +280,11 @@ impl Client {
         }
         let (commands, orders) = mpsc::unbounded_channel();
         let trouble = Trouble::new(config.endpoints.clone());
-        let given = config.clone();
-        let driver = Driver::new(&config, orders, trouble.clone())?;
-        let (dialer, config) = (Dialer::of(&config), config.for_core());
-        let (tags, gone) = (AtomicU64::new(1), Arc::default());
-        let shared = Shared { commands, tags, given, trouble, config, dialer, gone };
+        let dialer = Dialer::of(&config);
+        let driver = Driver::new(&config, orders, trouble.clone(), dialer.clone())?;
+        let (config, given) = (config.for_core(), config);
+        let (tags, promised, gone) = (AtomicU64::new(1), AssertUnwindSafe::default(), Arc::default());
+        let shared = Shared { commands, tags, given, trouble, config, dialer, promised, gone };
         Ok((Client { shared: Arc::new(shared) }, driver))
     }
 
@@ -308,8 +311,9 @@ impl Client {
         self.shared.trouble.lock().cluster.clone()
     }
 
-    pub(crate) fn config(&self) -> &ClientConfig {
-        &self.shared.given
+    /// The configuration, with the credentials that are in use now.
+    pub(crate) fn config(&self) -> ClientConfig {
+        ClientConfig { credentials: self.shared.dialer.credentials(), ..self.shared.given.clone() }
     }
 
     /// Starts building a [`crate::Session`], which you need to hold locks, campaign or put ephemeral keys.

@@ -79,6 +79,8 @@ pub(crate) enum Command {
     Read { tag: Tag, request: CallRequest, reply: oneshot::Sender<Result<Reply, CallError>> },
     /// Nobody waits for the read any more.
     DropRead { tag: Tag },
+    /// Replaces the link, because there are other credentials.
+    Reconnect,
 }
 
 /// What a claim is for.

@@ -95,6 +95,7 @@ impl Driver {
         config: &ClientConfig,
         orders: mpsc::UnboundedReceiver<Command>,
         trouble: Trouble,
+        dialer: Dialer,
     ) -> Result<Driver, ConnectError> {
         let core = Core::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())
             .map_err(|e| ConnectError::Config(e.to_string()))?;
@@ -115,7 +116,7 @@ impl Driver {
             write_tags: HashMap::new(),
             writes: HashMap::new(),
             trouble,
-            dialer: Dialer::of(config),
+            dialer,
             rejections: Rejections::new(&config.endpoints),
             alone: false,
         })
@@ -219,6 +220,7 @@ impl Driver {
                 self.session_tags.insert(tag, handle);
                 self.sessions.insert(handle, entry);
             }
+            Command::Reconnect => self.links.keys().for_each(|link| self.core.reconnect(now, *link)),
             Command::Close { tag, reply } => self.close(tag, reply),
             Command::Drain { tag, reply } => self.drain(tag, reply),
             Command::Acquire { session, tag, spec, events, lost, conflict } => {

@@ -59,6 +59,7 @@ mod renewals;
 mod session;
 mod set;
 mod shutdown;
+mod switch;
 mod values;
 mod watch;
 

@@ -11,7 +11,7 @@ use palisade_tls::{rustls, server_name};
 use palisade_types::address::ADMIN_PORT_OFFSET;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -31,7 +31,7 @@ pub(crate) enum LinkEvent {
     Up(LinkId, Arc<Loaded>),
     /// The node has proved itself.
     Secured(LinkId),
-    /// There is a newer certificate, and the node accepts it. Repeated until the link is replaced.
+    /// There are newer credentials, and they have passed a trial. Repeated until the link is replaced.
     Outdated(LinkId),
     /// Bytes came in.
     Received(LinkId, Vec<u8>),
@@ -39,17 +39,26 @@ pub(crate) enum LinkEvent {
     Down(LinkId, String, io::Error),
 }
 
-/// How links are made.
+/// How links are made. Clones share the credentials.
 #[derive(Clone)]
 pub(crate) struct Dialer {
     /// The core gives an attempt up after this time or later.
     within: Duration,
-    credentials: Option<Credentials>,
+    credentials: watch::Sender<Option<Credentials>>,
 }
 
 impl Dialer {
     pub(crate) fn of(config: &ClientConfig) -> Dialer {
-        Dialer { within: config.dial_timeout, credentials: config.credentials.clone() }
+        Dialer { within: config.dial_timeout, credentials: watch::Sender::new(config.credentials.clone()) }
+    }
+
+    pub(crate) fn credentials(&self) -> Option<Credentials> {
+        self.credentials.borrow().clone()
+    }
+
+    /// New links use these credentials, and the present ones become outdated.
+    pub(crate) fn replace(&self, credentials: Credentials) {
+        self.credentials.send_replace(Some(credentials));
     }
 }
 
@@ -69,7 +78,11 @@ impl Link {
     ) -> Link {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let task = tokio::spawn(async move {
-            let Err(end) = carry(link, &endpoint, &dialer, inbox, &events).await;
+            let changes = dialer.credentials.subscribe();
+            let Err(end) = tokio::select! {
+                end = carry(link, &endpoint, &dialer, inbox, &events) => end,
+                end = rotation::replaced(link, changes, &events) => end,
+            };
             tracing::debug!(endpoint, error = %end, "link ended");
             // Nobody listens any more once the client has stopped.
             let _ = events.send(LinkEvent::Down(link, endpoint, end)).await;
@@ -131,7 +144,8 @@ async fn carry(
     inbox: mpsc::UnboundedReceiver<Vec<u8>>,
     events: &mpsc::Sender<LinkEvent>,
 ) -> Result<Never, io::Error> {
-    let shown = match &dialer.credentials {
+    let credentials = dialer.credentials();
+    let shown = match &credentials {
         Some(credentials) => credentials.fresh().await,
         None => Arc::default(),
     };
@@ -146,7 +160,7 @@ async fn carry(
     if events.send(LinkEvent::Up(link, Arc::clone(&shown))).await.is_err() {
         return Err(io::ErrorKind::Interrupted.into());
     }
-    let Some((tls, credentials)) = shown.tls.as_ref().zip(dialer.credentials.as_ref()) else {
+    let Some((tls, credentials)) = shown.tls.as_ref().zip(credentials.as_ref()) else {
         let (input, output) = stream.split();
         return tokio::select! {
             end = read(link, endpoint, input, events) => end,

@@ -1,7 +1,7 @@
-//! The blocking front of the access document and the audit.
+//! The blocking front of credentials, the access document and the audit.
 
 use super::{Client, Thread};
-use crate::{AuditCursor, AuditError, AuditRow, CallError, Document, KnownCluster, LogIndex};
+use crate::{AuditCursor, AuditError, AuditRow, CallError, Credentials, Document, KnownCluster, LogIndex};
 
 /// A stream of who changed what: see [`crate::Audit`]. The iteration ends at the present, or after the first error.
 pub struct Audit {
@@ -37,6 +37,14 @@ impl Iterator for Audit {
 }
 
 impl Client {
+    /// Reconnects with these credentials, and keeps its locks. See [`crate::Client::use_credentials`].
+    ///
+    /// # Errors
+    /// As [`crate::Client::use_credentials`].
+    pub fn use_credentials(&self, credentials: Credentials) -> Result<(), CallError> {
+        self.thread.block_on(self.inner.use_credentials(credentials))
+    }
+
     /// Replaces the access document. See [`crate::Client::apply_access`].
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! Notices that the certificate of a link has been renewed. A node closes a connection when its certificate ends, so
 //! the link is replaced before that. It is kept until the node has accepted the new certificate on a trial connection.
+//! Credentials that the program hands over replace a link in the same way.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +13,7 @@ use palisade_types::time::nanos;
 use palisade_wire::{ClientHello, Frames, HelloRefused, Kind, VERSION_MAX, VERSION_MIN};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::{LinkEvent, Never, describe, secure};
 use crate::clock;
@@ -27,6 +28,21 @@ const PAUSE_AT_END: Duration = Duration::from_millis(500);
 const TRIAL_TIME: Duration = Duration::from_secs(5);
 /// After each failed trial, one more look passes without a trial, up to so many.
 const SKIPS_MAX: u32 = 10;
+/// How often a link is reported as outdated while a listing or an operator's call keeps it.
+const REMINDER: Duration = Duration::from_millis(500);
+
+/// Runs beside every link, and waits for [`crate::Client::use_credentials`].
+pub(super) async fn replaced(
+    link: LinkId,
+    mut changes: watch::Receiver<Option<Credentials>>,
+    events: &mpsc::Sender<LinkEvent>,
+) -> io::Result<Never> {
+    changes.changed().await.map_err(|_| io::ErrorKind::Interrupted)?;
+    loop {
+        events.send(LinkEvent::Outdated(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
+        tokio::time::sleep(REMINDER).await;
+    }
+}
 
 /// Runs beside a link to this endpoint, which was reached at this address.
 pub(super) async fn follow(

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use palisade::{clock, stdio};
 use palisade_client::{
-    AcquireError, CallError, Client, Conflict, Guard, HolderInfo, LostReason, Queued, Renewals, Session,
-    SessionBuilder,
+    AcquireError, CallError, Client, Conflict, Guard, HolderInfo, LostReason, Queued, Refusal, Renewals,
+    Session, SessionBuilder,
 };
 use palisade_types::limits::{TTL_MAX, TTL_MIN};
 use palisade_types::{Time, name};
@@ -128,7 +128,7 @@ pub(super) async fn in_session<G: Granted>(
         }
         // Out of reach: nobody would confirm the close either. The session expires.
         Ok(Err(NotHeld::Failed(failure))) if failure.code == exit::UNAVAILABLE => return Err(failure),
-        Ok(Err(NotHeld::Failed(failure))) => Err(failure),
+        Ok(Err(NotHeld::Failed(failure) | NotHeld::OverLimit(failure))) => Err(failure),
         Ok(Ok(Got::End(end))) => end,
         Ok(Ok(Got::Grant(kept))) => {
             let told = tokio::spawn(say_conflict(wanted.key.to_owned(), kept.guard().conflicted()));
@@ -156,7 +156,15 @@ pub(super) async fn in_session<G: Granted>(
     };
     farewell(global, "close the session", session.close()).await;
     lookout.finish().await;
-    end
+    end.map_err(|failure| with_cause(client, failure))
+}
+
+/// Adds to a loss that authentication has failed, if it has.
+pub(super) fn with_cause(client: &Client, failure: Failure) -> Failure {
+    match client.authentication_error().filter(|_| failure.code == exit::LOST) {
+        Some(cause) => Failure::new(exit::LOST, format!("{failure}; {}", CallError::Authentication(cause))),
+        None => failure,
+    }
 }
 
 /// Says once that another key protects the same resource, if the registry of resources says so while the
@@ -250,6 +258,8 @@ fn stop_here() {
 enum NotHeld {
     /// Somebody else holds it: the status of `-E`.
     Conflict(AcquireError),
+    /// The cluster answers, so the session is closed. Left open, it would count against a limit itself.
+    OverLimit(Failure),
     Failed(Failure),
 }
 
@@ -352,6 +362,9 @@ async fn patient<T>(
         }
     };
     end.map_err(|e| match e {
+        AcquireError::Call(e @ CallError::Refused(Refusal::QuotaExceeded { .. })) => {
+            NotHeld::OverLimit(connect::failure(&e))
+        }
         AcquireError::Call(e) => NotHeld::Failed(connect::failure(&e)),
         conflict => NotHeld::Conflict(conflict),
     })

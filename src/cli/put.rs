@@ -10,7 +10,7 @@ use serde_json::json;
 use super::args::{Global, PutArgs};
 use super::connect;
 use super::exit::{self, Failure};
-use super::keep::{Kept, farewell, hold, unless_ended};
+use super::keep::{Kept, farewell, hold, unless_ended, with_cause};
 use super::mixture::Lookout;
 use super::run::run_command;
 use super::signals::Signals;
@@ -77,7 +77,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     };
     farewell(global, "close the session", present.session.close()).await;
     lookout.finish().await;
-    end
+    end.map_err(|failure| with_cause(&client, failure))
 }
 
 async fn keep(

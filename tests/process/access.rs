@@ -79,6 +79,31 @@ fn each_right_allows_its_commands_and_the_others_end_with_77() {
     names_are_shown_and_rights_are_taken_away(&cluster);
 }
 
+#[test]
+fn a_limit_of_the_document_refuses_commands_that_would_wait_and_they_leave_no_session() {
+    let _one = one_cluster();
+    let cluster = secured();
+    let document = r#"allow = [{ who = ["cn:*"], may = ["lock", "put", "read"], keys = [""] }]
+        limit = [{ who = ["cn:narrow"], keys = 0 }, { who = ["cn:put"], sessions = 0 },
+            { prefix = "queue/", waiters = 0 }, { prefix = "jobs/", keys = 1 }]"#;
+    std::fs::write(cluster.path("access.toml"), document).unwrap();
+    cluster.prints("./as root access apply access.toml; ./as lock once jobs/1 --slot s -- true");
+    let refused = |line: &str, what: &str| {
+        let limit = format!("by the access document, the number of {what}");
+        // A command that asked again until its timeout would outlast the test.
+        cluster.ends(&format!("./as {line} --timeout 1h --ttl 1h -- echo ran"), 69, &limit);
+    };
+    for command in
+        ["lock --advisory k", "lock -w 3 --resource r k", "once k --slot s", "elect k --value v", "put k v"]
+    {
+        refused(&format!("narrow {command}"), "keys of");
+        refused(&format!("put {command}"), "sessions of");
+    }
+    refused("lock lock --advisory queue/1 -- palisade lock --advisory queue/1", "waiters under");
+    refused("lock once jobs/2 --slot s", "notes and jobs under");
+    assert_eq!(cluster.prints("./as read --json sessions"), "");
+}
+
 fn a_document_is_checked_tested_and_applied(cluster: &Cluster) {
     for line in ["status", "access show", "access whoami", "access test --as anonymous backup"] {
         has(&cluster.prints(&format!("palisade {line}")), "no access document");

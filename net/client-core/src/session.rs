@@ -388,7 +388,7 @@ impl Core {
                 return self.lose_session(handle, &LostReason::Ended(*cause));
             }
             Refusal::NotAttached { .. } => self.not_attached(now, handle),
-            refusal if refusal.is_final() => {
+            refusal if refusal.is_final() || is_access_limit(refusal) => {
                 return self.lose_session(handle, &LostReason::Refused(refusal.clone()));
             }
             _ => {}
@@ -520,13 +520,18 @@ pub(crate) fn cluster_is_full(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::QuotaExceeded { .. } | Refusal::DiskFull { .. })
 }
 
-/// Whether waiting does not help: it is refused for good, or only the caller can make room, for it is its own session that
-/// is full.
+/// Whether a limit of the access document is reached. A client that asked again would be a waiter that no limit counts.
+fn is_access_limit(refusal: &Refusal) -> bool {
+    matches!(refusal, Refusal::QuotaExceeded { what, .. } if what.starts_with("by the access document"))
+}
+
+/// Whether the request is not repeated: it is refused for good, its own session is full, or it has reached a limit of the
+/// access document.
 pub(crate) fn is_hopeless(refusal: &Refusal) -> bool {
     match refusal {
         Refusal::SessionFull { .. } => true,
         // If nobody holds the version back, its raise is on the way.
         Refusal::NotYet { held_by, .. } => !held_by.is_empty(),
-        _ => refusal.is_final(),
+        _ => refusal.is_final() || is_access_limit(refusal),
     }
 }

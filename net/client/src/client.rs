@@ -63,6 +63,8 @@ struct Note {
     /// Endpoints that were reported as nodes of another cluster.
     strangers: BTreeSet<String>,
     cluster: Option<KnownCluster>,
+    /// Why authentication has failed, until a node lets us in again.
+    rejection: Option<AuthenticationError>,
 }
 
 impl Trouble {
@@ -86,7 +88,9 @@ impl Trouble {
 
     /// Remembers what a node's hello said.
     pub(crate) fn note_cluster(&self, cluster: Option<(ClusterId, &[Member])>) {
-        self.lock().cluster = cluster.map(|(id, members)| KnownCluster {
+        let mut note = self.lock();
+        note.rejection = None;
+        note.cluster = cluster.map(|(id, members)| KnownCluster {
             id,
             addresses: members.iter().map(|member| member.address.clone()).collect(),
         });
@@ -112,8 +116,13 @@ impl Trouble {
             if self.0.mistaken.borrow().as_ref().is_none_or(|before| before.cause != error.cause) {
                 tracing::warn!(%error, "authentication failed");
             }
+            self.lock().rejection = Some(error.clone());
             self.0.mistaken.send_replace(Some(error));
         }
+    }
+
+    pub(crate) fn rejection(&self) -> Option<AuthenticationError> {
+        self.lock().rejection.clone()
     }
 
     /// Completes when from now on every endpoint has answered in HTTP, or with the error when authentication fails.
@@ -303,6 +312,12 @@ impl Client {
             Err(error) => error,
             Ok(never) => match never {},
         }
+    }
+
+    /// Why authentication has failed, unless a node has let this client in since. Use it to explain a lock that was lost
+    /// with [`crate::LostReason::DeadlinePassed`].
+    pub fn authentication_error(&self) -> Option<AuthenticationError> {
+        self.shared.trouble.rejection()
     }
 
     /// The cluster as of the newest connection, or `None` before the first. Unlike [`Client::members`], this needs no

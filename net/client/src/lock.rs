@@ -113,7 +113,15 @@ impl Request {
                 }
                 Some(ClaimEvent::Failed(error)) => {
                     let reason = claim.handle.lost_now();
+                    let rejection = claim.handle.shared.trouble.rejection();
                     claim.forget();
+                    if let (
+                        AcquireError::Call(CallError::SessionLost(LostReason::DeadlinePassed)),
+                        Some(cause),
+                    ) = (&error, rejection)
+                    {
+                        return Err(CallError::Authentication(cause).into());
+                    }
                     return Err(match (error, reason) {
                         // The driver keeps no memory of sessions that are over; their handles do.
                         (AcquireError::Call(CallError::SessionLost(_)), Some(reason)) => {
@@ -223,7 +231,8 @@ macro_rules! request_methods {
             /// [`AcquireError::Held`] with `no_wait`, [`AcquireError::TimedOut`] with `wait`,
             /// [`AcquireError::Taken`], or any [`CallError`]. A session may hold, await and put 1,000 keys in
             /// all, unless the cluster was formatted with another limit. The next is refused at once with
-            /// `SessionFull`, since only the session's owner can make room.
+            /// `SessionFull`, since only the session's owner can make room. A limit of the access document is refused at
+            /// once too, with `QuotaExceeded`.
             pub async fn acquire(self) -> Result<Guard, AcquireError> {
                 self.0.acquire().await
             }

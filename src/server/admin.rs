@@ -35,6 +35,9 @@ const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a core may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
+/// Everybody is told this reason: each handshake shows the date, and a client that checks it cannot be admitted.
+const EXPIRED: &str = "this node's certificate has expired: replace it in its file\n";
+
 /// What the thread can see of one core.
 #[derive(Clone)]
 pub(crate) struct CoreView {
@@ -129,12 +132,13 @@ async fn readyz(
     for core in cores.iter() {
         if let Err((status, why)) = readiness(core).await {
             // The reason may name members and their addresses.
-            let why =
-                if origin.caller(&headers).is_ok_and(|caller| core.guard().shows_status(&caller).is_ok()) {
-                    why
-                } else {
-                    "not ready\n".to_owned()
-                };
+            let why = if why == EXPIRED
+                || origin.caller(&headers).is_ok_and(|caller| core.guard().shows_status(&caller).is_ok())
+            {
+                why
+            } else {
+                "not ready\n".to_owned()
+            };
             return (status, why).into_response();
         }
     }
@@ -143,6 +147,9 @@ async fn readyz(
 
 /// Whether a core is ready; if not, the answer of `/readyz`.
 pub(super) async fn readiness(core: &CoreView) -> Result<(), (StatusCode, String)> {
+    if core.guard().has_expired() {
+        return Err((StatusCode::SERVICE_UNAVAILABLE, EXPIRED.to_owned()));
+    }
     let report = ask(core).await?;
     match core.pending.get().or_else(|| unready(&report)) {
         Some(why) => Err((StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))),
@@ -173,7 +180,7 @@ async fn status(State(cores): State<Cores>, _: Admitted) -> Response {
     let mut all = Vec::new();
     for core in cores.iter() {
         match ask(core).await {
-            Ok(report) => all.push(as_json(&report, &core.pending)),
+            Ok(report) => all.push(as_json(&report, core)),
             Err(refused) => return refused.into_response(),
         }
     }
@@ -182,13 +189,14 @@ async fn status(State(cores): State<Cores>, _: Admitted) -> Response {
     axum::Json(body).into_response()
 }
 
-fn as_json(report: &Report, pending: &Pending) -> serde_json::Value {
+fn as_json(report: &Report, core: &CoreView) -> serde_json::Value {
     let mut all = status::fields(&report.status);
     all.extend(status::host_fields(&report.host));
     let nodes = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     all.insert("formed".to_owned(), report.formed.into());
     all.insert("serving".to_owned(), report.serving.into());
-    all.insert("ready".to_owned(), (pending.get().is_none() && unready(report).is_none()).into());
+    let is_ready = !core.guard().has_expired() && core.pending.get().is_none() && unready(report).is_none();
+    all.insert("ready".to_owned(), is_ready.into());
     all.insert("missing".to_owned(), nodes(&report.missing).into());
     all.insert("linked".to_owned(), nodes(&report.linked).into());
     serde_json::Value::Object(all)

@@ -89,6 +89,12 @@ fn a_client_with_bad_credentials_is_told_the_cause_and_so_is_the_log() {
     let by_name = format!("--credentials alice --endpoints localhost:{} locks", cluster.base() + 1);
     for (arguments, told, logged) in [
         ("locks", "requires TLS: connect with", "requires TLS"),
+        ("--token-file token locks", "(--authorities FILE)", "a token also needs"),
+        (
+            "--credentials ca --certificate ca/ca.crt --certificate-key ca/ca.key locks",
+            "CA:TRUE",
+            "CaUsedAsEndEntity",
+        ),
         ("--credentials ca locks", "or a token (--token-file", "requires a client certificate"),
         ("--credentials expired locks", "renew it", "expired 10 minutes ago"),
         ("--credentials foreign locks", "does not trust the authority", "this server does not trust"),
@@ -203,6 +209,43 @@ fn a_connection_ends_with_its_certificate_or_token_and_half_written_files_end_no
     assert!(lasting.is_served());
     fs::remove_file(cluster.path("node-2/tls/tls.key")).unwrap();
     s.ends("serve node-2", 78, "tls.key: `tls` cannot use this file: it cannot be read");
+}
+
+#[test]
+fn holders_and_waiters_say_that_their_certificate_has_expired() {
+    let mut s = Secured::format("");
+    s.cluster.start_all();
+    s.until_ready();
+    let start =
+        |line: &str| Process::start(s.cluster.command(line.split(' ')).current_dir(s.cluster.path("")));
+    let mut lasting = start("--credentials alice lock --advisory held --hold");
+    lasting.line();
+    certify_client(&s.cluster, &s.ca, "brief", 9);
+    let commands = [("lock --advisory held --hold", 77), ("lock --advisory own --hold", 84), ("put k v", 84)];
+    for (mut process, code) in
+        commands.map(|(line, code)| (start(&format!("--credentials brief {line} --ttl 4s")), code))
+    {
+        let status = process.wait();
+        let end = process.finished(status);
+        assert!(
+            end.code == Some(code) && end.stderr.contains("certificate has expired"),
+            "{status}: {}",
+            end.stderr
+        );
+    }
+}
+
+#[test]
+fn a_node_is_not_ready_from_the_end_of_its_certificate_until_it_has_a_new_one() {
+    let mut s = Secured::format("");
+    s.cluster.start_all();
+    s.until_ready();
+    let subject = Subject::node(Some(NodeId(1)), &["127.0.0.1"]).unwrap();
+    s.ca.issue(&subject, Validity::seconds(9), &s.cluster.node_dir(1).join("tls")).unwrap();
+    until_says(s.cluster.base() + 1, "/readyz", "certificate has expired");
+    assert!(s.cluster.ask(1, "/readyz").contains(" 503 ") && s.cluster.ask(1, "/healthz").contains(" 200 "));
+    certify(&s.cluster, &s.ca, 1, 90);
+    s.until_ready();
 }
 
 #[test]

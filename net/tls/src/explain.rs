@@ -128,10 +128,11 @@ fn refusal(alert: Alert, this: &str, other: &str) -> Option<String> {
                 "says that the certificate is not meant for a {this}: issue one with the extended key usage {this}Auth"
             )
         }
-        Alert::BadCertificate
-        | Alert::CertificateUnknown
-        | Alert::CertificateRevoked
-        | Alert::AccessDenied => {
+        Alert::CertificateUnknown => format!(
+            "refuses this {this}'s certificate ({alert:?}): check that it is not an authority's (CA:TRUE), and see the \
+             {other}'s log"
+        ),
+        Alert::BadCertificate | Alert::CertificateRevoked | Alert::AccessDenied => {
             format!(
                 "refuses this {this}'s certificate ({alert:?}): check its names, and see the {other}'s log"
             )

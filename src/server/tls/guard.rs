@@ -108,6 +108,12 @@ impl Guard {
         self.certificates()?.flaw(node, address)
     }
 
+    /// Whether nobody can connect any more, because TLS is required and this node's certificate has ended.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.mode() == TlsMode::Require
+            && self.certificates().is_some_and(|set| set.identity.certificate().not_after() < unix_now())
+    }
+
     /// Tells the guard which member it serves. A flaw does not stop the start: the clock may be wrong, a node may
     /// have no peers, and a better certificate needs no restart.
     pub(crate) fn serve(&self, node: NodeId, address: &str) {
@@ -165,6 +171,12 @@ impl Guard {
         // A node without any of this ignores a token as older builds do, so clients can get theirs first.
         let token = (!token.is_empty() && self.has_files()).then(|| TokenHash::of(token));
         let proof = match channel {
+            Channel::Plain if self.mode() == TlsMode::Require && token.is_some() => {
+                return Err(
+                    "this node requires TLS: a token also needs the node's authority (--authorities FILE)"
+                        .into(),
+                );
+            }
             Channel::Plain if self.mode() == TlsMode::Require => {
                 return Err("this node requires TLS: connect with its authority and a certificate (--credentials DIR)".into());
             }
@@ -240,9 +252,9 @@ impl Guard {
 fn names_of(proof: &Proof, now: Time) -> Result<Vec<Name>, &'static str> {
     match (proof.lapse(now), proof.chain[0].names()) {
         (Some(why), _) => Err(why),
-        (None, []) => {
-            Err("the certificate holds no usable name: issue one with a URI, a DNS name or a common name")
-        }
+        (None, []) => Err(
+            "the certificate holds no usable name: issue one with a URI, a DNS name, or a common name that is a UTF8String (a BMPString is not read)",
+        ),
         (None, names) => Ok(names.to_vec()),
     }
 }

@@ -119,7 +119,7 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
             let ca = quoted(&dir.display().to_string());
             let next = format!(
                 "keep {AUTHORITY_KEY_FILE} off the nodes, and issue a certificate for each node and client:\n\
-                 palisade certs node --ca {ca} --id 1 --host HOST node-1\npalisade certs client --ca {ca} NAME OUT"
+                 palisade certs node --ca {ca} --id 1 --host HOST node-1/tls\npalisade certs client --ca {ca} NAME OUT"
             );
             report(&mut out, &dir, authority.certificate(), &next)?;
         }

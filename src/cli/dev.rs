@@ -88,7 +88,10 @@ async fn announce(layout: &Layout, nodes: &mut Nodes, client: Option<&Path>) -> 
                 credentials::assignment(dir)
             ));
         }
-        stdio::say(format_args!("palisade dev: now try in another terminal: {}", first_command(layout)));
+        stdio::say(format_args!(
+            "palisade dev: now try in another terminal: {}",
+            first_command(layout, client)
+        ));
         stdio::say("palisade dev: Ctrl-C stops the nodes, and keeps their data");
         std::future::pending::<std::convert::Infallible>().await
     };
@@ -99,11 +102,13 @@ async fn announce(layout: &Layout, nodes: &mut Nodes, client: Option<&Path>) -> 
 }
 
 /// What to try first, as this program was called.
-fn first_command(layout: &Layout) -> String {
+fn first_command(layout: &Layout, client: Option<&Path>) -> String {
     let program = std::env::args().next().unwrap_or_else(|| "palisade".to_owned());
     let endpoints = match layout.port {
         DEFAULT_PORT => String::new(),
         _ => format!(" --endpoints {}", layout.endpoints().join(",")),
     };
-    format!("{program}{endpoints} lock --advisory demo -- echo mine")
+    let option = |dir| format!(" --credentials {}", credentials::quoted(&credentials::absolute(dir)));
+    let credentials = client.map(option).unwrap_or_default();
+    format!("{program}{endpoints}{credentials} lock --advisory demo -- echo mine")
 }

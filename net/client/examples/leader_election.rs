@@ -45,6 +45,8 @@ pub(crate) async fn run(
                 Err(error) if error.is_final() => return Err(error.into()),
                 Err(error) => {
                     say(format!("an outage: {error}"));
+                    // A limit of the access document refuses at once.
+                    tokio::time::sleep(Duration::from_secs(1)).await;
                     continue;
                 }
             },

@@ -7,7 +7,9 @@ use palisade_machine::Machine;
 use palisade_raft::{Raft, Role};
 use palisade_types::access::Document;
 use palisade_types::reply::{NodeStatus, REPAIR_ROLE};
-use palisade_types::{ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, SnapshotId};
+use palisade_types::{
+    ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, SessionId, SnapshotId,
+};
 use palisade_wal::{Repair, Wal};
 
 use crate::counters::Counters;
@@ -88,6 +90,11 @@ impl Shard {
     /// Whether a session is attached to this connection.
     pub fn has_sessions(&self, conn: ConnId) -> bool {
         self.lead.as_ref().is_some_and(|lead| lead.attachments.has_sessions(conn))
+    }
+
+    /// The connection that a session is attached to, if this node leads.
+    pub fn conn_of(&self, session: SessionId) -> Option<ConnId> {
+        self.lead.as_ref()?.attachments.conn_of(session)
     }
 
     /// Whether the log has reached its limit, so that what needs room is refused.

@@ -12,6 +12,8 @@ use palisade_types::{
 use palisade_wal::{Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard};
 use palisade_wire::{Push, Query, Request, Wait};
 
+#[path = "one_node/cores.rs"]
+mod cores;
 #[path = "one_node/deaths.rs"]
 mod deaths;
 #[path = "one_node/disks.rs"]

@@ -242,6 +242,8 @@ mutants! {
     Y1: FirstCoreEndsDrain = 108,
     /// The sessions of a core that is held up expire with the others.
     Y2: StalledCoreNotCredited = 109,
+    /// No session expires while a core is held up.
+    Y3: StalledCoreHoldsAll = 119,
 
     // Rights.
     /// A command that the leader has admitted is not judged again by the document at its place in the log.

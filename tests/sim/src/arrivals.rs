@@ -26,6 +26,7 @@ impl World {
             }
             return Ok(());
         }
+        let Some(input) = self.reach_core(node, input) else { return Ok(()) };
         let n = &mut self.nodes[node];
         let Some(input) = n.ears.keep(n.clock, self.now, input) else { return Ok(()) };
         n.inbox.push(input);

@@ -266,7 +266,12 @@ impl World {
         if c.core.is_none() || c.paused || !is_open(leader) || self.awaits_snapshot(client, leader) {
             return Way::Shut;
         }
-        let Some(conn) = c.connection().filter(|conn| !self.links.get(*conn).client_closed) else {
+        let conn = c.connection().filter(|conn| !self.links.get(*conn).client_closed);
+        let to_leader = conn.filter(|conn| self.links.get(*conn).node == leader);
+        if self.nodes[leader].cores.is_stalled(to_leader, self.now) {
+            return Way::Shut;
+        }
+        let Some(conn) = conn else {
             return Way::Open;
         };
         let node = self.links.get(conn).node;
@@ -275,7 +280,11 @@ impl World {
         // It cannot tell either from an election.
         let is_doubted = node != leader && self.links.follows_loss_at(conn, leader);
         let knows = n.shard.as_deref().and_then(Shard::leader).is_some() && !is_doubted;
-        let answers = knows && !n.paused && !n.ears.is_deaf() && is_open(node);
+        let answers = knows
+            && !n.paused
+            && !n.ears.is_deaf()
+            && is_open(node)
+            && !n.cores.is_stalled(Some(conn), self.now);
         if answers && !self.links.is_broken(conn) { Way::Open } else { Way::Stuck(conn) }
     }
 }

@@ -13,7 +13,7 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{kept, relays, tenants, upgrades};
+use crate::{cores, kept, relays, tenants, upgrades};
 
 impl Options {
     /// Draws a run.
@@ -29,6 +29,8 @@ impl Options {
             seed,
             profile,
             nodes,
+            cores: 1,
+            core_delay: Duration::ZERO,
             storm: Duration::from_millis(rng.between(36_000, 42_000)),
             clocks_ppm: if rng.per_mille(500) { rng.between(100, 5_000) } else { 0 },
             slew_ppm: if seed % 4 >= 2 { SLEW_PPM_MAX } else { 0 },
@@ -91,6 +93,9 @@ impl Options {
         if profile == Profile::Rights {
             tenants::aim(&mut options, &mut apart);
         }
+        if profile == Profile::Cores {
+            cores::aim(&mut options, &mut apart);
+        }
         // A network or a disk that is as slow as an election timeout is long proves nothing about
         // progress; slow links and disks are faults of their own.
         let timeout = options.raft.election_min;
@@ -114,7 +119,7 @@ impl Options {
                 faults.crashes.get_or_insert(Rate::draw(rng, (5_000, 15_000), 50, 5_000));
                 faults.cuts.get_or_insert(Rate::draw(rng, (4_000, 10_000), 500, 8_000));
             }
-            Profile::Swarm | Profile::Crowds | Profile::Relays => {}
+            Profile::Swarm | Profile::Crowds | Profile::Relays | Profile::Cores => {}
             Profile::SlowDisk => self.aim_at_slow_disks(rng),
             Profile::Elections => {
                 self.nodes = if rng.per_mille(300) { 5 } else { 3 };
@@ -262,6 +267,7 @@ fn draw_faults(rng: &mut Rng) -> FaultOptions {
         client_pauses: on(rng, |r| Rate::draw(r, (3_000, 15_000), 100, 12_000)),
         // Drawn apart, see `Options::draw`.
         deaf: None,
+        core_stalls: None,
         hand_overs: None,
         rot: None,
         leader_per_mille: rng.between(200, 800),

@@ -1,6 +1,6 @@
-//! Nodes that stand still, whole or in part. The sockets of a node apart from its shard: they may lie unread while the shard goes on, as when
-//! another core owns them and is held up. Then the shard's mark waits for them, and no session may
-//! end whose renewal lay there when its deadline passed.
+//! Nodes that stand still, whole or in part. The sockets of the consensus core may lie unread while the shard goes on.
+//! Then the shard's mark waits for them. No session may end whose renewal lay there, or with a socket core (`cores.rs`),
+//! when its deadline passed.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -14,11 +14,26 @@ use palisade_wire::{Kind, Request, take_frame};
 
 use crate::check::{Checked, demand};
 use crate::clock::Clock;
+use crate::cores::Cores;
 use crate::node::Node;
 use crate::world::{Event, NodeInput, World};
 
 /// What one turn saw in the unread sockets: who is renewed there, and since when, by the node's clock.
 type Unread = Rc<Vec<(SessionId, Time)>>;
+
+/// The sessions that these frames renew.
+pub(crate) fn renewed_in(bytes: &[u8]) -> Vec<SessionId> {
+    let (mut bytes, mut found) = (BytesMut::from(bytes), Vec::new());
+    while let Ok(Some(frame)) = take_frame(&mut bytes) {
+        let frame = frame.as_frame();
+        if frame.kind == Kind::Renew
+            && let Ok(Request::Renew { sessions }) = Request::decode(&frame)
+        {
+            found.extend(sessions);
+        }
+    }
+    found
+}
 
 /// The sockets of one process.
 #[derive(Default)]
@@ -63,29 +78,21 @@ impl Ears {
         Some(Input::Drained { core: CoreId(0), drain })
     }
 
-    fn renewals(&self) -> Unread {
+    fn renewals(&self) -> Vec<(SessionId, Time)> {
         let mut found = Vec::new();
         for (arrived, input) in &self.unread {
             let NodeInput::Bytes { bytes, .. } = input else { continue };
-            let mut bytes = BytesMut::from(&bytes[..]);
-            while let Ok(Some(frame)) = take_frame(&mut bytes) {
-                let frame = frame.as_frame();
-                if frame.kind == Kind::Renew
-                    && let Ok(Request::Renew { sessions }) = Request::decode(&frame)
-                {
-                    found.extend(sessions.into_iter().map(|session| (session, *arrived)));
-                }
-            }
+            found.extend(renewed_in(bytes).into_iter().map(|session| (session, *arrived)));
         }
-        Rc::new(found)
+        found
     }
 
     /// After a turn: what was decided in it was decided beside what lies unread.
-    pub(crate) fn note_decisions(&mut self, local: Time, shard: &Shard) {
+    pub(crate) fn note_decisions(&mut self, local: Time, shard: &Shard, cores: &Cores) {
         let new = shard.counters().expiries - self.expiries;
         self.expiries += new;
         if new > 0 {
-            let unread = self.renewals();
+            let unread: Unread = Rc::new(self.renewals().into_iter().chain(cores.renewals(shard)).collect());
             self.decided.extend((0..new).map(|_| (local, Rc::clone(&unread))));
         }
         if !shard.is_serving() {
@@ -96,8 +103,14 @@ impl Ears {
     /// Blocks that a leader has put into its log.
     ///
     /// # Errors
-    /// S11 when an expiry among them came although a renewal had arrived in time, or was even answered.
-    pub(crate) fn on_proposed(&mut self, blocks: &[Block], shard: &Shard, slack: Duration) -> Checked {
+    /// S11 when an expiry among them came although a renewal had arrived in time, or was even answered. S14 when it came late.
+    pub(crate) fn on_proposed(
+        &mut self,
+        blocks: &[Block],
+        shard: &Shard,
+        cores: &Cores,
+        slack: Duration,
+    ) -> Checked {
         let commands = blocks.iter().flat_map(Block::commands).filter_map(|c| Command::decode(c).ok());
         for command in commands {
             let Command::EndSession { session, cause: Cause::Expired { silent_ms }, .. } = command else {
@@ -113,6 +126,7 @@ impl Ears {
             })?;
             let overdue = silent - span;
             let deadline = decided - overdue;
+            cores.on_expiry(session, deadline, decided)?;
             let in_time = unread.iter().find(|(of, arrived)| *of == session && *arrived < deadline);
             demand(in_time.is_none(), "S11", || {
                 format!("{session} expires with its deadline {deadline}, a renewal lay unread: {in_time:?}")

@@ -6,6 +6,7 @@ pub mod check;
 pub mod client;
 pub mod clock;
 mod copies;
+mod cores;
 pub mod door;
 mod draw;
 mod drills;

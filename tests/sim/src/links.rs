@@ -43,7 +43,7 @@ pub(crate) struct Connection {
     buffer: BytesMut,
     /// What both speak, once the client has said hello.
     version: u16,
-    greeted: bool,
+    pub(crate) greeted: bool,
     /// Who the node was told that it is.
     pub(crate) caller: Option<Arc<Caller>>,
     asked: BTreeMap<RequestId, Asked>,
@@ -139,7 +139,7 @@ impl World {
     }
 
     /// Something for a client, over the connection.
-    pub(crate) fn send_to_client(&mut self, conn: ConnId, input: impl FnOnce(ConnId) -> ClientInput) {
+    pub(crate) fn write_to_client(&mut self, conn: ConnId, input: ClientInput) {
         let (client, life, node, dead) = {
             let c = self.links.get(conn);
             (c.client, c.client_life, c.node, c.down_dead || c.client_closed)
@@ -149,7 +149,7 @@ impl World {
         }
         let end = self.client_end(client);
         match self.network.stream(self.now, node, end) {
-            Some(at) => self.queue.push(at, Event::Client { client, life, input: input(conn) }),
+            Some(at) => self.queue.push(at, Event::Client { client, life, input }),
             None => {
                 self.links.get_mut(conn).down_dead = true;
                 self.break_later(conn);

@@ -19,6 +19,7 @@ use palisade_wire::VERSION;
 use crate::check::raft::{Entry, Log};
 use crate::check::{Checked, Violation, demand, durability};
 use crate::clock::Clock;
+use crate::cores::Cores;
 use crate::door::Door;
 use crate::ears::Ears;
 use crate::options::Options;
@@ -72,6 +73,7 @@ pub struct Node {
     pub(crate) inbox: Vec<NodeInput>,
     /// What of it lies unread.
     pub(crate) ears: Ears,
+    pub(crate) cores: Cores,
     /// Who is let in.
     pub(crate) door: Door,
     /// The true time of the next turn in the queue.
@@ -121,6 +123,7 @@ impl Node {
             paused: false,
             inbox: Vec::new(),
             ears: Ears::default(),
+            cores: Cores::default(),
             door: Door::new(id, VERSION, options),
             wake: Time::FAR,
             turns_at: (Time::ZERO, 0),
@@ -161,6 +164,7 @@ impl Node {
         let mut config = ShardConfig::new(self.id, raft, wal, options.limits);
         config.hash_seed = rng.next_u64();
         config.boot = self.life;
+        config.client_cores = options.cores;
         config.expiry_slack = s.expiry_slack;
         config.releases_per_second = s.releases_per_second;
         config.in_hand_max = s.in_hand_max;
@@ -236,6 +240,8 @@ impl World {
         }
         let shard = Shard::new(config, recovered, state, seed, n.clock.local(now));
         n.shard = Some(shard.map(Box::new).map_err(|e| Violation::new("config", e.to_string()))?);
+        n.cores = Cores::start(&self.options, seed, now);
+        self.tell_stalls(node);
         self.introduce(node);
         self.sessions.on_start();
         self.run_turn(node)
@@ -275,6 +281,7 @@ impl World {
         for input in inbox {
             self.hand_over(node, local, &mut shard, input, &mut out)?;
         }
+        self.run_cores(node, local, &mut shard, &mut out)?;
         self.welcome(node, local, &mut shard, &mut out);
         // All that was readable has been handed over.
         if let Some(mark) = self.nodes[node].ears.mark() {
@@ -286,7 +293,8 @@ impl World {
         shard.finish_turn(local, &mut out);
         shard.apply_turn(local, &mut out);
         self.tell_leader(node, &mut shard, &mut out);
-        self.nodes[node].ears.note_decisions(local, &shard);
+        let Node { ears, cores, .. } = &mut self.nodes[node];
+        ears.note_decisions(local, &shard, cores);
         self.nodes[node].applied_before = applied;
         if shard.leader().is_some() {
             self.nodes[node].led = self.now;
@@ -311,7 +319,7 @@ impl World {
         demand(turns < TURNS_AT_ONCE, "L6", || format!("node {} takes turns without end", node + 1))?;
         let n = &self.nodes[node];
         let Some(shard) = &n.shard else { return Ok(()) };
-        let next = n.clock.wakes(now, shard.next_deadline());
+        let next = n.clock.wakes(now, shard.next_deadline()).min(n.cores.next_due());
         if next < Time::FAR {
             self.schedule_turn(node, next.max(now + TURN_MIN));
         }
@@ -321,7 +329,7 @@ impl World {
     /// Looks at a node after a turn: its log, its status, what it applied, its state.
     fn look(&mut self, node: usize, before: LogIndex, installed: Vec<SnapshotId>, stops: bool) -> Checked {
         self.look_at_snapshot(node)?;
-        let Node { shard: Some(shard), ears, .. } = &mut self.nodes[node] else { return Ok(()) };
+        let Node { shard: Some(shard), ears, cores, .. } = &mut self.nodes[node] else { return Ok(()) };
         let (shard, raft) = (&*shard, shard.raft());
         let status = raft.status();
         let leads = (status.role == Role::Leader).then_some(status.term);
@@ -338,7 +346,7 @@ impl World {
             self.raft.on_accepted(node, leads, keep, &new)?;
             if leads.is_some() {
                 self.sessions.on_proposed(&new);
-                ears.on_proposed(&new, shard, self.options.shard.expiry_slack)?;
+                ears.on_proposed(&new, shard, cores, self.options.shard.expiry_slack)?;
             }
         }
         self.raft.on_status(node, &status)?;
@@ -423,6 +431,7 @@ impl World {
         }
         if let Some(drain) = out.drain {
             self.nodes[node].ears.ask(drain);
+            self.nodes[node].cores.ask(self.now, drain);
             self.schedule_turn(node, self.now + TURN_MIN);
         }
         self.send_peers(node, &out.peers)?;
@@ -527,6 +536,7 @@ impl World {
             false => n.disk.kill(&mut self.rng),
         }
         n.pending_ops.clear();
+        n.cores = Cores::default();
         n.inbox.clear();
         n.ears = Ears::default();
         n.paused = false;

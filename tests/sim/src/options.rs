@@ -40,11 +40,13 @@ pub enum Profile {
     Notes,
     /// Clients with names, and an access document that keeps changing.
     Rights,
+    /// Socket cores that stall while sessions fall due, on nodes that have no other fault.
+    Cores,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 13] = [
+    pub const ALL: [Profile; 14] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -58,6 +60,7 @@ impl Profile {
         Profile::Relays,
         Profile::Notes,
         Profile::Rights,
+        Profile::Cores,
     ];
 
     /// Its name on the command line.
@@ -76,6 +79,7 @@ impl Profile {
             Profile::Relays => "relays",
             Profile::Notes => "notes",
             Profile::Rights => "rights",
+            Profile::Cores => "cores",
         }
     }
 
@@ -161,8 +165,10 @@ pub struct FaultOptions {
     pub client_crashes: Option<Rate>,
     /// A client's process stands still while its clock runs.
     pub client_pauses: Option<Rate>,
-    /// One node's sockets are read by nobody while its shard goes on, as when another core owns them.
+    /// The sockets of one node's consensus core are not read while its shard goes on.
     pub deaf: Option<Rate>,
+    /// A socket core stands still while the others run. The rate is that of each core.
+    pub core_stalls: Option<Rate>,
     /// A node hands its leadership over, if it has one.
     pub hand_overs: Option<Rate>,
     /// A node crashes and its disk is harmed; it comes back.
@@ -183,6 +189,7 @@ impl FaultOptions {
             self.disk_errors,
             self.slow_links,
             self.deaf,
+            self.core_stalls,
             self.rot,
         ];
         rates.iter().all(Option::is_none)
@@ -325,6 +332,10 @@ pub struct Options {
     pub profile: Profile,
     /// Voting nodes.
     pub nodes: usize,
+    /// The cores of each node, with its consensus core.
+    pub cores: u16,
+    /// The longest delay between two cores that run.
+    pub core_delay: Duration,
     /// How long the faults last.
     pub storm: Duration,
     /// How far the clocks' rates are off, in parts per million.

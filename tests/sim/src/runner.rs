@@ -35,12 +35,14 @@ pub struct Job {
     pub seed: u64,
     /// A bug to be switched on.
     pub mutant: Option<Mutant>,
+    /// The cores of each node, unless the seed decides.
+    pub cores: Option<u16>,
 }
 
 impl Job {
     /// A run of whole nodes without a bug.
     pub const fn new(profile: Profile, seed: u64) -> Job {
-        Job { scope: Scope::Cluster, profile, seed, mutant: None }
+        Job { scope: Scope::Cluster, profile, seed, mutant: None, cores: None }
     }
 
     /// The same of Raft alone.
@@ -53,10 +55,16 @@ impl Job {
         Job { mutant: Some(mutant), ..self }
     }
 
+    /// The same with so many cores in each node.
+    pub const fn on_cores(self, cores: u16) -> Job {
+        Job { cores: Some(cores), ..self }
+    }
+
     /// What is drawn from the seed.
     pub fn options(&self) -> Options {
         let mut options = Options::draw(self.seed, self.profile);
         options.mutants = self.mutant.map_or(Mutants::NONE, Mutants::only);
+        options.set_cores(self.cores);
         options
     }
 }
@@ -75,6 +83,9 @@ impl fmt::Display for Job {
         }
         if let Some(mutant) = self.mutant {
             write!(f, " --mutant {mutant:?}")?;
+        }
+        if let Some(cores) = self.cores {
+            write!(f, " --cores {cores}")?;
         }
         write!(f, " --trace")
     }

@@ -10,6 +10,7 @@ fn seeds_run_twice_give_equal_traces() {
     jobs.push(Job::new(Profile::Rough, 500));
     jobs.push(Job::new(Profile::Notes, 500));
     jobs.push(Job::new(Profile::Rights, 500));
+    jobs.push(Job::new(Profile::Cores, 500));
     for profile in [Profile::SlowDisk, Profile::Elections, Profile::Pauses, Profile::Replays, Profile::Leases]
     {
         jobs.extend((500..503).map(|seed| Job::new(profile, seed)));

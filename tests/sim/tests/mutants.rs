@@ -29,6 +29,9 @@ fn profile(mutant: Mutant) -> Profile {
         | Mutant::InheritExpiries
         | Mutant::RenewWithoutRound
         | Mutant::RenewEndingSession => Profile::Pauses,
+        Mutant::FirstCoreEndsDrain | Mutant::StalledCoreNotCredited | Mutant::StalledCoreHoldsAll => {
+            Profile::Cores
+        }
         Mutant::SilenceFromLastHeardTerm => Profile::Relays,
         Mutant::QuarantinedWritesNote
         | Mutant::SharedHolderWritesNote
@@ -111,14 +114,19 @@ fn profile(mutant: Mutant) -> Profile {
     }
 }
 
+/// Only the bugs of socket cores are hunted with them.
+fn cluster(profile: Profile, seed: u64) -> Job {
+    Job::new(profile, seed).on_cores(if profile == Profile::Cores { 3 } else { 1 })
+}
+
 fn hunt(mutant: Mutant) {
-    hunt_with(mutant, Job::new);
+    hunt_with(mutant, cluster);
 }
 
 /// Goes on past seeds in which another rule sees the bug first, to show that this rule can fail.
 fn hunt_by(mutant: Mutant, rule: &str) {
     let breaks = |seed: &u64| {
-        let ended = run(Job::new(profile(mutant), *seed).with(mutant), Story::No);
+        let ended = run(cluster(profile(mutant), *seed).with(mutant), Story::No);
         ended.is_err_and(|failure| failure.cause.is_ok_and(|violation| violation.rule == rule))
     };
     let Some(seed) = (0..SEEDS_MAX).find(breaks) else { panic!("{mutant:?} never broke {rule}") };
@@ -540,4 +548,22 @@ fn the_dead_that_live_on_from_leader_to_leader_without_roll_calls_are_found() {
         World::run(options, Story::No).err().map(|(violation, _)| violation.rule)
     };
     assert!((0..40).any(|seed| rule(seed) == Some("S13")));
+}
+
+#[test]
+fn a_mark_that_one_core_answers_for_all_is_found() {
+    let mutant = Mutant::FirstCoreEndsDrain;
+    hunt_by(mutant, "S11");
+}
+
+#[test]
+fn a_stall_of_a_core_that_is_taken_for_silence_is_found() {
+    let mutant = Mutant::StalledCoreNotCredited;
+    hunt_by(mutant, "S11");
+}
+
+#[test]
+fn a_stalled_core_that_holds_up_all_sessions_is_found() {
+    let mutant = Mutant::StalledCoreHoldsAll;
+    hunt_by(mutant, "S14");
 }

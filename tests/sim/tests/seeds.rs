@@ -24,7 +24,7 @@ const EACH_ANSWER: u64 = 100;
 /// Lines of the story shown for a failing seed.
 const LINES: usize = 60;
 
-/// Seeds that failed once, kept for good.
+/// Seeds that failed once, kept for good. They run with one core unless `on_cores` says otherwise.
 const KEPT: [Job; 25] = [
     // S1 blamed a client that was told of its grant only after an operator had evicted it.
     Job::new(Profile::Pauses, 77),
@@ -99,7 +99,7 @@ fn whole_clusters_break_no_rule() {
         jobs.extend((0..EACH_OTHER).map(|seed| Job::new(profile, seed)));
     }
     jobs.extend((0..ROUGH).map(|seed| Job::new(Profile::Rough, seed)));
-    jobs.extend(KEPT);
+    jobs.extend(KEPT.map(|job| job.on_cores(job.cores.unwrap_or(1))));
     let reports = reports(run_all(&jobs, 2));
     assert!(reports.len() >= 500, "only {} seeds", reports.len());
     for r in &reports {
@@ -168,6 +168,13 @@ fn whole_clusters_break_no_rule() {
     short.extend(shortcomings(&served, SERVED, &[], EACH_ANSWER));
     assert!(short.is_empty(), "answers of the log and of nodes:\n{}", short.join("\n"));
     assert!(sum(|r| r.expired) > 500 && sum(|r| r.reads) > 10_000, "too little happened");
+}
+
+#[test]
+fn stalled_cores_break_no_rule() {
+    let jobs: Vec<Job> = (0..EACH_OTHER).map(|seed| Job::new(Profile::Cores, seed)).collect();
+    let expired: u64 = reports(run_all(&jobs, 2)).iter().map(|r| r.expired).sum();
+    assert!(expired > 20 * EACH_OTHER, "only {expired} sessions expired");
 }
 
 #[test]

@@ -65,7 +65,7 @@ pub(crate) struct Suspect {
 /// The suspects of a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Ends {
-    /// On their way, in all stages.
+    /// On their way, in all stages. Those set aside for a late core do not count, or they could take all places.
     suspects: usize,
     /// The leadership was confirmed since they were due: they wait for their place in a block.
     queue: VecDeque<Suspect>,
@@ -120,6 +120,9 @@ impl Lead {
 
     /// Whoever is due is suspected, and no more: what has arrived from it may not have been read.
     pub(crate) fn suspect_due(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        if self.drains.has_freed() && self.ends.takes_more() {
+            self.take_freed(now);
+        }
         if self.ends.takes_more() {
             let due = self.clocks.take_due(now, LOOKS_PER_TURN);
             self.ends.suspects += due.len();
@@ -127,18 +130,36 @@ impl Lead {
                 self.rounds.join(Item::Expire(due));
                 return;
             }
-            self.drains.suspect(due);
-        }
-        if now >= self.drains.deadline() {
             let is_credited = !replica.config.mutants.has(Mutant::StalledCoreNotCredited);
-            let conn_of = |session| self.attachments.conn_of(session).filter(|_| is_credited);
-            let others = self
-                .drains
-                .give_up(|session| Some(CoreId::of(conn_of(session)?, replica.config.client_cores)));
+            for suspect in due {
+                let conn = self.attachments.conn_of(suspect.session).filter(|_| is_credited);
+                self.drains.suspect(now, suspect, conn);
+            }
+        }
+        if now >= self.drain_deadline(replica) {
+            let (others, aside) = self.drains.give_up();
+            self.ends.suspects -= aside;
             self.confirm(others);
         }
-        if let Some(drain) = self.drains.start(now, &mut replica.last_drain) {
+        if let Some(drain) = self.drains.start(&mut replica.last_drain) {
             out.drain = Some(drain);
+        }
+    }
+
+    /// Takes back sessions that were set aside. Most have been renewed by now, and must not use up the rate of ends.
+    fn take_freed(&mut self, now: Time) {
+        let freed = core::iter::from_fn(|| self.drains.next_freed()).take(LOOKS_PER_TURN);
+        let silent: Vec<_> =
+            freed.filter(|suspect| self.clocks.silence(now, *suspect, false).is_some()).collect();
+        self.ends.suspects += silent.len();
+        self.confirm(silent);
+    }
+
+    fn drain_deadline(&self, replica: &Replica) -> Time {
+        if replica.config.mutants.has(Mutant::StalledCoreHoldsAll) {
+            Time::FAR
+        } else {
+            self.drains.deadline()
         }
     }
 
@@ -164,9 +185,10 @@ impl Lead {
 
     /// When there is something to do about silent sessions that no other event brings.
     pub(crate) fn next_end(&self, replica: &Replica) -> Time {
-        let due = if self.ends.takes_more() { self.clocks.next() } else { Time::FAR };
+        let next = if self.drains.has_freed() { replica.seen } else { self.clocks.next() };
+        let due = if self.ends.takes_more() { next } else { Time::FAR };
         let waits = !self.ends.queue.is_empty() && self.has_share(replica, self.own.ends);
-        due.min(self.drains.deadline()).min(if waits {
+        due.min(self.drain_deadline(replica)).min(if waits {
             self.ends.next(&replica.expiry_budget)
         } else {
             Time::FAR
@@ -177,7 +199,7 @@ impl Lead {
     pub(crate) fn drained(&mut self, replica: &Replica, core: CoreId, drain: DrainId) {
         let mut suspects = self.drains.drained(core, drain);
         if replica.config.mutants.has(Mutant::FirstCoreEndsDrain) {
-            suspects.append(&mut self.drains.give_up(|_| None));
+            suspects.append(&mut self.drains.end_mark());
         }
         self.confirm(suspects);
     }

@@ -3,110 +3,150 @@
 //! readable when it was asked has been handed in; one mark is under way at a time, and who falls due
 //! meanwhile waits for the next.
 //!
-//! A socket core that does not answer in time holds up only its own sessions. They wait for its answer, so its stall is
-//! not taken for their silence.
+//! A socket core that does not answer in time holds up only its own sessions. They are set aside until it answers, so its
+//! stall is not taken for their silence. Later marks do not wait for that core until it has answered.
+//!
+//! A session belongs to the core that had its connection when it fell due. A renewal that came in time can lie only
+//! there, wherever the session attaches afterwards.
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::mem::take;
 use core::time::Duration;
 
-use palisade_types::{SessionId, Time};
+use palisade_types::{ConnId, Time};
 
 use crate::input::{CoreId, DrainId};
 use crate::lead::expiry::Suspect;
 
-/// How long a socket core may hold up the sessions of other cores.
+/// How long a socket core may hold up a session of another core, counted from when that fell due.
 const ANSWER_WITHIN: Duration = Duration::from_millis(250);
+
+/// What a leader knows of one core.
+#[derive(Debug, Default)]
+struct Core {
+    /// The newest mark that it has answered. That covers all earlier ones, which a core may skip.
+    answered: DrainId,
+    /// A mark went on without it, and it has not answered since.
+    is_late: bool,
+    /// Its sessions that are set aside, each with the mark that it waits for, in order.
+    aside: VecDeque<(DrainId, Suspect)>,
+}
+
+impl Core {
+    fn has_freed(&self) -> bool {
+        self.aside.front().is_some_and(|(mark, _)| *mark <= self.answered)
+    }
+}
+
+/// The sessions of one mark.
+#[derive(Debug, Default)]
+struct Batch {
+    suspects: Vec<(CoreId, Suspect)>,
+    /// When the first of them fell due.
+    since: Time,
+}
 
 /// Sessions that are due and wait for marks.
 #[derive(Debug)]
 pub(crate) struct Drains {
-    cores: u16,
-    /// The mark that this leadership asked for last.
-    asked: Option<DrainId>,
-    /// They fell due after the mark under way was asked for.
-    gathering: Vec<Suspect>,
-    /// They wait for the mark under way, …
-    waiting: Vec<Suspect>,
-    /// … which these cores still owe.
-    missing: Vec<CoreId>,
-    asked_at: Time,
-    /// Sessions of cores that were late, each with the mark that it waits for.
-    stalled: Vec<(CoreId, DrainId, Suspect)>,
+    /// By their numbers, so the consensus core is first.
+    cores: Vec<Core>,
+    /// The newest mark of this leadership.
+    asked: DrainId,
+    /// For the next mark.
+    gathering: Batch,
+    /// For the mark under way.
+    waiting: Batch,
 }
 
 impl Drains {
     /// For so many cores with sockets of clients.
     pub(crate) fn new(cores: u16) -> Drains {
         Drains {
-            cores,
-            asked: None,
-            gathering: Vec::new(),
-            waiting: Vec::new(),
-            missing: Vec::new(),
-            asked_at: Time::ZERO,
-            stalled: Vec::new(),
+            cores: (0..cores.max(1)).map(|_| Core::default()).collect(),
+            asked: DrainId::default(),
+            gathering: Batch::default(),
+            waiting: Batch::default(),
         }
     }
 
-    /// These are due: they wait for a mark that begins after this.
-    pub(crate) fn suspect(&mut self, mut suspects: Vec<Suspect>) {
-        self.gathering.append(&mut suspects);
+    /// A session is due, with the connection that it is attached to. It waits for a mark that begins after this.
+    pub(crate) fn suspect(&mut self, now: Time, suspect: Suspect, conn: Option<ConnId>) {
+        if self.gathering.suspects.is_empty() {
+            self.gathering.since = now;
+        }
+        let core = conn.map_or(CoreId::CONSENSUS, |conn| CoreId::of(conn, self.cores.len() as u16));
+        self.gathering.suspects.push((core, suspect));
     }
 
     /// A mark to be asked of every core now, if one is wanted and none is under way. `last` numbers the marks of
     /// all leaderships of this node.
-    pub(crate) fn start(&mut self, now: Time, last: &mut DrainId) -> Option<DrainId> {
-        if self.gathering.is_empty() || !self.waiting.is_empty() {
+    pub(crate) fn start(&mut self, last: &mut DrainId) -> Option<DrainId> {
+        if self.gathering.suspects.is_empty() || !self.waiting.suspects.is_empty() {
             return None;
         }
         self.waiting = take(&mut self.gathering);
-        self.missing = (0..self.cores).map(CoreId).collect();
         last.0 += 1;
-        (self.asked, self.asked_at) = (Some(*last), now);
-        self.asked
+        self.asked = *last;
+        Some(self.asked)
     }
 
     /// A core has handed in all that was readable when it was asked. Returns whom the mark was for,
     /// once it was the last core to do so.
     pub(crate) fn drained(&mut self, core: CoreId, drain: DrainId) -> Vec<Suspect> {
-        let late = self.stalled.extract_if(.., |(of, mark, _)| *of == core && *mark <= drain);
-        let mut done: Vec<Suspect> = late.map(|(.., suspect)| suspect).collect();
-        if Some(drain) == self.asked {
-            self.missing.retain(|c| *c != core);
-            if self.missing.is_empty() {
-                done.append(&mut self.waiting);
-            }
+        if let Some(core) = self.cores.get_mut(usize::from(core.0)).filter(|_| drain <= self.asked) {
+            (core.answered, core.is_late) = (core.answered.max(drain), false);
         }
-        done
+        if self.cores.iter().any(|core| core.answered < self.asked) { Vec::new() } else { self.end_mark() }
+    }
+
+    /// Ends the mark under way, and returns all its sessions.
+    pub(crate) fn end_mark(&mut self) -> Vec<Suspect> {
+        take(&mut self.waiting).suspects.into_iter().map(|(_, suspect)| suspect).collect()
     }
 
     /// When the mark under way goes on without the socket cores that still owe it.
     pub(crate) fn deadline(&self) -> Time {
-        if self.waiting.is_empty() || self.missing.contains(&CoreId::CONSENSUS) {
-            Time::FAR
-        } else {
-            self.asked_at + ANSWER_WITHIN
+        if self.waiting.suspects.is_empty() || self.cores[0].answered < self.asked {
+            return Time::FAR;
         }
+        let awaits = self.cores.iter().any(|core| core.answered < self.asked && !core.is_late);
+        self.waiting.since + if awaits { ANSWER_WITHIN } else { Duration::ZERO }
     }
 
-    /// Ends the mark under way. Returns the sessions that are on none of the cores that owe it.
-    pub(crate) fn give_up(&mut self, core_of: impl Fn(SessionId) -> Option<CoreId>) -> Vec<Suspect> {
-        let mut others = Vec::new();
-        for suspect in take(&mut self.waiting) {
-            match core_of(suspect.session).filter(|core| self.missing.contains(core)).zip(self.asked) {
-                Some((core, mark)) => self.stalled.push((core, mark, suspect)),
-                None => others.push(suspect),
+    /// Ends the mark under way, and sets the sessions of the cores that owe it aside. Returns the others, and how many
+    /// it has set aside.
+    pub(crate) fn give_up(&mut self) -> (Vec<Suspect>, usize) {
+        self.cores.iter_mut().for_each(|core| core.is_late = core.answered < self.asked);
+        let (mut others, mut aside) = (Vec::new(), 0);
+        for (core, suspect) in take(&mut self.waiting).suspects {
+            let core = &mut self.cores[usize::from(core.0)];
+            if core.is_late {
+                core.aside.push_back((self.asked, suspect));
+                aside += 1;
+            } else {
+                others.push(suspect);
             }
         }
-        others
+        (others, aside)
+    }
+
+    /// Whether a core has answered for a session that is set aside.
+    pub(crate) fn has_freed(&self) -> bool {
+        self.cores.iter().any(Core::has_freed)
+    }
+
+    /// Takes such a session.
+    pub(crate) fn next_freed(&mut self) -> Option<Suspect> {
+        let (_, suspect) = self.cores.iter_mut().find(|core| core.has_freed())?.aside.pop_front()?;
+        Some(suspect)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::vec;
     use palisade_types::{LogIndex, SessionId, ShardId, Time};
 
     fn suspect(n: u64) -> Suspect {
@@ -117,15 +157,15 @@ mod tests {
     fn all_cores_answer_one_mark_and_who_falls_due_meanwhile_waits_for_the_next() {
         let mut last = DrainId::default();
         let mut d = Drains::new(2);
-        assert_eq!(d.start(Time::ZERO, &mut last), None, "nobody is due");
-        d.suspect(vec![suspect(1)]);
-        let first = d.start(Time::ZERO, &mut last).unwrap();
-        d.suspect(vec![suspect(2)]);
-        assert_eq!(d.start(Time::ZERO, &mut last), None, "one at a time");
+        assert_eq!(d.start(&mut last), None, "nobody is due");
+        d.suspect(Time::ZERO, suspect(1), None);
+        let first = d.start(&mut last).unwrap();
+        d.suspect(Time::ZERO, suspect(2), None);
+        assert_eq!(d.start(&mut last), None, "one at a time");
         assert_eq!(d.drained(CoreId(1), first), []);
         assert_eq!(d.drained(CoreId(1), first), [], "a core counts once");
         assert_eq!(d.drained(CoreId(0), first), [suspect(1)]);
-        let second = d.start(Time::ZERO, &mut last).unwrap();
+        let second = d.start(&mut last).unwrap();
         assert_eq!(d.drained(CoreId(0), first), [], "an old mark says nothing");
         assert_eq!(d.drained(CoreId(0), second), []);
         assert_eq!(d.drained(CoreId(1), second), [suspect(2)]);
@@ -135,12 +175,68 @@ mod tests {
     fn a_mark_of_an_earlier_leadership_is_none() {
         let mut last = DrainId::default();
         let mut d = Drains::new(1);
-        d.suspect(vec![suspect(1)]);
-        let old = d.start(Time::ZERO, &mut last).unwrap();
+        d.suspect(Time::ZERO, suspect(1), None);
+        let old = d.start(&mut last).unwrap();
         let mut d = Drains::new(1);
-        d.suspect(vec![suspect(1)]);
-        let new = d.start(Time::ZERO, &mut last).unwrap();
+        d.suspect(Time::ZERO, suspect(1), None);
+        let new = d.start(&mut last).unwrap();
         assert_eq!(d.drained(CoreId(0), old), []);
         assert_eq!(d.drained(CoreId(0), new), [suspect(1)]);
+    }
+
+    /// Connections of the cores 1 and 2, of three.
+    const ON_1: Option<ConnId> = Some(ConnId(2));
+    const ON_2: Option<ConnId> = Some(ConnId(1));
+
+    /// Starts a mark that only these cores answer.
+    fn mark(d: &mut Drains, cores: &[u16]) -> DrainId {
+        let mut last = d.asked;
+        let mark = d.start(&mut last).unwrap();
+        cores.iter().for_each(|core| assert_eq!(d.drained(CoreId(*core), mark), []));
+        mark
+    }
+
+    #[test]
+    fn giving_up_sets_only_the_sessions_of_the_late_core_aside() {
+        let mut d = Drains::new(3);
+        for (n, conn) in [(1, ON_1), (2, ON_2), (3, None)] {
+            d.suspect(Time::ZERO, suspect(n), conn);
+        }
+        let first = mark(&mut d, &[1]);
+        assert_eq!(d.deadline(), Time::FAR, "the consensus core is always awaited");
+        d.drained(CoreId::CONSENSUS, first);
+        assert_eq!(d.deadline(), Time::from_millis(250));
+        assert_eq!(d.give_up(), ([suspect(1), suspect(3)].into(), 1));
+        assert_eq!((d.deadline(), d.next_freed()), (Time::FAR, None));
+    }
+
+    #[test]
+    fn a_late_answer_frees_the_sessions_of_its_mark_and_of_earlier_ones() {
+        let mut d = Drains::new(3);
+        let marks = [1, 2, 3].map(|n| {
+            d.suspect(Time::ZERO, suspect(n), ON_2);
+            let mark = mark(&mut d, &[0, 1]);
+            d.give_up();
+            mark
+        });
+        assert!(!d.has_freed());
+        d.drained(CoreId(2), marks[1]);
+        assert_eq!([(); 3].map(|()| d.next_freed()), [Some(suspect(1)), Some(suspect(2)), None]);
+        d.drained(CoreId(2), marks[2]);
+        assert_eq!(d.next_freed(), Some(suspect(3)));
+    }
+
+    #[test]
+    fn a_late_core_is_awaited_again_once_it_answers_and_the_limit_counts_from_falling_due() {
+        let mut d = Drains::new(3);
+        d.suspect(Time::ZERO, suspect(1), ON_1);
+        let first = mark(&mut d, &[0, 1]);
+        d.suspect(Time::from_millis(10), suspect(2), ON_1);
+        d.suspect(Time::from_millis(200), suspect(3), ON_1);
+        d.give_up();
+        mark(&mut d, &[0, 1]);
+        assert_eq!(d.deadline(), Time::from_millis(10));
+        d.drained(CoreId(2), first);
+        assert_eq!(d.deadline(), Time::from_millis(260));
     }
 }

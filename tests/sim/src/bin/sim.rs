@@ -1,8 +1,8 @@
 //! `sim`: runs seeds of the simulator, replays one with its story, hunts a bug.
 //!
 //! ```text
-//! sim --seed N [--profile P] [--raft] [--mutant M] [--trace]
-//! sim --seeds A..B [--profile P] [--raft] [--mutant M] [--threads T] [--outcomes]
+//! sim --seed N [--profile P] [--raft] [--cores N] [--mutant M] [--trace]
+//! sim --seeds A..B [--profile P] [--raft] [--cores N] [--mutant M] [--threads T] [--outcomes]
 //! ```
 //! Exit code: 0 no rule broken, 64 usage, 127 something panicked, 128 no progress, 129 a wrong result.
 
@@ -14,8 +14,8 @@ use palisade_sim::runner::{Job, Scope, run, run_all};
 use palisade_sim::trace::Story;
 use palisade_types::Mutant;
 
-const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile swarm|slow-disk|elections|pauses|replays|leases|watches|rough|rot|crowds|relays|notes|rights] \
-                     [--raft] [--mutant NAME] [--trace] [--threads N] [--outcomes]";
+const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile swarm|slow-disk|elections|pauses|replays|leases|watches|rough|rot|crowds|relays|notes|rights|cores] \
+                     [--raft] [--cores N] [--mutant NAME] [--trace] [--threads N] [--outcomes]";
 
 struct Args {
     from: u64,
@@ -23,6 +23,7 @@ struct Args {
     profile: Profile,
     scope: Scope,
     mutant: Option<Mutant>,
+    cores: Option<u16>,
     trace: bool,
     threads: usize,
     /// Show how often each command and request got each answer.
@@ -36,6 +37,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
         profile: Profile::Swarm,
         scope: Scope::Cluster,
         mutant: None,
+        cores: None,
         trace: false,
         threads: 2,
         outcomes: false,
@@ -54,6 +56,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
             "--profile" => args.profile = Profile::parse(&words.next()?)?,
             "--mutant" => args.mutant = Some(Mutant::parse(&words.next()?)?),
             "--threads" => args.threads = words.next()?.parse().ok()?,
+            "--cores" => args.cores = Some(words.next()?.parse().ok().filter(|cores| *cores > 0)?),
             "--raft" => args.scope = Scope::Raft,
             "--trace" => args.trace = true,
             "--outcomes" => args.outcomes = true,
@@ -68,7 +71,8 @@ fn main() -> ExitCode {
         eprintln!("{USAGE}");
         return ExitCode::from(64);
     };
-    let job = |seed| Job { scope: args.scope, profile: args.profile, seed, mutant: args.mutant };
+    let job =
+        |seed| Job { scope: args.scope, profile: args.profile, seed, mutant: args.mutant, cores: args.cores };
     if args.to - args.from == 1 {
         let job = job(args.from);
         if args.trace {

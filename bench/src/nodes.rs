@@ -75,9 +75,12 @@ impl Nodes {
     /// Makes certificates, and configures the nodes to require them.
     pub(crate) fn secure(&self) -> Result<Secured, BenchError> {
         self.configure_each(|node| {
-let [trusted, own, key] = tls::files(&tls::node_dir(Path::new(".."), node));
-format!("tls = \"require\"\ntls_authorities = {trusted:?}\ntls_certificate = {own:?}\ntls_key = {key:?}")
-})?;
+            let [trusted, own, key] = tls::files(&tls::node_dir(Path::new(".."), node));
+            format!(
+                "tls = \"require\"\ntls_authorities = {trusted:?}\n\
+                 tls_certificate = {own:?}\ntls_key = {key:?}"
+            )
+        })?;
         Secured::issue(&self.dir, self.processes.len())
     }
 

@@ -11,7 +11,7 @@ use super::output::Output;
 
 /// The host should not carry a node as it is.
 const NOT_FIT: u8 = 1;
-/// This version runs one core a node.
+/// The default. Whether socket cores pay depends on the clients, not on the host.
 const CORES: usize = 1;
 
 /// Examines the host and prints what it found.

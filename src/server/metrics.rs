@@ -1,4 +1,4 @@
-//! Counters of one core: written by its executor, read by the administration thread, without locks.
+//! Counters of a node: written by its cores, read by the administration thread, without locks.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +36,7 @@ metrics! {
     turns, "counter", "palisade_turns_total";
     /// Batches of the log written and synced.
     log_batches, "counter", "palisade_log_batches_total";
-    /// Times a file was made durable (fdatasync or fsync), of any kind.
+    /// Times a file was made durable (by a sync, or by writes that sync themselves), of any kind.
     syncs, "counter", "palisade_device_syncs_total";
     /// Bytes written to files and synced.
     synced_bytes, "counter", "palisade_synced_bytes_total";
@@ -277,7 +277,7 @@ mod tests {
         let mut out = String::new();
         Metrics::render(&[core], &mut out);
         assert!(out.contains(
-            "# HELP palisade_device_syncs_total Times a file was made durable (fdatasync or fsync), of any kind.\n\
+            "# HELP palisade_device_syncs_total Times a file was made durable (by a sync, or by writes that sync themselves), of any kind.\n\
              # TYPE palisade_device_syncs_total counter\npalisade_device_syncs_total{core=\"0\"} 3\n"
         ));
         out.clear();

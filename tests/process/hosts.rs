@@ -7,6 +7,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use palisade_client::ClientConfig;
+use palisade_client::blocking::Client;
+
 use crate::disk_faults::with_partition;
 use crate::seccomp::{with_files, with_memlock, without, without_exact_waits};
 use crate::support::{
@@ -143,6 +146,31 @@ fn a_node_serves_where_exact_waits_are_refused() {
 }
 
 /// The executor lists the devices it knows, and a partition such as this is none of them.
+/// On ext4 the log's writes sync themselves, which the file system that loses writes cannot see.
+#[test]
+fn the_device_is_flushed_between_every_request_and_its_grant() {
+    let _one = one_cluster();
+    with_partition(|at| {
+        let device = rustix::fs::stat(at).unwrap().st_dev;
+        // Only whole disks count flushes, in the 16th field.
+        let stat =
+            format!("/sys/dev/block/{}:{}/../stat", rustix::fs::major(device), rustix::fs::minor(device));
+        let flushes =
+            || std::fs::read_to_string(&stat).unwrap().split_whitespace().nth(15).unwrap().to_owned();
+        let endpoint = format_alone(&at.join("node"));
+        let mut node = Process::start(&mut serve(&at.join("node")));
+        gives_lock(&mut node, &endpoint);
+        let client = Client::connect(ClientConfig::new([endpoint])).unwrap();
+        let session = client.session().open().unwrap();
+        for _ in 0..100 {
+            let before = flushes();
+            let guard = session.advisory("k").acquire().unwrap();
+            assert_ne!(flushes(), before);
+            guard.release().unwrap();
+        }
+    });
+}
+
 #[test]
 fn a_node_serves_on_a_partition_of_a_loop_device() {
     let _one = one_cluster();

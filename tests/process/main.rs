@@ -9,6 +9,7 @@ mod bound;
 mod certs;
 mod check;
 mod containers;
+mod cores;
 mod cut_off;
 mod demo;
 mod deploy;

@@ -28,3 +28,12 @@ pub(crate) fn without_umask(command: &mut Command) -> &mut Command {
     // SAFETY: the closure runs between fork and exec, makes one system call and allocates nothing.
     unsafe { command.pre_exec(set_up) }
 }
+
+/// Stops one thread of a child until the calling thread ends.
+pub(crate) fn stop_thread(thread: i32) -> std::io::Result<()> {
+    // SAFETY: neither request reads or writes memory.
+    let is_done = |request| unsafe { libc::ptrace(request, thread, 0_usize, 0_usize) } == 0;
+    (is_done(libc::PTRACE_SEIZE) && is_done(libc::PTRACE_INTERRUPT))
+        .then_some(())
+        .ok_or_else(std::io::Error::last_os_error)
+}

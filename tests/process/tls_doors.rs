@@ -8,7 +8,7 @@ use std::sync::Arc;
 use palisade_tls::issue::{Authority, Subject, Validity, create_token};
 use palisade_tls::rustls::{ClientConfig, HandshakeKind, NamedGroup};
 use palisade_types::reply::Consistency;
-use palisade_types::{ClusterId, ClusterVersion, Incarnation, NodeId, Reply, RequestId, Starts};
+use palisade_types::{ClusterId, ClusterVersion, Incarnation, NodeId, Reply, RequestId, Selector, Starts};
 use palisade_wire::{HelloRefused, Kind, PeerHello, Query, RefusedReason, Request, decode_reply};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
@@ -246,6 +246,33 @@ fn a_node_is_not_ready_from_the_end_of_its_certificate_until_it_has_a_new_one() 
     assert!(s.cluster.ask(1, "/readyz").contains(" 503 ") && s.cluster.ask(1, "/healthz").contains(" 200 "));
     certify(&s.cluster, &s.ca, 1, 90);
     s.until_ready();
+}
+
+/// Short records to several clients leave in one system call, and a full socket takes only a part of one.
+#[test]
+fn watchers_whose_sockets_fill_up_together_get_whole_records() {
+    let mut s = Secured::format("");
+    s.cluster.start_all();
+    s.until_ready();
+    let links = [(); 4].map(|()| {
+        let mut link = s.client();
+        let watch = Request::Watch { watch: 1, selector: Selector::Keys, present: false, cursor: None };
+        link.queue(|out| watch.encode(RequestId(1), out));
+        assert_eq!(link.kind(), Some(Kind::Watching));
+        link
+    });
+    let mut config = palisade_client::ClientConfig::new(s.cluster.endpoints());
+    config.credentials = Some(palisade_client::Credentials::from_dir(s.cluster.path("alice")).unwrap());
+    let client = palisade_client::blocking::Client::connect(config).unwrap();
+    let session = client.session().open().unwrap();
+    // More than the 4 MiB to which Linux lets a send buffer grow.
+    for n in 0..1_300_u32 {
+        session.put("k", &n.to_le_bytes().repeat(950)).unwrap();
+    }
+    for mut link in links {
+        link.queue(|out| Request::Status.encode(RequestId(2), out));
+        while link.kind().expect("it stays connected") != Kind::StatusIs {}
+    }
 }
 
 #[test]

@@ -149,6 +149,9 @@ impl Machine {
                 let row = self.audit(act.verb(), caller);
                 (row.key, row.session, row.detail) =
                     (act.key().cloned(), act.ends(), format!("{act}: {reason}"));
+                if let OperatorAct::ForceRelease { epoch, .. } | OperatorAct::Retire { epoch, .. } = &act {
+                    row.epoch = Some(*epoch);
+                }
                 self.acts.push(Record { revision: at.index, clock_ms: at.clock_ms, act, by, reason });
             }
             Ok(action) => effects[answer] = Effect::Reply(Reply::OperatorDone { action }),

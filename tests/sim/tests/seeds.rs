@@ -63,6 +63,8 @@ const KEPT: [Job; 25] = [
     Job::new(Profile::Rough, 642),
     // A leader with a slow disk retried a transfer before it had read the chunks, and the reads piled up.
     Job::new(Profile::SlowDisk, 429),
+    // A follower learnt of a higher term, and voted within the lease that it upheld.
+    Job::new(Profile::Leases, 49).on_cores(3),
 ];
 
 fn reports(ended: Vec<Ended>) -> Vec<Report> {

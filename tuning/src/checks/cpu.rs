@@ -156,7 +156,7 @@ pub(super) fn smt(topology: &Result<Topology, Unread>) -> Check {
         return Check::good(NAME, found, "too few CPUs to pin anything: leave it to the kernel");
     }
     Check::advice(NAME, found, why).remedy(
-        format!("in palisade.toml, up to as many as there are shards: cores = {cores:?}"),
+        format!("in palisade.toml, the first for consensus and any others for sockets: cores = {cores:?}"),
         "cores = [] in palisade.toml",
     )
 }

@@ -212,7 +212,7 @@ fn fdatasync(result: &io::Result<Cost>) -> Check {
 }
 
 fn dsync(result: &io::Result<Cost>, other: &io::Result<Cost>) -> Check {
-    let why = "for comparison: the same promise in one call; the server uses write and fdatasync";
+    let why = "for comparison: the same promise in one call; the log uses it with io_uring on ext4 and XFS";
     match (result, other) {
         (Ok(cost), Ok(_)) => Check::good("o_dsync", shown(cost), why),
         (Err(error), _) | (_, Err(error)) => {

@@ -118,3 +118,26 @@ fn exactly_the_commands_awaited_seal_the_open_block() {
         assert_eq!(send(1 + enough), (1, 1));
     }
 }
+
+#[test]
+fn a_waiter_behind_others_joins_the_next_block_or_waits_for_one_gap() {
+    let mut node = Node::start();
+    let [a, b, c] = [1, 2, 3].map(|token| node.open(token, 60_000));
+    let mut seals = |asked| {
+        let before = node.shard.counters().blocks_sealed;
+        let input = request(&mut node, CONN, asked);
+        node.now = node.now + Duration::from_micros(300);
+        node.input(Some(input));
+        node.shard.counters().blocks_sealed > before
+    };
+    assert!(seals(acquire(a, 1, "k", Wait::Forever)) && seals(acquire(b, 1, "k", Wait::Forever)));
+    assert!(seals(acquire(c, 1, "k", Wait::No)), "a denial is awaited");
+    assert!(!seals(acquire(c, 2, "k", Wait::Forever)));
+    assert!(seals(Request::Release { session: a, ticket: Ticket(1) }));
+    assert!(!seals(acquire(a, 2, "k", Wait::Forever)));
+    assert_eq!(node.shard.commands_awaited(), 1, "the next release must wake");
+    sleep(&mut node, 3);
+    assert!(
+        matches!(node.replies.last(), Some((.., Reply::Queued { session, place: 1, .. })) if *session == a)
+    );
+}

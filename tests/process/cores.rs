@@ -1,0 +1,67 @@
+//! Socket cores as threads: where they run, and what a node does when one stands still.
+
+use std::path::{Path, PathBuf};
+
+use palisade_tuning::Topology;
+
+use crate::support::{Process, format_alone, note, one_cluster, palisade, until};
+use crate::sys::stop_thread;
+
+/// A node alone with these settings, and a holder of a lock.
+fn holding(dir: &Path, settings: &str) -> (Process, Process) {
+    let (endpoint, file) = (format_alone(dir), dir.join("palisade.toml"));
+    let text = std::fs::read_to_string(&file).expect("format wrote it");
+    std::fs::write(file, format!("{settings}\n{text}")).expect("a configuration");
+    let node = Process::start(palisade().arg("serve").arg(dir).env_remove("PALISADE_SOCKET_CORES"));
+    let words = "--timeout 30s lock --advisory --ttl 3s --hold k".split(' ');
+    let mut holder = Process::start(palisade().args(["--endpoints", &endpoint]).args(words));
+    holder.line();
+    (node, holder)
+}
+
+/// A field of the status of the node's first thread with this name.
+fn of_thread(node: &Process, name: &str, field: &str) -> String {
+    let tasks = PathBuf::from(format!("/proc/{}/task", node.pid().as_raw_nonzero()));
+    until(name, || {
+        let mut all = tasks
+            .read_dir()
+            .ok()?
+            .flatten()
+            .flat_map(|task| std::fs::read_to_string(task.path().join("status")));
+        let status = all.find(|status| status.starts_with(&format!("Name:\t{name}\n")))?;
+        status.lines().find_map(|line| Some(line.strip_prefix(field)?.strip_prefix(":\t")?.to_owned()))
+    })
+}
+
+#[test]
+fn each_core_runs_on_its_cpu_and_other_threads_anywhere() {
+    let Some(&[first, second]) = Topology::of_host().unwrap().cores.first_chunk() else {
+        return note("SKIPPED: pinning needs two CPUs");
+    };
+    let (_one, dir) = (one_cluster(), tempfile::tempdir().unwrap());
+    let settings = format!("cores = [{second}, {first}]\nsocket_cores = 2\nspin_us = 50");
+    let (node, _holder) = holding(&dir.path().join("node"), &settings);
+    let cpus = |name| of_thread(&node, name, "Cpus_allowed_list");
+    assert_eq!((cpus("palisade"), cpus("core-1")), (second.to_string(), first.to_string()));
+    assert!(cpus("core-2").contains([',', '-']) && cpus("core-2") == cpus("signals"));
+}
+
+#[test]
+fn a_socket_core_that_stands_still_expires_no_session_and_ends_its_node() {
+    let (_one, dir) = (one_cluster(), tempfile::tempdir().unwrap());
+    let (mut node, _holder) = holding(&dir.path().join("node"), "socket_cores = 1");
+    let thread = of_thread(&node, "core-1", "Pid").parse().unwrap();
+    // The node can be waited for only when its tracer has ended.
+    let trace = move || {
+        stop_thread(thread)?;
+        until("the node gives up", || node.stderr().contains("core 1 has not run").then_some(()));
+        std::io::Result::Ok(node)
+    };
+    node = match std::thread::spawn(trace).join().unwrap() {
+        Ok(node) => node,
+        Err(error) => return note(&format!("SKIPPED: no thread can be stopped by ptrace: {error}")),
+    };
+    assert_eq!(node.wait().code(), Some(75));
+    let said = node.stderr();
+    assert!(!said.split("core 1 has not run").next().unwrap().contains("a session ended"), "{said}");
+}

@@ -267,7 +267,7 @@ fn watchers_whose_sockets_fill_up_together_get_whole_records() {
     let session = client.session().open().unwrap();
     // More than the 4 MiB to which Linux lets a send buffer grow.
     for n in 0..1_300_u32 {
-        session.put("k", &n.to_le_bytes().repeat(950)).unwrap();
+        session.put("k", n.to_le_bytes().repeat(950)).unwrap();
     }
     for mut link in links {
         link.queue(|out| Request::Status.encode(RequestId(2), out));
@@ -370,7 +370,7 @@ fn stalled_handshakes_end_in_time_and_sooner_when_descriptors_are_short() {
     drop(s);
     let s = Secured::format("hello_timeout_ms = 600000\n");
     let mut serve = program("sh");
-    serve.args(["-c", "ulimit -n 200 && exec \"$0\" serve \"$1\"", env!("CARGO_BIN_EXE_palisade")]);
+    serve.args(["-c", "ulimit -n 206 && exec \"$0\" serve \"$1\"", env!("CARGO_BIN_EXE_palisade")]);
     let node = Process::start(serve.arg(s.cluster.node_dir(1)));
     until("the start", || node.stderr().contains("waiting to meet").then_some(()));
     let _stalled = stalled(&s, 210);

@@ -159,6 +159,10 @@ impl Node {
         let id = RequestId(self.next_id);
         self.input(Some(Input::Request { conn, id, request }));
         self.pass(Duration::from_millis(2));
+        if self.replies.iter().all(|r| r.1 != id) {
+            // A waiter behind others waits for the gap between blocks.
+            self.pass(Duration::from_micros(500));
+        }
         let at = self.replies.iter().position(|r| r.1 == id).expect("every request is answered");
         let (to, _, reply) = self.replies.remove(at);
         assert_eq!(to, conn);

@@ -25,7 +25,7 @@ const EACH_ANSWER: u64 = 100;
 const LINES: usize = 60;
 
 /// Seeds that failed once, kept for good. They run with one core unless `on_cores` says otherwise.
-const KEPT: [Job; 25] = [
+const KEPT: [Job; 26] = [
     // S1 blamed a client that was told of its grant only after an operator had evicted it.
     Job::new(Profile::Pauses, 77),
     // Readers asked for more than nodes with little room could answer, and were not done in time.

@@ -168,8 +168,11 @@ fn use_names(node: &mut Node, from: u32) {
 
 /// A node that has done a little of everything.
 fn make(version: ClusterVersion) -> Files {
-    let mut node =
-        Node::start_with(|config| (config.snapshot_bytes, config.supports) = (SNAPSHOT_BYTES, version));
+    let mut node = Node::start_with(|config| {
+        (config.snapshot_bytes, config.supports) = (SNAPSHOT_BYTES, version);
+        // A block holds the time of its seal, and the pace is no part of the format.
+        config.block_gap = Duration::ZERO;
+    });
     let name = |text: &str| Name::new(text).expect("a name");
     let (a, b) = (node.open(1, 0), node.open(2, 60_000));
     for _ in 0..2 {

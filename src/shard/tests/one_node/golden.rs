@@ -113,6 +113,8 @@ fn start_again(node: &mut Node, supports: ClusterVersion, snapshot_bytes: u64) {
     let mut config = config_of(identity);
     config.snapshot_bytes = snapshot_bytes;
     config.supports = supports;
+    // A block holds the time of its seal, and the pace is no part of the format.
+    config.block_gap = Duration::ZERO;
     config.wal.segment_bytes = 128 * 1024;
     let state = recovered.snapshot.map(|id| read_state(disk, identity, &config, id).expect("a state"));
     node.shard = Shard::new(config, recovered, state, 3, node.now).expect("a shard");
@@ -168,11 +170,8 @@ fn use_names(node: &mut Node, from: u32) {
 
 /// A node that has done a little of everything.
 fn make(version: ClusterVersion) -> Files {
-    let mut node = Node::start_with(|config| {
-        (config.snapshot_bytes, config.supports) = (SNAPSHOT_BYTES, version);
-        // A block holds the time of its seal, and the pace is no part of the format.
-        config.block_gap = Duration::ZERO;
-    });
+    let mut node =
+        Node::start_with(|config| (config.snapshot_bytes, config.supports) = (SNAPSHOT_BYTES, version));
     let name = |text: &str| Name::new(text).expect("a name");
     let (a, b) = (node.open(1, 0), node.open(2, 60_000));
     for _ in 0..2 {

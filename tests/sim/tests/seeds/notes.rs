@@ -5,7 +5,7 @@ use palisade_sim::options::Profile;
 use palisade_sim::report::Report;
 use palisade_sim::runner::{Job, run_all};
 
-const SEEDS: u64 = 30;
+const SEEDS: u64 = 40;
 /// Each case must occur so often, all seeds together.
 const EACH: u64 = 10;
 

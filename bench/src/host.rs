@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use crate::error::BenchError;
@@ -46,11 +47,12 @@ impl Sampler {
         };
         let at = Instant::now();
         let servers = pids.iter().filter_map(|&pid| Some((pid, process(pid)?.ticks))).collect();
+        let consensus = pids.iter().filter_map(|&pid| Some((pid, consensus_ns(pid)?))).collect();
         let own = process(std::process::id()).map_or(0, |p| p.ticks);
         let stat = fs::read_to_string("/proc/stat").map_err(|e| BenchError::io("/proc/stat", e))?;
         let machine = Machine::parse(&stat)
             .ok_or_else(|| BenchError::Usage("/proc/stat does not read as expected".to_owned()))?;
-        Ok(Sample { at, servers, own, machine, kernel: kernel_threads() })
+        Ok(Sample { at, servers, consensus, own, machine, kernel: kernel_threads() })
     }
 }
 
@@ -59,6 +61,8 @@ impl Sampler {
 pub(crate) struct Sample {
     at: Instant,
     servers: BTreeMap<u32, u64>,
+    /// Of each server's consensus thread, in nanoseconds.
+    consensus: BTreeMap<u32, u64>,
     own: u64,
     machine: Machine,
     kernel: BTreeMap<u32, u64>,
@@ -80,9 +84,12 @@ impl Sample {
                 to.iter().map(|(pid, ticks)| ticks.saturating_sub(from.get(pid).copied().unwrap_or(0))).sum(),
             )
         };
+        let of_consensus =
+            |(pid, ns): (&u32, &u64)| ns.saturating_sub(self.consensus.get(pid).copied().unwrap_or(0));
         Usage {
             seconds: later.at.duration_since(self.at).as_secs_f64(),
             servers: (!later.servers.is_empty()).then(|| grown(&self.servers, &later.servers)),
+            consensus: later.consensus.iter().map(of_consensus).max().map(|ns| ns as f64 / 1e9),
             own: seconds(later.own.saturating_sub(self.own)),
             kernel: grown(&self.kernel, &later.kernel),
             busy: seconds(later.machine.busy.saturating_sub(self.machine.busy)),
@@ -98,6 +105,8 @@ pub(crate) struct Usage {
     pub(crate) seconds: f64,
     /// By the servers; unknown when no process of theirs was named.
     pub(crate) servers: Option<f64>,
+    /// By the busiest of their consensus threads, which is the leader's.
+    pub(crate) consensus: Option<f64>,
     /// By this process.
     pub(crate) own: f64,
     /// By the threads of the kernel.
@@ -165,6 +174,16 @@ fn process(pid: u32) -> Option<Process> {
     Process::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
+/// CPU time that a server's consensus thread has used. That is its main thread, and `core-0` in 0.1.0.
+fn consensus_ns(pid: u32) -> Option<u64> {
+    let read = |task: &Path, file| fs::read_to_string(task.join(file)).ok();
+    let tasks = PathBuf::from(format!("/proc/{pid}/task"));
+    let mut threads = fs::read_dir(&tasks).ok()?.flatten().map(|task| task.path());
+    let named = threads.find(|task| read(task, "comm").is_some_and(|name| name == "core-0\n"));
+    let thread = named.unwrap_or_else(|| tasks.join(pid.to_string()));
+    read(&thread, "schedstat")?.split_once(' ')?.0.parse().ok()
+}
+
 /// CPU time a process has used since it began, in seconds: in user mode and in the kernel. `None` when it
 /// is gone.
 pub(crate) fn cpu_seconds(pid: u32) -> Option<(f64, f64)> {
@@ -227,6 +246,7 @@ mod tests {
         Sample {
             at: Instant::now(),
             servers: servers.iter().copied().collect(),
+            consensus: servers.iter().map(|&(pid, ticks)| (pid, ticks * 5_000_000)).collect(),
             own,
             machine: Machine { busy, steal },
             kernel: kernel.iter().copied().collect(),
@@ -241,7 +261,15 @@ mod tests {
         let usage = before.until(&after);
         assert_eq!(
             usage,
-            Usage { seconds: 2.0, servers: Some(1.4), own: 0.2, kernel: 0.05, busy: 3.0, steal: 0.5 }
+            Usage {
+                seconds: 2.0,
+                servers: Some(1.4),
+                consensus: Some(0.5),
+                own: 0.2,
+                kernel: 0.05,
+                busy: 3.0,
+                steal: 0.5
+            }
         );
         assert!((usage.others_cores().unwrap() - 0.675).abs() < 1e-9);
         assert!((usage.steal_cores() - 0.25).abs() < 1e-9);
@@ -257,13 +285,21 @@ mod tests {
 
     #[test]
     fn others_are_never_below_nothing() {
-        let usage = Usage { seconds: 1.0, servers: Some(1.0), own: 0.5, kernel: 0.0, busy: 1.4, steal: 0.0 };
+        let usage = Usage {
+            seconds: 1.0,
+            servers: Some(1.0),
+            consensus: None,
+            own: 0.5,
+            kernel: 0.0,
+            busy: 1.4,
+            steal: 0.0,
+        };
         assert_eq!(usage.others_cores(), Some(0.0));
     }
 
     #[test]
     fn this_process_can_be_sampled() {
         let sample = Sampler::new(&[std::process::id()]).sample().unwrap();
-        assert_eq!(sample.servers.len(), 1);
+        assert_eq!((sample.servers.len(), sample.consensus.len()), (1, 1));
     }
 }

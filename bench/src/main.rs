@@ -23,7 +23,6 @@ mod load;
 mod nodes;
 mod observer;
 mod options;
-mod overhead;
 mod pace;
 #[cfg(feature = "peers")]
 mod peers;
@@ -35,6 +34,7 @@ mod stream;
 mod sys;
 mod tls;
 mod told;
+mod turns;
 mod watch;
 mod work;
 
@@ -96,7 +96,10 @@ enum Command {
 
 fn main() -> ExitCode {
     let done = match Cli::parse().command {
-        Command::Load(options) if options.tls => overhead::run(&options),
+        Command::Load(options) if options.tls => turns::with_tls(&options),
+        Command::Load(ref options @ LoadOptions { against: Some(ref old), .. }) => {
+            turns::against(options, old)
+        }
         Command::Load(options) => load(&options),
         Command::Compare(options) => compare::run(&options),
         Command::Record(options) => history::run(&options),

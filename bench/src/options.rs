@@ -56,10 +56,13 @@ pub(crate) struct LoadOptions {
     #[arg(long)]
     pub(crate) survive: bool,
     /// Measures plain connections and mutual TLS by turns, and prints the medians and their ratios.
-    #[arg(long, requires = "nodes", conflicts_with_all = ["tls_only", "histogram"])]
+    #[arg(long, group = "turns", requires = "nodes", conflicts_with_all = ["tls_only", "histogram"])]
     pub(crate) tls: bool,
-    /// How often --tls measures each.
-    #[arg(long, default_value_t = 3, requires = "tls", value_parser = clap::value_parser!(u32).range(1..))]
+    /// Measures this executable of the server and that of --palisade by turns, and prints the medians and their ratios.
+    #[arg(long, value_name = "PATH", group = "turns", requires = "nodes", conflicts_with = "histogram")]
+    pub(crate) against: Option<PathBuf>,
+    /// How often --tls and --against measure each.
+    #[arg(long, default_value_t = 3, requires = "turns", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rounds: u32,
     /// Measures once, with mutual TLS on all links.
     #[arg(long, requires = "nodes")]

@@ -76,6 +76,10 @@ impl Report {
         self.us_per_operation(self.usage.servers?)
     }
 
+    fn consensus_us(&self) -> Option<f64> {
+        self.us_per_operation(self.usage.consensus?)
+    }
+
     /// One line of JSON. What is unknown is null.
     pub(crate) fn json(&self) -> String {
         self.to_json().to_string()
@@ -99,6 +103,7 @@ impl Report {
             "acquisitions_per_s": self.acquires().then_some(per_s),
             "max_us": latency.max(),
             "server_cpu_us_per_op": rounded(self.server_us()),
+            "consensus_cpu_us_per_op": rounded(self.consensus_us()),
             "client_cpu_us_per_op": rounded(self.us_per_operation(self.usage.own)),
             "kernel_cpu_us_per_op": rounded(self.us_per_operation(self.usage.kernel)),
             "bytes_per_op": rounded(self.counted(|c| c.synced_bytes)),
@@ -147,8 +152,9 @@ impl Report {
             &mut table,
             "CPU us/op",
             &format!(
-                "servers {}  generator {}  kernel threads {}",
+                "servers {} (the leader's consensus {})  generator {}  kernel threads {}",
                 shown(self.server_us()),
+                shown(self.consensus_us()),
                 shown(self.us_per_operation(self.usage.own)),
                 shown(self.us_per_operation(self.usage.kernel)),
             ),
@@ -253,6 +259,7 @@ mod tests {
             usage: Usage {
                 seconds: 2.0,
                 servers: Some(0.01),
+                consensus: Some(0.004),
                 own: 0.002,
                 kernel: 0.001,
                 busy: 0.02,
@@ -287,6 +294,7 @@ mod tests {
             ("p999_us", json!(999)),
             ("max_us", json!(1000)),
             ("server_cpu_us_per_op", json!(10.0)),
+            ("consensus_cpu_us_per_op", json!(4.0)),
             ("client_cpu_us_per_op", json!(2.0)),
             ("kernel_cpu_us_per_op", json!(1.0)),
             ("bytes_per_op", json!(160.0)),

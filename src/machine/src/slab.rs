@@ -119,6 +119,12 @@ impl<T: Record> Slab<T> {
         self.segments.get(segment)?[at].as_ref()
     }
 
+    /// Reads the places that the next so many insertions take, for the sake of reading.
+    #[inline]
+    pub(crate) fn look_free(&self, count: usize) -> u64 {
+        self.free.iter().rev().take(count).filter(|&&slot| self.get(slot).is_some()).count() as u64
+    }
+
     /// Fixes what the records are; what changes afterwards is kept until it was given.
     pub(crate) fn freeze(&mut self, is_leaky: bool) {
         let sides = (0..self.segments.len()).map(|_| None).collect();

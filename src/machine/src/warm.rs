@@ -12,6 +12,7 @@ use palisade_types::{LogIndex, Name, Ticket};
 use crate::command::CommandRef;
 use crate::locks::Lock;
 use crate::machine::Machine;
+use crate::session::Session;
 
 /// How many commands are looked at together: enough to wait in common, and what they fetch stays in the
 /// first cache until it is used.
@@ -78,13 +79,17 @@ impl Machine {
         let locks = acquires.pass(|(_, hash)| self.locks.guess(hash));
         let sessions = acquires.pass(|(opened, _)| self.sessions.guess(opened));
         let locks = locks.pass(|slot| self.locks.records.get(slot));
-        sessions.touch(|slot| Some(self.sessions.records.get(slot)?.opened.0));
+        let sessions = sessions.pass(|slot| self.sessions.records.get(slot));
+        black_box(self.claims.records.look_free(acquires.len));
+        sessions.touch(|session| session.map(|session| session.opened.0 ^ owner(session)));
         locks.touch(|lock| lock.map(|lock| names(lock) ^ self.locks.look_idle(lock)));
     }
 
     fn warm_releases(&self, releases: &Few<(LogIndex, Ticket)>) {
         let sessions = releases.pass(|(opened, ticket)| (self.sessions.guess(opened), ticket));
-        let claims = sessions.pass(|(slot, ticket)| self.sessions.records.get(slot)?.open.find(ticket));
+        let sessions = sessions.pass(|(slot, ticket)| (self.sessions.records.get(slot), ticket));
+        let claims = sessions.pass(|(session, ticket)| session?.open.find(ticket));
+        sessions.touch(|(session, _)| session.map(owner));
         let locks = claims.pass(|claim| Some(self.claims.records.get(claim?)?.lock));
         let locks = locks.pass(|slot| slot.zip(self.locks.records.get(slot?)));
         locks.touch(|found| found.map(|(_, lock)| names(lock)));
@@ -94,9 +99,14 @@ impl Machine {
     }
 }
 
-/// Reads both ends of a lock's names, which lie apart from it.
+/// Reads the tag that each event of a session repeats.
+#[inline]
+fn owner(session: &Session) -> u64 {
+    session.owner.as_ref().map_or(0, Name::touch)
+}
+
+/// Reads a lock's names, which lie apart from it.
 #[inline]
 fn names(lock: &Lock) -> u64 {
-    let ends = |name: &Name| name.bytes().next().unwrap_or(0) ^ name.bytes().next_back().unwrap_or(0);
-    u64::from(ends(&lock.key) ^ lock.resource.as_ref().map_or(0, ends))
+    lock.key.touch() ^ lock.resource.as_ref().map_or(0, Name::touch)
 }

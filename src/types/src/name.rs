@@ -96,6 +96,13 @@ impl Name {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    /// Reads both ends of its memory, so that the caches have what a clone and a copy need. The result means nothing.
+    #[doc(hidden)]
+    #[inline]
+    pub fn touch(&self) -> u64 {
+        Arc::strong_count(&self.0) as u64 ^ u64::from(self.0.bytes().next_back().unwrap_or(0))
+    }
 }
 
 impl Deref for Name {

@@ -103,6 +103,7 @@ impl Net {
             return Err(LinkError::OtherCluster);
         }
         self.learn(hello);
+        self.hear_of(hello.leader);
         self.turned_away = 0;
         if let Some(link) = self.link.as_mut() {
             self.places.meet(&link.endpoint, hello.node, hello.leader.is_some());

@@ -137,6 +137,7 @@ impl Core {
         up.leader = leader;
         up.waits_until = Time::FAR;
         let leads = up.leads();
+        self.net.hear_of(leader);
         if announces {
             // It is news, so whoever is named has been elected since it failed us.
             self.net.forgive(leader);

@@ -184,6 +184,8 @@ pub(crate) struct Net {
     pub(crate) prefer: Option<(String, Why)>,
     /// The address that failed last, and when, since a server last did what it was asked.
     pub(crate) failed: Option<(String, Time)>,
+    /// The leader that a server has named last.
+    pub(crate) named: Option<NodeId>,
     /// Who was full, and when to come again.
     pub(crate) full: Vec<Door>,
     /// How often in a row the leader was, without another node having been asked who leads.
@@ -209,6 +211,7 @@ impl Net {
             strangers: BTreeSet::new(),
             prefer: None,
             failed: None,
+            named: None,
             full: Vec::new(),
             turned_away: 0,
             failures: 0,

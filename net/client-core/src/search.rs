@@ -187,6 +187,14 @@ impl Net {
         Some(now + self.election_patience(config, left, rng))
     }
 
+    /// A server has said who leads. A successor of the leader that was named before has been elected a moment ago, so it
+    /// lives. If it has failed us, it was busy with the others who have lost that leader.
+    pub(crate) fn hear_of(&mut self, leader: Option<NodeId>) {
+        if leader.is_some_and(|leader| self.named.replace(leader).is_some_and(|before| before != leader)) {
+            self.failed = None;
+        }
+    }
+
     /// Whoever is named as the leader, it is worth going there, whatever was before.
     pub(crate) fn forgive(&mut self, leader: Option<NodeId>) {
         self.failed = None;

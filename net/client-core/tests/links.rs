@@ -413,3 +413,33 @@ fn a_node_that_has_made_a_handshake_gets_longer_to_greet_but_not_for_ever() {
     w.advance(1);
     assert_eq!(down(&w), &LinkError::Timeout);
 }
+
+/// The next node that is dialed, apart from node 1, which refuses connections.
+fn next_but_the_dead(w: &mut World) -> u32 {
+    loop {
+        match w.await_dial() {
+            1 => w.fail_dial(),
+            node => return node,
+        }
+    }
+}
+
+#[test]
+fn a_node_that_was_too_busy_to_greet_is_dialed_at_once_when_it_has_become_the_leader_but_not_twice() {
+    let mut w = World::announcing();
+    w.open(30_000);
+    w.cut();
+    let busy = next_but_the_dead(&mut w);
+    w.accept();
+    assert_ne!(next_but_the_dead(&mut w), busy);
+    let told_at = w.now;
+    w.greet(Some(busy));
+    assert_eq!((w.await_dial(), w.now), (busy, told_at));
+
+    // Now it has failed as the leader, so its successor is awaited.
+    w.fail_dial();
+    assert_ne!(w.await_dial(), busy);
+    w.greet(Some(busy));
+    w.advance(500);
+    assert!(w.link.is_some() && w.dialed.is_none());
+}

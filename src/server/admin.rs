@@ -21,7 +21,7 @@ use palisade_types::limits::BEHIND_MAX;
 use crate::{status, stdio};
 
 use super::entrance::{Admitted, Entrance, Origin};
-use super::heartbeat::Heartbeat;
+use super::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
 use super::inbox::{Event, Inbox, Report};
 use super::metrics::{self, Metrics};
 use super::startup::Pending;
@@ -44,6 +44,7 @@ pub(crate) struct CoreView {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) heartbeat: Arc<Heartbeat>,
+    pub(crate) socket_heartbeats: SocketHeartbeats,
     pub(crate) pending: Pending,
     /// Set once the configuration is known.
     pub(crate) guard: Arc<OnceLock<Arc<Guard>>>,
@@ -55,10 +56,16 @@ impl CoreView {
         Ok(CoreView {
             inbox: Arc::new(Inbox::new()?),
             metrics: Arc::default(),
-            heartbeat: Arc::default(),
+            heartbeat: Arc::new(Heartbeat::every(PULSE)),
+            socket_heartbeats: Arc::default(),
             pending: Pending::default(),
             guard: Arc::default(),
         })
+    }
+
+    /// Its own heartbeat, then those of its socket cores.
+    fn heartbeats(&self) -> impl Iterator<Item = &Arc<Heartbeat>> {
+        std::iter::once(&self.heartbeat).chain(self.socket_heartbeats.get().into_iter().flatten())
     }
 
     pub(crate) fn guard(&self) -> Arc<Guard> {
@@ -97,7 +104,11 @@ fn router(cores: Cores) -> Router {
 }
 
 async fn healthz(State(cores): State<Cores>) -> Response {
-    match cores.iter().position(|c| c.heartbeat.age().is_some_and(|age| age > ALIVE_WITHIN)) {
+    match cores
+        .iter()
+        .flat_map(CoreView::heartbeats)
+        .position(|beat| beat.age().is_some_and(|age| age > ALIVE_WITHIN))
+    {
         None => "ok\n".into_response(),
         Some(core) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("core {core} does not run\n")).into_response()
@@ -256,9 +267,9 @@ fn credentials(guard: &Guard, out: &mut String) {
 fn heartbeats(cores: &[CoreView], out: &mut String) {
     let mut one = |name: &str, kind: &str, help: &str, value: &dyn Fn(&Heartbeat) -> f64| {
         metrics::header(out, name, kind, help);
-        for (core, view) in cores.iter().enumerate() {
+        for (core, beat) in cores.iter().flat_map(CoreView::heartbeats).enumerate() {
             // Writing to a String cannot fail.
-            let _ = writeln!(out, "{name}{{core=\"{core}\"}} {}", value(&view.heartbeat));
+            let _ = writeln!(out, "{name}{{core=\"{core}\"}} {}", value(beat));
         }
     };
     one(

@@ -20,7 +20,7 @@ use super::client_cores::{ClientCores, Order};
 use super::conn::Role;
 use super::disk::Disk;
 use super::endings::Endings;
-use super::heartbeat::{Heartbeat, PULSE};
+use super::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
 use super::inbox::{Done, Event, Inbox, Owner, Report};
 use super::mark::Mark;
 use super::members::Members;
@@ -65,6 +65,7 @@ pub(crate) struct CoreParts {
     pub(crate) clients_max: usize,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) heartbeat: Arc<Heartbeat>,
+    pub(crate) socket_heartbeats: SocketHeartbeats,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) disk: Disk,
     pub(crate) cores: Cores,
@@ -151,6 +152,16 @@ impl Core {
         }
         let Cores { consensus, sockets: cpus, spin } = parts.cores;
         let client_cores = ClientCores::start(&cpus, spin, &sockets, &inbox)?;
+        parts.socket_heartbeats.get_or_init(|| client_cores.heartbeats());
+        if consensus.is_some() || !cpus.is_empty() || !spin.is_zero() {
+            let pinned_to: Vec<_> = consensus.iter().chain(cpus.iter().flatten()).collect();
+            tracing::info!(
+                socket_cores = cpus.len(),
+                ?pinned_to,
+                spin_us = spin.as_micros(),
+                "the cores start"
+            );
+        }
         // Only now, or socket cores that are not pinned would inherit its CPU.
         pin(consensus);
         let mut core = Core {
@@ -317,10 +328,8 @@ impl Core {
                     self.peers.on_resolved(node, result, now, &mut self.sockets);
                 }
                 Event::Handshakes(all) => all.into_iter().for_each(|one| self.after_handshake(one, now)),
-                Event::Withdrawn => {
-                    self.sockets.review_passes(now);
-                    self.client_cores.tell_all(|| Order::Review);
-                }
+                // It has ended the sleep. `close_lapsed` follows.
+                Event::Withdrawn => {}
                 Event::Clients(news) => self.take_news(news, now),
                 Event::Stop => {
                     tracing::info!("stopping");

@@ -1,34 +1,44 @@
 //! The heartbeat of a core: its loop stores the time at every sleep. `/healthz` and the stall metrics read it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use palisade_types::Time;
 
 use crate::clock;
 
-/// How often a core stores the time, at least.
+/// How often the consensus core stores the time, at least.
 pub(crate) const PULSE: Duration = Duration::from_millis(10);
 
+/// Those of the socket cores, once they are started.
+pub(crate) type SocketHeartbeats = Arc<OnceLock<Vec<Arc<Heartbeat>>>>;
+
 /// The heartbeat of one core.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Heartbeat {
+    pulse: Duration,
     beat: AtomicU64,
     longest_ns: AtomicU64,
 }
 
 impl Heartbeat {
-    /// Called once by the thread of the core.
+    /// That of a core which beats at least so often.
+    pub(crate) fn every(pulse: Duration) -> Heartbeat {
+        Heartbeat { pulse, beat: AtomicU64::new(0), longest_ns: AtomicU64::new(0) }
+    }
+
+    /// Called once, before the first beat.
     pub(crate) fn start(&self) {
         self.beat.store(clock::now().0, Ordering::Relaxed);
     }
 
-    /// Called by the core at least every [`PULSE`].
+    /// Called by the core at least once a pulse.
     pub(crate) fn beat(&self, now: Time) {
         // Only the core stores it.
         let gap = now.0.saturating_sub(self.beat.load(Ordering::Relaxed));
         self.beat.store(now.0, Ordering::Relaxed);
-        let late = gap.saturating_sub(PULSE.as_nanos() as u64);
+        let late = gap.saturating_sub(self.pulse.as_nanos() as u64);
         if late > self.longest_ns.load(Ordering::Relaxed) {
             self.longest_ns.store(late, Ordering::Relaxed);
         }

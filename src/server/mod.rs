@@ -343,6 +343,7 @@ fn prepare(
         clients_max: room.clients,
         metrics: Arc::clone(&view.metrics),
         heartbeat: Arc::clone(&view.heartbeat),
+        socket_heartbeats: Arc::clone(&view.socket_heartbeats),
         inbox: Arc::clone(&view.inbox),
     })
 }

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use palisade_tuning::Topology;
 
+use crate::forming::until_says;
 use crate::support::{Process, format_alone, note, one_cluster, palisade, until};
 use crate::sys::stop_thread;
 
-/// A node alone with these settings, and a holder of a lock.
-fn holding(dir: &Path, settings: &str) -> (Process, Process) {
+/// A node alone with these settings, a holder of a lock, and the node's port.
+fn holding(dir: &Path, settings: &str) -> (Process, Process, u16) {
     let (endpoint, file) = (format_alone(dir), dir.join("palisade.toml"));
     let text = std::fs::read_to_string(&file).expect("format wrote it");
     std::fs::write(file, format!("{settings}\n{text}")).expect("a configuration");
@@ -16,7 +17,7 @@ fn holding(dir: &Path, settings: &str) -> (Process, Process) {
     let words = "--timeout 30s lock --advisory --ttl 3s --hold k".split(' ');
     let mut holder = Process::start(palisade().args(["--endpoints", &endpoint]).args(words));
     holder.line();
-    (node, holder)
+    (node, holder, endpoint.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).expect("a port"))
 }
 
 /// A field of the status of the node's first thread with this name.
@@ -40,20 +41,24 @@ fn each_core_runs_on_its_cpu_and_other_threads_anywhere() {
     };
     let (_one, dir) = (one_cluster(), tempfile::tempdir().unwrap());
     let settings = format!("cores = [{second}, {first}]\nsocket_cores = 2\nspin_us = 50");
-    let (node, _holder) = holding(&dir.path().join("node"), &settings);
+    let (node, _holder, port) = holding(&dir.path().join("node"), &settings);
     let cpus = |name| of_thread(&node, name, "Cpus_allowed_list");
     assert_eq!((cpus("palisade"), cpus("core-1")), (second.to_string(), first.to_string()));
     assert!(cpus("core-2").contains([',', '-']) && cpus("core-2") == cpus("signals"));
+    let started = format!("socket_cores=2 pinned_to=[{second}, {first}] spin_us=50");
+    until("the log names the cores", || node.stderr().contains(&started).then_some(()));
+    until_says(port, "/metrics", "palisade_executor_heartbeat_age_seconds{core=\"2\"}");
 }
 
 #[test]
 fn a_socket_core_that_stands_still_expires_no_session_and_ends_its_node() {
     let (_one, dir) = (one_cluster(), tempfile::tempdir().unwrap());
-    let (mut node, _holder) = holding(&dir.path().join("node"), "socket_cores = 1");
+    let (mut node, _holder, port) = holding(&dir.path().join("node"), "socket_cores = 1");
     let thread = of_thread(&node, "core-1", "Pid").parse().unwrap();
     // The node can be waited for only when its tracer has ended.
     let trace = move || {
         stop_thread(thread)?;
+        until_says(port, "/healthz", "core 1 does not run");
         until("the node gives up", || node.stderr().contains("core 1 has not run").then_some(()));
         std::io::Result::Ok(node)
     };

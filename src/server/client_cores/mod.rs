@@ -48,8 +48,6 @@ pub(crate) enum Order {
     ConfirmSent(ConnId),
     Shed(ConnId, &'static str),
     Drain(DrainId),
-    /// See [`Sockets::review_passes`].
-    Review,
     Stop,
 }
 
@@ -99,6 +97,10 @@ impl ClientCores {
             cores: cpus.iter().zip(1..).map(start).collect::<io::Result<_>>()?,
             looks_at: Time::ZERO,
         })
+    }
+
+    pub(crate) fn heartbeats(&self) -> Vec<Arc<Heartbeat>> {
+        self.cores.iter().map(|core| Arc::clone(&core.heartbeat)).collect()
     }
 
     /// The orders for the core of a client. `None` if there are no socket cores.

@@ -17,7 +17,7 @@ use crate::server::mark::Mark;
 use crate::server::sockets::{Chunk, Ready, Sockets};
 use crate::server::sys;
 
-/// An idle core shows this often that it runs.
+/// An idle core shows this often that it runs, and looks whether credentials were withdrawn.
 const SLEEP_MAX: Duration = Duration::from_millis(250);
 
 pub(super) struct Worker {
@@ -42,7 +42,8 @@ impl Worker {
         consensus: Arc<Inbox>,
         spin: Duration,
     ) -> io::Result<Worker> {
-        let (mailbox, heartbeat) = (Arc::new(Mailbox::new()?), Arc::default());
+        let (mailbox, heartbeat) = (Arc::new(Mailbox::new()?), Arc::new(Heartbeat::every(SLEEP_MAX)));
+        heartbeat.start();
         sockets.wake_for(&*mailbox, sys::READ | sys::EDGE)?;
         Ok(Worker {
             id,
@@ -64,25 +65,30 @@ impl Worker {
             let now = clock::now();
             self.heartbeat.beat(now);
             let limit = if now < spins_until { Duration::ZERO } else { self.time_to_sleep(now) };
-            let more = self.sockets.wait(limit, &mut ready)?;
-            self.mailbox.woke();
-            let (now, is_ready) = (clock::now(), !ready.is_empty());
-            let more = self.work_sockets(&mut ready) || more;
-            // Only a look that began after the mark counts for it, so orders come after this.
-            if let Some(drain) = self.mark.as_mut().and_then(|mark| mark.looked_at(now, !more, &self.sockets))
-            {
-                self.mark = None;
-                self.news.push(News::Drained(self.id, drain));
-            }
-            self.report();
-            if self.obey(now) || is_ready {
+            if self.turn(limit, &mut ready)? {
                 spins_until = clock::now() + self.spin;
             }
-            self.sockets.close_lapsed(now);
-            self.sockets.flush();
-            self.report();
         }
         Ok(())
+    }
+
+    /// Sleeps for so long at most, and works what has come. Returns whether there was anything.
+    fn turn(&mut self, limit: Duration, ready: &mut Vec<Ready>) -> io::Result<bool> {
+        let more = self.sockets.wait(limit, ready)?;
+        self.mailbox.woke();
+        let (now, is_ready) = (clock::now(), !ready.is_empty());
+        self.sockets.close_lapsed(now);
+        let more = self.work_sockets(ready) || more;
+        // Only a look that began after the mark counts for it, so orders come after this.
+        if let Some(drain) = self.mark.as_mut().and_then(|mark| mark.looked_at(now, !more, &self.sockets)) {
+            self.mark = None;
+            self.news.push(News::Drained(self.id, drain));
+        }
+        self.report();
+        let has_orders = self.obey(now);
+        self.sockets.flush();
+        self.report();
+        Ok(has_orders || is_ready)
     }
 
     fn time_to_sleep(&self, now: Time) -> Duration {
@@ -134,7 +140,6 @@ impl Worker {
                 Order::ConfirmSent(conn) => self.sockets.confirm_sent(conn),
                 Order::Shed(conn, why) => self.sockets.shed(conn, why),
                 Order::Drain(drain) => self.next_mark = Some(drain),
-                Order::Review => self.sockets.review_passes(now),
                 Order::Stop => self.is_stopping = true,
             }
         }
@@ -160,3 +165,6 @@ impl Worker {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

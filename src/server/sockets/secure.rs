@@ -31,6 +31,8 @@ pub(crate) struct Secure {
     pub(super) scratch: Vec<u8>,
     /// When to look at the pass of a client.
     reviews: BTreeSet<(Time, ConnId)>,
+    /// [`Guard::withdrawals`] when all passes were last looked at.
+    withdrawals: u64,
     /// What dialled peers have said in their alerts.
     alerts: BTreeMap<ConnId, String>,
     pub(super) plain_clients: usize,
@@ -192,7 +194,7 @@ impl Sockets {
     }
 
     /// A token or an authority was taken out. Members have no passes, so their links stay.
-    pub(crate) fn review_passes(&mut self, now: Time) {
+    fn review_passes(&mut self, now: Time) {
         let guard = &self.secure.guard;
         let has_lapsed =
             |conn: &&Conn| conn.pass.as_ref().is_some_and(|pass| guard.lapse(pass, now).is_some());
@@ -202,7 +204,12 @@ impl Sockets {
     }
 
     /// Closes some of the clients whose passes have lapsed. Their sessions stay, and can be attached again.
+    /// Call it before the sockets are read: the core may have stood still while a pass lapsed.
     pub(crate) fn close_lapsed(&mut self, now: Time) {
+        let withdrawals = self.guard().withdrawals();
+        if std::mem::replace(&mut self.secure.withdrawals, withdrawals) != withdrawals {
+            self.review_passes(now);
+        }
         for _ in 0..LAPSES_PER_TURN {
             if now < self.secure.next_deadline() {
                 return;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -54,6 +55,8 @@ pub(crate) struct Guard {
     pub(super) member: OnceLock<(NodeId, String)>,
     /// Proofs that the renewal has not seen yet, each with the set that verified it.
     pub(super) proofs: Mutex<Vec<(Weak<Proof>, Arc<Certificates>)>>,
+    /// How often a token or an authority was taken out. Each core compares it before it reads from a client.
+    pub(super) withdrawals: AtomicU64,
     lines: Mutex<Lines>,
     /// Says who may see the status of this node.
     document: Mutex<Option<Arc<Document>>>,
@@ -212,6 +215,11 @@ impl Guard {
         let is_gone = |token| !self.name_of(&token).is_ok_and(|name| pass.caller.holds(&name));
         let of_token = pass.token.is_some_and(is_gone).then_some("the token was removed");
         of_token.or_else(|| pass.proof.as_ref()?.lapse(now))
+    }
+
+    /// A number that changes when [`Guard::lapse`] may have another answer for a pass that has not ended.
+    pub(crate) fn withdrawals(&self) -> u64 {
+        self.withdrawals.load(Ordering::Acquire)
     }
 
     /// Counts a refusal, and logs it unless there are too many.

@@ -15,6 +15,8 @@ pub(crate) use certificates::Proof;
 pub(crate) use guard::{Channel, Guard, Pass};
 pub(crate) use handshake::{Failure, Finished, Purpose};
 pub(crate) use handshakes::Handshakes;
+#[cfg(test)]
+pub(crate) use renewal::renew_once;
 pub(crate) use renewal::start_renewal;
 pub(crate) use session::Session;
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -45,6 +46,12 @@ pub(crate) fn start_renewal(guard: Arc<Guard>, inbox: Arc<Inbox>) -> io::Result<
     std::thread::Builder::new().name("credentials".into()).spawn(run).map(drop)
 }
 
+/// What the thread does at one look. Returns whether a pass may have lapsed.
+#[cfg(test)]
+pub(crate) fn renew_once(guard: &Arc<Guard>) -> bool {
+    Renewal { guard: Arc::clone(guard), proofs: Vec::new(), warns_at: Time::ZERO }.renew()
+}
+
 struct Renewal {
     guard: Arc<Guard>,
     /// Those of open connections, each with the set that verified it last.
@@ -58,7 +65,9 @@ impl Renewal {
         if self.reload("certificates", self.guard.certificates.as_ref(), |new| self.check(new)) {
             self.warns_at = Time::ZERO;
         }
-        self.reload("tokens", self.guard.tokens.as_ref(), |_| Ok(())) | self.review()
+        let may_lapse = self.reload("tokens", self.guard.tokens.as_ref(), |_| Ok(())) | self.review();
+        self.guard.withdrawals.fetch_add(u64::from(may_lapse), Ordering::Release);
+        may_lapse
     }
 
     fn reload<T>(

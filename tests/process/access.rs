@@ -83,7 +83,7 @@ fn each_right_allows_its_commands_and_the_others_end_with_77() {
 fn a_limit_of_the_document_refuses_commands_that_would_wait_and_they_leave_no_session() {
     let _one = one_cluster();
     let cluster = secured();
-    let document = r#"allow = [{ who = ["cn:*"], may = ["lock", "put", "read"], keys = [""] }]
+    let document = r#"allow = [{ who = ["cn:*", "anonymous"], may = ["lock", "put", "read"], keys = [""] }]
         limit = [{ who = ["cn:narrow"], keys = 0 }, { who = ["cn:put"], sessions = 0 },
             { prefix = "queue/", waiters = 0 }, { prefix = "jobs/", keys = 1 }]"#;
     std::fs::write(cluster.path("access.toml"), document).unwrap();
@@ -102,6 +102,9 @@ fn a_limit_of_the_document_refuses_commands_that_would_wait_and_they_leave_no_se
     refused("lock lock --advisory queue/1 -- palisade lock --advisory queue/1", "waiters under");
     refused("lock once jobs/2 --slot s", "notes and jobs under");
     assert_eq!(cluster.prints("./as read --json sessions"), "");
+    let counted =
+        || (1..=3).map(|node| cluster.metric(node, "palisade_requests_turned_away_total")).sum::<u64>();
+    until("the twelve refusals are counted", || (counted() >= 12).then_some(()));
 }
 
 fn a_document_is_checked_tested_and_applied(cluster: &Cluster) {

@@ -113,6 +113,7 @@ impl Lead {
                         }
                     }
                     Reply::Finished { session, ticket, .. } => self.waits.stop(*session, *ticket),
+                    Reply::Refused(Refusal::QuotaExceeded { .. }) => replica.counters.turned_away += 1,
                     Reply::OperatorDone { .. } => replica.counters.operator_acts += 1,
                     _ => {}
                 }

@@ -311,6 +311,11 @@ impl NodeConfig {
         if let Some(key) = table.keys().find(|k| !KEYS.contains(&k.as_str())) {
             return Err(ConfigError::UnknownKey { file: file.to_owned(), key: key.clone() });
         }
+        let peers = table.get("peers").and_then(toml::Value::as_table);
+        if let Some(key) = KEYS.iter().find(|key| peers.is_some_and(|peers| peers.contains_key(**key))) {
+            let why = "stands below `[peers]`, which takes only nodes: move it above that line".to_owned();
+            return Err(ConfigError::Value { file: file.to_owned(), key, why });
+        }
         // From the text again, so that a wrong type is reported with its line.
         let raw: Raw = toml::from_str(text).map_err(syntax)?;
         let io =

@@ -125,9 +125,9 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
         }
         CertsVerb::Node { id, hosts, order } => {
             let next = format!(
-                "copy the directory to the node, for the user that runs it, and put this at the top of palisade.toml\n\
-                 (in a running plain cluster, first \"accept\" on all nodes):\n{}",
-                node_settings(Path::new(&absolute(&order.out)))
+                "copy the directory into the node's as `tls`, for the user that runs it, and put this at the top of\n\
+                 palisade.toml (in a running plain cluster, first \"accept\" on all nodes):\n{}",
+                node_settings(Path::new("tls"))
             );
             order.issue(&mut out, &Subject::node(id.map(NodeId), &hosts.host)?, &next)?;
         }

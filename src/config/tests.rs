@@ -41,6 +41,14 @@ fn an_unknown_key_is_refused_by_name() {
 }
 
 #[test]
+fn a_setting_appended_below_the_peers_is_told_to_move_up() {
+    for line in ["socket_cores = 1", "tls = \"require\""] {
+        let error = parse(&format!("{GOOD}\n{line}")).unwrap_err().to_string();
+        assert!(error.contains("stands below `[peers]`"), "{error}");
+    }
+}
+
+#[test]
 fn a_wrong_type_is_reported_with_its_line() {
     let error = parse(&format!("insecure = 3\n{GOOD}")).unwrap_err();
     assert!(matches!(error, ConfigError::Syntax { .. }));

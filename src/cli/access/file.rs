@@ -87,6 +87,10 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     Ok(text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n"))
 }
 
+/// Soft hyphen, zero-width space, word joiner and byte order mark. They come along with text from a web page, and a rule
+/// with one fits nothing. A name that does have one can be written with an escape of TOML.
+const INVISIBLE: [char; 4] = ['\u{ad}', '\u{200b}', '\u{2060}', '\u{feff}'];
+
 fn parse(text: &str) -> Result<Document, String> {
     let at = |offset, why: &str| at_line(text.as_bytes(), offset, why);
     let file: File = toml::from_str(text).map_err(|error| {
@@ -108,6 +112,10 @@ fn parse(text: &str) -> Result<Document, String> {
             )
         })
     };
+    if let Some((offset, found)) = text.match_indices(INVISIBLE).next() {
+        let code = found.chars().next().map_or(0, u32::from);
+        return Err(at(offset, &format!("it has the invisible character U+{code:04X}: type the line again")));
+    }
     let mut rules = Vec::new();
     for AllowTable { who, may, keys } in allow.iter().map(Spanned::get_ref) {
         rules.push(Rule::new(who, &may.iter().map(verb).collect::<Result<Vec<_>, _>>()?, keys));
@@ -222,6 +230,7 @@ mod tests {
             (second("allow", "deny"), "line 5: unknown field `deny`"),
             (second("lock", "write"), "line 7: \"write\" is no verb: use read, lock"),
             (second("a/", "a/*"), "line 5: [[allow]] number 2"),
+            (second("a/", "a\u{200b}/"), "line 8: it has the invisible character U+200B"),
             (second("[\"lock\"]", "\"lock\""), "put it in brackets"),
             (RULE.replace("[[allow]]", "[allow]"), "two brackets"),
             (format!("{RULE}[[limit]]\nkeys = 1"), "line 5: [[limit]] number 1"),

@@ -67,9 +67,9 @@ pub(super) fn check_limit(limit: &Limit) -> Result<(), String> {
         Some(_) if limit.bounds.sessions.is_some() => {
             Err("sessions have no prefix: limit them by `who`".into())
         }
-        Some(prefix) if around_part(prefix).is_some() => {
-            Err(format!("{prefix:?}: a limit's prefix has no {{part}}: to limit each name, use `who`"))
-        }
+        Some(prefix) if around_part(prefix).is_some() => Err(format!(
+            "{prefix:?}: a limit's prefix cannot hold a {{part}}: write a limit for each folder, or limit by `who`"
+        )),
         Some(prefix) => check_prefix(prefix, &[]),
         None => limit.who.iter().try_for_each(|pattern| check_pattern(pattern)),
     }

@@ -5,6 +5,7 @@
 //! that takes one step of each at a time waits once where applying them would wait for each. The shorter
 //! the body of a pass, the more of its loads the CPU has under way at once.
 
+use alloc::sync::Arc;
 use core::hint::black_box;
 
 use palisade_types::{LogIndex, Name, Ticket};
@@ -13,6 +14,7 @@ use crate::command::CommandRef;
 use crate::locks::Lock;
 use crate::machine::Machine;
 use crate::session::Session;
+use crate::slab::Slot;
 
 /// How many commands are looked at together: enough to wait in common, and what they fetch stays in the
 /// first cache until it is used.
@@ -79,14 +81,26 @@ impl Machine {
         let locks = acquires.pass(|(_, hash)| self.locks.guess(hash));
         let sessions = acquires.pass(|(opened, _)| self.sessions.guess(opened));
         let locks = locks.pass(|slot| self.locks.records.get(slot));
+        self.warm_trailers(&sessions, |slot| slot);
         let sessions = sessions.pass(|slot| self.sessions.records.get(slot));
         black_box(self.claims.records.look_free(acquires.len));
         sessions.touch(|session| session.map(|session| session.opened.0 ^ owner(session)));
         locks.touch(|lock| lock.map(|lock| names(lock) ^ self.locks.look_idle(lock)));
     }
 
+    /// Each event of a session with a name repeats that name, which lies three steps from the session's place.
+    #[inline]
+    fn warm_trailers<T: Copy + Default>(&self, sessions: &Few<T>, slot: impl Fn(T) -> Slot) {
+        if self.access.has_owners() {
+            let trailers = sessions.pass(|session| self.access.trailer(slot(session)));
+            trailers.touch(|trailer| Some(trailer?.len() as u64));
+            trailers.touch(|trailer| Some(Arc::strong_count(trailer?) as u64 ^ u64::from(*trailer?.last()?)));
+        }
+    }
+
     fn warm_releases(&self, releases: &Few<(LogIndex, Ticket)>) {
         let sessions = releases.pass(|(opened, ticket)| (self.sessions.guess(opened), ticket));
+        self.warm_trailers(&sessions, |(slot, _)| slot);
         let sessions = sessions.pass(|(slot, ticket)| (self.sessions.records.get(slot), ticket));
         let claims = sessions.pass(|(session, ticket)| session?.open.find(ticket));
         sessions.touch(|(session, _)| session.map(owner));

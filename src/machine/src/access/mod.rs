@@ -127,6 +127,18 @@ impl Access {
         self.owners.get(session as usize)?.as_deref()
     }
 
+    /// Whether any session has ever had a name.
+    #[inline]
+    pub(crate) fn has_owners(&self) -> bool {
+        !self.owners.is_empty()
+    }
+
+    /// What [`Access::sign`] adds to the events of a session.
+    #[inline]
+    pub(crate) fn trailer(&self, session: Slot) -> Option<&Arc<[u8]>> {
+        self.owner(session).map(|owner| &owner.trailer)
+    }
+
     pub(crate) fn caller_of(&self, session: Slot) -> &Caller {
         &self.owner(session).map_or(&self.anonymous, |owner| &owner.party).caller
     }
@@ -163,8 +175,8 @@ impl Access {
     /// The event at this place among the news is of this session.
     #[inline]
     pub(crate) fn sign(&mut self, event: usize, session: Slot) {
-        if let Some(owner) = self.owner(session) {
-            self.trailers.push((event, Arc::clone(&owner.trailer)));
+        if let Some(trailer) = self.trailer(session) {
+            self.trailers.push((event, Arc::clone(trailer)));
         }
     }
 

@@ -53,7 +53,8 @@ fn secured() -> Cluster {
     for node in 1..=3 {
         // Only the first can be reached as localhost.
         let more = if node == 1 { ",localhost" } else { "" };
-        let said = certs(&dir, &format!("node --ca ca --id {node} --host 127.0.0.1{more} tls-{node}"));
+        let said = certs(&dir, &format!("node --ca ca --id {node} --host 127.0.0.1{more} issued"));
+        fs::rename(dir.join("issued"), cluster.node_dir(node).join("tls")).unwrap();
         let file = cluster.node_dir(node).join("palisade.toml");
         let settings = &said[said.find("tls = ").unwrap()..];
         fs::write(&file, format!("{settings}\n{}", fs::read_to_string(&file).unwrap())).unwrap();

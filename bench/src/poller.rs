@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
+use palisade_tls::Records;
 use palisade_wire::{Frame, Frames};
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
@@ -151,7 +152,8 @@ impl Poller {
                     self.has_room(link)?;
                 }
                 if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
-                    self.read(link, actor)?;
+                    let next = self.events.get(n + 1).map(|event| event.data.u64() as usize);
+                    self.read(link, next, actor)?;
                 }
             }
         }
@@ -166,7 +168,7 @@ impl Poller {
         }
     }
 
-    fn read(&mut self, n: usize, actor: &mut impl Actor) -> Result<(), BenchError> {
+    fn read(&mut self, n: usize, next: Option<usize>, actor: &mut impl Actor) -> Result<(), BenchError> {
         let link = &mut self.links[n];
         let before = link.rest.len();
         self.buffer[..before].copy_from_slice(&link.rest);
@@ -176,7 +178,10 @@ impl Poller {
             Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => return Ok(()),
             Err(e) => return Err(BenchError::Lost(format!("a connection broke ({e})"))),
         };
-        let now = self.clock.now();
+        if let Some(next) = next {
+            self.links[next].stream.records.iter().for_each(Records::expect_to_receive);
+        }
+        let (now, link) = (self.clock.now(), &mut self.links[n]);
         let mut frames = Frames::new(&self.buffer[..before + arrived]);
         while let Some(frame) = frames.next_frame().map_err(|e| BenchError::Protocol(e.to_string()))? {
             actor.on_frame(n, &frame, now, &mut self.out)?;
@@ -189,6 +194,9 @@ impl Poller {
 
     fn flush(&mut self) -> Result<(), BenchError> {
         while let Some(n) = self.out.dirty.pop() {
+            if let Some(next) = self.out.dirty.last() {
+                self.links[*next].stream.records.iter().for_each(Records::expect_to_send);
+            }
             self.out.links[n].dirty = false;
             if !self.out.links[n].blocked {
                 self.write(n)?;

@@ -58,8 +58,8 @@ pub(crate) struct Conn {
     pub(super) stream: TcpStream,
     /// The address of the other side.
     pub(super) remote: SocketAddr,
-    /// Present after a handshake. `rest` and `out` hold plain bytes either way.
-    pub(super) tls: Option<Box<Session>>,
+    /// Present after a handshake. `rest` and `out` hold plain bytes either way. A box would cost a cache miss.
+    pub(super) tls: Option<Session>,
     /// Present for a client, from its hello on.
     pub(super) pass: Option<Box<Pass>>,
     /// Received, not yet a whole frame, or not taken because too much is in flight.
@@ -223,23 +223,23 @@ impl Conn {
         self.stream.peek(&mut [0]).is_ok_and(|n| n > 0)
     }
 
-    /// One receive into the buffer. TLS keeps its records in `scratch` meanwhile.
+    /// One receive into the buffer.
     ///
     /// # Errors
     /// When the connection is over; its orderly end is `UnexpectedEof`.
-    pub(super) fn receive(&mut self, buffer: &mut [u8], scratch: &mut Vec<u8>) -> io::Result<Received> {
+    pub(super) fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
         let Some(tls) = &mut self.tls else {
             return read_some(&self.stream, buffer)
                 .map(|bytes| Received { bytes, full: bytes == buffer.len() });
         };
-        let received = tls.receive(&self.stream, buffer, scratch)?;
+        let received = tls.receive(&self.stream, buffer)?;
         self.notice_close();
         Ok(received)
     }
 
     /// After close_notify the other side may leave its socket open. This makes epoll report the end all the same.
     pub(super) fn notice_close(&self) {
-        if self.tls.as_ref().is_some_and(|tls| tls.is_over()) {
+        if self.tls.as_ref().is_some_and(|tls| tls.records.is_over()) {
             // It fails only on a broken socket, which epoll reports too.
             let _ = self.stream.shutdown(Shutdown::Read);
         }
@@ -274,11 +274,11 @@ impl Conn {
     }
 
     /// Appends what is unsent as it goes on the wire, for the caller to send.
-    pub(super) fn take_unsent(&mut self, wire: &mut Vec<u8>, scratch: &mut Vec<u8>) {
+    pub(super) fn take_unsent(&mut self, wire: &mut Vec<u8>) {
         let plain = &self.out[self.sent..];
         self.sent += match &mut self.tls {
             None => write_some(wire, plain),
-            Some(tls) => tls.send(wire, plain, scratch),
+            Some(tls) => tls.hand_out(plain, wire),
         }
         // The bytes stay, and `send` meets the error.
         .unwrap_or(0);

@@ -427,12 +427,15 @@ impl Core {
     fn work_sockets(&mut self, now: Time) -> bool {
         let mut ready = std::mem::take(&mut self.ready);
         let mut more = std::mem::take(&mut self.more);
-        for event in ready.drain(..) {
-            match event {
+        for (n, event) in ready.iter().enumerate() {
+            match *event {
                 Ready::Listener => self.sockets.accept(now),
-                Ready::Conn { id, read, write } => more |= self.work_conn(id, read, write, now),
+                Ready::Conn { id, read, write } => {
+                    more |= self.work_conn(id, read, write, ready.get(n + 1), now)
+                }
             }
         }
+        ready.clear();
         self.ready = ready;
         for id in self.sockets.take_resumable() {
             if let Some(chunk) = self.sockets.held(id) {
@@ -443,7 +446,7 @@ impl Core {
     }
 
     /// Returns whether there may be more to read.
-    fn work_conn(&mut self, id: ConnId, read: bool, write: bool, now: Time) -> bool {
+    fn work_conn(&mut self, id: ConnId, read: bool, write: bool, next: Option<&Ready>, now: Time) -> bool {
         let Some(conn) = self.sockets.get(id) else { return false };
         if let (Role::Dialled(node), true) = (conn.role, conn.is_connecting()) {
             match conn.attempt_error() {
@@ -458,6 +461,7 @@ impl Core {
         }
         match self.sockets.serve(id, read, write) {
             Some(chunk) => {
+                self.sockets.expect(next);
                 let full = chunk.full;
                 self.take_frames(id, chunk, now);
                 full

@@ -328,7 +328,7 @@ impl Sockets {
         }
         buffer[..held].copy_from_slice(&conn.rest);
         let is_undecided = conn.role == Role::New && conn.tls.is_none();
-        match conn.receive(&mut buffer[held..held + RECEIVE_BYTES], &mut self.secure.scratch) {
+        match conn.receive(&mut buffer[held..held + RECEIVE_BYTES]) {
             Ok(Received { bytes: 0, full: false }) => {
                 self.buffer = buffer;
                 None

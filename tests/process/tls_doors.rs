@@ -9,9 +9,12 @@ use palisade_tls::issue::{Authority, Subject, Validity, create_token};
 use palisade_tls::rustls::{ClientConfig, HandshakeKind, NamedGroup};
 use palisade_types::reply::Consistency;
 use palisade_types::{ClusterId, ClusterVersion, Incarnation, NodeId, Reply, RequestId, Selector, Starts};
-use palisade_wire::{HelloRefused, Kind, PeerHello, Query, RefusedReason, Request, decode_reply};
+use palisade_wire::{
+    ClientHello, HelloRefused, Kind, PeerHello, Query, RefusedReason, Request, decode_reply,
+};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
+use crate::containers::installed;
 use crate::forming::until_says;
 use crate::support::{Cluster, Permit, Process, finish, note, one_cluster, program, until};
 use crate::tls_kit::{
@@ -272,6 +275,27 @@ fn watchers_whose_sockets_fill_up_together_get_whole_records() {
     for mut link in links {
         link.queue(|out| Request::Status.encode(RequestId(2), out));
         while link.kind().expect("it stays connected") != Kind::StatusIs {}
+    }
+}
+
+#[test]
+fn openssl_is_understood_in_each_cipher_with_padded_records_and_sees_an_orderly_end() {
+    if !installed(&["openssl"]) {
+        return;
+    }
+    let (s, mut greeting) = (Secured::first(""), Vec::new());
+    // A refusal is text, and ends the connection.
+    ClientHello { version_min: 1, version_max: 6, cluster: Some(ClusterId(1)), credentials: Vec::new() }
+        .encode(&mut greeting);
+    fs::write(s.cluster.path("alice/hello"), greeting).unwrap();
+    for cipher in ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384", "CHACHA20_POLY1305_SHA256"] {
+        let line = format!(
+            "openssl s_client -quiet -verify_return_error -CAfile ca.crt -cert tls.crt -key tls.key \
+             -record_padding 512 -ciphersuites TLS_{cipher} -connect {} <hello >answer && grep -ac 'is cluster' answer",
+            s.cluster.endpoint(1)
+        );
+        let end = finish(Command::new("sh").args(["-c", &line]).current_dir(s.cluster.path("alice")));
+        assert_eq!((end.code, &*end.stdout), (Some(0), "1\n"), "{cipher}: {}", end.stderr);
     }
 }
 

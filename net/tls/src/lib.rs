@@ -1,5 +1,6 @@
 //! What nodes, clients and the gate share of TLS: certificates, keys and tokens from files that are replaced while
-//! a program runs, one set of algorithms, and explanations of failed handshakes. It opens no socket.
+//! a program runs, one set of algorithms, explanations of failed handshakes, and connections as bytes in and bytes out.
+//! It opens no socket.
 //!
 //! ```no_run
 //! use std::path::Path;
@@ -22,12 +23,15 @@ mod certificate;
 mod config;
 mod explain;
 mod files;
-#[cfg(feature = "issue")]
+#[cfg(any(test, feature = "issue"))]
 pub mod issue;
 mod member;
+mod negotiation;
 mod pem;
+mod records;
 mod reload;
 mod sniff;
+mod sys;
 mod token;
 
 pub use self::pem::{Authorities, Identity};
@@ -36,6 +40,8 @@ pub use config::{ClientCertificates, client_config, host_of, provider, server_co
 pub use explain::{Cause, Explained, Side, explain, explain_io, span};
 pub use files::{FileError, Files, Problem, is_exposed};
 pub use member::{MEMBER_PROTOCOL, NODE_URI, NotMember, check_member, member_config};
+pub use negotiation::{Negotiation, UNFINISHED_MAX};
+pub use records::Records;
 pub use reload::{RELOAD_INTERVAL, Reloading};
 pub use rustls;
 pub use sniff::is_tls;

@@ -106,9 +106,11 @@ impl Worker {
     /// Returns whether there may be more to read.
     fn work_sockets(&mut self, ready: &mut Vec<Ready>) -> bool {
         let mut more = false;
-        for event in ready.drain(..) {
+        let mut events = ready.drain(..);
+        while let Some(event) = events.next() {
             let Ready::Conn { id, read, write } = event else { continue };
             if let Some(chunk) = self.sockets.serve(id, read, write) {
+                self.sockets.expect(events.as_slice().first());
                 more |= chunk.full;
                 self.decode(id, chunk);
             }

@@ -11,7 +11,7 @@ use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, ConnId, NodeId, Time};
 use palisade_wire::ProtocolError;
 
-use super::Sockets;
+use super::{Ready, Sockets};
 use crate::server::conn::{Conn, Role};
 use crate::server::sys;
 use crate::server::tls::{Failure, Finished, Guard, Handshakes, Purpose};
@@ -27,7 +27,7 @@ pub(crate) struct Secure {
     pub(super) guard: Arc<Guard>,
     /// Present unless TLS is off.
     pub(super) handshakes: Option<Handshakes>,
-    /// For the records of all connections.
+    /// For the records that any connection sends.
     pub(super) scratch: Vec<u8>,
     /// When to look at the pass of a client.
     reviews: BTreeSet<(Time, ConnId)>,
@@ -97,6 +97,16 @@ impl Sockets {
         match self.get(id) {
             Some(conn) => Some(&conn.pass.as_ref()?.caller),
             None => self.lent(id)?.caller.as_ref(),
+        }
+    }
+
+    /// A hint that this is served next. Give it before the work on a chunk, during which the key arrives from memory.
+    #[inline]
+    pub(crate) fn expect(&self, next: Option<&Ready>) {
+        if let Some(Ready::Conn { id, .. }) = next
+            && let Some(Conn { tls: Some(tls), .. }) = self.get(*id)
+        {
+            tls.records.expect_to_receive();
         }
     }
 

@@ -4,14 +4,12 @@ use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
 
-use palisade_tls::rustls::client::UnbufferedClientConnection;
 use palisade_tls::rustls::pki_types::ServerName;
-use palisade_tls::rustls::server::UnbufferedServerConnection;
-use palisade_tls::{Cause, Side, explain_io};
+use palisade_tls::{Cause, Negotiation, Side, UNFINISHED_MAX, explain_io};
 
 use super::Guard;
 use super::certificates::Certificates;
-use super::session::{End, Session, UNFINISHED_MAX};
+use super::session::{Session, flush};
 use crate::server::conn::{Conn, read_some};
 use crate::server::sys;
 
@@ -46,24 +44,17 @@ pub(crate) struct Finished {
     pub(crate) result: Result<(), Failure>,
 }
 
-/// The buffers that the handshakes of a thread share.
-pub(super) struct Buffers {
-    plain: Vec<u8>,
-    scratch: Vec<u8>,
-}
-
-impl Buffers {
-    pub(super) fn new() -> Buffers {
-        Buffers { plain: vec![0; UNFINISHED_MAX + 1], scratch: Vec::new() }
-    }
-}
+/// The size of the buffer that the handshakes of a thread share.
+pub(super) const BUFFER_BYTES: usize = UNFINISHED_MAX + 1;
 
 /// See the module.
 pub(super) struct Handshake {
     pub(super) conn: Conn,
     purpose: Purpose,
     /// Made by the first step, because making a client's end computes a key.
-    tls: Option<(Box<Session>, Arc<Certificates>)>,
+    tls: Option<(Box<Negotiation>, Arc<Certificates>)>,
+    /// What the socket has not taken.
+    unsent: Vec<u8>,
     /// The other side was sent an alert, and is read until it closes. A close with unread bytes would reset the
     /// connection, and the alert could be lost.
     is_refused: bool,
@@ -72,27 +63,29 @@ pub(super) struct Handshake {
 impl Handshake {
     /// What has been received so far is in the connection's `rest`.
     pub(super) fn new(conn: Conn, purpose: Purpose) -> Handshake {
-        Handshake { conn, purpose, tls: None, is_refused: false }
+        Handshake { conn, purpose, tls: None, unsent: Vec::new(), is_refused: false }
     }
 
     /// What the next step waits for.
     pub(super) fn interest(&self) -> u32 {
-        let is_stuck = !self.is_refused && self.tls.as_ref().is_some_and(|(session, _)| session.unsent() > 0);
-        if is_stuck { sys::READ | sys::WRITE } else { sys::READ }
+        if self.is_refused || self.unsent.is_empty() { sys::READ } else { sys::READ | sys::WRITE }
     }
 
     /// Receives and sends once. Returns the outcome if there is one.
-    pub(super) fn step(&mut self, guard: &Guard, buffers: &mut Buffers) -> Option<Result<(), Failure>> {
-        let error = match self.exchange(guard, buffers) {
+    pub(super) fn step(&mut self, guard: &Guard, buffer: &mut [u8]) -> Option<Result<(), Failure>> {
+        let error = match self.exchange(guard, buffer) {
             Ok(false) => return None,
-            Ok(true) => return Some(self.complete(guard)),
+            Ok(true) => match self.complete(guard, buffer) {
+                Ok(outcome) => return Some(outcome),
+                Err(error) => error,
+            },
             Err(error) => error,
         };
         let side = if let Purpose::Dial(_) = self.purpose { Side::Client } else { Side::Server };
         let Some(explained) = explain_io(&error, side) else {
             return Some(Err(format!("the connection ended in the TLS handshake: {error}").into()));
         };
-        let is_told = self.tls.as_mut().is_some_and(|(session, _)| session.flush(&self.conn.stream).is_ok());
+        let is_told = flush(&self.conn.stream, &mut self.unsent).is_ok();
         if side == Side::Server {
             guard.refused(&self.conn.remote, &explained.text);
             self.is_refused = is_told && self.conn.stream.shutdown(Shutdown::Write).is_ok();
@@ -102,39 +95,46 @@ impl Handshake {
     }
 
     /// Returns whether the handshake is complete.
-    fn exchange(&mut self, guard: &Guard, buffers: &mut Buffers) -> io::Result<bool> {
+    fn exchange(&mut self, guard: &Guard, buffer: &mut [u8]) -> io::Result<bool> {
+        // The receive comes first, so nothing is computed for a client that has given up in the queue.
+        let len = read_some(&self.conn.stream, buffer)?;
         if self.is_refused {
-            return read_some(&self.conn.stream, &mut buffers.plain).map(|_| false);
+            return Ok(false);
         }
-        let (session, _) = match &mut self.tls {
+        let (negotiation, _) = match &mut self.tls {
             Some(tls) => tls,
             none => {
                 let set = guard.certificates().ok_or_else(|| io::Error::other("TLS is off"))?;
-                let end = match &self.purpose {
-                    Purpose::Dial(host) => {
-                        UnbufferedClientConnection::new(Arc::clone(&set.member), host.clone())
-                            .map(End::Client)
-                    }
-                    _ => UnbufferedServerConnection::new(Arc::clone(&set.server)).map(End::Server),
+                let negotiation = match &self.purpose {
+                    Purpose::Dial(host) => Negotiation::dial(Arc::clone(&set.member), host.clone()),
+                    _ => Negotiation::accept(Arc::clone(&set.server)),
                 };
-                let first = std::mem::take(&mut self.conn.rest);
-                none.insert((Box::new(Session::new(end.map_err(io::Error::other)?, first)), set))
+                none.insert((Box::new(negotiation.map_err(io::Error::other)?), set))
             }
         };
-        // The receive comes first, so nothing is computed for a client that has given up in the queue.
-        let received = session.receive(&self.conn.stream, &mut buffers.plain, &mut buffers.scratch)?;
-        // The hello often arrives with the handshake's last message.
-        self.conn.rest.extend_from_slice(&buffers.plain[..received.bytes]);
-        session.flush(&self.conn.stream)?;
-        Ok(!session.state().is_handshaking())
+        let mut arrived = std::mem::take(&mut self.conn.rest);
+        arrived.extend_from_slice(&buffer[..len]);
+        let is_complete = negotiation.advance(&arrived, &mut self.unsent).map_err(io::Error::other)?;
+        flush(&self.conn.stream, &mut self.unsent)?;
+        Ok(is_complete)
     }
 
-    fn complete(&mut self, guard: &Guard) -> Result<(), Failure> {
-        let (mut session, set) = self.tls.take().expect("a complete handshake has begun");
-        let channel = guard.channel(&set, session.state(), self.purpose != Purpose::Client);
-        session.channel = channel.inspect_err(|why| guard.refused(&self.conn.remote, why))?;
-        self.conn.tls = Some(session);
+    /// The outer error is one of TLS.
+    fn complete(&mut self, guard: &Guard, buffer: &mut [u8]) -> io::Result<Result<(), Failure>> {
+        let (negotiation, set) = self.tls.take().expect("a complete handshake has begun");
+        let channel = match guard.channel(&set, negotiation.state(), self.purpose != Purpose::Client) {
+            Ok(channel) => channel,
+            Err(why) => {
+                guard.refused(&self.conn.remote, &why);
+                return Ok(Err(why.into()));
+            }
+        };
+        let mut records = negotiation.finish().map_err(io::Error::other)?;
+        // The hello often arrives with the handshake's last message.
+        let len = records.receive(buffer, |_| Ok(0)).inspect_err(|_| records.close(&mut self.unsent))?;
+        self.conn.rest = buffer[..len].to_vec();
+        self.conn.tls = Some(Session::new(records, std::mem::take(&mut self.unsent), channel));
         self.conn.notice_close();
-        Ok(())
+        Ok(Ok(()))
     }
 }

@@ -15,7 +15,7 @@ use palisade_types::Time;
 use palisade_types::members::MEMBERS_MAX;
 use rustix::event::{EventfdFlags, eventfd};
 
-use super::handshake::{Buffers, Failure, Finished, Handshake, Purpose};
+use super::handshake::{BUFFER_BYTES, Failure, Finished, Handshake, Purpose};
 use super::{Guard, lower_priority};
 use crate::clock;
 use crate::server::conn::Conn;
@@ -77,7 +77,7 @@ impl Handshakes {
                 inbox: Arc::clone(inbox),
                 patience,
                 is_crowded: Arc::clone(&is_crowded),
-                buffers: Buffers::new(),
+                buffer: vec![0; BUFFER_BYTES],
                 under_way: BTreeMap::new(),
                 sequence: BELL,
                 finished: Vec::new(),
@@ -127,7 +127,7 @@ struct Worker {
     inbox: Arc<Inbox>,
     patience: Duration,
     is_crowded: Arc<AtomicBool>,
-    buffers: Buffers,
+    buffer: Vec<u8>,
     /// Oldest first, with the time of the first step. The wait in the queue is not the other side's fault.
     under_way: BTreeMap<u64, (Time, Handshake)>,
     sequence: u64,
@@ -171,7 +171,7 @@ impl Worker {
     fn step(&mut self, key: u64) {
         let Some((_, handshake)) = self.under_way.get_mut(&key) else { return };
         let before = handshake.interest();
-        if let Some(result) = handshake.step(&self.guard, &mut self.buffers) {
+        if let Some(result) = handshake.step(&self.guard, &mut self.buffer) {
             self.finish(key, result);
         } else if handshake.interest() != before
             && let Err(error) = self.epoll.modify(&handshake.conn.stream, handshake.interest(), key)

@@ -418,6 +418,7 @@ impl Core {
 
     /// Sends what wants to be sent, renewals first, the rest as far as the server takes it.
     fn pump(&mut self, now: Time) {
+        self.end_yield(now);
         if self.renewals_due {
             self.send_renewals(now);
         }

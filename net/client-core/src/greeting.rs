@@ -114,6 +114,7 @@ impl Net {
                 version: hello.version,
                 leader: hello.leader,
                 waits_until: Time::FAR,
+                yields_until: Time::FAR,
                 inflight_max,
                 pending,
                 renewal: None,

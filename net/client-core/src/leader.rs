@@ -135,7 +135,7 @@ impl Core {
         let Some(up) = self.net.link.as_mut().and_then(|l| l.up_mut()) else { return };
         let (led, announces) = (up.leads(), up.announces_leaders());
         up.leader = leader;
-        up.waits_until = Time::FAR;
+        (up.waits_until, up.yields_until) = (Time::FAR, Time::FAR);
         let leads = up.leads();
         self.net.hear_of(leader);
         if announces {
@@ -149,6 +149,7 @@ impl Core {
         }
         match (leads, led) {
             (true, true) if !announces => self.renew_all(now),
+            (true, _) if announces => self.join_crowd(now),
             (true, _) => self.everybody_wants(),
             // Whether to wait here is decided when all that has arrived is looked at.
             (false, _) if announces || !needs_leader => {}

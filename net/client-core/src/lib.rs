@@ -27,6 +27,7 @@ mod call;
 mod claim;
 mod config;
 mod core;
+mod crowd;
 mod downgrade;
 mod greeting;
 mod leader;

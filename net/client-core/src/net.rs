@@ -57,6 +57,8 @@ pub(crate) struct Up {
     /// Somebody needs the leader, and there is none to go to: until when to wait here to be told of one.
     /// `FAR` otherwise.
     pub(crate) waits_until: Time,
+    /// The node has become the leader: until when others may go first. `FAR` otherwise.
+    pub(crate) yields_until: Time,
     pub(crate) inflight_max: usize,
     pub(crate) pending: BTreeMap<RequestId, Pending>,
     /// The last renewal that is not answered, and by when it must be: another leader may still answer then.
@@ -117,9 +119,9 @@ impl Link {
         }
     }
 
-    /// Until when to wait here for news of a leader.
+    /// Until when to wait here for news of a leader, or for others to go first.
     pub(crate) fn waits_until(&self) -> Time {
-        self.up().map_or(Time::FAR, |up| up.waits_until)
+        self.up().map_or(Time::FAR, |up| up.waits_until.min(up.yields_until))
     }
 
     /// Whether it is to the leader, as somebody has just said.

@@ -266,5 +266,10 @@ pub(crate) fn growing(config: &CoreConfig, longest: Duration, times: u32, rng: &
 
 /// Between the duration and twice as much.
 pub(crate) fn jittered(least: Duration, rng: &mut Rng) -> Duration {
-    least + Duration::from_nanos(rng.below(palisade_types::time::nanos(least).saturating_add(1)))
+    least + up_to(least, rng)
+}
+
+/// Any duration up to this one.
+pub(crate) fn up_to(most: Duration, rng: &mut Rng) -> Duration {
+    Duration::from_nanos(rng.below(palisade_types::time::nanos(most).saturating_add(1)))
 }

@@ -14,7 +14,7 @@ use crate::api::{ClaimId, Event, LostReason, SessionHandle, SessionSpec, WriteId
 use crate::config::CoreConfig;
 use crate::core::Core;
 use crate::net::What;
-use crate::search::{backoff, growing, jittered};
+use crate::search::{backoff, growing, jittered, up_to};
 use crate::timers::Item;
 
 /// A server that asks for a longer pause is asked again after this.
@@ -78,6 +78,8 @@ pub(crate) struct Session {
     attempts: u32,
     /// When to send the next renewal; `FAR` without a connection.
     renew_at: Time,
+    /// It was attached since its last renewal was sent.
+    is_back: bool,
     next_ticket: u64,
     pub(crate) claims: BTreeSet<ClaimId>,
     pub(crate) tickets: BTreeMap<Ticket, ClaimId>,
@@ -98,7 +100,11 @@ impl Session {
 
     /// Whether its claims may be sent.
     pub(crate) fn usable(&self) -> bool {
-        self.phase == Phase::Live && self.attached && !self.closing
+        self.is_open() && self.attached
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.phase == Phase::Live && !self.closing
     }
 
     pub(crate) fn is_closing(&self) -> bool {
@@ -162,6 +168,7 @@ impl Core {
             retry_at: Time::ZERO,
             attempts: 0,
             renew_at: Time::FAR,
+            is_back: false,
             next_ticket: 0,
             claims: BTreeSet::new(),
             tickets: BTreeMap::new(),
@@ -215,7 +222,7 @@ impl Core {
     /// Until when the session may be believed in: the end of its lease less the [`margin`]. `None`
     /// unless it is open.
     pub fn deadline(&self, handle: SessionHandle) -> Option<Time> {
-        self.sessions.get(&handle).filter(|s| s.phase == Phase::Live && !s.closing).map(Session::deadline)
+        self.sessions.get(&handle).filter(|s| s.is_open()).map(Session::deadline)
     }
 
     /// The id of a session that has been opened.
@@ -308,7 +315,7 @@ impl Core {
                 if session.id != Some(attached) {
                     return false;
                 }
-                session.attached = true;
+                (session.attached, session.is_back) = (true, true);
                 session.renew_at = now;
                 self.renewals_due = true;
                 self.claims_want(handle);
@@ -422,6 +429,7 @@ impl Core {
             .filter(|(_, session)| due(session))
             .filter_map(|(handle, session)| Some((*handle, session.id?)))
             .collect();
+        let early = self.out_of_step(all.iter().map(|(handle, _)| *handle));
         for part in all.chunks(RENEW_SESSIONS_MAX) {
             let sessions = part.iter().map(|(_, id)| *id).collect();
             let handles = part.iter().map(|(handle, _)| *handle).collect();
@@ -429,10 +437,20 @@ impl Core {
             self.watch_renewal(now, renewal);
             for (handle, _) in part {
                 if let Some(session) = self.sessions.get_mut(handle) {
-                    session.renew_at = now + session.ttl / 3;
+                    (session.renew_at, session.is_back) = (now + (session.ttl / 3 - early), false);
                 }
                 self.session_timer(now, *handle);
             }
+        }
+    }
+
+    /// How much earlier the next renewal of these sessions comes. Clients that came back together would otherwise
+    /// renew together for ever.
+    fn out_of_step(&mut self, handles: impl Iterator<Item = SessionHandle>) -> Duration {
+        let sessions = handles.filter_map(|handle| self.sessions.get(&handle));
+        match sessions.map(|s| (s.is_back, s.ttl)).reduce(|a, b| (a.0 || b.0, a.1.min(b.1))) {
+            Some((true, shortest)) => up_to(shortest / 6, &mut self.rng),
+            _ => Duration::ZERO,
         }
     }
 

@@ -74,7 +74,7 @@ fn a_client_says_what_it_comes_for() {
 }
 
 #[test]
-fn without_a_leader_a_client_waits_where_it_is_and_begins_at_once_when_that_node_leads() {
+fn without_a_leader_a_client_waits_where_it_is_and_stays_when_that_node_leads() {
     let mut w = World::announcing();
     let (_, session) = w.open(TTL);
     let node = leader_dies(&mut w);
@@ -82,6 +82,7 @@ fn without_a_leader_a_client_waits_where_it_is_and_begins_at_once_when_that_node
     w.advance(1_900);
     w.no_request();
     w.push(leads(Some(node)));
+    w.advance(500);
     w.reattach(session, TTL as u32);
     assert_eq!(w.dials.len(), dials, "{:?}", w.dials);
 }
@@ -98,7 +99,7 @@ fn coming_back_takes_three_connections_and_four_frames() {
     w.push(leads(Some(5 - node)));
     w.greet(Some(5 - node));
     w.reattach(session, TTL as u32);
-    w.advance(TTL / 3 - 1);
+    w.advance(TTL / 6 - 1);
     w.no_request();
     assert_eq!((w.dials.len() - dials, w.greetings.len() - greetings), (3, 2), "{:?}", w.dials);
 }

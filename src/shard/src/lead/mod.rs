@@ -170,8 +170,8 @@ impl Lead {
         let mut next = Time::FAR;
         if self.serving {
             next = next.min(self.next_end(replica));
-            if self.roll.is_owed() && self.has_room_for_roll() {
-                next = next.min(replica.seen);
+            if self.has_room_for_roll() {
+                next = next.min(self.roll.due().max(replica.seen));
             }
             if self.has_share(replica, self.own.waits) {
                 next = next.min(self.waits.next());

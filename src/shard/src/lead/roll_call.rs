@@ -9,6 +9,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::mem::take;
+use core::time::Duration;
 
 use palisade_machine::{Command, CommandRef, HEARD_MAX, Leadership};
 use palisade_types::{Mutant, Time};
@@ -18,6 +19,9 @@ use crate::lead::confirmation::Item;
 use crate::lead::pending::Origin;
 use crate::replica::Replica;
 
+/// The least time between entries that need a block of their own. Clients that come one by one would cost a sync each.
+const GATHER: Duration = Duration::from_millis(10);
+
 /// What a leader has still to write of sessions and leaderships, and who waits for it.
 #[derive(Debug, Default)]
 pub(crate) struct Roll {
@@ -25,6 +29,8 @@ pub(crate) struct Roll {
     owes_ages: bool,
     /// Sessions that were heard, and are not in the open block yet.
     called: Vec<[u8; 8]>,
+    /// Until then they are written only into a block that is begun already.
+    gathers_until: Time,
     /// Renewals that wait for the last of these.
     gathering: Vec<Item>,
     /// Renewals that wait for entries on their way, in the order of these.
@@ -38,9 +44,13 @@ impl Roll {
         waiting.into_iter().flatten().chain(gathering).collect()
     }
 
-    /// Whether there is something to be written.
-    pub(crate) fn is_owed(&self) -> bool {
-        self.owes_ages || !self.called.is_empty()
+    /// When something is to be written.
+    pub(crate) fn due(&self) -> Time {
+        match (self.owes_ages, self.called.is_empty()) {
+            (true, _) => Time::ZERO,
+            (false, false) => self.gathers_until,
+            (false, true) => Time::FAR,
+        }
     }
 }
 
@@ -74,6 +84,9 @@ impl Lead {
                 replica.leaderships.to_tell(now).into_iter().map(Leadership::to_bytes).collect();
             self.push(replica, CommandRef::Leaderships { began: &began }, Origin::Roll { is_last: false });
         }
+        if now < self.roll.gathers_until && self.open.is_empty() {
+            return;
+        }
         while !self.roll.called.is_empty() && self.has_room_for_roll() {
             let rest = self.roll.called.split_off(HEARD_MAX.min(self.roll.called.len()));
             let mut sessions = core::mem::replace(&mut self.roll.called, rest);
@@ -85,6 +98,7 @@ impl Lead {
             let is_last = self.roll.called.is_empty();
             self.push(replica, CommandRef::Heard { sessions: &sessions }, Origin::Roll { is_last });
             if is_last {
+                self.roll.gathers_until = now + GATHER;
                 let gathered = take(&mut self.roll.gathering);
                 self.roll.waiting.push_back(gathered);
             }

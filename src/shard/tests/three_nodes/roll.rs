@@ -62,6 +62,33 @@ fn only_the_first_renewal_under_a_leadership_touches_the_log() {
 }
 
 #[test]
+fn first_renewals_that_come_one_by_one_share_entries_and_ride_with_commands() {
+    let mut c = risen(|_| ());
+    let sessions: Vec<SessionId> = (0..42).map(|token| open_as(&mut c, token, TTL_MS)).collect();
+    let leader = change_leader(&mut c);
+    for (token, &session) in (0..).zip(&sessions) {
+        c.ask(leader, Request::Attach { token: SessionToken(token), session });
+    }
+    let before = c.nodes[leader].shard.applied();
+    let renew = |c: &mut Cluster, session| {
+        let id = c.send(leader, Request::Renew { sessions: vec![session] });
+        c.now = c.now + Duration::from_millis(1);
+        c.settle();
+        id
+    };
+    let mut ids: Vec<RequestId> = sessions[..41].iter().map(|session| renew(&mut c, *session)).collect();
+    assert_eq!(c.nodes[leader].shard.applied().0 - before.0, 5, "one at once, and one every 10 ms");
+    ids.push(renew(&mut c, sessions[41]));
+    assert_eq!(c.take(leader, ids[41]), None);
+    assert!(c.nodes[leader].shard.next_deadline() <= c.now + Duration::from_millis(10));
+    c.send(leader, acquire(sessions[0], 1));
+    c.settle();
+    for id in ids {
+        assert_eq!(c.take(leader, id), Some(Reply::Renewed { refused: vec![] }));
+    }
+}
+
+#[test]
 fn a_first_renewal_is_not_acknowledged_before_a_quorum_has_that_it_was_heard() {
     let mut c = risen(|_| ());
     let session = c.open();

@@ -62,11 +62,10 @@ impl Machine {
     }
 
     /// Whether a session may claim a key.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn may_claim(&mut self, owner: Slot, key: &Wanted) -> bool {
-        self.access
-            .rights_of(owner)
-            .is_none_or(|rights| rights.keys(Verb::Lock).covers(key.name(&self.locks)))
+        let Some(rights) = self.access.rights_of(owner) else { return true };
+        rights.keys(Verb::Lock).covers(key.name(&self.locks))
     }
 
     /// Answers a claim that [`Machine::may_claim`] has refused.

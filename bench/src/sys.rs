@@ -23,3 +23,14 @@ pub(crate) fn stop_with_parent(command: &mut Command) {
     // nothing and takes no lock.
     unsafe { command.pre_exec(set_up) };
 }
+
+/// Puts the child into the class SCHED_IDLE, where any other thread that wakes takes the CPU from it at once.
+pub(crate) fn run_when_idle(command: &mut Command) {
+    let set_up = || {
+        // SAFETY: the structure holds only integers, and the kernel reads it during the call.
+        let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &std::mem::zeroed()) };
+        if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    };
+    // SAFETY: as above, with one system call.
+    unsafe { command.pre_exec(set_up) };
+}

@@ -18,13 +18,16 @@ pub(super) struct Process {
 
 impl Process {
     /// Starts one. Call from the main thread: it ends with the thread that started it.
-    pub(super) fn start(job: &Job) -> Result<Process, BenchError> {
+    pub(super) fn start(job: &Job, yields: bool) -> Result<Process, BenchError> {
         let own = std::env::current_exe().map_err(|e| BenchError::io("this executable", e))?;
         let job = serde_json::to_string(job).map_err(|e| BenchError::io("a job", e))?;
         let mut command = Command::new(own);
         command.arg("fleet-part").arg(job).stdin(Stdio::piped()).stdout(Stdio::piped());
         command.args(tls::current().map(|settings| settings.dir.clone()));
         sys::stop_with_parent(&mut command);
+        if yields {
+            sys::run_when_idle(&mut command);
+        }
         let mut child = command.spawn().map_err(|e| BenchError::io("a process of clients", e))?;
         let lines = BufReader::new(child.stdout.take().ok_or(BenchError::Thread)?);
         Ok(Process { child, lines })

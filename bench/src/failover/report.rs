@@ -201,15 +201,23 @@ fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1_000.0
 }
 
-/// All rounds in a line.
+/// The p99 of some of the others' acquires in all rounds together. One round may have too few.
+fn p99_of_all(rounds: &[Round], which: fn(&Fared) -> &Vec<u64>) -> Option<f64> {
+    Times::of(&rounds.iter().flat_map(|round| which(&round.fared)).copied().collect::<Vec<_>>()).ms(0.99)
+}
+
+/// All rounds in two lines.
 pub(super) fn summary(rounds: &[Round]) -> String {
     let each = |of: &dyn Fn(&Round) -> String| rounds.iter().map(of).collect::<Vec<_>>().join(", ");
     format!(
-        "sessions lost: {}; last renewed after: {}; p99 of others after: {}; of those connected meanwhile: {}",
+        "sessions lost: {}; last renewed after: {}; p99 of others after: {}; of those connected meanwhile: {}\n\
+         p99 of others in all rounds: before {}, meanwhile {}",
         each(&|r| r.sessions_lost().to_string()),
         each(&|r| shown(Times::of(&r.held.renewed_us).ms(1.0))),
         each(&|r| shown(Times::of(&r.fared.after).ms(0.99))),
         each(&|r| shown(Times::of(&r.fared.meanwhile).ms(0.99))),
+        shown(p99_of_all(rounds, |fared| &fared.before)),
+        shown(p99_of_all(rounds, |fared| &fared.meanwhile)),
     )
 }
 
@@ -221,9 +229,12 @@ pub(super) fn json(options: &FailoverOptions, rounds: &[Round]) -> String {
         "ttl_s": options.ttl.as_secs_f64(),
         "tls": options.tls,
         "busy_threads": options.busy,
+        "clients_yield": options.clients_yield,
         "others": options.others,
         "rate": options.rate,
         "rounds": rounds.iter().map(Round::json).collect::<Vec<_>>(),
+        "others_before_p99_ms": p99_of_all(rounds, |fared| &fared.before),
+        "others_meanwhile_p99_ms": p99_of_all(rounds, |fared| &fared.meanwhile),
         "host": host(),
     })
     .to_string()
@@ -276,6 +287,13 @@ mod tests {
         let round = round();
         assert_eq!((round.sessions_lost(), round.locks_lost()), (3, 2));
         assert!(summary(&[round]).starts_with("sessions lost: 3; last renewed after: 1500 ms"));
+    }
+
+    #[test]
+    fn the_p99_of_all_rounds_is_that_of_their_acquires_together() {
+        let with = |meanwhile: Vec<u64>| Round { fared: Fared { meanwhile, ..Fared::default() }, ..round() };
+        let rounds = [with(vec![9_000]), with([vec![1_000; 97], vec![2_000, 3_000]].concat())];
+        assert!(summary(&rounds).ends_with("in all rounds: before none, meanwhile 3.00 ms"));
     }
 
     #[test]

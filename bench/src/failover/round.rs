@@ -120,14 +120,15 @@ fn begin_holders(
 ) -> Result<Vec<Process>, BenchError> {
     let mut holders = Vec::new();
     for share in shares {
-        holders.push(Process::start(&Job::Hold(Holders {
+        let job = Job::Hold(Holders {
             endpoints: nodes.endpoints(),
             first: share.first,
             clients: share.clients,
             sessions_per_client: options.sessions_per_client,
             ttl_ms: options.ttl_ms(),
             begin_per_s: BEGIN_PER_S / shares.len() as f64,
-        }))?);
+        });
+        holders.push(Process::start(&job, options.clients_yield)?);
     }
     holders.iter_mut().try_for_each(Process::wait_until_ready)?;
     Ok(holders)
@@ -135,12 +136,13 @@ fn begin_holders(
 
 /// Starts the process of the others; returns when they work.
 fn begin_others(options: &FailoverOptions, nodes: &Nodes) -> Result<Process, BenchError> {
-    let mut others = Process::start(&Job::Work(Others {
+    let job = Job::Work(Others {
         endpoints: nodes.endpoints(),
         sessions: options.others,
         ttl_ms: options.ttl_ms(),
         rate: options.rate,
-    }))?;
+    });
+    let mut others = Process::start(&job, false)?;
     others.wait_until_ready()?;
     Ok(others)
 }

@@ -12,6 +12,11 @@ use crate::records::{HEADER_BYTES, Records, Schedule};
 
 /// The most bytes that are kept of what has arrived. rustls takes messages of up to 64 KiB.
 pub const UNFINISHED_MAX: usize = 96 << 10;
+/// The type of a protected record, …
+const PROTECTED: u8 = 23;
+/// … and its least length, with type and tag. A client may announce early data, which rustls skips up to a number of
+/// bytes and looks at again in each call. Empty records would not count, and could keep a thread busy for seconds.
+const PROTECTED_MIN: usize = HEADER_BYTES + 17;
 
 enum End {
     Server(UnbufferedServerConnection),
@@ -68,6 +73,9 @@ impl Negotiation {
         // unfinished one, and says at once if that is no TLS.
         while self.state().is_handshaking() {
             let whole = whole_record(&self.input[self.seen..]);
+            if whole.is_some_and(|len| len < PROTECTED_MIN) && self.input[self.seen] == PROTECTED {
+                return Err(Error::DecryptError);
+            }
             self.seen += whole.unwrap_or(0);
             let end = whole.map_or(self.input.len(), |_| self.seen);
             if let Err(error) = self.process(&mut used, end, wire) {

@@ -101,6 +101,25 @@ fn a_handshake_ends_on_bytes_that_are_no_tls_and_gives_no_keys_before_its_end() 
 }
 
 #[test]
+fn early_data_is_skipped_for_a_bounded_number_of_records_of_any_length() {
+    let mut hello = Reference::client(client()).sealed(&[]);
+    // The extension `early_data` goes to the end, so the record, the message and the extensions grow.
+    hello.extend([0, 42, 0, 0]);
+    let ciphers = 44 + usize::from(hello[43]);
+    for at in [3, 7, ciphers + usize::from(hello[ciphers + 1]) + 4] {
+        let len = u16::from_be_bytes([hello[at], hello[at + 1]]) + 4;
+        hello[at..at + 2].copy_from_slice(&len.to_be_bytes());
+    }
+    for len in [0, 1, 16, 17, 200] {
+        let mut end = accepting();
+        assert_eq!(end.advance(&hello, &mut Vec::new()), Ok(false));
+        let record = [vec![23, 3, 3, 0, len], vec![0; len.into()]].concat();
+        let skipped = (0..1_000).take_while(|_| end.advance(&record, &mut Vec::new()).is_ok()).count();
+        assert!(skipped < 100 && (skipped > 0) == (len >= 17), "{skipped} of {len} bytes");
+    }
+}
+
+#[test]
 fn no_key_protects_more_records_than_its_cipher_allows() {
     let (mut client, mut server) = ours();
     let limit = client.schedule.records_per_key().unwrap();

@@ -10,8 +10,10 @@ const DATA: ContentType = ContentType::ApplicationData;
 const MESSAGE: ContentType = ContentType::Handshake;
 const ALERT: ContentType = ContentType::Alert;
 
+type Record<'a> = (ContentType, &'a [u8]);
+
 /// Records as only a faulty peer would make them.
-fn forged(records: &mut Records, script: &[(ContentType, &[u8])]) -> Vec<u8> {
+fn forged(records: &mut Records, script: &[Record<'_>]) -> Vec<u8> {
     let mut wire = Vec::new();
     script.iter().for_each(|(typ, content)| records.outgoing.seal(*typ, content, &mut wire).unwrap());
     wire
@@ -187,7 +189,7 @@ fn any_changed_repeated_missing_or_moved_record_ends_the_connection() {
 fn each_breach_of_the_protocol_gets_its_alert() {
     use Alert::{IllegalParameter, RecordOverflow, UnexpectedMessage};
     let idle = vec![(DATA, &[][..]); usize::from(IDLE_MAX) + 1];
-    let breaches: [(&[(ContentType, &[u8])], Alert); 13] = [
+    let breaches: [(&[Record<'_>], Alert); 13] = [
         (&[(DATA, &[1; PLAIN_MAX + 1])], RecordOverflow),
         (&[(DATA, &[1; BODY_MAX])], RecordOverflow),
         (&idle, UnexpectedMessage),

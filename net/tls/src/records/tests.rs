@@ -229,7 +229,10 @@ fn any_records(client: &mut Records, seed: u64) -> Vec<Vec<u8>> {
         let (bytes, alert) = (random(&mut rng, 8), [0, 40, 90, 255][rng.below(4) as usize]);
         match rng.below(16) {
             0 => forged(client, &[(ALERT, &[1, alert])]),
-            1 => forged(client, &[(ContentType::from(rng.between(19, 25) as u8), &bytes)]),
+            // rustls lets an empty message pass, which section 5.4 forbids.
+            1 if !bytes.is_empty() => {
+                forged(client, &[(ContentType::from(rng.between(19, 25) as u8), &bytes)])
+            }
             2..6 => {
                 let update = [KEY_UPDATE, 0, 0, 1, rng.below(11) as u8 / 5];
                 let parts = update.chunks(rng.between(1, 5) as usize).map(|part| (MESSAGE, part));

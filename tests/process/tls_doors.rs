@@ -295,7 +295,7 @@ fn openssl_is_understood_in_each_cipher_with_padded_records_and_sees_an_orderly_
             s.cluster.endpoint(1)
         );
         let end = finish(Command::new("sh").args(["-c", &line]).current_dir(s.cluster.path("alice")));
-        assert_eq!((end.code, &*end.stdout), (Some(0), "1\n"), "{cipher}: {}", end.stderr);
+        assert_eq!((end.code, &*end.stdout), (Some(0), "1"), "{cipher}: {}", end.stderr);
     }
 }
 

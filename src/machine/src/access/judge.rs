@@ -62,10 +62,11 @@ impl Machine {
     }
 
     /// Whether a session may claim a key.
-    #[inline(always)]
+    #[inline]
     pub(crate) fn may_claim(&mut self, owner: Slot, key: &Wanted) -> bool {
-        let Some(rights) = self.access.rights_of(owner) else { return true };
-        rights.keys(Verb::Lock).covers(key.name(&self.locks))
+        self.access
+            .rights_of(owner)
+            .is_none_or(|rights| rights.keys(Verb::Lock).covers(key.name(&self.locks)))
     }
 
     /// Answers a claim that [`Machine::may_claim`] has refused.

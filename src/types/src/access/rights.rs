@@ -25,7 +25,7 @@ impl Prefixes {
     }
 
     /// Whether a key is in the set. For a prefix this says whether all its keys are.
-    #[inline(always)]
+    #[inline]
     pub fn covers(&self, key: &str) -> bool {
         match &self.0[..] {
             [only] => begins_with(key.as_bytes(), only.as_bytes()),

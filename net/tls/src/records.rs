@@ -24,6 +24,10 @@ const BODY_MAX: usize = PLAIN_MAX + 256;
 /// So many records without data may follow each other. A key update is short, and costs microseconds.
 const IDLE_MAX: u8 = 32;
 
+/// The levels of alerts.
+const WARNING: u8 = 1;
+const FATAL: u8 = 2;
+
 /// The two messages that may follow a handshake.
 const NEW_SESSION_TICKET: u8 = 4;
 const KEY_UPDATE: u8 = 24;
@@ -123,7 +127,7 @@ impl Records {
     /// Appends close_notify, or the alert of a failure, unless one of the two sides has ended the connection before.
     pub fn close(&mut self, wire: &mut Vec<u8>) {
         if let Some(alert) = self.farewell.take() {
-            let level = if alert == Alert::CloseNotify { 1 } else { 2 };
+            let level = if alert == Alert::CloseNotify { WARNING } else { FATAL };
             // Without it the other side sees the end of the stream.
             let _ = self.outgoing.seal(ContentType::Alert, &[level, alert.into()], wire);
         }
@@ -195,13 +199,13 @@ impl Records {
             (ContentType::Handshake, [_, ..]) => self.take_message(content),
             _ if !self.message.is_empty() => Err(self.unexpected("a record in the middle of a message")),
             (ContentType::ApplicationData, _) => Ok(()),
-            (ContentType::Alert, &[_, alert]) => match Alert::from(alert) {
+            (ContentType::Alert, &[level @ (WARNING | FATAL), alert]) => match Alert::from(alert) {
                 Alert::CloseNotify => {
                     self.is_over = true;
                     Ok(())
                 }
                 // close_notify follows.
-                Alert::UserCanceled => Ok(()),
+                Alert::UserCanceled if level == WARNING => Ok(()),
                 alert => {
                     self.farewell = None;
                     Err(Error::AlertReceived(alert))

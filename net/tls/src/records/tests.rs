@@ -189,7 +189,7 @@ fn any_changed_repeated_missing_or_moved_record_ends_the_connection() {
 fn each_breach_of_the_protocol_gets_its_alert() {
     use Alert::{IllegalParameter, RecordOverflow, UnexpectedMessage};
     let idle = vec![(DATA, &[][..]); usize::from(IDLE_MAX) + 1];
-    let breaches: [(&[Record<'_>], Alert); 13] = [
+    let breaches: [(&[Record<'_>], Alert); 15] = [
         (&[(DATA, &[1; PLAIN_MAX + 1])], RecordOverflow),
         (&[(DATA, &[1; BODY_MAX])], RecordOverflow),
         (&idle, UnexpectedMessage),
@@ -197,6 +197,8 @@ fn each_breach_of_the_protocol_gets_its_alert() {
         (&[(ContentType::Heartbeat, &[1])], UnexpectedMessage),
         (&[(ContentType::ChangeCipherSpec, &[1])], UnexpectedMessage),
         (&[(ALERT, &[1])], UnexpectedMessage),
+        (&[(ALERT, &[158, 90])], UnexpectedMessage),
+        (&[(ALERT, &[0, 0])], UnexpectedMessage),
         (&[(MESSAGE, &[])], UnexpectedMessage),
         (&[(MESSAGE, &[NEW_SESSION_TICKET])], UnexpectedMessage),
         (&[(MESSAGE, &[KEY_UPDATE, 0, 0, 1, 2])], IllegalParameter),
@@ -228,7 +230,7 @@ fn any_records(client: &mut Records, seed: u64) -> Vec<Vec<u8>> {
     let one = |_| {
         let (bytes, alert) = (random(&mut rng, 8), [0, 40, 90, 255][rng.below(4) as usize]);
         match rng.below(16) {
-            0 => forged(client, &[(ALERT, &[1, alert])]),
+            0 => forged(client, &[(ALERT, &[1 + seed as u8 % 3, alert])]),
             // rustls lets an empty message pass, which section 5.4 forbids.
             1 if !bytes.is_empty() => {
                 forged(client, &[(ContentType::from(rng.between(19, 25) as u8), &bytes)])

@@ -5,7 +5,7 @@ mod kit;
 
 use std::time::Duration;
 
-use kit::{World, endpoint, key};
+use kit::{World, endpoint, key, leader_dies};
 use palisade_client_core::{CallRequest, ClaimId, Core, CoreConfig, SessionHandle, WriteSpec};
 use palisade_types::{NodeId, SessionId};
 use palisade_wire::{Push, Request, Wait};
@@ -27,10 +27,7 @@ impl Holder {
         w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
         let (handle, session) = w.open(ttl_ms);
         let (claim, _) = w.granted(handle, session);
-        w.cut();
-        assert_eq!(w.await_dial(), 1);
-        w.fail_dial();
-        let node = w.greet(Some(1));
+        let node = leader_dies(&mut w);
         Holder { w, handle, session, claim, node }
     }
 

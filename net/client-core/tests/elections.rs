@@ -5,7 +5,7 @@ mod kit;
 
 use std::time::Duration;
 
-use kit::{World, endpoint, refused, renewed, session_id};
+use kit::{World, endpoint, leader_dies, refused, renewed, session_id};
 use palisade_client_core::{CallRequest, Core, CoreConfig, Event, LinkError, Query, ReadFrom};
 use palisade_types::{LogIndex, Name, NodeId, OperatorAct, Refusal, Time};
 use palisade_wire::{Errand, Push, RefusedReason, Request, Wait};
@@ -22,16 +22,6 @@ fn read(from: ReadFrom) -> CallRequest {
 
 fn leads(leader: Option<u32>) -> Push {
     Push::LeaderChanged { leader: leader.map(NodeId) }
-}
-
-/// Node 1, which led, is gone, and the client has found that out. Gives the node at which it waits.
-fn leader_dies(w: &mut World) -> u32 {
-    w.cut();
-    assert_eq!(w.await_dial(), 1);
-    w.fail_dial();
-    let node = w.greet(Some(1));
-    assert_ne!(node, 1);
-    node
 }
 
 #[test]

@@ -8,14 +8,13 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
 use rustls::{ClientConfig, CommonState, Error, ServerConfig};
 
-use crate::records::{HEADER_BYTES, Records, Schedule};
+use crate::records::{HEADER_BYTES, PROTECTED, Records, Schedule};
 
 /// The most bytes that are kept of what has arrived. rustls takes messages of up to 64 KiB.
 pub const UNFINISHED_MAX: usize = 96 << 10;
-/// The type of a protected record, …
-const PROTECTED: u8 = 23;
-/// … and its least length, with type and tag. A client may announce early data, which rustls skips up to a number of
-/// bytes and looks at again in each call. Empty records would not count, and could keep a thread busy for seconds.
+/// The least length of a protected record, with type and tag. A client may announce early data, which rustls skips up
+/// to a number of bytes and looks at again in each call. Empty records would not count, and could keep a thread busy
+/// for seconds.
 const PROTECTED_MIN: usize = HEADER_BYTES + 17;
 
 enum End {

@@ -17,6 +17,8 @@ use cipher::Cipher;
 
 /// A record's type, version and length.
 pub(crate) const HEADER_BYTES: usize = 5;
+/// The type in the header of every protected record.
+pub(crate) const PROTECTED: u8 = 23;
 /// The most plain bytes of a record.
 const PLAIN_MAX: usize = 1 << 14;
 /// The most bytes behind a header.
@@ -167,7 +169,7 @@ impl Records {
     }
 
     fn body_bytes(&mut self, header: [u8; HEADER_BYTES]) -> Result<usize, Error> {
-        let [23, 3, 3, high, low] = header else {
+        let [PROTECTED, 3, 3, high, low] = header else {
             return Err(self.unexpected("a record without protection"));
         };
         match usize::from(u16::from_be_bytes([high, low])) {

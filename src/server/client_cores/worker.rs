@@ -106,15 +106,15 @@ impl Worker {
     /// Returns whether there may be more to read.
     fn work_sockets(&mut self, ready: &mut Vec<Ready>) -> bool {
         let mut more = false;
-        let mut events = ready.drain(..);
-        while let Some(event) = events.next() {
-            let Ready::Conn { id, read, write } = event else { continue };
+        for (n, event) in ready.iter().enumerate() {
+            let Ready::Conn { id, read, write } = *event else { continue };
             if let Some(chunk) = self.sockets.serve(id, read, write) {
-                self.sockets.expect(events.as_slice().first());
+                self.sockets.expect(ready.get(n + 1));
                 more |= chunk.full;
                 self.decode(id, chunk);
             }
         }
+        ready.clear();
         for id in self.sockets.take_resumable() {
             if let Some(chunk) = self.sockets.held(id) {
                 self.decode(id, chunk);

@@ -83,6 +83,16 @@ pub(crate) fn refused(refusal: Refusal) -> Reply {
     Reply::Refused(refusal)
 }
 
+/// Node 1, which led, is gone, and the client has found that out. Gives the node at which it waits.
+pub(crate) fn leader_dies(w: &mut World) -> u32 {
+    w.cut();
+    assert_eq!(w.await_dial(), 1);
+    w.fail_dial();
+    let node = w.greet(Some(1));
+    assert_ne!(node, 1);
+    node
+}
+
 impl World {
     /// Knows all three nodes from the start.
     pub(crate) fn new() -> World {

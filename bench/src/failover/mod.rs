@@ -48,8 +48,7 @@ pub(crate) struct FailoverOptions {
     /// Threads that burn CPU throughout, for a busy machine.
     #[arg(long, value_name = "THREADS", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=1_000))]
     busy: u32,
-    /// Gives the many clients only CPU time that nobody else wants. They then delay nodes and others no more than
-    /// clients on other hosts would.
+    /// Gives the many clients only CPU time that nobody else wants, as a stand-in for hosts of their own.
     #[arg(long, conflicts_with = "busy")]
     clients_yield: bool,
     /// Sessions of others, with a connection each.

@@ -23,7 +23,7 @@ impl Machine {
         at: Applied,
         session: SessionId,
         ticket: Ticket,
-        wish: Wish,
+        wish: Wish<'_>,
         effects: &mut Vec<Effect>,
     ) {
         let Some(owner) = self.find_session(session) else {
@@ -46,7 +46,7 @@ impl Machine {
         if record.tickets.count() + record.open.len() >= TICKET_RANGES_MAX {
             return effects.push(Effect::Reply(tickets_full()));
         }
-        if !self.may_claim(owner, &wish.key) && !self.mutants.has(Mutant::AdmittedIsAllowed) {
+        if !self.access.may_claim(owner, wish.spelled) && !self.mutants.has(Mutant::AdmittedIsAllowed) {
             return effects.push(Effect::Reply(self.no_claim(owner, ticket, &wish.key)));
         }
         if let Some((outcome, reply)) = self.refusal(at, owner, ticket, &wish) {
@@ -68,7 +68,7 @@ impl Machine {
         session: SessionId,
         ticket: Ticket,
         claim: Slot,
-        wish: &Wish,
+        wish: &Wish<'_>,
     ) -> Reply {
         let record = &self.claims.records[claim];
         let same = matches!(wish.key, Wanted::Known(lock) if lock == record.lock)
@@ -88,7 +88,7 @@ impl Machine {
     }
 
     /// Why a new claim gets neither its key nor a place in the queue, and how that finishes its ticket.
-    fn refusal(&self, at: Applied, owner: Slot, ticket: Ticket, wish: &Wish) -> Option<(Outcome, Reply)> {
+    fn refusal(&self, at: Applied, owner: Slot, ticket: Ticket, wish: &Wish<'_>) -> Option<(Outcome, Reply)> {
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
         if let Some(once) = &wish.once {
             if let Some(answer) = self.no_run(at, owner, ticket, &wish.key, once) {
@@ -125,7 +125,7 @@ impl Machine {
 
     /// Which limit of the access document forbids a claim that would be granted or queued.
     #[inline(never)]
-    fn over_bounds(&mut self, owner: Slot, wish: &Wish) -> Option<Refusal> {
+    fn over_bounds(&mut self, owner: Slot, wish: &Wish<'_>) -> Option<Refusal> {
         let key = wish.key.name(&self.locks);
         self.access.over_bounds(owner, key, Use::Key).or_else(|| match wish.key {
             Wanted::Known(lock) if !self.may_enter(&self.locks.records[lock], wish.flags) => {
@@ -138,7 +138,7 @@ impl Machine {
 
     /// Whether the value of a campaign exceeds the quota. Other claims of keys with records are never
     /// refused for its sake.
-    fn over_value(&self, wish: &Wish) -> Option<Refusal> {
+    fn over_value(&self, wish: &Wish<'_>) -> Option<Refusal> {
         let more = wish.value_bytes();
         if more == 0 { None } else { self.over_quota(more) }
     }
@@ -150,9 +150,9 @@ impl Machine {
         session: SessionId,
         owner: Slot,
         ticket: Ticket,
-        wish: Wish,
+        wish: Wish<'_>,
     ) -> Reply {
-        let Wish { key, class, resource, flags, value, once } = wish;
+        let Wish { key, class, resource, flags, value, once, .. } = wish;
         let (lock, is_known) = match key {
             Wanted::Known(lock) => (lock, true),
             Wanted::New(key) => (self.locks.create(key, class), false),

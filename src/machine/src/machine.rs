@@ -199,8 +199,10 @@ impl Applied {
 }
 
 /// What an acquire asks for.
-pub(crate) struct Wish {
+pub(crate) struct Wish<'a> {
     pub(crate) key: Wanted,
+    /// The key as the command has it, which saves a look into its record.
+    pub(crate) spelled: &'a [u8],
     pub(crate) class: Class,
     pub(crate) resource: Option<Name>,
     /// See [`flag`].
@@ -211,7 +213,7 @@ pub(crate) struct Wish {
     pub(crate) once: Option<Box<SlotWish>>,
 }
 
-impl Wish {
+impl Wish<'_> {
     pub(crate) fn value_bytes(&self) -> u64 {
         self.value.as_ref().map_or(0, |value| value.len() as u64)
     }
@@ -346,10 +348,10 @@ impl Machine {
                 self.end_session(at, session, cause, release_now, effects);
             }
             CommandRef::Sweep { releases } => self.sweep(at, releases, effects),
-            CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
-                let (key, resource) = self.wanted(key, resource).map_err(refuse)?;
+            CommandRef::Acquire { session, ticket, key: spelled, class, resource, mode, wait, on_death } => {
+                let (key, resource) = self.wanted(spelled, resource).map_err(refuse)?;
                 let flags = flags(mode, wait, on_death);
-                let wish = Wish { key, class, resource, flags, value: None, once: None };
+                let wish = Wish { key, spelled, class, resource, flags, value: None, once: None };
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Release { session, ticket } => self.release(at, session, ticket, effects),
@@ -360,22 +362,25 @@ impl Machine {
             CommandRef::Downgrade { session, ticket, holds } => {
                 self.downgrade(at, session, ticket, holds, effects);
             }
-            CommandRef::Campaign { session, ticket, key, value, wait } => {
-                let (key, _) = self.wanted(key, None).map_err(refuse)?;
+            CommandRef::Campaign { session, ticket, key: spelled, value, wait } => {
+                let (key, _) = self.wanted(spelled, None).map_err(refuse)?;
                 let flags = flags(Mode::Exclusive, wait, OnDeath::Release);
                 let value = Some(Value::from(value));
-                let wish = Wish { key, class: Class::Election, resource: None, flags, value, once: None };
+                let wish =
+                    Wish { key, spelled, class: Class::Election, resource: None, flags, value, once: None };
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Proclaim { session, ticket, leads, value } => {
                 effects.push(Effect::Reply(self.proclaim(session, ticket, leads, Value::from(value))));
             }
             CommandRef::Once { session, ticket, key, slot, tries, wait } => {
-                let (key, _) = self.wanted(key.as_bytes(), None).map_err(refuse)?;
+                let spelled = key.as_bytes();
+                let (key, _) = self.wanted(spelled, None).map_err(refuse)?;
                 let flags = flags(Mode::Exclusive, wait, OnDeath::Release);
                 let slot = Name::new(slot).map_err(|e| refuse(e.into()))?;
                 let once = Some(Box::new(SlotWish { slot, tries: tries.get() }));
-                let wish = Wish { key, class: Class::Fenced, resource: None, flags, value: None, once };
+                let wish =
+                    Wish { key, spelled, class: Class::Fenced, resource: None, flags, value: None, once };
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::FinishRun { session, ticket, holds, status } => {

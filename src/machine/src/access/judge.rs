@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use palisade_types::access::{Need, Rights, Verb};
 use palisade_types::{Caller, Mutant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket};
 
+use super::Access;
 use crate::command::CommandRef;
 use crate::machine::{Effect, Machine, Wanted};
 use crate::slab::Slot;
@@ -20,6 +21,15 @@ pub enum Ask<'a> {
     Delete(&'a str),
     /// To change something as the holder under this ticket.
     AsHolder(Ticket),
+}
+
+impl Access {
+    /// Whether a session may claim a key. Every acquire asks this.
+    #[inline(always)]
+    pub(crate) fn may_claim(&mut self, owner: Slot, key: &[u8]) -> bool {
+        let Some(rights) = self.rights_of(owner) else { return true };
+        rights.keys(Verb::Lock).covers_bytes(key)
+    }
 }
 
 impl Machine {
@@ -43,7 +53,7 @@ impl Machine {
         (!self.access.rights_of(owner)?.meet(need)).then(|| need.refusal(self.access.caller_of(owner)))
     }
 
-    /// The answer to a command of one step that the document refuses. Claims are judged by [`Machine::may_claim`].
+    /// The answer to a command of one step that the document refuses. Claims are judged by [`Access::may_claim`].
     pub(crate) fn refuse_step(&mut self, command: CommandRef<'_>) -> Option<Reply> {
         self.access().filter(|_| !self.mutants.has(Mutant::AdmittedIsAllowed))?;
         let (session, ticket, ask) = match command {
@@ -61,15 +71,7 @@ impl Machine {
         )
     }
 
-    /// Whether a session may claim a key.
-    #[inline]
-    pub(crate) fn may_claim(&mut self, owner: Slot, key: &Wanted) -> bool {
-        self.access
-            .rights_of(owner)
-            .is_none_or(|rights| rights.keys(Verb::Lock).covers(key.name(&self.locks)))
-    }
-
-    /// Answers a claim that [`Machine::may_claim`] has refused.
+    /// Answers a claim that [`Access::may_claim`] has refused.
     #[cold]
     pub(crate) fn no_claim(&mut self, owner: Slot, ticket: Ticket, key: &Wanted) -> Reply {
         let refusal = Need::Key(Verb::Lock, key.name(&self.locks)).refusal(self.access.caller_of(owner));
@@ -79,7 +81,7 @@ impl Machine {
     /// Ends the wait of a claim that has just left its queue, if it has lost the right to its key. Says whether it has.
     pub(crate) fn dismiss_waiter(&mut self, claim: Slot, effects: &mut Vec<Effect>) -> bool {
         let record = &self.claims.records[claim];
-        if self.may_claim(record.session, &Wanted::Known(record.lock))
+        if self.access.may_claim(record.session, self.locks.records[record.lock].key.as_bytes())
             || self.mutants.has(Mutant::RevokedWaiterIsGranted)
         {
             return false;

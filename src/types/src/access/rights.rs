@@ -27,16 +27,22 @@ impl Prefixes {
     /// Whether a key is in the set. For a prefix this says whether all its keys are.
     #[inline]
     pub fn covers(&self, key: &str) -> bool {
+        self.covers_bytes(key.as_bytes())
+    }
+
+    /// The same for a key as it stands in the log.
+    #[inline(always)]
+    pub fn covers_bytes(&self, key: &[u8]) -> bool {
         match &self.0[..] {
-            [only] => begins_with(key.as_bytes(), only.as_bytes()),
+            [only] => begins_with(key, only.as_bytes()),
             _ => self.search(key),
         }
     }
 
     #[inline(never)]
-    fn search(&self, key: &str) -> bool {
-        let behind = self.0.partition_point(|prefix| prefix.as_str() <= key);
-        self.0[..behind].last().is_some_and(|prefix| key.starts_with(prefix.as_str()))
+    fn search(&self, key: &[u8]) -> bool {
+        let behind = self.0.partition_point(|prefix| prefix.as_bytes() <= key);
+        self.0[..behind].last().is_some_and(|prefix| key.starts_with(prefix.as_bytes()))
     }
 
     /// The keys of the set that have a prefix.
@@ -65,12 +71,13 @@ fn begins_with(key: &[u8], prefix: &[u8]) -> bool {
     fn ends_equal<const N: usize>(a: &[u8], b: &[u8]) -> bool {
         a.first_chunk::<N>() == b.first_chunk() && a.last_chunk::<N>() == b.last_chunk()
     }
-    key.get(..prefix.len()).is_some_and(|key| match prefix.len() {
+    let Some(key) = key.get(..prefix.len()) else { return false };
+    match prefix.len() {
         16..=32 => ends_equal::<16>(key, prefix),
         8..16 => ends_equal::<8>(key, prefix),
         4..8 => ends_equal::<4>(key, prefix),
         _ => key == prefix,
-    })
+    }
 }
 
 /// The right that a request needs.

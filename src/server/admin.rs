@@ -230,6 +230,11 @@ async fn render_metrics(State(cores): State<Cores>, _: Admitted) -> Response {
 fn credentials(guard: &Guard, out: &mut String) {
     for (name, help, count) in [
         ("palisade_tls_handshakes_total", "TLS handshakes completed.", &guard.handshakes),
+        (
+            "palisade_tls_handshakes_delayed_total",
+            "TLS handshakes that had to wait for others.",
+            &guard.put_off,
+        ),
         ("palisade_requests_not_allowed_total", "Requests refused for lack of a right.", &guard.not_allowed),
         (
             "palisade_credentials_refused_total",

@@ -97,6 +97,13 @@ impl Core {
         self.net.token = token.to_vec();
     }
 
+    /// The node has sent the first byte of its TLS handshake alone, after [`Input::Connected`]: it lives, and has others
+    /// to serve first. It gets more time.
+    pub fn queued(&mut self, now: Time, link: LinkId) {
+        let left = self.time_left(now);
+        self.net.queued(now, link, &self.config, left);
+    }
+
     /// The node has proved itself in a TLS handshake, after [`Input::Connected`]. It gets more time to greet.
     pub fn secured(&mut self, now: Time, link: LinkId) {
         let left = self.time_left(now);

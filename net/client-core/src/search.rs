@@ -17,6 +17,8 @@ use crate::net::{Link, Net};
 const HOPS_MAX: u32 = 4;
 /// A patience or pause that grows is doubled so many times at most.
 const DOUBLED_MAX: u32 = 2;
+/// A client with a session waits so many dial timeouts in the queue of a node that lives.
+const QUEUED_MAX: u32 = 16;
 /// A leader that has failed us, and is still named, is believed to be gone for so many election timeouts.
 const ELECTIONS: u32 = 3;
 
@@ -67,9 +69,19 @@ impl Net {
     /// The server has done its part of a handshake, so it lives, and gets the longest time to greet. In a crowd, to
     /// leave now would waste its work and add another handshake.
     pub(crate) fn secured(&mut self, now: Time, link: LinkId, config: &CoreConfig, left: Duration) {
-        let longest = config.dial_timeout.saturating_mul(1 << DOUBLED_MAX).min(half(left, config));
+        self.extend(link, now + config.dial_timeout.saturating_mul(1 << DOUBLED_MAX).min(half(left, config)));
+    }
+
+    /// The server has other handshakes to make first. A session needs the leader, and no other node is a quicker way
+    /// there when all clients have lost it at once. Whoever has none may be served elsewhere, and leaves sooner.
+    pub(crate) fn queued(&mut self, now: Time, link: LinkId, config: &CoreConfig, left: Duration) {
+        let times = if left == Duration::MAX { 1 << DOUBLED_MAX } else { QUEUED_MAX };
+        self.extend(link, now + config.dial_timeout.saturating_mul(times).min(half(left, config)));
+    }
+
+    fn extend(&mut self, link: LinkId, until: Time) {
         if let Some(link) = self.link.as_mut().filter(|current| current.id == link) {
-            link.give_up = link.give_up.max(now + longest);
+            link.give_up = link.give_up.max(until);
         }
     }
 

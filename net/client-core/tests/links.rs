@@ -414,6 +414,28 @@ fn a_node_that_has_made_a_handshake_gets_longer_to_greet_but_not_for_ever() {
     assert_eq!(down(&w), &LinkError::Timeout);
 }
 
+#[test]
+fn a_node_that_has_queued_a_handshake_is_waited_for_by_what_is_left_of_the_lease() {
+    for (ttl_ms, stays_ms, leaves_ms) in
+        [(None, 3_999, 4_000), (Some(20_000), 8_000, 10_000), (Some(600_000), 15_999, 16_000)]
+    {
+        let mut w = World::new();
+        if let Some(ttl_ms) = ttl_ms {
+            w.open(ttl_ms);
+            w.cut();
+        }
+        w.core.call(w.now, list());
+        w.await_dial();
+        w.accept();
+        let link = w.link.unwrap();
+        w.core.queued(w.now, link);
+        w.advance(stays_ms);
+        assert_eq!(w.link, Some(link), "{ttl_ms:?}");
+        w.advance(leaves_ms - stays_ms);
+        assert_ne!(w.link, Some(link), "{ttl_ms:?}");
+    }
+}
+
 /// The next node that is dialed, apart from node 1, which refuses connections.
 fn next_but_the_dead(w: &mut World) -> u32 {
     loop {

@@ -190,6 +190,7 @@ impl Driver {
                 self.core.show_token(shown.token_bytes());
                 self.core.handle(now, Input::Connected { link });
             }
+            LinkEvent::Queued(link) => self.core.queued(now, link),
             LinkEvent::Secured(link) => self.core.secured(now, link),
             LinkEvent::Outdated(link) => self.core.reconnect(now, link),
             LinkEvent::Received(link, bytes) => {

@@ -1,5 +1,6 @@
 //! One connection: a task that dials, reads into the driver's queue and writes what it is given.
 
+mod handshake;
 mod rotation;
 
 use std::io;
@@ -7,21 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::LinkId;
-use palisade_tls::{rustls, server_name};
 use palisade_types::address::ADMIN_PORT_OFFSET;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use crate::config::ClientConfig;
 use crate::credentials::{Credentials, Loaded};
 use crate::rejections::{AuthenticationCause, AuthenticationError};
+use handshake::{secure, unless_queued};
 
-/// Bytes read at a time.
-const READ_BYTES: usize = 64 * 1024;
+/// Bytes read at a time: more after a read that filled half of the room, and fewer otherwise. Most links are idle.
+const READ_BYTES_MIN: usize = 1024;
+const READ_BYTES_MAX: usize = 64 * 1024;
 /// Bytes gathered for one write.
 const WRITE_BYTES: usize = 64 * 1024;
 
@@ -29,6 +28,8 @@ const WRITE_BYTES: usize = 64 * 1024;
 pub(crate) enum LinkEvent {
     /// The connection stands, with these credentials. With TLS, nothing is sent before the node has proved itself.
     Up(LinkId, Arc<Loaded>),
+    /// The node has other handshakes to make first.
+    Queued(LinkId),
     /// The node has proved itself.
     Secured(LinkId),
     /// There are newer credentials, and they have passed a trial. Repeated until the link is replaced.
@@ -169,7 +170,15 @@ async fn carry(
     };
     // Boxed, so that the task of a plain link stays small.
     Box::pin(async {
-        let (input, output) = tokio::io::split(secure(stream, endpoint, tls).await?);
+        let mut handshake = secure(stream, endpoint, tls)?;
+        let stream = match unless_queued(&mut handshake).await? {
+            Some(stream) => stream,
+            None => {
+                events.send(LinkEvent::Queued(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
+                handshake.await?
+            }
+        };
+        let (input, output) = tokio::io::split(stream);
         events.send(LinkEvent::Secured(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
         let writing = async {
             // If a write fails, the node's alert may still be unread. The reader ends too, and knows the cause.
@@ -185,34 +194,22 @@ async fn carry(
     .await
 }
 
-/// Makes the handshake, and checks the node's certificate against the host that was dialled.
-async fn secure(
-    stream: TcpStream,
-    endpoint: &str,
-    tls: &Arc<rustls::ClientConfig>,
-) -> io::Result<TlsStream<TcpStream>> {
-    let name = server_name(endpoint).ok_or_else(|| {
-        let text = "no certificate can name this host: connect by a DNS name or an IP address";
-        io::Error::other(AuthenticationError::new(AuthenticationCause::Untrusted, endpoint, text))
-    })?;
-    TlsConnector::from(Arc::clone(tls)).connect(name, stream).await
-}
-
 async fn read(
     link: LinkId,
     endpoint: &str,
     mut input: impl AsyncRead + Unpin,
     events: &mpsc::Sender<LinkEvent>,
 ) -> Result<Never, io::Error> {
-    let mut is_first = true;
+    let (mut is_first, mut room) = (true, READ_BYTES_MIN);
     loop {
-        let mut bytes = Vec::with_capacity(READ_BYTES);
+        let mut bytes = Vec::with_capacity(room);
         if input.read_buf(&mut bytes).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if std::mem::take(&mut is_first) && bytes.starts_with(b"HTTP/") {
             return Err(io::Error::new(io::ErrorKind::InvalidData, Http::at(endpoint)));
         }
+        room = (2 * bytes.len()).max(room / 2).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
         if events.send(LinkEvent::Received(link, bytes)).await.is_err() {
             return Err(io::ErrorKind::Interrupted.into());
         }

@@ -254,6 +254,7 @@ async fn run(
                     watch.show_token(shown.token_bytes());
                     watch.handle(clock::now(), Input::Connected { link: id });
                 }
+                LinkEvent::Queued(id) => watch.queued(clock::now(), id),
                 LinkEvent::Secured(id) => watch.secured(clock::now(), id),
                 LinkEvent::Outdated(id) => watch.reconnect(clock::now(), id),
                 LinkEvent::Received(id, bytes) => {

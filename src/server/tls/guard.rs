@@ -62,6 +62,7 @@ pub(crate) struct Guard {
     document: Mutex<Option<Arc<Document>>>,
     pub(crate) not_allowed: Metric,
     pub(crate) handshakes: Metric,
+    pub(crate) put_off: Metric,
     pub(crate) refusals: Metric,
     pub(crate) reloads: Metric,
     pub(crate) bad_reloads: Metric,

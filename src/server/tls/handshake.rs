@@ -5,12 +5,12 @@ use std::net::Shutdown;
 use std::sync::Arc;
 
 use palisade_tls::rustls::pki_types::ServerName;
-use palisade_tls::{Cause, Negotiation, Side, UNFINISHED_MAX, explain_io};
+use palisade_tls::{Cause, FIRST_BYTE, Negotiation, Side, UNFINISHED_MAX, explain_io};
 
 use super::Guard;
 use super::certificates::Certificates;
 use super::session::{Session, flush};
-use crate::server::conn::{Conn, read_some};
+use crate::server::conn::{Conn, read_some, write_some};
 use crate::server::sys;
 
 /// Whom a handshake is with.
@@ -58,17 +58,34 @@ pub(super) struct Handshake {
     /// The other side was sent an alert, and is read until it closes. A close with unread bytes would reset the
     /// connection, and the alert could be lost.
     is_refused: bool,
+    /// The first byte of the answer has been sent, and the rest has not.
+    has_begun_answer: bool,
 }
 
 impl Handshake {
     /// What has been received so far is in the connection's `rest`.
     pub(super) fn new(conn: Conn, purpose: Purpose) -> Handshake {
-        Handshake { conn, purpose, tls: None, unsent: Vec::new(), is_refused: false }
+        Handshake { conn, purpose, tls: None, unsent: Vec::new(), is_refused: false, has_begun_answer: false }
     }
 
     /// What the next step waits for.
     pub(super) fn interest(&self) -> u32 {
         if self.is_refused || self.unsent.is_empty() { sys::READ } else { sys::READ | sys::WRITE }
+    }
+
+    /// Sends the first byte of the answer, which is known without any work. Our clients take it as a sign of life.
+    /// Others see an answer that arrives in two pieces. Call it before the first step.
+    pub(super) fn ask_to_wait(&mut self) {
+        let answers = !matches!(self.purpose, Purpose::Dial(_));
+        self.has_begun_answer = answers && matches!(write_some(&self.conn.stream, &[FIRST_BYTE]), Ok(1));
+    }
+
+    /// Whether the other side has closed the connection, and left nothing to read.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.conn
+            .stream
+            .peek(&mut [0])
+            .map_or_else(|error| error.kind() != io::ErrorKind::WouldBlock, |len| len == 0)
     }
 
     /// Receives and sends once. Returns the outcome if there is one.
@@ -114,7 +131,15 @@ impl Handshake {
         };
         let mut arrived = std::mem::take(&mut self.conn.rest);
         arrived.extend_from_slice(&buffer[..len]);
-        let is_complete = negotiation.advance(&arrived, &mut self.unsent).map_err(io::Error::other)?;
+        let outcome = negotiation.advance(&arrived, &mut self.unsent);
+        if self.has_begun_answer && !self.unsent.is_empty() {
+            self.has_begun_answer = false;
+            // An alert begins with another byte, and cannot be sent any more.
+            if self.unsent.remove(0) != FIRST_BYTE {
+                self.unsent.clear();
+            }
+        }
+        let is_complete = outcome.map_err(io::Error::other)?;
         flush(&self.conn.stream, &mut self.unsent)?;
         Ok(is_complete)
     }

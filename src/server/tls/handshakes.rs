@@ -15,6 +15,7 @@ use palisade_types::Time;
 use palisade_types::members::MEMBERS_MAX;
 use rustix::event::{EventfdFlags, eventfd};
 
+use super::backlog::Backlog;
 use super::handshake::{BUFFER_BYTES, Failure, Finished, Handshake, Purpose};
 use super::{Guard, lower_priority};
 use crate::clock;
@@ -46,11 +47,22 @@ pub(crate) struct Handshakes {
 }
 
 struct Queue {
-    sender: Sender<Handshake>,
+    sender: Sender<(Time, Handshake)>,
     /// Watched edge-triggered and never read.
     bell: OwnedFd,
     /// Handshakes queued or under way.
     load: Arc<AtomicUsize>,
+}
+
+impl Queue {
+    fn push(&self, arrived: Time, handshake: Handshake) {
+        self.load.fetch_add(1, Relaxed);
+        if self.sender.send((arrived, handshake)).is_err() {
+            fatal("a thread for handshakes has ended");
+        }
+        // Only a count that overflows could be refused.
+        let _ = rustix::io::write(&self.bell, &1_u64.to_ne_bytes());
+    }
 }
 
 impl Handshakes {
@@ -72,6 +84,7 @@ impl Handshakes {
             let worker = Worker {
                 epoll,
                 queue,
+                backlog: Backlog::new(),
                 load: Arc::clone(&load),
                 guard: Arc::clone(guard),
                 inbox: Arc::clone(inbox),
@@ -105,12 +118,7 @@ impl Handshakes {
                 &self.clients[self.next]
             }
         };
-        queue.load.fetch_add(1, Relaxed);
-        if queue.sender.send(Handshake::new(conn, purpose)).is_err() {
-            fatal("a thread for handshakes has ended");
-        }
-        // Only a count that overflows could be refused.
-        let _ = rustix::io::write(&queue.bell, &1_u64.to_ne_bytes());
+        queue.push(clock::now(), Handshake::new(conn, purpose));
     }
 
     /// While others wait outside, a stalled handshake has as little time as a silent connection.
@@ -121,7 +129,8 @@ impl Handshakes {
 
 struct Worker {
     epoll: Epoll,
-    queue: Receiver<Handshake>,
+    queue: Receiver<(Time, Handshake)>,
+    backlog: Backlog<Handshake>,
     load: Arc<AtomicUsize>,
     guard: Arc<Guard>,
     inbox: Arc<Inbox>,
@@ -143,10 +152,14 @@ impl Worker {
             let ready = ready.unwrap_or_else(|error| fatal(&format!("handshakes: {error}")));
             events[..ready].iter().for_each(|event| self.step(event.u64));
             self.deliver();
-            let started = (0..STARTS_PER_TURN).map_while(|_| self.start_next()).count();
+            self.tend_backlog();
+            for _ in 0..STARTS_PER_TURN {
+                let Some(handshake) = self.backlog.pop() else { break };
+                self.start(handshake);
+            }
             let next_end = self.end_overdue();
             self.deliver();
-            sleep = if started == STARTS_PER_TURN { Duration::ZERO } else { next_end };
+            sleep = if self.backlog.is_empty() { next_end } else { Duration::ZERO };
         }
     }
 
@@ -156,8 +169,21 @@ impl Worker {
         }
     }
 
-    fn start_next(&mut self) -> Option<()> {
-        let handshake = self.queue.try_recv().ok()?;
+    /// This takes microseconds for each, so it goes before all handshakes.
+    fn tend_backlog(&mut self) {
+        self.queue.try_iter().for_each(|(arrived, handshake)| self.backlog.push(arrived, handshake));
+        let now = clock::now();
+        while let Some(handshake) = self.backlog.put_off(now) {
+            self.guard.put_off.one();
+            handshake.ask_to_wait();
+        }
+        // The first step finds the end, and computes nothing.
+        while let Some(handshake) = self.backlog.pop_gone(|handshake| handshake.is_abandoned()) {
+            self.start(handshake);
+        }
+    }
+
+    fn start(&mut self, handshake: Handshake) {
         self.sequence += 1;
         let watched = self.epoll.add(&handshake.conn.stream, handshake.interest(), self.sequence);
         self.under_way.insert(self.sequence, (clock::now(), handshake));
@@ -165,7 +191,6 @@ impl Worker {
             Ok(()) => self.step(self.sequence),
             Err(error) => self.finish(self.sequence, Err(error.to_string().into())),
         }
-        Some(())
     }
 
     fn step(&mut self, key: u64) {
@@ -207,3 +232,6 @@ impl Worker {
         Duration::ZERO
     }
 }
+
+#[cfg(test)]
+mod tests;

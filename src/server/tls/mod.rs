@@ -4,6 +4,7 @@
 //! [`Session`]. At its hello the [`Guard`] turns its certificate and token into a [`Pass`]. Another thread reads
 //! changed files and withdraws passes.
 
+mod backlog;
 mod certificates;
 mod guard;
 mod handshake;

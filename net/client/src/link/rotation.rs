@@ -101,7 +101,7 @@ async fn trial(endpoint: &str, address: SocketAddr, old: &Loaded, new: &Loaded) 
     let tls = new.tls.as_ref().ok_or(io::ErrorKind::InvalidInput)?;
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
-    let mut stream = secure(stream, endpoint, tls).await?;
+    let mut stream = secure(stream, endpoint, tls)?.await?;
     let (mut bytes, credentials) = (Vec::new(), new.token_bytes().to_vec());
     ClientHello { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster: None, credentials }
         .encode(&mut bytes);

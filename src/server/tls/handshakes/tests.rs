@@ -1,0 +1,96 @@
+//! Handshakes that were put off, against a whole connection of rustls.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::time::Instant;
+
+use palisade_tls::issue::{Authority, Subject, Validity};
+use palisade_tls::rustls::ClientConnection;
+use palisade_tls::{FIRST_BYTE, server_name};
+use palisade_types::ConnId;
+
+use super::*;
+use crate::config::{Security, TlsFiles, TlsMode};
+use crate::server::conn::Role;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+struct Node {
+    handshakes: Handshakes,
+    guard: Arc<Guard>,
+    inbox: Arc<Inbox>,
+}
+
+impl Node {
+    fn new() -> Node {
+        let (dir, validity) = (tempfile::tempdir().unwrap(), Validity::days(1));
+        let authority = Authority::create(&dir.path().join("ca"), validity).unwrap();
+        authority.issue(&Subject::node(None, &["host"]).unwrap(), validity, &dir.path().join("tls")).unwrap();
+        let [certificate, key, authorities] = ["tls.crt", "tls.key", "ca.crt"].map(Into::into);
+        let files = Some(TlsFiles { certificate, key, authorities, peer_authorities: None });
+        let settings = Security { tls: TlsMode::Require, files, ..Security::default() };
+        let guard = Arc::new(Guard::new(&dir.path().join("tls"), &settings).unwrap());
+        let inbox = Arc::new(Inbox::new().unwrap());
+        Node { handshakes: Handshakes::start(&guard, &inbox, PATIENCE).unwrap(), guard, inbox }
+    }
+
+    /// A client, and its first message.
+    fn client(&self) -> (ClientConnection, Vec<u8>) {
+        let config = Arc::clone(&self.guard.certificates().unwrap().member);
+        let (mut client, mut hello) =
+            (ClientConnection::new(config, server_name("host:1").unwrap()).unwrap(), Vec::new());
+        client.write_tls(&mut hello).unwrap();
+        (client, hello)
+    }
+
+    /// The other end of a connection that sent these bytes long ago, and has waited since.
+    fn overdue(&self, first: &[u8]) -> TcpStream {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let theirs = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        theirs.set_read_timeout(Some(PATIENCE)).unwrap();
+        let (ours, from) = listener.accept().unwrap();
+        ours.set_nonblocking(true).unwrap();
+        let mut conn = Conn::new(ConnId(1), Role::New, ours, from, 1);
+        conn.rest = first.to_vec();
+        self.handshakes.clients[0]
+            .push(clock::now() - Duration::from_secs(1), Handshake::new(conn, Purpose::Client));
+        theirs
+    }
+
+    fn outcome(&self) -> Result<(), Failure> {
+        let begin = Instant::now();
+        loop {
+            if let Some(Event::Handshakes(finished)) = self.inbox.take().pop() {
+                return finished.into_iter().next().unwrap().result;
+            }
+            assert!(begin.elapsed() < PATIENCE, "no handshake has ended");
+            std::thread::yield_now();
+        }
+    }
+}
+
+#[test]
+fn a_client_that_was_asked_to_wait_gets_a_whole_handshake() {
+    let node = Node::new();
+    for arrived in [3, 40, usize::MAX] {
+        let (mut client, hello) = node.client();
+        let (first, rest) = hello.split_at(arrived.min(hello.len()));
+        let (mut socket, mut sign) = (node.overdue(first), [0]);
+        assert_eq!((socket.peek(&mut sign).unwrap(), sign), (1, [FIRST_BYTE]));
+        socket.write_all(rest).unwrap();
+        client.complete_io(&mut socket).unwrap();
+        node.outcome().unwrap();
+    }
+    assert_eq!(node.guard.put_off.get(), 3);
+}
+
+#[test]
+fn a_hello_that_is_refused_after_the_sign_gets_no_garbled_alert() {
+    let node = Node::new();
+    let (mut socket, mut answer) = (node.overdue(&[FIRST_BYTE, 3, 1, 0, 4, 99, 0, 0, 0]), Vec::new());
+    socket.read_to_end(&mut answer).unwrap();
+    drop(socket);
+    assert_eq!(answer, [FIRST_BYTE]);
+    assert!(node.outcome().is_err());
+    assert_eq!(node.guard.refusals.get(), 1);
+}

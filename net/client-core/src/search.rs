@@ -3,7 +3,7 @@
 //! When a leader dies, all its clients search at once. So whoever can wait does, where it is and without asking
 //! again; attempts have jitter, and grow rarer and more patient the more of them fail. A session that is about to
 //! run out goes before all that: no pause takes more than a quarter of what is left of it, and no server more
-//! than half.
+//! than half, unless it has shown that it works through a queue.
 
 use ::core::time::Duration;
 use alloc::string::String;
@@ -18,7 +18,7 @@ const HOPS_MAX: u32 = 4;
 /// A patience or pause that grows is doubled so many times at most.
 const DOUBLED_MAX: u32 = 2;
 /// A client with a session waits so many dial timeouts in the queue of a node that lives.
-const QUEUED_MAX: u32 = 16;
+const QUEUED_MAX: u32 = 30;
 /// A leader that has failed us, and is still named, is believed to be gone for so many election timeouts.
 const ELECTIONS: u32 = 3;
 
@@ -72,11 +72,11 @@ impl Net {
         self.extend(link, now + config.dial_timeout.saturating_mul(1 << DOUBLED_MAX).min(half(left, config)));
     }
 
-    /// The server has other handshakes to make first. A session needs the leader, and no other node is a quicker way
-    /// there when all clients have lost it at once. Whoever has none may be served elsewhere, and leaves sooner.
+    /// The server has other handshakes to make first. A session needs the leader, and when all clients have lost it at
+    /// once, to leave only adds to the crowd. Whoever has no session may be served elsewhere, and leaves sooner.
     pub(crate) fn queued(&mut self, now: Time, link: LinkId, config: &CoreConfig, left: Duration) {
         let times = if left == Duration::MAX { 1 << DOUBLED_MAX } else { QUEUED_MAX };
-        self.extend(link, now + config.dial_timeout.saturating_mul(times).min(half(left, config)));
+        self.extend(link, now + config.dial_timeout.saturating_mul(times).min(left));
     }
 
     fn extend(&mut self, link: LinkId, until: Time) {

@@ -415,9 +415,9 @@ fn a_node_that_has_made_a_handshake_gets_longer_to_greet_but_not_for_ever() {
 }
 
 #[test]
-fn a_node_that_has_queued_a_handshake_is_waited_for_by_what_is_left_of_the_lease() {
+fn a_node_that_has_queued_a_handshake_is_waited_for_while_the_lease_lasts_but_not_for_ever() {
     for (ttl_ms, stays_ms, leaves_ms) in
-        [(None, 3_999, 4_000), (Some(20_000), 8_000, 10_000), (Some(600_000), 15_999, 16_000)]
+        [(None, 3_999, 4_000), (Some(20_000), 17_000, 20_000), (Some(600_000), 29_999, 30_000)]
     {
         let mut w = World::new();
         if let Some(ttl_ms) = ttl_ms {

@@ -58,7 +58,7 @@ impl Core {
     pub(super) fn receive_clients(&mut self, now: Time) {
         if let Some(shard) = &mut self.shard {
             self.reception.note_leader(shard.raft().term(), shard.leader());
-            shard.note_crowd(self.reception.has_crowd());
+            shard.note_crowd(self.reception.expects_crowd(self.sockets.clients_in_handshakes()));
         }
         if self.has_clients_to_receive() {
             self.admit_some(now);

@@ -121,6 +121,11 @@ impl Handshakes {
         queue.push(clock::now(), Handshake::new(conn, purpose));
     }
 
+    /// The clients whose handshakes are queued or under way.
+    pub(crate) fn clients(&self) -> usize {
+        self.clients.iter().map(|queue| queue.load.load(Relaxed)).sum()
+    }
+
     /// While others wait outside, a stalled handshake has as little time as a silent connection.
     pub(crate) fn set_crowded(&self, is_crowded: bool) {
         self.is_crowded.store(is_crowded, Relaxed);

@@ -322,7 +322,12 @@ impl Reception {
 
     /// Whether a crowd is in that came to keep sessions. At a node that does not lead, it waits for a leader.
     pub fn has_crowd(&self) -> bool {
-        self.keepers >= CROWD
+        self.expects_crowd(0)
+    }
+
+    /// The same if so many others are on their way in. A large crowd's handshakes can outlast an election.
+    pub fn expects_crowd(&self, coming: usize) -> bool {
+        self.keepers + coming >= CROWD
     }
 
     /// Takes note of who leads. Clients are told when there is a new leader, and when this node no longer is one: what

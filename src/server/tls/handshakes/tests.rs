@@ -77,6 +77,7 @@ fn a_client_that_was_asked_to_wait_gets_a_whole_handshake() {
         let (first, rest) = hello.split_at(arrived.min(hello.len()));
         let (mut socket, mut sign) = (node.overdue(first), [0]);
         assert_eq!((socket.peek(&mut sign).unwrap(), sign), (1, [FIRST_BYTE]));
+        assert_eq!(node.handshakes.clients(), 1);
         socket.write_all(rest).unwrap();
         client.complete_io(&mut socket).unwrap();
         node.outcome().unwrap();

@@ -208,7 +208,7 @@ impl Guard {
             .as_ref()
             .ok_or("this node takes no tokens: set `tokens` there, or connect without one")?;
         let name = tokens.current().name_of(token).cloned();
-        name.ok_or("this node does not know the token: add the line that `palisade certs token` printed to its `tokens` file")
+        name.ok_or("this node does not know the token: unless it was revoked, add the line that `palisade certs token` printed to its `tokens` file")
     }
 
     /// Why a client that was let in has to go.

@@ -221,6 +221,6 @@ fn a_crowd_is_who_came_to_keep_sessions_and_is_still_in() {
     let mut r = with(100, &[keep(1_000); CROWD]);
     assert!(r.has_crowd());
     r.closed(ConnId(1));
-    assert!(!r.has_crowd());
+    assert!(!r.has_crowd() && r.expects_crowd(1));
     assert!(!with(100, &[Some(Errand::Visit); 50]).has_crowd());
 }

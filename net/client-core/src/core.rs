@@ -97,8 +97,8 @@ impl Core {
         self.net.token = token.to_vec();
     }
 
-    /// The node has sent the first byte of its TLS handshake alone, after [`Input::Connected`]: it lives, and has others
-    /// to serve first. It gets more time.
+    /// The node has sent a byte of its TLS handshake ahead, after [`Input::Connected`]: it lives, and has others to serve
+    /// first. A client with a session gives it more time.
     pub fn queued(&mut self, now: Time, link: LinkId) {
         let left = self.time_left(now);
         self.net.queued(now, link, &self.config, left);

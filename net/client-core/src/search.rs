@@ -3,7 +3,7 @@
 //! When a leader dies, all its clients search at once. So whoever can wait does, where it is and without asking
 //! again; attempts have jitter, and grow rarer and more patient the more of them fail. A session that is about to
 //! run out goes before all that: no pause takes more than a quarter of what is left of it, and no server more
-//! than half, unless it has shown that it works through a queue.
+//! than half.
 
 use ::core::time::Duration;
 use alloc::string::String;
@@ -17,8 +17,8 @@ use crate::net::{Link, Net};
 const HOPS_MAX: u32 = 4;
 /// A patience or pause that grows is doubled so many times at most.
 const DOUBLED_MAX: u32 = 2;
-/// A client with a session waits so many dial timeouts in the queue of a node that lives.
-const QUEUED_MAX: u32 = 30;
+/// After a sign of life from a queue, a client stays for this and twice the time that it has waited.
+const QUEUED: Duration = Duration::from_secs(3);
 /// A leader that has failed us, and is still named, is believed to be gone for so many election timeouts.
 const ELECTIONS: u32 = 3;
 
@@ -72,11 +72,13 @@ impl Net {
         self.extend(link, now + config.dial_timeout.saturating_mul(1 << DOUBLED_MAX).min(half(left, config)));
     }
 
-    /// The server has other handshakes to make first. A session needs the leader, and when all clients have lost it at
-    /// once, to leave only adds to the crowd. Whoever has no session may be served elsewhere, and leaves sooner.
+    /// The server has given a sign of life from its queue of handshakes. A session needs the leader, and when all clients
+    /// have lost it at once, to leave only adds to the crowd. So it stays until the next sign is overdue, and these come
+    /// ever more rarely. Whoever has no session may be served elsewhere.
     pub(crate) fn queued(&mut self, now: Time, link: LinkId, config: &CoreConfig, left: Duration) {
-        let times = if left == Duration::MAX { 1 << DOUBLED_MAX } else { QUEUED_MAX };
-        self.extend(link, now + config.dial_timeout.saturating_mul(times).min(left));
+        let Some(current) = self.link.as_ref().filter(|_| left < Duration::MAX) else { return };
+        let waited = now.since(current.heard);
+        self.extend(link, now + (QUEUED + 2 * waited).min(half(left, config)));
     }
 
     fn extend(&mut self, link: LinkId, until: Time) {

@@ -256,11 +256,6 @@ impl Watch {
         self.net.token = token.to_vec();
     }
 
-    /// As [`crate::Core::queued`].
-    pub fn queued(&mut self, now: Time, link: LinkId) {
-        self.net.queued(now, link, &self.config, Duration::MAX);
-    }
-
     /// As [`crate::Core::secured`].
     pub fn secured(&mut self, now: Time, link: LinkId) {
         self.net.secured(now, link, &self.config, Duration::MAX);

@@ -415,10 +415,15 @@ fn a_node_that_has_made_a_handshake_gets_longer_to_greet_but_not_for_ever() {
 }
 
 #[test]
-fn a_node_that_has_queued_a_handshake_is_waited_for_while_the_lease_lasts_but_not_for_ever() {
-    for (ttl_ms, stays_ms, leaves_ms) in
-        [(None, 3_999, 4_000), (Some(20_000), 17_000, 20_000), (Some(600_000), 29_999, 30_000)]
-    {
+fn a_client_with_a_session_stays_in_a_queue_until_a_sign_of_life_is_overdue_and_keeps_half_of_its_lease() {
+    let all = [200, 2_000, 6_000];
+    for (ttl_ms, signs, leaves_ms) in [
+        (None, 1, 1_000..=1_000),
+        (Some(600_000), 1, 3_600..=3_600),
+        (Some(600_000), 2, 9_000..=9_000),
+        (Some(600_000), 3, 21_000..=21_000),
+        (Some(20_000), 3, 12_000..=13_000),
+    ] {
         let mut w = World::new();
         if let Some(ttl_ms) = ttl_ms {
             w.open(ttl_ms);
@@ -427,12 +432,15 @@ fn a_node_that_has_queued_a_handshake_is_waited_for_while_the_lease_lasts_but_no
         w.core.call(w.now, list());
         w.await_dial();
         w.accept();
-        let link = w.link.unwrap();
-        w.core.queued(w.now, link);
-        w.advance(stays_ms);
-        assert_eq!(w.link, Some(link), "{ttl_ms:?}");
-        w.advance(leaves_ms - stays_ms);
-        assert_ne!(w.link, Some(link), "{ttl_ms:?}");
+        let (link, mut ms) = (w.link.unwrap(), 0);
+        while w.link == Some(link) {
+            if all[..signs].contains(&ms) {
+                w.core.queued(w.now, link);
+            }
+            w.advance(100);
+            ms += 100;
+        }
+        assert!(leaves_ms.contains(&ms), "{ms} ms with {ttl_ms:?} and {signs} signs");
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::task::AbortHandle;
 use crate::config::ClientConfig;
 use crate::credentials::{Credentials, Loaded};
 use crate::rejections::{AuthenticationCause, AuthenticationError};
-use handshake::{secure, unless_queued};
+use handshake::{await_turn, secure};
 
 /// Bytes read at a time: more after a read that filled half of the room, and fewer otherwise. Most links are idle.
 const READ_BYTES_MIN: usize = 1024;
@@ -28,7 +28,7 @@ const WRITE_BYTES: usize = 64 * 1024;
 pub(crate) enum LinkEvent {
     /// The connection stands, with these credentials. With TLS, nothing is sent before the node has proved itself.
     Up(LinkId, Arc<Loaded>),
-    /// The node has other handshakes to make first.
+    /// The node lives, and has other handshakes to make first.
     Queued(LinkId),
     /// The node has proved itself.
     Secured(LinkId),
@@ -170,14 +170,7 @@ async fn carry(
     };
     // Boxed, so that the task of a plain link stays small.
     Box::pin(async {
-        let mut handshake = secure(stream, endpoint, tls)?;
-        let stream = match unless_queued(&mut handshake).await? {
-            Some(stream) => stream,
-            None => {
-                events.send(LinkEvent::Queued(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
-                handshake.await?
-            }
-        };
+        let stream = await_turn(secure(stream, endpoint, tls)?, link, events).await?;
         let (input, output) = tokio::io::split(stream);
         events.send(LinkEvent::Secured(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
         let writing = async {

@@ -254,7 +254,8 @@ async fn run(
                     watch.show_token(shown.token_bytes());
                     watch.handle(clock::now(), Input::Connected { link: id });
                 }
-                LinkEvent::Queued(id) => watch.queued(clock::now(), id),
+                // Another node can serve a watch as well.
+                LinkEvent::Queued(_) => {}
                 LinkEvent::Secured(id) => watch.secured(clock::now(), id),
                 LinkEvent::Outdated(id) => watch.reconnect(clock::now(), id),
                 LinkEvent::Received(id, bytes) => {

@@ -44,7 +44,7 @@ pub use negotiation::{Negotiation, UNFINISHED_MAX};
 pub use records::Records;
 pub use reload::{RELOAD_INTERVAL, Reloading};
 pub use rustls;
-pub use sniff::{FIRST_BYTE, is_tls};
+pub use sniff::{ANSWER_START, is_tls};
 pub use token::{TOKEN_BYTES_MAX, Token, TokenHash, Tokens, token_name};
 
 /// The trusted authorities in a directory of credentials. The names are those of a Kubernetes secret.

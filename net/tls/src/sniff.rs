@@ -1,14 +1,14 @@
 //! Tells TLS from a plain protocol on the same port.
 
-/// What both sides of a handshake send first. A busy node sends it well ahead of the rest, as a sign of life.
-pub const FIRST_BYTE: u8 = 0x16;
+/// How every ServerHello begins (RFC 8446, 5.1). A busy node sends these bytes ahead, one by one, as signs of life.
+pub const ANSWER_START: [u8; 3] = [0x16, 0x03, 0x03];
 
 /// Whether a connection that begins with these bytes speaks TLS. `None` until enough have arrived: a plain hello of
 /// 790 bytes begins with the same two.
 pub fn is_tls(first: &[u8]) -> Option<bool> {
     match first {
-        [] | [FIRST_BYTE] | [FIRST_BYTE, 0x03] => None,
-        [FIRST_BYTE, 0x03, 1..=4, ..] => Some(true),
+        [] | [0x16] | [0x16, 0x03] => None,
+        [0x16, 0x03, 1..=4, ..] => Some(true),
         _ => Some(false),
     }
 }

@@ -1,8 +1,8 @@
 //! The order in which handshakes begin when more arrive than a thread can make.
 //!
 //! Oldest first would fail everybody in a crowd: each handshake would begin just as its client gives up. So whoever has
-//! waited for [`PROMPT`] is put off, and is told so. It then waits for as long as it can, and newcomers, who wait only
-//! briefly, go before it. If it runs out of time it comes back as a newcomer.
+//! waited for [`PROMPT`] is put off, and gets signs of life. It then waits longer, and newcomers, who wait only
+//! briefly, go before it. If it runs out of patience it comes back as a newcomer.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,6 +11,8 @@ use palisade_types::Time;
 
 /// Well below the second that a client waits for a node that says nothing.
 const PROMPT: Duration = Duration::from_millis(200);
+/// When the further signs of life are due. Clients leave a node that misses one (`net/PROTOCOL.md`, section 15).
+const REMINDERS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(6)];
 /// One in so many is taken from those put off, whatever else arrives.
 const SHARE: u32 = 8;
 
@@ -18,14 +20,16 @@ const SHARE: u32 = 8;
 pub(super) struct Backlog<T> {
     /// With the times of their arrivals.
     newcomers: VecDeque<(Time, T)>,
-    put_off: VecDeque<T>,
+    put_off: VecDeque<(Time, T)>,
+    /// How many of those, from the front, have had each reminder.
+    reminded: [usize; REMINDERS.len()],
     /// Newcomers taken in a row.
     streak: u32,
 }
 
 impl<T> Backlog<T> {
     pub(super) fn new() -> Backlog<T> {
-        Backlog { newcomers: VecDeque::new(), put_off: VecDeque::new(), streak: 0 }
+        Backlog { newcomers: VecDeque::new(), put_off: VecDeque::new(), reminded: [0; _], streak: 0 }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -38,21 +42,33 @@ impl<T> Backlog<T> {
 
     /// Puts off a newcomer that has waited for too long, and returns it to be told.
     pub(super) fn put_off(&mut self, now: Time) -> Option<&mut T> {
-        let (_, item) = self.newcomers.pop_front_if(|(arrived, _)| *arrived + PROMPT <= now)?;
-        self.put_off.push_back(item);
-        self.put_off.back_mut()
+        let late = self.newcomers.pop_front_if(|(arrived, _)| *arrived + PROMPT <= now)?;
+        self.put_off.push_back(late);
+        self.put_off.back_mut().map(|(_, item)| item)
     }
 
-    /// Takes the one that has been put off longest, if it has left. It costs no turn.
-    pub(super) fn pop_gone(&mut self, is_gone: impl FnOnce(&mut T) -> bool) -> Option<T> {
-        self.put_off.pop_front_if(is_gone)
+    /// One that was put off, and is due to be told again.
+    pub(super) fn remind(&mut self, now: Time) -> Option<&mut T> {
+        let is_due =
+            |at, after| self.put_off.get(at).is_some_and(|&(arrived, _): &(Time, T)| arrived + after <= now);
+        let (reminded, _) =
+            self.reminded.iter_mut().zip(REMINDERS).find(|(at, after)| is_due(**at, *after))?;
+        *reminded += 1;
+        Some(&mut self.put_off[*reminded - 1].1)
+    }
+
+    /// Takes the one that has been put off longest, if it is one that is wanted. That costs no newcomer its turn.
+    pub(super) fn pop_oldest_if(&mut self, is_wanted: impl FnOnce(&T) -> bool) -> Option<T> {
+        let (_, item) = self.put_off.pop_front_if(|(_, item)| is_wanted(item))?;
+        self.reminded = self.reminded.map(|count| count.saturating_sub(1));
+        Some(item)
     }
 
     /// Takes the one whose turn it is.
     pub(super) fn pop(&mut self) -> Option<T> {
         self.streak = (self.streak + 1) % SHARE;
         if self.newcomers.is_empty() || self.streak == 0 && !self.put_off.is_empty() {
-            return self.put_off.pop_front();
+            return self.pop_oldest_if(|_| true);
         }
         self.newcomers.pop_front().map(|(_, item)| item)
     }
@@ -85,9 +101,24 @@ mod tests {
     }
 
     #[test]
+    fn each_that_still_waits_is_reminded_twice() {
+        let mut backlog = backlog([0, 1]);
+        backlog.push(at(1_000), 2);
+        backlog.put_off(at(1_200));
+        let mut told = Vec::new();
+        for ms in 1_200..10_000 {
+            backlog.pop_oldest_if(|_| ms == 2_500);
+            while let Some(item) = backlog.remind(at(ms)) {
+                told.push((ms, *item));
+            }
+        }
+        assert_eq!(told, [(2_000, 0), (2_000, 1), (3_000, 2), (6_000, 1), (7_000, 2)]);
+    }
+
+    #[test]
     fn those_who_have_left_are_taken_out_up_to_the_first_that_stays() {
         let mut backlog = backlog([0, 2, 3, 4]);
-        let gone: Vec<u64> = std::iter::from_fn(|| backlog.pop_gone(|item| *item % 2 == 0)).collect();
+        let gone: Vec<u64> = std::iter::from_fn(|| backlog.pop_oldest_if(|item| *item % 2 == 0)).collect();
         assert_eq!((gone, backlog.pop()), (vec![0, 2], Some(3)));
     }
 
@@ -108,7 +139,7 @@ mod tests {
                     }
                 }
                 while backlog.put_off(at(ms)).is_some() {}
-                while backlog.pop_gone(|(_, leaves)| *leaves <= ms).is_some() {}
+                while backlog.pop_oldest_if(|(_, leaves)| *leaves <= ms).is_some() {}
                 if let Some((client, _)) = backlog.pop().filter(|(_, leaves)| ms + 50 < *leaves) {
                     is_in[client] = true;
                     outside -= 1;

@@ -5,7 +5,7 @@ use std::net::Shutdown;
 use std::sync::Arc;
 
 use palisade_tls::rustls::pki_types::ServerName;
-use palisade_tls::{Cause, FIRST_BYTE, Negotiation, Side, UNFINISHED_MAX, explain_io};
+use palisade_tls::{ANSWER_START, Cause, Negotiation, Side, UNFINISHED_MAX, explain_io};
 
 use super::Guard;
 use super::certificates::Certificates;
@@ -58,14 +58,14 @@ pub(super) struct Handshake {
     /// The other side was sent an alert, and is read until it closes. A close with unread bytes would reset the
     /// connection, and the alert could be lost.
     is_refused: bool,
-    /// The first byte of the answer has been sent, and the rest has not.
-    has_begun_answer: bool,
+    /// So many bytes of the answer were sent before it was made.
+    sent_ahead: usize,
 }
 
 impl Handshake {
     /// What has been received so far is in the connection's `rest`.
     pub(super) fn new(conn: Conn, purpose: Purpose) -> Handshake {
-        Handshake { conn, purpose, tls: None, unsent: Vec::new(), is_refused: false, has_begun_answer: false }
+        Handshake { conn, purpose, tls: None, unsent: Vec::new(), is_refused: false, sent_ahead: 0 }
     }
 
     /// What the next step waits for.
@@ -73,11 +73,15 @@ impl Handshake {
         if self.is_refused || self.unsent.is_empty() { sys::READ } else { sys::READ | sys::WRITE }
     }
 
-    /// Sends the first byte of the answer, which is known without any work. Our clients take it as a sign of life.
-    /// Others see an answer that arrives in two pieces. Call it before the first step.
+    /// Sends the next byte of the answer, which is known without any work. Our clients take it as a sign of life.
+    /// Others see an answer that arrives in pieces. Call it before the first step.
     pub(super) fn ask_to_wait(&mut self) {
-        let answers = !matches!(self.purpose, Purpose::Dial(_));
-        self.has_begun_answer = answers && matches!(write_some(&self.conn.stream, &[FIRST_BYTE]), Ok(1));
+        if let (Purpose::Client | Purpose::Member, Some(&next)) =
+            (&self.purpose, ANSWER_START.get(self.sent_ahead))
+        {
+            // The first step finds a connection that is broken.
+            self.sent_ahead += write_some(&self.conn.stream, &[next]).unwrap_or(0);
+        }
     }
 
     /// Whether the other side has closed the connection, and left nothing to read.
@@ -132,12 +136,10 @@ impl Handshake {
         let mut arrived = std::mem::take(&mut self.conn.rest);
         arrived.extend_from_slice(&buffer[..len]);
         let outcome = negotiation.advance(&arrived, &mut self.unsent);
-        if self.has_begun_answer && !self.unsent.is_empty() {
-            self.has_begun_answer = false;
+        if self.sent_ahead > 0 && !self.unsent.is_empty() {
+            let sent = &ANSWER_START[..std::mem::take(&mut self.sent_ahead)];
             // An alert begins with another byte, and cannot be sent any more.
-            if self.unsent.remove(0) != FIRST_BYTE {
-                self.unsent.clear();
-            }
+            self.unsent = self.unsent.strip_prefix(sent).unwrap_or_default().to_vec();
         }
         let is_complete = outcome.map_err(io::Error::other)?;
         flush(&self.conn.stream, &mut self.unsent)?;

@@ -182,8 +182,11 @@ impl Worker {
             self.guard.put_off.one();
             handshake.ask_to_wait();
         }
+        while let Some(handshake) = self.backlog.remind(now) {
+            handshake.ask_to_wait();
+        }
         // The first step finds the end, and computes nothing.
-        while let Some(handshake) = self.backlog.pop_gone(|handshake| handshake.is_abandoned()) {
+        while let Some(handshake) = self.backlog.pop_oldest_if(Handshake::is_abandoned) {
             self.start(handshake);
         }
     }

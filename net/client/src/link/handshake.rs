@@ -5,12 +5,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use palisade_tls::{FIRST_BYTE, rustls, server_name};
+use palisade_client_core::LinkId;
+use palisade_tls::{ANSWER_START, rustls, server_name};
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
+use tokio::sync::mpsc;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::{Connect, TlsConnector};
 
+use super::LinkEvent;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 
 /// The handshake, which checks the node's certificate against the host that was dialled.
@@ -26,21 +29,38 @@ pub(super) fn secure(
     Ok(TlsConnector::from(Arc::clone(tls)).connect(name, stream))
 }
 
-/// Makes the handshake, unless the first byte of the answer comes alone: so a node asks us to wait.
-pub(super) async fn unless_queued(
-    handshake: &mut Connect<TcpStream>,
-) -> io::Result<Option<TlsStream<TcpStream>>> {
-    let mut is_answered = false;
+/// Makes the handshake, and tells of the signs of life of a node that has queued it. No more count than a node has, since
+/// it has not proved itself yet.
+pub(super) async fn await_turn(
+    mut handshake: Connect<TcpStream>,
+    link: LinkId,
+    events: &mpsc::Sender<LinkEvent>,
+) -> io::Result<TlsStream<TcpStream>> {
+    for _ in ANSWER_START {
+        if let Some(stream) = unless_queued(&mut handshake).await? {
+            return Ok(stream);
+        }
+        events.send(LinkEvent::Queued(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
+    }
+    handshake.await
+}
+
+/// Goes on with the handshake until it is complete, or until nothing arrives but bytes that are sent ahead.
+async fn unless_queued(handshake: &mut Connect<TcpStream>) -> io::Result<Option<TlsStream<TcpStream>>> {
     std::future::poll_fn(|context| {
-        let mut room = [0; 2];
-        let mut first = ReadBuf::new(&mut room);
-        if let Some(stream) = handshake.get_ref().filter(|_| !is_answered) {
-            is_answered = stream.poll_peek(context, &mut first)?.is_ready();
+        let mut room = [0; ANSWER_START.len() + 1];
+        let mut arrived = ReadBuf::new(&mut room);
+        if let Some(stream) = handshake.get_ref() {
+            // If nothing has arrived, the handshake waits for the same.
+            let _ = stream.poll_peek(context, &mut arrived)?;
         }
-        if first.filled() == [FIRST_BYTE] {
-            return Poll::Ready(Ok(None));
+        let is_sign = !arrived.filled().is_empty()
+            && arrived.remaining() > 0
+            && arrived.filled().iter().all(|byte| ANSWER_START.contains(byte));
+        match Pin::new(&mut *handshake).poll(context) {
+            Poll::Pending if is_sign => Poll::Ready(Ok(None)),
+            progress => progress.map_ok(Some),
         }
-        Pin::new(&mut *handshake).poll(context).map_ok(Some)
     })
     .await
 }
@@ -49,18 +69,16 @@ pub(super) async fn unless_queued(
 mod tests {
     use std::time::Duration;
 
-    use palisade_client_core::LinkId;
     use palisade_tls::issue::{Authority, Validity};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
-    use tokio::sync::mpsc;
 
     use super::*;
-    use crate::link::{Dialer, Link, LinkEvent};
+    use crate::link::{Dialer, Link};
     use crate::{ClientConfig, Credentials};
 
-    /// Whether a link tells of a queue when its ClientHello gets this answer.
-    async fn is_queued(answer: &[u8]) -> bool {
+    /// How many pieces of an answer a link takes as signs of life. The last one must end it.
+    async fn signs(pieces: &[&[u8]]) -> usize {
         let dir = tempfile::tempdir().unwrap();
         Authority::create(&dir.path().join("ca"), Validity::days(1)).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -70,19 +88,26 @@ mod tests {
         let (sender, mut events) = mpsc::channel(4);
         let _link = Link::start(LinkId(1), endpoint, Dialer::of(&config), sender);
         let (mut socket, _) = listener.accept().await.unwrap();
-        assert_eq!(socket.read_u8().await.unwrap(), FIRST_BYTE);
-        socket.write_all(answer).await.unwrap();
-        socket.shutdown().await.unwrap();
+        assert_eq!(socket.read_u8().await.unwrap(), 0x16);
         assert!(matches!(events.recv().await, Some(LinkEvent::Up(..))));
-        matches!(events.recv().await, Some(LinkEvent::Queued(LinkId(1))))
+        for (before, piece) in pieces.iter().enumerate() {
+            socket.write_all(piece).await.unwrap();
+            if !matches!(events.recv().await, Some(LinkEvent::Queued(LinkId(1)))) {
+                return before;
+            }
+        }
+        pieces.len()
     }
 
     #[test]
-    fn only_the_first_byte_of_a_handshake_alone_is_a_sign_of_life() {
+    fn each_byte_that_is_sent_ahead_is_a_sign_of_life() {
+        const EMPTY: &[u8] = &[0, 4, 2, 0, 0, 0];
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        for answer in [&[FIRST_BYTE][..], &[], &[FIRST_BYTE, 3], &[0x15], b"HTTP/1.1 400 Bad Request\r\n"] {
-            let outcome = async { tokio::time::timeout(Duration::from_secs(60), is_queued(answer)).await };
-            assert_eq!(runtime.block_on(outcome), Ok(answer == [FIRST_BYTE]), "{answer:?}");
+        let cases: [&[&[u8]]; 3] =
+            [&[&[0x16], &[3], &[3], EMPTY], &[&ANSWER_START, EMPTY], &[b"HTTP/1.1 400 Bad Request\r\n"]];
+        for pieces in cases {
+            let outcome = async { tokio::time::timeout(Duration::from_secs(60), signs(pieces)).await };
+            assert_eq!(runtime.block_on(outcome), Ok(pieces.len() - 1), "{pieces:?}");
         }
     }
 }

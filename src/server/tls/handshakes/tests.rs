@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use palisade_tls::issue::{Authority, Subject, Validity};
 use palisade_tls::rustls::ClientConnection;
-use palisade_tls::{FIRST_BYTE, server_name};
+use palisade_tls::{ANSWER_START, server_name};
 use palisade_types::ConnId;
 
 use super::*;
@@ -43,8 +43,8 @@ impl Node {
         (client, hello)
     }
 
-    /// The other end of a connection that sent these bytes long ago, and has waited since.
-    fn overdue(&self, first: &[u8]) -> TcpStream {
+    /// The other end of a connection that sent these bytes so many seconds ago, and has waited since.
+    fn overdue(&self, first: &[u8], seconds: u64) -> TcpStream {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let theirs = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         theirs.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -53,7 +53,7 @@ impl Node {
         let mut conn = Conn::new(ConnId(1), Role::New, ours, from, 1);
         conn.rest = first.to_vec();
         self.handshakes.clients[0]
-            .push(clock::now() - Duration::from_secs(1), Handshake::new(conn, Purpose::Client));
+            .push(clock::now() - Duration::from_secs(seconds), Handshake::new(conn, Purpose::Client));
         theirs
     }
 
@@ -72,11 +72,11 @@ impl Node {
 #[test]
 fn a_client_that_was_asked_to_wait_gets_a_whole_handshake() {
     let node = Node::new();
-    for arrived in [3, 40, usize::MAX] {
+    for (arrived, seconds) in [(3, 1), (40, 3), (usize::MAX, 7)] {
         let (mut client, hello) = node.client();
         let (first, rest) = hello.split_at(arrived.min(hello.len()));
-        let (mut socket, mut sign) = (node.overdue(first), [0]);
-        assert_eq!((socket.peek(&mut sign).unwrap(), sign), (1, [FIRST_BYTE]));
+        let (mut socket, mut sign) = (node.overdue(first, seconds), [0]);
+        assert_eq!((socket.peek(&mut sign).unwrap(), sign), (1, [0x16]));
         assert_eq!(node.handshakes.clients(), 1);
         socket.write_all(rest).unwrap();
         client.complete_io(&mut socket).unwrap();
@@ -88,10 +88,10 @@ fn a_client_that_was_asked_to_wait_gets_a_whole_handshake() {
 #[test]
 fn a_hello_that_is_refused_after_the_sign_gets_no_garbled_alert() {
     let node = Node::new();
-    let (mut socket, mut answer) = (node.overdue(&[FIRST_BYTE, 3, 1, 0, 4, 99, 0, 0, 0]), Vec::new());
+    let (mut socket, mut answer) = (node.overdue(&[0x16, 3, 1, 0, 4, 99, 0, 0, 0], 7), Vec::new());
     socket.read_to_end(&mut answer).unwrap();
     drop(socket);
-    assert_eq!(answer, [FIRST_BYTE]);
+    assert_eq!(answer, ANSWER_START);
     assert!(node.outcome().is_err());
     assert_eq!(node.guard.refusals.get(), 1);
 }

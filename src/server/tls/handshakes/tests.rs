@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::time::Instant;
 
 use palisade_tls::issue::{Authority, Subject, Validity};
 use palisade_tls::rustls::ClientConnection;
@@ -43,8 +42,8 @@ impl Node {
         (client, hello)
     }
 
-    /// The other end of a connection that sent these bytes so many seconds ago, and has waited since.
-    fn overdue(&self, first: &[u8], seconds: u64) -> TcpStream {
+    /// The other end of a connection that sent these bytes, has had so many signs of life, and is due for another.
+    fn overdue(&self, first: &[u8], signs: usize) -> TcpStream {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let theirs = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         theirs.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -52,18 +51,20 @@ impl Node {
         ours.set_nonblocking(true).unwrap();
         let mut conn = Conn::new(ConnId(1), Role::New, ours, from, 1);
         conn.rest = first.to_vec();
-        self.handshakes.clients[0]
-            .push(clock::now() - Duration::from_secs(seconds), Handshake::new(conn, Purpose::Client));
+        let mut handshake = Handshake::new(conn, Purpose::Client);
+        (0..signs).for_each(|_| handshake.ask_to_wait());
+        // The clock begins a second later.
+        self.handshakes.clients[0].push(Time::ZERO, handshake);
         theirs
     }
 
     fn outcome(&self) -> Result<(), Failure> {
-        let begin = Instant::now();
+        let deadline = clock::now() + PATIENCE;
         loop {
             if let Some(Event::Handshakes(finished)) = self.inbox.take().pop() {
                 return finished.into_iter().next().unwrap().result;
             }
-            assert!(begin.elapsed() < PATIENCE, "no handshake has ended");
+            assert!(clock::now() < deadline, "no handshake has ended");
             std::thread::yield_now();
         }
     }
@@ -72,10 +73,10 @@ impl Node {
 #[test]
 fn a_client_that_was_asked_to_wait_gets_a_whole_handshake() {
     let node = Node::new();
-    for (arrived, seconds) in [(3, 1), (40, 3), (usize::MAX, 7)] {
+    for (arrived, signs) in [(3, 0), (40, 1), (usize::MAX, 3)] {
         let (mut client, hello) = node.client();
         let (first, rest) = hello.split_at(arrived.min(hello.len()));
-        let (mut socket, mut sign) = (node.overdue(first, seconds), [0]);
+        let (mut socket, mut sign) = (node.overdue(first, signs), [0]);
         assert_eq!((socket.peek(&mut sign).unwrap(), sign), (1, [0x16]));
         assert_eq!(node.handshakes.clients(), 1);
         socket.write_all(rest).unwrap();
@@ -88,7 +89,7 @@ fn a_client_that_was_asked_to_wait_gets_a_whole_handshake() {
 #[test]
 fn a_hello_that_is_refused_after_the_sign_gets_no_garbled_alert() {
     let node = Node::new();
-    let (mut socket, mut answer) = (node.overdue(&[0x16, 3, 1, 0, 4, 99, 0, 0, 0], 7), Vec::new());
+    let (mut socket, mut answer) = (node.overdue(&[0x16, 3, 1, 0, 4, 99, 0, 0, 0], 2), Vec::new());
     socket.read_to_end(&mut answer).unwrap();
     drop(socket);
     assert_eq!(answer, ANSWER_START);

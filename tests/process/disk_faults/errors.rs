@@ -14,10 +14,15 @@ fn ended(end: &Finished, code: i32, says: &[&str]) {
     assert!(says.iter().all(|word| last.concat().contains(word)), "{says:?} is not said: {}", end.stderr);
 }
 
-/// `palisade log verify` of a node that is stopped finds nothing wrong.
+/// `palisade log verify` of a node that is stopped finds nothing wrong, but perhaps a mark without its batch: they are
+/// two writes, and the disk may begin to fail between them.
 fn verifies(machines: &Machines, node: u16) {
     let end = finish(palisade().args(["log", "verify"]).arg(machines.cluster.node_dir(node)));
-    assert_eq!(end.code, Some(0), "{}{}", end.stdout, end.stderr);
+    let said = format!("{}{}", end.stdout, end.stderr);
+    let lacks_batch =
+        |line: &str| line.contains("dropped 0 bytes") || line.contains("the next start mends it");
+    let is_half_written = end.code == Some(1) && said.contains("its mark") && said.lines().all(lacks_batch);
+    assert!(end.code == Some(0) || is_half_written, "{:?}: {said}", end.code);
 }
 
 fn follower(leader: u16) -> u16 {

@@ -18,8 +18,8 @@ use crate::containers::installed;
 use crate::forming::until_says;
 use crate::support::{Cluster, Permit, Process, finish, note, one_cluster, program, until};
 use crate::tls_kit::{
-    FILES, Link, authority, certify, certify_client, configure, connect, frame, hello, https, settings,
-    trust, until_logged,
+    FILES, Link, authority, certify, certify_client, configure, connect, connect_narrow, frame, hello, https,
+    settings, trust, until_logged,
 };
 
 /// Three nodes that require TLS and know one token.
@@ -65,6 +65,10 @@ impl Secured {
 
     fn until_ready(&self) {
         (1..=3).for_each(|node| until_says(self.cluster.base() + node, "/readyz", " 200 "));
+    }
+
+    fn metric(&self, series: &str) -> Option<u64> {
+        self.metrics().lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
     }
 
     #[track_caller]
@@ -251,27 +255,29 @@ fn a_node_is_not_ready_from_the_end_of_its_certificate_until_it_has_a_new_one() 
     s.until_ready();
 }
 
-/// Short records to several clients leave in one system call, and a full socket takes only a part of one.
+/// Short records to several clients leave in one system call, and a full socket takes only a part of one. The
+/// sockets are narrow, because a node closes one that stays full for 30 s, and a thousand puts can take that long.
 #[test]
 fn watchers_whose_sockets_fill_up_together_get_whole_records() {
     let mut s = Secured::format("");
     s.cluster.start_all();
     s.until_ready();
+    let mut config = palisade_client::ClientConfig::new(s.cluster.endpoints());
+    config.credentials = Some(palisade_client::Credentials::from_dir(s.cluster.path("alice")).unwrap());
+    let client = palisade_client::blocking::Client::connect(config).unwrap();
+    let (session, address) = (client.session().open().unwrap(), s.cluster.endpoint(1));
     let links = [(); 4].map(|()| {
-        let mut link = s.client();
+        let mut link = Link::over(connect_narrow(&address), &address, &s.alice).greeted("");
         let watch = Request::Watch { watch: 1, selector: Selector::Keys, present: false, cursor: None };
         link.queue(|out| watch.encode(RequestId(1), out));
         assert_eq!(link.kind(), Some(Kind::Watching));
         link
     });
-    let mut config = palisade_client::ClientConfig::new(s.cluster.endpoints());
-    config.credentials = Some(palisade_client::Credentials::from_dir(s.cluster.path("alice")).unwrap());
-    let client = palisade_client::blocking::Client::connect(config).unwrap();
-    let session = client.session().open().unwrap();
-    // More than the 4 MiB to which Linux lets a send buffer grow.
-    for n in 0..1_300_u32 {
+    for n in 0..80_u32 {
         session.put("k", n.to_le_bytes().repeat(950)).unwrap();
     }
+    let pushes = s.metric("palisade_watch_deliveries_total{core=\"0\"}").unwrap();
+    assert!(pushes < 4 * 70, "the sockets are not full after {pushes} pushes");
     for mut link in links {
         link.queue(|out| Request::Status.encode(RequestId(2), out));
         while link.kind().expect("it stays connected") != Kind::StatusIs {}
@@ -328,9 +334,7 @@ fn records_may_be_cut_anywhere_pile_up_change_their_keys_and_end() {
     let mut before = None;
     until("the node stops reading", || {
         assert!(s.client().is_served());
-        let taken = s.metrics().lines().find_map(|line| {
-            line.strip_prefix("palisade_requests_total{core=\"0\"} ")?.parse::<u64>().ok()
-        })?;
+        let taken = s.metric("palisade_requests_total{core=\"0\"}")?;
         (before.replace(taken) == Some(taken - 1) && taken > 1_000).then_some(())
     });
     for id in 1..=MANY {

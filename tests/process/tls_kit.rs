@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use palisade_tls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use palisade_tls::{Files, client_config, server_name};
 use palisade_types::{NodeId, RequestId};
 use palisade_wire::{ClientHello, Frame, Frames, Kind, Request};
+use socket2::{Domain, Socket, Type};
 
 use crate::support::{Cluster, PATIENCE, until};
 
@@ -85,6 +86,16 @@ pub(crate) fn connect(address: &str) -> TcpStream {
     socket
 }
 
+/// A connection that is full after some 50 KB. Linux sizes the node's send buffer by the segments and the window, and
+/// would give it 4 MB on loopback.
+pub(crate) fn connect_narrow(address: &str) -> TcpStream {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    socket.set_tcp_mss(536).and(socket.set_recv_buffer_size(4 << 10)).expect("a socket");
+    socket.set_read_timeout(Some(PATIENCE)).and(socket.set_tcp_nodelay(true)).expect("a socket");
+    socket.connect(&address.parse::<SocketAddr>().expect("an address").into()).expect("a connection");
+    socket.into()
+}
+
 /// A connection that nothing renews or replaces.
 pub(crate) struct Link {
     pub(crate) tls: StreamOwned<ClientConnection, TcpStream>,
@@ -93,16 +104,23 @@ pub(crate) struct Link {
 impl Link {
     /// Connects, and sends nothing yet.
     pub(crate) fn open(address: &str, config: &Arc<ClientConfig>) -> Link {
+        Link::over(connect(address), address, config)
+    }
+
+    pub(crate) fn over(socket: TcpStream, address: &str, config: &Arc<ClientConfig>) -> Link {
         let end = ClientConnection::new(Arc::clone(config), server_name(address).expect("a host"));
-        Link { tls: StreamOwned::new(end.expect("settings"), connect(address)) }
+        Link { tls: StreamOwned::new(end.expect("settings"), socket) }
     }
 
     /// A client that is let in.
     pub(crate) fn client(address: &str, config: &Arc<ClientConfig>, token: &str) -> Link {
-        let mut link = Link::open(address, config);
-        link.queue(|out| hello(token, out));
-        assert_eq!(link.kind(), Some(Kind::ServerHello));
-        link
+        Link::open(address, config).greeted(token)
+    }
+
+    pub(crate) fn greeted(mut self, token: &str) -> Link {
+        self.queue(|out| hello(token, out));
+        assert_eq!(self.kind(), Some(Kind::ServerHello));
+        self
     }
 
     /// The frames leave before the next read, or with the handshake's last message.

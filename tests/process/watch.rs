@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use palisade_client::{Client, ClientConfig, Epoch, Happened, Listing, Selector, Session, Watch, WatchItem};
+use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, PATIENCE, Process, finish, one_cluster};
+use crate::support::{Cluster, PATIENCE, Process, finish, one_cluster, until};
 
 const KEYS: [&str; 3] = ["jobs/a", "jobs/b", "jobs/c"];
 
@@ -166,4 +167,27 @@ fn the_command_prints_changes_and_goes_on_from_a_cursor_after_everything_was_res
     assert!(end.stderr.contains("another one, or was restored"), "{}", end.stderr);
     let end = finish(&mut cluster.command(["watch", "jobs/", "--from", "nonsense"]));
     assert_eq!(end.code, Some(64), "{}", end.stderr);
+}
+
+#[test]
+#[ignore = "slow: .ci/run asks for it"]
+fn a_watcher_that_is_stopped_loses_its_connection_and_no_change() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let client = palisade_client::blocking::Client::connect(ClientConfig::new(cluster.endpoints()));
+    let session = client.expect("a client").session().open().expect("a session");
+    let mut watch = Process::start(&mut cluster.command(["--json", "--timeout", "60s", "watch", "jobs/"]));
+    assert_eq!(json(&mut watch)["what"], "listing");
+    assert!(json(&mut watch)["cursor"].is_string());
+    let watches = || (1..=3).map(|node| cluster.metric(node, "palisade_watches")).sum::<u64>();
+    until("the watch is counted", || (watches() == 1).then_some(()));
+    watch.signal(Signal::STOP);
+    // More than its receive buffer holds.
+    let keys: Vec<String> = (0..40).map(|n| format!("jobs/{n}")).collect();
+    keys.iter().for_each(|key| session.put(key, "v".repeat(16 << 10)).expect("a put"));
+    until("the node closes the connection", || (watches() == 0).then_some(()));
+    watch.signal(Signal::CONT);
+    for key in keys {
+        assert_eq!(json(&mut watch)["key"], key);
+    }
 }

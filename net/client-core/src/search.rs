@@ -2,8 +2,8 @@
 //!
 //! When a leader dies, all its clients search at once. So whoever can wait does, where it is and without asking
 //! again; attempts have jitter, and grow rarer and more patient the more of them fail. A session that is about to
-//! run out goes before all that: no pause takes more than a quarter of what is left of it, and no server more
-//! than half.
+//! run out goes before all that: no pause takes more than a quarter of what is left of it, and no wait for a
+//! server more than half. Each sign of life from that server begins a new wait.
 
 use ::core::time::Duration;
 use alloc::string::String;

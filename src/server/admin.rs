@@ -263,10 +263,20 @@ fn credentials(guard: &Guard, out: &mut String) {
     let ends: BTreeMap<_, _> =
         set.all().map(|(role, one)| ((role, one.label(), one.serial()), one.not_after())).collect();
     for ((role, label, serial), end) in ends {
-        let (label, left) =
-            (label.replace('\\', r"\\").replace('"', r#"\""#), end - palisade_tls::unix_now());
+        let (label, left) = (escaped(label), end - palisade_tls::unix_now());
         let _ = writeln!(out, r#"{name}{{role="{role}",name="{label}",serial="{serial}"}} {left}"#);
     }
+    let name = "palisade_certificate_connections";
+    metrics::header(out, name, "gauge", "Connections of clients with a certificate from this issuer.");
+    for (issuer, count) in guard.issuers.in_use() {
+        let issuer = issuer.map_or("no name".into(), |issuer| escaped(issuer.as_str()));
+        let _ = writeln!(out, r#"{name}{{issuer="{issuer}"}} {count}"#);
+    }
+}
+
+/// A name as the value of a label. Names hold no line breaks.
+fn escaped(name: &str) -> String {
+    name.replace('\\', r"\\").replace('"', r#"\""#)
 }
 
 fn heartbeats(cores: &[CoreView], out: &mut String) {

@@ -83,7 +83,12 @@ fn pem_is_read_in_all_its_usual_forms_and_the_others_are_explained() {
         let mut bytes = own.der().to_vec();
         assert_eq!(Certificate::parse(&bytes[..at]), None);
         bytes[at] ^= 0x83;
-        assert!(Certificate::parse(&bytes).is_none_or(|damaged| damaged.names().len() <= 4));
+        let names = Certificate::parse(&bytes).map(|damaged| (damaged.names().len(), damaged.issuer()));
+        assert!(
+            names.is_none_or(
+                |(own, issuer)| own <= 4 && issuer.is_none_or(|one| one.as_str().starts_with("cn:"))
+            )
+        );
     }
 }
 

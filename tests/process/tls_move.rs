@@ -1,5 +1,6 @@
 //! A cluster under load goes from plain connections to required certificates, and then to another authority.
 
+use std::cell::RefCell;
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -10,7 +11,7 @@ use palisade_client::{
     AuthenticationCause, CallError, Client, ClientConfig, CredentialFiles, Credentials, Selector, WatchItem,
     blocking,
 };
-use palisade_tls::issue::create_token;
+use palisade_tls::issue::{Authority, create_token};
 use rustix::process::Signal;
 
 use crate::forming::until_says;
@@ -211,12 +212,22 @@ fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority
     on_each(&|node| trust(&cluster, &cluster.node_dir(node).join("tls"), &["old", "new"]));
     let renewed = certify_client(&cluster, &new, "app", 3_600);
     let mut moved = Link::client(&cluster.endpoint(1), &renewed, "");
-    on_each(&|node| drop(certify(&cluster, &new, node, 90)));
+    let serials = RefCell::new(Vec::new());
+    on_each(&|node| serials.borrow_mut().push(certify(&cluster, &new, node, 90)));
     assert!(left_behind.is_served());
+    until_logged(&cluster, 1, &format!("in use serial={:?} authorities=2", serials.borrow()[0]));
+    let connections = |of: &Authority| {
+        let series = format!("palisade_certificate_connections{{issuer={:?}}} ", of.certificate().label());
+        let metrics = https(&cluster, 1, &renewed, "/metrics");
+        metrics.lines().find_map(|line| line.strip_prefix(&series)?.parse::<u64>().ok())
+    };
+    until("one client uses the old authority", || (connections(&old) == Some(1)).then_some(()));
+    assert!(connections(&new) >= Some(1));
     on_each(&|node| trust(&cluster, &cluster.node_dir(node).join("tls"), &["new"]));
     assert_eq!(left_behind.kind(), None);
     until_logged(&cluster, 1, "authority is no longer trusted");
     assert!(moved.is_served());
+    until("none uses it", || connections(&old).is_none().then_some(()));
     let metrics = https(&cluster, 1, &renewed, "/metrics");
     assert!(metrics.contains(new.certificate().serial()) && !metrics.contains(old.certificate().serial()));
     assert_eq!(counts("the link to a peer is lost"), lost, "links made under the old authority stay");

@@ -75,6 +75,13 @@ impl Certificate {
         self.names.first().map_or("no name", Name::as_str)
     }
 
+    /// The common name of the authority that signed it, as `cn:…`.
+    pub fn issuer(&self) -> Option<Name> {
+        let mut fields = Values(&self.der).inside(SEQUENCE)?.inside(SEQUENCE)?;
+        let (_serial, _algorithm) = (fields.first(INTEGER)?, fields.inside(SEQUENCE)?);
+        names(fields.inside(SEQUENCE)?, &Values(&[])).into_iter().next()
+    }
+
     /// The first second of its validity, since 1970.
     pub fn not_before(&self) -> i64 {
         self.not_before

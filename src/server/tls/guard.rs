@@ -13,6 +13,7 @@ use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, Name, NodeId, Refusal, Time};
 
 use super::certificates::{Certificates, Proof};
+use super::issuers::{Counted, Issuers};
 use super::lock;
 use crate::clock;
 use crate::config::{ConfigError, Security, TlsMode};
@@ -35,6 +36,7 @@ pub(crate) struct Pass {
     pub(crate) caller: Arc<Caller>,
     proof: Option<Arc<Proof>>,
     token: Option<TokenHash>,
+    _counted: Option<Counted>,
 }
 
 impl Pass {
@@ -60,6 +62,7 @@ pub(crate) struct Guard {
     lines: Mutex<Lines>,
     /// Says who may see the status of this node.
     document: Mutex<Option<Arc<Document>>>,
+    pub(crate) issuers: Issuers,
     pub(crate) not_allowed: Metric,
     pub(crate) handshakes: Metric,
     pub(crate) put_off: Metric,
@@ -199,7 +202,8 @@ impl Guard {
         let mut names = proof.as_ref().map_or(Ok(Vec::new()), |proof| names_of(proof, now))?;
         names.extend(token.as_ref().map(|hash| self.name_of(hash)).transpose()?);
         let caller = Caller::new(names, Name::new(&from.to_string()).ok()).map_err(|why| why.to_string())?;
-        Ok(Pass { caller: Arc::new(caller.with_admins(&self.settings.admins)), proof, token })
+        let _counted = proof.as_ref().map(|proof| self.issuers.count(proof.chain[0].issuer()));
+        Ok(Pass { caller: Arc::new(caller.with_admins(&self.settings.admins)), proof, token, _counted })
     }
 
     fn name_of(&self, token: &TokenHash) -> Result<Name, &'static str> {

@@ -9,6 +9,7 @@ mod certificates;
 mod guard;
 mod handshake;
 mod handshakes;
+mod issuers;
 mod renewal;
 mod session;
 

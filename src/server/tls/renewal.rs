@@ -62,34 +62,41 @@ struct Renewal {
 impl Renewal {
     /// Returns whether a pass may have lapsed.
     fn renew(&mut self) -> bool {
-        if self.reload("certificates", self.guard.certificates.as_ref(), |new| self.check(new)) {
+        if let Some(set) =
+            self.reload("certificates", self.guard.certificates.as_ref(), |new| self.check(new))
+        {
+            let serial = set.identity.certificate().serial();
+            let authorities = set.authorities.certificates().len();
+            tracing::info!(serial, authorities, "new certificates are in use");
             self.warns_at = Time::ZERO;
         }
-        let may_lapse = self.reload("tokens", self.guard.tokens.as_ref(), |_| Ok(())) | self.review();
+        let has_new_tokens = self.reload("tokens", self.guard.tokens.as_ref(), |_| Ok(())).is_some();
+        if has_new_tokens {
+            tracing::info!("new tokens are in use");
+        }
+        let may_lapse = has_new_tokens | self.review();
         self.guard.withdrawals.fetch_add(u64::from(may_lapse), Ordering::Release);
         may_lapse
     }
 
+    /// Returns the contents if they are new and in use.
     fn reload<T>(
         &self,
         what: &str,
         files: Option<&Reloading<T>>,
         check: impl FnOnce(&T) -> Result<(), FileError>,
-    ) -> bool {
-        let Some(files) = files else { return false };
+    ) -> Option<Arc<T>> {
+        let files = files?;
         let result = files.reload_checked(|new| check(new).map(|()| std::thread::sleep(SETTLE)));
         match &result {
             Ok(false) => {}
-            Ok(true) => {
-                self.guard.reloads.one();
-                tracing::info!("new {what} are in use");
-            }
+            Ok(true) => self.guard.reloads.one(),
             Err(error) => {
                 self.guard.bad_reloads.one();
                 tracing::warn!(%error, "the new {what} are refused, and the old ones stay in use");
             }
         }
-        result == Ok(true)
+        (result == Ok(true)).then(|| files.current())
     }
 
     /// A set that works is not replaced by one that would cut this node off at its next handshake.

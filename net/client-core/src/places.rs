@@ -38,13 +38,22 @@ struct Place {
     tried: bool,
     /// How often nobody has answered there since then.
     silences: u32,
+    /// How often a connection or an attempt at one has failed there since a leader last did what it was asked.
+    failures: u32,
     /// Not to be gone to before, though a node is said to be there.
     shut_until: Time,
 }
 
 impl Place {
     fn new(address: &str) -> Place {
-        Place { address: address.into(), met: Met::Nobody, tried: false, silences: 0, shut_until: Time::ZERO }
+        Place {
+            address: address.into(),
+            met: Met::Nobody,
+            tried: false,
+            silences: 0,
+            failures: 0,
+            shut_until: Time::ZERO,
+        }
     }
 }
 
@@ -126,6 +135,23 @@ impl Places {
         met.map(|place| &*place.address).or_else(named)
     }
 
+    /// Where to go for that node. A proxy may fail while its node lives, so the ways to it take turns at failing:
+    /// where it was met, its own address, and given ones not known yet. One that has led to another node is left out,
+    /// because it would never fail.
+    pub(crate) fn best_way_to(&self, now: Time, node: NodeId) -> Option<&str> {
+        let met = || self.all[..self.given].iter().filter(|place| place.met == Met::One(node));
+        if met().next().is_none() {
+            return self.way_to(node);
+        }
+        let own = self.members.iter().find(|member| member.node == node);
+        let own = own.and_then(|member| self.position(&member.address)).map(|at| &self.all[at]);
+        let may_lead = |place: &&Place| [Met::Nobody, Met::One(node)].contains(&place.met);
+        let ways = met().chain(own).chain(self.detours()).filter(may_lead);
+        // The first of equals.
+        let best = ways.min_by_key(|place| (self.is_shut(now, &place.address), place.failures));
+        best.map(|place| &*place.address)
+    }
+
     /// A node has answered at an address, and names a leader or does not.
     pub(crate) fn meet(&mut self, address: &str, node: NodeId, leader_named: bool) {
         let Some(at) = self.position(address) else { return };
@@ -168,9 +194,19 @@ impl Places {
     }
 
     /// A server did what it was asked.
-    pub(crate) fn succeeded(&mut self) {
+    pub(crate) fn succeeded(&mut self, leads: bool) {
         for place in &mut self.all {
             (place.tried, place.silences) = (false, 0);
+            if leads {
+                place.failures = 0;
+            }
+        }
+    }
+
+    /// A connection to an address has failed, or the attempt at one.
+    pub(crate) fn failed(&mut self, address: &str) {
+        if let Some(at) = self.position(address) {
+            self.all[at].failures = self.all[at].failures.saturating_add(1);
         }
     }
 

@@ -102,7 +102,7 @@ impl Net {
         self.hops = 0;
         self.failed = None;
         self.strangers.clear();
-        self.places.succeeded();
+        self.places.succeeded(self.link.as_ref().is_some_and(Link::is_to_leader));
     }
 
     /// A server did not answer in time: that counts as much as if all had failed, unless it is not known that there is
@@ -122,6 +122,7 @@ impl Net {
         if self.opens(&address) > now {
             return; // it lives, and has no room
         }
+        self.places.failed(&address);
         if link.up().is_none() {
             self.places.is_silent(now, &address);
         }
@@ -156,7 +157,7 @@ impl Net {
         config: &CoreConfig,
         rng: &mut Rng,
     ) {
-        let target = leader.and_then(|leader| self.places.way_to(leader));
+        let target = leader.and_then(|leader| self.places.best_way_to(now, leader));
         let failed = |address: &str| {
             self.has_failed(address, now, config.backoff_max) || self.places.is_shut(now, address)
         };

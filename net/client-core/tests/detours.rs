@@ -6,11 +6,11 @@ mod kit;
 
 use std::time::Duration;
 
-use kit::{World, endpoint};
+use kit::{World, endpoint, renewed};
 use palisade_client_core::{CallRequest, Core, CoreConfig, Event, Input, Query, ReadFrom};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{LogIndex, NodeId, Refusal, Reply};
-use palisade_wire::{HelloRefused, Push, RefusedReason};
+use palisade_wire::{HelloRefused, Push, RefusedReason, Request};
 
 /// The port that leads to a node.
 fn port(node: u32) -> String {
@@ -175,4 +175,96 @@ fn a_restored_cluster_is_noticed_behind_mapped_ports_too() {
         }
     }
     panic!("the client goes on seeking the old cluster: {:?}", w.dials);
+}
+
+/// What becomes of the port by which the leader was reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Broken {
+    Refuses,
+    Drops,
+    /// It accepts connections, and passes nothing on.
+    Freezes,
+}
+
+/// The second port of node 1.
+const SPARE: &str = "port1:8080";
+
+/// Node 1 leads throughout, and its port breaks. Returns whether the session is renewed by another way.
+fn outlives_its_port(w: &mut World, broken: Broken, nodes_are_reached: bool) -> bool {
+    if broken == Broken::Refuses {
+        w.cut();
+    }
+    let mut is_served = false;
+    loop {
+        w.advance(5);
+        if let Some((_, address)) = w.dialed.clone() {
+            is_served = address != port(1) && (nodes_are_reached || !address.starts_with("node"));
+            match (is_served, address == port(1), broken) {
+                (true, ..) => _ = w.greet(Some(1)),
+                (_, true, Broken::Refuses) => w.fail_dial(),
+                (_, true, Broken::Freezes) => w.accept(),
+                _ => {}
+            }
+        }
+        while let Some((id, request)) = w.requests.pop_front().filter(|_| is_served) {
+            match request {
+                Request::Attach { session, .. } => w.reply(id, Reply::Attached { session, ttl_ms: 30_000 }),
+                Request::Renew { .. } => w.reply(id, renewed()),
+                other => panic!("{other:?}"),
+            }
+        }
+        for event in w.take_events() {
+            if matches!(event, Event::Renewed { .. } | Event::SessionLost { .. }) {
+                return matches!(event, Event::Renewed { .. });
+            }
+        }
+    }
+}
+
+#[test]
+fn a_session_outlives_the_port_to_its_leader_if_there_is_another_way() {
+    let ways = [
+        (vec![port(1)], true),
+        (vec![port(1), endpoint(2), endpoint(3)], true),
+        (vec![port(1), endpoint(2), endpoint(3), endpoint(1)], true),
+        (ports(), true),
+        (vec![port(1), port(2), port(3), SPARE.into()], false),
+    ];
+    for (endpoints, nodes_are_reached) in ways {
+        for broken in [Broken::Refuses, Broken::Drops, Broken::Freezes] {
+            let mut tried = 0;
+            for seed in 0..60 {
+                let mut w = World::new();
+                w.version = 3 + seed as u16 % 2;
+                w.core = Core::new(CoreConfig::new(endpoints.clone()), seed, w.now).unwrap();
+                w.open(30_000);
+                if w.dials.last().unwrap().1 != port(1) {
+                    continue;
+                }
+                tried += 1;
+                w.advance(seed * 150);
+                let is_kept = outlives_its_port(&mut w, broken, nodes_are_reached);
+                assert!(is_kept, "seed {seed}, {endpoints:?}, {broken:?}: {:?}", w.dials);
+            }
+            assert!(tried >= 5, "{endpoints:?}");
+        }
+    }
+}
+
+#[test]
+fn the_port_to_the_leader_is_tried_again_when_all_other_ways_lead_to_followers() {
+    let mut w = given(ports(), 1);
+    find(&mut w, 1, Inner::Dropped, |port| port);
+    w.cut();
+    w.await_dial();
+    w.fail_dial();
+    for connections in 0..20 {
+        w.await_dial();
+        if w.dialed.as_ref().unwrap().1 == port(1) {
+            return;
+        }
+        w.accept();
+        w.welcome(2 + connections % 2, Some(1));
+    }
+    panic!("the port is given up: {:?}", w.dials);
 }

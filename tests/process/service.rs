@@ -17,7 +17,11 @@ fn heard(manager: &UnixDatagram, text: &str) -> String {
     manager.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let (mut all, mut bytes) = (String::new(), [0; 4096]);
     until(text, || {
-        let len = manager.recv(&mut bytes).unwrap_or_else(|e| panic!("{text}: {e}; before: {all}"));
+        let len = match manager.recv(&mut bytes) {
+            // A receive with a timeout is not restarted after a signal.
+            Err(e) if e.kind() == std::io::ErrorKind::Interrupted => return None,
+            result => result.unwrap_or_else(|e| panic!("{text}: {e}; before: {all}")),
+        };
         all = format!("{all}{}\n", String::from_utf8_lossy(&bytes[..len]));
         all.contains(text).then(|| all.clone())
     })

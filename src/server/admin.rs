@@ -268,9 +268,8 @@ fn credentials(guard: &Guard, out: &mut String) {
     }
     let name = "palisade_certificate_connections";
     metrics::header(out, name, "gauge", "Connections of clients with a certificate from this issuer.");
-    for (issuer, count) in guard.issuers.in_use() {
-        let issuer = issuer.map_or("no name".into(), |issuer| escaped(issuer.as_str()));
-        let _ = writeln!(out, r#"{name}{{issuer="{issuer}"}} {count}"#);
+    for one in guard.issuers.in_use() {
+        let _ = writeln!(out, r#"{name}{{issuer="{}"}} {}"#, escaped(&one.issuer), one.connections);
     }
 }
 

@@ -223,6 +223,9 @@ fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority
     };
     until("one client uses the old authority", || (connections(&old) == Some(1)).then_some(()));
     assert!(connections(&new) >= Some(1));
+    cluster.signal_node(1, Signal::HUP);
+    let late = left_behind.tls.sock.local_addr().unwrap();
+    until_logged(&cluster, 1, &format!("connections=1 oldest=\"cn:late at {late}\""));
     on_each(&|node| trust(&cluster, &cluster.node_dir(node).join("tls"), &["new"]));
     assert_eq!(left_behind.kind(), None);
     until_logged(&cluster, 1, "authority is no longer trusted");

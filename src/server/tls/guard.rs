@@ -13,7 +13,7 @@ use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, Name, NodeId, Refusal, Time};
 
 use super::certificates::{Certificates, Proof};
-use super::issuers::{Counted, Issuers};
+use super::issuers::{Issuers, Listed};
 use super::lock;
 use crate::clock;
 use crate::config::{ConfigError, Security, TlsMode};
@@ -36,7 +36,7 @@ pub(crate) struct Pass {
     pub(crate) caller: Arc<Caller>,
     proof: Option<Arc<Proof>>,
     token: Option<TokenHash>,
-    _counted: Option<Counted>,
+    _listed: Option<Listed>,
 }
 
 impl Pass {
@@ -202,8 +202,9 @@ impl Guard {
         let mut names = proof.as_ref().map_or(Ok(Vec::new()), |proof| names_of(proof, now))?;
         names.extend(token.as_ref().map(|hash| self.name_of(hash)).transpose()?);
         let caller = Caller::new(names, Name::new(&from.to_string()).ok()).map_err(|why| why.to_string())?;
-        let _counted = proof.as_ref().map(|proof| self.issuers.count(proof.chain[0].issuer()));
-        Ok(Pass { caller: Arc::new(caller.with_admins(&self.settings.admins)), proof, token, _counted })
+        let caller = Arc::new(caller.with_admins(&self.settings.admins));
+        let _listed = proof.as_ref().map(|proof| self.issuers.list(proof.chain[0].issuer(), &caller));
+        Ok(Pass { caller, proof, token, _listed })
     }
 
     fn name_of(&self, token: &TokenHash) -> Result<Name, &'static str> {

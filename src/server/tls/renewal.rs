@@ -36,6 +36,7 @@ pub(crate) fn start_renewal(guard: Arc<Guard>, inbox: Arc<Inbox>) -> io::Result<
         loop {
             if hangups.read(&mut [0; 64]).is_ok() {
                 tracing::info!("SIGHUP: the files of credentials are compared");
+                renewal.guard.issuers.log();
             }
             if renewal.renew() {
                 inbox.send(Event::Withdrawn);

@@ -38,8 +38,8 @@ struct Place {
     tried: bool,
     /// How often nobody has answered there since then.
     silences: u32,
-    /// How often a connection or an attempt at one has failed there since a leader last did what it was asked.
-    failures: u32,
+    /// How often it was tried instead of another way, since a leader last did what it was asked.
+    stood_in: u32,
     /// Not to be gone to before, though a node is said to be there.
     shut_until: Time,
 }
@@ -51,7 +51,7 @@ impl Place {
             met: Met::Nobody,
             tried: false,
             silences: 0,
-            failures: 0,
+            stood_in: 0,
             shut_until: Time::ZERO,
         }
     }
@@ -135,21 +135,21 @@ impl Places {
         met.map(|place| &*place.address).or_else(named)
     }
 
-    /// Where to go for that node. A proxy may fail while its node lives, so the ways to it take turns at failing:
-    /// where it was met, its own address, and given ones not known yet. One that has led to another node is left out,
-    /// because it would never fail.
-    pub(crate) fn best_way_to(&self, now: Time, node: NodeId) -> Option<&str> {
-        let met = || self.all[..self.given].iter().filter(|place| place.met == Met::One(node));
-        if met().next().is_none() {
-            return self.way_to(node);
-        }
+    /// A proxy may fail while its node lives. So these stand in for it by turns: other addresses where that node was
+    /// met, its own, and the given ones that may lead to any node.
+    pub(crate) fn take_other_way(&mut self, now: Time, failed: &str) -> Option<String> {
+        let Met::One(node) = self.all[self.position(failed)?].met else { return None };
         let own = self.members.iter().find(|member| member.node == node);
         let own = own.and_then(|member| self.position(&member.address)).map(|at| &self.all[at]);
-        let may_lead = |place: &&Place| [Met::Nobody, Met::One(node)].contains(&place.met);
-        let ways = met().chain(own).chain(self.detours()).filter(may_lead);
+        let ways = own.into_iter().chain(self.detours()).filter(|place| {
+            let is_another_s = matches!(place.met, Met::One(other) if other != node);
+            place.address != failed && !is_another_s && !self.is_shut(now, &place.address)
+        });
         // The first of equals.
-        let best = ways.min_by_key(|place| (self.is_shut(now, &place.address), place.failures));
-        best.map(|place| &*place.address)
+        let address = ways.min_by_key(|place| (place.stood_in, place.met != Met::One(node)))?.address.clone();
+        let at = self.position(&address)?;
+        self.all[at].stood_in = self.all[at].stood_in.saturating_add(1);
+        Some(address)
     }
 
     /// A node has answered at an address, and names a leader or does not.
@@ -198,15 +198,8 @@ impl Places {
         for place in &mut self.all {
             (place.tried, place.silences) = (false, 0);
             if leads {
-                place.failures = 0;
+                place.stood_in = 0;
             }
-        }
-    }
-
-    /// A connection to an address has failed, or the attempt at one.
-    pub(crate) fn failed(&mut self, address: &str) {
-        if let Some(at) = self.position(address) {
-            self.all[at].failures = self.all[at].failures.saturating_add(1);
         }
     }
 

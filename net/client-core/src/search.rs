@@ -122,9 +122,12 @@ impl Net {
         if self.opens(&address) > now {
             return; // it lives, and has no room
         }
-        self.places.failed(&address);
         if link.up().is_none() {
             self.places.is_silent(now, &address);
+            if link.why == Why::Leads {
+                // Only one, and then the usual way has its turn again: it may have failed for a moment.
+                self.prefer = self.places.take_other_way(now, &address).map(|other| (other, Why::Turn));
+            }
         }
         self.failed = Some((address, now));
         if link.why == Why::Broke {
@@ -157,7 +160,7 @@ impl Net {
         config: &CoreConfig,
         rng: &mut Rng,
     ) {
-        let target = leader.and_then(|leader| self.places.best_way_to(now, leader));
+        let target = leader.and_then(|leader| self.places.way_to(leader));
         let failed = |address: &str| {
             self.has_failed(address, now, config.backoff_max) || self.places.is_shut(now, address)
         };

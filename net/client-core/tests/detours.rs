@@ -6,7 +6,7 @@ mod kit;
 
 use std::time::Duration;
 
-use kit::{World, endpoint, renewed};
+use kit::{World, endpoint, renewed, session_id};
 use palisade_client_core::{CallRequest, Core, CoreConfig, Event, Input, Query, ReadFrom};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{LogIndex, NodeId, Refusal, Reply};
@@ -186,23 +186,46 @@ enum Broken {
     Freezes,
 }
 
-/// The second port of node 1.
+/// The second port of node 1, and an endpoint that drops all packets.
 const SPARE: &str = "port1:8080";
+const DEAD: &str = "port9:8080";
 
-/// Node 1 leads throughout, and its port breaks. Returns whether the session is renewed by another way.
-fn outlives_its_port(w: &mut World, broken: Broken, nodes_are_reached: bool) -> bool {
+/// Sessions that were opened through the port of node 1, which leads.
+fn behind_the_port(endpoints: &[String], ttl_ms: u64) -> Vec<World> {
+    let open = |seed: u64| {
+        let mut w = World::new();
+        w.version = 3 + seed as u16 % 2;
+        w.core = Core::new(CoreConfig::new(endpoints.to_vec()), seed, w.now).unwrap();
+        w.begin_open(ttl_ms);
+        w.await_dial();
+        w.dialed.as_ref().filter(|(_, address)| *address == port(1))?;
+        w.greet(Some(1));
+        let (id, _) = w.request();
+        w.opened(id, session_id(5), ttl_ms as u32);
+        w.take_events();
+        w.advance(seed * ttl_ms / 400);
+        Some(w)
+    };
+    let worlds: Vec<World> = (0..120).filter_map(open).collect();
+    assert!(worlds.len() >= 10, "{endpoints:?}");
+    worlds
+}
+
+/// The port is broken for so long, and node 1 leads throughout. Returns whether the session is renewed.
+fn outlives_its_port(w: &mut World, broken: Broken, time: Duration, nodes_are_reached: bool) -> bool {
     if broken == Broken::Refuses {
         w.cut();
     }
-    let mut is_served = false;
+    let (mended, mut is_served) = (w.now + time, false);
     loop {
         w.advance(5);
         if let Some((_, address)) = w.dialed.clone() {
-            is_served = address != port(1) && (nodes_are_reached || !address.starts_with("node"));
-            match (is_served, address == port(1), broken) {
-                (true, ..) => _ = w.greet(Some(1)),
-                (_, true, Broken::Refuses) => w.fail_dial(),
-                (_, true, Broken::Freezes) => w.accept(),
+            let is_broken = address == port(1) && w.now < mended;
+            is_served = !is_broken && address != DEAD && (nodes_are_reached || !address.starts_with("node"));
+            match broken {
+                _ if is_served => _ = w.greet(Some(1)),
+                Broken::Refuses if is_broken => w.fail_dial(),
+                Broken::Freezes if is_broken => w.accept(),
                 _ => {}
             }
         }
@@ -221,32 +244,35 @@ fn outlives_its_port(w: &mut World, broken: Broken, nodes_are_reached: bool) -> 
     }
 }
 
+fn ports_and(more: &[&str]) -> Vec<String> {
+    ports().into_iter().chain(more.iter().map(|address| address.to_string())).collect()
+}
+
 #[test]
 fn a_session_outlives_the_port_to_its_leader_if_there_is_another_way() {
     let ways = [
         (vec![port(1)], true),
         (vec![port(1), endpoint(2), endpoint(3)], true),
         (vec![port(1), endpoint(2), endpoint(3), endpoint(1)], true),
-        (ports(), true),
-        (vec![port(1), port(2), port(3), SPARE.into()], false),
+        (ports_and(&[DEAD]), true),
+        (ports_and(&[SPARE]), false),
     ];
     for (endpoints, nodes_are_reached) in ways {
         for broken in [Broken::Refuses, Broken::Drops, Broken::Freezes] {
-            let mut tried = 0;
-            for seed in 0..60 {
-                let mut w = World::new();
-                w.version = 3 + seed as u16 % 2;
-                w.core = Core::new(CoreConfig::new(endpoints.clone()), seed, w.now).unwrap();
-                w.open(30_000);
-                if w.dials.last().unwrap().1 != port(1) {
-                    continue;
-                }
-                tried += 1;
-                w.advance(seed * 150);
-                let is_kept = outlives_its_port(&mut w, broken, nodes_are_reached);
-                assert!(is_kept, "seed {seed}, {endpoints:?}, {broken:?}: {:?}", w.dials);
+            for mut w in behind_the_port(&endpoints, 30_000) {
+                let is_kept = outlives_its_port(&mut w, broken, Duration::from_secs(99), nodes_are_reached);
+                assert!(is_kept, "{endpoints:?}, {broken:?}: {:?}", w.dials);
             }
-            assert!(tried >= 5, "{endpoints:?}");
+        }
+    }
+}
+
+#[test]
+fn ways_that_lead_nowhere_cost_no_session_whose_port_comes_back() {
+    for (ttl_ms, outage_ms) in [(3_000, 300), (5_000, 500), (10_000, 1_000), (30_000, 10_000)] {
+        for mut w in behind_the_port(&ports_and(&[DEAD]), ttl_ms) {
+            let is_kept = outlives_its_port(&mut w, Broken::Refuses, Duration::from_millis(outage_ms), false);
+            assert!(is_kept, "a TTL of {ttl_ms} ms: {:?}", w.dials);
         }
     }
 }

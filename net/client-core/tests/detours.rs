@@ -268,11 +268,15 @@ fn a_session_outlives_the_port_to_its_leader_if_there_is_another_way() {
 }
 
 #[test]
-fn ways_that_lead_nowhere_cost_no_session_whose_port_comes_back() {
+fn ways_that_lead_nowhere_do_not_keep_a_session_from_a_port_that_comes_back() {
     for (ttl_ms, outage_ms) in [(3_000, 300), (5_000, 500), (10_000, 1_000), (30_000, 10_000)] {
         for mut w in behind_the_port(&ports_and(&[DEAD]), ttl_ms) {
             let is_kept = outlives_its_port(&mut w, Broken::Refuses, Duration::from_millis(outage_ms), false);
-            assert!(is_kept, "a TTL of {ttl_ms} ms: {:?}", w.dials);
+            let is_nowhere = |(_, address): &&(_, String)| address == DEAD || address.starts_with("node");
+            let between = w.dials.split(|(_, address)| *address == port(1));
+            let most = between.map(|dials| dials.iter().filter(is_nowhere).count()).max();
+            // One stands in for the port, and one may be the next in turn. Before version 4, all are asked in turn.
+            assert!(is_kept && (w.version < 4 || most <= Some(2)), "a TTL of {ttl_ms} ms: {:?}", w.dials);
         }
     }
 }

@@ -182,6 +182,23 @@ fn every_crate_imports_only_what_its_layer_may() {
     assert!(wrong.is_empty(), "against ARCHITECTURE.md, section Layers: {wrong:?}");
 }
 
+/// Cargo unifies features over the packages that it builds. So no manifest but the simulator's may ask for `mutants`,
+/// except for its tests, and a plain `cargo build` must leave the simulator out.
+#[test]
+fn what_ships_is_built_without_mutants() {
+    for layer in LAYERS.iter().filter(|layer| layer.name != "palisade-sim") {
+        let mut manifest = manifest(layer.dir);
+        // Benches are built with dev-dependencies, and must measure what ships.
+        if layer.name != "palisade-bench" {
+            manifest.remove("dev-dependencies");
+        }
+        let declared = usize::from(layer.name == "palisade-types");
+        assert_eq!(format!("{manifest:?}").matches("mutants").count(), declared, "{}", layer.name);
+        assert!(!layer.imports.contains(&"palisade-sim"), "{}", layer.name);
+    }
+    assert!(manifest(".")["workspace"].get("default-members").is_none());
+}
+
 #[test]
 fn every_crate_of_the_workspace_is_in_a_layer() {
     let members = manifest(".")["workspace"]["members"].as_array().cloned().unwrap_or_default();

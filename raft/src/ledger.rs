@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 
-use palisade_types::{LogIndex, Time};
+use palisade_types::{LogIndex, Mutant, Mutants, Time};
 
 use crate::ready::PersistNumber;
 
@@ -37,13 +37,12 @@ pub(crate) struct Ledger {
     /// Numbers given out so far.
     numbered: PersistNumber,
     flights: VecDeque<Flight>,
-    /// Mutant `StaleSyncCounts`: flights keep what they said when they were submitted.
-    keep_stale: bool,
+    mutants: Mutants,
 }
 
 impl Ledger {
     /// A ledger over a log restored from disk.
-    pub(crate) fn new(last: LogIndex, keep_stale: bool) -> Ledger {
+    pub(crate) fn new(last: LogIndex, mutants: Mutants) -> Ledger {
         Ledger {
             hard_accepted: HardVersion(0),
             hard_submitted: HardVersion(0),
@@ -53,7 +52,7 @@ impl Ledger {
             truncate_after: None,
             numbered: PersistNumber(0),
             flights: VecDeque::new(),
-            keep_stale,
+            mutants,
         }
     }
 
@@ -103,7 +102,7 @@ impl Ledger {
             self.truncate_after = Some(keep);
         }
         self.log_durable = self.log_durable.min(keep);
-        if self.keep_stale {
+        if self.mutants.has(Mutant::StaleSyncCounts) {
             return;
         }
         for flight in &mut self.flights {
@@ -159,6 +158,9 @@ impl Ledger {
         );
         assert!(self.hard_accepted >= self.hard_submitted && self.hard_submitted >= self.hard_durable);
         assert!(self.truncate_after.is_none_or(|keep| keep <= self.log_submitted));
-        assert!(self.keep_stale || self.flights.iter().all(|f| f.log <= self.log_submitted));
+        assert!(
+            self.mutants.has(Mutant::StaleSyncCounts)
+                || self.flights.iter().all(|f| f.log <= self.log_submitted)
+        );
     }
 }

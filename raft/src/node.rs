@@ -157,8 +157,8 @@ impl Raft {
             stands_first: false,
             heard_at: None,
             upholds_until: Time::ZERO,
-            ledger: Ledger::new(last.index, config.mutants.has(Mutant::StaleSyncCounts)),
-            outbox: Outbox::new(config.mutants.has(Mutant::VoteBeforeDurable)),
+            ledger: Ledger::new(last.index, config.mutants),
+            outbox: Outbox::new(config.mutants),
             log,
             commit: applied.index,
             // What a replica in repair has lost it cannot cut off.

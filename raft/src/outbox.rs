@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::mem::{discriminant, take};
 
-use palisade_types::NodeId;
+use palisade_types::{Mutant, Mutants, NodeId};
 
 use crate::ledger::{HardVersion, Ledger};
 use crate::message::Message;
@@ -19,13 +19,12 @@ struct Waiting {
 pub(crate) struct Outbox {
     out: Vec<(NodeId, Message)>,
     waiting_for_disk: Vec<Waiting>,
-    /// Mutant `VoteBeforeDurable`: answers to votes do not wait.
-    hasty_votes: bool,
+    mutants: Mutants,
 }
 
 impl Outbox {
-    pub(crate) fn new(hasty_votes: bool) -> Outbox {
-        Outbox { out: Vec::new(), waiting_for_disk: Vec::new(), hasty_votes }
+    pub(crate) fn new(mutants: Mutants) -> Outbox {
+        Outbox { out: Vec::new(), waiting_for_disk: Vec::new(), mutants }
     }
 
     /// Sends a message once the hard state in memory is durable. A pre-vote depends on none.
@@ -33,7 +32,7 @@ impl Outbox {
         let version = ledger.hard();
         let free = match message {
             Message::PreVote(_) => true,
-            Message::VoteReply(_) => self.hasty_votes,
+            Message::VoteReply(_) => self.mutants.has(Mutant::VoteBeforeDurable),
             _ => false,
         };
         if free || ledger.is_hard_durable(version) {

@@ -554,9 +554,12 @@ impl Machine {
         self.shard
     }
 
-    /// Changes a bit of the state, which one it is told: for tests of those who must notice it.
+    /// Changes a bit of the state, which one it is told: for tests of those who must notice it. Does nothing unless
+    /// [`Mutants::ENABLED`].
     pub fn harm(&mut self, which: u32) {
-        self.locks.epoch_floor.0 ^= 1 << (16 + which % 16);
+        if Mutants::ENABLED {
+            self.locks.epoch_floor.0 ^= 1 << (16 + which % 16);
+        }
     }
 
     pub(crate) fn find_session(&self, session: SessionId) -> Option<Slot> {

@@ -4,7 +4,7 @@
 use alloc::string::ToString;
 
 use palisade_machine::{Applied, ApplyError, Effect};
-use palisade_types::{Block, Edge, LogIndex, Time};
+use palisade_types::{Block, Edge, LogIndex, Mutants, Time};
 
 use crate::action::{Actions, Note, Stop};
 use crate::shard::Shard;
@@ -40,7 +40,7 @@ impl Shard {
         if let Some(lead) = &mut self.lead {
             lead.on_block_applied(&self.replica, now, out);
         }
-        if self.replica.config.harm_at.take_if(|at| block.last() >= *at).is_some() {
+        if Mutants::ENABLED && self.replica.config.harm_at.take_if(|at| block.last() >= *at).is_some() {
             self.replica.machine.harm(self.replica.config.node.0);
         }
         if let Some(report) = self.replica.agreement.end_block(block, self.replica.config.compare_every) {

@@ -69,7 +69,8 @@ pub struct ShardConfig {
     pub watch: WatchConfig,
     /// How the cluster began. Without it its members can be neither told nor changed.
     pub founding: Option<Founding>,
-    /// For tests of what notices it: a bit of the state changes in memory once this entry is applied.
+    /// For tests of what notices it: a bit of the state changes in memory once this entry is applied. Ignored
+    /// unless [`Mutants::ENABLED`].
     pub harm_at: Option<LogIndex>,
     /// Bugs switched on in the simulator; none elsewhere.
     pub mutants: Mutants,

@@ -1,21 +1,22 @@
-//! Bugs that tests switch on to show that they would find them. No configuration file, flag or message reaches
-//! this: a server always runs with none.
+//! Bugs that tests switch on to show that they would find them. They exist only with the cargo feature `mutants`,
+//! which the simulator and dev-dependencies turn on. Without it [`Mutants::has`] is a constant, and the compiler
+//! drops every hook.
 //!
 //! A mutant's name says what it breaks. Tables of the documentation refer to it by its catalogue number.
 
-/// Makes [`Mutant`] of rows `catalogue number: name = bit`.
+/// Makes [`Mutant`] of rows `catalogue number: name = discriminant`.
 macro_rules! mutants {
-    ($($(#[$doc:meta])* $number:ident: $name:ident = $bit:literal,)*) => {
+    ($($(#[$doc:meta])* $number:ident: $name:ident = $value:literal,)*) => {
         /// A bug that a lock service or a Raft implementation can have.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(u8)]
         pub enum Mutant {
-            $($(#[$doc])* #[doc = concat!("Catalogue number ", stringify!($number), ".")] $name = $bit,)*
+            $($(#[$doc])* #[doc = concat!("Catalogue number ", stringify!($number), ".")] $name = $value,)*
         }
 
         impl Mutant {
             /// All of them.
-            pub const ALL: [Mutant; [$($bit),*].len()] = [$(Mutant::$name),*];
+            pub const ALL: [Mutant; [$($value),*].len()] = [$(Mutant::$name),*];
 
             /// The mutant with this name or catalogue number.
             pub fn parse(word: &str) -> Option<Mutant> {
@@ -264,62 +265,47 @@ mutants! {
     A4: VisitorsKeepPlaces = 117,
 }
 
-impl Mutant {
-    /// Those of the log on disk whose tests are beside it, in `wal/src/tests/rot.rs`.
-    pub const OF_THE_LOG: [Mutant; 6] = [
-        Mutant::TrustSnapshotHeader,
-        Mutant::DeleteBeforeRenameDurable,
-        Mutant::RecoverContradictedTail,
-        Mutant::RecoverAcrossGap,
-        Mutant::RecoverLeftoverSegments,
-        Mutant::RenameBeforeSync,
-    ];
-
-    /// Those of a shard whose tests are beside it, in `src/shard/tests/three_nodes/` and `src/shard/src/reception/tests.rs`.
-    pub const OF_SHARDS: [Mutant; 6] = [
-        Mutant::SkipVersionCheck,
-        Mutant::DivergedReplicaGoesOn,
-        Mutant::AdmitSessionsLast,
-        Mutant::RenewEndingSession,
-        Mutant::RenewBeforeHeard,
-        Mutant::LeadershipAgeCountedTwice,
-    ];
-
-    /// Those of changes of members, whose tests are in `raft/tests/suite/members.rs`.
-    pub const OF_MEMBERS: [Mutant; 4] = [
-        Mutant::ChangeBeforeOwnCommit,
-        Mutant::NoJointConsensus,
-        Mutant::CutMembersStay,
-        Mutant::PromotedLearnerAbstains,
-    ];
-
-    /// Those of notes whose tests are in `src/machine/src/tests/notes.rs`.
-    pub const OF_NOTES: [Mutant; 1] = [Mutant::QuarantinedWritesNote];
-
-    /// Those of a restore from a backup, whose tests are in `src/machine/src/tests/restored.rs`.
-    pub const OF_RESTORES: [Mutant; 2] = [Mutant::RestoreKeepsEpochs, Mutant::RestoreLiftsQuarantine];
-
-    /// Those of a backup of a running cluster, whose tests are in `src/shard/tests/three_nodes/backups.rs`.
-    pub const OF_BACKUPS: [Mutant; 3] =
-        [Mutant::BackupLacksLog, Mutant::BackupHoldsUncommitted, Mutant::BackupMixesSnapshots];
+/// Makes the released lists of mutants, by the place of their tests.
+macro_rules! lists {
+    ($($list:ident: $($name:ident)*;)*) => {
+        impl Mutant {$(
+            #[doc(hidden)]
+            #[deprecated = "the simulator's table says which test holds a mutant"]
+            pub const $list: [Mutant; [$(Mutant::$name),*].len()] = [$(Mutant::$name),*];
+        )*}
+    };
 }
 
-/// Which bugs are switched on. None, outside the simulator.
+lists! {
+    OF_THE_LOG: TrustSnapshotHeader DeleteBeforeRenameDurable RecoverContradictedTail RecoverAcrossGap
+        RecoverLeftoverSegments RenameBeforeSync;
+    OF_SHARDS: SkipVersionCheck DivergedReplicaGoesOn AdmitSessionsLast RenewEndingSession RenewBeforeHeard
+        LeadershipAgeCountedTwice;
+    OF_MEMBERS: ChangeBeforeOwnCommit NoJointConsensus CutMembersStay PromotedLearnerAbstains;
+    OF_NOTES: QuarantinedWritesNote;
+    OF_RESTORES: RestoreKeepsEpochs RestoreLiftsQuarantine;
+    OF_BACKUPS: BackupLacksLog BackupHoldsUncommitted BackupMixesSnapshots;
+}
+
+/// Which bug is switched on, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Mutants(u128);
+pub struct Mutants(Option<Mutant>);
 
 impl Mutants {
-    /// No bug: what ships.
-    pub const NONE: Mutants = Mutants(0);
+    /// Whether this build has the feature `mutants`. Other hooks that only tests use depend on it too.
+    pub const ENABLED: bool = cfg!(feature = "mutants");
 
-    /// One bug.
+    /// No bug.
+    pub const NONE: Mutants = Mutants(None);
+
+    /// One bug. It has no effect unless [`Mutants::ENABLED`].
     pub const fn only(m: Mutant) -> Mutants {
-        Mutants(1 << m as u8)
+        Mutants(Some(m))
     }
 
     /// Whether that bug is on.
-    #[inline]
+    #[inline(always)]
     pub const fn has(self, m: Mutant) -> bool {
-        self.0 & (1 << m as u8) != 0
+        Mutants::ENABLED && matches!(self.0, Some(on) if on as u8 == m as u8)
     }
 }

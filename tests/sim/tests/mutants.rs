@@ -358,6 +358,7 @@ fn a_server_that_measures_silence_by_a_slewed_clock_is_found() {
 }
 
 #[test]
+#[allow(deprecated)]
 fn every_mutant_has_its_test() {
     // They have theirs in the tests of Raft itself: here whatever they do is soon set right. N1 takes a disk that goes back
     // in time, which is a story of its own (`copies.rs`).

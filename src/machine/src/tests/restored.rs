@@ -122,7 +122,7 @@ fn a_restored_state_has_no_sessions_and_higher_epochs_and_keeps_what_is_closed()
 
 #[test]
 fn epochs_that_stay_and_a_quarantine_that_is_forgotten_are_found() {
-    for mutant in Mutant::OF_RESTORES {
+    for mutant in [Mutant::RestoreKeepsEpochs, Mutant::RestoreLiftsQuarantine] {
         assert!(!is_right(Mutants::only(mutant)), "{mutant:?}");
     }
 }

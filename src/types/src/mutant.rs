@@ -253,6 +253,8 @@ mutants! {
     X2: RevokedWaiterIsGranted = 106,
     /// A watch goes on by the document under which it began.
     X3: WatchKeepsOldRights = 107,
+    /// A session is neither renewed nor expired once an operator asks to end it, even if a document refuses that.
+    X4: RefusedEvictionStopsClock = 124,
 
     // Admission of clients.
     /// While many wait to be let in, who has waited longest is turned away, and soon comes again.

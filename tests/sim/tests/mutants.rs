@@ -41,9 +41,10 @@ fn profile(mutant: Mutant) -> Profile {
         | Mutant::WaitersRunAgain
         | Mutant::LostRunIsNoTry
         | Mutant::LostRunIsDone => Profile::Notes,
-        Mutant::AdmittedIsAllowed | Mutant::RevokedWaiterIsGranted | Mutant::WatchKeepsOldRights => {
-            Profile::Rights
-        }
+        Mutant::AdmittedIsAllowed
+        | Mutant::RevokedWaiterIsGranted
+        | Mutant::WatchKeepsOldRights
+        | Mutant::RefusedEvictionStopsClock => Profile::Rights,
         Mutant::VoteInRepair
         | Mutant::AckCountsInRepair
         | Mutant::RepairEndsAtContact
@@ -567,4 +568,9 @@ fn a_stall_of_a_core_that_is_taken_for_silence_is_found() {
 fn a_stalled_core_that_holds_up_all_sessions_is_found() {
     let mutant = Mutant::StalledCoreHoldsAll;
     hunt_by(mutant, "S14");
+}
+
+#[test]
+fn a_clock_that_stops_for_a_refused_eviction_is_found() {
+    hunt(Mutant::RefusedEvictionStopsClock);
 }

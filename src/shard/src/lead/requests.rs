@@ -237,7 +237,9 @@ impl Lead {
         self.push_deed(replica, &Named { caller, deed: Deed::Plain(command) }, origin);
         // A document may still refuse the action. The session would then be neither renewed nor expired.
         let is_certain = replica.machine.access().is_none() && !self.has_set_access;
-        if let Some(session) = ends.filter(|_| is_certain) {
+        if let Some(session) =
+            ends.filter(|_| is_certain || replica.config.mutants.has(Mutant::RefusedEvictionStopsClock))
+        {
             self.mark_ending(replica, session);
         }
         Ok(())

@@ -1,24 +1,26 @@
-//! The Palisade server: one node of a cluster, from a formatted directory to a listening process.
+//! The Palisade server as a library: one node of a cluster, from a formatted directory to a listening process.
 //!
-//! [`format`] makes the directory, [`config`] reads its configuration, [`server`] runs the node,
-//! [`inspect`] looks at the directory of one that does not run, [`backup`] takes one of it, [`restore`] makes
-//! the directory of a new cluster's node from that. [`status`] is a node's own word as JSON, [`stdio`] is the way of all words to stderr, [`sys`]
-//! tells which signals count.
-//! Everything that decides anything (consensus, log layout, state machine, session clocks) lives in
-//! crates without I/O; this one performs what they ask for.
+//! These paths are stable. The crates behind them, one in each folder of `src/`, are not.
 
-// Both panic when nobody reads, and wait when somebody should: see `stdio`.
-#![deny(clippy::print_stdout, clippy::print_stderr)]
+pub use palisade_backup::{restore, take as backup};
+pub use palisade_datadir::{config, inspect, join, volume};
+pub use palisade_os::{clock, stdio, sys};
+pub use palisade_server::status;
 
-pub mod backup;
-pub mod clock;
-pub mod config;
-pub mod format;
-pub mod inspect;
-pub mod join;
-pub mod restore;
-pub mod server;
-pub mod status;
-pub mod stdio;
-pub mod sys;
-pub mod volume;
+/// Makes the directory of a new cluster's node.
+pub mod format {
+    pub use palisade_datadir::format::{FormatError, FormatSpec, INITIAL_MEMBERS_MAX, format};
+
+    #[allow(deprecated, reason = "released, so it stays")]
+    pub use palisade_datadir::format::MEMBERS_MAX;
+}
+
+/// Runs a node.
+pub mod server {
+    pub use palisade_server::{CoreError, Pending, ServeError, ServeOptions, Startup, echo, serve};
+
+    /// Who may use a node's directory.
+    pub mod directory {
+        pub use palisade_datadir::directory::{DirectoryError, DirectoryLock, LOCK_FILE, lock};
+    }
+}

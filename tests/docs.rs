@@ -201,7 +201,7 @@ fn every_key_of_the_configuration_has_its_row_with_its_default() {
 fn every_metric_has_its_row() {
     let page = read("docs/monitoring.md");
     let mut names = Vec::new();
-    for source in ["src/server/metrics.rs", "src/server/admin.rs"] {
+    for source in ["src/server/src/metrics.rs", "src/server/src/admin.rs"] {
         let text = read(source);
         let words = text.split('"').filter(|word| word.starts_with("palisade_"));
         let is_name = |word: &&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '_');
@@ -221,7 +221,7 @@ fn every_command_is_in_the_table_of_commands() {
     let page = read("docs/cli.md");
     let (_, rest) = page.split_once("\n## Commands").expect("the commands");
     let (table, _) = rest.split_once("\n## ").expect("what follows them");
-    let code = read("src/cli/args.rs");
+    let code = read("src/cli/src/args.rs");
     let (_, verbs) = code.split_once("enum Verb {").expect("the verbs");
     let (verbs, _) = verbs.split_once("\n}").expect("their end");
     let (mut commands, mut is_hidden) = (0, false);
@@ -245,7 +245,7 @@ fn every_command_is_in_the_table_of_commands() {
 fn every_exit_status_has_its_row() {
     let page = read("docs/cli.md");
     let (_, table) = page.split_once("## Exit statuses").expect("the statuses");
-    let statuses = read("src/cli/exit.rs");
+    let statuses = read("src/cli/src/exit.rs");
     let statuses = statuses.lines().filter(|line| line.starts_with("pub(crate) const "));
     let numbers: Vec<&str> =
         statuses.filter_map(|line| line.rsplit_once(" = ")?.1.strip_suffix(';')).collect();

@@ -76,9 +76,29 @@ const LAYERS: &[Layer] = &[
         imports: &["palisade-types", "palisade-wire", "palisade-client", "palisade-tuning", "palisade-tls"],
     },
     Layer { name: "palisade-tuning", dir: "tuning", pure: false, imports: &[] },
+    Layer { name: "palisade-os", dir: "src/os", pure: false, imports: &["palisade-types"] },
     Layer {
-        name: "palisade",
-        dir: ".",
+        name: "palisade-datadir",
+        dir: "src/datadir",
+        pure: false,
+        imports: &["palisade-types", "palisade-wal", "palisade-shard", "palisade-tuning"],
+    },
+    Layer {
+        name: "palisade-backup",
+        dir: "src/backup",
+        pure: false,
+        imports: &[
+            "palisade-types",
+            "palisade-wal",
+            "palisade-shard",
+            "palisade-client",
+            "palisade-os",
+            "palisade-datadir",
+        ],
+    },
+    Layer {
+        name: "palisade-server",
+        dir: "src/server",
         pure: false,
         imports: &[
             "palisade-types",
@@ -86,12 +106,37 @@ const LAYERS: &[Layer] = &[
             "palisade-wal",
             "palisade-wire",
             "palisade-shard",
+            "palisade-fence",
+            "palisade-tls",
+            "palisade-tuning",
+            "palisade-os",
+            "palisade-datadir",
+        ],
+    },
+    Layer {
+        name: "palisade-cli",
+        dir: "src/cli",
+        pure: false,
+        imports: &[
+            "palisade-types",
+            "palisade-wal",
+            "palisade-shard",
             "palisade-client",
             "palisade-fence",
             "palisade-gate",
             "palisade-tls",
             "palisade-tuning",
+            "palisade-os",
+            "palisade-datadir",
+            "palisade-backup",
+            "palisade-server",
         ],
+    },
+    Layer {
+        name: "palisade",
+        dir: ".",
+        pure: false,
+        imports: &["palisade-os", "palisade-datadir", "palisade-backup", "palisade-server", "palisade-cli"],
     },
 ];
 
@@ -210,6 +255,15 @@ fn every_crate_of_the_workspace_is_in_a_layer() {
 }
 
 #[test]
+fn every_folder_of_src_is_a_crate_in_a_layer() {
+    for entry in fs::read_dir(root().join("src")).expect("src") {
+        let name = format!("src/{}", entry.expect("an entry").file_name().to_string_lossy());
+        let is_root = ["src/lib.rs", "src/main.rs"].contains(&name.as_str());
+        assert!(is_root || LAYERS.iter().any(|l| l.dir == name), "{name} is no crate of a layer");
+    }
+}
+
+#[test]
 fn pure_crates_are_no_std_and_name_no_clock_file_thread_or_foreign_runtime() {
     const BANNED: &[&str] = &[
         "std::time",
@@ -257,9 +311,9 @@ fn pure_crates_are_no_std_and_name_no_clock_file_thread_or_foreign_runtime() {
 fn only_the_clock_modules_ask_the_system_for_the_time() {
     const ASKS: &[&str] = &["Instant::now", "SystemTime::now", "clock_gettime"];
     const MAY: &[&str] =
-        &["src/clock.rs", "src/server/sys.rs", "net/client/src/clock.rs", "net/client/src/sys.rs"];
+        &["src/os/src/clock.rs", "src/server/src/sys.rs", "net/client/src/clock.rs", "net/client/src/sys.rs"];
     let mut wrong = Vec::new();
-    for layer in LAYERS.iter().filter(|l| l.name == "palisade" || l.name == "palisade-client") {
+    for layer in LAYERS.iter().filter(|l| l.dir.starts_with("src/") || [".", "net/client"].contains(&l.dir)) {
         for path in sources_of(layer) {
             let name = path.strip_prefix(root()).unwrap_or(&path).to_string_lossy().into_owned();
             if MAY.contains(&name.as_str()) || name.starts_with("tests/") || name.contains("/tests/") {
@@ -404,7 +458,7 @@ fn every_exit_status_is_in_the_table_with_a_test_that_is_there() {
     let named = tests_named("tests/EXIT_STATUSES.md", "| ");
     assert!(named >= 20, "only {named} tests are named");
     let table = fs::read_to_string(root().join("tests/EXIT_STATUSES.md")).expect("the table");
-    let statuses = fs::read_to_string(root().join("src/cli/exit.rs")).expect("the statuses");
+    let statuses = fs::read_to_string(root().join("src/cli/src/exit.rs")).expect("the statuses");
     let statuses = statuses.lines().filter_map(|line| line.strip_prefix("pub(crate) const "));
     let numbers: Vec<&str> =
         statuses.filter_map(|rest| rest.rsplit_once(" = ")?.1.strip_suffix(';')).collect();
@@ -417,7 +471,7 @@ fn every_exit_status_is_in_the_table_with_a_test_that_is_there() {
         let held = row.is_some_and(|row| row.contains("`tests/") || row.contains("`src/"));
         assert!(
             held,
-            "status {number} of src/cli/exit.rs is not in tests/EXIT_STATUSES.md, or held by no test"
+            "status {number} of src/cli/src/exit.rs is not in tests/EXIT_STATUSES.md, or held by no test"
         );
     }
 }

@@ -1,0 +1,8 @@
+//! Backups: [`take`] writes one of a running cluster or of a stopped node, and [`restore`] makes the directory of a
+//! new cluster's node from it.
+
+// Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod restore;
+pub mod take;

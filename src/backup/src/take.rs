@@ -1,0 +1,175 @@
+//! `palisade backup`: everything a running cluster has acknowledged, in one file; or with `--offline` everything
+//! a stopped node has on its disk, and what may be missing from it.
+
+mod draft;
+mod running;
+
+use std::fs::File;
+use std::io::{BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use palisade_client::CallError;
+use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
+use palisade_os::clock;
+use palisade_types::{Block, LogIndex, NodeId, ShardId};
+use palisade_wal::{
+    BackupError, BackupHeader, BackupWriter, IDENTITY_FILE, Note, Recovered, Source, read_identity,
+    read_snapshot, recover_shard,
+};
+
+use draft::{Draft, Target};
+
+pub use running::take_running;
+
+/// Why there is no backup.
+#[derive(Debug, thiserror::Error)]
+pub enum TakeError {
+    /// The directory.
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    /// There is such a file.
+    #[error("{}: there is such a file already; it is left alone (--force writes over it)", .0.display())]
+    Exists(PathBuf),
+    /// Another backup is being written to it.
+    #[error("{}: another `palisade backup` is writing it", .0.display())]
+    Busy(PathBuf),
+    /// The node has nothing.
+    #[error("{}: the log of this node is empty: there is nothing to back up", .0.display())]
+    Empty(PathBuf),
+    /// The running cluster does not answer, or refuses.
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// No copy was whole before the cluster had moved on.
+    #[error(
+        "the backup was begun {0} times, and each time the nodes had dropped the rest before it was here: is the way \
+         to the cluster slow? `palisade backup` beside a node has the shortest"
+    )]
+    Outrun(u32),
+    /// The same, where what has come of it is gone into a pipe or a device.
+    #[error(
+        "the nodes had dropped the rest of the backup before it was here, and what was written of it cannot be taken back: \
+         that is no backup. Take it again; into a file it begins anew by itself"
+    )]
+    CutShort,
+    /// Nobody reads a backup on a screen.
+    #[error("stdout is a terminal, and a backup is no text: name a file, or a pipe behind it")]
+    Terminal,
+    /// It has shards that this version does not know to back up.
+    #[error("the cluster has {0} shards: this version runs exactly one")]
+    Shards(u32),
+    /// What was written is not what was meant.
+    #[error("{}: {error}; it was removed", path.display())]
+    Unverified {
+        /// The file.
+        path: PathBuf,
+        /// How that shows.
+        error: BackupError,
+    },
+}
+
+/// A backup that was taken.
+#[derive(Debug)]
+pub struct Taken {
+    /// What it is of.
+    pub header: BackupHeader,
+    /// The node it was taken from; of a running cluster, the one that said what belongs to it.
+    pub node: NodeId,
+    /// The first index that was not known to be committed, and the term of its block, for each block of that
+    /// kind.
+    pub unsure: Vec<(LogIndex, LogIndex, u64)>,
+    /// How many bytes it has.
+    pub bytes: u64,
+    /// They went to stdout, so that nothing else belongs there.
+    pub to_stdout: bool,
+    /// What was noticed in the directory.
+    pub notes: Vec<Note>,
+}
+
+/// Takes a backup of the directory of a node that does not run. Changes nothing in it. When this returns,
+/// the file is durable and was read again. A pipe or a device gets the bytes, as does stdout under the name `-`.
+///
+/// # Errors
+/// [`TakeError`]; then there is no new file.
+pub fn take_offline(dir: &Path, file: &Path, force: bool) -> Result<Taken, TakeError> {
+    let target = Target::of(file);
+    target.check(force)?;
+    let _lock = directory::lock(dir)?;
+    let source = DirectorySource::new(dir);
+    let refused = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
+    let bytes = source.read(IDENTITY_FILE).map_err(|e| refused(e.into()))?;
+    let identity = read_identity(&bytes).map_err(refused)?.identity;
+    if identity.shards != 1 {
+        return Err(TakeError::Shards(identity.shards));
+    }
+    let shard = ShardId(0);
+    let recovered = recover_shard(&source, &identity, shard).map_err(refused)?;
+    let blocks = behind_snapshot(&recovered);
+    let Some(end) = blocks.last().map(Block::edge).or(recovered.snapshot.map(|id| id.edge())) else {
+        return Err(TakeError::Empty(dir.to_owned()));
+    };
+    let header = BackupHeader {
+        cluster: identity.cluster,
+        name: identity.cluster_name.clone(),
+        shards: identity.shards,
+        shard,
+        limits: identity.limits,
+        end,
+        committed: recovered.hard_state.commit.min(end.index),
+        taken_ms: clock::wall_ms(),
+        snapshot: recovered.snapshot,
+        blocks: blocks.len() as u64,
+    };
+    let mut draft = Draft::begin(&target)?;
+    write(&mut draft, &header, blocks, |each| match recovered.snapshot {
+        Some(id) => read_snapshot(&source, &identity, shard, id, each).map_err(refused),
+        None => Ok(()),
+    })?;
+    let bytes = draft.finish(&header, force)?;
+    let unsure = blocks.iter().filter(|b| b.last() > header.committed);
+    let unsure = unsure.map(|b| (b.first(), b.last(), b.term().0)).collect();
+    let to_stdout = target == Target::Stdout;
+    Ok(Taken { header, node: identity.node, unsure, bytes, to_stdout, notes: recovered.notes })
+}
+
+fn behind_snapshot(recovered: &Recovered) -> &[Block] {
+    let end = recovered.snapshot.map_or(LogIndex(0), |id| id.last);
+    let from = recovered.blocks.partition_point(|b| b.last() <= end);
+    &recovered.blocks[from..]
+}
+
+fn write(
+    draft: &mut Draft<'_>,
+    header: &BackupHeader,
+    blocks: &[Block],
+    chunks: impl FnOnce(&mut dyn FnMut(&[u8])) -> Result<(), DirectoryError>,
+) -> Result<(), TakeError> {
+    let (mut writer, begin) = BackupWriter::begin(header);
+    let mut done = draft.write(&begin);
+    chunks(&mut |chunk: &[u8]| {
+        let bytes = writer.chunk(chunk);
+        if done.is_ok() {
+            done = draft.write(&bytes);
+        }
+    })?;
+    for block in blocks {
+        done = done.and_then(|()| draft.write(&writer.block(block)));
+    }
+    done.and_then(|()| draft.write(&writer.finish()))
+}
+
+/// Reads a file as [`palisade_wal::BackupReader`] wants it.
+pub(crate) fn pull_from(file: File) -> impl FnMut(&mut [u8]) -> Result<usize, String> {
+    let mut file = BufReader::with_capacity(1 << 20, file);
+    move |to| {
+        let mut read = 0;
+        while read < to.len() {
+            match file.read(&mut to[read..]) {
+                Ok(0) => break,
+                Ok(n) => read += n,
+                Err(e) if e.kind() == std::io::ErrorKind::Interrupted => {}
+                Err(e) => return Err(e.to_string()),
+            }
+        }
+        Ok(read)
+    }
+}

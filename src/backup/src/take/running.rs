@@ -1,0 +1,60 @@
+//! `palisade backup`: everything a running cluster has acknowledged, in one file.
+
+use std::path::Path;
+
+use palisade_client::{Backup, BackupPiece, CallError, Client, Refusal};
+use palisade_os::clock;
+use palisade_wal::{BackupHeader, BackupWriter};
+
+use super::{Draft, TakeError, Taken, Target};
+
+/// How often a backup is begun anew because no node has the rest of it any more.
+const ATTEMPTS: u32 = 10;
+
+/// Takes a backup of the cluster that a client reaches: everything acknowledged to anybody before this was
+/// called is in it. When this returns, the file is durable and was read again. A pipe or a device gets the bytes, as does
+/// stdout under the name `-`.
+///
+/// # Errors
+/// [`TakeError`]; then there is no new file.
+pub async fn take_running(client: &Client, file: &Path, force: bool) -> Result<Taken, TakeError> {
+    let target = Target::of(file);
+    target.check(force)?;
+    for _ in 0..ATTEMPTS {
+        let mut backup = client.backup().await?;
+        if backup.plan().shards != 1 {
+            return Err(TakeError::Shards(backup.plan().shards));
+        }
+        let header = BackupHeader::of_plan(backup.plan(), clock::wall_ms());
+        let mut draft = Draft::begin(&target)?;
+        match fetch(&mut backup, &header, &mut draft).await {
+            Ok(()) => {
+                let bytes = draft.finish(&header, force)?;
+                let (node, to_stdout) = (backup.plan().node, target == Target::Stdout);
+                return Ok(Taken { header, node, unsure: Vec::new(), bytes, to_stdout, notes: Vec::new() });
+            }
+            // It was outrun: another snapshot has taken the place of the one it began with.
+            Err(TakeError::Call(CallError::Refused(Refusal::Compacted { .. }))) => {
+                if !matches!(target, Target::File(_)) {
+                    return Err(TakeError::CutShort);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Err(TakeError::Outrun(ATTEMPTS))
+}
+
+async fn fetch(backup: &mut Backup, header: &BackupHeader, draft: &mut Draft<'_>) -> Result<(), TakeError> {
+    let (mut writer, begin) = BackupWriter::begin(header);
+    let mut bytes = begin;
+    loop {
+        draft.write(&bytes)?;
+        bytes = match backup.next().await? {
+            Some(BackupPiece::Chunk(chunk)) => writer.chunk(&chunk),
+            Some(BackupPiece::Block(block)) => writer.block(&block),
+            None => break,
+        };
+    }
+    draft.write(&writer.finish())
+}

@@ -1,0 +1,253 @@
+//! The access document as a TOML file.
+
+use std::io::Read;
+use std::path::Path;
+
+use palisade_client::{Document, DocumentError, Limit, Rule, Verb};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use toml::Spanned;
+
+use crate::exit::{self, Failure};
+
+/// Leaves much room for comments.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    allow: Option<Vec<Spanned<AllowTable>>>,
+    #[serde(default)]
+    limit: Vec<Spanned<LimitTable>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with `who`, `may` and `keys`")]
+struct AllowTable {
+    who: Vec<String>,
+    may: Vec<Spanned<String>>,
+    #[serde(default)]
+    keys: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with `who` or `prefix`")]
+struct LimitTable {
+    #[serde(default)]
+    who: Vec<String>,
+    prefix: Option<String>,
+    sessions: Option<u32>,
+    keys: Option<u32>,
+    waiters: Option<u32>,
+    requests_per_second: Option<u32>,
+}
+
+/// Reads and checks a file, or stdin for `-`.
+///
+/// # Errors
+/// With 78, the line and the cause.
+pub(super) fn read(path: &Path) -> Result<Document, Failure> {
+    let mut bytes = Vec::new();
+    let mut take = |from: &mut dyn Read| from.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
+    let (name, taken) = match path.as_os_str() == "-" {
+        true => (Path::new("stdin"), take(&mut std::io::stdin())),
+        false => (path, std::fs::File::open(path).and_then(|mut file| take(&mut file))),
+    };
+    let document = match taken {
+        Ok(length) if length as u64 > FILE_BYTES_MAX => {
+            Err(format!("it has more than {FILE_BYTES_MAX} bytes"))
+        }
+        Ok(_) => decode(&bytes).and_then(|text| parse(&text)),
+        Err(error) => Err(error.to_string()),
+    };
+    document.map_err(|why| Failure::new(exit::CONFIG, format!("{}: {why}", name.display())))
+}
+
+fn at_line(text: &[u8], offset: usize, why: &str) -> String {
+    format!("line {}: {why}", 1 + text.iter().take(offset).filter(|byte| **byte == b'\n').count())
+}
+
+/// The text of a file as editors and shells save it. No encoding is guessed: a wrong guess would change a name.
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    const UNREADABLE: &str = "the text cannot be read: save the file as UTF-8";
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let (pairs, rest) = bytes.as_chunks();
+        let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
+        text.ok().filter(|_| rest.is_empty()).ok_or(UNREADABLE)
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes)?,
+        _ => str::from_utf8(bytes).map_err(|e| at_line(bytes, e.valid_up_to(), UNREADABLE))?.to_owned(),
+    };
+    if text.contains('\0') {
+        return Err(UNREADABLE.to_owned());
+    }
+    // `cat` leaves a byte order mark where each file began.
+    Ok(text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n"))
+}
+
+/// Soft hyphen, zero-width space, word joiner and byte order mark. They come along with text from a web page, and a rule
+/// with one fits nothing. A name that does have one can be written with an escape of TOML.
+const INVISIBLE: [char; 4] = ['\u{ad}', '\u{200b}', '\u{2060}', '\u{feff}'];
+
+fn parse(text: &str) -> Result<Document, String> {
+    let at = |offset, why: &str| at_line(text.as_bytes(), offset, why);
+    let file: File = toml::from_str(text).map_err(|error| {
+        let hint = match error.message() {
+            "invalid type: map, expected a sequence" => ": write [[allow]] and [[limit]] with two brackets",
+            why if why.ends_with("expected a sequence") => ": put it in brackets",
+            _ => "",
+        };
+        at(error.span().unwrap_or_default().start, &format!("{}{hint}", error.message()))
+    })?;
+    let allow = file.allow.ok_or(
+        "it has no [[allow]], and would forbid everything: if that is meant, begin it with `allow = []`",
+    )?;
+    let verb = |word: &Spanned<String>| {
+        Verb::parse(word.get_ref()).ok_or_else(|| {
+            at(
+                word.span().start,
+                &format!("{:?} is no verb: use {}", word.get_ref(), words(Verb::ALL).join(", ")),
+            )
+        })
+    };
+    if let Some((offset, found)) = text.match_indices(INVISIBLE).next() {
+        let code = found.chars().next().map_or(0, u32::from);
+        return Err(at(offset, &format!("it has the invisible character U+{code:04X}: type the line again")));
+    }
+    let mut rules = Vec::new();
+    for AllowTable { who, may, keys } in allow.iter().map(Spanned::get_ref) {
+        rules.push(Rule::new(who, &may.iter().map(verb).collect::<Result<Vec<_>, _>>()?, keys));
+    }
+    let limits = file.limit.iter().map(|table| table.get_ref().limit()).collect();
+    Document::new(rules, limits).map_err(|error| match error {
+        DocumentError::Rule(number, _) => at(allow[number - 1].span().start, &error.to_string()),
+        DocumentError::Limit(number, _) => at(file.limit[number - 1].span().start, &error.to_string()),
+        _ => error.to_string(),
+    })
+}
+
+impl LimitTable {
+    fn limit(&self) -> Limit {
+        let mut limit = Limit::default();
+        (limit.who, limit.prefix) = (self.who.clone(), self.prefix.clone());
+        (limit.bounds.sessions, limit.bounds.keys) = (self.sessions, self.keys);
+        (limit.bounds.waiters, limit.bounds.requests_per_second) = (self.waiters, self.requests_per_second);
+        limit
+    }
+}
+
+fn words(verbs: &[Verb]) -> Vec<&'static str> {
+    verbs.iter().map(|verb| verb.word()).collect()
+}
+
+type Fields = Vec<(&'static str, Value)>;
+
+fn rule_fields(rule: &Rule) -> Fields {
+    vec![("who", json!(rule.who)), ("may", json!(words(&rule.may))), ("keys", json!(rule.keys))]
+}
+
+fn limit_fields(Limit { who, prefix, bounds, .. }: &Limit) -> Fields {
+    vec![
+        ("who", json!(who)),
+        ("prefix", json!(prefix)),
+        ("sessions", json!(bounds.sessions)),
+        ("keys", json!(bounds.keys)),
+        ("waiters", json!(bounds.waiters)),
+        ("requests_per_second", json!(bounds.requests_per_second)),
+    ]
+}
+
+/// A document as an object with the keys of its file.
+pub(super) fn to_json(document: &Document) -> Value {
+    let allow: Value = document.rules().iter().map(rule_fields).map(Value::from_iter).collect();
+    let limit: Value = document.limits().iter().map(limit_fields).map(Value::from_iter).collect();
+    json!({ "allow": allow, "limit": limit })
+}
+
+/// A document as [`read`] takes it.
+pub(super) fn to_toml(document: &Document) -> String {
+    let none = document.rules().is_empty().then(|| "allow = []".to_owned());
+    let limits = document.limits().iter().map(|limit| table("limit", &limit_fields(limit)));
+    document.rules().iter().map(rule_toml).chain(none).chain(limits).collect::<Vec<_>>().join("\n\n")
+}
+
+pub(super) fn rule_toml(rule: &Rule) -> String {
+    table("allow", &rule_fields(rule))
+}
+
+fn table(name: &str, fields: &Fields) -> String {
+    let given = fields.iter().filter(|(_, value)| !value.is_null() && *value != json!([]));
+    given.fold(format!("[[{name}]]"), |text, (key, value)| format!("{text}\n{key} = {}", literal(value)))
+}
+
+/// Characters that cannot be seen are escaped, so that a reviewer sees them.
+fn literal(value: &Value) -> String {
+    let escape = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
+        _ if c == '\'' || c.escape_debug().len() == 1 => c.to_string(),
+        _ => format!("\\U{:08X}", u32::from(c)),
+    };
+    match value {
+        Value::String(text) => format!("\"{}\"", text.chars().map(escape).collect::<String>()),
+        Value::Array(all) => format!("[{}]", all.iter().map(literal).collect::<Vec<_>>().join(", ")),
+        number => number.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RULE: &str = "[[allow]]\nwho = [\"cn:zoë\"]\nmay = [\"lock\"]\nkeys = [\"a/\"]\n";
+
+    #[test]
+    fn a_document_is_printed_as_it_is_read() {
+        let odd = RULE.replace("a/", r#"a\"], # \\ ' \U0000200B", ""#);
+        let by_name =
+            "[[limit]]\nwho = [\"*\"]\nsessions = 0\nkeys = 2\nwaiters = 3\nrequests_per_second = 4";
+        for text in [&format!("{odd}\n{by_name}"), "allow = []\n\n[[limit]]\nprefix = \"\"\nkeys = 1"] {
+            assert_eq!(to_toml(&parse(text).unwrap()), text);
+        }
+    }
+
+    #[test]
+    fn files_are_read_as_windows_saves_them_and_no_encoding_is_guessed() {
+        let windows = format!("\u{feff}{}", RULE.replace('\n', "\r\n")).repeat(2);
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
+        for bytes in [windows.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+            assert_eq!(parse(&decode(&bytes).unwrap()).unwrap(), parse(&RULE.repeat(2)).unwrap());
+        }
+        assert!(decode(b"\nzo\xeb").unwrap_err().starts_with("line 2: "));
+    }
+
+    #[test]
+    fn a_mistake_is_refused_with_its_line() {
+        let second = |right, wrong| format!("{RULE}{}", RULE.replace(right, wrong));
+        for (text, said) in [
+            (second("keys", "key"), "line 8: unknown field `key`"),
+            (second("allow", "deny"), "line 5: unknown field `deny`"),
+            (second("lock", "write"), "line 7: \"write\" is no verb: use read, lock"),
+            (second("a/", "a/*"), "line 5: [[allow]] number 2"),
+            (second("a/", "a\u{200b}/"), "line 8: it has the invisible character U+200B"),
+            (second("[\"lock\"]", "\"lock\""), "put it in brackets"),
+            (RULE.replace("[[allow]]", "[allow]"), "two brackets"),
+            (format!("{RULE}[[limit]]\nkeys = 1"), "line 5: [[limit]] number 1"),
+            (format!("{RULE}[[limit]]\nkeys = -1"), "line 6: "),
+            (RULE.repeat(1_000), "at most 16384 fit"),
+            (String::new(), "`allow = []`"),
+            ("[[limit]]\nprefix = \"a\"\nkeys = 1".to_owned(), "would forbid everything"),
+        ] {
+            let error = parse(&text).unwrap_err();
+            assert!(error.contains(said), "{said}: {error}");
+        }
+    }
+
+    #[test]
+    fn the_examples_of_the_manual_are_one_document() {
+        let blocks = include_str!("../../../../../docs/access.md").split("```toml").skip(1);
+        let text: String = blocks.filter_map(|rest| rest.split("```").next()).collect();
+        assert_eq!(parse(&text).map(|document| document.limits().len()), Ok(2));
+    }
+}

@@ -1,0 +1,149 @@
+//! `palisade access`: shows, checks, applies and tests the access document.
+
+mod file;
+
+use palisade_client::{
+    AccessReport, Actor, CallError, Caller, Document, LogIndex, Need, Refusal, Rule, Verb,
+};
+use palisade_types::Name;
+use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
+use serde_json::{Value, json};
+
+use crate::args::{AccessArgs, AccessTestArgs, AccessVerb, Global};
+use crate::connect;
+use crate::connect::advice;
+use crate::exec::keep::check_name;
+use crate::exit::{self, Failure};
+use crate::output::{Output, remark, word};
+
+/// What a subcommand prints, as an object and for people.
+type Said = (Value, String);
+
+pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure> {
+    let (status, (object, text)) = match args.verb {
+        AccessVerb::Show => (0, show(&read(global).await?)),
+        AccessVerb::Check { file } => (0, summary(&file::read(&file)?)),
+        AccessVerb::Apply { file, if_revision } => (0, apply(global, file::read(&file)?, if_revision).await?),
+        AccessVerb::Test(args) => test(global, &args).await?,
+        AccessVerb::Whoami => (0, whoami(global).await?),
+    };
+    let mut out = Output::new(global.json);
+    out.line(|| object, || text)?;
+    out.flush()?;
+    Ok(status)
+}
+
+/// Says whether a document is in force.
+pub(crate) fn in_force(revision: LogIndex) -> String {
+    match revision.0 {
+        0 => "no access document: every client may do everything".to_owned(),
+        _ => format!("access document of revision {revision}"),
+    }
+}
+
+async fn read(global: &Global) -> Result<AccessReport, Failure> {
+    Ok(connect::client(global)?.access().await.map_err(|e| connect::failure(&e))?.value)
+}
+
+fn show(report: &AccessReport) -> Said {
+    let heading = format!("# {}", in_force(report.revision));
+    let Some((document, Actor { name, from, .. })) = &report.document else {
+        return (json!({ "revision": 0, "name": null, "from": null, "document": null }), heading);
+    };
+    let object = json!({
+        "revision": report.revision.0,
+        "name": name.as_str(),
+        "from": from.as_deref(),
+        "document": file::to_json(document),
+    });
+    (object, format!("{heading}, applied by {}\n\n{}", word(name), file::to_toml(document)))
+}
+
+fn summary(document: &Document) -> Said {
+    let (rules, limits) = (document.rules().len(), document.limits().len());
+    if !document.rules().iter().any(|rule| rule.may.contains(&Verb::Access)) {
+        remark("no rule allows `access`, so only the `admins` in palisade.toml could replace this document");
+    }
+    (json!({ "rules": rules, "limits": limits }), format!("valid; rules: {rules}, limits: {limits}"))
+}
+
+async fn apply(global: &Global, document: Document, if_revision: Option<u64>) -> Result<Said, Failure> {
+    let client = connect::client(global)?;
+    let before = client.whoami().await.map_err(|e| connect::failure(&e))?.value;
+    if !document.rights(&before.caller).meet(Need::All(Verb::Access)) {
+        remark(&format!(
+            "warning: under this document {} lacks `access`, and cannot replace it; the `admins` in palisade.toml \
+             always can",
+            before.caller
+        ));
+    }
+    let expected = if_revision.map_or(before.revision, LogIndex);
+    let revision = client.apply_access(document, expected).await.map_err(|error| match &error {
+        CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
+            Failure::new(exit::REFUSED, reason)
+        }
+        _ if error.is_final() => connect::failure(&error),
+        _ => {
+            let again = format!("It may have been applied: repeat it with --if-revision {expected}");
+            connect::failure_saying(&error, format!("{}. {again}", advice::text(&error)))
+        }
+    })?;
+    let changed = revision != before.revision;
+    let text = format!("{}: {}", if changed { "applied" } else { "unchanged" }, in_force(revision));
+    Ok((json!({ "revision": revision.0, "changed": changed }), text))
+}
+
+/// The client that `--as` describes.
+fn caller(names: &[String]) -> Result<Caller, Failure> {
+    let name = |text: &String| {
+        if names != [ANONYMOUS] && !NAME_KINDS.iter().any(|kind| text.starts_with(kind)) {
+            return Err(format!("begin {text:?} with its kind: uri:, dns:, cn: or token:"));
+        }
+        Name::new(text).map_err(|error| error.to_string())
+    };
+    let names = names.iter().map(name).collect::<Result<_, _>>();
+    let caller = names.and_then(|names| Caller::new(names, None).map_err(|error| error.to_string()));
+    caller.map_err(|why| Failure::usage(format!("--as: {why}")))
+}
+
+async fn test(global: &Global, args: &AccessTestArgs) -> Result<(u8, Said), Failure> {
+    let (caller, verb) = (caller(&args.who)?, args.verb);
+    let need = match &args.key {
+        Some(key) if verb.has_keys() => check_name("KEY", key).map(|()| Need::Key(verb, key))?,
+        Some(_) => {
+            return Err(Failure::usage(format!("`{verb}` is about the whole cluster: leave the key out")));
+        }
+        None => Need::All(verb),
+    };
+    let document = match &args.file {
+        Some(path) => Some(file::read(path)?.into()),
+        None => read(global).await?.document.map(|(document, _)| document),
+    };
+    let verdict = |allowed: bool, rule: Option<usize>, text: String| {
+        Ok((if allowed { 0 } else { exit::NOT_ALLOWED }, (json!({ "allowed": allowed, "rule": rule }), text)))
+    };
+    let Some(document) = document else {
+        return verdict(true, None, format!("allowed: there is {}", in_force(LogIndex(0))));
+    };
+    // Rules only allow, so each can be judged alone.
+    let allows = |rule: &Rule| {
+        Document::new(vec![rule.clone()], Vec::new()).is_ok_and(|alone| alone.rights(&caller).meet(need))
+    };
+    if let Some((rule, number)) = document.rules().iter().zip(1..).find(|(rule, _)| allows(rule)) {
+        return verdict(true, Some(number), format!("allowed by rule {number}:\n{}", file::rule_toml(rule)));
+    }
+    let admins = if verb == Verb::Access { "; the `admins` in palisade.toml need no rule" } else { "" };
+    verdict(false, None, format!("not allowed: no rule gives {caller} {need}{admins}"))
+}
+
+async fn whoami(global: &Global) -> Result<Said, Failure> {
+    let answer = connect::client(global)?.whoami().await.map_err(|e| connect::failure(&e))?;
+    let AccessReport { caller, revision, .. } = answer.value;
+    let names: Vec<&str> = caller.names().iter().map(|name| name.as_str()).collect();
+    let from = caller.address().map(|address| address.as_str());
+    let mut lines: Vec<String> = names.iter().map(|name| format!("name   {name}")).collect();
+    lines.extend(from.map(|from| format!("from   {from}")));
+    lines.extend([format!("admin  {}", if caller.is_admin() { "yes" } else { "no" }), in_force(revision)]);
+    let object = json!({ "names": names, "from": from, "admin": caller.is_admin(), "revision": revision.0 });
+    Ok((object, lines.join("\n")))
+}

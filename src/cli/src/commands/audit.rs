@@ -1,0 +1,56 @@
+//! `palisade audit`: prints who changed what, one JSON object a line.
+
+use palisade_client::{AuditCursor, AuditError, AuditRow};
+use serde_json::{Value, json};
+
+use crate::args::{AuditArgs, Global};
+use crate::connect;
+use crate::exit::{self, Failure};
+use crate::output::{self, Output};
+
+/// Prints up to the present, or until signalled or until nobody reads it any more.
+pub(crate) async fn run(global: &Global, args: &AuditArgs) -> Result<u8, Failure> {
+    tokio::select! {
+        end = print(global, args) => end,
+        gone = output::reader_gone() => Err(gone),
+    }
+}
+
+async fn print(global: &Global, args: &AuditArgs) -> Result<u8, Failure> {
+    let (mut audit, mut out) = (connect::client(global)?.audit(args.from), Output::new(true));
+    // The first answer must come within the timeout, also with --follow.
+    let mut next = audit.next().await;
+    loop {
+        match next.map_err(|error| failure(&error))? {
+            Some((row, cursor)) => out.line(|| row_json(&row, cursor), String::new)?,
+            None if args.follow => (),
+            None => return Ok(0),
+        }
+        out.flush()?;
+        next = if args.follow { audit.follow().await.map(Some) } else { audit.next().await };
+    }
+}
+
+fn failure(error: &AuditError) -> Failure {
+    match error {
+        AuditError::Call(error) => connect::failure(error),
+        AuditError::Gap { resume, .. } => {
+            Failure::new(exit::REFUSED, format!("GAP: {error}. To go on without them, use --from {resume}"))
+        }
+        _ => Failure::new(exit::REFUSED, error.to_string()),
+    }
+}
+
+fn row_json(row: &AuditRow, cursor: AuditCursor) -> Value {
+    json!({
+        "revision": row.revision.0,
+        "what": row.what,
+        "name": row.by.as_ref().map(|by| by.name.as_str()),
+        "from": row.by.as_ref().and_then(|by| by.from.as_deref()),
+        "key": row.key.as_deref(),
+        "session": row.session.map(|session| session.to_string()),
+        "epoch": row.epoch.map(|epoch| epoch.0),
+        "detail": row.detail,
+        "cursor": cursor.to_string(),
+    })
+}

@@ -1,0 +1,223 @@
+//! `palisade certs`: an authority, certificates and tokens for those who have none.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, IssueError, Subject, Validity, create_token};
+use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Certificate, KEY_FILE, token_name, unix_now};
+use palisade_types::NodeId;
+use serde_json::json;
+
+use crate::args::Global;
+use crate::connect::credentials::{absolute, assignment, quoted};
+use crate::exit::{self, Failure};
+use crate::output::{Output, remark};
+
+/// How long an authority lasts by default.
+pub(crate) const AUTHORITY_DAYS: u32 = 3_650;
+/// How long a certificate does.
+pub(crate) const CERTIFICATE_DAYS: u32 = 365;
+
+#[derive(Args, Debug)]
+pub(crate) struct CertsArgs {
+    #[command(subcommand)]
+    verb: CertsVerb,
+}
+
+#[derive(Subcommand, Debug)]
+enum CertsVerb {
+    /// Make a certificate authority.
+    ///
+    /// An existing one is never overwritten.
+    Init {
+        /// Days until the authority expires.
+        #[arg(long, value_name = "N", default_value_t = AUTHORITY_DAYS, value_parser = days())]
+        days: u32,
+        /// The directory for ca.crt and ca.key.
+        dir: PathBuf,
+    },
+    /// Issue or renew a node's certificate.
+    Node {
+        /// The node's number [default: that of the member at one of the hosts].
+        ///
+        /// Leave it out for a node that takes a new number when it replaces itself.
+        #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(1..))]
+        id: Option<u32>,
+        #[command(flatten)]
+        hosts: Hosts,
+        #[command(flatten)]
+        order: Order,
+    },
+    /// Issue or renew a client's certificate.
+    Client {
+        /// The client's name: NAME (which becomes cn:NAME), dns:HOST or uri:URI.
+        name: String,
+        #[command(flatten)]
+        order: Order,
+    },
+    /// Issue or renew the certificate with which a gate listens.
+    ///
+    /// It is valid neither as a member nor as a client.
+    Gate {
+        #[command(flatten)]
+        hosts: Hosts,
+        #[command(flatten)]
+        order: Order,
+    },
+    /// Make a token for a client without a certificate.
+    ///
+    /// It prints the line for the nodes' `tokens` file.
+    Token {
+        /// The client is known as token:NAME.
+        name: String,
+        /// The file for the token. It must not exist.
+        file: PathBuf,
+    },
+}
+
+#[derive(Args, Debug)]
+struct Hosts {
+    /// A name or IP address by which it is reached. Can be repeated.
+    #[arg(long, value_name = "HOST", required = true, value_delimiter = ',')]
+    host: Vec<String>,
+}
+
+#[derive(Args, Debug)]
+struct Order {
+    /// The authority's directory, made by `certs init`.
+    #[arg(long, value_name = "DIR")]
+    ca: PathBuf,
+    /// Days until the certificate expires.
+    #[arg(long, value_name = "N", default_value_t = CERTIFICATE_DAYS, value_parser = days())]
+    days: u32,
+    /// The directory for ca.crt, tls.crt and tls.key.
+    out: PathBuf,
+}
+
+fn days() -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(1..=36_500)
+}
+
+impl From<IssueError> for Failure {
+    fn from(error: IssueError) -> Failure {
+        let code = match error {
+            IssueError::Name(..) => exit::USAGE,
+            IssueError::Exists(_) => exit::REFUSED,
+            IssueError::Read(_) => exit::CONFIG,
+            _ => exit::OS,
+        };
+        Failure::new(code, error.to_string())
+    }
+}
+
+/// Makes the files, and says what to do with them.
+pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
+    let mut out = Output::new(global.json);
+    match args.verb {
+        CertsVerb::Init { days, dir } => {
+            let authority = Authority::create(&dir, Validity::days(days))?;
+            let ca = quoted(&dir.display().to_string());
+            let next = format!(
+                "keep {AUTHORITY_KEY_FILE} off the nodes, and issue a certificate for each node and client:\n\
+                 palisade certs node --ca {ca} --id 1 --host HOST node-1/tls\npalisade certs client --ca {ca} NAME OUT"
+            );
+            report(&mut out, &dir, authority.certificate(), &next)?;
+        }
+        CertsVerb::Node { id, hosts, order } => {
+            let next = format!(
+                "copy the directory into the node's as `tls`, for the user that runs it, and put this at the top of\n\
+                 palisade.toml (in a running plain cluster, first \"accept\" on all nodes):\n{}",
+                node_settings(Path::new("tls"))
+            );
+            order.issue(&mut out, &Subject::node(id.map(NodeId), &hosts.host)?, &next)?;
+        }
+        CertsVerb::Client { name, order } => {
+            let next = format!(
+                "copy the directory to the client, and name it there:\nexport {}",
+                assignment(&order.out)
+            );
+            order.issue(&mut out, &Subject::client(&name)?, &next)?;
+        }
+        CertsVerb::Gate { hosts, order } => {
+            let [own, key, trusted] = [CERTIFICATE_FILE, KEY_FILE, AUTHORITIES_FILE]
+                .map(|name| quoted(&absolute(&order.out.join(name))));
+            let next = format!(
+                "start `palisade gate` with:\n--tls-certificate {own} --tls-key {key} --client-authorities {trusted}"
+            );
+            order.issue(&mut out, &Subject::server(&hosts.host)?, &next)?;
+        }
+        CertsVerb::Token { name, file } => token(&mut out, &name, &file)?,
+    }
+    out.flush()?;
+    Ok(0)
+}
+
+/// The lines of palisade.toml for a node with the credentials of this directory.
+pub(crate) fn node_settings(dir: &Path) -> String {
+    // A string of JSON is one of TOML too.
+    let [own, key, trusted] = [CERTIFICATE_FILE, KEY_FILE, AUTHORITIES_FILE]
+        .map(|name| json!(dir.join(name).display().to_string()));
+    format!("tls = \"require\"\ntls_certificate = {own}\ntls_key = {key}\ntls_authorities = {trusted}")
+}
+
+impl Order {
+    fn issue(&self, out: &mut Output, subject: &Subject, next: &str) -> Result<(), Failure> {
+        let unfit = |why| {
+            Failure::new(
+                exit::CONFIG,
+                format!("{}: {why}: make one with `palisade certs init`", self.ca.display()),
+            )
+        };
+        if matches!(self.ca.join(AUTHORITY_KEY_FILE).try_exists(), Ok(false)) {
+            return Err(unfit("there is no authority with its key"));
+        }
+        if self.out.join(AUTHORITY_KEY_FILE).exists() {
+            let out = self.out.display();
+            return Err(Failure::usage(format!(
+                "{out} holds an authority's key, which must not be handed out: choose another OUT"
+            )));
+        }
+        let (authority, validity) = (Authority::open(&self.ca)?, Validity::days(self.days));
+        if authority.certificate().not_after() <= unix_now() {
+            return Err(unfit("the authority has expired"));
+        }
+        let is_renewal = self.out.join(CERTIFICATE_FILE).exists();
+        let certificate = authority.issue(subject, validity, &self.out)?;
+        if certificate.not_after() < validity.not_after {
+            remark("the certificate ends early, with its authority: `palisade certs init` makes a new one");
+        }
+        let renewed = "replace any copies of these files; running nodes and clients read them within seconds";
+        report(out, &self.out, &certificate, if is_renewal { renewed } else { next })
+    }
+}
+
+fn report(out: &mut Output, dir: &Path, certificate: &Certificate, next: &str) -> Result<(), Failure> {
+    let names: Vec<&str> = certificate.names().iter().map(|name| name.as_str()).collect();
+    let (dir, serial, end) = (dir.display().to_string(), certificate.serial(), certificate.not_after());
+    let days = (end - unix_now() + 43_200) / 86_400;
+    let what = if names.is_empty() { "a certificate".to_owned() } else { names.join(", ") };
+    out.line(
+        || json!({ "dir": dir, "names": names, "serial": serial, "not_after": end, "next": next }),
+        || format!("{dir}: {what}, valid for {days} days\nnext: {}", next.replace('\n', "\n  ")),
+    )
+}
+
+fn token(out: &mut Output, name: &str, file: &Path) -> Result<(), Failure> {
+    let name = name.strip_prefix("token:").unwrap_or(name);
+    let known_as = token_name(name)
+        .ok_or_else(|| Failure::usage(format!("{name:?} cannot name a token: use one word without #")))?;
+    let line = format!("{name} {}", create_token(file)?.hash());
+    let file = file.display().to_string();
+    let next = format!(
+        "add the line to the file that `tokens` names on every node, and give the client --token-file {}",
+        quoted(&file)
+    );
+    out.line(
+        || json!({ "file": file, "names": [known_as.as_str()], "line": line, "next": next }),
+        || {
+            // Only the line goes to stdout, so that it can be appended to the list.
+            remark(&format!("next: {next}"));
+            line.clone()
+        },
+    )
+}

@@ -1,0 +1,45 @@
+//! `doctor`: the host under a node, and who should run on which CPU of it.
+
+use palisade_datadir::config::NodeConfig;
+use palisade_tuning::{Io, Options, Placement, Topology};
+use serde_json::json;
+
+use crate::args::{DoctorArgs, Global};
+use crate::dev::layout;
+use crate::exit::Failure;
+use crate::output::Output;
+
+/// The host should not carry a node as it is.
+const NOT_FIT: u8 = 1;
+/// The default. Whether socket cores pay depends on the clients, not on the host.
+const CORES: usize = 1;
+
+/// Examines the host and prints what it found.
+pub(crate) fn run(global: &Global, args: &DoctorArgs) -> Result<u8, Failure> {
+    let dir = layout::locate(args.dir.clone())?;
+    let options = Options { measure_disk: !args.quick, ..Options::default() };
+    let asked = Io::of_environment().map_err(|why| Failure::usage(format!("{} {why}", Io::VARIABLE)))?;
+    // The directory may not be formatted yet.
+    let io = asked.or_else(|| Some(NodeConfig::read(&dir).ok()?.io)).unwrap_or_default();
+    let report = palisade_tuning::examine_for(&dir, options, io);
+    let placement =
+        Topology::of_host().map(|host| palisade_tuning::plan(&host.cores, &host.siblings, CORES, false));
+    let mut out = Output::new(global.json);
+    out.line(
+        || {
+            let mut all = report.to_json();
+            all["dir"] = dir.display().to_string().into();
+            all["placement"] = json!(placement);
+            all
+        },
+        || format!("{report}{}", placement.as_ref().map(cores).unwrap_or_default()),
+    )?;
+    out.flush()?;
+    Ok(if report.is_fit() { 0 } else { NOT_FIT })
+}
+
+fn cores(placement: &Placement) -> String {
+    let cores = placement.cores();
+    let value = if cores.is_empty() { "cores = []".to_owned() } else { format!("cores = {cores:?}") };
+    format!("placement: {value} in palisade.toml ({})", placement.why)
+}

@@ -1,0 +1,186 @@
+//! `palisade once`: runs a command unless a success of its slot is on record, and records how it ended.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use palisade_client::{
+    AcquireError, CallError, Cause, Client, Guard, LostReason, Refusal, Renewals, Run, RunState, Session,
+    SessionId, SlotRun, Turn,
+};
+use palisade_os::{clock, stdio};
+
+use super::slot;
+use crate::args::{Global, OnceArgs, WaitArgs};
+use crate::connect;
+use crate::exec::keep::{
+    GOODBYE, Got, Granted, Kept, LastHolder, Wanted, farewell, in_session, unless_ended,
+};
+use crate::exec::signals::Signals;
+use crate::exit::{self, Failure};
+use crate::output::stored::run_text;
+
+/// The pause before a waiter opens a new session.
+const REST: Duration = Duration::from_millis(200);
+
+/// Waits for its turn, runs, records.
+pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> {
+    args.session.check("KEY", &args.key)?;
+    let slot = slot::resolve(&args.slot, clock::wall_ms() / 1_000)?;
+    let OnceArgs { no_wait, quiet, conflict_code, .. } = args;
+    let longest = if no_wait { Duration::ZERO } else { args.wait };
+    let began = clock::moment();
+    let left = || longest.saturating_sub(clock::moment().since(began));
+    let (mut signals, client) = (args.session.signals()?, connect::client(global)?);
+    // The outage that ends the run ends the waiters' sessions too. If they all left, nobody would run the slot.
+    let abandoned = Cell::new(None);
+    loop {
+        let get = async |session: &Session, queued: LastHolder| {
+            if let Some(old) = abandoned.get() {
+                end_session(&client, old).await;
+            }
+            let job = session.job(&*args.key, &slot).tries(args.tries).wait(left());
+            let turn = job.on_queued(move |now| queued.note(now)).begin().await;
+            abandoned.set(turn.as_ref().is_err_and(is_expiry).then(|| session.id()));
+            judge(&args, &slot, turn)
+        };
+        let (key, session, command) = (&*args.key, &args.session, &*args.command);
+        let wait = &WaitArgs { no_wait, wait: Some(left()), quiet, conflict_code };
+        let wanted = Wanted { key, session, wait, command, tells_wait: args.verbose };
+        match in_session(global, &client, &mut signals, wanted, get).await {
+            Err(failure)
+                if abandoned.get().is_some() && failure.code == exit::UNAVAILABLE && !left().is_zero() =>
+            {
+                tell(&args, format_args!("{failure}; asking again"));
+            }
+            end => return end,
+        }
+        if let Err(code) = unless_ended(tokio::time::sleep(REST), &mut signals).await? {
+            return Ok(code);
+        }
+    }
+}
+
+/// Whether silence ended the session. A waiter that an operator has evicted stays away.
+fn is_expiry(error: &AcquireError) -> bool {
+    let AcquireError::Call(CallError::SessionLost(reason)) = error else { return false };
+    matches!(reason, LostReason::DeadlinePassed | LostReason::Ended(Cause::Expired { .. }))
+}
+
+/// Ends a session under which this process waited and ran nothing. After an outage the cluster keeps it for another TTL,
+/// and a grant to it would use up a try. The client cannot close a session that it has given up.
+async fn end_session(client: &Client, session: SessionId) {
+    if let Ok(operator) = client.operator("palisade-once") {
+        // It is refused if the session has expired already.
+        let _ = operator.report_dead(session, "its own process gave it up while it waited").await;
+    }
+}
+
+fn tell(args: &OnceArgs, what: std::fmt::Arguments<'_>) {
+    if args.verbose {
+        stdio::say(format_args!("palisade: {}: {what}", &*args.key));
+    }
+}
+
+/// What the cluster's answer means for this process.
+fn judge(
+    args: &OnceArgs,
+    slot: &str,
+    turn: Result<Turn<Run>, AcquireError>,
+) -> Result<Got<Running>, AcquireError> {
+    let key = &*args.key;
+    match turn {
+        Ok(Turn::Run(run)) => {
+            tell(args, format_args!("running slot {slot} under {}", run.fence()));
+            Ok(Got::Grant(Running { run, slot: slot.to_owned() }))
+        }
+        Ok(Turn::Over(last)) if last.state == RunState::Done => {
+            tell(args, format_args!("slot {slot} is {}", run_text(&last)));
+            Ok(Got::End(Ok(0)))
+        }
+        Ok(Turn::Over(last)) => Ok(Got::End(Err(given_up(&last)))),
+        Err(AcquireError::Call(CallError::Refused(Refusal::ClassMismatch { has }))) => {
+            Ok(Got::End(Err(Failure::usage(format!(
+                "{key} is not a job: its class is {has}. Use another key, or run `palisade retire {key}` when no \
+                 host locks it any more"
+            )))))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn given_up(last: &SlotRun) -> Failure {
+    let SlotRun { key, slot, state, tries, .. } = last;
+    let code = if let RunState::Failed(status) = state { status.get() } else { exit::LOST };
+    let (run, more) = (run_text(last), tries.saturating_add(1));
+    let again = format!("To run it again, use --slot '{}' --tries {more}", slot.replace('\'', r"'\''"));
+    Failure::new(code, format!("{key}: slot {slot} is given up: its last run {run}. {again}"))
+}
+
+/// A slot that runs here.
+struct Running {
+    run: Run,
+    slot: String,
+}
+
+impl Kept for Running {
+    async fn lost(&self) -> LostReason {
+        self.run.lost().await
+    }
+
+    fn is_valid(&self) -> bool {
+        self.run.is_valid()
+    }
+
+    fn remaining(&self) -> Duration {
+        self.run.remaining()
+    }
+
+    fn grace(&self) -> Duration {
+        self.run.grace()
+    }
+
+    fn renewals(&self) -> Renewals {
+        self.run.renewals()
+    }
+
+    fn failure(&self, reason: LostReason) -> Failure {
+        Failure::new(exit::LOST, format!("{}; slot {} may run again", self.run.failure(reason), self.slot))
+    }
+}
+
+impl Granted for Running {
+    const LASTS: &str = "the slot runs";
+
+    fn guard(&self) -> &Guard {
+        &self.run
+    }
+
+    fn variable(&self) -> Option<(&'static str, String)> {
+        Some(("PALISADE_SLOT", self.slot.clone()))
+    }
+
+    async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {
+        let Running { run, slot } = self;
+        let key = run.fence().key().clone();
+        let mut recording = std::pin::pin!(run.finish(status));
+        if status != 0 {
+            // The try counts whether this arrives or not.
+            farewell(global, "record the failed run", recording).await;
+            return Ok(());
+        }
+        let recorded = match unless_ended(&mut recording, signals).await? {
+            Ok(recorded) => Ok(recorded),
+            // A host that shuts down just now should not cause a second run.
+            Err(_) => tokio::time::timeout(GOODBYE.min(global.timeout), recording).await,
+        };
+        let why = match recorded {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "a signal ended the wait for the cluster".to_owned(),
+        };
+        let message = format!(
+            "{key}: slot {slot} succeeded, but that could not be recorded, so it may run again: {why}"
+        );
+        Err(Failure::new(exit::LOST, message))
+    }
+}

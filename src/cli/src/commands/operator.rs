@@ -1,0 +1,302 @@
+//! The verbs that act on sessions and keys of others, `report-dead`, `evict`, `force-release` and `retire`,
+//! on the cluster, `transfer`, and `acts`, the record of what was done.
+
+use std::collections::BTreeMap;
+
+use palisade_client::{CallError, Client, Epoch, LogIndex, NodeId, Operator, Refusal, SessionId, SessionRow};
+use serde_json::json;
+
+use super::reads;
+use crate::args::{
+    ActsArgs, By, EvictArgs, ForceReleaseArgs, Global, How, ReportDeadArgs, RetireArgs, TransferArgs, Why,
+    variable,
+};
+use crate::connect;
+use crate::connect::advice;
+use crate::exit::{self, Failure};
+use crate::output::stored::{self, Stored};
+use crate::output::{self, Output, remark};
+
+const PAGE_ROWS: u32 = 1_000;
+
+fn operator(global: &Global, by: &By) -> Result<Operator, Failure> {
+    operator_of(&connect::client(global)?, by)
+}
+
+pub(crate) fn operator_of(client: &Client, by: &By) -> Result<Operator, Failure> {
+    let by = by.by.clone().unwrap_or_else(default_by);
+    client.operator(&by).map_err(|e| connect::failure(&e))
+}
+
+fn default_by() -> String {
+    let user = variable("USER").or_else(|| variable("LOGNAME"));
+    let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
+    format!("{user}@{}", connect::host())
+}
+
+fn session_id(text: &str) -> Result<SessionId, Failure> {
+    text.parse().map_err(|e| Failure::usage(format!("{text}: {e}")))
+}
+
+/// Says what was done, and under which revision it is on record.
+fn say_done(global: &Global, done: Result<LogIndex, CallError>, what: &str) -> Result<u8, Failure> {
+    let action = done.map_err(|e| connect::failure(&e))?;
+    let mut out = Output::new(global.json);
+    out.line(|| json!({ "action": action.0 }), || format!("{what} (action {action})"))?;
+    out.flush()?;
+    Ok(0)
+}
+
+/// Ends the sessions of the dead.
+pub(crate) async fn report_dead(global: &Global, args: &ReportDeadArgs) -> Result<u8, Failure> {
+    let operator = operator(global, &args.by)?;
+    if let Some(session) = &args.session {
+        let session = session_id(session)?;
+        let done = operator.report_dead(session, &args.evidence).await;
+        return say_done(global, done, &format!("session {session} is ended"));
+    }
+    report_owner(global, &operator, args).await
+}
+
+/// Fixes which sessions are meant, says so, and only then acts: whatever happens, whoever reads this can
+/// repeat the report without meeting a successor.
+async fn report_owner(global: &Global, operator: &Operator, args: &ReportDeadArgs) -> Result<u8, Failure> {
+    let (owner, incarnation) = (args.owner.as_deref().unwrap_or_default(), args.incarnation.as_deref());
+    let as_of = match args.as_of {
+        Some(revision) => LogIndex(revision),
+        None => operator.as_of().await.map_err(|e| connect::failure(&e))?,
+    };
+    if incarnation.is_none() {
+        let meant = operator.sessions_of(owner, None, as_of).await;
+        refuse_namesakes(owner, as_of, &meant.map_err(|e| report_failure(&e, as_of, 0))?)?;
+    }
+    remark(&format!("reporting as of revision {as_of}; to repeat this report, add --as-of {as_of}"));
+    let report = operator.report_owner_dead(owner, incarnation, as_of, &args.evidence).await;
+    let (ended, failed) = match report {
+        Ok(report) => (report.ended, None),
+        Err(failed) => (failed.ended, Some(failed.error)),
+    };
+    let (count, mut out) = (ended.len(), Output::new(global.json));
+    for session in &ended {
+        out.line(|| json!({ "ended": session.to_string() }), || format!("session {session} is ended"))?;
+    }
+    if failed.is_none() {
+        out.line(
+            || json!({ "sessions": count, "as_of": as_of.0 }),
+            || format!("{count} sessions ended; to repeat this report, add --as-of {as_of}"),
+        )?;
+    }
+    out.flush()?;
+    if ended.is_empty() && failed.is_none() {
+        let which =
+            incarnation.map_or(String::new(), |incarnation| format!(" and incarnation {incarnation}"));
+        remark(&format!(
+            "nobody was reported: no session of owner {owner}{which} lives that was opened up to then; `palisade sessions` \
+             lists owners"
+        ));
+    }
+    match failed {
+        None => Ok(0),
+        Some(error) => Err(report_failure(&error, as_of, count)),
+    }
+}
+
+fn report_failure(error: &CallError, as_of: LogIndex, ended: usize) -> Failure {
+    connect::failure_saying(error, halfway(error, as_of, ended))
+}
+
+/// One owner may be several processes, as in containers that share a host name. Who is meant must then be said, or the
+/// living end with the dead.
+fn refuse_namesakes(owner: &str, as_of: LogIndex, meant: &[SessionRow]) -> Result<(), Failure> {
+    let mut lives: BTreeMap<Option<&str>, Vec<&SessionRow>> = BTreeMap::new();
+    for row in meant {
+        lives.entry(row.incarnation.as_deref()).or_default().push(row);
+    }
+    if lives.len() < 2 {
+        return Ok(());
+    }
+    let choice = |(incarnation, rows): (Option<&str>, Vec<&SessionRow>)| {
+        let sessions: Vec<String> = rows.iter().map(|row| row.session.to_string()).collect();
+        let held: u64 = rows.iter().map(|row| u64::from(row.held)).sum();
+        let which = match incarnation {
+            Some(incarnation) => format!("--owner {owner} --incarnation {incarnation}"),
+            // There is no way to name all that have none.
+            None => sessions.iter().map(|id| format!("--session {id}")).collect::<Vec<_>>().join(" or "),
+        };
+        format!("\n  {which}  (session {}, holds {held})", sessions.join(", "))
+    };
+    let count = lives.len();
+    let choices: String = lives.into_iter().map(choice).collect();
+    Err(Failure::usage(format!(
+        "{owner} has {count} incarnations, and nobody was reported: the others may live. Name the one that is dead \
+         (`palisade describe KEY --json` tells whose a lock is), with --as-of {as_of} where an owner is named:{choices}"
+    )))
+}
+
+/// Why a report failed, how far it came, and how it is repeated.
+fn halfway(error: &CallError, as_of: LogIndex, ended: usize) -> String {
+    let why = advice::text(error);
+    match error {
+        CallError::Beyond { .. } => format!("--as-of: {why}; nobody was reported"),
+        CallError::Name { .. } => why,
+        _ => format!("{why}. {ended} sessions are known to be ended; repeat the report with --as-of {as_of}"),
+    }
+}
+
+/// Ends a session.
+pub(crate) async fn evict(global: &Global, args: &EvictArgs) -> Result<u8, Failure> {
+    let session = session_id(&args.session)?;
+    let done = operator(global, &args.by)?.evict(session, &args.reason).await;
+    say_done(global, done, &format!("session {session} is ended"))
+}
+
+/// Takes a key from a grant.
+pub(crate) async fn force_release(global: &Global, args: &ForceReleaseArgs) -> Result<u8, Failure> {
+    let ForceReleaseArgs { key, epoch, reason, by } = args;
+    let client = connect::client(global)?;
+    let done = operator_of(&client, by)?.force_release(key, Epoch(*epoch), reason).await;
+    if let Err(CallError::Refused(Refusal::NotHeld { .. })) = &done
+        && has_no_record(&client, key).await
+    {
+        return Err(no_such_key(key));
+    }
+    let what = format!(
+        "{key} is released from epoch {epoch}; its holder is told as soon as it can be reached, and only the \
+         fence stops what it has under way"
+    );
+    say_done(global, done, &what)
+}
+
+/// Whether a key is known to have no record now.
+async fn has_no_record(client: &Client, key: &str) -> bool {
+    client.describe(key).await.is_ok_and(|answer| answer.value.class.is_none())
+}
+
+fn no_such_key(key: &str) -> Failure {
+    let message =
+        format!("there is no such key: {key} has no record; `palisade locks` lists those that have one");
+    Failure::new(exit::REFUSED, message)
+}
+
+/// Forgets an idle key: the record it has when this begins, and no later one; and its claims to resources,
+/// which a key may have whose record was reclaimed.
+pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Failure> {
+    let RetireArgs { key, epoch, why: Why { reason, by } } = args;
+    let client = connect::client(global)?;
+    let operator = operator_of(&client, by)?;
+    let (epoch, removed) = to_retire(&client, key, epoch.map(Epoch)).await?;
+    let done = operator.retire(key, epoch, reason).await;
+    match &done {
+        Err(CallError::Refused(Refusal::NotAtEpoch { .. })) if has_no_record(&client, key).await => {
+            return Err(no_such_key(key));
+        }
+        // It may have been done.
+        Err(error) if !error.is_final() => {
+            let message = format!("{}. To repeat it, add --epoch {epoch}", advice::text(error));
+            return Err(connect::failure_saying(error, message));
+        }
+        _ => {}
+    }
+    let action = done.map_err(|e| connect::failure(&e))?;
+    let mut object = json!({ "action": action.0 });
+    let mut text = format!(
+        "{key} has no record any more, and claims no resource; the last epoch was {epoch} (action {action})"
+    );
+    if let Some(note) = &removed.note {
+        object["removed_note"] = stored::note_json(note);
+        text += &format!("\nremoved its note: {}", output::bytes_text(&note.value));
+    }
+    if removed.is_job() {
+        object["removed_slots"] = removed.runs.len().into();
+        text += &format!("\nremoved its slots, which can run again: {}", removed.runs.len());
+    }
+    let mut out = Output::new(global.json);
+    out.line(|| object, || text)?;
+    out.flush()?;
+    Ok(0)
+}
+
+/// The epoch that is meant, and what is known to go with its record.
+async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(Epoch, Stored), Failure> {
+    match (client.describe(key).await.map(|answer| answer.value), given) {
+        // A repeated command may read a newer record, which stays.
+        (Ok(record), Some(epoch)) if epoch != record.epoch => Ok((epoch, Stored::default())),
+        (Ok(record), _) => Ok((record.epoch, Stored::read(client, How::default(), &record, u32::MAX).await?)),
+        (Err(error), Some(epoch)) if error.is_not_allowed() => Ok((epoch, Stored::default())),
+        (Err(error), None) if error.is_not_allowed() => {
+            Err(connect::failure_saying(&error, format!("{error}. With --epoch, `operate` is enough")))
+        }
+        (Err(error), _) => Err(connect::failure(&error)),
+    }
+}
+
+/// Hands leadership over and says who leads then.
+pub(crate) async fn transfer(global: &Global, args: &TransferArgs) -> Result<u8, Failure> {
+    let TransferArgs { to, why: Why { reason, by } } = args;
+    let to = to.map(NodeId);
+    let done = operator(global, by)?.transfer(to, reason).await.map_err(|e| connect::failure(&e))?;
+    let leader = done.leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"));
+    let mut out = Output::new(global.json);
+    out.line(
+        || {
+            let (leader, action) = (done.leader.map(|node| node.0), done.action.map(|action| action.0));
+            json!({ "leader": leader, "term": done.term.0, "action": action })
+        },
+        || match done.action {
+            Some(action) => format!("{leader} leads in term {} (action {action})", done.term),
+            None => format!("{leader} leads in term {}; nothing was to be done", done.term),
+        },
+    )?;
+    out.flush()?;
+    match to {
+        Some(to) if done.leader != Some(to) => {
+            let message = format!("leadership was given up, and {leader} has got it instead of node {to}");
+            Err(Failure::new(exit::REFUSED, message))
+        }
+        _ => Ok(0),
+    }
+}
+
+/// What operators did.
+pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let mut out = Output::new(global.json);
+    let (mut after, mut shown, mut said) = (LogIndex(args.after), 0, None);
+    loop {
+        let page = reads::ask!(args.how, client, operator_acts(after, PAGE_ROWS));
+        let page = page.map_err(|e| connect::failure(&e))?;
+        reads::say_how(&mut out, page.read, &mut said)?;
+        shown += page.rows.len();
+        for row in &page.rows {
+            out.line(|| output::act_json(row), || output::act_text(row))?;
+        }
+        out.flush()?;
+        match page.rows.last() {
+            Some(last) if page.more => after = last.revision,
+            _ => {
+                output::say_if_none(
+                    global,
+                    shown == 0,
+                    "acts are what operators do, as `force-release` and `evict`",
+                );
+                return Ok(0);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_that_fails_says_how_to_repeat_it_unless_nothing_was_begun() {
+        let waited = std::time::Duration::from_secs(10);
+        let outage = CallError::Unavailable { waited, last: "refused".to_owned() };
+        let text = halfway(&outage, LogIndex(42), 7);
+        assert!(text.contains("7 sessions") && text.ends_with("repeat the report with --as-of 42"), "{text}");
+        let beyond = CallError::Beyond { asked: LogIndex(42), end: LogIndex(9) };
+        let text = halfway(&beyond, LogIndex(42), 0);
+        assert!(text.contains("nobody was reported") && !text.contains("repeat"), "{text}");
+    }
+}

@@ -1,0 +1,294 @@
+//! The verbs that only look: `describe`, `locks`, `sessions`, `resources`, `get`, `ls`.
+
+use palisade_client::{Consistency, LockRow, Page, ReadMark, SessionId};
+use serde_json::json;
+
+use crate::args::{DescribeArgs, GetArgs, Global, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs};
+use crate::connect;
+use crate::exec::terminal;
+use crate::exit::{self, Failure};
+use crate::output::names;
+use crate::output::stored::{self, Stored};
+use crate::output::{self, Output, remark};
+
+/// How many slots of a job `describe` shows.
+const SLOTS_SHOWN: u32 = 10;
+/// Why an ephemeral key may be missing.
+const EPHEMERAL: &str = "an ephemeral key is there while the `palisade put` runs that gives it its value";
+
+/// Asks as the flags say: each kind of answer comes from a reader of its own.
+macro_rules! ask {
+    ($how:expr, $client:expr, $($call:tt)+) => {{
+        let how: crate::args::How = $how;
+        match (how.stale, how.by_lease, how.any_node) {
+            (true, ..) => $client.read_stale().$($call)+.await,
+            (_, true, _) => $client.read_by_lease().$($call)+.await,
+            (.., true) => $client.read_anywhere().$($call)+.await,
+            (false, false, false) => $client.read().$($call)+.await,
+        }
+    }};
+}
+pub(crate) use ask;
+
+/// All about one key.
+pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let answer = ask!(args.how, client, describe(&args.key)).map_err(|e| connect::failure(&e))?;
+    let (description, read) = (&answer.value, answer.read);
+    let stored = Stored::read(&client, args.how, description, SLOTS_SHOWN).await?;
+    let names = names::of(ask!(args.how, client, key_actors(&args.key)).map(|answer| answer.value))?;
+    let mut out = Output::new(global.json);
+    out.line(
+        || output::description_json(description, &stored, &names, read),
+        || output::description_text(description, &stored, &names, read),
+    )?;
+    out.flush()?;
+    Ok(0)
+}
+
+/// A listing that is printed page by page.
+struct Listing {
+    paging: Paging,
+    /// What stands over the columns at a terminal.
+    heading: Option<&'static str>,
+    shown: u64,
+    said: Option<ReadMark>,
+    out: Output,
+}
+
+impl Listing {
+    fn new(global: &Global, paging: Paging, heading: &'static str) -> Listing {
+        let heading = (!global.json && terminal::shows_stdout()).then_some(heading);
+        Listing { paging, heading, shown: 0, said: None, out: Output::new(global.json) }
+    }
+
+    /// Rows to ask for next; none when enough are shown.
+    fn ask(&self) -> Option<u32> {
+        let left = self.paging.limit.map_or(u64::MAX, |limit| limit - self.shown);
+        let rows = u64::from(self.paging.page).min(left);
+        u32::try_from(rows).ok().filter(|rows| *rows > 0)
+    }
+
+    /// Rows that may still be shown, if that is bounded.
+    fn left(&self) -> Option<usize> {
+        self.paging.limit.map(|limit| usize::try_from(limit - self.shown).unwrap_or(usize::MAX))
+    }
+
+    /// Prints a page; whether there is more to show.
+    fn show<T>(
+        &mut self,
+        page: &Page<T>,
+        json: impl Fn(&T) -> serde_json::Value,
+        text: impl Fn(&T) -> String,
+    ) -> Result<bool, Failure> {
+        say_how(&mut self.out, page.read, &mut self.said)?;
+        if let Some(heading) = self.heading.take_if(|_| !page.rows.is_empty()) {
+            self.out.line(|| json!(null), || heading.to_owned())?;
+        }
+        for row in &page.rows {
+            self.out.line(|| json(row), || text(row))?;
+        }
+        self.out.flush()?;
+        self.shown += page.rows.len() as u64;
+        Ok(page.more && !page.rows.is_empty())
+    }
+
+    /// The limit was reached: says where to go on.
+    fn say_next(mut self, after: Option<String>) -> Result<u8, Failure> {
+        let after = after.unwrap_or_default();
+        self.out
+            .line(|| json!({ "next": after }), || format!("there are more: go on with --after {after}"))?;
+        self.out.flush()?;
+        Ok(0)
+    }
+
+    /// All is shown: says so if that is nothing.
+    fn say_if_none(&self, global: &Global, why: &str) -> Result<u8, Failure> {
+        output::say_if_none(global, self.shown == 0, why);
+        Ok(0)
+    }
+}
+
+/// Says of a page that it is weaker than linearizable, before its rows, unless the page before was the same.
+pub(crate) fn say_how(out: &mut Output, read: ReadMark, said: &mut Option<ReadMark>) -> Result<(), Failure> {
+    if read.consistency == Consistency::Linearizable || said.replace(read) == Some(read) {
+        return Ok(());
+    }
+    out.line(|| output::mark_json(read), || output::mark_text(read))
+}
+
+/// The keys that have a record; of all, or of those that are asked for.
+pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
+    if args.notes {
+        return notes(global, args).await;
+    }
+    let client = connect::client(global)?;
+    let mut listing = Listing::new(global, args.paging, output::LOCKS_HEADING);
+    let mut after = args.after.clone().max(before(&args.prefix));
+    while let Some(rows) = listing.ask() {
+        // Of a page that is looked through few rows may be left.
+        let rows = if args.held { args.paging.page } else { rows };
+        let page = ask!(args.how, client, locks(after.as_deref(), rows)).map_err(|e| connect::failure(&e))?;
+        let Page { rows, more, read } = page;
+        let start = after;
+        after = rows.last().map(|row| row.key.to_string());
+        let is_over = rows.last().is_some_and(|row| is_behind(&row.key, &args.prefix));
+        let wanted = |row: &LockRow| row.key.starts_with(&args.prefix) && (row.holding > 0 || !args.held);
+        let mut rows: Vec<LockRow> = rows.into_iter().filter(wanted).collect();
+        let most = listing.left().filter(|most| *most < rows.len());
+        if let Some(most) = most {
+            rows.truncate(most);
+            after = rows.last().map(|row| row.key.to_string());
+        }
+        let jobs = stored::jobs_among(&client, args.how, start, &rows).await?;
+        listing.show(
+            &Page { rows, more, read },
+            |row| output::lock_json(row, jobs.contains(row.key.as_str())),
+            |row| output::lock_text(row, jobs.contains(row.key.as_str())),
+        )?;
+        if most.is_none() && (!more || is_over) {
+            return listing
+                .say_if_none(global, "a key is listed from its first lock until it is retired or reclaimed");
+        }
+    }
+    listing.say_next(after)
+}
+
+/// The keys that have a note.
+async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let mut listing = Listing::new(global, args.paging, stored::NOTES_HEADING);
+    let mut after = args.after.clone();
+    while let Some(rows) = listing.ask() {
+        let page = ask!(args.how, client, notes(&args.prefix, after.as_deref(), rows));
+        let Some(page) = stored::if_supported(page)? else {
+            return listing.say_if_none(global, "the node runs a release without notes");
+        };
+        if !listing.show(
+            &page,
+            |row| stored::keyed_note_json(&row.key, Some(&row.note)),
+            stored::note_text,
+        )? {
+            return listing.say_if_none(global, "a holder writes a note with `palisade note set`");
+        }
+        after = page.rows.last().map(|row| row.key.to_string());
+    }
+    listing.say_next(after)
+}
+
+/// A key such that all keys with this prefix are behind it, and few others; none where there is none.
+fn before(prefix: &str) -> Option<String> {
+    let last = prefix.chars().next_back()?;
+    let stem = &prefix[..prefix.len() - last.len_utf8()];
+    let lower = char::from_u32(u32::from(last).saturating_sub(1)).map(|lower| format!("{stem}{lower}~"));
+    lower.into_iter().chain([stem.to_owned()]).find(|key| palisade_types::name::check(key).is_ok())
+}
+
+/// Whether a key comes after all that have this prefix.
+fn is_behind(key: &str, prefix: &str) -> bool {
+    !key.starts_with(prefix) && key > prefix
+}
+
+/// The live sessions.
+pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8, Failure> {
+    let parse =
+        |text: &String| text.parse::<SessionId>().map_err(|e| Failure::usage(format!("--after: {e}")));
+    let mut after = args.after.as_ref().map(parse).transpose()?;
+    let client = connect::client(global)?;
+    let mut listing = Listing::new(global, args.paging, output::SESSIONS_HEADING);
+    while let Some(rows) = listing.ask() {
+        let page = ask!(args.how, client, sessions(after, rows)).map_err(|e| connect::failure(&e))?;
+        let sessions: Vec<SessionId> = page.rows.iter().map(|row| row.session).collect();
+        let names = names::of(ask!(args.how, client, session_actors(&sessions)))?;
+        if !listing.show(
+            &page,
+            |row| names::add_to(output::session_json(row), names.get(&row.session)),
+            |row| output::session_text(row) + &names::text(names.get(&row.session)),
+        )? {
+            if listing.shown > 0 && !global.json && terminal::shows_stderr() {
+                remark("what they hold: `palisade locks --held`, and `palisade ls` for ephemeral keys");
+            }
+            return listing
+                .say_if_none(global, "a session lives as long as what has opened it, `palisade lock` say");
+        }
+        after = page.rows.last().map(|row| row.session);
+    }
+    listing.say_next(after.map(|session| session.to_string()))
+}
+
+/// The resources that locks name, and the keys that protect them.
+pub(crate) async fn resources(global: &Global, args: &ResourcesArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let mut listing = Listing::new(global, args.paging, output::RESOURCES_HEADING);
+    let mut after = args.after.clone();
+    while let Some(rows) = listing.ask() {
+        let page = ask!(args.how, client, resources(args.conflicts, after.as_deref(), rows));
+        let page = page.map_err(|e| connect::failure(&e))?;
+        if !listing.show(&page, output::resource_json, output::resource_text)? {
+            return listing
+                .say_if_none(global, "resources are those that locks were taken for with --resource");
+        }
+        after = page.rows.last().map(|row| row.resource.to_string());
+    }
+    listing.say_next(after)
+}
+
+/// The value of an ephemeral key: its bytes and nothing else. Ends with 1 when there is no such key.
+pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let answer = ask!(args.how, client, get(&args.key)).map_err(|e| connect::failure(&e))?;
+    // On stdout stand the bytes of the value, or its one object.
+    if answer.read.consistency != Consistency::Linearizable {
+        remark(&output::mark_text(answer.read));
+    }
+    let Some(row) = answer.value else {
+        return Err(Failure::new(exit::REFUSED, format!("{}: there is no such key; {EPHEMERAL}", args.key)));
+    };
+    if row.ending {
+        remark(&format!("the session of {} has ended; the key is about to go", row.key));
+    }
+    let mut out = Output::new(global.json);
+    if global.json {
+        out.line(|| output::value_read_json(&row, answer.read), String::new)?;
+    } else {
+        out.bytes(&row.value)?;
+    }
+    out.flush()?;
+    Ok(0)
+}
+
+/// The ephemeral keys with a prefix.
+pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let mut listing = Listing::new(global, args.paging, output::VALUES_HEADING);
+    let mut after = args.after.clone();
+    while let Some(rows) = listing.ask() {
+        let page = ask!(args.how, client, values(&args.prefix, after.as_deref(), rows));
+        let page = page.map_err(|e| connect::failure(&e))?;
+        if !listing.show(&page, output::value_json, output::value_text)? {
+            if terminal::shows_stderr() {
+                return listing.say_if_none(global, EPHEMERAL);
+            }
+            return Ok(0);
+        }
+        after = page.rows.last().map(|row| row.key.to_string());
+    }
+    listing.say_next(after)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_of_a_prefix_begins_before_its_first_key_and_ends_behind_its_last() {
+        for prefix in ["a", "jobs/", "é", "!", " ", "a ", "a\u{2029}", "\u{1}"] {
+            let before = before(prefix);
+            assert!(before.is_none_or(|before| &*before < prefix), "{prefix:?}");
+        }
+        assert_eq!(before("jobs/"), Some("jobs.~".to_owned()));
+        assert_eq!(before(""), None);
+        assert!(is_behind("b", "a") && is_behind("jobs0", "jobs/"));
+        assert!(!is_behind("jobs/1", "jobs/") && !is_behind("jobs", "jobs/") && !is_behind("z", ""));
+    }
+}

@@ -1,0 +1,267 @@
+//! `palisade status`: what each endpoint says of itself, and whether the cluster answers as one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use palisade_client::{CallError, Client, ClusterIdentity, ClusterReport, HostStatus, NodeStatus};
+use palisade_server::status;
+use palisade_tls::{EXPIRY_WARNING, span};
+use palisade_types::members::Charter;
+use palisade_types::time::Span;
+use serde_json::{Value, json};
+
+use super::access;
+use crate::args::Global;
+use crate::connect;
+use crate::connect::endpoint_status::{self, Census, Seen};
+use crate::connect::outage;
+use crate::exec::terminal;
+use crate::exit::{self, Failure};
+use crate::output::{Output, remark};
+
+/// How long `status` waits for a node that says nothing, if `--timeout` is not shorter.
+const STATUS_TIME: Duration = Duration::from_secs(3);
+
+/// Asks every endpoint for itself, and meanwhile the cluster as a whole. Ends with 69 when that has no answer.
+pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
+    let time = global.timeout.min(STATUS_TIME);
+    let whole = tokio::spawn(is_usable(connect::quiet_client(global, time)?));
+    let census = endpoint_status::take(&global.endpoints, time).await?;
+    print(global, &census)?;
+    census.seen.iter().filter_map(expiry_warning).for_each(|warning| remark(&warning));
+    let in_repair = census.answers().filter(|status| status.repair().is_some()).count();
+    if in_repair * 2 >= global.endpoints.len().max(2) {
+        remark(&format!(
+            "{in_repair} of {} nodes are in repair, and no majority is left to make them whole: see `palisade log \
+             inspect` on each, and put back what was lost from a backup",
+            global.endpoints.len()
+        ));
+    }
+    if let Some(wrong) = census.wrong_cluster(connect::meant(global)) {
+        return Err(Failure::new(exit::CONFIG, wrong));
+    }
+    if let Some(refusal) = census.refusals().next() {
+        return Err(connect::failure(refusal));
+    }
+    // Where nobody is there, nobody has to be waited for.
+    if census.answers().next().is_some() && whole.await.unwrap_or(false) {
+        return Ok(0);
+    }
+    let trouble =
+        census.trouble().unwrap_or_else(|| format!("no answer of a quorum within {}", Span::from(time)));
+    let message = format!("nothing can be locked: {trouble}{}", outage::next_step(global, &census));
+    Err(Failure::new(exit::UNAVAILABLE, message))
+}
+
+/// Whether the cluster answers a read that needs a quorum, whoever takes the question.
+async fn is_usable(client: Client) -> bool {
+    !matches!(client.read_anywhere().locks(None, 1).await, Err(CallError::Unavailable { .. }))
+}
+
+fn print(global: &Global, census: &Census) -> Result<(), Failure> {
+    let mut out = Output::new(global.json);
+    let as_table = !global.json && terminal::shows_stdout();
+    if as_table {
+        out.line(|| json!(null), || HEADING.to_owned())?;
+    }
+    for Seen { endpoint, node, cluster_id, host, access, answer } in &census.seen {
+        match answer {
+            Ok(status) if as_table => out.line(|| json!(null), || as_row(endpoint, status))?,
+            Ok(status) => out.line(
+                || {
+                    let mut all = as_json(endpoint, status);
+                    all["cluster_id"] = cluster_id.map(|id| id.to_string()).into();
+                    all["access_revision"] = access.map(|revision| revision.0).into();
+                    for (name, value) in host.iter().flat_map(status::host_fields) {
+                        all[name] = value;
+                    }
+                    all
+                },
+                || {
+                    host.iter()
+                        .flat_map(host_texts)
+.chain(access.map(access::in_force))
+                        .fold(as_text(endpoint, status), |line, text| line + "  " + &text)
+                },
+            )?,
+            Err(e) if e.is_not_allowed() => out.line(
+                || json!({ "endpoint": endpoint, "reachable": true, "allowed": false, "error": e.to_string() }),
+                || format!("{endpoint:<22} {}", endpoint_status::why(endpoint, e)),
+            )?,
+            Err(e) => out.line(
+                || json!({ "endpoint": endpoint, "reachable": false, "error": e.to_string() }),
+                || match (as_table, node) {
+                    (true, Some(node)) => {
+                        format!("{endpoint:<22} {node:>4}  unreachable: {}", endpoint_status::why(endpoint, e))
+                    }
+                    (true, None) => format!("{endpoint:<22}    ?  unreachable: {}", endpoint_status::why(endpoint, e)),
+                    (false, _) => format!("{endpoint:<22} unreachable: {}", endpoint_status::why(endpoint, e)),
+                },
+            )?,
+        }
+    }
+    if as_table {
+        let access = census.seen.iter().filter_map(|seen| seen.access).max();
+        host_lines(census)
+            .chain(access.map(access::in_force))
+            .try_for_each(|line| out.line(|| json!(null), || line))?;
+    }
+    if let Some(cluster) = census.cluster.as_ref().filter(|_| as_table) {
+        out.line(|| json!(null), || cluster_text(cluster, census.newest()))?;
+    }
+    out.flush()
+}
+
+/// How a node reaches its disk, and its TLS unless that is off.
+fn host_texts(host: &HostStatus) -> impl Iterator<Item = String> {
+    let tls = host.tls.as_ref().filter(|tls| tls.mode != "off").map(|tls| {
+        let plain = (tls.mode == "accept").then(|| format!("plain clients: {}", tls.plain_clients));
+        let end =
+            tls.soonest_expiry.as_ref().map(|(_, seconds)| format!("a certificate {}", expiry(*seconds)));
+        format!("tls {} ({})", tls.mode, plain.into_iter().chain(end).collect::<Vec<_>>().join(", "))
+    });
+    [format!("io {} ({})", host.io, host.io_why)].into_iter().chain(tls)
+}
+
+fn expiry(seconds: i64) -> String {
+    let time = span(seconds.unsigned_abs());
+    if seconds < 0 { format!("expired {time} ago") } else { format!("expires in {time}") }
+}
+
+fn expiry_warning(seen: &Seen) -> Option<String> {
+    let (which, seconds) = seen.host.as_ref()?.tls.as_ref()?.soonest_expiry.as_ref()?;
+    let (node, end) = (seen.node?, expiry(*seconds));
+    (*seconds <= EXPIRY_WARNING.as_secs().cast_signed()).then(|| {
+        format!("warning: on node {node}, the {which} {end}: replace it in its file; no restart is needed")
+    })
+}
+
+/// Under the table, a line for each of those texts, with its nodes.
+fn host_lines(census: &Census) -> impl Iterator<Item = String> {
+    let mut nodes: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (host, node) in census.seen.iter().filter_map(|seen| seen.host.as_ref().zip(seen.node)) {
+        host_texts(host).for_each(|text| nodes.entry(text).or_default().push(node.to_string()));
+    }
+    nodes.into_iter().map(|(text, nodes)| format!("{text} on node {}", nodes.join(", ")))
+}
+
+/// What a node says of itself, as an object.
+fn as_json(endpoint: &str, s: &NodeStatus) -> Value {
+    let mut all = status::fields(s);
+    all.insert("endpoint".to_owned(), endpoint.into());
+    all.insert("reachable".to_owned(), true.into());
+    all.insert("recovering".to_owned(), s.is_recovering().into());
+    Value::Object(all)
+}
+
+/// What a node says of itself, for people.
+fn as_text(endpoint: &str, s: &NodeStatus) -> String {
+    let leader = s.leader.map_or("none".to_owned(), |l| format!("node {l}"));
+    format!(
+        "{endpoint:<22} node {}  {:<9} term {}  leader {leader}  log {} durable {} commit {} applied {}  \
+         sessions {}  keys {}  log {} MiB  snapshot {}  boot {}  cluster {}  version {}{}{}{}",
+        s.node,
+        s.repair().map_or(s.role.as_str(), |_| "repair"),
+        s.term,
+        s.last,
+        s.durable,
+        s.commit,
+        s.applied,
+        s.sessions,
+        s.keys,
+        s.log_bytes >> 20,
+        s.snapshot,
+        s.boot,
+        s.cluster.map_or("not known".to_owned(), |c| c.to_string()),
+        s.version,
+        if s.supports == s.version { String::new() } else { format!(" (supports {})", s.supports) },
+        if s.is_recovering() { "  recovering: it is applying its log" } else { "" },
+        s.repair().map_or(String::new(), |what| format!(
+            "  in repair, so it neither votes nor counts until a leader has brought it up to date: {what}"
+        ))
+    )
+}
+
+/// Over the rows of [`as_row`].
+const HEADING: &str = "ENDPOINT               NODE  ROLE           TERM  LEADER      APPLIED  \
+                                         SESSIONS      KEYS   LOG MiB";
+
+/// What a node says of itself, in a row of a table that fits a terminal; what is not as it should be, below.
+fn as_row(endpoint: &str, s: &NodeStatus) -> String {
+    let mut row = format!(
+        "{endpoint:<22} {:>4}  {:<13} {:>5}  {:>6}  {:>11}  {:>8}  {:>8}  {:>8}",
+        s.node.0,
+        s.repair().map_or(s.role.as_str(), |_| "repair"),
+        s.term.0,
+        s.leader.map_or("none".to_owned(), |leader| leader.to_string()),
+        s.applied.0,
+        s.sessions,
+        s.keys,
+        s.log_bytes >> 20
+    );
+    let mut below = |text: &str| row.push_str(&format!("\n{:23}{text}", ""));
+    if s.is_recovering() {
+        below("recovering: it is applying its log");
+    }
+    if let Some(what) = s.repair() {
+        below(&format!("it neither votes nor counts until a leader has brought it up to date: {what}"));
+    }
+    if s.supports > s.version {
+        below(&format!("it supports version {} of the cluster, which is at {}", s.supports, s.version));
+    }
+    row
+}
+
+/// Which cluster it is, under that table.
+fn cluster_text(cluster: &ClusterReport, newest: Option<&NodeStatus>) -> String {
+    let version = newest.map_or(String::new(), |status| format!(", version {}", status.version));
+    format!("cluster {}{version}: {}", cluster.charter.name, full_number(&cluster.charter))
+}
+
+/// The number of a cluster as `format` shows it, and behind it what its first members drew: a cluster that was restored
+/// has another one.
+fn full_number(charter: &Charter) -> String {
+    let identity = ClusterIdentity::of(charter.cluster, charter.founders.iter().map(|(_, drawn)| *drawn));
+    format!("{}-{identity}", charter.cluster)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use palisade_types::LogIndex;
+
+    #[test]
+    fn a_node_that_applies_its_log_says_so() {
+        let mut status = NodeStatus {
+            node: palisade_types::NodeId(1),
+            role: "follower".to_owned(),
+            term: palisade_types::Term(4),
+            leader: None,
+            last: LogIndex(90_000),
+            durable: LogIndex(90_000),
+            commit: LogIndex(0),
+            applied: LogIndex(0),
+            sessions: 0,
+            keys: 0,
+            log_bytes: 1 << 20,
+            snapshot: LogIndex(9),
+            boot: 2,
+            cluster: Some(palisade_types::ClusterIdentity(0xc0_ffee)),
+            version: palisade_types::ClusterVersion(1),
+            supports: palisade_types::ClusterVersion(2),
+        };
+        let recovering = |s: &NodeStatus| {
+            let text = as_text("a:1", s).contains("recovering");
+            assert_eq!(as_json("a:1", s)["recovering"], text);
+            text
+        };
+        assert!(recovering(&status), "what is committed is not known yet");
+        status.commit = LogIndex(90_000);
+        status.applied = LogIndex(40_000);
+        assert!(recovering(&status), "far behind");
+        status.applied = LogIndex(89_999);
+        assert!(!recovering(&status));
+        (status.last, status.commit, status.applied) = (LogIndex(0), LogIndex(0), LogIndex(0));
+        assert!(!recovering(&status), "a new node has nothing to recover");
+    }
+}

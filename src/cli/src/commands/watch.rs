@@ -1,0 +1,286 @@
+//! `watch`: prints what changes, one line each, until it is signalled.
+
+use palisade_client::{
+    Cause, Cursor, Event, Happened, Listing, NoteEvent, NoteItem, Selector, SessionId, TransitionKind, Watch,
+    WatchError, WatchItem, Watched,
+};
+use serde_json::{Value, json};
+
+use crate::args::{Global, WatchArgs};
+use crate::connect;
+use crate::exit::{self, Failure};
+use crate::output::names;
+use crate::output::stored::keyed_note_json;
+use crate::output::{self, Output, bytes_text, cause_name, hex_unless_text};
+
+/// Watches until signalled, or until nobody reads it any more.
+pub(crate) async fn run(global: &Global, args: &WatchArgs) -> Result<u8, Failure> {
+    tokio::select! {
+        end = watch(global, args) => end,
+        gone = output::reader_gone() => Err(gone),
+    }
+}
+
+async fn watch(global: &Global, args: &WatchArgs) -> Result<u8, Failure> {
+    let usage = |e: &dyn std::fmt::Display| Failure::usage(format!("{}: {e}", args.prefix));
+    let selector = match (args.sessions, args.key) {
+        (true, _) => Selector::Sessions,
+        (false, true) => Selector::key(&args.prefix).map_err(|e| usage(&e))?,
+        (false, false) => Selector::prefix(&args.prefix).map_err(|e| usage(&e))?,
+    };
+    let client = connect::client(global)?;
+    let request = client.watch(selector);
+    let request = match (&args.from, args.now) {
+        (Some(text), _) => {
+            let cursor: Cursor = text.parse().map_err(|e| Failure::usage(format!("--from: {e}")))?;
+            request.after(cursor)
+        }
+        (None, true) => request.from_now(),
+        (None, false) => request,
+    };
+    let mut watch = request.start();
+    // From then on it waits for ever: the stream goes on when the cluster comes back.
+    let first = tokio::select! {
+        biased;
+        first = watch.next_with_notes() => first,
+        error = client.unavailable() => return Err(connect::failure(&error)),
+    };
+    print_all(first, &mut watch, Output::new(global.json), args.progress).await
+}
+
+async fn print_all(
+    first: Result<Watched, WatchError>,
+    watch: &mut Watch,
+    mut out: Output,
+    progress: bool,
+) -> Result<u8, Failure> {
+    let mut next = first;
+    loop {
+        let (actor, name) = (watch.actor(), names::text(watch.actor()));
+        match next.map_err(|e| failure(&e))? {
+            Watched::Item(item) if progress || !matches!(item, WatchItem::Progress { .. }) => {
+                out.line(|| names::add_to(item_json(&item), actor), || item_text(&item, &name))?;
+            }
+            Watched::Note(note) => {
+                out.line(|| names::add_to(note_json(&note), actor), || note_text(&note, &name))?
+            }
+            _ => (),
+        }
+        out.flush()?;
+        next = watch.next_with_notes().await;
+    }
+}
+
+pub(crate) fn failure(error: &WatchError) -> Failure {
+    let code = match error {
+        WatchError::ClusterReset => exit::REFUSED,
+        WatchError::Authentication(_) => exit::NOT_ALLOWED,
+        _ if error.is_not_allowed() => exit::NOT_ALLOWED,
+        _ => exit::SOFTWARE,
+    };
+    Failure::new(code, error.to_string())
+}
+
+pub(crate) fn why_name(why: Listing) -> &'static str {
+    match why {
+        Listing::Asked => "asked",
+        Listing::Compacted => "compacted",
+        Listing::Lagged => "lagged",
+        Listing::Interrupted => "interrupted",
+    }
+}
+
+fn why_text(why: Listing) -> &'static str {
+    match why {
+        Listing::Asked => "the present state:",
+        Listing::Compacted => "GAP: what happened meanwhile is no longer kept; the present state:",
+        Listing::Lagged => "GAP: this watch was read too slowly, or its rights changed; the present state:",
+        Listing::Interrupted => "the present state, from the beginning:",
+    }
+}
+
+fn item_json(item: &WatchItem) -> Value {
+    match item {
+        WatchItem::Listing(why) => json!({ "what": "listing", "why": why_name(*why) }),
+        WatchItem::Row(event) => event_json(event, false, None),
+        WatchItem::Listed { cursor } => json!({ "what": "listed", "cursor": cursor.to_string() }),
+        WatchItem::Change { event, coalesced, cursor } => event_json(event, *coalesced, cursor.as_ref()),
+        WatchItem::Progress { cursor } => json!({ "what": "progress", "cursor": cursor.to_string() }),
+    }
+}
+
+/// What happened in one word, and why if there is a reason.
+fn what_of(what: &Happened) -> (&'static str, Option<&'static str>) {
+    let released = |how: &TransitionKind| match how {
+        TransitionKind::SessionEnded(cause) => cause_name(cause),
+        TransitionKind::Downgraded => "downgraded",
+        TransitionKind::Forced => "forced",
+        TransitionKind::Released | TransitionKind::Granted => "released",
+    };
+    match what {
+        Happened::Held { .. } => ("held", None),
+        Happened::Free { .. } => ("free", None),
+        Happened::Granted { .. } => ("granted", None),
+        Happened::Released { how, .. } => ("released", Some(released(how))),
+        Happened::Retired { .. } => ("retired", None),
+        Happened::SessionLives { .. } => ("lives", None),
+        Happened::SessionOpened { .. } => ("opened", None),
+        Happened::SessionEnded { cause } => ("ended", Some(cause_name(cause))),
+        Happened::Leads { .. } => ("leads", None),
+        Happened::Elected { .. } => ("elected", None),
+        Happened::Proclaimed { .. } => ("proclaimed", None),
+        Happened::Stands { .. } => ("stands", None),
+        Happened::Put { .. } => ("put", None),
+        Happened::Deleted => ("deleted", None),
+        Happened::Vanished { cause } => ("vanished", Some(cause_name(cause))),
+    }
+}
+
+/// What kind of thing the key of an event names: locks and elections stand apart from ephemeral keys.
+fn space_of(event: &Event) -> Option<&'static str> {
+    event.key.as_ref()?;
+    Some(if event.what.is_of_value() { "ephemeral" } else { "lock" })
+}
+
+/// The operator's action behind it, if there is one.
+fn action_of(event: &Event) -> Option<u64> {
+    let of_cause = |cause| match cause {
+        Cause::ReportedDead { action } | Cause::Evicted { action } => Some(action.0),
+        _ => None,
+    };
+    match event.what {
+        Happened::Released { how: TransitionKind::Forced, .. } | Happened::Retired { .. } => {
+            Some(event.revision.0)
+        }
+        Happened::Released { how: TransitionKind::SessionEnded(cause), .. }
+        | Happened::Vanished { cause }
+        | Happened::SessionEnded { cause } => of_cause(cause),
+        _ => None,
+    }
+}
+
+fn event_json(event: &Event, coalesced: bool, cursor: Option<&Cursor>) -> Value {
+    let (what, cause) = what_of(&event.what);
+    let mut line = json!({
+        "what": what,
+        "revision": event.revision.0,
+        "key": event.key.as_deref(),
+        "space": space_of(event),
+        "session": event.session.to_string(),
+        "owner": event.owner.as_deref(),
+        "cause": cause,
+        "action": action_of(event),
+    });
+    fill(&mut line, &event.what);
+    with_place(line, coalesced, cursor)
+}
+
+/// Adds where in the stream a change stands.
+fn with_place(mut line: Value, coalesced: bool, cursor: Option<&Cursor>) -> Value {
+    if coalesced {
+        line["coalesced"] = true.into();
+    }
+    if let Some(cursor) = cursor {
+        line["cursor"] = cursor.to_string().into();
+    }
+    line
+}
+
+/// Adds what only some events have.
+fn fill(line: &mut Value, what: &Happened) {
+    if let Some((epoch, barrier)) = what.grant() {
+        line["epoch"] = epoch.0.into();
+        if !matches!(what, Happened::Free { .. } | Happened::Retired { .. }) {
+            line["barrier"] = barrier.0.into();
+        }
+    }
+    if let Some(value) = what.value() {
+        line["value"] = std::str::from_utf8(value).ok().into();
+        line["hex"] = hex_unless_text(value).into();
+    }
+    match what {
+        Happened::SessionLives { ttl_ms } | Happened::SessionOpened { ttl_ms } => {
+            line["ttl_ms"] = (*ttl_ms).into();
+        }
+        Happened::Held { ending, .. } | Happened::Leads { ending, .. } => line["ending"] = (*ending).into(),
+        Happened::Stands { created, modified, ending, .. } => {
+            line["created"] = created.0.into();
+            line["modified"] = modified.0.into();
+            line["ending"] = (*ending).into();
+        }
+        Happened::Put { created, .. } => line["created"] = created.0.into(),
+        _ => {}
+    }
+}
+
+fn note_what(event: &NoteEvent) -> &'static str {
+    match (event.is_present, event.note.value.is_empty()) {
+        (true, _) => "note",
+        (false, false) => "noted",
+        (false, true) => "note-removed",
+    }
+}
+
+fn note_json(NoteItem { event, coalesced, cursor, .. }: &NoteItem) -> Value {
+    let mut line = keyed_note_json(&event.key, Some(&event.note));
+    line["what"] = note_what(event).into();
+    line["revision"] = event.revision.0.into();
+    line["space"] = "note".into();
+    line["session"] = event.session.to_string().into();
+    line["owner"] = event.owner.as_deref().into();
+    with_place(line, *coalesced, cursor.as_ref())
+}
+
+fn note_text(item: &NoteItem, name: &str) -> String {
+    let NoteEvent { revision, key, session, owner, note, .. } = &item.event;
+    let owner = owner.as_deref().map(|o| format!("{o}, ")).unwrap_or_default();
+    let who = if *session == SessionId::default() {
+        String::new()
+    } else {
+        format!("{owner}session {session}{name}, ")
+    };
+    let value = if note.value.is_empty() { String::new() } else { format!(": {}", bytes_text(&note.value)) };
+    let left_out = if item.coalesced { "  (earlier changes left out)" } else { "" };
+    format!("{revision:>8}  {key} {}: {who}epoch {}{value}{left_out}", note_what(&item.event), note.epoch)
+}
+
+fn item_text(item: &WatchItem, name: &str) -> String {
+    match item {
+        WatchItem::Listing(why) => why_text(*why).to_owned(),
+        WatchItem::Row(event) => event_text(event, name),
+        WatchItem::Listed { cursor } => format!("changes:  (cursor {cursor})"),
+        WatchItem::Change { event, coalesced, .. } => {
+            let left_out = if *coalesced { "  (earlier changes left out)" } else { "" };
+            format!("{}{left_out}", event_text(event, name))
+        }
+        WatchItem::Progress { cursor } => format!("nothing else so far  (cursor {cursor})"),
+    }
+}
+
+fn event_text(event: &Event, name: &str) -> String {
+    let owner = event.owner.as_deref().map(|o| format!("{o}, ")).unwrap_or_default();
+    let who = format!("{owner}session {}{name}", event.session);
+    let Event { revision, what, .. } = event;
+    let Some(key) = &event.key else { return format!("{revision:>8}  {who} {what}") };
+    match what {
+        Happened::Free { epoch } | Happened::Retired { epoch } => {
+            format!("{revision:>8}  {key} {what}, epoch {epoch}")
+        }
+        Happened::Held { epoch, barrier, .. } | Happened::Granted { epoch, barrier } => {
+            format!("{revision:>8}  {key} {what}: {who}, fence {key}@{epoch}/{barrier}")
+        }
+        Happened::Released { epoch, .. } => format!("{revision:>8}  {key} {what}: {who}, epoch {epoch}"),
+        Happened::Leads { epoch, value, .. }
+        | Happened::Elected { epoch, value }
+        | Happened::Proclaimed { epoch, value } => {
+            format!("{revision:>8}  {key} {what}: {who}, fence {key}@{epoch}/{epoch}: {}", bytes_text(value))
+        }
+        Happened::Stands { value, .. } | Happened::Put { value, .. } => {
+            format!("{revision:>8}  ephemeral {key} {what}: {who}: {}", bytes_text(value))
+        }
+        Happened::Deleted | Happened::Vanished { .. } => {
+            format!("{revision:>8}  ephemeral {key} {what}: {who}")
+        }
+        _ => format!("{revision:>8}  {key} {what}: {who}"),
+    }
+}

@@ -1,0 +1,235 @@
+//! From the global flags to a client, and from its errors to exit codes.
+
+pub(crate) mod advice;
+pub(crate) mod credentials;
+pub(crate) mod endpoint_status;
+pub(crate) mod mixture;
+pub(crate) mod outage;
+
+use std::time::Duration;
+
+use palisade_client::{CallError, Client, ClientConfig, ClusterId, ConnectError, Refusal};
+use palisade_os::stdio;
+use palisade_types::time::Span;
+use tracing_subscriber::EnvFilter;
+
+use crate::args::{Global, variable};
+use crate::exec::terminal;
+use crate::exit::{self, Failure};
+
+/// Holds the id of the only cluster that may be used. A command under a lock inherits it like any other variable.
+pub(super) const CLUSTER: &str = "PALISADE_CLUSTER_ID";
+
+/// How often it is said that we still wait.
+const STILL_WAITING: Duration = Duration::from_secs(10);
+
+/// So long whoever sits at a terminal is left without a word.
+pub(super) const SILENCE: Duration = Duration::from_secs(1);
+/// How long a node may take to say that it is there, when a client has had time to find it.
+const GLANCE: Duration = Duration::from_millis(500);
+
+/// Starts logging on stderr, as the flags say.
+pub(crate) fn start_log(global: &Global) {
+    let filter = EnvFilter::builder().parse_lossy(global.log.as_deref().map_or("error", str::trim));
+    // A second subscriber in one process is a test's business.
+    let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| stdio::Stderr).try_init();
+}
+
+/// A client for the endpoints of the flags; its calls give up after `--timeout`.
+///
+/// # Errors
+/// With 64 for endpoints or a cluster id that are malformed.
+pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
+    client_for(global, CLUSTER)
+}
+
+/// A client like [`client`] for the cluster whose id is in the variable `named_by`.
+pub(super) fn client_for(global: &Global, named_by: &str) -> Result<Client, Failure> {
+    let mut config = config(global, named_by)?;
+    config.call_timeout = global.timeout;
+    let client = start(config)?;
+    if terminal::shows_stderr() {
+        tokio::spawn(say_what_is_tried(client.clone(), global.endpoints.join(", "), global.timeout));
+    }
+    Ok(client)
+}
+
+/// Tells whoever sits at a terminal why nothing happens, unless something has by then.
+async fn say_what_is_tried(client: Client, endpoints: String, within: Duration) {
+    tokio::time::sleep(SILENCE).await;
+    let has_leader = async {
+        match client.status().await {
+            Ok(status) => status.leader.is_some(),
+            Err(error) => error.is_not_allowed() && client.whoami().await.is_ok(),
+        }
+    };
+    if tokio::time::timeout(GLANCE, has_leader).await != Ok(true) {
+        let within = Span::from(within);
+        stdio::say(format_args!(
+            "palisade: no answer of a leader yet; trying {endpoints} for {within} (Ctrl-C ends it)"
+        ));
+    }
+}
+
+/// A client like [`client`] that prints nothing and has its own timeout.
+pub(crate) fn quiet_client(global: &Global, timeout: Duration) -> Result<Client, Failure> {
+    let mut config = config(global, CLUSTER)?;
+    config.call_timeout = timeout;
+    start(config)
+}
+
+/// The cluster that [`CLUSTER`] names. A malformed id names none: no client is made then.
+pub(crate) fn meant(global: &Global) -> Option<ClusterId> {
+    config(global, CLUSTER).ok()?.cluster
+}
+
+fn config(global: &Global, named_by: &str) -> Result<ClientConfig, Failure> {
+    let config = ClientConfig::new(&global.endpoints);
+    match variable(named_by).filter(|id| !id.trim().is_empty()) {
+        Some(id) => config.only_cluster(&id).map_err(|e| Failure::usage(format!("{named_by}: {e}"))),
+        None => Ok(config),
+    }
+}
+
+/// A client for these endpoints, whichever cluster they belong to.
+pub(crate) fn client_of(endpoints: Vec<String>, timeout: Duration) -> Result<Client, Failure> {
+    let mut config = ClientConfig::new(endpoints);
+    config.call_timeout = timeout;
+    start(config)
+}
+
+/// A client that uses only those of the endpoints that belong to this cluster.
+pub(crate) fn client_in(
+    cluster: ClusterId,
+    endpoints: Vec<String>,
+    timeout: Duration,
+) -> Result<Client, Failure> {
+    let mut config = ClientConfig::new(endpoints);
+    config.call_timeout = timeout;
+    config.cluster = Some(cluster);
+    start(config)
+}
+
+fn start(mut config: ClientConfig) -> Result<Client, Failure> {
+    config.credentials = credentials::chosen()?;
+    Client::connect(config).map_err(|e| {
+        let code = if matches!(e, ConnectError::Config(_)) { exit::USAGE } else { exit::OS };
+        Failure::new(code, e.to_string())
+    })
+}
+
+/// Returns once a leader of this cluster answers a linearizable read. Says on stderr, now and then and under this
+/// name, what is missing.
+///
+/// # Errors
+/// When the cluster answers what no waiting helps against.
+pub(crate) async fn until_usable(
+    name: &str,
+    endpoints: Vec<String>,
+    cluster: ClusterId,
+) -> Result<(), Failure> {
+    let client = client_in(cluster, endpoints, STILL_WAITING)?;
+    loop {
+        match client.locks(None, 1).await {
+            Ok(_) => return Ok(()),
+            // A node judges the read only when the leader has confirmed it.
+            Err(e) if e.is_not_allowed() => return Ok(()),
+            Err(e) if e.is_final() => return Err(failure(&e)),
+            Err(e) => stdio::say(format_args!("{name}: the cluster is not usable yet: {e}")),
+        }
+    }
+}
+
+/// What this host calls itself: for owners and operators that were given no name.
+pub(crate) fn host() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// The failure that a failed call is, with what to do next.
+pub(crate) fn failure(error: &CallError) -> Failure {
+    failure_saying(error, advice::text(error))
+}
+
+/// The same in other words.
+pub(crate) fn failure_saying(error: &CallError, message: String) -> Failure {
+    let failure = Failure::new(code(error), message);
+    match advice::outage(error) {
+        Some(last) => failure.in_outage(last),
+        None => failure,
+    }
+}
+
+/// That nothing usable has answered for so long.
+pub(crate) fn outage(waited: Duration) -> Failure {
+    Failure::new(exit::UNAVAILABLE, advice::unusable(waited)).in_outage("no answer")
+}
+
+/// The exit code for a failed call.
+pub(crate) fn code(error: &CallError) -> u8 {
+    match error {
+        _ if error.is_not_allowed() => exit::NOT_ALLOWED,
+        CallError::Name { .. } | CallError::Beyond { .. } => exit::USAGE,
+        CallError::Refused(Refusal::ClassMismatch { .. } | Refusal::BadRequest { .. }) => exit::USAGE,
+        CallError::Refused(
+            Refusal::NotHeld { .. }
+            | Refusal::InUse
+            | Refusal::OwnedByOther { .. }
+            | Refusal::NotAtEpoch { .. }
+            | Refusal::NotAVoter { .. }
+            | Refusal::OtherTerm { .. }
+            | Refusal::NotHandedOver { .. }
+            | Refusal::NotYet { .. }
+            | Refusal::Members(_)
+            | Refusal::NotCaughtUp { .. }
+            | Refusal::SessionEnded { .. },
+        ) => exit::REFUSED,
+        CallError::Refused(refusal) if refusal.is_final() => exit::SOFTWARE,
+        CallError::Authentication(_) => exit::NOT_ALLOWED,
+        CallError::Stopped => exit::SOFTWARE,
+        _ => exit::UNAVAILABLE,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_client::{Cause, Class, Epoch, LogIndex, LostReason, MembersError, Outcome, SessionId};
+    use palisade_types::{NodeId, Ticket};
+
+    use super::*;
+
+    #[test]
+    fn every_failed_call_has_its_status() {
+        let session = SessionId::default();
+        let (asked, last) = (Epoch(1), Epoch(2));
+        let what = String::new();
+        let refusals = [
+            (Refusal::ClassMismatch { has: Class::Advisory }, exit::USAGE),
+            (Refusal::BadRequest { reason: what.clone() }, exit::USAGE),
+            (Refusal::NotHeld { asked, last }, exit::REFUSED),
+            (Refusal::NotAtEpoch { asked, last }, exit::REFUSED),
+            (Refusal::not_allowed("no"), exit::NOT_ALLOWED),
+            (Refusal::InUse, exit::REFUSED),
+            (Refusal::OwnedByOther { session, owner: None }, exit::REFUSED),
+            (Refusal::SessionEnded { session, cause: Cause::Forgotten }, exit::REFUSED),
+            (Refusal::Members(MembersError::UnderWay), exit::REFUSED),
+            (Refusal::NotCaughtUp { node: NodeId(4), behind: 20_000, answers: true }, exit::REFUSED),
+            (Refusal::Busy { retry_after_ms: 1 }, exit::UNAVAILABLE),
+            (Refusal::QuotaExceeded { what: what.clone(), limit: 1 }, exit::UNAVAILABLE),
+            (Refusal::DiskFull { node: NodeId(1) }, exit::UNAVAILABLE),
+            (Refusal::SessionFull { what, limit: 1 }, exit::UNAVAILABLE),
+            (Refusal::TicketMismatch { ticket: Ticket(1) }, exit::SOFTWARE),
+            (Refusal::TicketFinished { ticket: Ticket(1), outcome: Outcome::Denied }, exit::SOFTWARE),
+            (Refusal::ClusterReset, exit::SOFTWARE),
+        ];
+        for (refusal, code_of_it) in refusals {
+            let error = CallError::Refused(refusal);
+            assert_eq!(code(&error), code_of_it, "{error}");
+        }
+        let last = String::new();
+        assert_eq!(code(&CallError::Unavailable { waited: Duration::ZERO, last }), exit::UNAVAILABLE);
+        assert_eq!(code(&CallError::Stopped), exit::SOFTWARE);
+        assert_eq!(code(&CallError::Beyond { asked: LogIndex(2), end: LogIndex(1) }), exit::USAGE);
+        // Before anything was given, so nothing was lost, and the command has not run.
+        assert_eq!(code(&CallError::SessionLost(LostReason::DeadlinePassed)), exit::UNAVAILABLE);
+    }
+}

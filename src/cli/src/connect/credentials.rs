@@ -1,0 +1,114 @@
+//! The options for TLS and tokens, and the credentials that all clients of this process share.
+
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
+use palisade_client::{CredentialFiles, Credentials};
+
+use crate::exit::{self, Failure};
+
+const DIR: &str = "PALISADE_CREDENTIALS";
+const AUTHORITIES: &str = "PALISADE_AUTHORITIES";
+const CERTIFICATE: &str = "PALISADE_CERTIFICATE";
+const KEY: &str = "PALISADE_CERTIFICATE_KEY";
+const TOKEN: &str = "PALISADE_TOKEN_FILE";
+
+/// The ids of the options. They affect the commands that `--endpoints` affects.
+pub(crate) const OPTIONS: [&str; 5] =
+    ["credentials", "authorities", "certificate", "certificate_key", "token_file"];
+
+static CHOSEN: OnceLock<CredentialFiles> = OnceLock::new();
+
+#[derive(Args, Debug, Clone)]
+pub(crate) struct CredentialArgs {
+    /// Use TLS with this directory's ca.crt, tls.crt and tls.key.
+    #[arg(long, global = true, env = DIR, value_name = "DIR")]
+    credentials: Option<PathBuf>,
+    /// Use TLS, and trust the authorities in this PEM file.
+    #[arg(long, global = true, env = AUTHORITIES, value_name = "FILE")]
+    authorities: Option<PathBuf>,
+    /// Show this certificate to the nodes.
+    #[arg(long, global = true, env = CERTIFICATE, value_name = "FILE")]
+    certificate: Option<PathBuf>,
+    /// Its private key [default: in the certificate's file].
+    #[arg(long, global = true, env = KEY, value_name = "FILE")]
+    certificate_key: Option<PathBuf>,
+    /// Show the token in this file to the nodes.
+    #[arg(long, global = true, env = TOKEN, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+}
+
+impl CredentialArgs {
+    /// Drops the variables that an option stands in for, so that a command does not act under an inherited name.
+    pub(crate) fn prefer_options(&mut self, matches: &ArgMatches) {
+        let [dir, authorities, certificate, key, _] =
+            OPTIONS.map(|id| matches.value_source(id) == Some(ValueSource::CommandLine));
+        self.authorities.take_if(|_| dir && !authorities);
+        self.certificate.take_if(|_| dir && !certificate);
+        self.certificate_key.take_if(|_| (dir || certificate) && !key);
+    }
+
+    /// The files meant. A single file takes the place of the directory's.
+    pub(crate) fn files(&self) -> CredentialFiles {
+        let mut files = self.credentials.as_ref().map(CredentialFiles::in_dir).unwrap_or_default();
+        files.authorities = self.authorities.clone().or(files.authorities);
+        files.key = self.certificate_key.clone().or(files.key.filter(|_| self.certificate.is_none()));
+        files.certificate = self.certificate.clone().or(files.certificate);
+        files.token.clone_from(&self.token_file);
+        files
+    }
+
+    /// The variables that give a command the same credentials in any working directory. An inherited one that is not
+    /// in use is emptied.
+    pub(crate) fn environment(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let all = [
+            (DIR, &self.credentials),
+            (AUTHORITIES, &self.authorities),
+            (CERTIFICATE, &self.certificate),
+            (KEY, &self.certificate_key),
+            (TOKEN, &self.token_file),
+        ];
+        all.into_iter().filter_map(|(name, path)| match path {
+            Some(path) => Some((name, absolute(path))),
+            None => std::env::var_os(name).map(|_| (name, String::new())),
+        })
+    }
+}
+
+/// A path as it can be used from any working directory.
+pub(crate) fn absolute(path: &Path) -> String {
+    std::path::absolute(path).as_deref().unwrap_or(path).display().to_string()
+}
+
+/// The setting for a shell that makes commands use this directory.
+pub(crate) fn assignment(dir: &Path) -> String {
+    format!("{DIR}={}", quoted(&absolute(dir)))
+}
+
+/// A text as one word of a shell.
+pub(crate) fn quoted(text: &str) -> String {
+    match text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+/// Makes all clients of this process use these files. The first choice stands.
+pub(crate) fn choose(files: CredentialFiles) {
+    if files != CredentialFiles::default() {
+        CHOSEN.get_or_init(|| files);
+    }
+}
+
+/// The chosen credentials. They are first read here, so a command that makes no client does not need them.
+///
+/// # Errors
+/// With 78 for files that cannot be used.
+pub(crate) fn chosen() -> Result<Option<Credentials>, Failure> {
+    static READ: OnceLock<Result<Credentials, String>> = OnceLock::new();
+    let Some(files) = CHOSEN.get() else { return Ok(None) };
+    let read = READ.get_or_init(|| Credentials::read(files.clone()).map_err(|e| e.to_string()));
+    read.clone().map(Some).map_err(|why| Failure::new(exit::CONFIG, why))
+}

@@ -1,0 +1,268 @@
+//! What every endpoint says of itself, and what follows of it: who answers, who leads, and how many are needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use palisade_client::{
+    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, HostStatus, LogIndex, NodeId, NodeStatus,
+    Suffrage,
+};
+use palisade_os::clock;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+use crate::connect::{self, CLUSTER, client_of};
+use crate::exit::{self, Failure};
+
+/// How long a node that has just answered may take to say who belongs to its cluster.
+const MEMBERS_TIME: Duration = Duration::from_millis(500);
+
+/// An endpoint, and what it says.
+pub(crate) struct Seen {
+    pub(crate) endpoint: String,
+    /// Its node; of one that does not answer, by the word of the others.
+    pub(crate) node: Option<NodeId>,
+    /// The id of its cluster, if it has said so.
+    pub(crate) cluster_id: Option<ClusterId>,
+    /// Older releases do not say it.
+    pub(crate) host: Option<HostStatus>,
+    /// The revision of its access document, 0 for none. Older releases do not say it either.
+    pub(crate) access: Option<LogIndex>,
+    pub(crate) answer: Result<NodeStatus, CallError>,
+}
+
+/// All endpoints, in the order of their nodes; those whose node is not known are the last.
+pub(crate) struct Census {
+    pub(crate) seen: Vec<Seen>,
+    pub(crate) cluster: Option<ClusterReport>,
+}
+
+/// Asks every endpoint for itself, all at once. Whoever says nothing is given so much time.
+///
+/// # Errors
+/// With 64 for endpoints that are none, and with 77 if authentication fails with all that answer.
+pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Census, Failure> {
+    let census = survey(endpoints, within).await?;
+    let mut errors = census.seen.iter().filter_map(|one| one.answer.as_ref().err());
+    match errors.find(|error| matches!(error, CallError::Authentication(_))) {
+        Some(error) if census.is_silent() => Err(connect::failure(error)),
+        _ => Ok(census),
+    }
+}
+
+/// As [`take`], but an endpoint with which authentication fails is only one that does not answer.
+pub(crate) async fn survey(endpoints: &[String], within: Duration) -> Result<Census, Failure> {
+    let mut asked = JoinSet::new();
+    for (place, endpoint) in endpoints.iter().cloned().enumerate() {
+        let client = client_of(vec![endpoint.clone()], within)?;
+        asked.spawn(async move {
+            let (answer, host, cluster) = ask(&client, &endpoint, within).await;
+            let access = access_of(&client, answer.as_ref().ok()).await;
+            (place, endpoint, host, access, answer, cluster)
+        });
+    }
+    let mut answers = Vec::new();
+    while let Some(answer) = asked.join_next().await {
+        answers.push(answer.map_err(|e| Failure::new(exit::SOFTWARE, format!("asking an endpoint: {e}")))?);
+    }
+    answers.sort_by_key(|(place, ..)| *place);
+    let applied =
+        |answer: &Result<NodeStatus, CallError>| answer.as_ref().map_or(0, |status| status.applied.0);
+    let newest = answers.iter().filter(|(.., cluster)| cluster.is_some()).max_by_key(|(.., a, _)| applied(a));
+    let cluster = newest.and_then(|(.., cluster)| cluster.clone());
+    let seen = answers.into_iter().map(|(_, endpoint, host, access, answer, report)| Seen {
+        access,
+        host,
+        endpoint,
+        node: None,
+        cluster_id: report.map(|report| report.charter.cluster),
+        answer,
+    });
+    Ok(Census::new(seen.collect(), cluster))
+}
+
+async fn ask(
+    client: &Client,
+    endpoint: &str,
+    within: Duration,
+) -> (Result<NodeStatus, CallError>, Option<HostStatus>, Option<ClusterReport>) {
+    // A client tries again until its time is over; here it is asked what is so now.
+    let began = clock::now();
+    let refused = match tokio::time::timeout(within, TcpStream::connect(endpoint)).await {
+        Ok(Ok(_)) => None,
+        Ok(Err(error)) => Some(error.to_string()),
+        Err(_) => Some("does not answer".to_owned()),
+    };
+    if let Some(why) = refused {
+        let (waited, last) = (clock::now().since(began), format!("{endpoint}: {why}"));
+        return (Err(CallError::Unavailable { waited, last }), None, None);
+    }
+    let answer = client.status().await;
+    if answer.is_err() {
+        return (answer, None, None);
+    }
+    let stale = client.read_stale();
+    let host = tokio::time::timeout(MEMBERS_TIME, client.host_status()).await;
+    let members = tokio::time::timeout(MEMBERS_TIME, stale.members()).await;
+    (answer, host.ok().and_then(Result::ok), members.ok().and_then(Result::ok).map(|report| report.value))
+}
+
+/// A node that is still applying its log may not have come to its document yet.
+async fn access_of(client: &Client, status: Option<&NodeStatus>) -> Option<LogIndex> {
+    status.filter(|status| !status.is_recovering())?;
+    Some(tokio::time::timeout(MEMBERS_TIME, client.read_stale().whoami()).await.ok()?.ok()?.value.revision)
+}
+
+impl Census {
+    fn new(mut seen: Vec<Seen>, cluster: Option<ClusterReport>) -> Census {
+        let at = |endpoint: &str| {
+            let members = cluster.iter().flat_map(|report| &report.members);
+            members.map(|row| &row.member).find(|member| member.address.as_str() == endpoint).map(|m| m.node)
+        };
+        for one in &mut seen {
+            one.node = one.answer.as_ref().map_or_else(|_| at(&one.endpoint), |status| Some(status.node));
+        }
+        seen.sort_by_key(|one| (one.node.is_none(), one.node));
+        Census { seen, cluster }
+    }
+
+    /// Who votes, if anybody has said it.
+    fn voters(&self) -> BTreeSet<NodeId> {
+        let members = self.cluster.iter().flat_map(|report| &report.members).map(|row| &row.member);
+        members.filter(|member| member.suffrage != Suffrage::Learner).map(|member| member.node).collect()
+    }
+
+    /// Those who answer.
+    pub(crate) fn answers(&self) -> impl Iterator<Item = &NodeStatus> {
+        self.seen.iter().filter_map(|one| one.answer.as_ref().ok())
+    }
+
+    /// The refusals of nodes that run, but do not show this client their status.
+    pub(crate) fn refusals(&self) -> impl Iterator<Item = &CallError> {
+        self.seen.iter().filter_map(|one| one.answer.as_ref().err()).filter(|error| error.is_not_allowed())
+    }
+
+    /// Whether there is neither an answer nor a refusal.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.answers().count() + self.refusals().count() == 0
+    }
+
+    /// That they belong to several clusters, and which to which.
+    pub(crate) fn mixture(&self) -> Option<String> {
+        let mut clusters: BTreeMap<ClusterIdentity, Vec<&str>> = BTreeMap::new();
+        for one in &self.seen {
+            if let Ok(NodeStatus { cluster: Some(cluster), .. }) = &one.answer {
+                clusters.entry(*cluster).or_default().push(&one.endpoint);
+            }
+        }
+        let (count, all) = (clusters.len(), clusters.into_iter());
+        let each: Vec<String> =
+            all.map(|(id, endpoints)| format!("{} to {id}", endpoints.join(", "))).collect();
+        (count > 1).then(|| {
+            format!(
+                "the endpoints lead to {count} clusters, whose locks do not exclude each other: {}",
+                each.join("; ")
+            )
+        })
+    }
+
+    /// Says which endpoints belong to another cluster than the one that is meant, or else that they mix clusters.
+    pub(crate) fn wrong_cluster(&self, meant: Option<ClusterId>) -> Option<String> {
+        meant.and_then(|meant| self.strangers(meant)).or_else(|| self.mixture())
+    }
+
+    fn strangers(&self, meant: ClusterId) -> Option<String> {
+        let stranger = |one: &Seen| {
+            one.cluster_id.filter(|id| *id != meant).map(|id| format!("{} belongs to {id}", one.endpoint))
+        };
+        let each: Vec<String> = self.seen.iter().filter_map(stranger).collect();
+        (!each.is_empty()).then(|| {
+            format!(
+                "{CLUSTER} names the cluster {meant}, but {} (a restored cluster has a new id)",
+                each.join(", ")
+            )
+        })
+    }
+
+    /// Who knows most of them.
+    pub(crate) fn newest(&self) -> Option<&NodeStatus> {
+        self.answers().max_by_key(|status| (status.term, status.applied))
+    }
+
+    /// How many answer whose word counts, of how many, and how many are needed.
+    fn count(&self) -> (usize, usize, usize) {
+        let voters = self.voters();
+        let counts = |status: &&NodeStatus| {
+            status.repair().is_none() && (voters.is_empty() || voters.contains(&status.node))
+        };
+        let there = self.answers().filter(counts).map(|status| status.node).collect::<BTreeSet<_>>().len();
+        let all = if voters.is_empty() { self.seen.len() } else { voters.len() };
+        (there + self.refusals().count(), all, all / 2 + 1)
+    }
+
+    /// Why nothing can be locked, in a sentence; none where it seems that it can.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        let (there, all, needed) = self.count();
+        let answer = if there == 1 { "answers" } else { "answer" };
+        if there < needed {
+            let asked = self.seen.len();
+            let unasked = match asked < needed {
+                true => format!(" (of the cluster's {all} nodes the endpoints name {asked})"),
+                false => String::new(),
+            };
+            let are = if needed == 1 { "is" } else { "are" };
+            return Some(format!("{there} of {all} {answer}, {needed} {are} needed{unasked}"));
+        }
+        self.answers().next()?;
+        if self.answers().all(|status| status.role == "forming") {
+            return Some(format!(
+                "{there} of {all} {answer}, and none takes part yet: to form a cluster, all founders must run"
+            ));
+        }
+        self.newest().is_none_or(|status| status.leader.is_none()).then(|| {
+            format!(
+                "{there} of {all} {answer}, and none leads: an election takes a few seconds; where it does not end, the \
+                 nodes do not reach each other, or their disks are full"
+            )
+        })
+    }
+
+    /// What each endpoint said, a line for each.
+    pub(crate) fn told(&self) -> String {
+        let lines = self.seen.iter().map(|one| format!("  {:<22} {}", one.endpoint, one.said()));
+        lines.collect::<Vec<_>>().join("\n")
+    }
+}
+
+impl Seen {
+    /// What it said, in a few words.
+    pub(crate) fn said(&self) -> String {
+        let status = match &self.answer {
+            Ok(status) => status,
+            Err(error) => {
+                let node = self.node.map_or(String::new(), |node| format!("node {node}: "));
+                return format!("{node}{}", why(&self.endpoint, error));
+            }
+        };
+        let node = status.node;
+        match status.leader {
+            _ if status.repair().is_some() => format!("node {node} is in repair, and does not count"),
+            _ if status.is_recovering() => format!("node {node} is applying its log after a start"),
+            Some(leader) if leader == node => format!("node {node} leads"),
+            Some(leader) => format!("node {node} says that node {leader} leads"),
+            None => format!("node {node} knows no leader"),
+        }
+    }
+}
+
+/// Why an endpoint does not answer, without its name.
+pub(crate) fn why(endpoint: &str, error: &CallError) -> String {
+    match error {
+        CallError::Unavailable { last, .. } => {
+            last.strip_prefix(endpoint).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(last).to_owned()
+        }
+        CallError::Authentication(error) => error.text.clone(),
+        _ if error.is_not_allowed() => "answers, but this client may not see its status".to_owned(),
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,62 @@
+//! Finds out in which cluster something is held, and warns if the endpoints lead to several clusters.
+
+use std::time::Duration;
+
+use palisade_client::{Client, ClusterId};
+use palisade_os::stdio;
+use tokio::task::JoinHandle;
+
+use super::endpoint_status;
+use crate::args::Global;
+use crate::commands::check;
+use crate::connect::{self, CLUSTER};
+
+/// How long an endpoint may take to answer.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// How long a process that is done waits for the result.
+const LAST_WORD: Duration = Duration::from_millis(100);
+
+/// A look at the endpoints. It runs beside the work, so that an endpoint that is down does not delay a lock.
+pub(crate) struct Lookout {
+    looking: Option<JoinHandle<()>>,
+    used: Option<ClusterId>,
+}
+
+impl Lookout {
+    /// Begins to look, unless the client has no choice between clusters. The client must have opened a session.
+    pub(crate) fn start(global: &Global, client: &Client) -> Lookout {
+        let (known, endpoints) = (client.known_cluster(), &global.endpoints);
+        let is_member = |endpoint| known.as_ref().is_some_and(|known| known.addresses.contains(endpoint));
+        // The usual list names only members, and costs neither a request nor a right.
+        let has_choice =
+            connect::meant(global).is_none() && endpoints.len() > 1 && !endpoints.iter().all(is_member);
+        let looking = has_choice.then(|| tokio::spawn(look(client.clone(), endpoints.clone())));
+        Lookout { looking, used: known.map(|known| known.id) }
+    }
+
+    /// The variable that tells `palisade check` which cluster the client uses.
+    pub(crate) fn for_check(&self) -> Option<(&'static str, String)> {
+        Some((check::CLUSTER, self.used?.to_string()))
+    }
+
+    /// Gives the warning a moment to appear after a short command.
+    pub(crate) async fn finish(self) {
+        if let Some(looking) = self.looking {
+            let _ = tokio::time::timeout(LAST_WORD, looking).await;
+        }
+    }
+}
+
+async fn look(client: Client, endpoints: Vec<String>) {
+    let Ok(report) = client.read_stale().members().await else { return };
+    if let Some(mixture) =
+        endpoint_status::take(&endpoints, ANSWER_TIME).await.ok().and_then(|census| census.mixture())
+    {
+        let used = report.value.charter;
+        stdio::say(format_args!(
+            "palisade: warning: {mixture}. This command uses the cluster {} with the id {}. Correct the endpoints, and \
+             set {CLUSTER} to the id of the cluster that you mean",
+            used.name, used.cluster
+        ));
+    }
+}

@@ -1,0 +1,98 @@
+//! What is said when no cluster was usable: what each endpoint says, how many are needed, and what to do.
+
+use std::time::Duration;
+
+use clap::CommandFactory;
+
+use super::endpoint_status::{self, Census};
+use crate::args::{Cli, Global};
+use crate::connect;
+use crate::exit::{self, Failure};
+
+/// How long a last look at each endpoint may take.
+const LAST_LOOK: Duration = Duration::from_secs(1);
+
+/// What to do when too few answer: a cluster for trying out is started only by who has none of its own.
+pub(crate) fn next_step(global: &Global, census: &Census) -> &'static str {
+    if !census.is_silent() {
+        return "";
+    }
+    if is_default(global) {
+        "; where no cluster is running yet, `palisade dev` starts one on this machine; for one elsewhere set --endpoints \
+         or PALISADE_ENDPOINTS"
+    } else {
+        "; whom to ask is what --endpoints or PALISADE_ENDPOINTS says"
+    }
+}
+
+/// Whether nobody has said where the cluster is.
+fn is_default(global: &Global) -> bool {
+    let tree = Cli::command();
+    let endpoints = tree.get_arguments().find(|argument| argument.get_id() == "endpoints");
+    let defaults = endpoints.map(clap::Arg::get_default_values).unwrap_or_default();
+    defaults.iter().any(|list| list.to_str() == Some(&global.endpoints.join(",")))
+}
+
+/// A failure; and where there was no usable cluster, what each endpoint says, and what to do.
+pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
+    let Some(last) = failure.outage.clone() else { return failure };
+    let census = match endpoint_status::take(&global.endpoints, global.timeout.min(LAST_LOOK)).await {
+        Ok(census) => census,
+        Err(rejected) if rejected.code == exit::NOT_ALLOWED => return rejected,
+        Err(_) => return failure,
+    };
+    let code = failure.code;
+    // Nodes of different clusters do not add up to a majority, so counting them would mislead.
+    if let Some(wrong) = census.wrong_cluster(connect::meant(global)) {
+        return Failure::new(code, format!("{failure}; {wrong}\n{}", census.told()));
+    }
+    Failure::new(code, format!("{failure}{}", explanation(&census, &last, next_step(global, &census))))
+}
+
+fn explanation(census: &Census, last: &str, next: &str) -> String {
+    match census.trouble() {
+        Some(trouble) => format!("; {trouble}\n{}{}", census.told(), next.replacen("; ", "\n", 1)),
+        // They have found each other meanwhile, or it was something else.
+        None => format!(" ({last})\n{}\nnow they answer: try again once that cause is gone", census.told()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use palisade_client::CallError;
+
+    use super::*;
+    use crate::connect::endpoint_status::Seen;
+
+    fn nobody(endpoints: &str) -> (Global, Census) {
+        let global = Cli::try_parse_from(["palisade", "--endpoints", endpoints, "status"]).unwrap().global;
+        let refused = |endpoint: &String| {
+            let last = format!("{endpoint}: refused");
+            let answer = Err(CallError::Unavailable { waited: Duration::ZERO, last });
+            Seen {
+                endpoint: endpoint.clone(),
+                node: None,
+                cluster_id: None,
+                host: None,
+                access: None,
+                answer,
+            }
+        };
+        let seen = global.endpoints.iter().map(refused).collect();
+        (global, Census { seen, cluster: None })
+    }
+
+    #[test]
+    fn a_cluster_for_trying_out_is_recommended_only_to_who_has_named_none() {
+        let (global, census) = nobody("127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403");
+        assert!(next_step(&global, &census).contains("palisade dev"));
+        let told = explanation(&census, "refused", next_step(&global, &census));
+        assert!(
+            told.starts_with("; 0 of 3 answer, 2 are needed\n  127.0.0.1:7401         refused\n"),
+            "{told}"
+        );
+        let (global, census) = nobody("db1:7401,db2:7401");
+        assert!(!next_step(&global, &census).contains("palisade dev"));
+    }
+}

@@ -1,0 +1,120 @@
+//! `palisade dev`: a durable cluster on loopback.
+
+pub(crate) mod layout;
+pub(crate) mod node_log;
+pub(crate) mod nodes;
+pub(crate) mod tls;
+
+use std::fs::File;
+use std::net::TcpListener;
+use std::path::Path;
+use std::time::Duration;
+
+use palisade_client::CredentialFiles;
+use palisade_os::{clock, stdio};
+
+use self::layout::Layout;
+use self::node_log::Logs;
+use self::nodes::Nodes;
+use crate::args::{DEFAULT_PORT, DevArgs, Global};
+use crate::connect::advice;
+use crate::connect::credentials;
+use crate::exec::signals::Ends;
+use crate::exit::{self, Failure};
+use crate::output;
+
+/// How often a port that is taken is looked at again.
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// How long ports may be taken by what is on its way out.
+const PORTS_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Runs the cluster until a signal ends it.
+pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
+    let layout = Layout { dir: layout::locate(args.dir)?, nodes: args.nodes, port: args.port };
+    if let Some(remark) = usize::try_from(layout.nodes).ok().and_then(advice::even) {
+        stdio::say(format_args!("palisade dev: {remark}"));
+    }
+    let _claim: File = layout::claim(&layout.dir)?;
+    // Directories are made for their ports, so none is made or wiped for ports that cannot be used.
+    ports_are_free(&layout).await?;
+    if args.fresh {
+        layout::wipe(&layout)?;
+    }
+    layout::prepare(&layout)?;
+    let client = args.tls.then(|| tls::turn_on(&layout)).transpose()?;
+    match &client {
+        Some(dir) => credentials::choose(CredentialFiles::in_dir(dir)),
+        None => tls::turn_off(&layout)?,
+    }
+
+    let mut ends = Ends::listen()?;
+    let logs = global.log.clone().map_or(Logs::Files, Logs::Here);
+    let what = if matches!(logs, Logs::Files) { "data and logs" } else { "data" };
+    stdio::say(format_args!(
+        "palisade dev: {} nodes, with their {what} in {}",
+        layout.nodes,
+        layout.dir.display()
+    ));
+    let mut nodes = Nodes::start("palisade dev", &layout, &logs);
+    let end = tokio::select! {
+        end = announce(&layout, &mut nodes, client.as_deref()) => end,
+        _ = ends.next() => Ok(0),
+    };
+    nodes.stop().await;
+    end
+}
+
+/// Another cluster on our ports would answer in place of ours. Nodes of a `dev` that was killed a
+/// moment ago may still be on their way out.
+async fn ports_are_free(layout: &Layout) -> Result<(), Failure> {
+    let patience = clock::now() + PORTS_PATIENCE;
+    for address in layout.addresses() {
+        while let Err(error) = TcpListener::bind(address) {
+            if clock::now() >= patience {
+                let data = layout::made_with(layout).map_or(String::new(), |made| format!(". {made}"));
+                let message =
+                    format!("{address}: {error}: is another cluster running? Choose another --port{data}");
+                return Err(Failure::new(exit::OS, message));
+            }
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+    Ok(())
+}
+
+/// Says `ready:` when the cluster is, then reports what happens to nodes, for ever.
+async fn announce(layout: &Layout, nodes: &mut Nodes, client: Option<&Path>) -> Result<u8, Failure> {
+    nodes.ready(layout).await?;
+    let ready = async {
+        // Nobody may be there to read it, or may be late: the nodes run all the same.
+        let _ = output::print_aside(format!("ready: {}", layout.endpoints().join(","))).await;
+        if let Some(dir) = client {
+            stdio::say(format_args!(
+                "palisade dev: clients need a certificate: export {}",
+                credentials::assignment(dir)
+            ));
+        }
+        stdio::say(format_args!(
+            "palisade dev: now try in another terminal: {}",
+            first_command(layout, client)
+        ));
+        stdio::say("palisade dev: Ctrl-C stops the nodes, and keeps their data");
+        std::future::pending::<std::convert::Infallible>().await
+    };
+    tokio::select! {
+        never = ready => match never {},
+        never = nodes.watch() => match never {},
+    }
+}
+
+/// What to try first, as this program was called.
+fn first_command(layout: &Layout, client: Option<&Path>) -> String {
+    let program = std::env::args().next().unwrap_or_else(|| "palisade".to_owned());
+    let endpoints = match layout.port {
+        DEFAULT_PORT => String::new(),
+        _ => format!(" --endpoints {}", layout.endpoints().join(",")),
+    };
+    let option = |dir| format!(" --credentials {}", credentials::quoted(&credentials::absolute(dir)));
+    let credentials = client.map(option).unwrap_or_default();
+    format!("{program}{endpoints}{credentials} lock --advisory demo -- echo mine")
+}

@@ -1,0 +1,241 @@
+//! The nodes of a cluster on this machine, for `dev` and `demo`: `serve` processes of this executable, bound
+//! to our life, restarted when they die.
+
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::{Path, PathBuf};
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use palisade_os::{clock, stdio};
+use rustix::process::{Pid, Signal};
+use tokio::process::{Child, Command};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use super::layout::Layout;
+use super::node_log::{Logs, Said};
+use crate::connect;
+use crate::exit::{self, Failure};
+use crate::sys;
+
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// A node that ran so long starts again at the shortest back-off.
+const SETTLED: Duration = Duration::from_secs(10);
+/// Where glibc reads how its allocator is to behave.
+const MALLOC_TUNABLES: &str = "GLIBC_TUNABLES";
+/// So many ends in a row before the cluster was ever ready, and we give up.
+const FIRST_TRIES: u32 = 5;
+/// How long a node may take to hand over and stop.
+const STOP_TIME: Duration = Duration::from_secs(5);
+
+/// Nodes that run until they are stopped. When this process ends, whatever ends it, they are killed.
+pub(crate) struct Nodes {
+    /// Who started them, as it calls itself on stderr.
+    name: &'static str,
+    stop: watch::Sender<bool>,
+    keepers: JoinSet<()>,
+    reports: mpsc::UnboundedReceiver<Report>,
+}
+
+impl Nodes {
+    /// Starts those of a layout whose directories are prepared. To be called on the main thread.
+    pub(crate) fn start(name: &'static str, layout: &Layout, logs: &Logs) -> Nodes {
+        let (stop, stopping) = watch::channel(false);
+        let (report, reports) = mpsc::unbounded_channel();
+        let program = own_program();
+        let mut keepers = JoinSet::new();
+        for node in 1..=layout.nodes {
+            let (program, report) = (program.clone(), report.clone());
+            let (dir, log_file, logs) = (layout.node_dir(node), layout.log_file(node), logs.clone());
+            let keeper = Keeper { node, dir, log_file, program, logs, report };
+            keepers.spawn(keeper.run(stopping.clone()));
+        }
+        Nodes { name, stop, keepers, reports }
+    }
+
+    /// Returns once the cluster answers.
+    ///
+    /// # Errors
+    /// When a node ends again and again, with its own exit code.
+    pub(crate) async fn ready(&mut self, layout: &Layout) -> Result<(), Failure> {
+        let mut ready =
+            std::pin::pin!(connect::until_usable(self.name, layout.endpoints(), layout.cluster()));
+        loop {
+            tokio::select! {
+                end = &mut ready => return end,
+                Some(report) = self.reports.recv() => {
+                    self.say(&report);
+                    if report.ends_in_a_row >= FIRST_TRIES {
+                        return Err(report.failure());
+                    }
+                }
+            }
+        }
+    }
+
+    /// Says on stderr what happens to nodes, for ever. May be dropped at any point.
+    pub(crate) async fn watch(&mut self) -> std::convert::Infallible {
+        loop {
+            match self.reports.recv().await {
+                Some(report) => self.say(&report),
+                // No keeper ends before it is told to.
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    fn say(&self, report: &Report) {
+        let Report { node, end, after, again, .. } = report;
+        let next = match again {
+            Some(again) => format!("starting it again in {:.1} s", again.as_secs_f64()),
+            None => "it is not started again".to_owned(),
+        };
+        let (after, end) = (after.as_secs_f64(), describe_end(end));
+        stdio::say(format_args!("{}: node {node} {end} after {after:.1} s; {next}", self.name));
+    }
+
+    /// Stops them all and returns when they have ended.
+    pub(crate) async fn stop(mut self) {
+        self.stop.send_replace(true);
+        while self.keepers.join_next().await.is_some() {}
+    }
+}
+
+fn describe_end(end: &Result<ExitStatus, std::io::Error>) -> String {
+    match end {
+        Ok(status) => match (status.code(), status.signal()) {
+            (Some(code), _) => format!("ended with status {code}"),
+            (None, Some(signal)) => format!("was killed by signal {signal}"),
+            (None, None) => "ended".to_owned(),
+        },
+        Err(e) => format!("could not be started: {}", why_not_started(e)),
+    }
+}
+
+/// This executable, also when its file has been replaced meanwhile.
+pub(crate) fn own_program() -> PathBuf {
+    match std::env::current_exe() {
+        Ok(path) if path.exists() => path,
+        _ => PathBuf::from("/proc/self/exe"),
+    }
+}
+
+/// Why a process of this executable could not be started. That is found in /proc, which the error does not say.
+pub(crate) fn why_not_started(error: &std::io::Error) -> String {
+    match error.kind() == std::io::ErrorKind::NotFound && !Path::new("/proc/self/exe").exists() {
+        true => "/proc is not mounted here, or is that of other processes".to_owned(),
+        false => error.to_string(),
+    }
+}
+
+/// A node ended.
+struct Report {
+    node: u32,
+    end: Result<ExitStatus, std::io::Error>,
+    after: Duration,
+    ends_in_a_row: u32,
+    /// When it is started again, if it is.
+    again: Option<Duration>,
+}
+
+impl Report {
+    /// What it means for a cluster that was never ready.
+    fn failure(&self) -> Failure {
+        let code = self.end.as_ref().ok().and_then(ExitStatus::code).and_then(|c| u8::try_from(c).ok());
+        let message = format!("node {} does not start: see its messages above", self.node);
+        Failure::new(code.filter(|c| *c != 0).unwrap_or(exit::SOFTWARE), message)
+    }
+}
+
+/// Keeps one node running.
+struct Keeper {
+    node: u32,
+    dir: PathBuf,
+    program: PathBuf,
+    logs: Logs,
+    /// Where it logs, if it is to a file.
+    log_file: PathBuf,
+    report: mpsc::UnboundedSender<Report>,
+}
+
+impl Keeper {
+    async fn run(self, mut stopping: watch::Receiver<bool>) {
+        let mut ends_in_a_row = 0;
+        let mut again = BACKOFF_MIN;
+        while !*stopping.borrow() {
+            let started = clock::now();
+            let end = match self.spawn() {
+                Ok((mut child, mut said)) => {
+                    let ended = tokio::select! {
+                        end = child.wait() => Some(end),
+                        () = told(&mut stopping) => None,
+                    };
+                    let Some(end) = ended else {
+                        stop(&mut child).await;
+                        return said.drain().await;
+                    };
+                    said.drain().await;
+                    // Of one that was killed the last words say nothing.
+                    if end.as_ref().is_ok_and(|status| status.code().is_some()) {
+                        said.show_end(self.node);
+                    }
+                    end
+                }
+                Err(e) => Err(e),
+            };
+            if clock::now().since(started) >= SETTLED {
+                (ends_in_a_row, again) = (0, BACKOFF_MIN);
+            }
+            ends_in_a_row += 1;
+            // Another start does not help: it has left the cluster, or its directory is of no use.
+            let is_final = ends_in_a_row >= FIRST_TRIES
+                && end.as_ref().is_ok_and(|status| status.code() == Some(exit::CONFIG.into()));
+            let after = clock::now().since(started);
+            let report =
+                Report { node: self.node, end, after, ends_in_a_row, again: (!is_final).then_some(again) };
+            // Once nobody listens we are being stopped.
+            let _ = self.report.send(report);
+            if is_final {
+                return;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(again) => (),
+                () = told(&mut stopping) => (),
+            }
+            again = (again * 2).min(BACKOFF_MAX);
+        }
+    }
+
+    /// Starts the node. It lives in a process group of its own, so that Ctrl-C reaches us alone, and dies with us.
+    fn spawn(&self) -> std::io::Result<(Child, Said)> {
+        let mut command = std::process::Command::new(&self.program);
+        command.arg0("palisade").arg("serve").arg(&self.dir).process_group(0).stdin(Stdio::null());
+        // These are meant for the process that they were given to.
+        command.env_remove(crate::forming::PEERS).env_remove("NOTIFY_SOCKET");
+        // Tables in huge pages, where the host allows it to those who ask: see docs/tuning.md.
+        if std::env::var_os(MALLOC_TUNABLES).is_none() {
+            command.env(MALLOC_TUNABLES, "glibc.malloc.hugetlb=1");
+        }
+        let mut said = self.logs.direct(&mut command, self.node, &self.log_file)?;
+        sys::die_with_parent(&mut command);
+        let mut child = Command::from(command).spawn()?;
+        said.follow(&mut child);
+        Ok((child, said))
+    }
+}
+
+/// Returns once everything is to stop.
+async fn told(stopping: &mut watch::Receiver<bool>) {
+    let _ = stopping.wait_for(|s| *s).await;
+}
+
+/// Asks a node to stop, and kills it if it does not.
+async fn stop(child: &mut Child) {
+    if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+        let _ = rustix::process::kill_process(pid, Signal::TERM);
+    }
+    if tokio::time::timeout(STOP_TIME, child.wait()).await.is_err() {
+        let _ = child.kill().await;
+    }
+}

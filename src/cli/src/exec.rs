@@ -1,0 +1,14 @@
+//! Runs a user's command under a lock, a leadership or a key, and ends it before that is lost
+//! (docs/internals/clients.md).
+
+pub(crate) mod answers;
+pub(crate) mod bound;
+pub(crate) mod child;
+pub(crate) mod interrupt;
+pub(crate) mod keep;
+pub(crate) mod note_socket;
+pub(crate) mod run;
+pub(crate) mod signals;
+pub(crate) mod supervisor;
+pub(crate) mod terminal;
+pub(crate) mod within;

@@ -1,0 +1,448 @@
+//! Keeping something while a command runs, or until a signal comes: a lock, a leadership, an ephemeral key.
+//! The command ends with what was kept.
+
+use std::convert::Infallible;
+use std::ffi::OsString;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use palisade_client::{
+    AcquireError, CallError, Client, Conflict, Guard, HolderInfo, LostReason, Queued, Refusal, Renewals,
+    Session, SessionBuilder,
+};
+use palisade_os::{clock, stdio};
+use palisade_types::limits::{TTL_MAX, TTL_MIN};
+use palisade_types::{Time, name};
+use rustix::process::Signal;
+use rustix::rand::{GetRandomFlags, getrandom};
+use serde_json::json;
+
+use super::child::AtEnd;
+use super::note_socket::NoteSocket;
+use super::run::run_command;
+use super::signals::{Caught, SignalNumber, Signals};
+use super::terminal;
+use super::within;
+use crate::args::{Global, SessionArgs, WaitArgs};
+use crate::connect;
+use crate::connect::mixture::Lookout;
+use crate::exit::{self, Failure};
+use crate::output::{self, holder_text};
+
+/// How long release and close may take at the end; what they do not reach ends with the session.
+pub(crate) const GOODBYE: Duration = Duration::from_secs(5);
+/// How long after the release a warning may still come.
+const LAST_WORD: Duration = Duration::from_millis(100);
+
+/// What is kept while a command runs.
+pub(crate) trait Kept {
+    /// Completes when it is lost.
+    async fn lost(&self) -> LostReason;
+    /// Whether it may be relied upon at this moment.
+    fn is_valid(&self) -> bool;
+    /// How long it may be relied upon without another renewal.
+    fn remaining(&self) -> Duration;
+    /// How long nobody else can have it, however long we are silent.
+    fn grace(&self) -> Duration;
+    /// The renewals as they are acknowledged.
+    fn renewals(&self) -> Renewals;
+    /// Says that it is lost.
+    fn failure(&self, reason: LostReason) -> Failure;
+}
+
+/// Something kept that only one, or only those who share it, can have.
+pub(crate) trait Granted: Kept {
+    /// What is so as long as this process runs.
+    const LASTS: &str;
+    /// What the grant is.
+    fn guard(&self) -> &Guard;
+    /// What its command finds in the environment beside the grant.
+    fn variable(&self) -> Option<(&'static str, String)> {
+        None
+    }
+    /// Gives it up before the exit with `status`. An error replaces that status.
+    async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure>;
+}
+
+/// What a request came to.
+pub(crate) enum Got<G> {
+    Grant(G),
+    /// Nothing is to run, and the process ends so.
+    End(Result<u8, Failure>),
+}
+
+/// What is to be had, and for which command.
+pub(crate) struct Wanted<'a> {
+    pub(crate) key: &'a str,
+    pub(crate) session: &'a SessionArgs,
+    pub(crate) wait: &'a WaitArgs,
+    /// None: until signalled.
+    pub(crate) command: &'a [OsString],
+    /// Whether a long wait is worth a line on stderr.
+    pub(crate) tells_wait: bool,
+}
+
+/// Opens a session, gets what is wanted, keeps it while the command runs, and gives it up. `get` asks for
+/// it, and tells the last argument who has it while it waits.
+pub(crate) async fn get_and_keep<G: Granted>(
+    global: &Global,
+    wanted: Wanted<'_>,
+    get: impl AsyncFnOnce(&Session, LastHolder) -> Result<G, AcquireError>,
+) -> Result<u8, Failure> {
+    let mut signals = wanted.session.signals()?;
+    let client = connect::client(global)?;
+    let get = async |session: &Session, queued| get(session, queued).await.map(Got::Grant);
+    in_session(global, &client, &mut signals, wanted, get).await
+}
+
+/// [`get_and_keep`] for a caller that may need several sessions, or get an answer other than a grant.
+pub(crate) async fn in_session<G: Granted>(
+    global: &Global,
+    client: &Client,
+    signals: &mut Signals,
+    wanted: Wanted<'_>,
+    get: impl AsyncFnOnce(&Session, LastHolder) -> Result<Got<G>, AcquireError>,
+) -> Result<u8, Failure> {
+    // Before the grant, so that a failure here costs a job no try.
+    let notes = (!wanted.command.is_empty()).then(NoteSocket::open).transpose()?;
+    let began = clock::now();
+    let opening = wanted.session.begin(client)?.open();
+    let session = match unless_ended(opening, signals).await? {
+        Ok(opened) => opened.map_err(|e| connect::failure(&e))?,
+        Err(code) => return Ok(code),
+    };
+    let lookout = Lookout::start(global, client);
+    let queued = LastHolder::default();
+    let getting = async {
+        tokio::select! {
+            got = patient(get(&session, queued.clone()), global.timeout, wanted.wait, began, &queued) => got,
+            never = say_who_holds(&wanted, &queued) => match never {},
+        }
+    };
+    let end = match unless_ended(getting, signals).await? {
+        Err(code) => Ok(code),
+        Ok(Err(NotHeld::Conflict(_))) if wanted.wait.quiet => Err(Failure::silent(wanted.wait.conflict_code)),
+        Ok(Err(NotHeld::Conflict(why))) => {
+            let holder = who_holds(global, client, wanted.key, &why, &queued).await;
+            let itself = if is_held_around_us(&why, &queued) { within::NAMED_BEHIND } else { "" };
+            Err(Failure::new(wanted.wait.conflict_code, format!("{}: {why}{holder}{itself}", wanted.key)))
+        }
+        // Out of reach: nobody would confirm the close either. The session expires.
+        Ok(Err(NotHeld::Failed(failure))) if failure.code == exit::UNAVAILABLE => return Err(failure),
+        Ok(Err(NotHeld::Failed(failure) | NotHeld::OverLimit(failure))) => Err(failure),
+        Ok(Ok(Got::End(end))) => end,
+        Ok(Ok(Got::Grant(kept))) => {
+            let told = tokio::spawn(say_conflict(wanted.key.to_owned(), kept.guard().conflicted()));
+            let end = match notes {
+                None => hold(&kept, (grant_json(kept.guard()), G::LASTS), signals).await,
+                Some(notes) => {
+                    let mut environment = environment(global, kept.guard());
+                    environment.extend(lookout.for_check());
+                    environment.extend(kept.variable());
+                    environment.push(notes.variable());
+                    let job = (wanted.command, &environment[..], wanted.session.at_end());
+                    tokio::select! {
+                        biased;
+                        end = run_command(&kept, job, signals) => end,
+                        never = notes.serve(client, &kept) => match never {},
+                    }
+                }
+            };
+            let status = end.as_ref().map_or_else(|failure| failure.code, |status| *status);
+            let end = kept.give_up(global, status, signals).await.and(end);
+            // It ends with the lock, which is over by now; where the cluster is out of reach it may not be.
+            let _ = tokio::time::timeout(LAST_WORD, told).await;
+            end
+        }
+    };
+    farewell(global, "close the session", session.close()).await;
+    lookout.finish().await;
+    end.map_err(|failure| with_cause(client, failure))
+}
+
+/// Adds to a loss that authentication has failed, if it has.
+pub(crate) fn with_cause(client: &Client, failure: Failure) -> Failure {
+    match client.authentication_error().filter(|_| failure.code == exit::LOST) {
+        Some(cause) => Failure::new(exit::LOST, format!("{failure}; {}", CallError::Authentication(cause))),
+        None => failure,
+    }
+}
+
+/// Says once that another key protects the same resource, if the registry of resources says so while the
+/// lock is held.
+async fn say_conflict(key: String, conflict: impl Future<Output = Option<Conflict>>) {
+    if let Some(Conflict { resource, other, keys }) = conflict.await {
+        let more = if keys > 2 { format!(" ({keys} keys in all)") } else { String::new() };
+        stdio::say(format_args!(
+            "palisade: warning: {resource} is also protected by the key {other}{more}, whose lock does not exclude \
+             that of {key}; see `palisade resources --conflicts`, and `palisade retire` for a key that is out of use"
+        ));
+    }
+}
+
+impl SessionArgs {
+    /// What clap cannot check. `what`: how the name of what is kept is called.
+    pub(crate) fn check(&self, what: &str, key: &str) -> Result<(), Failure> {
+        check_name(what, key)?;
+        self.owner.as_deref().map_or(Ok(()), |owner| check_name("--owner", owner))?;
+        if !(TTL_MIN..=TTL_MAX).contains(&self.ttl) {
+            return Err(Failure::usage("--ttl: a session lives for 500ms to 1h"));
+        }
+        Ok(())
+    }
+
+    /// What becomes of the command's processes.
+    pub(crate) fn at_end(&self) -> AtEnd {
+        AtEnd { kill_after: self.kill_after, leave: self.leave }
+    }
+
+    /// A session to be opened, under the tags by which others know it.
+    pub(crate) fn begin(&self, client: &Client) -> Result<SessionBuilder, Failure> {
+        let session = client.session().ttl(self.ttl);
+        if let Some(owner) = &self.owner {
+            return Ok(session.owner(owner));
+        }
+        let mut drawn = [0; 8];
+        getrandom(&mut drawn, GetRandomFlags::empty())
+            .map_err(|e| Failure::new(exit::OS, format!("no random number: {e}")))?;
+        let incarnation = format!("{:016x}", u64::from_le_bytes(drawn));
+        let owner = own_name(&connect::host(), std::process::id(), &incarnation, counts_as_its_host());
+        Ok(session.owner(owner).incarnation(incarnation))
+    }
+}
+
+/// How others know this process. In every container the first process is number 1, and many containers have one host
+/// name: there a part of what was drawn tells them apart.
+fn own_name(host: &str, process: u32, drawn: &str, counts_as_its_host: bool) -> String {
+    match counts_as_its_host {
+        true => format!("{host}:{process}"),
+        false => format!("{host}:{process}.{}", &drawn[..8]),
+    }
+}
+
+/// Whether processes have the numbers here that they have on their host. The kernel numbers its first namespace of
+/// them the same everywhere.
+fn counts_as_its_host() -> bool {
+    const FIRST: &str = "pid:[4026531836]";
+    std::fs::read_link("/proc/self/ns/pid").is_ok_and(|namespace| namespace.as_os_str() == FIRST)
+}
+
+pub(crate) fn check_name(what: &str, text: &str) -> Result<(), Failure> {
+    name::check(text).map_err(|e| Failure::usage(format!("{what}: {e}")))
+}
+
+/// Awaits something, unless a signal ends us first: then the exit status. Dropping what was awaited
+/// takes it back.
+pub(crate) async fn unless_ended<T>(
+    work: impl Future<Output = T>,
+    signals: &mut Signals,
+) -> Result<Result<T, u8>, Failure> {
+    let mut work = std::pin::pin!(work);
+    loop {
+        tokio::select! {
+            done = &mut work => return Ok(Ok(done)),
+            caught = signals.next() => match caught {
+                Caught::Stop | Caught::Keyboard => stop_here(),
+                Caught::Child | Caught::Continue | Caught::Other(SignalNumber::WINDOW) => (),
+                Caught::Other(n) => return Ok(Err(exit::of_signal(n.0))),
+            },
+        }
+    }
+}
+
+/// Ctrl-Z, or no keyboard, where there is no command: stop, as without a handler.
+fn stop_here() {
+    let _ = rustix::process::kill_process(rustix::process::getpid(), Signal::STOP);
+}
+
+/// Why nothing is kept.
+enum NotHeld {
+    /// Somebody else holds it: the status of `-E`.
+    Conflict(AcquireError),
+    /// The cluster answers, so the session is closed. Left open, it would count against a limit itself.
+    OverLimit(Failure),
+    Failed(Failure),
+}
+
+/// Who was last said to hold the key that we stand in the queue for, and when that was said.
+#[derive(Clone, Default)]
+pub(crate) struct LastHolder(Arc<Mutex<Option<(HolderInfo, Time)>>>);
+
+impl LastHolder {
+    pub(crate) fn note(&self, queued: Queued) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((queued.holder, clock::now()));
+    }
+
+    fn get(&self) -> Option<HolderInfo> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone().map(|(holder, _)| holder)
+    }
+
+    /// As it is now, if that one still holds it.
+    fn by_now(&self) -> Option<HolderInfo> {
+        let (holder, said) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let since = u64::try_from(clock::now().since(said).as_millis()).unwrap_or(u64::MAX);
+        Some(HolderInfo { held_ms: holder.held_ms.saturating_add(since), ..holder })
+    }
+}
+
+/// Says once who has what we wait for, when that takes long: if that is wanted; and always when it is
+/// what runs this command, since neither will ever go on.
+async fn say_who_holds(wanted: &Wanted<'_>, queued: &LastHolder) -> Infallible {
+    let mut holder = None;
+    while holder.is_none() {
+        tokio::time::sleep(connect::SILENCE).await;
+        holder = queued.by_now();
+    }
+    if let Some(holder) = holder.filter(|_| !wanted.wait.quiet) {
+        let (key, who) = (wanted.key, holder_text(&holder));
+        if within::runs_us(holder.session) {
+            stdio::say(format_args!(
+                "palisade: waiting for {key}, held by {who}: {}, so this waits for itself",
+                within::NAMED
+            ));
+        } else if wanted.tells_wait {
+            stdio::say(format_args!("palisade: waiting for {key}, held by {who} (Ctrl-C gives up)"));
+        }
+    }
+    std::future::pending().await
+}
+
+/// Who has what we did not get, where the refusal does not say: asked for within a bounded time, or else
+/// as it was when we joined the queue.
+async fn who_holds(
+    global: &Global,
+    client: &Client,
+    key: &str,
+    why: &AcquireError,
+    queued: &LastHolder,
+) -> String {
+    if !matches!(why, AcquireError::TimedOut | AcquireError::Held { holder: None, .. }) {
+        return String::new();
+    }
+    let asked = tokio::time::timeout(GOODBYE.min(global.timeout), client.describe(key)).await;
+    if let Ok(Ok(answer)) = asked
+        && let Some(holder) = answer.value.holders.first()
+    {
+        return format!("; held by {}", holder_text(holder));
+    }
+    match queued.get() {
+        Some(holder) => format!("; it was held by {} when the wait began", holder_text(&holder)),
+        None => String::new(),
+    }
+}
+
+/// Whether what we did not get is kept by what runs this command.
+fn is_held_around_us(why: &AcquireError, queued: &LastHolder) -> bool {
+    let session = match why {
+        AcquireError::Held { holder: Some(holder), .. } => Some(holder.session),
+        _ => queued.get().map(|holder| holder.session),
+    };
+    session.is_some_and(within::runs_us)
+}
+
+/// Awaits an acquire or a campaign: its first answer must come within `usable` of the beginning. The cluster
+/// ends a limited wait, and has `usable` more to say so.
+async fn patient<T>(
+    acquiring: impl Future<Output = Result<T, AcquireError>>,
+    usable: Duration,
+    wait: &WaitArgs,
+    began: Time,
+    queued: &LastHolder,
+) -> Result<T, NotHeld> {
+    let mut acquiring = std::pin::pin!(acquiring);
+    let left = |of: Duration| of.saturating_sub(clock::now().since(began));
+    let outage = |_| NotHeld::Failed(connect::outage(usable));
+    let asked = clock::now().since(began);
+    let end = match (tokio::time::timeout(left(usable), &mut acquiring).await, wait.time()) {
+        (Ok(end), _) => end,
+        (Err(elapsed), _) if queued.get().is_none() => return Err(outage(elapsed)),
+        (Err(_), None) => acquiring.await,
+        (Err(_), Some(wait)) => {
+            let longest = wait.saturating_add(usable).saturating_add(asked);
+            tokio::time::timeout(left(longest), acquiring).await.map_err(outage)?
+        }
+    };
+    end.map_err(|e| match e {
+        AcquireError::Call(e @ CallError::Refused(Refusal::QuotaExceeded { .. })) => {
+            NotHeld::OverLimit(connect::failure(&e))
+        }
+        AcquireError::Call(e) => NotHeld::Failed(connect::failure(&e)),
+        conflict => NotHeld::Conflict(conflict),
+    })
+}
+
+/// Releases or closes within a bounded time; trouble is worth a line and no status.
+pub(crate) async fn farewell(global: &Global, what: &str, work: impl Future<Output = Result<(), CallError>>) {
+    match tokio::time::timeout(GOODBYE.min(global.timeout), work).await {
+        Ok(Ok(()) | Err(CallError::SessionLost(_))) => (),
+        Ok(Err(e)) => stdio::say(format_args!("palisade: could not {what}: {e}; it ends with the session")),
+        Err(_) => stdio::say(format_args!("palisade: could not {what} in time; it ends with the session")),
+    }
+}
+
+/// What `--hold` says.
+fn grant_json(guard: &Guard) -> String {
+    let fence = guard.fence();
+    let mut line = json!({
+        "key": fence.key().as_str(),
+        "class": guard.class().to_string(),
+        "mode": guard.mode().to_string(),
+        "epoch": fence.epoch().0,
+        "barrier": fence.barrier().0,
+        "fence": fence.to_string(),
+        "session": guard.session().to_string(),
+    });
+    if let (Some(line), Some(signature)) = (line.as_object_mut(), guard.signature()) {
+        line.insert("signature".to_owned(), signature.to_string().into());
+    }
+    line.to_string()
+}
+
+/// Says what is kept and waits for a signal, or until nobody can read any more what was said. `said`: the line for
+/// stdout, and what is so meanwhile.
+pub(crate) async fn hold(
+    kept: &impl Kept,
+    said: (String, &str),
+    signals: &mut Signals,
+) -> Result<u8, Failure> {
+    let (line, lasts) = said;
+    let unread = async {
+        if let Err(failure) = output::print_aside(line).await {
+            return failure;
+        }
+        // A program that reads stdout knows what it has started.
+        if terminal::shows_stdout() && terminal::shows_stderr() {
+            stdio::say(format_args!("palisade: {lasts} until this command ends (Ctrl-C)"));
+        }
+        output::reader_gone().await
+    };
+    let mut unread = std::pin::pin!(unread);
+    loop {
+        tokio::select! {
+            biased;
+            reason = kept.lost() => return Err(kept.failure(reason)),
+            failure = &mut unread => return Err(failure),
+            caught = signals.next() => match caught {
+                Caught::Stop | Caught::Keyboard => stop_here(),
+                Caught::Child | Caught::Continue | Caught::Other(SignalNumber::WINDOW) => (),
+                Caught::Other(_) => return Ok(0),
+            },
+        }
+    }
+}
+
+/// What a command under a lock finds in its environment.
+fn environment(global: &Global, guard: &Guard) -> Vec<(&'static str, String)> {
+    let fence = guard.fence();
+    let signature = guard.signature().map(|signature| ("PALISADE_SIGNATURE", signature.to_string()));
+    let always = [
+        ("PALISADE_KEY", fence.key().to_string()),
+        ("PALISADE_EPOCH", fence.epoch().to_string()),
+        ("PALISADE_BARRIER", fence.barrier().to_string()),
+        ("PALISADE_FENCE", fence.to_ascii()),
+        ("PALISADE_SESSION", guard.session().to_string()),
+        (within::VARIABLE, within::and(guard.session())),
+        ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
+    ];
+    always.into_iter().chain(signature).chain(global.credentials.environment()).collect()
+}

@@ -1,0 +1,144 @@
+//! Running a command no longer than what it was given is kept. The supervisor runs it and holds the deadline;
+//! here its renewals are passed on, and what the supervisor reports becomes an exit status.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use palisade_client::LostReason;
+use palisade_os::{clock, stdio};
+use palisade_types::Moment;
+
+use super::answers::{self, Answers};
+use super::child::{AtEnd, Job};
+use super::interrupt;
+use super::keep::Kept;
+use super::signals::{Caught, Signals};
+use super::supervisor::protocol::{Order, Reach, Report};
+use crate::exit::{self, Failure};
+
+/// How it came to an end.
+enum Over {
+    /// The command ended with this status, and nothing of it is left.
+    Ended(u8),
+    /// Nothing of it is left, and the supervisor has ended it: it had heard of no renewal in time.
+    Overdue,
+    /// It cannot be run, for this reason of the system's.
+    CannotRun(i32),
+    /// What it was given is lost.
+    Lost(LostReason),
+    /// The supervisor is gone, and did not say that nothing is left.
+    Unsupervised,
+    /// It is stopped for a keyboard that it cannot get.
+    NoKeyboard,
+}
+
+/// Runs a command to its end, or to the loss of what is kept; nothing of it is left then, but what may be at its own
+/// end. `job`: its words, its environment, and what becomes of it at the end.
+pub(crate) async fn run_command(
+    kept: &impl Kept,
+    job: (&[OsString], &[(&str, String)], AtEnd),
+    signals: &mut Signals,
+) -> Result<u8, Failure> {
+    let (words, environment, at_end) = job;
+    let kill_after = at_end.kill_after;
+    if !kept.is_valid() {
+        // We were stopped right after the grant: the command must not even start.
+        return Err(kept.failure(LostReason::DeadlinePassed));
+    }
+    let answers = Answers::open()?;
+    let asked_at = [(answers::VARIABLE, answers.name().to_owned())];
+    let mut job = Job::start(words, &[environment, &asked_at].concat(), reach(kept), at_end)?;
+    let over = follow(kept, &mut job, &answers, signals).await;
+    // Nobody answers any more, whatever the end.
+    drop(answers);
+    let all_gone = match &over {
+        Over::Ended(code) if kept.is_valid() => return Ok(*code),
+        Over::CannotRun(error) => return Err(job.cannot_run(*error)),
+        Over::Ended(_) | Over::Overdue => true,
+        Over::Lost(_) | Over::NoKeyboard => job.end(kill_at(kept, kill_after)).await,
+        Over::Unsupervised => job.end_alone(kill_at(kept, kill_after)).await,
+    };
+    if !all_gone {
+        stdio::say("palisade: not all processes of the command could be ended");
+    }
+    Err(match over {
+        Over::Lost(reason) => kept.failure(reason),
+        Over::Unsupervised => {
+            Failure::new(exit::OS, "the command's supervisor was killed, so the command was ended as well")
+        }
+        Over::NoKeyboard => Failure::new(
+            exit::OS,
+            "the command was ended: it asked for the terminal from a substitution such as <(...), while another job \
+             had the terminal. Use a pipe instead",
+        ),
+        // The clock knows before the client's task does.
+        _ => kept.failure(LostReason::DeadlinePassed),
+    })
+}
+
+/// Passes on what there is to pass on, until it is over.
+async fn follow(kept: &impl Kept, job: &mut Job, answers: &Answers, signals: &mut Signals) -> Over {
+    let mut renewals = kept.renewals();
+    let (mut code, mut overdue, mut stuck) = (None, false, false);
+    loop {
+        tokio::select! {
+            biased;
+            reason = kept.lost() => return Over::Lost(reason),
+            _ = renewals.next() => job.order(Order::Renewed(reach(kept))),
+            report = job.next() => match report {
+                Some(Report::Started(_) | Report::Interrupted) => (),
+                Some(Report::Failed(error)) => return Over::CannotRun(error),
+                Some(Report::Stopped(signal)) if job.asks_in_vain(signal) => return Over::NoKeyboard,
+                Some(Report::Stopped(signal)) => job.stopped(signal),
+                Some(Report::Ended(status)) => code = Some(status),
+                Some(Report::LeftBehind) => {
+                    stdio::say("palisade: the command has ended; what it left behind is ended as well");
+                }
+                // It is being ended, whatever has been renewed since.
+                Some(Report::Overdue) => overdue = true,
+                Some(Report::Stuck) => {
+                    stdio::say("palisade: some processes of the command cannot be ended; waiting for them");
+                    stuck = true;
+                }
+                Some(Report::Gone) => return code.filter(|_| !overdue).map_or(Over::Overdue, Over::Ended),
+                None => return Over::Unsupervised,
+            },
+            caught = signals.next() => match caught {
+                Caught::Child => (),
+                Caught::Stop => job.order(Order::Signal(libc::SIGTSTP)),
+                Caught::Keyboard => job.keyboard_wanted(),
+                Caught::Continue => job.order(Order::Signal(libc::SIGCONT)),
+                Caught::Other(n) => {
+                    // Whoever insists need not wait for what nobody can end.
+                    if let (true, Some(code)) = (stuck, code) {
+                        return Over::Ended(code);
+                    }
+                    let typed = n.0 == libc::SIGINT && interrupt::take_ctrl_c();
+                    job.order(if typed { Order::Interrupt } else { Order::Signal(n.0) });
+                }
+            },
+            never = answers.serve(|| kept.remaining()) => match never {},
+        }
+    }
+}
+
+/// How far the lease reaches, as the supervisor wants it.
+fn reach(kept: &impl Kept) -> Reach {
+    // First the clock: should we be stopped here, the lease seems to end earlier, and not later.
+    let now = clock::moment();
+    let deadline = now + kept.remaining();
+    let end = match kept.grace() {
+        Duration::MAX => Moment::FAR,
+        grace => now + grace,
+    };
+    Reach { deadline, end }
+}
+
+/// When SIGKILL is due after a loss: so much later as was asked, and in any case while a quarter of the time
+/// is left in which nobody else can have it. At once when the cluster has ended the session, or when we were
+/// stopped past the end of the lease.
+fn kill_at(kept: &impl Kept, kill_after: Duration) -> Moment {
+    let now = clock::moment();
+    let grace = kept.grace();
+    now + kill_after.min(grace - grace / 4)
+}

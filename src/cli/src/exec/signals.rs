@@ -1,0 +1,134 @@
+//! The signals that `lock` catches: those that end it, and those it hands on to the command. And those that end
+//! `dev`, `demo` and `gate`. What was ignored when we were started stays so, here and in the command.
+
+use std::pin::Pin;
+use std::task::Poll;
+
+use palisade_os::sys::is_ignored;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::exit::{self, Failure};
+
+/// What is caught and handed on, beside the real-time signals: all that has no meaning for this process alone,
+/// as faults and limits have. SIGCHLD is caught for ourselves.
+const CAUGHT: [i32; 17] = [
+    libc::SIGCHLD,
+    libc::SIGHUP,
+    libc::SIGINT,
+    libc::SIGQUIT,
+    libc::SIGTERM,
+    libc::SIGUSR1,
+    libc::SIGUSR2,
+    libc::SIGALRM,
+    libc::SIGVTALRM,
+    libc::SIGPROF,
+    libc::SIGPWR,
+    libc::SIGIO,
+    libc::SIGWINCH,
+    libc::SIGTSTP,
+    libc::SIGTTIN,
+    libc::SIGTTOU,
+    libc::SIGCONT,
+];
+
+/// The number of a signal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SignalNumber(pub(crate) i32);
+
+impl SignalNumber {
+    /// The window has another size: no reason to end.
+    pub(crate) const WINDOW: SignalNumber = SignalNumber(libc::SIGWINCH);
+}
+
+/// A caught signal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Caught {
+    /// A child changed its state.
+    Child,
+    /// Ctrl-Z.
+    Stop,
+    /// Somebody in our process group wants the keyboard and does not have it.
+    Keyboard,
+    /// We go on after having been stopped.
+    Continue,
+    /// Any other.
+    Other(SignalNumber),
+}
+
+/// Catches signals from its making on.
+pub(crate) struct Signals {
+    streams: Vec<(i32, Signal)>,
+    /// What counts as SIGTERM when it comes.
+    ends: Vec<Pin<Box<dyn Future<Output = ()> + Send>>>,
+}
+
+impl Signals {
+    /// Starts catching.
+    pub(crate) fn listen() -> Result<Signals, Failure> {
+        let signals = Signals::catch(CAUGHT.into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX()))?;
+        super::interrupt::listen();
+        Ok(signals)
+    }
+
+    /// Starts catching these.
+    fn catch(numbers: impl IntoIterator<Item = i32>) -> Result<Signals, Failure> {
+        let caught = numbers.into_iter().filter(|n| !is_ignored(*n));
+        let streams = caught.map(|n| Ok((n, signal(SignalKind::from_raw(n))?)));
+        let streams: std::io::Result<Vec<_>> = streams.collect();
+        let streams = streams.map_err(|e| Failure::new(exit::OS, format!("cannot watch signals: {e}")))?;
+        Ok(Signals { streams, ends: Vec::new() })
+    }
+
+    /// When this completes, it is as if SIGTERM had come.
+    pub(crate) fn end_with(&mut self, end: impl Future<Output = ()> + Send + 'static) {
+        self.ends.push(Box::pin(end));
+    }
+
+    /// The next signal. Several of one kind may come as one.
+    pub(crate) async fn next(&mut self) -> Caught {
+        let number = std::future::poll_fn(|cx| {
+            if let Some(at) = self.ends.iter_mut().position(|end| end.as_mut().poll(cx).is_ready()) {
+                drop(self.ends.swap_remove(at));
+                return Poll::Ready(libc::SIGTERM);
+            }
+            for (number, stream) in &mut self.streams {
+                if let Poll::Ready(Some(())) = stream.poll_recv(cx) {
+                    return Poll::Ready(*number);
+                }
+            }
+            Poll::Pending
+        })
+        .await;
+        match number {
+            libc::SIGCHLD => Caught::Child,
+            libc::SIGTSTP => Caught::Stop,
+            libc::SIGTTIN | libc::SIGTTOU => Caught::Keyboard,
+            libc::SIGCONT => Caught::Continue,
+            other => Caught::Other(SignalNumber(other)),
+        }
+    }
+}
+
+/// The signals that end what runs until it is told to end.
+pub(crate) struct Ends(Signals);
+
+impl Ends {
+    /// Starts catching.
+    pub(crate) fn listen() -> Result<Ends, Failure> {
+        Signals::catch([libc::SIGINT, libc::SIGTERM, libc::SIGHUP]).map(Ends)
+    }
+
+    /// The same without SIGHUP.
+    pub(crate) fn but_hang_up() -> Result<Ends, Failure> {
+        Signals::catch([libc::SIGINT, libc::SIGTERM]).map(Ends)
+    }
+
+    /// The number of the next one.
+    pub(crate) async fn next(&mut self) -> i32 {
+        loop {
+            if let Caught::Other(number) = self.0.next().await {
+                return number.0;
+            }
+        }
+    }
+}

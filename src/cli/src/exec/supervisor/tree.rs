@@ -1,0 +1,246 @@
+//! All that descends from a process, found in /proc. What is found is held by a descriptor while it is looked
+//! at, so that no signal ever meets a stranger who got the number of one that ended. Where the system gives no such
+//! descriptors, as under an old seccomp filter, a process is known by its number and when it started.
+
+use std::os::fd::{AsFd, OwnedFd};
+
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::Errno;
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
+use rustix::time::Timespec;
+
+/// Sends signals, one after the other, to everything that descends from `root`, but not to `root`, and not to
+/// what descends from `spared`. `group`: processes of this group are passed over, because it was signalled
+/// as a whole. Who forks meanwhile may be missed: repeat until nothing is left.
+pub(crate) fn signal(root: Pid, spared: &[Pid], group: Option<Pid>, signals: &[Signal]) {
+    let mut all = Vec::new();
+    // First all are found: the children of one that is killed meanwhile would be nobody's.
+    below(root, None, spared, &mut all);
+    // Parents before their children, who might be replaced.
+    for found in all.iter().rev() {
+        if found.ended || group.is_some_and(|group| group.as_raw_pid() == found.group) {
+            continue;
+        }
+        // It may just have ended, or be another user's.
+        signals.iter().for_each(|signal| found.process.signal(*signal));
+    }
+}
+
+/// The children of a process, those that have ended and are not reaped included.
+pub(crate) fn children(parent: Pid) -> Vec<Pid> {
+    let tasks = match std::fs::read_dir(format!("/proc/{}/task", parent.as_raw_pid())) {
+        Ok(tasks) => tasks,
+        Err(_) => return Vec::new(),
+    };
+    let lists: std::io::Result<Vec<String>> =
+        tasks.flatten().map(|task| std::fs::read_to_string(task.path().join("children"))).collect();
+    match lists {
+        Ok(lists) => {
+            let numbers = lists.iter().flat_map(|list| list.split_ascii_whitespace());
+            numbers.filter_map(pid).collect()
+        }
+        // It ended meanwhile, or the kernel keeps no such lists.
+        Err(_) => children_of_all(parent),
+    }
+}
+
+/// The same for kernels without lists of children: asks every process for its parent.
+fn children_of_all(parent: Pid) -> Vec<Pid> {
+    processes()
+        .filter(|pid| Stat::read(*pid).is_some_and(|stat| stat.parent == parent.as_raw_pid()))
+        .collect()
+}
+
+/// Whether `group` is part of a command that a wrapper in the process group `wrappers` runs.
+pub(crate) fn is_run_from(group: Pid, wrappers: Pid) -> bool {
+    let members =
+        processes().filter(|pid| Stat::read(*pid).is_some_and(|stat| stat.group == wrappers.as_raw_pid()));
+    let supervisors = members.flat_map(children).filter(|pid| is_supervisor(*pid));
+    supervisors.flat_map(descendants).any(|found| found.group == group.as_raw_pid())
+}
+
+/// Whether a wrapper runs as this command, or below it.
+pub(crate) fn has_wrapper(command: Pid) -> bool {
+    descendants(command).iter().any(|found| is_supervisor(found.process.pid))
+}
+
+fn is_supervisor(pid: Pid) -> bool {
+    let name = std::fs::read_to_string(format!("/proc/{}/comm", pid.as_raw_pid()));
+    name.is_ok_and(|name| name.trim_end() == super::NAME)
+}
+
+fn descendants(root: Pid) -> Vec<Found> {
+    let mut all = Vec::new();
+    below(root, None, &[], &mut all);
+    all
+}
+
+fn processes() -> impl Iterator<Item = Pid> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| pid(entry.file_name().to_str()?))
+}
+
+fn pid(text: &str) -> Option<Pid> {
+    text.parse().ok().and_then(Pid::from_raw)
+}
+
+/// A process that was seen.
+struct Process {
+    pid: Pid,
+    /// None: the system gives none.
+    handle: Option<OwnedFd>,
+    started: u64,
+}
+
+impl Process {
+    /// None when there is no such process any more.
+    fn see(pid: Pid) -> Option<(Process, Stat)> {
+        let handle = match pidfd_open(pid, PidfdFlags::empty()) {
+            Ok(handle) => Some(handle),
+            Err(Errno::SRCH) => return None,
+            Err(_) => None,
+        };
+        let stat = Stat::read(pid)?;
+        Some((Process { pid, handle, started: stat.started }, stat))
+    }
+
+    fn has_ended(&self) -> bool {
+        let Some(handle) = &self.handle else { return !self.is_there() };
+        let mut one = [PollFd::from_borrowed_fd(handle.as_fd(), PollFlags::IN)];
+        poll(&mut one, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })).is_ok_and(|ready| ready > 0)
+    }
+
+    /// Whether the number is still that of the process that was seen, and it runs.
+    fn is_there(&self) -> bool {
+        Stat::read(self.pid).is_some_and(|stat| stat.started == self.started && !stat.has_ended())
+    }
+
+    fn signal(&self, signal: Signal) {
+        let sent = self.handle.as_ref().map(|handle| pidfd_send_signal(handle, signal));
+        // Refused, but not for want of the process.
+        if !matches!(sent, Some(Ok(()) | Err(Errno::SRCH))) && self.is_there() {
+            let _ = kill_process(self.pid, signal);
+        }
+    }
+}
+
+/// A descendant.
+struct Found {
+    process: Process,
+    group: i32,
+    ended: bool,
+}
+
+/// Finds all below `parent`, children before their parents. `seen`: the parent, if it is not the root, which lives.
+fn below(parent: Pid, seen: Option<&Process>, spared: &[Pid], all: &mut Vec<Found>) {
+    for pid in children(parent) {
+        if spared.contains(&pid) {
+            continue;
+        }
+        let Some((process, stat)) = Process::see(pid) else { continue };
+        // In this order: while the parent lives its number is its own, and then this is its child, or what was seen is
+        // a process that has ended.
+        if stat.parent != parent.as_raw_pid() || seen.is_some_and(Process::has_ended) {
+            continue;
+        }
+        let ended = stat.has_ended();
+        if !ended {
+            below(pid, Some(&process), spared, all);
+        }
+        all.push(Found { process, group: stat.group, ended });
+    }
+}
+
+/// What /proc/PID/stat says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Stat {
+    state: char,
+    parent: i32,
+    group: i32,
+    /// In ticks since the boot.
+    started: u64,
+}
+
+impl Stat {
+    fn read(pid: Pid) -> Option<Stat> {
+        Stat::parse(&std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?)
+    }
+
+    /// The second field, in parentheses, may hold anything.
+    fn parse(text: &str) -> Option<Stat> {
+        let (_, rest) = text.rsplit_once(')')?;
+        let mut fields = rest.split_ascii_whitespace();
+        let state = fields.next()?.chars().next()?;
+        let (parent, group) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        // The 22nd; the last that was read is the 5th.
+        let started = fields.nth(16)?.parse().ok()?;
+        Some(Stat { state, parent, group, started })
+    }
+
+    fn has_ended(&self) -> bool {
+        matches!(self.state, 'Z' | 'X')
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead, BufReader};
+    use std::process::{Child, Command, Stdio};
+    use std::time::Duration;
+
+    use palisade_os::clock;
+
+    #[test]
+    fn the_fields_of_stat_are_found_behind_any_command_name() {
+        let stat = Stat { state: 'S', parent: 1, group: 34, started: 22 };
+        let text = "12 (a) b (c) S 1 34 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23";
+        assert_eq!(Stat::parse(text), Some(stat));
+        assert_eq!(Stat::parse("nonsense"), None);
+    }
+
+    /// A shell, and the process ids that it says descend from it.
+    fn tree(script: &str, count: usize) -> (Child, Pid, Vec<Pid>) {
+        let mut shell = Command::new("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap();
+        let lines = BufReader::new(shell.stdout.take().unwrap()).lines();
+        let pids = lines.take(count).map(|line| pid(line.unwrap().trim()).unwrap()).collect();
+        let root = Pid::from_child(&shell);
+        (shell, root, pids)
+    }
+
+    fn runs(pid: Pid) -> bool {
+        Stat::read(pid).is_some_and(|stat| !stat.has_ended())
+    }
+
+    fn wait_until_ended(pids: &[Pid]) {
+        let until = clock::now() + Duration::from_secs(30);
+        while pids.iter().any(|pid| runs(*pid)) {
+            assert!(clock::now() < until, "one of {pids:?} runs on");
+            std::thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn children_of_children_in_other_groups_and_sessions_are_found() {
+        let script = "sh -c 'echo $$; setsid sh -c \"echo \\$\\$; exec sleep 1000\" & wait' & wait";
+        let (mut shell, root, pids) = tree(script, 2);
+        assert_eq!(children(root), [pids[0]]);
+        assert_eq!(children_of_all(root), [pids[0]]);
+        signal(root, &[pids[0]], None, &[Signal::KILL]);
+        assert!(pids.iter().all(|pid| runs(*pid)), "what is spared is left alone with all below it");
+        signal(root, &[], None, &[Signal::KILL]);
+        wait_until_ended(&pids);
+        assert!(shell.wait().unwrap().code().is_some(), "the root itself was not signalled");
+    }
+
+    #[test]
+    fn a_group_that_was_signalled_as_a_whole_is_passed_over() {
+        let (mut shell, root, pids) = tree("sleep 1000 & echo $!; wait", 1);
+        let group = Stat::read(pids[0]).and_then(|stat| Pid::from_raw(stat.group));
+        signal(root, &[], group, &[Signal::KILL]);
+        assert!(runs(pids[0]));
+        signal(root, &[], None, &[Signal::TERM, Signal::CONT]);
+        wait_until_ended(&pids);
+        shell.wait().unwrap();
+    }
+}

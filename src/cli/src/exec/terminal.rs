@@ -1,0 +1,100 @@
+//! The controlling terminal: lent to the command while it runs, so that Ctrl-C, Ctrl-Z and reading
+//! from the keyboard work as they do without the wrapper.
+
+use std::fs::File;
+use std::io::{self, IsTerminal};
+use std::os::fd::{AsFd, OwnedFd};
+
+use palisade_os::sys::is_ignored;
+use rustix::fs::{FileType, fstat};
+use rustix::process::Pid;
+
+use super::supervisor::tree;
+use crate::sys;
+
+/// Whether this process reads from another one or writes to one, which may want the keyboard as well: a pager, say.
+pub(crate) fn is_piped() -> bool {
+    let all = [fstat(io::stdin()), fstat(io::stdout()), fstat(io::stderr())];
+    let mut kinds = all.iter().flatten().map(|stat| FileType::from_raw_mode(stat.st_mode));
+    kinds.any(|kind| matches!(kind, FileType::Fifo | FileType::Socket))
+}
+
+/// Whether this process is in the process group of an interactive shell. Such a shell ignores SIGTTIN. bash hands that
+/// down to `<(one)`, but not to `<(one; two)`, so the leader of the group is looked at too.
+pub(crate) fn is_in_shells_group() -> bool {
+    let ignored_by_leader = || {
+        let leader = rustix::process::getpgrp().as_raw_pid();
+        let status = std::fs::read_to_string(format!("/proc/{leader}/status")).ok()?;
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+        u128::from_str_radix(mask.trim(), 16).ok()
+    };
+    is_ignored(libc::SIGTTIN)
+        || ignored_by_leader().is_some_and(|mask| mask & (1 << (libc::SIGTTIN - 1)) != 0)
+}
+
+/// Whether somebody reads what is said on stderr as it comes, and not a log or a mail.
+pub(crate) fn shows_stderr() -> bool {
+    io::stderr().is_terminal()
+}
+
+/// The same of what is printed on stdout.
+pub(crate) fn shows_stdout() -> bool {
+    io::stdout().is_terminal()
+}
+
+/// The terminal, if this process has one.
+pub(crate) struct Terminal {
+    tty: Option<File>,
+    ours: Pid,
+}
+
+impl Terminal {
+    /// Looks for the controlling terminal.
+    pub(crate) fn open() -> Terminal {
+        let tty = File::options().read(true).write(true).open("/dev/tty").ok();
+        Terminal { tty, ours: rustix::process::getpgrp() }
+    }
+
+    /// Whether this process has a terminal.
+    pub(crate) fn exists(&self) -> bool {
+        self.tty.is_some()
+    }
+
+    /// Whether our own process group has the keyboard.
+    pub(crate) fn is_ours(&self) -> bool {
+        self.foreground_group() == Some(self.ours)
+    }
+
+    /// Whether another job of the shell has the keyboard: neither our group, nor a command to which a wrapper in our
+    /// group has lent it.
+    pub(crate) fn is_another_jobs(&self) -> bool {
+        let Some(group) = self.foreground_group().filter(|group| *group != self.ours) else { return false };
+        // A command that has just ended is not found, and its wrapper is about to take the keyboard back.
+        !tree::is_run_from(group, self.ours)
+            && rustix::process::test_kill_process_group(group) != Err(rustix::io::Errno::SRCH)
+            && self.foreground_group() == Some(group)
+    }
+
+    fn foreground_group(&self) -> Option<Pid> {
+        rustix::termios::tcgetpgrp(self.tty.as_ref()?).ok()
+    }
+
+    /// A handle for a child that takes the terminal before it runs its command.
+    pub(crate) fn handle(&self) -> Option<OwnedFd> {
+        self.tty.as_ref()?.as_fd().try_clone_to_owned().ok()
+    }
+
+    /// Gives the keyboard to another group. A terminal that is gone is nobody's loss.
+    pub(crate) fn give(&self, group: Pid) {
+        if let Some(tty) = &self.tty {
+            let _ = sys::foreground(tty.as_fd(), group);
+        }
+    }
+
+    /// Takes the keyboard back from a group we gave it to; leaves it alone if somebody else has it.
+    pub(crate) fn take_back(&self, from: Pid) {
+        if self.foreground_group() == Some(from) {
+            self.give(self.ours);
+        }
+    }
+}

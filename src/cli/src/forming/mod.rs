@@ -1,0 +1,211 @@
+//! `serve` prepares its own directory from the environment (docs/forming.md).
+//!
+//! A directory that has not taken part asks the peers first. If none has a cluster, it becomes a founder. That is safe
+//! even if they were only away: a founder does nothing until it has met all others, and a member rejects it.
+
+mod environment;
+mod replace;
+
+use std::path::Path;
+use std::time::Duration;
+
+use palisade_client::{ClusterReport, CredentialFiles};
+use palisade_datadir::config::{NodeConfig, Security};
+use palisade_datadir::format::{FormatError, format};
+use palisade_datadir::volume::{self, Volume};
+use palisade_server::{Pending, ServeError, Startup};
+use palisade_wal::Identity;
+use tokio::runtime::Runtime;
+
+pub(crate) use self::environment::PEERS;
+use self::environment::{NAME, REPLACE, Wanted};
+use crate::args::Global;
+use crate::commands::node::serve_failure;
+use crate::connect::advice;
+use crate::connect::credentials;
+use crate::connect::endpoint_status;
+use crate::exit::{self, Failure};
+
+/// How long a peer may take to answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// The pause between two attempts.
+const TRY_EVERY: Duration = Duration::from_millis(300);
+
+/// Why an attempt has not succeeded.
+enum Halt {
+    /// A later attempt may.
+    Wait(String),
+    /// The process ends.
+    Fail(Failure),
+}
+
+impl From<Failure> for Halt {
+    fn from(failure: Failure) -> Halt {
+        Halt::Fail(failure)
+    }
+}
+
+/// Returns once the directory can be served. The last step of a replacement goes on beside the node.
+pub(crate) fn prepare(global: &Global, dir: &Path, startup: &mut Startup) -> Result<(), Failure> {
+    if let Some(peers) = environment::value(PEERS) {
+        let found = volume::examine(dir).map_err(unusable)?;
+        if found != Volume::Used {
+            form(global, dir, &found, &Wanted::read(&peers)?, startup)?;
+        }
+    }
+    replace::promote_in_background(dir, startup.pending())
+}
+
+fn form(
+    global: &Global,
+    dir: &Path,
+    found: &Volume,
+    wanted: &Wanted,
+    startup: &mut Startup,
+) -> Result<(), Failure> {
+    let (listen, log, security) = match found {
+        Volume::Unused(identity) => {
+            check_same(dir, identity, wanted)?;
+            let config = NodeConfig::read(dir).map_err(|error| refusal(error.to_string()))?;
+            (config.base.listen, config.base.log, config.security)
+        }
+        _ => (wanted.listen, "info".to_owned(), wanted.security.clone()),
+    };
+    startup.secure(dir, &security).map_err(serve_failure)?;
+    act_as_node(dir, &security);
+    let pending = startup.pending();
+    pending.set("forming: asking the peers whether the cluster exists");
+    startup.show(listen, global.log.as_deref().unwrap_or(&log)).map_err(serve_failure)?;
+    let mut exists = volume::is_replacing(dir);
+    let runtime = runtime()?;
+    let done = runtime.block_on(persist(&pending, async || attempt(dir, wanted, startup, &mut exists).await));
+    // The look-up of a name may still block one of its threads.
+    runtime.shutdown_background();
+    if !exists {
+        startup.start_again_if_rejected();
+    }
+    done
+}
+
+/// Makes the clients of this process show the node's certificate, if it has one.
+fn act_as_node(dir: &Path, security: &Security) {
+    let Some(own) = &security.files else { return };
+    let mut files = CredentialFiles::default();
+    files.authorities = Some(dir.join(own.peer_authorities.as_ref().unwrap_or(&own.authorities)));
+    (files.certificate, files.key) = (Some(dir.join(&own.certificate)), Some(dir.join(&own.key)));
+    credentials::choose(files);
+}
+
+/// A founder that was formatted with other values would wait for ever for peers that refuse it.
+fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Failure> {
+    let spec = &wanted.spec;
+    let is_same = match identity.is_founder() {
+        true => identity.cluster == spec.cluster_id() && identity.node == spec.node,
+        false => identity.cluster_name == spec.cluster,
+    };
+    if is_same {
+        return Ok(());
+    }
+    Err(refusal(format!(
+        "{}: formatted as node {} of {}, with another name, number or list of peers than the environment has now. \
+         It has never taken part: empty it, or set the variables as they were",
+        dir.display(),
+        identity.node,
+        identity.cluster_name
+    )))
+}
+
+/// Asks the peers and acts on their answers. `exists` remembers that one of them has had a cluster.
+async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bool) -> Result<(), Halt> {
+    let census = endpoint_status::survey(&wanted.endpoints(), ANSWER_WITHIN).await?;
+    let found = volume::examine(dir).map_err(unusable)?;
+    *exists |= census.cluster.is_some() || census.answers().any(|status| status.cluster.is_some());
+    // Only a cluster has an access document.
+    *exists |= census.refusals().next().is_some();
+    if !*exists {
+        if found == Volume::Empty {
+            format(dir, &wanted.spec).map_err(unusable)?;
+            tracing::info!(node = %wanted.spec.node, "no peer reports a cluster: formatted as a founder");
+            if let Some(advice) = advice::even(wanted.spec.peers.len()) {
+                tracing::warn!("{advice}");
+            }
+        }
+        return Ok(());
+    }
+    if let Some(mixture) = census.mixture() {
+        return Err(Halt::Wait(mixture));
+    }
+    let Some(report) = &census.cluster else {
+        let why = census
+            .refusals()
+            .next()
+            .map_or(String::new(), |error| format!(" (that takes `members`): {error}"));
+        return Err(Halt::Wait(format!("the cluster exists, and no peer tells its members{why}")));
+    };
+    let (name, address) = (&report.charter.name, wanted.address());
+    if *name != wanted.spec.cluster {
+        let own = &wanted.spec.cluster;
+        return Err(refusal(format!(
+            "{PEERS} leads to the cluster {name}, and {NAME} is {own}: correct one of them"
+        ))
+        .into());
+    }
+    match &found {
+        // The others finished forming while this founder was down.
+        Volume::Unused(identity) if identity.is_founder() && is_member(report, identity) => Ok(()),
+        _ if wanted.may_replace => {
+            replace::enter(dir, &found, wanted, startup, &census, report.charter.cluster).await
+        }
+        _ => Err(Halt::Fail(refusal(format!(
+            "{}: the cluster {name} exists, and this directory has none of its data. If the volume of {address} is \
+             not mounted, mount it. If it is lost, start with {REPLACE}=yes: this node then takes a new number in \
+             place of the old member",
+            dir.display()
+        )))),
+    }
+}
+
+fn is_member(report: &ClusterReport, identity: &Identity) -> bool {
+    report
+        .members
+        .iter()
+        .any(|row| (row.member.node, row.member.incarnation) == (identity.node, identity.incarnation))
+}
+
+/// Repeats an attempt until it succeeds or fails for good. The node is not ready meanwhile.
+async fn persist(
+    pending: &Pending,
+    mut attempt: impl AsyncFnMut() -> Result<(), Halt>,
+) -> Result<(), Failure> {
+    loop {
+        match attempt().await {
+            Ok(()) => break,
+            Err(Halt::Fail(failure)) => return Err(failure),
+            Err(Halt::Wait(why)) => {
+                if pending.set(&format!("joining: {why}")) {
+                    tracing::warn!(why, "waiting to join the cluster");
+                }
+            }
+        }
+        tokio::time::sleep(TRY_EVERY).await;
+    }
+    pending.clear();
+    Ok(())
+}
+
+fn runtime() -> Result<Runtime, Failure> {
+    let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    built.map_err(|e| Failure::new(exit::OS, format!("cannot start the runtime: {e}")))
+}
+
+fn refusal(why: String) -> Failure {
+    Failure::new(exit::CONFIG, why)
+}
+
+/// With the status that `serve` has for the same fault.
+fn unusable(error: impl Into<FormatError>) -> Failure {
+    match error.into() {
+        FormatError::Directory(error) => serve_failure(ServeError::Directory(error)),
+        other => refusal(other.to_string()),
+    }
+}

@@ -1,0 +1,145 @@
+//! The command line (docs/cli.md): `args` reads the arguments, `commands` has a module for each verb, and `exec`
+//! runs a user's command for no longer than its lock is held.
+
+// Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+mod args;
+mod commands;
+mod connect;
+mod demo;
+mod dev;
+mod exec;
+mod exit;
+mod forming;
+mod output;
+mod sys;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::error::ErrorKind;
+use palisade_os::stdio;
+
+use args::{Cli, Verb};
+use commands::{
+    access, audit, backup, certs, check, doctor, elect, gate, generate, lock, log, member, node, note,
+    observe, once, operator, put, reads, status, watch,
+};
+use connect::{credentials, outage};
+use exec::{interrupt, supervisor};
+use exit::Failure;
+
+/// Parses the arguments, runs the verb, and turns its end into an exit status.
+pub fn main() -> ExitCode {
+    if let Some(code) = supervisor::run(std::env::args_os().skip(1)) {
+        return ExitCode::from(code);
+    }
+    let code = match args::read() {
+        Ok(cli) => run(cli).unwrap_or_else(|failure| {
+            if failure.has_message() {
+                stdio::say(format_args!("palisade: {failure}"));
+            }
+            failure.code
+        }),
+        Err(e) => explain(&args::explained(e, std::env::args_os()), std::env::args_os()),
+    };
+    stdio::flush();
+    interrupt::pass_on(code);
+    ExitCode::from(code)
+}
+
+/// Prints what was asked for, or says what is wrong with the arguments.
+fn explain(error: &clap::Error, mut arguments: impl Iterator<Item = OsString>) -> u8 {
+    if error.kind() == ErrorKind::DisplayHelp && arguments.any(|argument| argument == "--") {
+        // Then a command is to run, and 0 would say that it has.
+        stdio::say("palisade: --help before a command: nothing was run. If it is the key, write --key=KEY");
+        return exit::USAGE;
+    }
+    if error.use_stderr() {
+        stdio::say(error.render().to_string().trim_end());
+        return exit::USAGE;
+    }
+    // Where not even the help can be printed there is nobody to tell.
+    let _ = error.print();
+    0
+}
+
+fn run(cli: Cli) -> Result<u8, Failure> {
+    let global = cli.global;
+    match cli.verb {
+        // The server brings its own threads and its own log set-up.
+        Verb::Serve(args) => node::serve(&global, &args),
+        Verb::Format(args) => node::format(&global, &args),
+        Verb::Certs(args) => certs::run(&global, args),
+        Verb::Doctor(args) => doctor::run(&global, &args),
+        Verb::Log(args) => log::run(&global, &args),
+        Verb::Restore(args) => backup::restore(&global, &args),
+        Verb::Completions(args) => generate::completions(&args),
+        Verb::ManPages(args) => generate::man_pages(&args),
+        // Its client has a thread and a runtime of its own.
+        Verb::DemoWorker(args) => demo::worker::run(&global, &args),
+        verb => {
+            connect::start_log(&global);
+            // These two speak only to the cluster that they start.
+            if !matches!(verb, Verb::Demo | Verb::Dev(_)) {
+                credentials::choose(global.credentials.files());
+            }
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .map_err(|e| Failure::new(exit::OS, format!("cannot start the runtime: {e}")))?;
+            // Everything runs on this, the main thread: children of `dev` are bound to its life.
+            let end = runtime.block_on(async {
+                let end = match verb {
+                    Verb::Demo => demo::run(&global).await,
+                    Verb::Dev(args) => dev::run(&global, args).await,
+                    Verb::Lock(args) => lock::run(&global, args).await,
+                    Verb::Elect(args) => elect::run(&global, args).await,
+                    Verb::Once(args) => once::run(&global, args).await,
+                    Verb::Note(args) => note::run(&global, args).await,
+                    Verb::Check(args) => check::run(&global, &args).await,
+                    Verb::Put(args) => put::run(&global, args).await,
+                    Verb::Get(args) => reads::get(&global, &args).await,
+                    Verb::Ls(args) => reads::ls(&global, &args).await,
+                    Verb::Describe(args) => reads::describe(&global, &args).await,
+                    Verb::Locks(args) => reads::locks(&global, &args).await,
+                    Verb::Sessions(args) => reads::sessions(&global, &args).await,
+                    Verb::Resources(args) => reads::resources(&global, &args).await,
+                    Verb::Watch(args) => watch::run(&global, &args).await,
+                    Verb::Observe(args) => observe::run(&global, &args).await,
+                    Verb::Status => status::run(&global).await,
+                    Verb::ReportDead(args) => operator::report_dead(&global, &args).await,
+                    Verb::Evict(args) => operator::evict(&global, &args).await,
+                    Verb::ForceRelease(args) => operator::force_release(&global, &args).await,
+                    Verb::Retire(args) => operator::retire(&global, &args).await,
+                    Verb::Transfer(args) => operator::transfer(&global, &args).await,
+                    Verb::Member(args) => member::run(&global, args).await,
+                    Verb::Acts(args) => operator::acts(&global, &args).await,
+                    Verb::Access(args) => access::run(&global, args).await,
+                    Verb::Audit(args) => audit::run(&global, &args).await,
+                    Verb::Backup(args) => backup::backup(&global, &args).await,
+                    Verb::Gate(args) => gate::run(args).await,
+                    Verb::Serve(_)
+                    | Verb::Format(_)
+                    | Verb::Certs(_)
+                    | Verb::Doctor(_)
+                    | Verb::Log(_)
+                    | Verb::Restore(_)
+                    | Verb::Completions(_)
+                    | Verb::ManPages(_)
+                    | Verb::DemoWorker(_) => {
+                        unreachable!("answered above")
+                    }
+                };
+                match end {
+                    Err(failure) => Err(outage::explained(&global, failure).await),
+                    done => done,
+                }
+            });
+            // A name look-up may still sit in a thread of the runtime; nobody waits for it.
+            runtime.shutdown_background();
+            end
+        }
+    }
+}

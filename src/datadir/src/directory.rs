@@ -1,0 +1,465 @@
+//! A node's directory: who may use it, whose it is, and reading and writing it before the executors
+//! run. Ordinary blocking file calls; the log's own writes are `disk.rs`.
+
+use std::cell::RefCell;
+use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use palisade_shard::StateError;
+use palisade_types::{ClusterVersion, StartNonce};
+use palisade_wal::{
+    BOOT_FILE, BootRecord, IDENTITY_FILE, Identity, IdentityRead, RecoverError, Slots, Source, SourceError,
+    identity_file, read_boot, read_identity,
+};
+
+/// The lock file. It is never unlinked: a lock on a name that others can replace protects nothing.
+pub const LOCK_FILE: &str = "LOCK";
+
+/// The root of a new file system may have this and is still empty.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// Files of a node hold the tokens of live sessions, and whoever knows one owns the session.
+pub const PRIVATE: u32 = 0o600;
+
+/// Why a directory is not usable.
+#[derive(Debug, thiserror::Error)]
+pub enum DirectoryError {
+    /// There is no such directory.
+    #[error("{}: no such directory: make it with `palisade format`", dir.display())]
+    Missing {
+        /// Which.
+        dir: PathBuf,
+    },
+    /// It is empty, or a format of it was never finished.
+    #[error("{}: not formatted: make it with `palisade format`. A member that lost its data needs `palisade member add` \
+         with a new number instead", dir.display())]
+    Unformatted {
+        /// Which.
+        dir: PathBuf,
+    },
+    /// It holds other things.
+    #[error("{}: holds `{entry}` and no {IDENTITY_FILE}: this is no directory of a Palisade node, it is left alone", dir.display())]
+    Foreign {
+        /// Which.
+        dir: PathBuf,
+        /// One of the things in it.
+        entry: String,
+    },
+    /// Another process uses it.
+    #[error("{}: in use by another process, which has locked it", dir.display())]
+    InUse {
+        /// Which.
+        dir: PathBuf,
+    },
+    /// What it holds cannot be used.
+    #[error("{}: {error}", dir.display())]
+    Recover {
+        /// Which.
+        dir: PathBuf,
+        /// Why.
+        error: RecoverError,
+    },
+    /// The cluster was at a later version than this node supports.
+    #[error(
+        "{}: it is of a cluster at version {version}, and this node supports up to {supports}: start it with a build that \
+         supports it, and without a `hold_version` below it; nothing was changed", dir.display()
+    )]
+    Ahead {
+        /// Which.
+        dir: PathBuf,
+        /// That of the cluster.
+        version: ClusterVersion,
+        /// The highest that this node supports.
+        supports: ClusterVersion,
+    },
+    /// The state in its snapshot cannot be used.
+    #[error("{}: {error}", dir.display())]
+    State {
+        /// Which.
+        dir: PathBuf,
+        /// Why.
+        error: StateError,
+    },
+    /// It is another user's.
+    #[error(
+        "{}: permission denied: it belongs to user {owner}, and this runs as user {user}. Run it as the owner, or give the \
+         directory away: chown -R {user} '{}'", path.display(), dir.display()
+    )]
+    Forbidden {
+        /// The directory.
+        dir: PathBuf,
+        /// What in it could not be opened.
+        path: PathBuf,
+        /// Whose it is.
+        owner: u32,
+        /// Who has tried.
+        user: u32,
+    },
+    /// The system refused.
+    #[error("{}: {op}: {error}", path.display())]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// What was tried.
+        op: &'static str,
+        /// Why not.
+        error: io::Error,
+    },
+}
+
+/// Makes an error of a failed call on a path.
+pub fn failed<'a>(path: &'a Path, op: &'static str) -> impl FnOnce(io::Error) -> DirectoryError + 'a {
+    move |error| DirectoryError::Io { path: path.to_owned(), op, error }
+}
+
+/// The same for a directory or the first file opened in it, where the cause is often that somebody else has made it.
+fn not_opened<'a>(dir: &'a Path, path: &'a Path) -> impl FnOnce(io::Error) -> DirectoryError + 'a {
+    move |error| {
+        let user = rustix::process::geteuid().as_raw();
+        let owner = path.metadata().map_or(user, |there| there.uid());
+        if error.kind() == ErrorKind::PermissionDenied && owner != user {
+            return DirectoryError::Forbidden { dir: dir.to_owned(), path: path.to_owned(), owner, user };
+        }
+        failed(path, "open")(error)
+    }
+}
+
+/// Exclusive use of a directory, until dropped or the process ends.
+#[derive(Debug)]
+pub struct DirectoryLock {
+    /// The lock that counts: nothing in the directory can be deleted to get around it.
+    _dir: File,
+    /// What earlier versions lock.
+    _file: File,
+}
+
+/// Locks a directory that holds an identity, before anything in it is read.
+///
+/// # Errors
+/// When it is in use, or is no formatted directory; see [`DirectoryError`].
+pub fn lock(dir: &Path) -> Result<DirectoryLock, DirectoryError> {
+    let whole = match lock_whole(dir) {
+        Err(DirectoryError::Io { error, .. }) if error.kind() == ErrorKind::NotFound => {
+            return Err(DirectoryError::Missing { dir: dir.to_owned() });
+        }
+        other => other?,
+    };
+    let path = dir.join(LOCK_FILE);
+    let file = match OpenOptions::new().read(true).write(true).open(&path) {
+        Ok(file) => file,
+        // A disk that has failed is often mounted so, and it can still be read.
+        Err(e) if e.kind() == ErrorKind::ReadOnlyFilesystem => {
+            File::open(&path).map_err(not_opened(dir, &path))?
+        }
+        Err(e) if e.kind() == ErrorKind::NotFound => {
+            explain_missing(dir)?;
+            open_lock(&path)?
+        }
+        Err(e) => return Err(not_opened(dir, &path)(e)),
+    };
+    take(dir, &path, &file)?;
+    Ok(DirectoryLock { _dir: whole, _file: file })
+}
+
+/// Locks a directory that is about to be formatted; makes the lock file.
+///
+/// # Errors
+/// When it is in use, or the file cannot be made.
+pub(crate) fn lock_new(dir: &Path) -> Result<DirectoryLock, DirectoryError> {
+    let whole = lock_whole(dir)?;
+    let path = dir.join(LOCK_FILE);
+    let file = open_lock(&path)?;
+    take(dir, &path, &file)?;
+    Ok(DirectoryLock { _dir: whole, _file: file })
+}
+
+/// Locks the directory itself. The descriptor is closed in whatever this process starts.
+fn lock_whole(dir: &Path) -> Result<File, DirectoryError> {
+    let file = File::open(dir).map_err(not_opened(dir, dir))?;
+    take(dir, dir, &file)?;
+    if !is_named(&file, dir).map_err(failed(dir, "stat"))? {
+        // Another directory was put in its place meanwhile.
+        return Err(DirectoryError::InUse { dir: dir.to_owned() });
+    }
+    Ok(file)
+}
+
+/// Whether what was opened is still what has this name.
+pub fn is_named(file: &File, path: &Path) -> io::Result<bool> {
+    let (opened, named) = (file.metadata()?, std::fs::metadata(path)?);
+    Ok((opened.dev(), opened.ino()) == (named.dev(), named.ino()))
+}
+
+fn open_lock(path: &Path) -> Result<File, DirectoryError> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(true).truncate(false).mode(PRIVATE);
+    options.open(path).map_err(failed(path, "create"))
+}
+
+fn take(dir: &Path, path: &Path, file: &File) -> Result<(), DirectoryError> {
+    match file.try_lock() {
+        Ok(()) => Ok(()),
+        Err(TryLockError::WouldBlock) => Err(DirectoryError::InUse { dir: dir.to_owned() }),
+        Err(TryLockError::Error(e)) => Err(failed(path, "lock")(e)),
+    }
+}
+
+/// Whether there is an identity although the lock file is not; if there is none, says what there is.
+fn explain_missing(dir: &Path) -> Result<(), DirectoryError> {
+    if dir.join(IDENTITY_FILE).exists() {
+        return Ok(());
+    }
+    match entries(dir) {
+        Err(DirectoryError::Io { error, .. }) if error.kind() == ErrorKind::NotFound => {
+            Err(DirectoryError::Missing { dir: dir.to_owned() })
+        }
+        Err(other) => Err(other),
+        Ok(entries) => Err(match entries.into_iter().find(|name| name != LOST_AND_FOUND) {
+            None => DirectoryError::Unformatted { dir: dir.to_owned() },
+            Some(entry) => DirectoryError::Foreign { dir: dir.to_owned(), entry },
+        }),
+    }
+}
+
+/// The names in a directory, in order.
+pub(crate) fn entries(dir: &Path) -> Result<Vec<String>, DirectoryError> {
+    let list = std::fs::read_dir(dir).map_err(failed(dir, "read the directory"))?;
+    let mut names = Vec::new();
+    for entry in list {
+        let entry = entry.map_err(failed(dir, "read the directory"))?;
+        names.push(entry.file_name().to_string_lossy().into_owned());
+    }
+    names.sort();
+    Ok(names)
+}
+
+/// Reads the identity of a locked directory; a damaged copy is repaired from the other.
+///
+/// # Errors
+/// See [`DirectoryError`].
+pub fn identity(dir: &Path) -> Result<Identity, DirectoryError> {
+    let recover = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
+    let bytes = match DirectorySource::new(dir).read(IDENTITY_FILE) {
+        Ok(bytes) => bytes,
+        Err(SourceError::NotFound { .. }) => return Err(no_identity(dir)),
+        Err(e) => return Err(recover(RecoverError::Source(e))),
+    };
+    let IdentityRead { identity, copy_damaged } = read_identity(&bytes).map_err(recover)?;
+    if copy_damaged {
+        tracing::warn!(
+            file = IDENTITY_FILE,
+            "one copy of the identity is damaged; it is written anew from the other"
+        );
+        write_new(dir, IDENTITY_FILE, &identity_file(&identity))?;
+    }
+    Ok(identity)
+}
+
+fn no_identity(dir: &Path) -> DirectoryError {
+    match entries(dir) {
+        Err(error) => error,
+        Ok(names) => match names.into_iter().find(|n| is_foreign(n)) {
+            Some(entry) => DirectoryError::Foreign { dir: dir.to_owned(), entry },
+            None => DirectoryError::Unformatted { dir: dir.to_owned() },
+        },
+    }
+}
+
+/// Whether a name keeps a directory from being formatted.
+pub(crate) fn is_foreign(name: &str) -> bool {
+    name != LOST_AND_FOUND && !is_ours(name)
+}
+
+/// Whether an unfinished format leaves a name like this.
+fn is_ours(name: &str) -> bool {
+    name == LOCK_FILE
+        || name == BOOT_FILE
+        || name == crate::volume::REPLACING_FILE
+        || name == crate::config::FILE
+        || name == "shard-0000"
+        || name.ends_with(".tmp")
+}
+
+/// Reads the record of the starts.
+///
+/// # Errors
+/// See [`DirectoryError`].
+pub fn boot(dir: &Path, identity: &Identity) -> Result<Slots<BootRecord>, DirectoryError> {
+    let recover = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
+    let bytes = DirectorySource::new(dir).read(BOOT_FILE).map_err(|e| match e {
+        SourceError::NotFound { file } => recover(RecoverError::Missing { file }),
+        other => recover(RecoverError::Source(other)),
+    })?;
+    read_boot(identity, &bytes).map_err(recover)
+}
+
+/// Counts a start, with a nonce drawn for it, durably and returns the record then in force.
+///
+/// # Errors
+/// See [`DirectoryError`].
+pub fn raise_boot(dir: &Path, mut slots: Slots<BootRecord>) -> Result<Slots<BootRecord>, DirectoryError> {
+    if slots.is_incomplete() {
+        tracing::info!(file = BOOT_FILE, "a copy was not written to its end; the next one replaces it");
+        write_boot(dir, &mut slots, |_| ())?;
+    }
+    let nonce = draw_nonce()?;
+    write_boot(dir, &mut slots, |record| record.starts.begin(nonce))?;
+    Ok(slots)
+}
+
+fn draw_nonce() -> Result<StartNonce, DirectoryError> {
+    let mut bytes = [0; 16];
+    crate::format::read_random(&mut bytes)?;
+    Ok(StartNonce(u128::from_le_bytes(bytes)))
+}
+
+/// Writes the next generation: one copy, a sync, the other copy, a sync.
+fn write_boot(
+    dir: &Path,
+    slots: &mut Slots<BootRecord>,
+    change: impl FnOnce(&mut BootRecord),
+) -> Result<(), DirectoryError> {
+    let path = dir.join(BOOT_FILE);
+    let file = OpenOptions::new().write(true).open(&path).map_err(failed(&path, "open"))?;
+    let mut record = slots.value().clone();
+    change(&mut record);
+    let staged = slots.stage(record);
+    for (offset, page) in &staged.copies {
+        file.write_all_at(page, *offset).map_err(failed(&path, "write"))?;
+        file.sync_data().map_err(failed(&path, "fdatasync"))?;
+    }
+    slots.commit(staged);
+    Ok(())
+}
+
+/// Makes a file durable under its name, whole or not at all: written beside, synced, renamed, and
+/// the directory synced.
+pub(crate) fn write_new(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), DirectoryError> {
+    let path = dir.join(name);
+    let beside = dir.join(format!("{name}.tmp"));
+    let file = create_private(&beside).map_err(failed(&beside, "create"))?;
+    file.write_all_at(bytes, 0).map_err(failed(&beside, "write"))?;
+    file.sync_all().map_err(failed(&beside, "fsync"))?;
+    std::fs::rename(&beside, &path).map_err(failed(&path, "rename"))?;
+    sync_dir(path.parent().unwrap_or(dir))
+}
+
+/// Makes an empty file, in place of what had its name, that only its owner may use.
+pub fn create_private(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(true).mode(PRIVATE).open(path)
+}
+
+/// Makes a directory, and those above it that are missing. A new one only its owner may enter.
+pub(crate) fn create_dir_private(dir: &Path) -> Result<(), DirectoryError> {
+    let create = || {
+        if let Some(parent) = dir.parent() {
+            std::fs::create_dir_all(parent)?;
+        }
+        match DirBuilder::new().mode(0o700).create(dir) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(()),
+            created => created,
+        }
+    };
+    create().map_err(failed(dir, "create the directory"))
+}
+
+/// Makes the entries of a directory durable.
+pub fn sync_dir(dir: &Path) -> Result<(), DirectoryError> {
+    File::open(dir).and_then(|d| sync_opened(&d)).map_err(failed(dir, "fsync"))
+}
+
+/// The same for one that is open. Some file systems cannot sync a directory and say so by EINVAL: there is nothing else
+/// that could be done for its entries.
+pub fn sync_opened(dir: &File) -> io::Result<()> {
+    match dir.sync_all() {
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),
+        synced => synced,
+    }
+}
+
+/// A directory as recovery reads it. A file is synced before it is read and a directory before it is
+/// listed: bytes that a killed process left in the page cache must not be acknowledged and then lost
+/// with the power. Whoever has one holds the directory's lock, so nobody writes meanwhile: a file that is read
+/// in parts, one after the other, is opened and synced once for all of them.
+#[derive(Debug)]
+pub struct DirectorySource<'a> {
+    dir: &'a Path,
+    /// The file of the last part that was read.
+    opened: RefCell<Option<(String, File)>>,
+}
+
+impl<'a> DirectorySource<'a> {
+    /// Reads what is in this directory.
+    pub fn new(dir: &'a Path) -> DirectorySource<'a> {
+        DirectorySource { dir, opened: RefCell::default() }
+    }
+}
+
+impl DirectorySource<'_> {
+    fn explain(name: &str) -> impl Fn(io::Error) -> SourceError + '_ {
+        move |e| {
+            if e.kind() == ErrorKind::NotFound {
+                SourceError::NotFound { file: name.to_owned() }
+            } else {
+                SourceError::Io { file: name.to_owned(), reason: e.to_string() }
+            }
+        }
+    }
+}
+
+impl DirectorySource<'_> {
+    fn open(&self, file: &str) -> Result<File, SourceError> {
+        let handle = File::open(self.dir.join(file)).map_err(Self::explain(file))?;
+        handle.sync_all().map_err(Self::explain(file))?;
+        // Without O_DIRECT, a sync that failed in the last process leaves pages that look written and are not. A file
+        // system that refuses this advice has no pages to drop.
+        let _ = rustix::fs::fadvise(&handle, 0, None, rustix::fs::Advice::DontNeed);
+        Ok(handle)
+    }
+}
+
+impl Source for DirectorySource<'_> {
+    fn list(&self, dir: &str) -> Result<Vec<String>, SourceError> {
+        let path = self.dir.join(dir);
+        File::open(&path).and_then(|d| sync_opened(&d)).map_err(Self::explain(dir))?;
+        let mut names = Vec::new();
+        for entry in std::fs::read_dir(&path).map_err(Self::explain(dir))? {
+            let entry = entry.map_err(Self::explain(dir))?;
+            names.push(entry.file_name().to_string_lossy().into_owned());
+        }
+        Ok(names)
+    }
+
+    fn read(&self, file: &str) -> Result<Vec<u8>, SourceError> {
+        let mut bytes = Vec::new();
+        self.open(file)?.read_to_end(&mut bytes).map_err(Self::explain(file))?;
+        Ok(bytes)
+    }
+
+    fn read_start(&self, file: &str, len: usize) -> Result<Vec<u8>, SourceError> {
+        self.read_part(file, 0, len)
+    }
+
+    fn read_part(&self, file: &str, offset: u64, len: usize) -> Result<Vec<u8>, SourceError> {
+        let mut opened = self.opened.borrow_mut();
+        let handle = match opened.take() {
+            Some((name, handle)) if name == file => handle,
+            _ => self.open(file)?,
+        };
+        let (_, handle) = opened.insert((file.to_owned(), handle));
+        let mut bytes = vec![0; len];
+        let mut read = 0;
+        while read < len {
+            match handle.read_at(&mut bytes[read..], offset + read as u64) {
+                Ok(0) => break,
+                Ok(n) => read += n,
+                Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                Err(e) => return Err(Self::explain(file)(e)),
+            }
+        }
+        bytes.truncate(read);
+        Ok(bytes)
+    }
+}

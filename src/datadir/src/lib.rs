@@ -1,0 +1,14 @@
+//! The directory of a node, while no core runs in it.
+//!
+//! [`format`] and [`join`] make one, [`config`] reads its settings, [`directory`] locks it and reads its identity,
+//! [`volume`] tells whether it has taken part in a cluster, and [`inspect`] looks at its log.
+
+// Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod config;
+pub mod directory;
+pub mod format;
+pub mod inspect;
+pub mod join;
+pub mod volume;

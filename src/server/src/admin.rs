@@ -1,0 +1,386 @@
+//! Administration: a thread of its own with tokio and axum, which talks to the cores by message and
+//! reads their counters. `/healthz`: the process lives (its cores beat, once they have begun). `/readyz`: it takes part
+//! (the cluster is formed, a leader is known, the state is current). `/status`, `/metrics`. It answers from the start of the
+//! process on, also while the log is read, which may take minutes.
+
+mod connections;
+mod tls;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::net::TcpListener;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{ConnectInfo, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use palisade_os::stdio;
+use palisade_types::NodeId;
+use palisade_types::limits::BEHIND_MAX;
+
+use self::connections::Visitors;
+use self::tls::{Admitted, Entrance, Origin};
+use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
+use crate::inbox::{Event, Inbox, Report};
+use crate::metrics::{self, Metrics};
+use crate::startup::Pending;
+use crate::status;
+use crate::tls::Guard;
+
+/// What waits for a core at most.
+const INBOX_MAX: usize = 256;
+/// A core not seen for so long is not alive.
+const ALIVE_WITHIN: Duration = Duration::from_secs(2);
+/// How long a core may take to answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+
+/// Everybody is told this reason: each handshake shows the date, and a client that checks it cannot be admitted.
+const EXPIRED: &str = "this node's certificate has expired: replace it in its file\n";
+
+/// What the thread can see of one core.
+#[derive(Clone)]
+pub(crate) struct CoreView {
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) heartbeat: Arc<Heartbeat>,
+    pub(crate) socket_heartbeats: SocketHeartbeats,
+    pub(crate) pending: Pending,
+    /// Set once the configuration is known.
+    pub(crate) guard: Arc<OnceLock<Arc<Guard>>>,
+}
+
+impl CoreView {
+    /// That of a core to come.
+    pub(crate) fn new() -> std::io::Result<CoreView> {
+        Ok(CoreView {
+            inbox: Arc::new(Inbox::new()?),
+            metrics: Arc::default(),
+            heartbeat: Arc::new(Heartbeat::every(PULSE)),
+            socket_heartbeats: Arc::default(),
+            pending: Pending::default(),
+            guard: Arc::default(),
+        })
+    }
+
+    /// Its own heartbeat, then those of its socket cores.
+    fn heartbeats(&self) -> impl Iterator<Item = &Arc<Heartbeat>> {
+        std::iter::once(&self.heartbeat).chain(self.socket_heartbeats.get().into_iter().flatten())
+    }
+
+    pub(crate) fn guard(&self) -> Arc<Guard> {
+        self.guard.get().cloned().unwrap_or_default()
+    }
+}
+
+type Cores = Arc<Vec<CoreView>>;
+
+/// Starts the thread. It serves until the process ends: it must answer while a node is stopping.
+///
+/// # Errors
+/// When the thread or its runtime cannot be had.
+pub(crate) fn start(listener: TcpListener, cores: Vec<CoreView>) -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let cores: Cores = Arc::new(cores);
+    let serve = move || {
+        let served = runtime.block_on(async move {
+            let entrance = Entrance::open(Visitors::at(listener)?, cores[0].clone());
+            axum::serve(entrance, router(cores).into_make_service_with_connect_info::<Origin>()).await
+        });
+        if let Err(error) = served {
+            tracing::error!(%error, "administration has ended");
+        }
+    };
+    std::thread::Builder::new().name("admin".into()).spawn(serve).map(drop)
+}
+
+fn router(cores: Cores) -> Router {
+    Router::new()
+        .route("/healthz", get(healthz))
+        .route("/readyz", get(readyz))
+        .route("/status", get(status))
+        .route("/metrics", get(render_metrics))
+        .with_state(cores)
+}
+
+async fn healthz(State(cores): State<Cores>) -> Response {
+    match cores
+        .iter()
+        .flat_map(CoreView::heartbeats)
+        .position(|beat| beat.age().is_some_and(|age| age > ALIVE_WITHIN))
+    {
+        None => "ok\n".into_response(),
+        Some(core) => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("core {core} does not run\n")).into_response()
+        }
+    }
+}
+
+async fn ask(core: &CoreView) -> Result<Report, (StatusCode, String)> {
+    if core.heartbeat.age().is_none() {
+        let why = core.pending.get().unwrap_or_else(|| "recovering: this node is reading its log".to_owned());
+        return Err((StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")));
+    }
+    let (reply, answer) = tokio::sync::oneshot::channel();
+    if core.inbox.len() >= INBOX_MAX {
+        return Err((
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the core has too much to do, or has ended\n".to_owned(),
+        ));
+    }
+    core.inbox.send(Event::Status(reply));
+    match tokio::time::timeout(ANSWER_WITHIN, answer).await {
+        Ok(Ok(report)) => Ok(report),
+        _ => Err((StatusCode::GATEWAY_TIMEOUT, "the core does not answer\n".to_owned())),
+    }
+}
+
+async fn readyz(
+    State(cores): State<Cores>,
+    ConnectInfo(origin): ConnectInfo<Origin>,
+    headers: HeaderMap,
+) -> Response {
+    for core in cores.iter() {
+        if let Err((status, why)) = readiness(core).await {
+            // The reason may name members and their addresses.
+            let why = if why == EXPIRED
+                || origin.caller(&headers).is_ok_and(|caller| core.guard().shows_status(&caller).is_ok())
+            {
+                why
+            } else {
+                "not ready\n".to_owned()
+            };
+            return (status, why).into_response();
+        }
+    }
+    "ready\n".into_response()
+}
+
+/// Whether a core is ready; if not, the answer of `/readyz`.
+pub(super) async fn readiness(core: &CoreView) -> Result<(), (StatusCode, String)> {
+    if core.guard().has_expired() {
+        return Err((StatusCode::SERVICE_UNAVAILABLE, EXPIRED.to_owned()));
+    }
+    let report = ask(core).await?;
+    match core.pending.get().or_else(|| unready(&report)) {
+        Some(why) => Err((StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))),
+        None => Ok(()),
+    }
+}
+
+/// Why a node cannot take part; `None` when it can.
+fn unready(report: &Report) -> Option<String> {
+    let status = &report.status;
+    if !report.formed {
+        return Some(format!("forming: nodes {:?} have not been met", report.missing));
+    }
+    if let Some(what) = status.repair() {
+        return Some(format!("in repair: {what}"));
+    }
+    let Some(leader) = status.leader else { return Some("no leader is known".to_owned()) };
+    if leader == status.node && !report.serving {
+        return Some("elected, and not yet serving".to_owned());
+    }
+    if status.commit.0 == 0 || status.applied.0 + BEHIND_MAX < status.commit.0 {
+        return Some(format!("applied {} of {} committed", status.applied, status.commit));
+    }
+    None
+}
+
+async fn status(State(cores): State<Cores>, _: Admitted) -> Response {
+    let mut all = Vec::new();
+    for core in cores.iter() {
+        match ask(core).await {
+            Ok(report) => all.push(as_json(&report, core)),
+            Err(refused) => return refused.into_response(),
+        }
+    }
+    // One core has one object; several a list.
+    let body = if all.len() == 1 { all.remove(0) } else { serde_json::Value::Array(all) };
+    axum::Json(body).into_response()
+}
+
+fn as_json(report: &Report, core: &CoreView) -> serde_json::Value {
+    let mut all = status::fields(&report.status);
+    all.extend(status::host_fields(&report.host));
+    let nodes = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+    all.insert("formed".to_owned(), report.formed.into());
+    all.insert("serving".to_owned(), report.serving.into());
+    let is_ready = !core.guard().has_expired() && core.pending.get().is_none() && unready(report).is_none();
+    all.insert("ready".to_owned(), is_ready.into());
+    all.insert("missing".to_owned(), nodes(&report.missing).into());
+    all.insert("linked".to_owned(), nodes(&report.linked).into());
+    serde_json::Value::Object(all)
+}
+
+async fn render_metrics(State(cores): State<Cores>, _: Admitted) -> Response {
+    let mut out = String::new();
+    let all: Vec<Arc<Metrics>> = cores.iter().map(|c| Arc::clone(&c.metrics)).collect();
+    Metrics::render(&all, &mut out);
+    heartbeats(&cores, &mut out);
+    credentials(&cores[0].guard(), &mut out);
+    metrics::render_build(&mut out);
+    let lost = "palisade_stderr_lines_lost_total";
+    metrics::header(&mut out, lost, "counter", "Lines of the log that were lost, since nobody read them.");
+    // Writing to a String cannot fail.
+    let _ = writeln!(out, "{lost} {}", stdio::lost());
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], out).into_response()
+}
+
+fn credentials(guard: &Guard, out: &mut String) {
+    for (name, help, count) in [
+        ("palisade_tls_handshakes_total", "TLS handshakes completed.", &guard.handshakes),
+        (
+            "palisade_tls_handshakes_delayed_total",
+            "TLS handshakes that had to wait for others.",
+            &guard.put_off,
+        ),
+        ("palisade_requests_not_allowed_total", "Requests refused for lack of a right.", &guard.not_allowed),
+        (
+            "palisade_credentials_refused_total",
+            "Connections refused or closed for their credentials.",
+            &guard.refusals,
+        ),
+        (
+            "palisade_credentials_reloads_total",
+            "Changed certificates or tokens taken into use.",
+            &guard.reloads,
+        ),
+        (
+            "palisade_credentials_reloads_failed_total",
+            "Changed certificates or tokens refused.",
+            &guard.bad_reloads,
+        ),
+    ] {
+        metrics::header(out, name, "counter", help);
+        // Writing to a String cannot fail.
+        let _ = writeln!(out, "{name} {}", count.get());
+    }
+    let Some(set) = guard.certificates() else { return };
+    let name = "palisade_certificate_expires_seconds";
+    metrics::header(out, name, "gauge", "Seconds until a certificate in use expires.");
+    // A bundle may hold a certificate twice, and a series must appear once.
+    let ends: BTreeMap<_, _> =
+        set.all().map(|(role, one)| ((role, one.label(), one.serial()), one.not_after())).collect();
+    for ((role, label, serial), end) in ends {
+        let (label, left) = (escaped(label), end - palisade_tls::unix_now());
+        let _ = writeln!(out, r#"{name}{{role="{role}",name="{label}",serial="{serial}"}} {left}"#);
+    }
+    let name = "palisade_certificate_connections";
+    metrics::header(out, name, "gauge", "Connections of clients with a certificate from this issuer.");
+    for one in guard.issuers.in_use() {
+        let _ = writeln!(out, r#"{name}{{issuer="{}"}} {}"#, escaped(&one.issuer), one.connections);
+    }
+}
+
+/// A name as the value of a label. Names hold no line breaks.
+fn escaped(name: &str) -> String {
+    name.replace('\\', r"\\").replace('"', r#"\""#)
+}
+
+fn heartbeats(cores: &[CoreView], out: &mut String) {
+    let mut one = |name: &str, kind: &str, help: &str, value: &dyn Fn(&Heartbeat) -> f64| {
+        metrics::header(out, name, kind, help);
+        for (core, beat) in cores.iter().flat_map(CoreView::heartbeats).enumerate() {
+            // Writing to a String cannot fail.
+            let _ = writeln!(out, "{name}{{core=\"{core}\"}} {}", value(beat));
+        }
+    };
+    one(
+        "palisade_executor_longest_stall_seconds",
+        "gauge",
+        "The longest delay of a core's loop since the start.",
+        &|beat| beat.longest_stall().as_secs_f64(),
+    );
+    one(
+        "palisade_executor_heartbeat_age_seconds",
+        "gauge",
+        "How long ago the core was seen alive.",
+        &|beat| beat.age().map_or(f64::INFINITY, |age| age.as_secs_f64()),
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpStream;
+
+    use palisade_types::reply::{HostStatus, NodeStatus};
+    use palisade_types::{ClusterVersion, LogIndex, Term};
+
+    use self::connections::PLACES;
+    use super::*;
+    use crate::sockets::bind;
+
+    fn report() -> Report {
+        Report {
+            status: NodeStatus {
+                node: NodeId(1),
+                role: "leader".into(),
+                term: Term(2),
+                leader: Some(NodeId(1)),
+                last: LogIndex(9),
+                durable: LogIndex(9),
+                commit: LogIndex(9),
+                applied: LogIndex(9),
+                sessions: 0,
+                keys: 0,
+                log_bytes: 0,
+                snapshot: LogIndex(0),
+                boot: 1,
+                cluster: None,
+                version: ClusterVersion::FIRST,
+                supports: ClusterVersion::FIRST,
+            },
+            host: HostStatus::new("threads".into(), "as configured".into()),
+            missing: Vec::new(),
+            formed: true,
+            serving: true,
+            linked: vec![NodeId(2)],
+        }
+    }
+
+    /// The answer to a request, or what came before the end.
+    fn get(stream: &mut TcpStream, path: &str) -> String {
+        let mut answer = String::new();
+        stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).unwrap();
+        stream.read_to_string(&mut answer).unwrap();
+        answer
+    }
+
+    #[test]
+    fn while_the_log_is_read_it_lives_and_is_not_ready_and_idle_visitors_make_room() {
+        let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = listener.local_addr().unwrap();
+        let core = CoreView::new().unwrap();
+        start(listener, vec![core.clone()]).unwrap();
+        let visit = || TcpStream::connect(address).unwrap();
+        let mut idle: Vec<TcpStream> = (0..3 * PLACES).map(|_| visit()).collect();
+        assert!(get(&mut visit(), "/healthz").ends_with("\r\n\r\nok\n"));
+        for path in ["/readyz", "/status"] {
+            let answer = get(&mut visit(), path);
+            assert!(answer.contains(" 503 ") && answer.contains("recovering"), "{answer}");
+        }
+        assert_eq!(idle[0].read(&mut [0]).unwrap(), 0, "its place was wanted");
+        assert!(get(&mut idle[3 * PLACES - 1], "/healthz").contains("ok"), "there is room for some");
+        core.heartbeat.start();
+        assert!(get(&mut visit(), "/readyz").contains(" 504 "), "now the core is asked");
+    }
+
+    #[test]
+    fn ready_means_formed_with_a_leader_and_a_current_state() {
+        assert_eq!(unready(&report()), None);
+        let mut cases: Vec<Report> = (0..4).map(|_| report()).collect();
+        cases[0].formed = false;
+        cases[1].status.leader = None;
+        cases[2].serving = false;
+        cases[3].status.commit = LogIndex(BEHIND_MAX + 10);
+        assert!(cases.iter().all(|c| unready(c).is_some()));
+        let mut follower = report();
+        follower.status.leader = Some(NodeId(2));
+        follower.serving = false;
+        assert_eq!(unready(&follower), None);
+    }
+}

@@ -1,0 +1,149 @@
+//! The socket cores, as the consensus core sees them (`docs/internals/cores.md`).
+//!
+//! A client that is let in moves to the core that its number names. From then on that core receives, decrypts and decodes,
+//! and signs, encodes, encrypts and sends. All that a turn has for the other side goes there as one batch.
+
+mod worker;
+
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use palisade_shard::{CoreId, DrainId};
+use palisade_types::{ConnId, Reply, RequestId, Time};
+use palisade_wire::{Push, Request};
+
+use self::worker::Worker;
+use crate::heartbeat::Heartbeat;
+use crate::inbox::Inbox;
+use crate::mailbox::Mailbox;
+use crate::sockets::Sockets;
+use crate::sockets::conn::Conn;
+use crate::{fatal, pin, start_again};
+
+/// The descriptors of one socket core: its epoll set, its bell and its ring.
+pub(crate) const DESCRIPTORS: usize = 3;
+/// How often the consensus core looks whether the others run.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// After so many looks in vain the node ends. The sessions of a core that is held up do not expire, so it must not last.
+const LOOKS_MAX: u32 = 10;
+
+/// What the consensus core tells a socket core.
+#[derive(Debug)]
+pub(crate) enum Order {
+    Adopt(Box<Conn>),
+    Reply {
+        conn: ConnId,
+        id: RequestId,
+        reply: Reply,
+        is_signed: bool,
+    },
+    Push {
+        conn: ConnId,
+        push: Push,
+        is_signed: bool,
+    },
+    /// See [`Sockets::confirm_sent`].
+    ConfirmSent(ConnId),
+    Shed(ConnId, &'static str),
+    Drain(DrainId),
+    Stop,
+}
+
+/// What a socket core tells the consensus core, in the order in which it happened.
+#[derive(Debug)]
+pub(crate) enum News {
+    Request(ConnId, RequestId, Request),
+    /// A connection takes no more events (true), or does again.
+    Congestion(ConnId, bool),
+    Closed(ConnId),
+    Drained(CoreId, DrainId),
+}
+
+struct Handle {
+    mailbox: Arc<Mailbox<Vec<Order>>>,
+    /// Of this turn.
+    orders: Vec<Order>,
+    heartbeat: Arc<Heartbeat>,
+    looks_in_vain: u32,
+    thread: JoinHandle<()>,
+}
+
+/// All socket cores. There are none by default: the consensus core then keeps its clients.
+pub(crate) struct ClientCores {
+    cores: Vec<Handle>,
+    looks_at: Time,
+}
+
+impl ClientCores {
+    /// Starts a thread for each entry, pinned if it names a CPU. The others inherit the CPUs of the calling thread.
+    pub(crate) fn start(
+        cpus: &[Option<usize>],
+        spin: Duration,
+        lender: &Sockets,
+        inbox: &Arc<Inbox>,
+    ) -> io::Result<ClientCores> {
+        let start = |(&cpu, number)| {
+            let worker = Worker::new(CoreId(number), lender.borrower()?, Arc::clone(inbox), spin)?;
+            let (mailbox, heartbeat) = (Arc::clone(&worker.mailbox), Arc::clone(&worker.heartbeat));
+            let thread = std::thread::Builder::new().name(format!("core-{number}")).spawn(move || {
+                pin(cpu);
+                worker.run().unwrap_or_else(|error| fatal(&format!("the sockets of core {number}: {error}")));
+            })?;
+            Ok(Handle { mailbox, orders: Vec::new(), heartbeat, looks_in_vain: 0, thread })
+        };
+        Ok(ClientCores {
+            cores: cpus.iter().zip(1..).map(start).collect::<io::Result<_>>()?,
+            looks_at: Time::ZERO,
+        })
+    }
+
+    pub(crate) fn heartbeats(&self) -> Vec<Arc<Heartbeat>> {
+        self.cores.iter().map(|core| Arc::clone(&core.heartbeat)).collect()
+    }
+
+    /// The orders for the core of a client. `None` if there are no socket cores.
+    #[inline]
+    pub(crate) fn of(&mut self, conn: ConnId) -> Option<&mut Vec<Order>> {
+        let CoreId(number) = CoreId::of(conn, self.cores.len() as u16 + 1);
+        Some(&mut self.cores[usize::from(number.checked_sub(1)?)].orders)
+    }
+
+    pub(crate) fn tell_all(&mut self, order: impl Fn() -> Order) {
+        self.cores.iter_mut().for_each(|core| core.orders.push(order()));
+    }
+
+    /// Hands each core its orders.
+    pub(crate) fn flush(&mut self) {
+        for core in self.cores.iter_mut().filter(|core| !core.orders.is_empty()) {
+            let next = Vec::with_capacity(core.orders.len());
+            core.mailbox.send(std::mem::replace(&mut core.orders, next));
+        }
+    }
+
+    /// Ends the process if a core has long stood still while this one ran. A pause of the whole process counts once.
+    pub(crate) fn watch(&mut self, now: Time) {
+        if now < self.looks_at {
+            return;
+        }
+        self.looks_at = now + LOOK_EVERY;
+        for (core, number) in self.cores.iter_mut().zip(1..) {
+            let stands = core.heartbeat.age().is_none_or(|age| age > LOOK_EVERY);
+            core.looks_in_vain = if stands { core.looks_in_vain + 1 } else { 0 };
+            if core.looks_in_vain == LOOKS_MAX {
+                start_again(&format!(
+                    "core {number} has not run for {LOOKS_MAX} s: look at what else uses its CPU"
+                ));
+            }
+        }
+    }
+
+    /// Waits until the cores have sent the last answers.
+    pub(crate) fn stop(mut self) {
+        self.tell_all(|| Order::Stop);
+        self.flush();
+        // A panic has said all there is to say.
+        self.cores.into_iter().for_each(|core| drop(core.thread.join()));
+    }
+}

@@ -1,0 +1,74 @@
+//! A socket core, turn by turn.
+
+use std::io::Write;
+use std::net::{TcpListener, TcpStream};
+
+use palisade_datadir::config::Security;
+use palisade_tls::TokenHash;
+use palisade_types::RequestId;
+
+use super::*;
+use crate::sockets::conn::Role;
+use crate::sockets::{Secure, SocketLimits};
+use crate::tls::{Guard, renew_once};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// A socket core with a client that has shown this token, and the client's end.
+fn with_client(guard: &Arc<Guard>, token: &[u8]) -> (Worker, TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let limits = SocketLimits { door: 1, in_flight: 16, hello: PATIENCE, per_turn: 4 };
+    let lender = Sockets::new(listener, limits, Arc::default()).unwrap();
+    let mut lender = lender.secured(Secure::new(Arc::clone(guard), None));
+    lender.open().unwrap();
+    ask(&mut client);
+    let mut ready = Vec::new();
+    lender.wait(PATIENCE, &mut ready).unwrap();
+    lender.accept(clock::now());
+    lender.wait(PATIENCE, &mut ready).unwrap();
+    let [Ready::Listener, Ready::Conn { id, .. }] = ready[..] else { panic!("{ready:?}") };
+    lender.authenticate(id, token, clock::now()).unwrap();
+    lender.introduce(id, Role::Client);
+
+    let inbox = Arc::new(Inbox::new().unwrap());
+    let mut worker = Worker::new(CoreId(1), lender.borrower().unwrap(), inbox, Duration::ZERO).unwrap();
+    worker.mailbox.send(vec![Order::Adopt(lender.lend(id).unwrap())]);
+    worker.turn(Duration::ZERO, &mut Vec::new()).unwrap();
+    (worker, client)
+}
+
+fn ask(client: &mut TcpStream) {
+    let mut frame = Vec::new();
+    Request::Status.encode(RequestId(1), &mut frame);
+    client.write_all(&frame).unwrap();
+}
+
+/// What one turn tells the consensus core, once the client's socket is readable.
+fn news_of_turn(worker: &mut Worker) -> Vec<News> {
+    worker.turn(PATIENCE, &mut Vec::new()).unwrap();
+    let news = |event| if let Event::Clients(news) = event { news } else { Vec::new() };
+    worker.consensus.take().into_iter().flat_map(news).collect()
+}
+
+#[test]
+fn a_core_that_stood_still_while_a_token_was_removed_takes_no_request_of_that_client() {
+    let dir = tempfile::tempdir().unwrap();
+    let list = |token: &[u8]| {
+        std::fs::write(dir.path().join("tokens"), format!("nightly {}", TokenHash::of(token))).unwrap()
+    };
+    list(b"old");
+    let mut settings = Security::default();
+    settings.tokens = Some("tokens".into());
+    let guard = Arc::new(Guard::new(dir.path(), &settings).unwrap());
+    let (mut worker, mut client) = with_client(&guard, b"old");
+    let news = news_of_turn(&mut worker);
+    assert!(matches!(news[..], [News::Request(..)]), "{news:?}");
+
+    list(b"new");
+    assert!(renew_once(&guard));
+    ask(&mut client);
+    let news = news_of_turn(&mut worker);
+    assert!(matches!(news[..], [News::Closed(_)]), "{news:?}");
+}

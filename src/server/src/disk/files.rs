@@ -1,0 +1,239 @@
+//! Makes, cuts, renames, removes and reads files, by calls that block. glommio has files of its own that are written
+//! past the page cache, but looks up their device in /sys and panics where it is not as expected: on partitions of md,
+//! loop, nbd and others.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use palisade_datadir::directory::sync_opened;
+use palisade_wal::{BOOT_FILE, DiskFault, DiskOp, DiskResult, PAGE};
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::{Errno, retry_on_intr};
+
+use super::progress::{Next, Progress};
+use super::room::{Refused, Shortage, has_room};
+use super::sys::Pages;
+use super::{io_fault, is_segment};
+use crate::metrics::Metrics;
+
+/// Zeros are written in pieces of this size: the longest a batch waits behind one.
+const ZERO_PIECE: usize = 128 << 10;
+/// The pause after each piece of a file that nobody waits for: at most 40 MiB a second, a fraction of
+/// what any disk for it can write.
+const ZERO_PAUSE: Duration = Duration::from_millis(3);
+/// No pause while the file made ahead has less than so many times what the log took in meanwhile. A
+/// spare is begun with half a segment to go, so it is there with a quarter left.
+const ZEROS_PER_LOGGED: u64 = 4;
+/// A file that shows whether the directory can be written.
+const PROBE_FILE: &str = "probe.tmp";
+
+/// The files of a node's directory.
+pub(super) struct Files {
+    dir: PathBuf,
+    /// Files are opened with O_DIRECT.
+    is_direct: bool,
+    metrics: Arc<Metrics>,
+    /// Bytes of batches handed to the disk so far.
+    logged: AtomicU64,
+    refused: Refused,
+}
+
+impl Files {
+    /// Finds out whether the directory can be written, and whether past the page cache.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub(super) fn open(dir: &Path, metrics: Arc<Metrics>) -> Result<Files, DiskFault> {
+        let (logged, refused) = (AtomicU64::new(0), Refused::default());
+        let mut files = Files { dir: dir.to_owned(), is_direct: true, metrics, logged, refused };
+        match files.probe() {
+            // open(2) and write(2) both say so of a file system that lacks O_DIRECT, or wants larger blocks.
+            Err(DiskFault::Io { errno: libc::EINVAL, .. }) => {
+                files.is_direct = false;
+                files.probe()?;
+            }
+            probed => probed?,
+        }
+        files.remove(PROBE_FILE)?;
+        Ok(files)
+    }
+
+    fn probe(&self) -> Result<(), DiskFault> {
+        let page = Pages::zeros(1);
+        match self
+            .create_empty(PROBE_FILE)
+            .and_then(|open| write_pages(PROBE_FILE, &open, 0, page.as_bytes()))
+        {
+            // A node starts on a full disk too. There a file that exists has to tell.
+            Err(DiskFault::NoSpace { .. }) => self.open_to_write(BOOT_FILE).map(drop),
+            probed => probed,
+        }
+    }
+
+    pub(super) fn is_direct(&self) -> bool {
+        self.is_direct
+    }
+
+    /// So many bytes went to a log: a segment made ahead must keep ahead.
+    pub(super) fn logged(&self, bytes: u64) {
+        self.logged.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// What is lacking, if the log has found no room.
+    pub(super) fn shortage(&self) -> Shortage {
+        self.refused.shortage(&self.dir)
+    }
+
+    /// Carries out an operation that is no write.
+    pub(super) fn perform(&self, op: &DiskOp) -> DiskResult {
+        let (file, path) = (op.file(), self.dir.join(op.file()));
+        match op {
+            DiskOp::Create { size, header, ahead, .. } => {
+                self.create(file, *size, header, *ahead)?;
+                self.metrics.segments.add(u64::from(is_segment(file)));
+            }
+            DiskOp::Rename { to, .. } => {
+                std::fs::rename(path, self.dir.join(to)).map_err(fault(file, "rename"))?;
+                self.sync_directory(to)?;
+            }
+            DiskOp::Remove { .. } => {
+                self.remove(file)?;
+                self.sync_directory(file)?;
+            }
+            DiskOp::Read { offset, len, .. } => {
+                let open = self.options().read(true).open(path).map_err(fault(file, "open"))?;
+                return read(&open, *offset, *len).map_err(fault(file, "read"));
+            }
+            DiskOp::Truncate { len, .. } => {
+                let open = self.open_to_write(file)?;
+                open.set_len(*len).map_err(fault(file, "ftruncate"))?;
+                self.sync(file, &open)?;
+            }
+            DiskOp::Write { .. } | DiskOp::Fill { .. } => unreachable!("writes are batches"),
+        }
+        self.metrics.synced_bytes.add(op.bytes());
+        Ok(Bytes::new())
+    }
+
+    fn options(&self) -> OpenOptions {
+        OpenOptions::new().custom_flags(if self.is_direct { libc::O_DIRECT } else { 0 }).clone()
+    }
+
+    pub(super) fn open_to_write(&self, file: &str) -> Result<File, DiskFault> {
+        self.options().read(true).write(true).open(self.dir.join(file)).map_err(fault(file, "open"))
+    }
+
+    fn create_empty(&self, file: &str) -> Result<File, DiskFault> {
+        let path = self.dir.join(file);
+        self.options().write(true).create(true).truncate(true).open(path).map_err(fault(file, "create"))
+    }
+
+    /// Removes a file, if it is there.
+    fn remove(&self, file: &str) -> Result<(), DiskFault> {
+        match std::fs::remove_file(self.dir.join(file)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(fault(file, "unlink")),
+        }
+    }
+
+    fn create(&self, file: &str, size: u64, header: &Bytes, ahead: bool) -> Result<(), DiskFault> {
+        let open = self.create_empty(file)?;
+        let filled = match has_room(&self.dir, size) {
+            true => self.fill(file, &open, size, header, ahead),
+            false => Err(DiskFault::NoSpace { file: file.to_owned() }),
+        };
+        if matches!(filled, Err(DiskFault::NoSpace { .. })) {
+            self.refused.note(size);
+            // What was allocated is the last room there was.
+            open.set_len(0).map_err(fault(file, "ftruncate"))?;
+        }
+        filled
+    }
+
+    fn fill(&self, file: &str, open: &File, size: u64, header: &Bytes, ahead: bool) -> Result<(), DiskFault> {
+        // The allocation first: a full disk is met before a byte is written.
+        allocate(open, size).map_err(fault(file, "fallocate"))?;
+        let logged_before = self.logged.load(Ordering::Relaxed);
+        let mut pages = Pages::zeros(ZERO_PIECE / PAGE);
+        let mut at = 0;
+        while at < size {
+            let piece = usize::try_from(size - at).unwrap_or(ZERO_PIECE).min(ZERO_PIECE);
+            write_pages(file, open, at, &pages.as_bytes()[..piece])?;
+            at += piece as u64;
+            if ahead && at >= (self.logged.load(Ordering::Relaxed) - logged_before) * ZEROS_PER_LOGGED {
+                std::thread::sleep(ZERO_PAUSE);
+            }
+        }
+        pages.fill(std::slice::from_ref(header));
+        write_pages(file, open, 0, pages.as_bytes())?;
+        self.sync(file, open)?;
+        self.sync_directory(file)
+    }
+
+    fn sync(&self, file: &str, open: &File) -> Result<(), DiskFault> {
+        open.sync_data().map_err(fault(file, "fdatasync"))?;
+        self.metrics.syncs.one();
+        Ok(())
+    }
+
+    fn sync_directory(&self, file: &str) -> Result<(), DiskFault> {
+        let parent = File::open(self.dir.join(file).parent().unwrap_or(&self.dir));
+        parent.and_then(|open| sync_opened(&open)).map_err(fault(file, "fsync of its directory"))?;
+        self.metrics.syncs.one();
+        Ok(())
+    }
+}
+
+/// Names the file and the call in an error.
+pub(super) fn fault(file: &str, call: &'static str) -> impl Fn(io::Error) -> DiskFault {
+    move |error| io_fault(file, call, error.raw_os_error())
+}
+
+/// Writes bytes of [`Pages`], to the last one.
+pub(super) fn write_pages(file: &str, open: &File, at: u64, bytes: &[u8]) -> Result<(), DiskFault> {
+    let (mut progress, mut from) = (Progress::new(at, bytes.len() / PAGE), 0);
+    loop {
+        let written = uninterrupted(|| open.write_at(&bytes[from..], at + from as u64));
+        match progress.advance(file, written.map_err(fault(file, "write"))?)? {
+            Next::Done => return Ok(()),
+            Next::Again(page) => from = page * PAGE,
+        }
+    }
+}
+
+/// Reads whole pages, as far as the file goes.
+fn read(open: &File, offset: u64, len: usize) -> io::Result<Bytes> {
+    let mut pages = Pages::zeros(len.div_ceil(PAGE));
+    let mut done = 0;
+    while done < len {
+        let n = uninterrupted(|| open.read_at(&mut pages.bytes()[done..], offset + done as u64))?;
+        done += n;
+        if n == 0 || !n.is_multiple_of(PAGE) {
+            break;
+        }
+    }
+    Ok(Bytes::copy_from_slice(&pages.as_bytes()[..done.min(len)]))
+}
+
+fn allocate(open: &File, size: u64) -> io::Result<()> {
+    match retry_on_intr(|| fallocate(open, FallocateFlags::empty(), 0, size)) {
+        // Not every file system can. There the zeros take the room.
+        Err(Errno::OPNOTSUPP) => Ok(()),
+        allocated => Ok(allocated?),
+    }
+}
+
+fn uninterrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match call() {
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            done => return done,
+        }
+    }
+}

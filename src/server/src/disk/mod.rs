@@ -1,0 +1,211 @@
+//! Performs the log's operations, in one of two forms:
+//!
+//! | | Writes of the log and of snapshots | Making, cutting, renaming, removing and reading [`files`] |
+//! |---|---|---|
+//! | `io_uring` | [`ring`], from the core's own thread | glommio's [`executor`] |
+//! | `threads` | [`threads`]: one for the log, one for snapshots | a pool of [`threads`] |
+//!
+//! Whoever makes the operations decides which may run side by side. A failed write or sync ends the process: what the
+//! disk holds is then unknown, and a second sync would only claim success. A lack of space for a snapshot and a failed
+//! read are told to the log, which goes on.
+
+mod batch;
+mod executor;
+mod files;
+mod progress;
+mod ring;
+mod room;
+mod sys;
+mod threads;
+
+use std::io;
+use std::os::fd::{AsRawFd, RawFd};
+use std::path::Path;
+use std::sync::Arc;
+
+use palisade_os::clock;
+use palisade_types::reply::HostStatus;
+use palisade_wal::{DiskFault, DiskOp};
+
+use crate::inbox::{Done, Event, Inbox, Owner};
+use crate::metrics::Metrics;
+use batch::{Batch, OpenFiles};
+use executor::Executor;
+use files::Files;
+use ring::RingWriter;
+use threads::{Pool, ThreadWriter};
+
+pub(crate) use room::Shortage;
+
+/// Threads for operations on files. A segment that is made ahead of its use keeps one for seconds.
+const FILE_THREADS: usize = 4;
+
+/// Which form to take.
+#[derive(Clone, Debug)]
+pub(crate) enum Plan {
+    /// io_uring, or fail.
+    Ring,
+    /// io_uring if it works.
+    RingOrThreads,
+    /// Threads, for this reason.
+    Threads(String),
+}
+
+enum Form {
+    Ring(Box<RingWriter>, Executor),
+    Threads(ThreadWriter, Pool),
+}
+
+/// The files of a node's directory.
+pub(crate) struct Disk {
+    form: Form,
+    /// Why this form.
+    why: String,
+    open: OpenFiles,
+    files: Arc<Files>,
+    inbox: Arc<Inbox>,
+    metrics: Arc<Metrics>,
+    in_flight: usize,
+}
+
+/// Why a node cannot use its disk.
+#[derive(Debug)]
+pub(crate) enum OpenError {
+    /// The directory cannot be written.
+    Disk(DiskFault),
+    /// io_uring was demanded, and does not work.
+    Ring(io::Error),
+    /// The system gives no threads.
+    Threads(io::Error),
+}
+
+impl Disk {
+    /// Starts the threads of a form. They inherit the CPUs of the calling thread.
+    pub(crate) fn open(
+        dir: &Path,
+        plan: Plan,
+        inbox: Arc<Inbox>,
+        metrics: Arc<Metrics>,
+    ) -> Result<Disk, OpenError> {
+        let files = Arc::new(Files::open(dir, Arc::clone(&metrics)).map_err(OpenError::Disk)?);
+        let ring = || match files.is_direct() {
+            true => Ok(Form::Ring(
+                Box::new(RingWriter::new(crate::sys::honours_dsync(dir)?)?),
+                Executor::start(FILE_THREADS)?,
+            )),
+            false => Err(io::Error::other("the file system refuses O_DIRECT")),
+        };
+        let threads = || -> io::Result<Form> {
+            Ok(Form::Threads(ThreadWriter::start(&inbox, &metrics)?, Pool::start(FILE_THREADS)?))
+        };
+        let (form, why) = match plan {
+            Plan::Ring => (ring().map_err(OpenError::Ring)?, "as configured".to_owned()),
+            Plan::Threads(why) => (threads().map_err(OpenError::Threads)?, why),
+            Plan::RingOrThreads => match ring() {
+                Ok(ring) => (ring, "the host allows it".to_owned()),
+                Err(error) => {
+                    (threads().map_err(OpenError::Threads)?, format!("io_uring is not usable: {error}"))
+                }
+            },
+        };
+        Ok(Disk { form, why, open: OpenFiles::default(), files, inbox, metrics, in_flight: 0 })
+    }
+
+    /// Which form this is, and why.
+    pub(crate) fn status(&self) -> HostStatus {
+        let io = if self.ring().is_some() { "io_uring" } else { "threads" };
+        HostStatus::new(io.to_owned(), self.why.clone())
+    }
+
+    /// A descriptor that is readable when [`Disk::reap`] has something to take.
+    pub(crate) fn ring(&self) -> Option<RawFd> {
+        match &self.form {
+            Form::Ring(ring, _) => Some(ring.as_raw_fd()),
+            Form::Threads(..) => None,
+        }
+    }
+
+    /// Starts an operation. Its end is reported to the inbox.
+    pub(crate) fn start(&mut self, owner: Owner, op: DiskOp) {
+        self.in_flight += 1;
+        let (bytes, sync) = (op.bytes(), matches!(op, DiskOp::Write { .. }));
+        if is_segment(op.file()) {
+            self.files.logged(bytes);
+        }
+        let (DiskOp::Write { id, file: name, parts } | DiskOp::Fill { id, file: name, parts }) = op else {
+            return self.start_on_file(owner, op);
+        };
+        let file = self.open.get(&self.files, &name).unwrap_or_else(|fault| failed(&fault));
+        let batch = Batch { owner, id, name, file, bytes, sync, since: clock::now() };
+        match &mut self.form {
+            Form::Ring(ring, _) => ring.write(batch, &parts).unwrap_or_else(|fault| failed(&fault)),
+            Form::Threads(writer, _) => writer.write(batch, parts),
+        }
+    }
+
+    fn start_on_file(&mut self, owner: Owner, op: DiskOp) {
+        if let DiskOp::Rename { file, .. } | DiskOp::Remove { file, .. } = &op {
+            self.open.forget(file);
+        }
+        let (files, inbox) = (Arc::clone(&self.files), Arc::clone(&self.inbox));
+        let job = Box::new(move || {
+            inbox.send(Event::Disk(Done { owner, id: op.id(), result: files.perform(&op) }))
+        });
+        match &mut self.form {
+            Form::Ring(_, executor) => executor.run(job),
+            Form::Threads(_, pool) => pool.run(job),
+        }
+    }
+
+    /// Moves what the ring has finished to the inbox. Call it after every sleep.
+    pub(crate) fn reap(&mut self) {
+        let Form::Ring(ring, executor) = &mut self.form else { return };
+        ring.reap(|batch, result| {
+            self.inbox.send(batch.end(result, &self.metrics));
+        });
+        if executor.rescue() {
+            self.metrics.rescues.one();
+        }
+    }
+
+    /// The end of an operation was taken from the inbox.
+    pub(crate) fn ended(&mut self) {
+        self.in_flight -= 1;
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.in_flight == 0
+    }
+
+    /// What is lacking, if the log has found no room.
+    pub(crate) fn shortage(&self) -> Shortage {
+        self.files.shortage()
+    }
+}
+
+/// Work for a thread that may block.
+type Job = Box<dyn FnOnce() + Send>;
+
+fn failed(fault: &DiskFault) -> ! {
+    crate::fatal(&format!("the disk failed: {fault}"))
+}
+
+/// Whether a file is a segment of a log, and no slots file.
+fn is_segment(file: &str) -> bool {
+    file.contains("/wal-")
+}
+
+/// Whether a file is a snapshot, finished or not.
+fn is_snapshot(file: &str) -> bool {
+    file.contains("/snap-")
+}
+
+fn io_fault(file: &str, op: &'static str, errno: Option<i32>) -> DiskFault {
+    match errno {
+        Some(libc::ENOSPC | libc::EDQUOT) => DiskFault::NoSpace { file: file.to_owned() },
+        errno => DiskFault::Io { file: file.to_owned(), op, errno: errno.unwrap_or(libc::EIO) },
+    }
+}
+
+#[cfg(test)]
+mod tests;

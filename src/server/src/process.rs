@@ -1,0 +1,6 @@
+//! The node as a process of its host: limits, signals, the log and the service manager.
+
+pub(crate) mod host;
+pub(crate) mod log;
+pub(crate) mod notify;
+pub(crate) mod signals;

@@ -1,0 +1,122 @@
+//! What the host must allow before a node starts, checked one by one so that each refusal says what
+//! to change.
+
+use std::io;
+use std::path::Path;
+
+use palisade_datadir::config::Io;
+use palisade_shard::reception::OPERATORS_MAX;
+use palisade_types::members::MEMBERS_MAX;
+
+use crate::ServeError;
+use crate::disk::Plan;
+use crate::sys::{self, Limit};
+
+/// glommio refuses to build a ring below this.
+const LOCKED_MEMORY_MIN: u64 = 512 << 10;
+/// Descriptors kept for files and administration.
+const FILES_RESERVED: usize = 64;
+/// Each peer has a connection in each direction, and may replace one of them.
+const LINKS_MAX: usize = 3 * (MEMBERS_MAX - 1);
+/// At least and at most so many connections stand at the door: a fair part of all descriptors, so that a crowd
+/// is seen at once, and who has the least time left comes first.
+const DOOR: (usize, usize) = (16, 16_384);
+
+/// Decides how to reach the disk.
+///
+/// # Errors
+/// When io_uring is demanded, and the host lacks something for it.
+pub(crate) fn plan(io: Io) -> Result<Plan, ServeError> {
+    // Where threads are asked for, no ring is tried: a filter of system calls may kill for that.
+    if io == Io::Threads {
+        return Ok(Plan::Threads("as configured".to_owned()));
+    }
+    match (allows_ring(), io) {
+        (allowed, Io::IoUring) => allowed.map(|()| Plan::Ring),
+        (Ok(()), _) => Ok(Plan::RingOrThreads),
+        (Err(ServeError::IoUring(error)), _) => Ok(Plan::Threads(format!("io_uring is not usable: {error}"))),
+        (Err(ServeError::LockedMemory { bytes, .. } | ServeError::MemoryLocked { bytes }), _) => {
+            Ok(Plan::Threads(format!("io_uring needs more than {} KiB of locked memory", bytes >> 10)))
+        }
+        (Err(other), _) => Err(other),
+    }
+}
+
+/// Raises the soft limit of locked memory to the hard one, and tries a ring.
+fn allows_ring() -> Result<(), ServeError> {
+    let bytes = sys::raise_limit(Limit::LockedMemory).map_err(host)?;
+    match palisade_tuning::try_io_uring() {
+        Err(error) if error.raw_os_error() != Some(libc::ENOMEM) => Err(ServeError::IoUring(error)),
+        _ if bytes < LOCKED_MEMORY_MIN => Err(ServeError::LockedMemory { bytes, needed: LOCKED_MEMORY_MIN }),
+        tried => tried.map_err(|_| ServeError::MemoryLocked { bytes }),
+    }
+}
+
+/// Warns of a file system that forgets.
+///
+/// # Errors
+/// When it does not say what it is.
+pub(crate) fn check(dir: &Path) -> Result<(), ServeError> {
+    if sys::is_in_memory(dir).map_err(host)? {
+        tracing::warn!(
+            dir = %dir.display(),
+            "the directory lies in memory (tmpfs): nothing survives a restart of the host, and a node that lost \
+             its directory must be replaced under a new id"
+        );
+    }
+    Ok(())
+}
+
+fn host(error: io::Error) -> ServeError {
+    ServeError::Host { what: "asking for limits", error }
+}
+
+/// How many connections a node has room for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Room {
+    /// Clients that are in.
+    pub(crate) clients: usize,
+    /// Connections that were accepted and are not let in yet.
+    pub(crate) door: usize,
+}
+
+/// How many connections fit: as many clients as the configuration allows, less if the limit on open files is lower.
+/// So many descriptors are `taken` beyond the usual ones.
+///
+/// # Errors
+/// When the limit cannot be read or leaves no room at all.
+pub(crate) fn room(configured: usize, taken: usize) -> Result<Room, ServeError> {
+    let limit = sys::raise_limit(Limit::Files).map_err(host)?;
+    let room = room_within(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(taken), configured);
+    if room.clients == 0 {
+        return Err(ServeError::Files { limit });
+    }
+    if room.clients < configured {
+        tracing::info!(limit, clients = room.clients, "the limit on open files bounds the number of clients");
+    }
+    Ok(room)
+}
+
+/// Peers and operators find a descriptor however many clients there are, and so does whoever is to be told
+/// that there is no room.
+fn room_within(files: usize, configured: usize) -> Room {
+    let door = (files / 25).clamp(DOOR.0, DOOR.1);
+    let reserved = FILES_RESERVED + LINKS_MAX + OPERATORS_MAX + door;
+    Room { clients: files.saturating_sub(reserved).min(configured), door }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_leave_descriptors_to_the_door_to_peers_and_to_operators() {
+        for files in [200, 1_024, 20_000, 1 << 20] {
+            let room = room_within(files, 1_000_000);
+            assert!(room.clients > 0 && room.door >= 16, "{files}: {room:?}");
+            assert!(room.clients + room.door + LINKS_MAX + OPERATORS_MAX + FILES_RESERVED <= files);
+        }
+        assert_eq!(room_within(1 << 20, 300).clients, 300);
+        assert_eq!(room_within(100, 300).clients, 0, "then it does not start");
+    }
+}

@@ -1,0 +1,102 @@
+//! The start of a node whose files are damaged: what recovery says is to be done first is done, step by
+//! step, each durable before the next; then there is a log to be opened, and others make it whole.
+
+use std::fs::{remove_file, rename};
+use std::io::ErrorKind;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use palisade_types::{Block, Holding, LogIndex, Mutants, ShardId};
+use palisade_wal::{
+    DiskOp, Identity, Preparation, RecoverError, Recovered, RepairKind, prepare_shard, reseed_steps,
+};
+
+use crate::directory::{DirectoryError, DirectorySource, create_private, failed, sync_dir};
+
+/// Marker, setting aside, and a second time for what only shows then; more is a fault that does not go away.
+const ROUNDS_MAX: usize = 8;
+
+/// What this node says that it holds. What has been damaged was held: nobody is to take the damage for an older copy.
+pub(super) fn holding(recovered: &Recovered) -> Holding {
+    let end = recovered.blocks.last().map_or(recovered.base.index, Block::last);
+    let last = match recovered.repair.as_ref().map(|repair| repair.kind) {
+        None => end,
+        Some(RepairKind::Suspect { index, .. }) => end.max(index),
+        Some(RepairKind::Damaged | RepairKind::Whole) => LogIndex(u64::MAX),
+    };
+    Holding { term: recovered.hard_state.term, last }
+}
+
+/// Reads the shard's files and opens what there is of a log; where others can help, in repair.
+///
+/// # Errors
+/// When nobody can help, or the system refuses; see [`DirectoryError`].
+pub(super) fn recover(dir: &Path, identity: &Identity) -> Result<Recovered, DirectoryError> {
+    let refuse = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
+    for _ in 0..ROUNDS_MAX {
+        let prepared = prepare_shard(&DirectorySource::new(dir), identity, ShardId(0), Mutants::NONE);
+        match prepared.map_err(refuse)? {
+            Preparation::Ready(recovered) => {
+                say(&recovered);
+                return Ok(*recovered);
+            }
+            Preparation::Steps { why, ops } => {
+                tracing::error!(why, "the shard's files are prepared for a repair");
+                ops.iter().try_for_each(|op| perform(dir, op))?;
+            }
+        }
+    }
+    Err(refuse(RecoverError::Damaged {
+        file: dir.display().to_string(),
+        offset: 0,
+        what: "it stays damaged although everything damaged was set aside".to_owned(),
+    }))
+}
+
+fn say(recovered: &Recovered) {
+    for note in &recovered.notes {
+        tracing::warn!(%note, "recovery");
+    }
+    let Some(repair) = &recovered.repair else { return };
+    tracing::error!(
+        what = %repair,
+        first_suspect = repair.first_suspect.0,
+        file = repair.file,
+        offset = repair.offset,
+        "in repair: this node neither votes nor counts until a leader has brought it up to date. That needs a majority of \
+         members that are not in repair (`palisade status` shows who is); where there is none, nothing is served: see \
+         `palisade log inspect` on each member, and put back what was lost from a backup"
+    );
+}
+
+/// Marks all state of the shard as given up: the next start begins with nothing, and a leader makes the node whole. The
+/// process must end.
+///
+/// # Errors
+/// When the system refuses.
+pub(super) fn give_up(dir: &Path, identity: &Identity, why: &str) -> Result<(), DirectoryError> {
+    let steps = reseed_steps(&DirectorySource::new(dir), identity, ShardId(0), why);
+    let steps = steps.map_err(|error| DirectoryError::Recover { dir: dir.to_owned(), error })?;
+    steps.iter().try_for_each(|op| perform(dir, op))
+}
+
+/// Does one step; it is durable when this returns.
+fn perform(dir: &Path, op: &DiskOp) -> Result<(), DirectoryError> {
+    let path = dir.join(op.file());
+    match op {
+        DiskOp::Create { header, .. } => {
+            let file = create_private(&path).map_err(failed(&path, "create"))?;
+            file.write_all_at(header, 0).map_err(failed(&path, "write"))?;
+            file.sync_all().map_err(failed(&path, "fsync"))?;
+        }
+        DiskOp::Rename { to, .. } => rename(&path, dir.join(to)).map_err(failed(&path, "rename"))?,
+        DiskOp::Remove { .. } => match remove_file(&path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(failed(&path, "unlink")(error)),
+            Ok(()) | Err(_) => {}
+        },
+        DiskOp::Write { .. } | DiskOp::Fill { .. } | DiskOp::Truncate { .. } | DiskOp::Read { .. } => {
+            unreachable!("a repair begins without them")
+        }
+    }
+    sync_dir(path.parent().map_or_else(|| PathBuf::from(dir), Path::to_owned).as_path())
+}

@@ -1,0 +1,132 @@
+//! The scrub: a thread that reads, slowly and again and again, what the log does not write any more, so that
+//! damage is found while the other replicas can still make it good. It repairs nothing itself. What it finds a
+//! start finds as well: so it ends the process, and the start that follows begins the repair.
+
+use std::fs::File;
+use std::io::ErrorKind;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread::sleep;
+use std::time::Duration;
+
+use palisade_types::ShardId;
+use palisade_wal::{Identity, Scrub, ScrubFile, Source, SourceError, is_alone, scrub_files};
+use rustix::fs::{Advice, fadvise};
+
+use crate::directory::DirectorySource;
+use crate::metrics::Metrics;
+use crate::start_again;
+
+/// Bytes of one read, and the pause after each: 1 MiB a second at most.
+const READ: usize = 64 << 10;
+const PAUSE: Duration = Duration::from_micros(62_500);
+
+/// What a scrub looks through.
+pub(super) struct Scrubbed {
+    pub(super) dir: PathBuf,
+    pub(super) identity: Identity,
+    /// From the end of a pass to the beginning of the next.
+    pub(super) interval: Duration,
+    pub(super) metrics: Arc<Metrics>,
+}
+
+/// Starts the thread; it ends with the process.
+///
+/// # Errors
+/// When the thread cannot be had.
+pub(super) fn start(scrubbed: Scrubbed) -> std::io::Result<()> {
+    std::thread::Builder::new().name("scrub".into()).spawn(move || scrubbed.run()).map(drop)
+}
+
+impl Scrubbed {
+    fn run(&self) {
+        // Nodes that are started together do not read together.
+        let share = u32::from(self.identity.incarnation.0 as u8) + 1;
+        sleep(self.interval * share / 256);
+        loop {
+            self.pass();
+            self.metrics.scrub_passes.one();
+            sleep(self.interval);
+        }
+    }
+
+    fn pass(&self) {
+        let source = Slowly(self);
+        let files = match scrub_files(&source, ShardId(0)) {
+            Ok(files) => files,
+            Err(error) => return tracing::error!(%error, "the scrub cannot list the shard's files"),
+        };
+        let mut scrub = Scrub::new(&self.identity, ShardId(0));
+        for (at, file) in files.iter().enumerate() {
+            let Err(fault) = scrub.look(&source, file) else { continue };
+            // A second look, for what a passing fault may have done; at the file before as well, for it may show
+            // only where one meets the next.
+            let mut again = Scrub::new(&self.identity, ShardId(0));
+            let looks = files[at.saturating_sub(1)..=at].iter().map(|file| again.look(&source, file));
+            if looks.last().is_none_or(|look| look.is_ok()) {
+                continue;
+            }
+            self.metrics.scrub_damage.one();
+            let alone = is_alone(&DirectorySource::new(&self.dir), &self.identity);
+            if alone || matches!(file, ScrubFile::Snapshot(_, false)) {
+                tracing::error!(
+                    %fault,
+                    alone,
+                    "the scrub has found damage that no other node need or can make good: make a backup now, and see to \
+                     the disk"
+                );
+                continue;
+            }
+            start_again(&format!(
+                "the scrub has found damage: {fault}. The next start finds the same, and the others make this node whole"
+            ));
+        }
+    }
+}
+
+/// The directory, read from the disk and not from the page cache, a little at a time.
+struct Slowly<'a>(&'a Scrubbed);
+
+impl Source for Slowly<'_> {
+    fn list(&self, dir: &str) -> Result<Vec<String>, SourceError> {
+        DirectorySource::new(&self.0.dir).list(dir)
+    }
+
+    fn read(&self, file: &str) -> Result<Vec<u8>, SourceError> {
+        self.read_part(file, 0, usize::MAX)
+    }
+
+    fn read_start(&self, file: &str, len: usize) -> Result<Vec<u8>, SourceError> {
+        self.read_part(file, 0, len)
+    }
+
+    fn read_part(&self, file: &str, offset: u64, len: usize) -> Result<Vec<u8>, SourceError> {
+        let explain = |error: std::io::Error| match error.kind() {
+            ErrorKind::NotFound => SourceError::NotFound { file: file.to_owned() },
+            _ => SourceError::Io { file: file.to_owned(), reason: error.to_string() },
+        };
+        let handle = File::open(self.0.dir.join(file)).map_err(explain)?;
+        // What of it is cached and clean is dropped; that this works is not needed for anything.
+        let _ = fadvise(&handle, 0, None, Advice::DontNeed);
+        let mut bytes = Vec::new();
+        while bytes.len() < len {
+            let begin = bytes.len();
+            bytes.resize(begin + READ.min(len - begin), 0);
+            let read = handle.read_at(&mut bytes[begin..], offset + begin as u64);
+            let read = match read {
+                Err(error) if error.kind() == ErrorKind::Interrupted => 0,
+                Err(error) => return Err(explain(error)),
+                Ok(0) => {
+                    bytes.truncate(begin);
+                    break;
+                }
+                Ok(read) => read,
+            };
+            bytes.truncate(begin + read);
+            self.0.metrics.scrub_bytes.add(read as u64);
+            sleep(PAUSE);
+        }
+        Ok(bytes)
+    }
+}

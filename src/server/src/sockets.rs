@@ -1,0 +1,585 @@
+//! All sockets of one core, clients and peers, in one epoll set. One task works them in
+//! bounded turns: one receive and one send per connection and turn, all that a turn has to say to a
+//! connection in one buffer. Connections live in a slab; a name that outlived its connection finds
+//! nothing.
+
+mod acceptor;
+mod bulk;
+mod clients;
+pub(crate) mod conn;
+pub(crate) mod drain;
+mod lending;
+mod secure;
+mod sys;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use palisade_fence::Signer;
+use palisade_shard::SLOT_BITS;
+use palisade_tls::is_tls;
+use palisade_types::{ConnId, NodeId};
+use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
+
+use crate::metrics::Metrics;
+use crate::sockets::conn::{
+    CLIENT_UNSENT_MAX, Conn, PEER_UNSENT_MAX, Received, Role, Sent, WATCH_UNSENT_MAX,
+};
+use crate::sys::{BROKEN, Epoll, Event, NO_EVENT, READ, WRITE};
+use acceptor::{Door, LISTENER};
+
+pub(crate) use acceptor::{RECOVERY, SILENCE_MAX, concerns_one};
+pub(crate) use secure::{DialEnded, Secure};
+
+/// Room to receive into behind what is left of the last receive.
+const RECEIVE_BYTES: usize = 256 << 10;
+/// The backlog of the listener: as many as connect at once must not wait for a retransmission.
+pub(crate) const BACKLOG: i32 = 4_096;
+/// How long unacknowledged bytes keep a client's connection alive.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for a peer's: a partition that heals must not wait for TCP's retransmissions.
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+
+const WAKE: u64 = u64::MAX - 1;
+
+/// Bounds, from the configuration.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SocketLimits {
+    /// Connections that were accepted and are not let in yet.
+    pub(crate) door: usize,
+    /// Requests in flight per client.
+    pub(crate) in_flight: usize,
+    /// How long a connection may take to introduce itself.
+    pub(crate) hello: Duration,
+    /// Ready sockets served in one turn.
+    pub(crate) per_turn: usize,
+}
+
+/// What became ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ready {
+    /// The listener: somebody connects.
+    Listener,
+    /// A connection.
+    Conn {
+        /// Which.
+        id: ConnId,
+        /// Bytes, or the end, can be received.
+        read: bool,
+        /// Bytes can be sent, or an attempt to connect has ended.
+        write: bool,
+    },
+}
+
+/// Bytes of one connection, taken out of the set while they are worked on.
+#[derive(Debug)]
+pub(crate) struct Chunk {
+    buffer: Vec<u8>,
+    len: usize,
+    /// The receive filled all room: there may be more.
+    pub(crate) full: bool,
+}
+
+impl Chunk {
+    /// The bytes.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.buffer[..self.len]
+    }
+}
+
+/// The set.
+pub(crate) struct Sockets {
+    epoll: Epoll,
+    door: Door,
+    secure: Secure,
+    limits: SocketLimits,
+    metrics: Arc<Metrics>,
+    slots: Vec<Option<Box<Conn>>>,
+    free: Vec<usize>,
+    /// By slot, the clients that socket cores have.
+    lent: Vec<Option<lending::Lent>>,
+    /// This is the set of a socket core, whose slots the lender gives out.
+    is_borrower: bool,
+    /// Set once it is known which cluster this is, if fences are signed.
+    pub(super) signer: Arc<OnceLock<Signer>>,
+    bulk: Option<bulk::Bulk>,
+    sequence: u64,
+    events: Vec<Event>,
+    buffer: Vec<u8>,
+    /// Connections with something to send, each once.
+    dirty: Vec<ConnId>,
+    /// Connections whose held-back frames may be taken now.
+    resumable: Vec<ConnId>,
+    /// Clients that are not read at present: too much in flight, or they do not take their answers.
+    unread: BTreeSet<ConnId>,
+    /// Closed since the last look, with what they were.
+    closed: Vec<(ConnId, Role)>,
+    /// Connections with watches that take no more, or do again, since the last look.
+    congestion: Vec<(ConnId, bool)>,
+}
+
+impl Sockets {
+    /// An empty set over a bound listener, which starts to listen only with [`Sockets::open`].
+    pub(crate) fn new(
+        listener: TcpListener,
+        limits: SocketLimits,
+        metrics: Arc<Metrics>,
+    ) -> io::Result<Sockets> {
+        Sockets::with(Some(listener), limits, metrics)
+    }
+
+    fn with(
+        listener: Option<TcpListener>,
+        limits: SocketLimits,
+        metrics: Arc<Metrics>,
+    ) -> io::Result<Sockets> {
+        Ok(Sockets {
+            epoll: Epoll::new()?,
+            door: Door::new(listener, limits.door, limits.hello),
+            secure: Secure::default(),
+            events: vec![NO_EVENT; limits.per_turn],
+            limits,
+            metrics,
+            slots: Vec::new(),
+            free: Vec::new(),
+            lent: Vec::new(),
+            is_borrower: false,
+            signer: Arc::default(),
+            bulk: None,
+            sequence: 0,
+            buffer: Vec::new(),
+            dirty: Vec::new(),
+            resumable: Vec::new(),
+            unread: BTreeSet::new(),
+            closed: Vec::new(),
+            congestion: Vec::new(),
+        })
+    }
+
+    /// Lets a descriptor that is no socket end a wait.
+    ///
+    /// # Errors
+    /// As epoll_ctl(2).
+    pub(crate) fn wake_for(&self, fd: &impl std::os::fd::AsRawFd, interest: u32) -> io::Result<()> {
+        self.epoll.add(fd, interest, WAKE)
+    }
+
+    /// How many connections are open, those that are lent included. For a socket core it is an upper bound.
+    pub(crate) fn len(&self) -> usize {
+        self.slots.len() - self.free.len()
+    }
+
+    /// Waits until something is ready or the time is over. Adds what is ready, at most one turn's
+    /// worth, and returns whether there may be more.
+    pub(crate) fn wait(&mut self, timeout: Duration, out: &mut Vec<Ready>) -> io::Result<bool> {
+        let n = self.epoll.wait(&mut self.events, timeout)?;
+        for event in &self.events[..n] {
+            let (events, token) = (event.events, event.u64);
+            // A broken connection is read: the error or the end is found there.
+            let read = events & (READ | BROKEN) != 0;
+            let write = events & (WRITE | BROKEN) != 0;
+            match token {
+                // Whoever waits looks at the disk and the inbox after every wait.
+                WAKE => {}
+                LISTENER => out.push(Ready::Listener),
+                conn => out.push(Ready::Conn { id: ConnId(conn), read, write }),
+            }
+        }
+        Ok(n == self.events.len())
+    }
+
+    /// Starts to connect to a peer.
+    ///
+    /// # Errors
+    /// When the attempt fails at once.
+    pub(crate) fn dial(&mut self, node: NodeId, address: SocketAddr) -> io::Result<ConnId> {
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+        socket.set_nonblocking(true)?;
+        match socket.connect(&address.into()) {
+            Ok(()) => {}
+            Err(e) if e.raw_os_error() == Some(libc::EINPROGRESS) => {}
+            Err(e) => return Err(e),
+        }
+        let stream = TcpStream::from(socket);
+        prepare(&stream, PEER_TIMEOUT)?;
+        self.insert(stream, address, Role::Dialled(node), WRITE)
+            .ok_or_else(|| io::Error::other("the connection could not be watched"))
+    }
+
+    fn insert(&mut self, stream: TcpStream, remote: SocketAddr, role: Role, interest: u32) -> Option<ConnId> {
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        let id = self.name(slot);
+        if let Err(error) = self.epoll.add(&stream, interest, id.0) {
+            tracing::warn!(%error, "a connection cannot be watched");
+            self.free.push(slot);
+            return None;
+        }
+        let mut conn = Conn::new(id, role, stream, remote, (self.limits.in_flight / 16).max(1));
+        conn.interest = interest;
+        conn.connecting = matches!(role, Role::Dialled(_));
+        self.slots[slot] = Some(Box::new(conn));
+        Some(id)
+    }
+
+    /// A name that no connection has had, for one in this slot.
+    fn name(&mut self, slot: usize) -> ConnId {
+        self.sequence += 1;
+        ConnId(self.sequence << SLOT_BITS | slot as u64)
+    }
+
+    fn slot(id: ConnId) -> usize {
+        (id.0 & ((1 << SLOT_BITS) - 1)) as usize
+    }
+
+    /// A connection, if it still is.
+    pub(crate) fn get(&self, id: ConnId) -> Option<&Conn> {
+        self.slots.get(Self::slot(id))?.as_deref().filter(|c| c.id == id)
+    }
+
+    /// The clients in so many places from this one on that speak this version or a later one, and the next place, if
+    /// there is one.
+    pub(crate) fn clients_from(
+        &self,
+        at: usize,
+        places: usize,
+        version: u16,
+    ) -> (Vec<ConnId>, Option<usize>) {
+        let conns = self.slots.iter().skip(at).take(places).flatten();
+        let clients = conns.filter(|c| c.role == Role::Client && c.version >= version).map(|c| c.id);
+        let lent =
+            self.lent.iter().skip(at).take(places).flatten().filter(|c| c.version >= version).map(|c| c.id);
+        (clients.chain(lent).collect(), Some(at + places).filter(|next| *next < self.slots.len()))
+    }
+
+    /// The same, to change it.
+    pub(crate) fn get_mut(&mut self, id: ConnId) -> Option<&mut Conn> {
+        Self::find(&mut self.slots, id)
+    }
+
+    fn find(slots: &mut [Option<Box<Conn>>], id: ConnId) -> Option<&mut Conn> {
+        slots.get_mut(Self::slot(id))?.as_deref_mut().filter(|c| c.id == id)
+    }
+
+    /// Closes a connection, if it still is. Its end is reported by [`Sockets::take_closed`].
+    pub(crate) fn close(&mut self, id: ConnId) {
+        if self.get(id).is_none() {
+            return;
+        }
+        let slot = Self::slot(id);
+        if let Some(conn) = self.slots[slot].take() {
+            if !self.is_borrower {
+                self.free.push(slot);
+            }
+            if conn.role.is_at_door() {
+                self.door.leave();
+            }
+            self.unread.remove(&id);
+            self.secure.forget(&conn);
+            // Closing the descriptor takes it out of the set: it was never duplicated.
+            self.closed.push((id, conn.role));
+        }
+    }
+
+    /// Closes a connection for a fault of the other side.
+    pub(crate) fn shed(&mut self, id: ConnId, why: &str) {
+        if let Some(conn) = self.get(id) {
+            tracing::debug!(conn = %id, role = ?conn.role, why, "a connection is closed");
+            self.metrics.shed.one();
+            self.close(id);
+        }
+    }
+
+    /// What was closed since the last call.
+    pub(crate) fn take_closed(&mut self) -> Vec<(ConnId, Role)> {
+        std::mem::take(&mut self.closed)
+    }
+
+    /// Connections with watches that take no more (true), or do again, since the last call.
+    pub(crate) fn take_congestion(&mut self) -> Vec<(ConnId, bool)> {
+        std::mem::take(&mut self.congestion)
+    }
+
+    /// Whether there are such connections.
+    pub(crate) fn has_congestion(&self) -> bool {
+        !self.congestion.is_empty()
+    }
+
+    /// Sends and receives once, as far as a connection is ready for it.
+    pub(crate) fn serve(&mut self, id: ConnId, read: bool, write: bool) -> Option<Chunk> {
+        if write {
+            self.send(id);
+        }
+        if read { self.receive(id) } else { None }
+    }
+
+    /// One receive, behind what the connection still held. `None` when there is nothing to work on;
+    /// a connection that ended is closed. Hand the chunk back with [`Sockets::give_back`].
+    fn receive(&mut self, id: ConnId) -> Option<Chunk> {
+        let mut buffer = std::mem::take(&mut self.buffer);
+        let Some(conn) = Self::find(&mut self.slots, id).filter(|c| !c.closing) else {
+            self.buffer = buffer;
+            return None;
+        };
+        let held = conn.rest.len();
+        if buffer.len() < held + RECEIVE_BYTES {
+            buffer.resize(held + RECEIVE_BYTES, 0);
+        }
+        buffer[..held].copy_from_slice(&conn.rest);
+        let is_undecided = conn.role == Role::New && conn.tls.is_none();
+        match conn.receive(&mut buffer[held..held + RECEIVE_BYTES]) {
+            Ok(Received { bytes: 0, full: false }) => {
+                self.buffer = buffer;
+                None
+            }
+            Ok(Received { bytes, .. }) if is_undecided && is_tls(&buffer[..held + bytes]) == Some(true) => {
+                self.accept_tls(id, &buffer[..held + bytes]);
+                self.buffer = buffer;
+                None
+            }
+            Ok(Received { bytes, full }) => {
+                conn.rest.clear();
+                Some(Chunk { buffer, len: held + bytes, full })
+            }
+            Err(error) => {
+                self.secure.note_failure(conn, &error);
+                self.buffer = buffer;
+                tracing::trace!(conn = %id, %error, "a connection ended");
+                self.close(id);
+                None
+            }
+        }
+    }
+
+    /// What a connection still holds, without a receive: for one that was held back.
+    pub(crate) fn held(&mut self, id: ConnId) -> Option<Chunk> {
+        let mut buffer = std::mem::take(&mut self.buffer);
+        let Some(conn) = self.get_mut(id).filter(|c| !c.closing && !c.rest.is_empty()) else {
+            self.buffer = buffer;
+            // Nothing was held back but the reading itself.
+            self.update_interest(id);
+            return None;
+        };
+        let len = conn.rest.len();
+        if buffer.len() < len {
+            buffer.resize(len, 0);
+        }
+        buffer[..len].copy_from_slice(&conn.rest);
+        conn.rest.clear();
+        Some(Chunk { buffer, len, full: false })
+    }
+
+    /// Ends the work on a chunk: what was not consumed stays with the connection. `held_back` says
+    /// that whole frames may be in it, for which there was no room.
+    pub(crate) fn give_back(&mut self, id: ConnId, chunk: Chunk, consumed: usize, held_back: bool) {
+        if let Some(conn) = self.get_mut(id) {
+            conn.rest.extend_from_slice(&chunk.buffer[consumed..chunk.len]);
+            if conn.rest.is_empty() && conn.rest.capacity() > RECEIVE_BYTES {
+                conn.rest = Vec::new();
+            }
+            conn.paused = held_back;
+        }
+        self.buffer = chunk.buffer;
+        self.update_interest(id);
+    }
+
+    /// Clients that are not read at present.
+    pub(crate) fn unread_clients(&self) -> Vec<ConnId> {
+        self.unread.iter().copied().collect()
+    }
+
+    /// Whether this is one of them.
+    pub(crate) fn is_unread(&self, id: ConnId) -> bool {
+        self.unread.contains(&id)
+    }
+
+    /// How many ready connections one look takes.
+    pub(crate) fn per_look(&self) -> usize {
+        self.events.len()
+    }
+
+    /// Whether there are connections whose held-back frames may be taken now.
+    pub(crate) fn has_resumable(&self) -> bool {
+        !self.resumable.is_empty()
+    }
+
+    /// Connections whose held-back frames may be taken now.
+    pub(crate) fn take_resumable(&mut self) -> Vec<ConnId> {
+        std::mem::take(&mut self.resumable)
+    }
+
+    /// Appends to what a connection is to send. `None` when it is gone, or does not read: a client
+    /// is closed then, a peer's message is dropped.
+    pub(crate) fn out(&mut self, id: ConnId) -> Option<&mut Vec<u8>> {
+        let conn = self.get(id)?;
+        if conn.closing {
+            return None;
+        }
+        let peer = conn.role.is_peer();
+        if conn.unsent() > if peer { PEER_UNSENT_MAX } else { CLIENT_UNSENT_MAX } {
+            if !peer {
+                self.shed(id, "it does not read its answers");
+            }
+            return None;
+        }
+        let dirty = self.get_mut(id).is_some_and(|c| !std::mem::replace(&mut c.dirty, true));
+        if dirty {
+            self.dirty.push(id);
+        }
+        self.get_mut(id).map(|c| &mut c.out)
+    }
+
+    /// A connection reads no more and is closed once all is sent.
+    pub(crate) fn close_when_sent(&mut self, id: ConnId) {
+        if let Some(conn) = self.get_mut(id) {
+            conn.closing = true;
+            if !std::mem::replace(&mut conn.dirty, true) {
+                self.dirty.push(id);
+            }
+        }
+    }
+
+    /// One send for one connection.
+    pub(crate) fn send(&mut self, id: ConnId) {
+        let Some(conn) = Self::find(&mut self.slots, id) else { return };
+        conn.dirty = false;
+        if conn.connecting {
+            return;
+        }
+        match conn.send(&mut self.secure.scratch) {
+            Ok(Sent::All) if conn.closing => self.close(id),
+            Ok(_) => {
+                if conn.watched {
+                    self.look_at_congestion(id);
+                }
+                self.update_interest(id);
+            }
+            Err(error) => {
+                tracing::trace!(conn = %id, %error, "a connection ended");
+                self.close(id);
+            }
+        }
+    }
+
+    fn look_at_congestion(&mut self, id: ConnId) {
+        let Some(conn) = self.get_mut(id) else { return };
+        let unsent = conn.unsent();
+        let changes = if conn.congested { unsent == 0 } else { unsent > WATCH_UNSENT_MAX };
+        if changes {
+            conn.congested = !conn.congested;
+            let congested = conn.congested;
+            self.congestion.push((id, congested));
+        }
+    }
+
+    /// An attempt to connect has succeeded: from now on it is read.
+    pub(crate) fn connected(&mut self, id: ConnId) {
+        if let Some(conn) = self.get_mut(id) {
+            conn.connecting = false;
+            self.set_interest(id, READ);
+        }
+    }
+
+    /// Back-pressure: nothing is read from a connection that does not take its answers or has as much
+    /// in flight as it may.
+    fn update_interest(&mut self, id: ConnId) {
+        let Some(conn) = self.get(id) else { return };
+        let stuck = conn.unsent() > 0;
+        let write = if stuck { WRITE } else { 0 };
+        let read = if conn.paused || conn.closing || (stuck && !conn.role.is_peer()) { 0 } else { READ };
+        if conn.connecting {
+            return;
+        }
+        if conn.interest != read | write {
+            self.set_interest(id, read | write);
+        }
+    }
+
+    fn set_interest(&mut self, id: ConnId, interest: u32) {
+        let Some(conn) = self.slots.get_mut(Self::slot(id)).and_then(Option::as_mut) else { return };
+        conn.interest = interest;
+        if conn.role == Role::Client && interest & READ == 0 && !conn.closing {
+            self.unread.insert(id);
+        } else if !self.unread.is_empty() {
+            self.unread.remove(&id);
+        }
+        if let Err(error) = self.epoll.modify(&conn.stream, interest, id.0) {
+            tracing::warn!(conn = %id, %error, "a connection cannot be watched");
+            self.close(id);
+        }
+    }
+
+    /// A connection has introduced itself, or is let in.
+    pub(crate) fn introduce(&mut self, id: ConnId, role: Role) {
+        let Some(conn) = Self::find(&mut self.slots, id) else { return };
+        let before = std::mem::replace(&mut conn.role, role);
+        if let Role::PeerIn(_) = role {
+            // Peers are few and talk all the time: notice a dead one soon.
+            let _ = prepare(&conn.stream, PEER_TIMEOUT);
+        }
+        if role.is_at_door() || !before.is_at_door() {
+            return;
+        }
+        self.secure.plain_clients += usize::from(conn.is_plain_client());
+        // What it has sent meanwhile was held back.
+        let resumes = std::mem::take(&mut conn.paused);
+        self.door.leave();
+        if resumes {
+            self.resumable.push(id);
+            if role == Role::Client {
+                self.unread.insert(id);
+            }
+        }
+    }
+}
+
+/// Options every connection gets: no waiting for full segments, and dead hosts are noticed.
+fn prepare(stream: &TcpStream, timeout: Duration) -> io::Result<()> {
+    stream.set_nonblocking(true)?;
+    stream.set_nodelay(true)?;
+    let socket = socket2::SockRef::from(stream);
+    socket.set_tcp_user_timeout(Some(timeout))?;
+    let idle = (timeout / 2).max(Duration::from_secs(1));
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(idle).with_retries(3))
+}
+
+/// Binds a listener: without SO_REUSEPORT, so that a second process on the port is refused. On `[::]` it takes IPv4 too, as is
+/// usual: names stand for addresses of both kinds, and each client has its own preference.
+///
+/// # Errors
+/// As bind(2).
+pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    if address.ip() != IpAddr::V6(Ipv6Addr::UNSPECIFIED) {
+        return bind_one(address, true);
+    }
+    match bind_one(address, false) {
+        // There is no IPv6 on this host.
+        Err(e) if [Some(libc::EAFNOSUPPORT), Some(libc::EADDRNOTAVAIL)].contains(&e.raw_os_error()) => {
+            bind_one((Ipv4Addr::UNSPECIFIED, address.port()).into(), true)
+        }
+        // Another process may have the port of IPv4 alone.
+        Err(e) if e.kind() == io::ErrorKind::AddrInUse => {
+            let listener = bind_one(address, true)?;
+            tracing::warn!(%address, "another process has this port of IPv4: only IPv6 is served");
+            Ok(listener)
+        }
+        bound => bound,
+    }
+}
+
+fn bind_one(address: SocketAddr, only_v6: bool) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(only_v6)?;
+    }
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}

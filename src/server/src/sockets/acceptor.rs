@@ -1,0 +1,276 @@
+//! The door of a node: whoever has connected and was not let in yet.
+//!
+//! So many may stand there, and as many more as the node has room for clients: a crowd whose own host is slow to
+//! greet does not keep others out while there are places. While it is full nobody else is accepted, and the
+//! system's backlog holds them. Nobody is closed whose hello has arrived; whoever says nothing makes
+//! room for those outside after a second, and leaves after the configured time in any case.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::time::Duration;
+
+use palisade_types::{ConnId, Time};
+
+use super::conn::{Conn, Role};
+use super::{CLIENT_TIMEOUT, Sockets, prepare};
+use crate::sys::{self, Epoll};
+use crate::warnings::Seldom;
+
+/// Connections accepted in one turn.
+const ACCEPTS_PER_TURN: usize = 64;
+/// How long anybody may say nothing while others wait outside.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// Nobody is accepted for so long after the system had no descriptor, or no memory, for a connection.
+pub(crate) const RECOVERY: Duration = Duration::from_millis(50);
+
+/// The epoll set's name for the listener.
+pub(super) const LISTENER: u64 = u64::MAX;
+
+/// See the module.
+pub(super) struct Door {
+    listener: Option<TcpListener>,
+    /// So many may stand here, …
+    room: usize,
+    /// … and in the places that clients leave free, …
+    lent: usize,
+    /// … and so many do, silent, in a handshake or in line.
+    standing: usize,
+    /// How long anybody may say nothing.
+    hello: Duration,
+    /// When they were accepted, oldest first; some have greeted or are gone by now.
+    accepted: VecDeque<(Time, ConnId)>,
+    /// The system could not accept: until then nobody tries.
+    recovers: Option<Time>,
+    warned: Seldom,
+    /// The epoll set tells only once that somebody is outside.
+    is_shut: bool,
+    /// Somebody is outside while it is shut.
+    is_awaited: bool,
+}
+
+impl Door {
+    /// With room for so many, who may be silent for so long.
+    pub(super) fn new(listener: Option<TcpListener>, room: usize, hello: Duration) -> Door {
+        Door {
+            listener,
+            room,
+            lent: 0,
+            standing: 0,
+            hello,
+            accepted: VecDeque::new(),
+            recovers: None,
+            warned: Seldom::default(),
+            is_shut: false,
+            is_awaited: false,
+        }
+    }
+
+    /// Somebody who stood here was let in, or is gone.
+    pub(super) fn leave(&mut self) {
+        self.standing -= 1;
+    }
+
+    /// The time for a connection's hello begins.
+    pub(super) fn await_hello(&mut self, id: ConnId, now: Time) {
+        self.accepted.push_back((now, id));
+    }
+
+    fn has_room(&self) -> bool {
+        self.standing < self.room + self.lent && self.recovers.is_none()
+    }
+
+    fn patience(&self) -> Duration {
+        if self.is_awaited { self.hello.min(SILENCE_MAX) } else { self.hello }
+    }
+
+    /// The next who is outside, if there is room.
+    fn accept(&mut self, now: Time) -> Option<(TcpStream, SocketAddr)> {
+        for _ in 0..ACCEPTS_PER_TURN {
+            if !self.has_room() {
+                self.is_awaited = true;
+                return None;
+            }
+            match self.listener.as_ref()?.accept() {
+                Ok(accepted) => return Some(accepted),
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return None,
+                Err(e) if concerns_one(&e) => {}
+                Err(error) => {
+                    if self.warned.is_time(now) {
+                        tracing::warn!(%error, "nobody can connect to this node at present");
+                    }
+                    self.recovers = Some(now + RECOVERY);
+                }
+            }
+        }
+        None
+    }
+
+    /// Has the epoll set tell of everybody outside while there is room, and else only once that somebody is.
+    fn watch(&mut self, epoll: &Epoll, now: Time) {
+        self.recovers = self.recovers.filter(|until| now < *until);
+        let shut = !self.has_room();
+        let Some(listener) = self.listener.as_ref().filter(|_| shut != self.is_shut) else { return };
+        let interest = if shut { sys::READ | sys::ONCE } else { sys::READ };
+        match epoll.modify(listener, interest, LISTENER) {
+            Ok(()) => (self.is_shut, self.is_awaited) = (shut, false),
+            // It is tried again in the next turn.
+            Err(error) => tracing::warn!(%error, "the listener cannot be watched"),
+        }
+    }
+}
+
+/// Whether accept(2) has failed for one connection only, which is gone: who comes next may well be accepted. Errors that
+/// a connection has met before it was accepted are reported by that call too.
+pub(crate) fn concerns_one(error: &io::Error) -> bool {
+    matches!(
+        error.raw_os_error(),
+        Some(
+            libc::EINTR
+                | libc::ECONNABORTED
+                | libc::EPROTO
+                | libc::ENOPROTOOPT
+                | libc::EOPNOTSUPP
+                | libc::ENETDOWN
+                | libc::ENETUNREACH
+                | libc::EHOSTDOWN
+                | libc::EHOSTUNREACH
+                | libc::ENONET
+        )
+    )
+}
+
+impl Sockets {
+    /// Starts to listen.
+    pub(crate) fn open(&mut self) -> io::Result<()> {
+        let Some(listener) = &self.door.listener else { return Ok(()) };
+        self.epoll.add(listener, sys::READ, LISTENER)
+    }
+
+    /// Stops listening; what is connected stays.
+    pub(crate) fn stop_listening(&mut self) {
+        // Closing the descriptor takes it out of the set.
+        self.door.listener = None;
+    }
+
+    /// So many clients more would have room: their places are free for those at the door.
+    pub(crate) fn lend_places(&mut self, places: usize) {
+        self.door.lent = places;
+    }
+
+    /// Takes in those who connect.
+    pub(crate) fn accept(&mut self, now: Time) {
+        for _ in 0..ACCEPTS_PER_TURN {
+            let Some((stream, from)) = self.door.accept(now) else { return };
+            self.metrics.accepted.one();
+            if let Err(error) = prepare(&stream, CLIENT_TIMEOUT) {
+                tracing::debug!(%error, "a connection was gone before it was set up");
+                continue;
+            }
+            if let Some(id) = self.insert(stream, from, Role::New, sys::READ) {
+                self.door.standing += 1;
+                self.door.await_hello(id, now);
+            }
+        }
+    }
+
+    /// Closes those at the door who have said nothing for too long, and opens or shuts it.
+    pub(crate) fn tend_door(&mut self, now: Time) {
+        while let Some(&(since, id)) = self.door.accepted.front() {
+            let is_silent = self.get(id).is_some_and(|conn| conn.role == Role::New);
+            if is_silent && now < since + self.door.patience() {
+                break;
+            }
+            self.door.accepted.pop_front();
+            // After a pause of this process, or in a crowd, its hello may have arrived and wait to be read.
+            if is_silent && self.get(id).is_some_and(Conn::has_unread) {
+                self.door.await_hello(id, now);
+            } else if is_silent {
+                self.shed(id, "it did not introduce itself in time");
+            }
+        }
+        self.door.watch(&self.epoll, now);
+        if let Some(handshakes) = &self.secure.handshakes {
+            handshakes.set_crowded(self.door.is_awaited);
+        }
+    }
+
+    /// When [`Sockets::tend_door`] or [`Sockets::close_lapsed`] is due.
+    pub(crate) fn next_deadline(&self) -> Time {
+        let silent = self.door.accepted.front().map(|(since, _)| *since + self.door.patience());
+        silent
+            .unwrap_or(Time::FAR)
+            .min(self.door.recovers.unwrap_or(Time::FAR))
+            .min(self.secure.next_deadline())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::metrics::Metrics;
+    use crate::sockets::{Ready, SocketLimits, bind};
+
+    const HELLO: Duration = Duration::from_secs(5);
+
+    fn at(seconds: u64) -> Time {
+        Time::from_millis(seconds * 1_000)
+    }
+
+    /// With room for so many at the door, and with these outside.
+    fn sockets(door: usize, outside: usize) -> (Sockets, Vec<TcpStream>) {
+        let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = listener.local_addr().unwrap();
+        let limits = SocketLimits { door, in_flight: 1, hello: HELLO, per_turn: 8 };
+        let mut sockets = Sockets::new(listener, limits, Arc::new(Metrics::default())).unwrap();
+        sockets.open().unwrap();
+        (sockets, (0..outside).map(|_| TcpStream::connect(address).unwrap()).collect())
+    }
+
+    /// What is ready, once something is.
+    fn ready(sockets: &mut Sockets) -> Vec<Ready> {
+        let mut ready = Vec::new();
+        while ready.is_empty() {
+            sockets.wait(Duration::from_secs(10), &mut ready).unwrap();
+        }
+        ready
+    }
+
+    #[test]
+    fn while_the_door_is_full_one_is_told_once_that_somebody_is_outside_and_the_silent_leave() {
+        let (mut sockets, _outside) = sockets(1, 2);
+        let mut turn = |now| {
+            assert_eq!(ready(&mut sockets), [Ready::Listener]);
+            sockets.accept(now);
+            sockets.tend_door(now);
+            sockets.len()
+        };
+        assert_eq!(turn(at(0)), 1, "there is room for one");
+        assert_eq!(turn(at(0)), 1, "the other one is outside");
+        let mut none = Vec::new();
+        sockets.wait(Duration::ZERO, &mut none).unwrap();
+        assert_eq!(none, [], "the loop sleeps meanwhile");
+        assert_eq!(sockets.next_deadline(), at(1));
+        sockets.tend_door(at(1));
+        assert_eq!((sockets.len(), ready(&mut sockets)), (0, vec![Ready::Listener]));
+    }
+
+    #[test]
+    fn nobody_is_closed_for_silence_whose_hello_waits_to_be_read() {
+        let (mut sockets, mut outside) = sockets(8, 2);
+        while sockets.len() < 2 {
+            ready(&mut sockets);
+            sockets.accept(at(0));
+        }
+        outside[0].write_all(b"hello").unwrap();
+        let [Ready::Conn { id, .. }] = ready(&mut sockets)[..] else { panic!("nothing has arrived") };
+        sockets.tend_door(at(60));
+        assert!(sockets.len() == 1 && sockets.get(id).is_some());
+        assert!(sockets.receive(id).is_some());
+        sockets.tend_door(at(120));
+        assert_eq!(sockets.len(), 0, "it was no whole hello");
+    }
+}

@@ -1,0 +1,119 @@
+//! Requests out of a client's bytes, and answers into them. Whichever core has the socket does this.
+
+use palisade_types::{ConnId, Fence, Refusal, Reply, RequestId, Signature};
+use palisade_wire::{
+    Frame, Frames, HEADER_BYTES, MessageError, ProtocolError, Push, REQUEST_BODY_BYTES_MAX, Request,
+    VERSION_SIGNED, encode_reply_in,
+};
+
+use super::{Chunk, Sockets};
+use crate::signing::{fence_of_push, fence_of_reply};
+
+/// The most bytes of an unfinished frame a client or a stranger may leave here.
+const UNFINISHED_MAX: usize = HEADER_BYTES + REQUEST_BODY_BYTES_MAX;
+
+impl Sockets {
+    /// Decodes the whole frames of a client's chunk, as far as there is room for what they ask.
+    pub(crate) fn take_requests(
+        &mut self,
+        id: ConnId,
+        chunk: Chunk,
+        mut take: impl FnMut(RequestId, Request),
+    ) {
+        let (mut frames, mut count, limit) = (Frames::new(chunk.bytes()), 0, self.limits.in_flight);
+        let held_back = loop {
+            let Some(conn) =
+                Self::find(&mut self.slots, id).filter(|conn| !conn.closing && conn.load() < limit)
+            else {
+                break true;
+            };
+            let frame = match frames.next_frame() {
+                Ok(Some(frame)) => frame,
+                Ok(None) => break false,
+                Err(error) => {
+                    self.protocol_error(id, error.to_string());
+                    continue;
+                }
+            };
+            count += 1;
+            match Request::decode(&frame) {
+                Ok(request) => {
+                    conn.took(
+                        frame.id,
+                        matches!(&request, Request::Read { query, .. } if query.rows().is_some()),
+                    );
+                    take(frame.id, request);
+                }
+                Err(error) => self.no_request(id, &frame, error),
+            }
+        };
+        self.metrics.requests.add(count);
+        let consumed = frames.consumed();
+        if !held_back {
+            self.bound_unfinished(id, chunk.bytes().len() - consumed);
+        }
+        self.give_back(id, chunk, consumed, held_back);
+    }
+
+    #[cold]
+    fn no_request(&mut self, id: ConnId, frame: &Frame<'_>, error: MessageError) {
+        // Its frame is sound, so what follows can be read: others on this connection have done nothing wrong.
+        let (MessageError::Body { error, .. }, Some(conn)) = (error, self.get_mut(id)) else {
+            return self.protocol_error(id, error.to_string());
+        };
+        conn.took(frame.id, false);
+        self.metrics.replies.one();
+        self.reply(id, frame.id, &Reply::Refused(Refusal::BadRequest { reason: error.to_string() }), false);
+    }
+
+    /// Closes a client or a stranger that leaves more bytes of an unfinished frame than any request has.
+    pub(crate) fn bound_unfinished(&mut self, id: ConnId, bytes: usize) {
+        if bytes > UNFINISHED_MAX {
+            self.protocol_error(id, format!("a client's frame has at most {UNFINISHED_MAX} bytes"));
+        }
+    }
+
+    /// Tells a connection how it has broken the protocol, and closes it.
+    pub(crate) fn protocol_error(&mut self, id: ConnId, text: String) {
+        self.metrics.shed.one();
+        tracing::debug!(conn = %id, text, "a connection broke the protocol");
+        if let Some(out) = self.out(id) {
+            ProtocolError { text }.encode(out);
+        }
+        self.close_when_sent(id);
+    }
+
+    /// Encodes an answer into its connection's buffer. `is_signed`: it is a grant that gets a signature.
+    pub(crate) fn reply(&mut self, id: ConnId, request: RequestId, reply: &Reply, is_signed: bool) {
+        let Some(conn) = Self::find(&mut self.slots, id) else { return };
+        conn.answered(request);
+        // Half, so that a full connection is not opened and closed for every answer.
+        if conn.paused && conn.load() <= self.limits.in_flight / 2 {
+            conn.paused = false;
+            self.resumable.push(id);
+        }
+        let version = conn.version;
+        let signature = if is_signed { self.sign(version, fence_of_reply(reply)) } else { None };
+        if let Some(out) = self.out(id) {
+            encode_reply_in(version, reply, signature.as_ref(), request, out);
+        }
+    }
+
+    /// The same for a push.
+    pub(crate) fn push(&mut self, id: ConnId, push: &Push, is_signed: bool) {
+        let Some(conn) = self.get_mut(id) else { return };
+        conn.watched |= matches!(push, Push::Events { .. } | Push::Progress { .. } | Push::WatchEnded { .. });
+        let version = conn.version;
+        let signature = if is_signed { self.sign(version, fence_of_push(push)) } else { None };
+        if let Some(out) = self.out(id) {
+            push.encode_in(version, signature.as_ref(), out);
+            self.metrics.pushes.one();
+        }
+    }
+
+    fn sign(&self, version: u16, fence: Option<&Fence>) -> Option<Signature> {
+        let signature = self.signer.get().filter(|_| version >= VERSION_SIGNED)?.sign(fence?);
+        self.metrics.fences_signed.one();
+        Some(signature)
+    }
+}

@@ -1,0 +1,126 @@
+//! The process of a node before it has a directory to serve: it stops on a signal, and says what it waits for.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use palisade_datadir::config::{ADMIN_PORT_OFFSET, Security};
+use palisade_types::NodeId;
+
+use crate::admin::{self, CoreView};
+use crate::process::log;
+use crate::process::notify::Notifier;
+use crate::process::signals::Stops;
+use crate::tls::{Guard, start_renewal};
+use crate::{ServeError, listen, outdated, start_again};
+
+/// See [`Startup::start_again_if_rejected`].
+static ASKS_AGAIN: AtomicBool = AtomicBool::new(false);
+
+/// A process that is to become a node. Use it in place of [`crate::serve`] to prepare the directory first.
+pub struct Startup {
+    pub(super) view: CoreView,
+    pub(super) stops: Stops,
+    /// Where the administration listens already.
+    admin: Option<SocketAddr>,
+}
+
+impl Startup {
+    /// Handles signals and reports to the service manager from now on.
+    ///
+    /// # Errors
+    /// When the system refuses a thread or a descriptor.
+    pub fn begin() -> Result<Startup, ServeError> {
+        palisade_tuning::free_at_once();
+        let host = |what| move |error| ServeError::Host { what, error };
+        let view = CoreView::new().map_err(host("making an eventfd"))?;
+        let stops = Stops::start(|| Notifier::start(&view)).map_err(host("waiting for signals"))?;
+        Ok(Startup { view, stops, admin: None })
+    }
+
+    /// Reads the certificates and tokens of the node of `dir`. Call it before [`Startup::show`], or the
+    /// administration port is open to all until the node is served. Only the first call counts.
+    ///
+    /// # Errors
+    /// When a file cannot be used.
+    pub fn secure(&mut self, dir: &Path, security: &Security) -> Result<(), ServeError> {
+        if self.view.guard.get().is_some() {
+            return Ok(());
+        }
+        let guard = Guard::new(dir, security)?;
+        let guard = self.view.guard.get_or_init(|| Arc::new(guard));
+        if !guard.has_files() {
+            return Ok(());
+        }
+        start_renewal(Arc::clone(guard), Arc::clone(&self.view.inbox))
+            .map_err(|error| ServeError::Host { what: "watching the files of credentials", error })
+    }
+
+    /// Why peers would refuse this process's certificate as that of this member. `None` without TLS.
+    pub fn certificate_flaw(&self, node: NodeId, address: &str) -> Option<String> {
+        self.view.guard().flaw(node, address)
+    }
+
+    /// Starts the log with this filter, and the administration of a node that will listen at `address`.
+    ///
+    /// # Errors
+    /// When one of the node's two ports cannot be had.
+    pub fn show(&mut self, address: SocketAddr, filter: &str) -> Result<(), ServeError> {
+        log::start(filter);
+        // Closed again, so that clients and peers are refused at once and do not wait for an answer.
+        drop(listen(address)?);
+        self.administer(address)
+    }
+
+    pub(super) fn administer(&mut self, mut address: SocketAddr) -> Result<(), ServeError> {
+        address.set_port(address.port().saturating_add(ADMIN_PORT_OFFSET));
+        if self.admin != Some(address) {
+            admin::start(listen(address)?, vec![self.view.clone()])
+                .map_err(|error| ServeError::Host { what: "starting the administration thread", error })?;
+            self.admin = Some(address);
+        }
+        Ok(())
+    }
+
+    /// The means to keep this node from being ready.
+    pub fn pending(&self) -> Pending {
+        self.view.pending.clone()
+    }
+
+    /// If the peers reject this node before it has formed a cluster, it exits with 75 and not with 78. Use it if
+    /// the next start can do something about that.
+    pub fn start_again_if_rejected(&self) {
+        ASKS_AGAIN.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Ends the process of a node whose directory a peer has rejected for good.
+pub(super) fn rejected(why: &str, is_formed: bool) -> ! {
+    if !is_formed && ASKS_AGAIN.load(Ordering::Relaxed) {
+        start_again(&format!(
+            "the cluster exists already, and the next start asks its members what to do ({why})"
+        ));
+    }
+    outdated(why)
+}
+
+/// What a node waits for besides its core. `/readyz` and the service manager are told.
+#[derive(Clone, Debug, Default)]
+pub struct Pending(Arc<Mutex<Option<String>>>);
+
+impl Pending {
+    /// The node is not ready for this reason. Returns whether the reason is new.
+    pub fn set(&self, why: &str) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).replace(why.to_owned()).as_deref() != Some(why)
+    }
+
+    /// The wait is over.
+    pub fn clear(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    pub(super) fn get(&self) -> Option<String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}

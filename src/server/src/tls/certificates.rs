@@ -1,0 +1,103 @@
+//! One set of a node's certificates, and what a handshake under it has proved.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use palisade_datadir::config::TlsFiles;
+use palisade_os::clock;
+use palisade_tls::rustls::{ClientConfig, ServerConfig};
+use palisade_tls::{
+    Authorities, Certificate, ClientCertificates, FileError, Files, Identity, NotMember, Side, check_member,
+    explain, member_config, server_config, unix_now,
+};
+use palisade_types::{NodeId, Time};
+
+/// The contents of [`TlsFiles`].
+#[derive(Debug)]
+pub(crate) struct Certificates {
+    pub(super) identity: Identity,
+    /// Those of peers included.
+    pub(super) authorities: Authorities,
+    peer_authorities: Option<Authorities>,
+    pub(crate) server: Arc<ServerConfig>,
+    pub(super) member: Arc<ClientConfig>,
+}
+
+impl Certificates {
+    pub(super) fn read(files: &mut Files, dir: &Path, paths: &TlsFiles) -> Result<Certificates, FileError> {
+        let identity = files.identity(&dir.join(&paths.certificate), &dir.join(&paths.key))?;
+        let mut authorities = files.authorities(&dir.join(&paths.authorities))?;
+        let peer_authorities =
+            paths.peer_authorities.as_ref().map(|path| files.authorities(&dir.join(path))).transpose()?;
+        if let Some(peers) = &peer_authorities {
+            authorities = authorities.and(peers);
+        }
+        // A missing certificate is refused at the hello, where the node can say what to do, and a token may stand in.
+        let server = Arc::new(server_config(&identity, ClientCertificates::Optional(&authorities)));
+        let member = Arc::new(member_config(&authorities, &identity));
+        Ok(Certificates { identity, authorities, peer_authorities, server, member })
+    }
+
+    /// Every certificate with its role, as the metric's label has it.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, &Certificate)> {
+        let (own, chain) = self.identity.chain().split_at(1);
+        let roles = [("node", own), ("chain", chain), ("authority", self.authorities.certificates())];
+        roles.into_iter().flat_map(|(role, all)| all.iter().map(move |one| (role, one)))
+    }
+
+    /// Why peers with the same authorities would not take this node for that member.
+    pub(super) fn flaw(&self, node: NodeId, address: &str) -> Option<String> {
+        if let Err(error) = self.authorities.verify_client(self.identity.chain(), unix_now()) {
+            return Some(explain(&error, Side::Server).text);
+        }
+        let proof = self.proof(self.identity.chain().to_vec(), true);
+        proof.check_member(node, &[address]).err().map(|why| why.to_string())
+    }
+
+    /// The proof of a chain that was verified just now.
+    pub(super) fn proof(&self, chain: Vec<Certificate>, may_be_member: bool) -> Proof {
+        let at = unix_now();
+        let peers = self.peer_authorities.as_ref().filter(|_| may_be_member);
+        Proof {
+            is_of_peer_authority: peers.is_some_and(|peers| peers.verify_client(&chain, at).is_ok()),
+            ends: clock::now() + Certificate::time_left(&chain, at),
+            is_distrusted: AtomicBool::new(false),
+            chain,
+            at,
+        }
+    }
+}
+
+/// The certificate of the other side of a connection.
+#[derive(Debug)]
+pub(crate) struct Proof {
+    /// Never empty.
+    pub(super) chain: Vec<Certificate>,
+    /// The wall clock at the handshake. Later checks use it, so that a jump of that clock ends no connection.
+    pub(super) at: i64,
+    pub(super) ends: Time,
+    is_of_peer_authority: bool,
+    is_distrusted: AtomicBool,
+}
+
+impl Proof {
+    /// See [`check_member`].
+    pub(crate) fn check_member(&self, node: NodeId, addresses: &[&str]) -> Result<(), NotMember> {
+        check_member(&self.chain[0], self.is_of_peer_authority, node, addresses)
+    }
+
+    pub(super) fn distrust(&self) {
+        self.is_distrusted.store(true, Ordering::Relaxed);
+    }
+
+    /// Why it no longer counts.
+    pub(crate) fn lapse(&self, now: Time) -> Option<&'static str> {
+        if self.is_distrusted.load(Ordering::Relaxed) {
+            return Some(
+                "the certificate's authority is no longer trusted: connect with one from a trusted authority",
+            );
+        }
+        (now >= self.ends).then_some("the certificate has expired: connect with a new one")
+    }
+}

@@ -1,0 +1,337 @@
+//! Decides who a client is, and whether it may connect. Both ports ask the same guard.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+
+use palisade_datadir::config::{ConfigError, Security, TlsMode};
+use palisade_os::clock;
+use palisade_tls::rustls::CommonState;
+use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, unix_now};
+use palisade_types::access::{Document, Need};
+use palisade_types::reply::TlsStatus;
+use palisade_types::{Caller, Name, NodeId, Refusal, Time};
+
+use super::certificates::{Certificates, Proof};
+use super::issuers::{Issuers, Listed};
+use super::lock;
+use crate::metrics::Metric;
+
+/// Refusals logged in a second.
+const LINES_MAX: u32 = 10;
+
+/// How a connection is protected.
+#[derive(Clone, Debug)]
+pub(crate) enum Channel {
+    Plain,
+    /// With the other side's certificate, if it has shown one.
+    Tls(Option<Arc<Proof>>),
+}
+
+/// A client that was let in, and what that rests on.
+#[derive(Debug)]
+pub(crate) struct Pass {
+    pub(crate) caller: Arc<Caller>,
+    proof: Option<Arc<Proof>>,
+    token: Option<TokenHash>,
+    _listed: Option<Listed>,
+}
+
+impl Pass {
+    /// When its certificate ends.
+    pub(crate) fn ends(&self) -> Option<Time> {
+        self.proof.as_ref().map(|proof| proof.ends)
+    }
+}
+
+/// See the module. The default lets everybody in as anonymous.
+#[derive(Debug, Default)]
+pub(crate) struct Guard {
+    settings: Security,
+    pub(super) certificate_file: PathBuf,
+    pub(super) certificates: Option<Reloading<Certificates>>,
+    pub(super) tokens: Option<Reloading<Tokens>>,
+    /// This node and its address, once it has a directory.
+    pub(super) member: OnceLock<(NodeId, String)>,
+    /// Proofs that the renewal has not seen yet, each with the set that verified it.
+    pub(super) proofs: Mutex<Vec<(Weak<Proof>, Arc<Certificates>)>>,
+    /// How often a token or an authority was taken out. Each core compares it before it reads from a client.
+    pub(super) withdrawals: AtomicU64,
+    lines: Mutex<Lines>,
+    /// Says who may see the status of this node.
+    document: Mutex<Option<Arc<Document>>>,
+    pub(crate) issuers: Issuers,
+    pub(crate) not_allowed: Metric,
+    pub(crate) handshakes: Metric,
+    pub(crate) put_off: Metric,
+    pub(crate) refusals: Metric,
+    pub(crate) reloads: Metric,
+    pub(crate) bad_reloads: Metric,
+}
+
+impl Guard {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// When one cannot be used.
+    pub(crate) fn new(dir: &Path, settings: &Security) -> Result<Guard, ConfigError> {
+        let refuse = |key, FileError { file, problem }| ConfigError::Value {
+            file,
+            key,
+            why: format!("cannot use this file: {problem}"),
+        };
+        let mut guard = Guard { settings: settings.clone(), ..Guard::default() };
+        if let Some(paths) = settings.files.clone() {
+            guard.certificate_file = dir.join(&paths.certificate);
+            let dir = dir.to_owned();
+            let read = Reloading::new(move |files| Certificates::read(files, &dir, &paths));
+            guard.certificates = Some(read.map_err(|error| refuse("tls", error))?);
+        }
+        if let Some(file) = settings.tokens.as_ref().map(|path| dir.join(path)) {
+            let read = Reloading::new(move |files| files.tokens(&file));
+            guard.tokens = Some(read.map_err(|error| refuse("tokens", error))?);
+        }
+        Ok(guard)
+    }
+
+    pub(crate) fn mode(&self) -> TlsMode {
+        self.settings.tls
+    }
+
+    /// Whether TLS or tokens are configured.
+    pub(crate) fn has_files(&self) -> bool {
+        self.certificates.is_some() || self.tokens.is_some()
+    }
+
+    /// The set in use, unless TLS is off.
+    pub(crate) fn certificates(&self) -> Option<Arc<Certificates>> {
+        self.certificates.as_ref().map(Reloading::current)
+    }
+
+    /// Why peers would not take this node for that member.
+    pub(crate) fn flaw(&self, node: NodeId, address: &str) -> Option<String> {
+        self.certificates()?.flaw(node, address)
+    }
+
+    /// Whether nobody can connect any more, because TLS is required and this node's certificate has ended.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.mode() == TlsMode::Require
+            && self.certificates().is_some_and(|set| set.identity.certificate().not_after() < unix_now())
+    }
+
+    /// Tells the guard which member it serves. A flaw does not stop the start: the clock may be wrong, a node may
+    /// have no peers, and a better certificate needs no restart.
+    pub(crate) fn serve(&self, node: NodeId, address: &str) {
+        self.member.get_or_init(|| (node, address.to_owned()));
+        let Some(set) = self.certificates() else { return };
+        let own = set.identity.certificate();
+        tracing::info!(tls = self.mode().as_str(), name = own.label(), serial = own.serial(), "TLS is on");
+        if let Some(why) = set.flaw(node, address) {
+            tracing::warn!(why, "peers will refuse this node's certificate");
+        }
+        if !own.is_valid_for(address) {
+            tracing::warn!(
+                address,
+                "this node's certificate does not name its host: clients that dial it there will refuse it"
+            );
+        }
+    }
+
+    /// What a finished handshake under this set has proved.
+    ///
+    /// # Errors
+    /// When the certificate cannot be read.
+    pub(crate) fn channel(
+        &self,
+        set: &Arc<Certificates>,
+        tls: &CommonState,
+        may_be_member: bool,
+    ) -> Result<Channel, String> {
+        self.handshakes.one();
+        let Some(shown @ [_, ..]) = tls.peer_certificates() else { return Ok(Channel::Tls(None)) };
+        let chain: Option<Vec<Certificate>> = shown.iter().map(|der| Certificate::parse(der)).collect();
+        let chain = chain.ok_or("a certificate of the chain is malformed: issue it again")?;
+        let proof = Arc::new(set.proof(chain, may_be_member));
+        // The authority may have been taken out during the handshake.
+        let newer = self.certificates().filter(|current| !Arc::ptr_eq(current, set));
+        if newer.is_some_and(|newer| newer.authorities.verify_client(&proof.chain, proof.at).is_err()) {
+            proof.distrust();
+        }
+        lock(&self.proofs).push((Arc::downgrade(&proof), Arc::clone(set)));
+        Ok(Channel::Tls(Some(proof)))
+    }
+
+    /// Judges a client. An empty token is none.
+    ///
+    /// # Errors
+    /// What the client is told. It is neither counted nor logged here.
+    pub(crate) fn admit(
+        &self,
+        channel: &Channel,
+        from: SocketAddr,
+        token: &[u8],
+        now: Time,
+    ) -> Result<Pass, String> {
+        let from = SocketAddr::new(from.ip().to_canonical(), from.port());
+        // A node without any of this ignores a token as older builds do, so clients can get theirs first.
+        let token = (!token.is_empty() && self.has_files()).then(|| TokenHash::of(token));
+        let proof = match channel {
+            Channel::Plain if self.mode() == TlsMode::Require && token.is_some() => {
+                return Err(
+                    "this node requires TLS: a token also needs the node's authority (--authorities FILE)"
+                        .into(),
+                );
+            }
+            Channel::Plain if self.mode() == TlsMode::Require => {
+                return Err("this node requires TLS: connect with its authority and a certificate (--credentials DIR)".into());
+            }
+            Channel::Plain if token.is_some() && !from.ip().is_loopback() => {
+                return Err("a token counts only over TLS or loopback: use TLS, and replace this token, which others may have read".into());
+            }
+            Channel::Tls(None) if token.is_none() && !self.settings.allows_anonymous => {
+                let or_token = if self.tokens.is_some() { " or a token (--token-file FILE)" } else { "" };
+                return Err(format!(
+                    "this node requires a client certificate (--credentials DIR){or_token}: `palisade certs` makes one"
+                ));
+            }
+            Channel::Plain => None,
+            Channel::Tls(proof) => proof.clone(),
+        };
+        let mut names = proof.as_ref().map_or(Ok(Vec::new()), |proof| names_of(proof, now))?;
+        names.extend(token.as_ref().map(|hash| self.name_of(hash)).transpose()?);
+        let caller = Caller::new(names, Name::new(&from.to_string()).ok()).map_err(|why| why.to_string())?;
+        let caller = Arc::new(caller.with_admins(&self.settings.admins));
+        let _listed = proof.as_ref().map(|proof| self.issuers.list(proof.chain[0].issuer(), &caller));
+        Ok(Pass { caller, proof, token, _listed })
+    }
+
+    fn name_of(&self, token: &TokenHash) -> Result<Name, &'static str> {
+        let tokens = self
+            .tokens
+            .as_ref()
+            .ok_or("this node takes no tokens: set `tokens` there, or connect without one")?;
+        let name = tokens.current().name_of(token).cloned();
+        name.ok_or("this node does not know the token: unless it was revoked, add the line that `palisade certs token` printed to its `tokens` file")
+    }
+
+    /// Why a client that was let in has to go.
+    pub(crate) fn lapse(&self, pass: &Pass, now: Time) -> Option<&'static str> {
+        let is_gone = |token| !self.name_of(&token).is_ok_and(|name| pass.caller.holds(&name));
+        let of_token = pass.token.is_some_and(is_gone).then_some("the token was removed");
+        of_token.or_else(|| pass.proof.as_ref()?.lapse(now))
+    }
+
+    /// A number that changes when [`Guard::lapse`] may have another answer for a pass that has not ended.
+    pub(crate) fn withdrawals(&self) -> u64 {
+        self.withdrawals.load(Ordering::Acquire)
+    }
+
+    /// Counts a refusal, and logs it unless there are too many.
+    pub(crate) fn refused(&self, from: &dyn std::fmt::Display, why: &str) {
+        self.refusals.one();
+        let Some(skipped) = lock(&self.lines).take(clock::now()) else { return };
+        tracing::warn!(%from, why, not_logged = (skipped > 0).then_some(skipped), "a connection is refused");
+    }
+
+    /// The same for a request that lacks a right.
+    pub(crate) fn not_allowed(&self, caller: &Caller, refusal: &Refusal) {
+        self.not_allowed.one();
+        let Some(skipped) = lock(&self.lines).take(clock::now()) else { return };
+        let (from, not_logged) = (caller.address().map(Name::as_str), (skipped > 0).then_some(skipped));
+        tracing::warn!(from, why = refusal.to_string(), not_logged, "a request is refused");
+    }
+
+    pub(crate) fn set_document(&self, document: Option<Arc<Document>>) {
+        *lock(&self.document) = document;
+    }
+
+    /// Whether a caller may see the status and the metrics of this node.
+    pub(crate) fn shows_status(&self, caller: &Caller) -> Result<(), Refusal> {
+        let document = lock(&self.document).clone();
+        document.map_or(Ok(()), |document| document.allows(caller, Need::Status))
+    }
+
+    /// For `palisade status`.
+    pub(crate) fn status(&self, plain_clients: usize) -> TlsStatus {
+        let soonest = self.certificates().and_then(|set| {
+            let (role, first) = set.all().min_by_key(|(_, one)| one.not_after())?;
+            Some((format!("{role} certificate {}", first.label()), first.not_after() - unix_now()))
+        });
+        TlsStatus::new(self.mode().as_str().to_owned(), plain_clients as u64, soonest)
+    }
+}
+
+fn names_of(proof: &Proof, now: Time) -> Result<Vec<Name>, &'static str> {
+    match (proof.lapse(now), proof.chain[0].names()) {
+        (Some(why), _) => Err(why),
+        (None, []) => Err(
+            "the certificate holds no usable name: issue one with a URI, a DNS name, or a common name that is a UTF8String (a BMPString is not read)",
+        ),
+        (None, names) => Ok(names.to_vec()),
+    }
+}
+
+/// The lines left in this second.
+#[derive(Debug, Default)]
+struct Lines {
+    until: Time,
+    left: u32,
+    skipped: u64,
+}
+
+impl Lines {
+    /// If a line may be logged, how many were skipped before it.
+    fn take(&mut self, now: Time) -> Option<u64> {
+        if now >= self.until {
+            (self.until, self.left) = (now + Duration::from_secs(1), LINES_MAX);
+        }
+        self.skipped += u64::from(self.left == 0);
+        self.left = self.left.checked_sub(1)?;
+        Some(std::mem::take(&mut self.skipped))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ten_refusals_a_second_are_logged_and_the_next_line_counts_the_others() {
+        let mut lines = Lines::default();
+        assert_eq!((0..25).filter_map(|ms| lines.take(Time::from_millis(ms))).count(), 10);
+        assert_eq!([1_000, 1_001].map(|ms| lines.take(Time::from_millis(ms))), [Some(15), Some(0)]);
+    }
+
+    #[test]
+    fn a_token_names_its_caller_over_tls_or_loopback_until_it_is_removed_or_renamed() {
+        let dir = tempfile::tempdir().unwrap();
+        let list = |name| {
+            std::fs::write(dir.path().join("tokens"), format!("{name} {}", TokenHash::of(b"abc"))).unwrap()
+        };
+        list("nightly");
+        let admins = vec![Name::new("token:nightly").unwrap()];
+        let mut settings = Security::default();
+        (settings.tokens, settings.admins) = (Some("tokens".into()), admins);
+        let guard = Guard::new(dir.path(), &settings).unwrap();
+        let admit = |channel, from: &str, token: &str| {
+            guard.admit(&channel, from.parse().unwrap(), token.as_bytes(), Time::ZERO)
+        };
+        let pass = admit(Channel::Plain, "[::ffff:127.0.0.1]:9", "abc").unwrap();
+        assert_eq!((pass.caller.name().as_str(), pass.caller.is_admin()), ("token:nightly", true));
+        assert_eq!(pass.caller.address().unwrap().as_str(), "127.0.0.1:9");
+        let far = "192.0.2.1:9";
+        assert!(admit(Channel::Tls(None), far, "abc").is_ok());
+        assert!(admit(Channel::Plain, far, "abc").unwrap_err().contains("only over TLS or loopback"));
+        assert!(admit(Channel::Plain, "[::1]:9", "abd").unwrap_err().contains("does not know the token"));
+        let nobody = admit(Channel::Plain, far, "").unwrap().caller;
+        assert!(nobody.is_anonymous() && !nobody.is_admin());
+        assert_eq!(guard.lapse(&pass, Time::ZERO), None);
+        for name in ["another", "#"] {
+            list(name);
+            assert_eq!(guard.tokens.as_ref().unwrap().reload(), Ok(true));
+            assert_eq!(guard.lapse(&pass, Time::ZERO), Some("the token was removed"));
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! The thread that reads changed certificates and tokens, finds the clients that they no longer cover, and warns of
+//! certificates that end soon.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use palisade_os::clock;
+use palisade_tls::{EXPIRY_WARNING, FileError, Problem, RELOAD_INTERVAL, Reloading, span, unix_now};
+use palisade_types::Time;
+
+use super::certificates::{Certificates, Proof};
+use super::{Guard, lock, lower_priority};
+use crate::inbox::{Event, Inbox};
+
+/// New contents must stay the same for so long. A list that is half written can be well-formed, and would close the
+/// connections of its other half.
+const SETTLE: Duration = Duration::from_millis(200);
+/// The time between two warnings of the same end.
+const WARN_EVERY: Duration = Duration::from_secs(3_600);
+
+/// Starts the thread, which runs until the process ends. From here on SIGHUP wakes it.
+///
+/// # Errors
+/// When the system refuses a thread or a descriptor.
+pub(crate) fn start_renewal(guard: Arc<Guard>, inbox: Arc<Inbox>) -> io::Result<()> {
+    let (mut hangups, bell) = UnixStream::pair()?;
+    hangups.set_read_timeout(Some(RELOAD_INTERVAL))?;
+    signal_hook::low_level::pipe::register(libc::SIGHUP, bell)?;
+    let mut renewal = Renewal { guard, proofs: Vec::new(), warns_at: Time::ZERO };
+    let run = move || {
+        lower_priority();
+        loop {
+            if hangups.read(&mut [0; 64]).is_ok() {
+                tracing::info!("SIGHUP: the files of credentials are compared");
+                renewal.guard.issuers.log();
+            }
+            if renewal.renew() {
+                inbox.send(Event::Withdrawn);
+            }
+            renewal.warn(clock::now());
+        }
+    };
+    std::thread::Builder::new().name("credentials".into()).spawn(run).map(drop)
+}
+
+/// What the thread does at one look. Returns whether a pass may have lapsed.
+#[cfg(test)]
+pub(crate) fn renew_once(guard: &Arc<Guard>) -> bool {
+    Renewal { guard: Arc::clone(guard), proofs: Vec::new(), warns_at: Time::ZERO }.renew()
+}
+
+struct Renewal {
+    guard: Arc<Guard>,
+    /// Those of open connections, each with the set that verified it last.
+    proofs: Vec<(Weak<Proof>, Arc<Certificates>)>,
+    warns_at: Time,
+}
+
+impl Renewal {
+    /// Returns whether a pass may have lapsed.
+    fn renew(&mut self) -> bool {
+        if let Some(set) =
+            self.reload("certificates", self.guard.certificates.as_ref(), |new| self.check(new))
+        {
+            let serial = set.identity.certificate().serial();
+            let authorities = set.authorities.certificates().len();
+            tracing::info!(serial, authorities, "new certificates are in use");
+            self.warns_at = Time::ZERO;
+        }
+        let has_new_tokens = self.reload("tokens", self.guard.tokens.as_ref(), |_| Ok(())).is_some();
+        if has_new_tokens {
+            tracing::info!("new tokens are in use");
+        }
+        let may_lapse = has_new_tokens | self.review();
+        self.guard.withdrawals.fetch_add(u64::from(may_lapse), Ordering::Release);
+        may_lapse
+    }
+
+    /// Returns the contents if they are new and in use.
+    fn reload<T>(
+        &self,
+        what: &str,
+        files: Option<&Reloading<T>>,
+        check: impl FnOnce(&T) -> Result<(), FileError>,
+    ) -> Option<Arc<T>> {
+        let files = files?;
+        let result = files.reload_checked(|new| check(new).map(|()| std::thread::sleep(SETTLE)));
+        match &result {
+            Ok(false) => {}
+            Ok(true) => self.guard.reloads.one(),
+            Err(error) => {
+                self.guard.bad_reloads.one();
+                tracing::warn!(%error, "the new {what} are refused, and the old ones stay in use");
+            }
+        }
+        (result == Ok(true)).then(|| files.current())
+    }
+
+    /// A set that works is not replaced by one that would cut this node off at its next handshake.
+    fn check(&self, new: &Certificates) -> Result<(), FileError> {
+        let Some((node, address)) = self.guard.member.get() else { return Ok(()) };
+        match (new.flaw(*node, address), self.guard.flaw(*node, address)) {
+            (Some(why), None) => {
+                let why = format!("a peer with these authorities would refuse it: {why}");
+                Err(Problem::Unfit(why).of(&self.guard.certificate_file))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Verifies the certificates of open connections again if an authority is gone. Returns whether one has failed.
+    fn review(&mut self) -> bool {
+        let Some(current) = self.guard.certificates() else { return false };
+        self.proofs.append(&mut lock(&self.guard.proofs));
+        self.proofs.retain(|(proof, _)| proof.strong_count() > 0);
+        // Many connections share a chain.
+        let mut verdicts = BTreeMap::new();
+        for (proof, set) in self.proofs.iter_mut().filter(|(_, set)| !Arc::ptr_eq(set, &current)) {
+            let before = std::mem::replace(set, Arc::clone(&current));
+            let Some(proof) = proof.upgrade().filter(|_| !current.authorities.include(&before.authorities))
+            else {
+                continue;
+            };
+            let chain: Vec<Vec<u8>> = proof.chain.iter().map(|one| one.der().to_vec()).collect();
+            let verify = || current.authorities.verify_client(&proof.chain, proof.at).is_ok();
+            if !*verdicts.entry(chain).or_insert_with(verify) {
+                proof.distrust();
+            }
+        }
+        verdicts.values().any(|is_trusted| !is_trusted)
+    }
+
+    fn warn(&mut self, now: Time) {
+        let Some(set) = self.guard.certificates().filter(|_| now >= self.warns_at) else { return };
+        self.warns_at = now + WARN_EVERY;
+        for (role, one) in set.all() {
+            let (name, serial, left) = (one.label(), one.serial(), one.not_after() - unix_now());
+            let time = span(left.unsigned_abs());
+            if left < 0 {
+                tracing::error!(
+                    role,
+                    name,
+                    serial,
+                    "a certificate expired {time} ago: replace it in its file"
+                );
+            } else if left.unsigned_abs() <= EXPIRY_WARNING.as_secs() {
+                tracing::warn!(role, name, serial, "a certificate expires in {time}: replace it in its file");
+            }
+        }
+    }
+}

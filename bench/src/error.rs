@@ -3,63 +3,57 @@
 use std::io;
 use std::process::ExitCode;
 
-use palisade_types::Refusal;
+use palisade_types::{DecodeError, Refusal, Reply};
+use palisade_wire::{FrameError, MessageError};
 
-/// What ends a run.
+pub(crate) type Result<T, E = BenchError> = std::result::Result<T, E>;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BenchError {
-    /// A socket, a file or a process failed.
     #[error("{0}: {1}")]
     Io(String, io::Error),
-    /// The server sent what is not the protocol.
     #[error("the server sent something unexpected: {0}")]
     Protocol(String),
-    /// No endpoint knows a leader.
     #[error("no leader found among {0:?}: is the cluster running?")]
     NoLeader(Vec<String>),
-    /// The server refused.
     #[error("refused: {0}")]
     Refused(#[from] Refusal),
-    /// A connection or the leader was lost, and the run was not to survive that.
+    /// A connection, a session or the leader was lost.
     #[error("{0} during the run (--survive goes on)")]
     Lost(String),
-    /// The clients of a run, or those who watch them, cannot go on.
     #[error("the clients failed: {0}")]
     Clients(String),
-    /// Clients lost their sessions or locks although they were well.
     #[error("LOST: {sessions} of {all} sessions and {locks} locks, of clients that were well")]
-    SessionsLost {
-        /// Sessions that were lost.
-        sessions: u64,
-        /// Locks that were lost.
-        locks: u64,
-        /// How many sessions there were.
-        all: u64,
-    },
-    /// Certificates cannot be made or read.
+    SessionsLost { sessions: u64, locks: u64, all: u64 },
     #[error(transparent)]
     Certificates(#[from] palisade_tls::issue::IssueError),
     /// The options make no sense together.
     #[error("{0}")]
     Usage(String),
-    /// The cluster of this run did not start.
     #[error("the cluster did not start: {0}")]
     Cluster(String),
     /// A grant broke a promise: the service is wrong.
     #[error("VIOLATION: {0}")]
     Violation(String),
-    /// Runs of a comparison failed; each was told.
+    /// Runs of a comparison failed; each has said why.
     #[error("{0} runs failed")]
     Failed(u32),
-    /// A thread of this program died.
     #[error("a thread of the generator panicked")]
     Thread,
 }
 
 impl BenchError {
-    /// An error of the system, about this.
+    /// An error of the system about a file, a socket or a program.
     pub(crate) fn io(what: impl ToString, error: impl Into<io::Error>) -> BenchError {
         BenchError::Io(what.to_string(), error.into())
+    }
+
+    /// A reply that the run has no use for.
+    pub(crate) fn unexpected(reply: Reply) -> BenchError {
+        match reply {
+            Reply::Refused(refusal) => refusal.into(),
+            other => BenchError::Protocol(format!("{other:?}")),
+        }
     }
 
     /// 2 when the service is wrong, 1 when the run failed.
@@ -70,3 +64,16 @@ impl BenchError {
         }
     }
 }
+
+/// What cannot be decoded is an error of the protocol, in whichever layer.
+macro_rules! protocol_errors {
+    ($($error:ty),*) => {$(
+        impl From<$error> for BenchError {
+            fn from(error: $error) -> BenchError {
+                BenchError::Protocol(error.to_string())
+            }
+        }
+    )*};
+}
+
+protocol_errors!(DecodeError, FrameError, MessageError);

@@ -1,337 +1,206 @@
-//! What a run found, for people and for programs.
+//! What a run found, as named figures. Programs get them as one line of JSON, people get them in a layout, and
+//! rounds are summed up by their medians.
 
-use std::fmt::Write as _;
-use std::fs;
-use std::path::Path;
+use std::fmt;
 
-use clap::ValueEnum;
-use hdrhistogram::Histogram;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
 
-use crate::error::BenchError;
-use crate::host::Usage;
-use crate::scrape::ClusterWork;
-use crate::work::{Measured, Mix, Work};
+use crate::measure::Histogram;
 
-/// What a run found.
-#[derive(Clone, Debug)]
-pub(crate) struct Report {
-    /// What was to be done.
-    pub(crate) work: Work,
-    /// Operations a second that were to begin; `None`: as fast as the answers came.
-    pub(crate) rate: Option<u64>,
-    /// How many nodes the cluster has.
-    pub(crate) nodes: usize,
-    /// What was done, and how long it took.
-    pub(crate) measured: Measured,
-    /// Who used the CPU.
-    pub(crate) usage: Usage,
-    /// What the nodes counted; `None` when they could not be asked.
-    pub(crate) cluster: Option<ClusterWork>,
-    /// Requests the server put off (busy) or that had to be repeated, in the whole run.
-    pub(crate) errors: u64,
-    /// Operations that were due at the end and not begun.
-    pub(crate) backlog: u64,
-    /// Grants judged by the ledger, in the whole run.
-    pub(crate) grants_judged: u64,
-    /// Times the leader or a connection was lost.
-    pub(crate) recoveries: u64,
-    /// The machine, in short.
-    pub(crate) host: String,
+/// A round in which anything else on the machine used more cores than this does not count.
+const OTHERS_CORES_MAX: f64 = 0.2;
+
+/// A JSON object of figures. What is unknown is null.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub(crate) struct Report(Value);
+
+/// Makes a [`Report`], written as the inside of an object of [`json!`].
+macro_rules! report {
+    ($($figures:tt)*) => { $crate::report::Report::new(serde_json::json!({ $($figures)* })) };
+}
+pub(crate) use report;
+
+impl Report {
+    pub(crate) fn new(mut figures: Value) -> Report {
+        round(&mut figures);
+        Report(figures)
+    }
+
+    /// The figures of both.
+    pub(crate) fn and(mut self, more: Report) -> Report {
+        for (name, figure) in more.0.as_object().into_iter().flatten() {
+            self.0[name] = figure.clone();
+        }
+        self
+    }
+
+    pub(crate) fn only(&self, names: &[&str]) -> Report {
+        Report(names.iter().map(|&name| (name, self.0[name].clone())).collect())
+    }
+
+    /// A figure by its name, or `outer.inner`.
+    pub(crate) fn get(&self, path: &str) -> &Value {
+        self.find(path).unwrap_or(&Value::Null)
+    }
+
+    fn find(&self, path: &str) -> Option<&Value> {
+        path.split('.').try_fold(&self.0, |figures, name| figures.get(name))
+    }
+
+    pub(crate) fn number(&self, path: &str) -> Option<f64> {
+        self.get(path).as_f64()
+    }
+
+    /// Whether the machine is known to have been quiet enough for the round to count.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.number("others_cores").is_some_and(|cores| cores <= OTHERS_CORES_MAX)
+    }
+
+    /// The median of each figure over the rounds.
+    pub(crate) fn medians(rounds: &[Report]) -> Report {
+        Report::new(medians(&rounds.iter().map(|round| &round.0).collect::<Vec<_>>()))
+    }
+
+    /// The round in which one figure is nearest to its median, so that all figures are of one run.
+    pub(crate) fn median_round(rounds: &[Report], by: &str) -> Report {
+        let median = Spread::over(rounds, by).map_or(0.0, |spread| spread.median);
+        let distance = |round: &Report| round.number(by).map_or(f64::INFINITY, |n| (n - median).abs());
+        rounds.iter().min_by(|a, b| distance(a).total_cmp(&distance(b))).cloned().unwrap_or_default()
+    }
+
+    /// Puts the figures into a layout, in place of `{name}` or `{name:format}`. The format is a width, digits behind
+    /// the point or both, as in `6.2`; or it is `ms`, for milliseconds with their unit.
+    pub(crate) fn text(&self, layout: &str) -> String {
+        let mut pieces = layout.split('{');
+        let mut text = pieces.next().unwrap_or_default().to_owned();
+        for piece in pieces {
+            let (field, literal) = piece.split_once('}').unwrap_or((piece, ""));
+            let (name, format) = field.split_once(':').unwrap_or((field, ""));
+            debug_assert!(self.find(name).is_some(), "{name} is not in {self}");
+            text += &show(self.get(name), format);
+            text += literal;
+        }
+        text
+    }
+}
+
+/// One line of JSON.
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A layout for the figures inside another.
+pub(crate) fn within(outer: &str, layout: &str) -> String {
+    layout.replace('{', &format!("{{{outer}."))
+}
+
+/// Four digits behind the point are more than any of these figures is good for.
+fn round(value: &mut Value) {
+    match value {
+        Value::Object(figures) => figures.values_mut().for_each(round),
+        Value::Number(n) if n.is_f64() => *value = json!(n.as_f64().map(|n| (n * 1e4).round() / 1e4)),
+        _ => {}
+    }
+}
+
+fn medians(rounds: &[&Value]) -> Value {
+    let Some(Value::Object(first)) = rounds.first() else {
+        return json!(Spread::of(rounds.iter().filter_map(|round| round.as_f64())).map(|s| s.median));
+    };
+    let of = |name: &String| medians(&rounds.iter().map(|round| &round[name]).collect::<Vec<_>>());
+    Value::Object(first.keys().map(|name| (name.clone(), of(name))).collect::<Map<_, _>>())
+}
+
+fn show(value: &Value, format: &str) -> String {
+    let (width, digits) = format.split_once('.').unwrap_or((format, ""));
+    let shown = match (value, value.as_f64(), digits.parse::<usize>()) {
+        (_, Some(ms), _) if format == "ms" => format!("{ms:.*} ms", if ms < 100.0 { 2 } else { 0 }),
+        (_, None, _) if format == "ms" => "none".to_owned(),
+        (_, Some(n), Ok(digits)) => format!("{n:.digits$}"),
+        (_, Some(n), _) if value.is_f64() => format!("{n:.*}", if n < 100.0 { 3 } else { 0 }),
+        (Value::Null, ..) => "unknown".to_owned(),
+        (Value::String(text), ..) => text.clone(),
+        _ => value.to_string(),
+    };
+    format!("{shown:>0$}", width.parse().unwrap_or(0))
+}
+
+/// A quantile in milliseconds; there is none of no values.
+pub(crate) fn quantile_ms(latency: &Histogram, quantile: f64) -> Option<f64> {
+    (!latency.is_empty()).then(|| latency.value_at_quantile(quantile) as f64 / 1e3)
+}
+
+/// The usual figures of a latency.
+pub(crate) fn latency_ms(latency: &Histogram) -> Report {
+    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|quantile| quantile_ms(latency, quantile));
+    report! { "acquires": latency.len(), "p50_ms": p50, "p99_ms": p99, "max_ms": max }
 }
 
 /// This machine in one line, as `palisade doctor` sees it. The disk is not measured: a run has used it.
 pub(crate) fn host() -> String {
     let options = palisade_tuning::Options { measure_disk: false, iterations: 1 };
-    palisade_tuning::examine(Path::new("."), options).short()
+    palisade_tuning::examine(std::path::Path::new("."), options).short()
 }
 
-/// The names of a run's latencies, and the share of operations at or below each.
-const QUANTILES: [(&str, f64); 4] = [("p50_us", 0.5), ("p90_us", 0.9), ("p99_us", 0.99), ("p999_us", 0.999)];
-
-impl Report {
-    fn operations_per_s(&self) -> f64 {
-        self.measured.operations as f64 / self.measured.seconds
-    }
-
-    fn acquires(&self) -> bool {
-        matches!(self.work.mix, Mix::Cycle | Mix::Contend)
-    }
-
-    /// A total of the window, for each operation of it.
-    fn per_operation(&self, total: f64) -> Option<f64> {
-        (self.measured.operations > 0).then(|| total / self.measured.operations as f64)
-    }
-
-    /// CPU seconds as microseconds an operation.
-    fn us_per_operation(&self, seconds: f64) -> Option<f64> {
-        self.per_operation(seconds * 1e6)
-    }
-
-    fn counted(&self, field: impl Fn(&ClusterWork) -> u64) -> Option<f64> {
-        self.per_operation(field(self.cluster.as_ref()?) as f64)
-    }
-
-    fn server_us(&self) -> Option<f64> {
-        self.us_per_operation(self.usage.servers?)
-    }
-
-    fn consensus_us(&self) -> Option<f64> {
-        self.us_per_operation(self.usage.consensus?)
-    }
-
-    /// One line of JSON. What is unknown is null.
-    pub(crate) fn json(&self) -> String {
-        self.to_json().to_string()
-    }
-
-    /// The same, not yet text.
-    pub(crate) fn to_json(&self) -> Value {
-        let work = &self.work;
-        let per_s = self.operations_per_s().round();
-        let latency = &self.measured.latency;
-        let mut line = json!({
-            "mix": mix_name(work.mix),
-            "sessions": work.sessions,
-            "connections": work.connections,
-            "nodes": self.nodes,
-            "rate": self.rate,
-            "warmup": rounded(Some(work.warmup.as_secs_f64())),
-            "seconds": rounded(Some(self.measured.seconds)),
-            "operations": self.measured.operations,
-            "operations_per_s": per_s,
-            "acquisitions_per_s": self.acquires().then_some(per_s),
-            "max_us": latency.max(),
-            "server_cpu_us_per_op": rounded(self.server_us()),
-            "consensus_cpu_us_per_op": rounded(self.consensus_us()),
-            "client_cpu_us_per_op": rounded(self.us_per_operation(self.usage.own)),
-            "kernel_cpu_us_per_op": rounded(self.us_per_operation(self.usage.kernel)),
-            "bytes_per_op": rounded(self.counted(|c| c.synced_bytes)),
-            "fsyncs_per_op": rounded(self.counted(|c| c.syncs)),
-            "entries_per_op": rounded(self.counted(|c| c.entries)),
-            "blocks_per_op": rounded(self.counted(|c| c.blocks)),
-            "others_cores": rounded(self.usage.others_cores()),
-            "steal_cores": rounded(Some(self.usage.steal_cores())),
-            "errors": self.errors,
-            "backlog": self.backlog,
-            "recoveries": self.recoveries,
-            "grants_judged": self.grants_judged,
-            "host": self.host,
-        });
-        for (name, quantile) in QUANTILES {
-            line[name] = latency.value_at_quantile(quantile).into();
-        }
-        line
-    }
-
-    /// A table for people.
-    pub(crate) fn table(&self) -> String {
-        let mut table = String::new();
-        let work = &self.work;
-        let pace = self.rate.map_or("closed loop".to_owned(), |rate| format!("{rate}/s asked"));
-        row(&mut table, "mix", &format!("{}, {pace}", mix_name(work.mix)));
-        row(
-            &mut table,
-            "load",
-            &format!(
-                "{} sessions, {} connections, {} nodes, {:.1} s",
-                work.sessions, work.connections, self.nodes, self.measured.seconds
-            ),
-        );
-        let what = if self.acquires() { "acquisitions/s" } else { "operations/s" };
-        row(&mut table, what, &format!("{:.0}", self.operations_per_s()));
-        let latency = &self.measured.latency;
-        let mut line = String::new();
-        for (name, quantile) in QUANTILES {
-            let name = name.trim_end_matches("_us").replace("p999", "p99.9");
-            // Writing to a String cannot fail.
-            let _ = write!(line, "{name} {}  ", latency.value_at_quantile(quantile));
-        }
-        row(&mut table, "latency us", &format!("{line}max {}", latency.max()));
-        row(
-            &mut table,
-            "CPU us/op",
-            &format!(
-                "servers {} (the leader's consensus {})  generator {}  kernel threads {}",
-                shown(self.server_us()),
-                shown(self.consensus_us()),
-                shown(self.us_per_operation(self.usage.own)),
-                shown(self.us_per_operation(self.usage.kernel)),
-            ),
-        );
-        row(
-            &mut table,
-            "cores",
-            &format!(
-                "others {}  stolen {}",
-                shown(self.usage.others_cores()),
-                shown(Some(self.usage.steal_cores()))
-            ),
-        );
-        row(
-            &mut table,
-            "log, per op",
-            &format!(
-                "fsyncs {}  bytes {} (all nodes)  entries {}",
-                shown(self.counted(|c| c.syncs)),
-                shown(self.counted(|c| c.synced_bytes)),
-                shown(self.counted(|c| c.entries)),
-            ),
-        );
-        row(
-            &mut table,
-            "errors",
-            &format!("{}  left waiting {}  recoveries {}", self.errors, self.backlog, self.recoveries),
-        );
-        row(&mut table, "host", &self.host);
-        table.truncate(table.trim_end().len());
-        table
-    }
-
-    /// Writes the distribution of latencies as text: a line for each step, with its upper end in
-    /// microseconds, the share of operations at or below it, and how many those are.
-    pub(crate) fn write_histogram(&self, path: &Path) -> Result<(), BenchError> {
-        fs::write(path, percentiles(&self.measured.latency)).map_err(|e| BenchError::io(path.display(), e))
-    }
+/// A median with its extremes.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Spread {
+    pub(crate) median: f64,
+    pub(crate) min: f64,
+    pub(crate) max: f64,
 }
 
-/// The name of a mix on the command line.
-fn mix_name(mix: Mix) -> String {
-    mix.to_possible_value().map(|v| v.get_name().to_owned()).unwrap_or_default()
-}
-
-fn percentiles(histogram: &Histogram<u64>) -> String {
-    let mut text = format!(
-        "# latency in microseconds, {} operations, mean {:.1}, max {}\n# us quantile count_to_here\n",
-        histogram.len(),
-        histogram.mean(),
-        histogram.max()
-    );
-    let mut sum = 0;
-    for step in histogram.iter_quantiles(5) {
-        sum += step.count_since_last_iteration();
-        // Writing to a String cannot fail.
-        let _ = writeln!(text, "{} {:.6} {sum}", step.value_iterated_to(), step.quantile());
+impl Spread {
+    /// Of numbers in any order. The median of an even count lies between the two in the middle.
+    pub(crate) fn of(numbers: impl IntoIterator<Item = f64>) -> Option<Spread> {
+        let mut sorted: Vec<f64> = numbers.into_iter().collect();
+        sorted.sort_by(f64::total_cmp);
+        let (min, max) = (*sorted.first()?, *sorted.last()?);
+        Some(Spread { median: sorted[(sorted.len() - 1) / 2].midpoint(sorted[sorted.len() / 2]), min, max })
     }
-    text
-}
 
-fn row(table: &mut String, name: &str, value: &str) {
-    // Writing to a String cannot fail.
-    let _ = writeln!(table, "{name:<15} {value}");
-}
-
-/// Four digits behind the point are more than any of these figures is good for.
-fn rounded(value: Option<f64>) -> Value {
-    value.map_or(Value::Null, |v| ((v * 1e4).round() / 1e4).into())
-}
-
-fn shown(value: Option<f64>) -> String {
-    match value {
-        None => "unknown".to_owned(),
-        Some(value) if value >= 100.0 => format!("{value:.0}"),
-        Some(value) => format!("{value:.3}"),
+    /// Of one figure, over the rounds in which it is known.
+    pub(crate) fn over<'a>(rounds: impl IntoIterator<Item = &'a Report>, name: &str) -> Option<Spread> {
+        Spread::of(rounds.into_iter().filter_map(|round| round.number(name)))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::work::new_histogram;
-    use std::time::Duration;
 
-    fn report() -> Report {
-        let mut latency = new_histogram();
-        for micros in 1..=1000 {
-            latency.record(micros).unwrap();
-        }
-        Report {
-            work: Work {
-                mix: Mix::Cycle,
-                sessions: 10,
-                connections: 2,
-                warmup: Duration::ZERO,
-                duration: Duration::from_secs(2),
-            },
-            rate: Some(500),
-            nodes: 3,
-            measured: Measured { operations: 1000, seconds: 2.0, latency },
-            usage: Usage {
-                seconds: 2.0,
-                servers: Some(0.01),
-                consensus: Some(0.004),
-                own: 0.002,
-                kernel: 0.001,
-                busy: 0.02,
-                steal: 0.0,
-            },
-            cluster: Some(ClusterWork { syncs: 30, synced_bytes: 160_000, entries: 2000, blocks: 10 }),
-            errors: 1,
-            backlog: 0,
-            grants_judged: 1000,
-            recoveries: 0,
-            host: "a machine".to_owned(),
-        }
+    #[test]
+    fn the_median_of_an_even_count_lies_between() {
+        assert_eq!(Spread::of([]), None);
+        assert_eq!(Spread::of([3.0, 1.0, 2.0]), Some(Spread { median: 2.0, min: 1.0, max: 3.0 }));
+        assert_eq!(Spread::of([4.0, 1.0]), Some(Spread { median: 2.5, min: 1.0, max: 4.0 }));
     }
 
     #[test]
-    fn json_has_all_fields_on_one_line() {
-        let text = report().json();
-        assert!(!text.contains('\n'));
-        let json: Value = serde_json::from_str(&text).unwrap();
-        for (field, expected) in [
-            ("mix", json!("cycle")),
-            ("sessions", json!(10)),
-            ("connections", json!(2)),
-            ("nodes", json!(3)),
-            ("rate", json!(500)),
-            ("seconds", json!(2.0)),
-            ("operations_per_s", json!(500.0)),
-            ("acquisitions_per_s", json!(500.0)),
-            ("p50_us", json!(500)),
-            ("p90_us", json!(900)),
-            ("p99_us", json!(990)),
-            ("p999_us", json!(999)),
-            ("max_us", json!(1000)),
-            ("server_cpu_us_per_op", json!(10.0)),
-            ("consensus_cpu_us_per_op", json!(4.0)),
-            ("client_cpu_us_per_op", json!(2.0)),
-            ("kernel_cpu_us_per_op", json!(1.0)),
-            ("bytes_per_op", json!(160.0)),
-            ("fsyncs_per_op", json!(0.03)),
-            ("entries_per_op", json!(2.0)),
-            ("others_cores", json!(0.0035)),
-            ("steal_cores", json!(0.0)),
-            ("errors", json!(1)),
-            ("host", json!("a machine")),
-        ] {
-            assert_eq!(json.get(field), Some(&expected), "{field}");
-        }
+    fn medians_are_of_each_figure_and_the_median_round_is_one_of_the_rounds() {
+        let round = |(rate, p50)| report! { "rate": rate, "us": { "p50": p50 }, "cpu": null };
+        let rounds = [(3, 7), (1, 8), (2, 9)].map(round);
+        assert_eq!(Report::medians(&rounds), report! { "rate": 2.0, "us": { "p50": 8.0 }, "cpu": null });
+        assert_eq!(Report::median_round(&rounds, "rate"), rounds[2]);
     }
 
     #[test]
-    fn what_is_unknown_is_null() {
-        let mut report = report();
-        report.usage.servers = None;
-        report.cluster = None;
-        report.work.mix = Mix::Read;
-        let json: Value = serde_json::from_str(&report.json()).unwrap();
-        for field in [
-            "acquisitions_per_s",
-            "server_cpu_us_per_op",
-            "others_cores",
-            "fsyncs_per_op",
-            "bytes_per_op",
-            "entries_per_op",
-        ] {
-            assert_eq!(json.get(field), Some(&Value::Null), "{field}");
-        }
-        assert!(report.table().contains("unknown"));
+    fn json_is_one_line_with_four_digits_and_null_for_what_is_unknown() {
+        let report = report! { "a": 2.0 / 3.0, "b": f64::NAN, "c": 7 }.and(report! { "d": "x" });
+        assert_eq!(
+            report.only(&["a", "b", "d", "e"]).to_string(),
+            r#"{"a":0.6667,"b":null,"d":"x","e":null}"#
+        );
     }
 
     #[test]
-    fn the_histogram_ends_with_all_operations() {
-        let text = percentiles(&report().measured.latency);
-        assert!(text.ends_with("1000 1.000000 1000\n"), "{text}");
+    fn a_layout_is_filled_with_figures_in_their_formats() {
+        let report = report! { "n": 7, "x": 1.2346, "big": 123.4, "no": null, "in": { "text": "t" } };
+        assert_eq!(report.text("<{n} {x} {big} {no} {in.text}>"), "<7 1.235 123 unknown t>");
+        assert_eq!(report.text("{n:3}|{x:.1}|{x:6.2}"), "  7|1.2|  1.23");
+        assert_eq!(report.text("{x:ms}, {big:ms}, {no:ms}"), "1.23 ms, 123 ms, none");
     }
 }

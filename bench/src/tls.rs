@@ -8,7 +8,10 @@ use palisade_tls::issue::{Authority, IssueError, Subject, Validity};
 use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Files, KEY_FILE, client_config, rustls};
 use palisade_types::NodeId;
 
-use crate::error::BenchError;
+use crate::error::{BenchError, Result};
+
+/// Holds all certificates, in a cluster's directory.
+pub(crate) const DIR: &str = "tls";
 
 static CURRENT: Mutex<Option<Arc<Settings>>> = Mutex::new(None);
 
@@ -24,7 +27,7 @@ pub(crate) struct Secured(());
 
 impl Secured {
     /// Uses the credentials in this directory.
-    pub(crate) fn with(dir: &Path) -> Result<Secured, BenchError> {
+    pub(crate) fn with(dir: &Path) -> Result<Secured> {
         let [authorities, certificate, key] = files(dir);
         let identity = Files::default().identity(&certificate, &key).map_err(IssueError::Read)?;
         let authorities = Files::default().authorities(&authorities).map_err(IssueError::Read)?;
@@ -36,15 +39,16 @@ impl Secured {
     }
 
     /// Makes certificates for so many nodes and a client below a cluster's directory, and uses the client's.
-    pub(crate) fn issue(cluster: &Path, nodes: usize) -> Result<Secured, BenchError> {
+    pub(crate) fn issue(cluster: &Path, nodes: usize) -> Result<Secured> {
         let validity = Validity::days(30);
-        let authority = Authority::create(&cluster.join("tls/ca"), validity)?;
+        let authority = Authority::create(&cluster.join(DIR).join("ca"), validity)?;
         for node in 0..nodes {
             let subject = Subject::node(Some(NodeId(node as u32 + 1)), &["127.0.0.1"])?;
             authority.issue(&subject, validity, &node_dir(cluster, node))?;
         }
-        authority.issue(&Subject::client("bench")?, validity, &client_dir(cluster))?;
-        Secured::with(&client_dir(cluster))
+        let client = cluster.join(DIR).join("client");
+        authority.issue(&Subject::client("bench")?, validity, &client)?;
+        Secured::with(&client)
     }
 }
 
@@ -66,14 +70,9 @@ pub(crate) fn client(endpoints: &[String]) -> Result<Client, ConnectError> {
     Client::connect(config)
 }
 
-/// The client's credentials below a cluster's directory. `palisade dev --tls` puts them there too.
-pub(crate) fn client_dir(cluster: &Path) -> PathBuf {
-    cluster.join("tls/client")
-}
-
-/// Those of a node, counted from 0.
+/// The credentials of a node, counted from 0.
 pub(crate) fn node_dir(cluster: &Path, node: usize) -> PathBuf {
-    cluster.join(format!("tls/node-{}", node + 1))
+    cluster.join(DIR).join(format!("node-{}", node + 1))
 }
 
 /// Authorities, certificate and key.

@@ -1,0 +1,45 @@
+//! The peers that `compare` measures: their servers on loopback, and a module for each that does the same workloads
+//! as Palisade's generator, through the client a Rust program would use.
+
+mod etcd;
+mod etcd_watch;
+mod install;
+mod jit;
+mod redis;
+mod servers;
+mod system;
+mod watch;
+mod window;
+mod zookeeper;
+
+use std::io;
+
+pub(super) use system::find;
+
+use crate::error::BenchError;
+
+/// Why a peer could not be measured.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error("etcd: {0}")]
+    Etcd(#[from] etcd_client::Error),
+    #[error("ZooKeeper: {0}")]
+    ZooKeeper(#[from] zookeeper_client::Error),
+    #[error("socket: {0}")]
+    Socket(#[from] io::Error),
+    #[error(transparent)]
+    Host(#[from] BenchError),
+    #[error("unexpected answer: {0}")]
+    Answer(String),
+    #[error("not ready in {seconds} s: {last}\n{log}")]
+    NotReady { seconds: u64, last: String, log: String },
+    #[error("a task of the generator panicked")]
+    Task,
+    #[error("{0} has no such workload")]
+    NoSuchWorkload(&'static str),
+}
+
+/// A prefix for keys that no other run has.
+fn fresh_name() -> Result<String, PeerError> {
+    Ok(format!("bench-{:08x}", crate::wire::random()? as u32))
+}

@@ -1,0 +1,185 @@
+//! `load`: workers that repeat one operation, in a closed loop or at a rate.
+
+mod options;
+mod versus;
+
+use std::fs;
+
+pub(crate) use options::{Options, Workload};
+
+use crate::clock::nanos;
+use crate::driver::{Driver, Mix, Pace, Totals};
+use crate::error::{BenchError, Result};
+use crate::measure::cpu::Sampler;
+use crate::measure::metrics::LogCounters;
+use crate::measure::{Histogram, Measured, Meter, observe};
+use crate::report::{Report, host, report};
+use crate::tls::Secured;
+
+const LAYOUT: &str = "\
+mix             {mix}, {pace}
+load            {sessions} sessions, {connections} connections, {nodes} nodes, {seconds:.1} s
+{unit} {operations_per_s:.0}
+latency us      p50 {p50_us}  p90 {p90_us}  p99 {p99_us}  p99.9 {p999_us}  max {max_us}
+CPU us/op       servers {server_cpu_us_per_op} (the leader's consensus {consensus_cpu_us_per_op})  \
+                generator {client_cpu_us_per_op}  kernel threads {kernel_cpu_us_per_op}
+cores           others {others_cores}  stolen {steal_cores}
+log, per op     fsyncs {fsyncs_per_op}  bytes {bytes_per_op} (all nodes)  entries {entries_per_op}
+errors          {errors}  left waiting {backlog}  recoveries {recoveries}
+host            {host}";
+
+pub(super) fn run(options: &Options) -> Result<()> {
+    if options.tls {
+        return versus::plain_and_tls(options);
+    }
+    if let Some(old) = &options.against {
+        return versus::old_and_new(options, old);
+    }
+    let (measured, report) = measure(options)?;
+    if let Some(path) = &options.histogram {
+        fs::write(path, percentiles(&measured.latency)).map_err(|e| BenchError::io(path.display(), e))?;
+    }
+    println!("{}", if options.json { report.to_string() } else { text(options, &report) });
+    if options.survive {
+        // Not on stdout: with --json that is one line, whatever the options.
+        eprintln!("{}", report.text("ledger clean: {grants_judged} grants"));
+    }
+    Ok(())
+}
+
+/// One run. A cluster that it starts ends with the calling thread.
+pub(super) fn measure(options: &Options) -> Result<(Measured, Report)> {
+    options.check()?;
+    let _secured = options.credentials.as_deref().map(Secured::with).transpose()?;
+    let (measured, report) = options.target.with(options.tls_only, |endpoints, pids| {
+        let sampler = if options.target.nodes.is_some() { Sampler::children() } else { Sampler::new(pids) };
+        let mut driver = Driver::start(options.scenario(), endpoints)?;
+        let nodes = driver.leader.members.clone();
+        let begin = driver.clock.now() + nanos(options.warmup);
+        let end = begin + nanos(options.duration);
+        let meter = Meter::new(begin..end);
+        let monitor = observe(&meter, driver.clock, sampler, nodes.clone(), options.progress);
+        driver.swap_meter(meter);
+        driver.set_pace(Pace::of(options.rate, options.tick_us));
+        driver.run_until(end, |_| false)?;
+        let (usage, log) = monitor.join()?;
+        let latency = driver.next_window().latency();
+        let measured = Measured { latency, seconds: options.duration.as_secs_f64(), usage };
+        let report = figures(options, nodes.len(), &measured, log, &driver.totals());
+        driver.close()?;
+        Ok((measured, report))
+    })?;
+    Ok((measured, report.and(report! { "host": host() })))
+}
+
+fn figures(
+    options: &Options,
+    nodes: usize,
+    measured: &Measured,
+    log: Option<LogCounters>,
+    totals: &Totals,
+) -> Report {
+    let usage = &measured.usage;
+    let per_operation = |counter: fn(LogCounters) -> u64| measured.per_operation(counter(log?) as f64);
+    report! {
+        "mix": options.mix,
+        "sessions": options.sessions,
+        "connections": options.connections,
+        "nodes": nodes,
+        "rate": options.rate,
+        "warmup": options.warmup.as_secs_f64(),
+        "seconds": measured.seconds,
+        "operations": measured.latency.len(),
+        "operations_per_s": measured.per_second(),
+        "acquisitions_per_s": matches!(options.mix, Mix::Cycle | Mix::Contend).then(|| measured.per_second()),
+        "p50_us": measured.quantile_us(0.5),
+        "p90_us": measured.quantile_us(0.9),
+        "p99_us": measured.quantile_us(0.99),
+        "p999_us": measured.quantile_us(0.999),
+        "max_us": measured.latency.max(),
+        "server_cpu_us_per_op": measured.cpu_us(usage.servers),
+        "consensus_cpu_us_per_op": measured.cpu_us(usage.consensus),
+        "client_cpu_us_per_op": measured.cpu_us(usage.own),
+        "kernel_cpu_us_per_op": measured.cpu_us(usage.kernel),
+        "bytes_per_op": per_operation(|log| log.synced_bytes),
+        "fsyncs_per_op": per_operation(|log| log.syncs),
+        "entries_per_op": per_operation(|log| log.entries),
+        "blocks_per_op": per_operation(|log| log.blocks),
+        "others_cores": usage.others_cores(),
+        "steal_cores": usage.steal_cores(),
+        "errors": totals.retries,
+        "backlog": totals.backlog,
+        "recoveries": totals.recoveries,
+        "grants_judged": totals.grants,
+    }
+}
+
+fn text(options: &Options, report: &Report) -> String {
+    let pace = options.rate.map_or("closed loop".to_owned(), |rate| format!("{rate}/s asked"));
+    let unit = if report.number("acquisitions_per_s").is_some() { "acquisitions/s" } else { "operations/s" };
+    report.clone().and(report! { "pace": pace, "unit": format!("{unit:<15}") }).text(LAYOUT)
+}
+
+/// A line for each step of the distribution: its upper end in microseconds, the share of operations at or below
+/// it, and how many those are.
+fn percentiles(latency: &Histogram) -> String {
+    let (operations, mean, max) = (latency.len(), latency.mean(), latency.max());
+    let mut text = format!(
+        "# latency in microseconds, {operations} operations, mean {mean:.1}, max {max}\n# us quantile count_to_here\n"
+    );
+    let mut sum = 0;
+    for step in latency.iter_quantiles(5) {
+        sum += step.count_since_last_iteration();
+        text += &format!("{} {:.6} {sum}\n", step.value_iterated_to(), step.quantile());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::measure::cpu::Usage;
+    use crate::measure::histogram;
+
+    fn measured() -> Measured {
+        let (servers, consensus) = (Some(0.01), Some(0.004));
+        let usage =
+            Usage { seconds: 2.0, servers, consensus, own: 0.002, kernel: 0.001, busy: 0.02, steal: 0.0 };
+        Measured { latency: histogram(1..=1000), seconds: 2.0, usage }
+    }
+
+    #[test]
+    fn json_has_the_figures_that_scripts_read() {
+        let options = options::parse(&["--sessions", "10", "--connections", "2", "--rate", "500"]);
+        let log = LogCounters { syncs: 30, synced_bytes: 160_000, entries: 2000, blocks: 10 };
+        let totals = Totals { retries: 1, grants: 1000, ..Totals::default() };
+        let expected = report! {
+            "mix": "cycle", "sessions": 10, "connections": 2, "nodes": 3, "rate": 500, "warmup": 2.0, "seconds": 2.0,
+            "operations": 1000, "operations_per_s": 500.0, "acquisitions_per_s": 500.0,
+            "p50_us": 500, "p90_us": 900, "p99_us": 990, "p999_us": 999, "max_us": 1000,
+            "server_cpu_us_per_op": 10.0, "consensus_cpu_us_per_op": 4.0,
+            "client_cpu_us_per_op": 2.0, "kernel_cpu_us_per_op": 1.0,
+            "bytes_per_op": 160.0, "fsyncs_per_op": 0.03, "entries_per_op": 2.0, "blocks_per_op": 0.01,
+            "others_cores": 0.0035, "steal_cores": 0.0,
+            "errors": 1, "backlog": 0, "recoveries": 0, "grants_judged": 1000,
+        };
+        assert_eq!(figures(&options, 3, &measured(), Some(log), &totals), expected);
+    }
+
+    #[test]
+    fn what_is_unknown_is_null() {
+        let (options, mut measured) = (options::parse(&["--mix", "read"]), measured());
+        measured.usage.servers = None;
+        let report = figures(&options, 3, &measured, None, &Totals::default());
+        for name in ["acquisitions_per_s", "server_cpu_us_per_op", "others_cores", "fsyncs_per_op"] {
+            assert!(report.get(name).is_null(), "{name}");
+        }
+        assert!(text(&options, &report.and(report! { "host": "h" })).contains("servers unknown"));
+    }
+
+    #[test]
+    fn the_histogram_ends_with_all_operations() {
+        let text = percentiles(&measured().latency);
+        assert!(text.ends_with("1000 1.000000 1000\n"), "{text}");
+    }
+}

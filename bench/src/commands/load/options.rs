@@ -1,0 +1,224 @@
+//! What `load` is asked to do.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Parser};
+use palisade_types::limits::{TTL_MAX, TTL_MIN};
+
+use crate::cluster::Target;
+use crate::commands::seconds;
+use crate::driver::{Cohort, Mix, Pace, RenewalPlan, Scenario};
+use crate::error::{BenchError, Result};
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Options {
+    /// What the sessions do.
+    #[arg(long, value_enum, default_value = "cycle")]
+    pub(crate) mix: Mix,
+    /// Sessions, spread over the connections; each has one operation under way.
+    #[arg(long, default_value_t = 1000)]
+    pub(crate) sessions: u32,
+    /// Connections to the leader.
+    #[arg(long, default_value_t = 4)]
+    pub(crate) connections: u32,
+    /// Different keys, all sessions together [default: 8 a session; 1 with `contend`].
+    #[arg(long)]
+    pub(crate) keys: Option<u32>,
+    /// Picks among a session's keys with this exponent of Zipf's law; 0, all alike.
+    #[arg(long, default_value_t = 0.0)]
+    pub(crate) zipf: f64,
+    /// The length of a key's name.
+    #[arg(long, default_value_t = 24)]
+    pub(crate) key_bytes: usize,
+    /// Operations a second, all sessions together, begun when they are due whether or not others are
+    /// done [default: each session begins the next when the last is done].
+    #[arg(long)]
+    pub(crate) rate: Option<u64>,
+    /// Microseconds between looks at what is due, with --rate.
+    #[arg(long, default_value_t = Pace::TICK_US)]
+    pub(crate) tick_us: u64,
+    /// Milliseconds a lock is held.
+    #[arg(long, default_value_t = 0)]
+    pub(crate) hold_ms: u64,
+    /// Seconds before anything is counted.
+    #[arg(long, default_value = "2", value_parser = seconds)]
+    pub(crate) warmup: Duration,
+    /// Seconds that are counted.
+    #[arg(long, default_value = "10", value_parser = seconds)]
+    pub(crate) duration: Duration,
+    /// Seconds a session outlives its last renewal.
+    #[arg(long, default_value = "30", value_parser = seconds)]
+    pub(crate) ttl: Duration,
+    /// Seconds between renewals of a session, in the background of any work [default: a third of --ttl].
+    #[arg(long, value_parser = seconds)]
+    pub(crate) renew_every: Option<Duration>,
+    /// Goes on when the leader changes or connections break, and judges all grants at the end.
+    #[arg(long)]
+    pub(crate) survive: bool,
+    /// Measures plain connections and mutual TLS by turns, and prints the medians and their ratios.
+    #[arg(long, group = "turns", requires = "nodes", conflicts_with_all = ["tls_only", "histogram"])]
+    pub(crate) tls: bool,
+    /// Measures this executable of the server and that of --palisade by turns, and prints the medians and their ratios.
+    #[arg(long, value_name = "PATH", group = "turns", requires = "nodes", conflicts_with = "histogram")]
+    pub(crate) against: Option<PathBuf>,
+    /// How often --tls and --against measure each.
+    #[arg(long, default_value_t = 3, requires = "turns", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) rounds: u32,
+    /// Measures once, with mutual TLS on all links.
+    #[arg(long, requires = "nodes")]
+    pub(crate) tls_only: bool,
+    /// Reaches a running cluster with this directory's ca.crt, tls.crt and tls.key.
+    #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
+    pub(crate) credentials: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) target: Target,
+    /// Prints one line of JSON instead of a table.
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Writes the distribution of latencies to this file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) histogram: Option<PathBuf>,
+    /// Says every second how it goes, also where stderr is no terminal.
+    #[arg(long)]
+    pub(crate) progress: bool,
+}
+
+/// What a run does, in terms that hold for Palisade and for its peers.
+#[derive(Clone, Debug)]
+pub(crate) struct Workload {
+    pub(crate) mix: Mix,
+    /// Each has one operation under way.
+    pub(crate) sessions: u32,
+    pub(crate) connections: u32,
+    pub(crate) warmup: Duration,
+    pub(crate) duration: Duration,
+}
+
+/// The shortest name of a key: `bench-`, the run, the key's number.
+const KEY_BYTES_MIN: usize = 23;
+/// How many keys a session goes through unless the run says otherwise.
+const KEYS_PER_SESSION: u32 = 8;
+
+#[derive(Parser)]
+struct Defaults {
+    #[command(flatten)]
+    options: Options,
+}
+
+/// The options as a command line gives them.
+pub(super) fn parse(words: &[&str]) -> Options {
+    Defaults::parse_from(std::iter::once(&"load").chain(words)).options
+}
+
+impl Options {
+    /// This workload, against a running cluster whose nodes are these processes; all else as by default.
+    pub(crate) fn of(workload: &Workload, endpoints: &[String], pids: &[u32]) -> Options {
+        let (Workload { mix, sessions, connections, warmup, duration }, defaults) =
+            (workload.clone(), parse(&[]));
+        let target = Target { endpoints: endpoints.to_vec(), pids: pids.to_vec(), ..defaults.target };
+        Options { mix, sessions, connections, warmup, duration, target, ..defaults }
+    }
+
+    pub(super) fn scenario(&self) -> Scenario {
+        let renewal = (self.mix != Mix::Session).then(|| RenewalPlan::every(self.renew_every()));
+        Scenario {
+            workers: Cohort { ttl: self.ttl, renewal, ..Cohort::new(self.sessions, 0..self.connections) },
+            mix: self.mix,
+            keys: self.keys(),
+            zipf: self.zipf,
+            key_bytes: self.key_bytes,
+            hold: Duration::from_millis(self.hold_ms),
+            survive: self.survive,
+            ..Scenario::default()
+        }
+    }
+
+    /// How many different keys there are.
+    fn keys(&self) -> u32 {
+        let default = match self.mix {
+            Mix::Cycle => self.sessions.saturating_mul(KEYS_PER_SESSION),
+            Mix::Contend => 1,
+            Mix::Read | Mix::Renew | Mix::Session => self.sessions,
+        };
+        self.keys.unwrap_or(default)
+    }
+
+    fn renew_every(&self) -> Duration {
+        self.renew_every.unwrap_or(self.ttl / 3)
+    }
+
+    /// Says what is wrong with the options together.
+    pub(crate) fn check(&self) -> Result<()> {
+        let own_keys = matches!(self.mix, Mix::Cycle | Mix::Read);
+        let wrong = if self.sessions == 0 || self.connections == 0 {
+            "there must be sessions and connections"
+        } else if self.sessions < self.connections {
+            "there are more connections than sessions"
+        } else if self.keys() == 0 || (own_keys && self.keys() < self.sessions) {
+            "every session needs a key of its own: raise --keys"
+        } else if !(KEY_BYTES_MIN..=palisade_types::name::NAME_BYTES_MAX).contains(&self.key_bytes) {
+            "a key has 23 to 512 bytes here"
+        } else if self.rate == Some(0) || self.tick_us == 0 {
+            "the rate and the tick must be above 0"
+        } else if !(TTL_MIN..=TTL_MAX).contains(&self.ttl) {
+            "a TTL lies between 0.5 s and an hour"
+        } else if self.renew_every().is_zero() || self.renew_every() >= self.ttl {
+            "sessions must be renewed more often than they expire"
+        } else if self.duration.is_zero() {
+            "nothing is counted in no time: raise --duration"
+        } else if !(self.zipf.is_finite() && self.zipf >= 0.0) {
+            "the exponent of Zipf's law is 0 or more"
+        } else {
+            return Ok(());
+        };
+        Err(BenchError::Usage(wrong.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_defaults_are_sound_for_every_mix() {
+        for mix in ["cycle", "contend", "read", "renew", "session"] {
+            parse(&["--mix", mix]).check().unwrap();
+        }
+    }
+
+    #[test]
+    fn keys_are_per_session_unless_they_are_contended_for() {
+        assert_eq!(parse(&["--sessions", "10"]).keys(), 80);
+        assert_eq!(parse(&["--sessions", "10", "--mix", "contend"]).keys(), 1);
+        assert_eq!(parse(&["--sessions", "10", "--mix", "contend", "--keys", "3"]).keys(), 3);
+        assert_eq!(parse(&["--sessions", "10", "--mix", "read"]).keys(), 10);
+    }
+
+    #[test]
+    fn options_that_make_no_sense_together_are_refused() {
+        for words in [
+            &["--sessions", "3", "--connections", "4"][..],
+            &["--sessions", "10", "--keys", "9"],
+            &["--key-bytes", "22"],
+            &["--rate", "0"],
+            &["--ttl", "0.1"],
+            &["--ttl", "10", "--renew-every", "10"],
+            &["--duration", "0"],
+            &["--zipf=-1"],
+        ] {
+            assert!(matches!(parse(words).check(), Err(BenchError::Usage(_))), "{words:?}");
+        }
+    }
+
+    #[test]
+    fn another_command_can_ask_for_a_workload() {
+        let second = Duration::from_secs(1);
+        let workload =
+            Workload { mix: Mix::Read, sessions: 7, connections: 2, warmup: second, duration: second };
+        let options = Options::of(&workload, &["127.0.0.1:1".to_owned()], &[42]);
+        assert_eq!((options.mix, options.sessions, options.connections), (Mix::Read, 7, 2));
+        assert_eq!((options.target.pids.as_slice(), options.target.endpoints.len()), (&[42][..], 1));
+        options.check().unwrap();
+    }
+}

@@ -1,0 +1,79 @@
+//! The subcommands, each in the module of its name.
+//!
+//! A new workload on the wire is a [`Scenario`](crate::driver::Scenario) and a script of phases: `idle` is the
+//! shortest. A new kind of operation is a [`Mix`](crate::driver::Mix), and a new system to compare with is a
+//! module of `compare/peers`.
+
+mod catchup;
+mod compare;
+mod deaths;
+mod echo;
+mod fleet;
+mod idle;
+mod load;
+mod record;
+mod startup;
+mod watch;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Subcommand;
+
+use crate::error::Result;
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Puts a cluster under load and says what it did.
+    Load(load::Options),
+    /// Measures Palisade and its peers beside each other on this machine.
+    Compare(compare::Options),
+    /// Measures the standard workloads and adds a line to the history of this repository.
+    Record(record::Options),
+    /// Watches a running cluster many times over and says what was told, and how far apart.
+    Watch(watch::Options),
+    /// Reports thousands of sessions dead at once, and says how others fare meanwhile.
+    Deaths(deaths::Options),
+    /// Opens sessions that only renew, and says by how much the log grew meanwhile.
+    Idle(idle::Options),
+    /// Kills the leader under thousands of clients, and says what became of their sessions and locks.
+    Fleet(fleet::Options),
+    /// A process of clients: how `fleet` starts them.
+    #[command(hide = true)]
+    FleetPart {
+        /// What they do.
+        job: fleet::Job,
+        /// Their directory of credentials, for TLS.
+        credentials: Option<PathBuf>,
+    },
+    /// Kills a follower, starts it again under load, and says how clients fare while it catches up.
+    Catchup(catchup::Options),
+    /// Starts a node that has a snapshot and a long log, and says how much CPU time that takes.
+    Startup(startup::Options),
+    /// Puts a server under load that does nothing but answer.
+    Echo(echo::Options),
+}
+
+impl Command {
+    pub(crate) fn run(&self) -> Result<()> {
+        match self {
+            Command::Load(options) => load::run(options),
+            Command::Compare(options) => compare::run(options),
+            Command::Record(options) => record::run(options),
+            Command::Watch(options) => watch::run(options),
+            Command::Deaths(options) => deaths::run(options),
+            Command::Idle(options) => idle::run(options),
+            Command::Fleet(options) => fleet::run(options),
+            Command::FleetPart { job, credentials } => fleet::run_child(job, credentials.as_deref()),
+            Command::Catchup(options) => catchup::run(options),
+            Command::Startup(options) => startup::run(options),
+            Command::Echo(options) => echo::run(options),
+        }
+    }
+}
+
+/// Parses an option that is a number of seconds.
+fn seconds(text: &str) -> Result<Duration, String> {
+    let seconds: f64 = text.parse().map_err(|_| "not a number of seconds".to_owned())?;
+    Duration::try_from_secs_f64(seconds).map_err(|e| e.to_string())
+}

@@ -1,0 +1,116 @@
+//! `startup`: a node alone whose directory holds a snapshot and a long log behind it is started. Says how
+//! much CPU time that takes until it serves.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+
+use crate::cluster::{Cluster, READY_TIME, Target};
+use crate::driver::{Cohort, Driver, Scenario};
+use crate::error::{BenchError, Result};
+use crate::measure::cpu;
+use crate::report::{Report, report};
+
+/// Bytes of log between two snapshots while the state grows.
+const SNAPSHOT_BYTES: u64 = 2 << 20;
+/// Cycles between two checks whether one was taken; they make less log than that.
+const SNAPSHOT_CYCLES: u64 = 10_000;
+/// How long one may take when nothing else is to be done.
+const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
+/// Cycles between two checks of the log's length.
+const TAIL_CYCLES: u64 = 20_000;
+
+const LAYOUT: &str = "{cpu:.2} s of CPU ({user:.2} user, {system:.2} system), serves after {seconds:.2} s";
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Options {
+    /// Times it is started.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    rounds: u32,
+    /// MiB of log behind the snapshot.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(0..=4_096))]
+    tail_mib: u64,
+    /// Locks in the snapshot.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
+    locks: u32,
+    /// Sessions that hold them.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    sessions: u32,
+    /// Sessions whose acquires and releases are the log.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    workers: u32,
+    /// Keys that those use.
+    #[arg(long, default_value_t = 8_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    keys: u32,
+    /// The node is always one of its own: of `--nodes`, `--endpoints` and `--pids` nothing is read.
+    #[command(flatten)]
+    target: Target,
+}
+
+pub(super) fn run(options: &Options) -> Result<()> {
+    let Options { workers, keys, sessions, locks, .. } = *options;
+    let scenario = Scenario::cycles_beside_locks(workers, keys, sessions, locks, 4)?;
+    let mut cluster = Cluster::format(1, &options.target.launch, false)?;
+    make_snapshot(&mut cluster, scenario.clone())?;
+    let workers_alone = Scenario { holders: Cohort::new(0, 0..1), locks: 0, ..scenario };
+    let last_index = make_tail(&mut cluster, workers_alone, options.tail_mib << 20)?;
+    let [snapshots, segments] = ["snap-", "wal-"].map(|prefix| megabytes(&cluster, prefix));
+    println!("snapshots {snapshots:.1} MB, segments of the log {segments:.1} MB");
+    let mut rounds = Vec::new();
+    for _ in 0..options.rounds {
+        let round = start(&mut cluster, last_index)?;
+        println!("{}", round.text(LAYOUT));
+        rounds.push(round);
+    }
+    println!("median: {}", Report::median_round(&rounds, "cpu").text(LAYOUT));
+    Ok(())
+}
+
+/// Sessions and locks, and cycles until all of that is in the older of the node's snapshots too, so that the log is
+/// cut behind it. The cycles end as soon as a snapshot is there, so little of the log lies behind it.
+fn make_snapshot(cluster: &mut Cluster, scenario: Scenario) -> Result<()> {
+    cluster.configure(&format!("snapshot_bytes = {SNAPSHOT_BYTES}\nsegment_bytes = 1048576"))?;
+    cluster.start_all()?;
+    let mut driver = Driver::start(scenario, &cluster.endpoints())?;
+    for _ in 0..2 {
+        let all = cluster.metric(0, "palisade_last_index")?;
+        while cluster.wait_for(0, "palisade_snapshot_index", all, SNAPSHOT_TIME).is_err() {
+            driver.run_operations(SNAPSHOT_CYCLES)?;
+            driver.drain()?;
+        }
+    }
+    cluster.stop(0)
+}
+
+/// Cycles until the log has grown by so many bytes, and no snapshot. Returns where it ends.
+fn make_tail(cluster: &mut Cluster, scenario: Scenario, bytes: u64) -> Result<u64> {
+    cluster.configure("snapshot_bytes = 1099511627776\nsegment_bytes = 33554432")?;
+    cluster.start_all()?;
+    let mut driver = Driver::start(scenario, &cluster.endpoints())?;
+    let from = cluster.metric(0, "palisade_log_bytes")?;
+    while cluster.metric(0, "palisade_log_bytes")? < from + bytes {
+        driver.run_operations(TAIL_CYCLES)?;
+    }
+    driver.drain()?;
+    let last_index = cluster.metric(0, "palisade_last_index")?;
+    cluster.stop(0).map(|()| last_index)
+}
+
+/// Of the node's files whose names begin so.
+fn megabytes(cluster: &Cluster, prefix: &str) -> f64 {
+    let files = fs::read_dir(cluster.node_dir(0).join("shard-0000")).into_iter().flatten().flatten();
+    let named = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
+    named.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() as f64 / 1e6
+}
+
+fn start(cluster: &mut Cluster, last_index: u64) -> Result<Report> {
+    let since = Instant::now();
+    cluster.start(0)?;
+    cluster.wait_for(0, "palisade_applied_index", last_index, READY_TIME)?;
+    let used = cpu::seconds(cluster.pid(0)?);
+    let (user, system) = used.ok_or_else(|| BenchError::Cluster("the node has ended".to_owned()))?;
+    let seconds = since.elapsed().as_secs_f64();
+    cluster.stop(0)?;
+    Ok(report! { "cpu": user + system, "user": user, "system": system, "seconds": seconds })
+}

@@ -1,0 +1,118 @@
+//! What the driver's sessions do, as data.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use palisade_types::limits::TTL_MAX;
+use palisade_wire::RENEW_SESSIONS_MAX;
+
+use crate::error::{BenchError, Result};
+
+/// The operation that workers repeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Mix {
+    /// Every session acquires a key nobody else uses, releases it, and takes the next.
+    Cycle,
+    /// All sessions wait in line for the same few keys: fair hand-over.
+    Contend,
+    /// Linearizable reads of one key each.
+    Read,
+    /// Renewals of the own session.
+    Renew,
+    /// Sessions are opened and closed.
+    Session,
+}
+
+/// Workers, which are measured, beside holders, which give the cluster a state and renewals to serve.
+#[derive(Clone, Debug)]
+pub(crate) struct Scenario {
+    /// Each has one operation under way at most.
+    pub(crate) workers: Cohort,
+    pub(crate) mix: Mix,
+    /// Of all workers together.
+    pub(crate) keys: u32,
+    /// The exponent by which a worker picks among its keys; with 0 all are alike.
+    pub(crate) zipf: f64,
+    pub(crate) key_bytes: usize,
+    /// How long a worker holds a lock.
+    pub(crate) hold: Duration,
+    /// They acquire their locks while they are opened, and keep them.
+    pub(crate) holders: Cohort,
+    /// Of all holders together.
+    pub(crate) locks: u32,
+    /// Goes on when the leader, a connection or a worker's session is lost.
+    pub(crate) survive: bool,
+}
+
+/// No sessions at all.
+impl Default for Scenario {
+    fn default() -> Scenario {
+        Scenario {
+            workers: Cohort::new(0, 0..1),
+            mix: Mix::Cycle,
+            keys: 0,
+            zipf: 0.0,
+            key_bytes: 24,
+            hold: Duration::ZERO,
+            holders: Cohort::new(0, 0..1),
+            locks: 0,
+            survive: false,
+        }
+    }
+}
+
+impl Scenario {
+    /// Workers that cycle through keys of their own, beside holders of locks, all on the same connections.
+    pub(crate) fn cycles_beside_locks(
+        workers: u32,
+        keys: u32,
+        holders: u32,
+        locks: u32,
+        connections: u32,
+    ) -> Result<Scenario> {
+        if keys < workers {
+            return Err(BenchError::Usage("every worker needs a key of its own: raise --keys".to_owned()));
+        }
+        let [workers, holders] = [workers, holders].map(|sessions| Cohort::new(sessions, 0..connections));
+        Ok(Scenario { workers, keys, holders, locks, ..Scenario::default() })
+    }
+
+    pub(super) fn connections(&self) -> u32 {
+        self.workers.connections.end.max(self.holders.connections.end)
+    }
+}
+
+/// Sessions that are alike.
+#[derive(Clone, Debug)]
+pub(crate) struct Cohort {
+    pub(crate) sessions: u32,
+    /// The sessions take these in turn. Two cohorts may share theirs.
+    pub(crate) connections: Range<u32>,
+    pub(crate) ttl: Duration,
+    pub(crate) renewal: Option<RenewalPlan>,
+    pub(crate) owner: Option<&'static str>,
+}
+
+impl Cohort {
+    /// Sessions that outlive any run without a renewal.
+    pub(crate) fn new(sessions: u32, connections: Range<u32>) -> Cohort {
+        Cohort { sessions, connections, ttl: TTL_MAX, renewal: None, owner: None }
+    }
+}
+
+/// How a cohort is renewed in the background.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RenewalPlan {
+    pub(crate) every: Duration,
+    /// The most sessions in one request.
+    pub(crate) batch: usize,
+    /// The requests are spread over the period, so that they do not hold up the workers; else all leave at once.
+    pub(crate) spread: bool,
+}
+
+impl RenewalPlan {
+    pub(crate) fn every(every: Duration) -> RenewalPlan {
+        RenewalPlan { every, batch: RENEW_SESSIONS_MAX, spread: true }
+    }
+}

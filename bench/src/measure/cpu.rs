@@ -1,0 +1,313 @@
+//! Who used the machine's CPU in a window: the servers, this process, the kernel's own threads on
+//! their behalf (completion of disk blocks), and whoever else shared the machine.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use crate::error::{BenchError, Result};
+
+/// The unit of /proc's CPU times (USER_HZ), which every architecture of Linux shows as 100.
+pub(crate) const TICKS_PER_SECOND: f64 = 100.0;
+/// The parent of all kernel threads.
+const KTHREADD: u32 = 2;
+
+/// Takes samples of the CPU time used so far.
+#[derive(Clone, Debug)]
+pub(crate) struct Sampler {
+    /// `None`: whatever children this process has at the time.
+    servers: Option<Vec<u32>>,
+}
+
+impl Sampler {
+    /// The servers are these processes; none, and their share is unknown.
+    pub(crate) fn new(pids: &[u32]) -> Sampler {
+        Sampler { servers: Some(pids.to_vec()) }
+    }
+
+    /// The servers are the children of this process, which may restart them.
+    pub(crate) fn children() -> Sampler {
+        Sampler { servers: None }
+    }
+
+    /// What has been used until now. The servers come first, as they are what is measured.
+    pub(crate) fn sample(&self) -> Result<Sample> {
+        let pids = self.servers.clone().unwrap_or_else(children);
+        let at = Instant::now();
+        let servers = pids.iter().filter_map(|&pid| Some((pid, process(pid)?.ticks))).collect();
+        let consensus = pids.iter().filter_map(|&pid| Some((pid, consensus_ns(pid)?))).collect();
+        let own = process(std::process::id()).map_or(0, |p| p.ticks);
+        let stat = fs::read_to_string("/proc/stat").map_err(|e| BenchError::io("/proc/stat", e))?;
+        let machine = Machine::parse(&stat)
+            .ok_or_else(|| BenchError::Usage("/proc/stat does not read as expected".to_owned()))?;
+        Ok(Sample { at, servers, consensus, own, machine, kernel: kernel_threads() })
+    }
+}
+
+/// CPU time used up to a moment, in ticks.
+#[derive(Clone, Debug)]
+pub(crate) struct Sample {
+    at: Instant,
+    servers: BTreeMap<u32, u64>,
+    /// Of each server's consensus thread, in nanoseconds.
+    consensus: BTreeMap<u32, u64>,
+    own: u64,
+    machine: Machine,
+    kernel: BTreeMap<u32, u64>,
+}
+
+impl Sample {
+    /// What one of the servers used between this sample and a later one; all it ever used where it is new.
+    pub(crate) fn seconds_of(&self, pid: u32, later: &Sample) -> f64 {
+        let ticks = |sample: &Sample| sample.servers.get(&pid).copied().unwrap_or(0);
+        ticks(later).saturating_sub(ticks(self)) as f64 / TICKS_PER_SECOND
+    }
+
+    /// What was used between this sample and a later one. A process that was not there at the
+    /// beginning counts whole, one that is gone at the end not at all.
+    pub(crate) fn until(&self, later: &Sample) -> Usage {
+        let seconds = |ticks: u64| ticks as f64 / TICKS_PER_SECOND;
+        let grown = |from: &BTreeMap<u32, u64>, to: &BTreeMap<u32, u64>| {
+            seconds(
+                to.iter().map(|(pid, ticks)| ticks.saturating_sub(from.get(pid).copied().unwrap_or(0))).sum(),
+            )
+        };
+        let of_consensus =
+            |(pid, ns): (&u32, &u64)| ns.saturating_sub(self.consensus.get(pid).copied().unwrap_or(0));
+        Usage {
+            seconds: later.at.duration_since(self.at).as_secs_f64(),
+            servers: (!later.servers.is_empty()).then(|| grown(&self.servers, &later.servers)),
+            consensus: later.consensus.iter().map(of_consensus).max().map(|ns| ns as f64 / 1e9),
+            own: seconds(later.own.saturating_sub(self.own)),
+            kernel: grown(&self.kernel, &later.kernel),
+            busy: seconds(later.machine.busy.saturating_sub(self.machine.busy)),
+            steal: seconds(later.machine.steal.saturating_sub(self.machine.steal)),
+        }
+    }
+}
+
+#[cfg(test)]
+impl Sample {
+    /// Processes with their ticks, on a machine that has done nothing else.
+    pub(crate) fn of_servers(ticks: impl IntoIterator<Item = (u32, u64)>) -> Sample {
+        tests::sample(&Vec::from_iter(ticks), 0, &[], 0, 0)
+    }
+}
+
+/// CPU time used in a window, in seconds.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Usage {
+    /// The length of the window.
+    pub(crate) seconds: f64,
+    /// By the servers; unknown when no process of theirs was named.
+    pub(crate) servers: Option<f64>,
+    /// By the busiest of their consensus threads, which is the leader's.
+    pub(crate) consensus: Option<f64>,
+    /// By this process.
+    pub(crate) own: f64,
+    /// By the threads of the kernel.
+    pub(crate) kernel: f64,
+    /// By all together.
+    pub(crate) busy: f64,
+    /// Taken by the hypervisor for other guests.
+    pub(crate) steal: f64,
+}
+
+impl Usage {
+    /// How many cores everybody else kept busy: more than a few hundredths, and the run was disturbed.
+    /// Unknown when the servers' share is.
+    pub(crate) fn others_cores(&self) -> Option<f64> {
+        let known = self.servers? + self.own + self.kernel;
+        Some(((self.busy - known) / self.seconds).max(0.0))
+    }
+
+    /// How many cores the hypervisor took.
+    pub(crate) fn steal_cores(&self) -> f64 {
+        self.steal / self.seconds
+    }
+}
+
+/// The first line of /proc/stat: all CPUs together, in ticks.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Machine {
+    busy: u64,
+    steal: u64,
+}
+
+impl Machine {
+    /// Fields: user nice system idle iowait irq softirq steal.
+    fn parse(stat: &str) -> Option<Machine> {
+        let line = stat.lines().next()?.strip_prefix("cpu ")?;
+        let fields: Vec<u64> = line.split_ascii_whitespace().map_while(|f| f.parse().ok()).collect();
+        let [user, nice, system, _idle, _iowait, irq, softirq, steal, ..] = fields[..] else { return None };
+        Some(Machine { busy: user + nice + system + irq + softirq, steal })
+    }
+}
+
+/// What /proc/PID/stat says of a process.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Stat {
+    parent: u32,
+    /// User time of all its threads.
+    user: u64,
+    /// User and system time of all its threads, those of io_uring among them.
+    ticks: u64,
+}
+
+impl Stat {
+    /// The second field, the command's name in parentheses, may hold anything.
+    fn parse(stat: &str) -> Option<Stat> {
+        let (_, rest) = stat.rsplit_once(')')?;
+        let mut fields = rest.split_ascii_whitespace();
+        let parent = fields.nth(1)?.parse().ok()?;
+        let user: u64 = fields.nth(9)?.parse().ok()?;
+        let system: u64 = fields.next()?.parse().ok()?;
+        Some(Stat { parent, user, ticks: user + system })
+    }
+}
+
+fn process(pid: u32) -> Option<Stat> {
+    Stat::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// CPU time that a server's consensus thread has used. That is its main thread, and `core-0` in 0.1.0.
+fn consensus_ns(pid: u32) -> Option<u64> {
+    let read = |task: &Path, file| fs::read_to_string(task.join(file)).ok();
+    let tasks = PathBuf::from(format!("/proc/{pid}/task"));
+    let mut threads = fs::read_dir(&tasks).ok()?.flatten().map(|task| task.path());
+    let named = threads.find(|task| read(task, "comm").is_some_and(|name| name == "core-0\n"));
+    let thread = named.unwrap_or_else(|| tasks.join(pid.to_string()));
+    read(&thread, "schedstat")?.split_once(' ')?.0.parse().ok()
+}
+
+/// CPU time a process has used since it began, in seconds: in user mode and in the kernel. `None` when it
+/// is gone.
+pub(crate) fn seconds(pid: u32) -> Option<(f64, f64)> {
+    let process = process(pid)?;
+    let seconds = |ticks: u64| ticks as f64 / TICKS_PER_SECOND;
+    Some((seconds(process.user), seconds(process.ticks - process.user)))
+}
+
+/// The same of several processes, and both modes together.
+pub(crate) fn total_seconds(pids: &[u32]) -> f64 {
+    pids.iter().filter_map(|&pid| seconds(pid)).map(|(user, system)| user + system).sum()
+}
+
+fn kernel_threads() -> BTreeMap<u32, u64> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .filter_map(|pid| Some((pid, process(pid)?)))
+        .filter(|(_, process)| process.parent == KTHREADD)
+        .map(|(pid, process)| (pid, process.ticks))
+        .collect()
+}
+
+/// The children of this process, whichever of its threads started them.
+fn children() -> Vec<u32> {
+    let tasks = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    tasks
+        .filter_map(|task| fs::read_to_string(task.path().join("children")).ok())
+        .flat_map(|text| parse_pids(&text))
+        .collect()
+}
+
+fn parse_pids(text: &str) -> Vec<u32> {
+    text.split_ascii_whitespace().filter_map(|pid| pid.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fields_of_a_process_are_found_behind_any_name() {
+        let stat = "4242 (a) b (c d)) S 17 4242 4242 0 -1 4194304 1500 0 3 0 250 125 7 9 20 0 11 0 100 1 2";
+        assert_eq!(Stat::parse(stat), Some(Stat { parent: 17, user: 250, ticks: 375 }));
+        assert_eq!(Stat::parse("4242 (short) S 17 1"), None);
+        assert_eq!(Stat::parse(""), None);
+    }
+
+    #[test]
+    fn idle_and_waiting_cpus_are_not_busy() {
+        let stat =
+            "cpu  100 20 300 9000 500 6 70 8 0 0\ncpu0 1 1 1 1 1 1 1 1 0 0\nintr 123 0 0\nctxt 456789\n";
+        assert_eq!(Machine::parse(stat), Some(Machine { busy: 496, steal: 8 }));
+        assert_eq!(Machine::parse("intr 1 2 3"), None);
+        assert_eq!(Machine::parse("cpu  100 20 300"), None);
+    }
+
+    #[test]
+    fn children_are_a_list_of_numbers() {
+        assert_eq!(parse_pids("12 34 56 \n"), [12, 34, 56]);
+        assert!(parse_pids("").is_empty());
+    }
+
+    pub(super) fn sample(
+        servers: &[(u32, u64)],
+        own: u64,
+        kernel: &[(u32, u64)],
+        busy: u64,
+        steal: u64,
+    ) -> Sample {
+        Sample {
+            at: Instant::now(),
+            servers: servers.iter().copied().collect(),
+            consensus: servers.iter().map(|&(pid, ticks)| (pid, ticks * 5_000_000)).collect(),
+            own,
+            machine: Machine { busy, steal },
+            kernel: kernel.iter().copied().collect(),
+        }
+    }
+
+    #[test]
+    fn a_restarted_server_counts_from_its_start() {
+        let before = sample(&[(1, 1000), (2, 500)], 10, &[(9, 5)], 4000, 0);
+        let mut after = sample(&[(1, 1100), (3, 40)], 30, &[(9, 8), (10, 2)], 4300, 50);
+        after.at = before.at + std::time::Duration::from_secs(2);
+        let usage = before.until(&after);
+        assert_eq!(
+            usage,
+            Usage {
+                seconds: 2.0,
+                servers: Some(1.4),
+                consensus: Some(0.5),
+                own: 0.2,
+                kernel: 0.05,
+                busy: 3.0,
+                steal: 0.5
+            }
+        );
+        assert!((usage.others_cores().unwrap() - 0.675).abs() < 1e-9);
+        assert!((usage.steal_cores() - 0.25).abs() < 1e-9);
+    }
+
+    #[test]
+    fn without_servers_their_share_and_that_of_others_are_unknown() {
+        let before = sample(&[], 0, &[], 0, 0);
+        let usage = before.until(&sample(&[], 1, &[], 5, 0));
+        assert_eq!(usage.servers, None);
+        assert_eq!(usage.others_cores(), None);
+    }
+
+    #[test]
+    fn others_are_never_below_nothing() {
+        let usage = Usage {
+            seconds: 1.0,
+            servers: Some(1.0),
+            consensus: None,
+            own: 0.5,
+            kernel: 0.0,
+            busy: 1.4,
+            steal: 0.0,
+        };
+        assert_eq!(usage.others_cores(), Some(0.0));
+    }
+
+    #[test]
+    fn this_process_can_be_sampled() {
+        let sample = Sampler::new(&[std::process::id()]).sample().unwrap();
+        assert_eq!((sample.servers.len(), sample.consensus.len()), (1, 1));
+    }
+}

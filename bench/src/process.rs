@@ -1,0 +1,110 @@
+//! Child processes that do not outlive the run.
+
+use std::fs::{self, OpenOptions};
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal};
+
+use crate::error::{BenchError, Result};
+use crate::sys;
+
+const POLL: Duration = Duration::from_millis(2);
+/// How much of a log an error shows.
+const LOG_LINES: usize = 12;
+
+/// Dropping it kills it. It also ends with the thread that started it.
+pub(crate) struct Process {
+    child: Child,
+    stdout: Option<BufReader<ChildStdout>>,
+}
+
+impl Process {
+    /// Starts a server whose output is appended to a file.
+    pub(crate) fn logged(command: &mut Command, log: &Path) -> Result<Process> {
+        let open = || OpenOptions::new().create(true).append(true).open(log);
+        let file = || open().map_err(|e| BenchError::io(log.display(), e));
+        Process::spawn(command.stdin(Stdio::null()).stdout(file()?).stderr(file()?))
+    }
+
+    /// Starts a process to exchange lines with.
+    pub(crate) fn piped(command: &mut Command) -> Result<Process> {
+        Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))
+    }
+
+    fn spawn(command: &mut Command) -> Result<Process> {
+        sys::stop_with_parent(command);
+        let mut child = command.spawn().map_err(|e| BenchError::io(command.get_program().display(), e))?;
+        Ok(Process { stdout: child.stdout.take().map(BufReader::new), child })
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// How it has ended, if it has.
+    pub(crate) fn status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().ok().flatten()
+    }
+
+    /// None comes from a process that has failed, which has said why on stderr.
+    pub(crate) fn read_line(&mut self) -> Result<String> {
+        let line = self.stdout.as_mut().and_then(|stdout| stdout.lines().next());
+        let line = line.ok_or_else(|| BenchError::Clients("a child process has ended".to_owned()))?;
+        line.map_err(|e| BenchError::io("a child process", e))
+    }
+
+    pub(crate) fn write_line(&mut self, line: &str) -> Result<()> {
+        let stdin = self.child.stdin.as_mut().expect("only piped processes are written to");
+        writeln!(stdin, "{line}").map_err(|e| BenchError::io("a child process", e))
+    }
+
+    /// Sends SIGTERM, and says whether that ended it in time.
+    pub(crate) fn terminate(mut self, timeout: Duration) -> bool {
+        // Until it is reaped, its number cannot be another's.
+        if self.status().is_none() {
+            let _ = rustix::process::kill_process(Pid::from_child(&self.child), Signal::TERM);
+        }
+        poll(timeout, POLL, || self.status()).is_some()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// This executable, to be run with another subcommand.
+pub(crate) fn own_program() -> Result<std::path::PathBuf> {
+    std::env::current_exe().map_err(|e| BenchError::io("this executable", e))
+}
+
+/// Tries at intervals until there is a result, or the time is up.
+pub(crate) fn poll<T>(
+    timeout: Duration,
+    every: Duration,
+    mut attempt: impl FnMut() -> Option<T>,
+) -> Option<T> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        let result = attempt();
+        if result.is_some() || Instant::now() >= deadline {
+            return result;
+        }
+        thread::sleep(every);
+    }
+}
+
+/// The end of a log, for an error.
+pub(crate) fn log_tail(path: &Path) -> String {
+    let bytes = fs::read(path).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let lines: Vec<&str> = text.lines().collect();
+    format!("the end of {}:\n{}", path.display(), lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"))
+}

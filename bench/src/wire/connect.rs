@@ -1,0 +1,109 @@
+//! How a connection begins, and where the leader is.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use palisade_wire::{ClientHello, Frames, Kind, ServerHello, VERSION_MAX, VERSION_MIN};
+
+use super::Poller;
+use super::stream::{RECORD_ROOM, Stream};
+use crate::clock::Clock;
+use crate::error::{BenchError, Result};
+
+/// How long a node may take to accept and greet: one that does not may be stopped or half dead.
+const HELLO_TIME: Duration = Duration::from_secs(1);
+/// How long the leader is looked for at the start of a run.
+pub(crate) const FIND_TIME: Duration = Duration::from_secs(10);
+/// Between two rounds of asking everybody.
+const RETRY: Duration = Duration::from_millis(50);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Leader {
+    pub(crate) address: String,
+    /// The addresses of all nodes.
+    pub(crate) members: Vec<String>,
+}
+
+pub(crate) fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+    let target = address.to_socket_addrs()?.next().ok_or(ErrorKind::AddrNotAvailable)?;
+    TcpStream::connect_timeout(&target, timeout)
+}
+
+/// Adds a connection to a node, and returns its hello.
+pub(crate) fn add(poller: &mut Poller, address: &str) -> Result<ServerHello> {
+    let (stream, hello, rest) = greet(address)?;
+    poller.add(stream, rest)?;
+    Ok(hello)
+}
+
+/// Connects and exchanges hellos; also returns what came behind the server's.
+fn greet(address: &str) -> Result<(Stream, ServerHello, Vec<u8>)> {
+    let fail = |e: io::Error| BenchError::io(address, e);
+    let socket = dial(address, HELLO_TIME).map_err(fail)?;
+    socket.set_read_timeout(Some(HELLO_TIME)).map_err(fail)?;
+    let mut stream = Stream::open(socket, address).map_err(fail)?;
+    let hello = ClientHello {
+        version_min: VERSION_MIN,
+        version_max: VERSION_MAX,
+        cluster: None,
+        credentials: Vec::new(),
+    };
+    let mut bytes = Vec::new();
+    hello.encode(&mut bytes);
+    stream.write_all(&bytes).map_err(fail)?;
+    let (mut input, mut chunk) = (Vec::new(), [0; RECORD_ROOM]);
+    loop {
+        match stream.read(&mut chunk) {
+            Ok(0) => return Err(fail(ErrorKind::UnexpectedEof.into())),
+            Ok(length) => input.extend_from_slice(&chunk[..length]),
+            // A read with a time limit says so after this process was stopped and continued.
+            Err(e) if e.kind() == ErrorKind::Interrupted => continue,
+            Err(e) => return Err(fail(e)),
+        }
+        let mut frames = Frames::new(&input);
+        let Some(frame) = frames.next_frame()? else { continue };
+        if frame.kind != Kind::ServerHello {
+            return Err(BenchError::Protocol(format!("{:?} instead of a hello", frame.kind)));
+        }
+        return Ok((stream, ServerHello::decode(&frame)?, input[frames.consumed()..].to_vec()));
+    }
+}
+
+/// The leader that the first of these nodes names that knows one.
+pub(crate) fn find_leader(endpoints: &[String]) -> Option<Leader> {
+    endpoints.iter().find_map(|endpoint| {
+        let (_, hello, _) = greet(endpoint).ok()?;
+        let leader = hello.members.iter().find(|member| Some(member.node) == hello.leader)?;
+        let members = hello.members.iter().map(|member| member.address.clone()).collect();
+        Some(Leader { address: leader.address.clone(), members })
+    })
+}
+
+/// Makes so many connections to the leader, and looks for it until the time is up.
+pub(crate) fn to_leader(
+    endpoints: &[String],
+    connections: u32,
+    clock: Clock,
+    timeout: Duration,
+) -> Result<(Poller, Leader)> {
+    let attempt = || {
+        let leader = find_leader(endpoints).ok_or_else(|| BenchError::NoLeader(endpoints.to_vec()))?;
+        let mut poller = Poller::new(clock)?;
+        for _ in 0..connections {
+            let hello = add(&mut poller, &leader.address)?;
+            if hello.leader != Some(hello.node) {
+                return Err(BenchError::NoLeader(vec![leader.address]));
+            }
+        }
+        Ok((poller, leader))
+    };
+    let deadline = Instant::now() + timeout;
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < deadline => thread::sleep(RETRY),
+            result => return result,
+        }
+    }
+}

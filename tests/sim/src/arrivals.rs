@@ -22,7 +22,7 @@ impl World {
         }
         if n.shard.is_none() {
             if let NodeInput::Connect { conn } = input {
-                self.send_to_client(conn, |conn| ClientInput::Refused { conn });
+                self.refuse(conn);
             }
             return Ok(());
         }

@@ -14,7 +14,6 @@ use crate::check::locks::Believer;
 use crate::check::{Checked, Violation, demand};
 use crate::clock::{Clock, HolderClock};
 use crate::hosts::Host;
-use crate::links::{address, node_at};
 use crate::options::Options;
 use crate::world::{ClientInput, Event, Phase, World};
 
@@ -125,7 +124,7 @@ impl World {
         if self.clients[client].core.is_some() || self.phase == Phase::Quiet {
             return Ok(());
         }
-        let endpoints = (0..self.nodes.len()).map(address).collect();
+        let endpoints = self.endpoints();
         let seed = self.rng.next_u64();
         let now = self.now;
         let c = &mut self.clients[client];
@@ -243,11 +242,7 @@ impl World {
             c.inbox.push(input);
             return Ok(());
         }
-        let (ClientInput::Connected { conn }
-        | ClientInput::Refused { conn }
-        | ClientInput::Closed { conn }
-        | ClientInput::Bytes { conn, .. }) = &input;
-        let connection = self.links.get_mut(*conn);
+        let connection = self.links.get_mut(input.conn());
         if connection.client_closed {
             return Ok(());
         }
@@ -256,6 +251,8 @@ impl World {
         let Some(core) = &mut c.core else { return Ok(()) };
         match input {
             ClientInput::Connected { .. } => core.handle(local, Input::Connected { link }),
+            ClientInput::Queued { .. } => core.queued(local, link),
+            ClientInput::Secured { .. } => core.secured(local, link),
             ClientInput::Bytes { bytes, .. } => core.handle(local, Input::Received { link, bytes: &bytes }),
             ClientInput::Refused { .. } | ClientInput::Closed { .. } => {
                 connection.client_closed = true;
@@ -270,7 +267,10 @@ impl World {
     pub(crate) fn after_client(&mut self, client: usize) -> Checked {
         while let Some(action) = self.clients[client].core.as_mut().and_then(Core::poll_action) {
             match action {
-                Action::Dial { link, endpoint } => self.dial(client, link, &endpoint)?,
+                Action::Dial { link, endpoint } => {
+                    let conn = self.dial(client, self.clients[client].life, link, &endpoint)?;
+                    self.clients[client].links.insert(link, conn);
+                }
                 Action::Hangup { link } => {
                     if let Some(conn) = self.clients[client].links.remove(&link) {
                         self.hang_up(conn, false);
@@ -294,18 +294,6 @@ impl World {
             c.wake = at;
             self.queue.push(at, Event::Wake { client, life: c.life });
         }
-        Ok(())
-    }
-
-    fn dial(&mut self, client: usize, link: LinkId, endpoint: &str) -> Checked {
-        let node = node_at(endpoint).filter(|n| *n < self.nodes.len());
-        let Some(node) = node else {
-            return Err(Violation::new("codec", format!("client {client} dials {endpoint}")));
-        };
-        let life = self.clients[client].life;
-        let conn = self.links.dial(client, life, link, node);
-        self.clients[client].links.insert(link, conn);
-        self.send_to_node(conn, crate::world::NodeInput::Connect { conn });
         Ok(())
     }
 

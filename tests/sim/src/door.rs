@@ -266,6 +266,9 @@ impl World {
         if c.core.is_none() || c.paused || !is_open(leader) || self.awaits_snapshot(client, leader) {
             return Way::Shut;
         }
+        if self.is_obstructed(leader) {
+            return Way::Shut;
+        }
         let conn = c.connection().filter(|conn| !self.links.get(*conn).client_closed);
         let to_leader = conn.filter(|conn| self.links.get(*conn).node == leader);
         if self.nodes[leader].cores.is_stalled(to_leader, self.now) {
@@ -284,6 +287,7 @@ impl World {
             && !n.paused
             && !n.ears.is_deaf()
             && is_open(node)
+            && !self.is_obstructed(node)
             && !n.cores.is_stalled(Some(conn), self.now);
         if answers && !self.links.is_broken(conn) { Way::Open } else { Way::Stuck(conn) }
     }

@@ -13,7 +13,7 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{cores, kept, relays, tenants, upgrades};
+use crate::{cores, kept, proxies, relays, tenants, upgrades};
 
 impl Options {
     /// Draws a run.
@@ -49,6 +49,7 @@ impl Options {
             snapshots: SnapshotOptions { every_bytes: 0, keep_bytes: 0, window: 1, compare_every: 64 },
             workload: draw_workload(&mut rng),
             door: DoorOptions::WIDE,
+            proxies: None,
             upgrades: Vec::new(),
             old_build: ClusterVersion::FIRST,
             limits: crate::node::limits(),
@@ -81,6 +82,9 @@ impl Options {
         }
         if profile == Profile::Relays {
             relays::aim(&mut options, &mut apart);
+        }
+        if profile == Profile::Proxies {
+            proxies::aim(&mut options, &mut apart);
         }
         options.upgrades = upgrades::draw(seed, options.nodes, options.storm);
         if matches!(profile, Profile::Rot | Profile::Relays) {
@@ -119,7 +123,7 @@ impl Options {
                 faults.crashes.get_or_insert(Rate::draw(rng, (5_000, 15_000), 50, 5_000));
                 faults.cuts.get_or_insert(Rate::draw(rng, (4_000, 10_000), 500, 8_000));
             }
-            Profile::Swarm | Profile::Crowds | Profile::Relays | Profile::Cores => {}
+            Profile::Swarm | Profile::Crowds | Profile::Relays | Profile::Cores | Profile::Proxies => {}
             Profile::SlowDisk => self.aim_at_slow_disks(rng),
             Profile::Elections => {
                 self.nodes = if rng.per_mille(300) { 5 } else { 3 };

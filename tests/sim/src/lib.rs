@@ -18,6 +18,7 @@ pub mod links;
 pub mod network;
 pub mod node;
 pub mod options;
+pub mod proxies;
 pub mod queue;
 pub mod raft_cluster;
 mod raft_snapshots;

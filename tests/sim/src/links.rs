@@ -35,9 +35,13 @@ pub(crate) struct Connection {
     pub(crate) link: LinkId,
     pub(crate) node: usize,
     node_life: Option<u64>,
+    /// The proxy that it goes through.
+    pub(crate) proxy: Option<usize>,
+    /// During a handshake: what the client sends when that is over.
+    pub(crate) unsent: Option<Vec<u8>>,
     /// Bytes were lost on the way: nothing may follow them.
-    up_dead: bool,
-    down_dead: bool,
+    pub(crate) up_dead: bool,
+    pub(crate) down_dead: bool,
     server_closed: bool,
     pub(crate) client_closed: bool,
     buffer: BytesMut,
@@ -64,6 +68,8 @@ impl Links {
             link,
             node,
             node_life: None,
+            proxy: None,
+            unsent: None,
             up_dead: false,
             down_dead: false,
             server_closed: false,
@@ -96,6 +102,17 @@ impl Links {
     pub(crate) fn is_broken(&self, conn: ConnId) -> bool {
         let c = self.get(conn);
         c.up_dead || c.down_dead || c.server_closed
+    }
+
+    /// Whether a node has accepted it, and both ends still have it.
+    pub(crate) fn stands(&self, conn: ConnId) -> bool {
+        let c = self.get(conn);
+        c.node_life.is_some() && !c.client_closed && !self.is_broken(conn)
+    }
+
+    /// How often a client has dialed a proxy.
+    pub(crate) fn proxied(&self, client: usize) -> usize {
+        self.all.iter().filter(|c| c.client == client && c.proxy.is_some()).count()
     }
 
     /// Whether the connection that its client had before led to this node, and lost bytes.
@@ -144,7 +161,7 @@ impl World {
             let c = self.links.get(conn);
             (c.client, c.client_life, c.node, c.down_dead || c.client_closed)
         };
-        if dead {
+        if dead || !self.passes_proxy(conn, matches!(input, ClientInput::Bytes { .. })) {
             return;
         }
         let end = self.client_end(client);
@@ -163,7 +180,11 @@ impl World {
             let c = self.links.get(conn);
             (c.client, c.node, c.up_dead)
         };
-        if dead {
+        if let (Some(unsent), NodeInput::Bytes { bytes, .. }) = (&mut self.links.get_mut(conn).unsent, &input)
+        {
+            return unsent.extend(bytes);
+        }
+        if dead || !self.passes_proxy(conn, false) {
             return;
         }
         let end = self.client_end(client);
@@ -398,9 +419,4 @@ impl World {
 /// Where a node listens.
 pub(crate) fn address(node: usize) -> String {
     format!("node-{}:7400", node + 1)
-}
-
-/// The node that listens there.
-pub(crate) fn node_at(address: &str) -> Option<usize> {
-    address.strip_prefix("node-")?.strip_suffix(":7400")?.parse::<usize>().ok()?.checked_sub(1)
 }

@@ -9,6 +9,7 @@ use crate::clock::Rates;
 use crate::door::DoorOptions;
 use crate::hosts::Schedule;
 use crate::network::Shape;
+use crate::proxies::ProxyOptions;
 
 /// Makes the draw of some kinds of run likelier. `Swarm` is what the bulk of seeds uses; the others
 /// aim at corners that a swarm reaches rarely.
@@ -42,11 +43,13 @@ pub enum Profile {
     Rights,
     /// Socket cores that stall while sessions fall due, on nodes that have no other fault.
     Cores,
+    /// Mapped ports and load balancers that fail, nodes that clients cannot reach directly, and slow handshakes.
+    Proxies,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 14] = [
+    pub const ALL: [Profile; 15] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -61,6 +64,7 @@ impl Profile {
         Profile::Notes,
         Profile::Rights,
         Profile::Cores,
+        Profile::Proxies,
     ];
 
     /// Its name on the command line.
@@ -80,6 +84,7 @@ impl Profile {
             Profile::Notes => "notes",
             Profile::Rights => "rights",
             Profile::Cores => "cores",
+            Profile::Proxies => "proxies",
         }
     }
 
@@ -364,6 +369,8 @@ pub struct Options {
     pub workload: WorkloadOptions,
     /// Who is let in.
     pub door: DoorOptions,
+    /// What stands between clients and nodes.
+    pub proxies: Option<ProxyOptions>,
     /// When each node gets the newest build, in place of an older one.
     pub upgrades: Vec<Duration>,
     /// What that older build supports.
@@ -393,8 +400,12 @@ impl Options {
 
     /// What a client needs at most to find a leader that serves, to be let in there, and to renew.
     pub fn search(&self) -> Duration {
+        // A load balancer may lead to all other nodes first, with the client's longest pause after each.
+        let followers = self.proxies.filter(|o| o.is_balancer).map_or(0, |_| self.nodes as u32 - 1);
         // While many wait, every other one is turned away.
-        Duration::from_secs(2) + self.door.takes(2 * self.workload.clients)
+        Duration::from_secs(2)
+            + Duration::from_millis(500) * followers
+            + self.door.takes(2 * self.workload.clients)
     }
 
     /// How many nodes are a quorum.

@@ -7,6 +7,7 @@ use crate::check::ledger::Ledger;
 use crate::check::outcomes::Counts;
 use crate::door::DoorCounts;
 use crate::kept::NoteCounts;
+use crate::proxies::ProxyCounts;
 
 /// The figures of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,6 +64,8 @@ pub struct Report {
     pub over_quota: u64,
     /// What came of clients that wanted to be let in.
     pub door: DoorCounts,
+    /// What clients met on their way to the nodes.
+    pub proxies: ProxyCounts,
     /// Sessions that live clients lost for want of a leader.
     pub lost: u64,
     /// For how long one of them could reach a leader before, at most.

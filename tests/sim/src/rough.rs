@@ -228,11 +228,7 @@ impl World {
     pub(crate) fn rough_input(&mut self, rough: usize, input: ClientInput) -> Checked {
         let now = self.now;
         let r = &mut self.roughs[rough];
-        let (ClientInput::Connected { conn }
-        | ClientInput::Refused { conn }
-        | ClientInput::Closed { conn }
-        | ClientInput::Bytes { conn, .. }) = &input;
-        let conn = *conn;
+        let conn = input.conn();
         if r.conn != Some(conn) {
             return Ok(());
         }
@@ -246,6 +242,7 @@ impl World {
                 self.send_to_node(conn, NodeInput::Bytes { conn, bytes });
                 Ok(())
             }
+            ClientInput::Queued { .. } | ClientInput::Secured { .. } => Ok(()),
             ClientInput::Refused { .. } | ClientInput::Closed { .. } => {
                 self.links.get_mut(conn).client_closed = true;
                 r.conn = None;

@@ -12,7 +12,6 @@ use palisade_types::{ConnId, Cursor, LogIndex, Rng, Selector, Time};
 use crate::check::watches::Stream;
 use crate::check::{Checked, Violation};
 use crate::clock::{Clock, HolderClock};
-use crate::links::{address, node_at};
 use crate::node::SHARD;
 use crate::options::Options;
 use crate::world::{ClientInput, Event, NodeInput, Phase, World};
@@ -95,7 +94,7 @@ impl World {
     pub(crate) fn start_watcher(&mut self, watcher: usize) -> Checked {
         let now = self.now;
         let end = self.watcher_end(watcher);
-        let endpoints = (0..self.nodes.len()).map(address).collect();
+        let endpoints = self.endpoints();
         let w = &mut self.watchers[watcher];
         if w.watch.is_some() {
             return Ok(());
@@ -162,11 +161,7 @@ impl World {
     pub(crate) fn watcher_input(&mut self, watcher: usize, life: u64, input: ClientInput) -> Checked {
         let now = self.now;
         let w = &mut self.watchers[watcher];
-        let (ClientInput::Connected { conn }
-        | ClientInput::Refused { conn }
-        | ClientInput::Closed { conn }
-        | ClientInput::Bytes { conn, .. }) = &input;
-        let connection = self.links.get_mut(*conn);
+        let connection = self.links.get_mut(input.conn());
         if w.life != life || connection.client_closed {
             return Ok(());
         }
@@ -174,6 +169,8 @@ impl World {
         let Some(watch) = &mut w.watch else { return Ok(()) };
         match input {
             ClientInput::Connected { .. } => watch.handle(local, Input::Connected { link }),
+            ClientInput::Queued { .. } => {}
+            ClientInput::Secured { .. } => watch.secured(local, link),
             ClientInput::Bytes { bytes, .. } => watch.handle(local, Input::Received { link, bytes: &bytes }),
             ClientInput::Refused { .. } | ClientInput::Closed { .. } => {
                 connection.client_closed = true;
@@ -186,7 +183,11 @@ impl World {
     fn after_watcher(&mut self, watcher: usize) -> Checked {
         while let Some(action) = self.watchers[watcher].watch.as_mut().and_then(Watch::poll_action) {
             match action {
-                WatchAction::Dial { link, endpoint } => self.watcher_dials(watcher, link, &endpoint)?,
+                WatchAction::Dial { link, endpoint } => {
+                    let conn =
+                        self.dial(self.watcher_end(watcher), self.watchers[watcher].life, link, &endpoint)?;
+                    self.watchers[watcher].links.insert(link, conn);
+                }
                 WatchAction::Hangup { link } => {
                     if let Some(conn) = self.watchers[watcher].links.remove(&link) {
                         self.hang_up(conn, false);
@@ -250,18 +251,6 @@ impl World {
             w.wake = at;
             self.queue.push(at, Event::Wake { client: end, life: w.life });
         }
-        Ok(())
-    }
-
-    fn watcher_dials(&mut self, watcher: usize, link: LinkId, endpoint: &str) -> Checked {
-        let node = node_at(endpoint).filter(|n| *n < self.nodes.len());
-        let Some(node) = node else {
-            return Err(Violation::new("codec", format!("a watcher dials {endpoint}")));
-        };
-        let (life, end) = (self.watchers[watcher].life, self.watcher_end(watcher));
-        let conn = self.links.dial(end, life, link, node);
-        self.watchers[watcher].links.insert(link, conn);
-        self.send_to_node(conn, NodeInput::Connect { conn });
         Ok(())
     }
 

@@ -27,6 +27,7 @@ use crate::links::Links;
 use crate::network::{Cut, Network};
 use crate::node::Node;
 use crate::options::{Options, Profile};
+use crate::proxies::Proxies;
 use crate::queue::Queue;
 use crate::report::Report;
 use crate::resource::{Resource, Write};
@@ -155,8 +156,23 @@ pub(crate) enum NodeInput {
 pub(crate) enum ClientInput {
     Connected { conn: ConnId },
     Refused { conn: ConnId },
+    Queued { conn: ConnId },
+    Secured { conn: ConnId },
     Bytes { conn: ConnId, bytes: Vec<u8> },
     Closed { conn: ConnId },
+}
+
+impl ClientInput {
+    pub(crate) fn conn(&self) -> ConnId {
+        use ClientInput::{Bytes, Closed, Connected, Queued, Refused, Secured};
+        let (Connected { conn }
+        | Refused { conn }
+        | Queued { conn }
+        | Secured { conn }
+        | Bytes { conn, .. }
+        | Closed { conn }) = self;
+        *conn
+    }
 }
 
 /// Which part of a run it is.
@@ -185,6 +201,7 @@ pub struct World {
     /// And behind these.
     pub(crate) roughs: Vec<Rough>,
     pub(crate) links: Links,
+    pub(crate) proxies: Proxies,
     pub(crate) resource: Resource,
     pub(crate) phase: Phase,
     pub(crate) raft: RaftCheck,
@@ -252,6 +269,7 @@ impl World {
             watchers,
             roughs,
             links: Links::default(),
+            proxies: Proxies::new(&options),
             resource: Resource::default(),
             phase: Phase::Storm,
             raft: RaftCheck::new(n),
@@ -363,6 +381,7 @@ impl World {
             Event::Node { node, life, input } => self.arrive(node, life, input),
             Event::Turn { node, life } => self.turn(node, life),
             Event::Disk { node, life, op } => self.disk_done(node, life, op),
+            Event::Client { ref input, .. } if !self.shake_hands(input) => Ok(()),
             Event::Client { client, life, input } => match (self.as_rough(client), self.as_watcher(client)) {
                 (Some(rough), _) => self.rough_input(rough, input),
                 (_, Some(watcher)) => self.watcher_input(watcher, life, input),
@@ -656,6 +675,7 @@ impl World {
             claims_read: self.witness.resource_claims().1,
             over_quota: self.witness.over_quota(),
             door: self.door_counts,
+            proxies: self.proxies.counts,
             notes: self.note_counts,
             ledger: self.ledger.clone(),
             lost: self.keeping.lost,

@@ -180,6 +180,27 @@ fn stalled_cores_break_no_rule() {
 }
 
 #[test]
+fn clients_behind_proxies_break_no_rule() {
+    let jobs: Vec<Job> = (0..EACH_OTHER).map(|seed| Job::new(Profile::Proxies, seed)).collect();
+    let reports = reports(run_all(&jobs, 2));
+    let reached = |case: &str, count: fn(&Report) -> u64| {
+        let seeds = reports.iter().filter(|r| count(r) > 0).count() as u64;
+        assert!(seeds >= EACH_OTHER / 5, "only {seeds} seeds have {case}");
+    };
+    reached("mapped ports", |r| r.proxies.mapped);
+    reached("a load balancer", |r| r.proxies.balanced);
+    reached("announced addresses that are out of reach", |r| r.proxies.unreachable);
+    reached("proxies that fail", |r| r.proxies.failed);
+    reached("proxies whose node is down", |r| r.proxies.orphaned);
+    reached("answers that are lost with their connection", |r| r.proxies.lost);
+    reached("handshakes that wait", |r| r.proxies.queued);
+    reached("handshakes that are completed", |r| r.proxies.secured);
+    for r in &reports {
+        assert!(r.grants >= 20, "clients were hardly served: {r}");
+    }
+}
+
+#[test]
 fn raft_alone_breaks_no_rule() {
     let mut jobs = Vec::new();
     for profile in Profile::ALL {

@@ -14,7 +14,7 @@ use palisade_sim::runner::{Job, Scope, run, run_all};
 use palisade_sim::trace::Story;
 use palisade_types::Mutant;
 
-const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile swarm|slow-disk|elections|pauses|replays|leases|watches|rough|rot|crowds|relays|notes|rights|cores] \
+const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile swarm|slow-disk|elections|pauses|replays|leases|watches|rough|rot|crowds|relays|notes|rights|cores|proxies] \
                      [--raft] [--cores N] [--mutant NAME] [--trace] [--threads N] [--outcomes]";
 
 struct Args {

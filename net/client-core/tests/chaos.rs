@@ -1,18 +1,16 @@
 //! Random work over random faults, against a naive cluster. What must hold at every step: a client
 //! that believes in a grant is right as long as it believes in its session. What must hold in the
 //! end: every ticket drawn is finished, and nothing is held that nobody wants.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod kit;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kit::server::{Server, State};
-use kit::{World, key, refused};
 use palisade_client_core::{AcquireSpec, ClaimId, Event, LinkId, SessionHandle, SessionSpec};
 use palisade_types::{Class, Fence, NodeId, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Ticket};
 use palisade_wire::{Push, Request, VERSION_ERRANDS, Wait};
+
+use crate::kit::server::{Server, State};
+use crate::kit::{World, key, refused};
 
 const TTL_MS: u64 = 4_000;
 const STEPS: usize = 3_000;

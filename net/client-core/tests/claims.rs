@@ -1,14 +1,12 @@
 //! Claims: granted, queued, given up, whatever the connection does.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod kit;
 
 use std::time::Duration;
 
-use kit::{World, fence, holder, refused, renewed, session_id};
 use palisade_client_core::{ClaimResult, Event, LostReason};
 use palisade_types::{Class, NodeId, Outcome, Refusal, Reply, Ticket};
 use palisade_wire::{Push, Request, Wait};
+
+use crate::kit::{World, fence, holder, refused, renewed, session_id};
 
 const TTL: u64 = 30_000;
 

@@ -1,14 +1,12 @@
 //! What a client does while there is no leader, when there is a new one, and when a node has no room for it.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod kit;
 
 use std::time::Duration;
 
-use kit::{World, endpoint, leader_dies, refused, renewed, session_id};
 use palisade_client_core::{CallRequest, Core, CoreConfig, Event, LinkError, Query, ReadFrom};
 use palisade_types::{LogIndex, Name, NodeId, OperatorAct, Refusal, Time};
 use palisade_wire::{Errand, Push, RefusedReason, Request, Wait};
+
+use crate::kit::{World, endpoint, leader_dies, refused, renewed, session_id};
 
 const TTL: u64 = 9_000;
 

@@ -1,17 +1,15 @@
 //! Connections: finding the leader, leaving who is silent, and reads.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod kit;
 
 use std::time::Duration;
 
-use kit::{CLUSTER, World, endpoint, key, refused};
 use palisade_client_core::{
     CallRequest, Core, CoreConfig, Event, Input, LinkError, NoEndpoints, Query, ReadFrom,
 };
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
 use palisade_types::{ClusterId, ClusterVersion, LogIndex, NodeId, Refusal, Reply, Term, Time};
 use palisade_wire::{HelloRefused, RefusedReason, Request, Wait};
+
+use crate::kit::{CLUSTER, World, endpoint, key, refused};
 
 const TTL: u64 = 30_000;
 
@@ -235,7 +233,7 @@ fn what_is_not_the_protocol_ends_the_connection() {
     w.core.call(w.now, list());
     w.connect(1);
     let (id, _) = w.request();
-    w.reply(id, kit::renewed());
+    w.reply(id, crate::kit::renewed());
     assert!(matches!(down(&w), LinkError::Protocol(_)), "an answer to another question");
     w.connect(1);
     let (id, _) = w.request();

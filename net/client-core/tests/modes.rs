@@ -1,13 +1,11 @@
 //! Shared claims, downgrades and campaigns: what is asked, and that both tickets of a downgrade are
 //! finished whichever way it ends.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
-use kit::{World, fence, key};
 use palisade_client_core::{AcquireSpec, ClaimId, Event, LostReason, WriteSpec};
 use palisade_types::{Class, Mode, OnDeath, Outcome, Refusal, Reply, RequestId, SessionId, Ticket};
 use palisade_wire::{Push, Request, Wait};
+
+use crate::kit::{World, fence, key};
 
 const TTL: u64 = 30_000;
 

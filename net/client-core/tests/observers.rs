@@ -1,5 +1,4 @@
 //! Observers of an election: what is told of it, from the items of a watch.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use palisade_client_core::{Listing, NotAnElection, Observed, Observer, WatchItem};
 use palisade_types::{

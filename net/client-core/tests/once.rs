@@ -1,9 +1,5 @@
 //! Notes and jobs that run once: answers that get lost, and servers that know neither.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
-use kit::{World, fence, holder, key, refused};
 use palisade_client_core::{
     CallRequest, ClaimId, ClaimResult, Event, LostReason, OnceSpec, Query, ReadFrom, SessionHandle,
 };
@@ -12,6 +8,8 @@ use palisade_types::{
     SlotRun, Ticket,
 };
 use palisade_wire::{Push, Request, VERSION_NOTES, Wait};
+
+use crate::kit::{World, fence, holder, key, refused};
 
 fn open(version: u16) -> (World, SessionHandle, SessionId) {
     let mut w = World::new();

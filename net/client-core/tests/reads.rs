@@ -1,14 +1,12 @@
 //! Reads: who is asked, how new the answer must be, and that nobody who needs the leader waits for
 //! those who do not.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
-use kit::{World, key, refused, session_id};
 use palisade_client_core::{CallId, CallRequest, Event, LinkError, Query, ReadFrom};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{LogIndex, NodeId, Refusal, Reply};
 use palisade_wire::Request;
+
+use crate::kit::{World, key, refused, session_id};
 
 fn page() -> Query {
     Query::ListLocks { after: None, rows: 10 }

@@ -1,13 +1,11 @@
 //! A cluster that was restored from a backup, at the addresses of the old one: whoever held something is
 //! told, once, and what begins anew goes on there.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
-use kit::{CLUSTER, World, endpoint, session_id};
 use palisade_client_core::{CallRequest, CoreConfig, Event, LostReason, Query, ReadFrom};
 use palisade_types::{ClusterId, Refusal};
 use palisade_wire::{HelloRefused, RefusedReason, Request, Wait};
+
+use crate::kit::{CLUSTER, World, endpoint, session_id};
 
 const TTL: u64 = 30_000;
 const RESTORED: ClusterId = ClusterId(78);

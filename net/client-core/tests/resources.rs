@@ -1,12 +1,10 @@
 //! Claims to resources: each pair is put on record once, beside the first acquire, and no acquire waits for it.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
-use kit::{World, fence, key, refused};
 use palisade_client_core::{AcquireSpec, ClaimId, Conflict, Event, SessionHandle};
 use palisade_types::{Class, Key, LogIndex, Outcome, Refusal, Reply, RequestId, SessionId, Ticket};
 use palisade_wire::Request;
+
+use crate::kit::{World, fence, key, refused};
 
 const TTL: u64 = 30_000;
 
@@ -93,7 +91,7 @@ fn a_claim_that_is_not_answered_is_made_again_on_the_next_connection_and_when_th
     w.reply(id, refused(Refusal::Busy { retry_after_ms: 250 }));
     let (renew, request) = w.request();
     assert_eq!(request, Request::Renew { sessions: vec![session] });
-    w.reply(renew, kit::renewed());
+    w.reply(renew, crate::kit::renewed());
     w.no_request();
     w.advance(600);
     posted(&mut w, "k");
@@ -121,7 +119,7 @@ fn an_acquire_that_is_abandoned_leaves_nothing_behind() {
     w.core.abandon(w.now, claim);
     w.connect(1);
     let (id, _) = w.request();
-    let session = kit::session_id(5);
+    let session = crate::kit::session_id(5);
     w.opened(id, session, TTL as u32);
     w.take_events();
     w.no_request();

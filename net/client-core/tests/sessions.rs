@@ -1,14 +1,12 @@
 //! Sessions: opening, renewing, losing, closing.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod kit;
 
 use std::time::Duration;
 
-use kit::{World, refused, renewed, session_id, spec};
 use palisade_client_core::{Event, Input, LostReason, SessionSpec, margin};
 use palisade_types::{Cause, NodeId, Refusal, Reply, SessionToken, Time};
 use palisade_wire::{Push, Request, Wait, encode_reply};
+
+use crate::kit::{World, refused, renewed, session_id, spec};
 
 const TTL: u64 = 30_000;
 
@@ -159,7 +157,7 @@ fn a_process_that_was_stopped_learns_of_the_loss_before_anything_that_arrived_me
     w.freeze(TTL);
     let mut bytes = Vec::new();
     encode_reply(&renewed(), renewal, &mut bytes);
-    Push::Granted { session, ticket, fence: kit::fence(2) }.encode(&mut bytes);
+    Push::Granted { session, ticket, fence: crate::kit::fence(2) }.encode(&mut bytes);
     w.bytes(&bytes);
     let reason = LostReason::DeadlinePassed;
     let lost = [Event::ClaimLost { claim, reason: reason.clone() }, Event::SessionLost { handle, reason }];

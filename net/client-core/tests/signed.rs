@@ -1,13 +1,10 @@
 //! The signature of a grant reaches whoever made the claim, by whichever way the grant came.
 
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod kit;
-
-use kit::{World, fence};
 use palisade_client_core::Event;
 use palisade_types::{Reply, Signature, Ticket};
 use palisade_wire::{Push, Request, VERSION_MAX, Wait, encode_reply_in};
+
+use crate::kit::{World, fence};
 
 const TTL: u64 = 30_000;
 

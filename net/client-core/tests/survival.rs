@@ -1,14 +1,12 @@
 //! Whatever becomes of the leader and of the other nodes: a session is not lost while some leader would renew it.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod kit;
 
 use std::time::Duration;
 
-use kit::{World, endpoint, renewed};
 use palisade_client_core::{Core, CoreConfig, Event};
 use palisade_types::{NodeId, Reply, Rng, Time};
 use palisade_wire::{Push, Request};
+
+use crate::kit::{World, endpoint, renewed};
 
 /// Time passes in such steps.
 const STEP_MS: u64 = 4;

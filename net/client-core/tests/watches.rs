@@ -1,6 +1,5 @@
 //! A watch against scripted nodes: whatever happens to connections, the stream misses nothing, repeats
 //! nothing, and says so where that cannot be.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,15 +1,13 @@
 //! Puts and deletes of ephemeral keys: done once, whatever the connection does.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
-use kit::{World, refused, session_id};
 use palisade_client_core::{
     CallRequest, Event, LostReason, Query, ReadFrom, SessionHandle, WriteId, WriteSpec,
 };
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{Cause, Key, LogIndex, NodeId, Outcome, Refusal, Reply, RequestId, SessionId, Ticket};
 use palisade_wire::{Push, Request};
+
+use crate::kit::{World, refused, session_id};
 
 const TTL: u64 = 30_000;
 

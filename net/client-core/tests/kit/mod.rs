@@ -1,6 +1,5 @@
 //! A world of three scripted servers around one core: the test reads what the core sends and says
 //! what comes back, and nothing happens by itself.
-#![allow(dead_code, clippy::unwrap_used, reason = "each test uses a part, and a test may fail")]
 
 pub(crate) mod server;
 

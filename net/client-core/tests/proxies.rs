@@ -1,16 +1,14 @@
 //! Endpoints that are not the nodes' own addresses: mapped ports, a load balancer, other names. What the nodes call each
 //! other may be out of reach.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod kit;
 
 use std::time::Duration;
 
-use kit::{World, endpoint, renewed, session_id};
 use palisade_client_core::{CallRequest, Core, CoreConfig, Event, Input, Query, ReadFrom};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{LogIndex, NodeId, Refusal, Reply};
 use palisade_wire::{HelloRefused, Push, RefusedReason, Request};
+
+use crate::kit::{World, endpoint, renewed, session_id};
 
 /// The port that leads to a node.
 fn port(node: u32) -> String {

@@ -1,14 +1,12 @@
 //! What keeps the clients of a new leader from coming, and from renewing, all in one moment.
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-mod kit;
 
 use std::time::Duration;
 
-use kit::{World, endpoint, key, leader_dies};
 use palisade_client_core::{CallRequest, ClaimId, Core, CoreConfig, SessionHandle, WriteSpec};
 use palisade_types::{NodeId, SessionId};
 use palisade_wire::{Push, Request, Wait};
+
+use crate::kit::{World, endpoint, key, leader_dies};
 
 const TTL: u64 = 9_000;
 
@@ -69,7 +67,7 @@ fn holders_come_within_half_a_second_and_renew_out_of_step_from_then_on() {
         holder.w.reattach(holder.session, TTL as u32);
         renewals.push(holder.silence());
         let (id, _) = holder.w.request();
-        holder.w.reply(id, kit::renewed());
+        holder.w.reply(id, crate::kit::renewed());
         assert!((TTL / 3 - 1..=TTL / 3).contains(&holder.silence()));
     }
     assert_spread(&comings, 0, 500);

@@ -1,0 +1,21 @@
+//! The client's logic against scripted nodes.
+#![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+mod chaos;
+mod claims;
+mod elections;
+mod kit;
+mod links;
+mod modes;
+mod observers;
+mod once;
+mod proxies;
+mod reads;
+mod reattach;
+mod resets;
+mod resources;
+mod sessions;
+mod signed;
+mod survival;
+mod watches;
+mod writes;

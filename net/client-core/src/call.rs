@@ -7,8 +7,7 @@ use palisade_types::{Refusal, Reply, RequestId, Time};
 use palisade_wire::{Query, Request};
 
 use crate::api::{CallId, CallRequest, Event, ReadFrom};
-use crate::core::Core;
-use crate::net::What;
+use crate::core::{Core, What};
 use crate::session::{cluster_is_full, is_hopeless, retry_after};
 use crate::timers::Item;
 
@@ -91,7 +90,7 @@ impl Core {
         let id = CallId(self.new_handle());
         // Calls that any node answers, one after the other without end, must not keep those waiting
         // who need the leader: one that is made on such a connection is answered there if it can be.
-        let stays = !self.on_the_way_to_leader();
+        let stays = !self.seeks_leader();
         let call = Call {
             request_body,
             needs_leader,
@@ -124,7 +123,7 @@ impl Core {
         if let Some(refusal) = self.too_new(&body) {
             return self.call_refused(now, id, refusal);
         }
-        let request = self.send(now, What::Call(id), &body);
+        let request = self.connection.send(now, What::Call(id), &body);
         if let Some(call) = self.calls.get_mut(&id) {
             call.request = Some(request);
         }

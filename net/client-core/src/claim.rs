@@ -12,8 +12,7 @@ use palisade_types::{
 use palisade_wire::{Request, Wait};
 
 use crate::api::{AcquireSpec, ClaimId, ClaimResult, Event, LostReason, OnceSpec, SessionHandle};
-use crate::core::Core;
-use crate::net::What;
+use crate::core::{Core, What};
 use crate::resources::Told;
 use crate::session::{cluster_is_full, is_hopeless, retry_after};
 use crate::timers::Item;
@@ -291,7 +290,7 @@ impl Core {
             return self.claim_hopeless(now, id, refusal);
         }
         let posts = matches!(request, Request::Acquire { resource: Some(_), .. });
-        let sent = self.send(now, What::Claim(id), &request);
+        let sent = self.connection.send(now, What::Claim(id), &request);
         if let Some(claim) = self.claims.get_mut(&id) {
             claim.request = Some(sent);
         }
@@ -405,7 +404,7 @@ impl Core {
         }
         claim.phase = Phase::Asking;
         claim.request = None;
-        claim.retry_at = now + crate::search::backoff(&self.config, claim.attempts, &mut self.rng);
+        claim.retry_at = now + crate::timeouts::backoff(&self.config, claim.attempts, &mut self.rng);
         claim.attempts += 1;
         self.claim_timer(now, id);
     }

@@ -13,7 +13,7 @@ pub struct CoreConfig {
     /// The cluster meant; `None` takes the first that answers, and then only that one.
     pub cluster: Option<ClusterId>,
     /// How long a connection may take to be made, and how long its greeting. Twice as long at a node that was just
-    /// named as the leader, and longer when nobody has answered in time; less when a session is about to run out.
+    /// named as the leader, and longer at one that did not answer before; less when a session is about to run out.
     pub dial_timeout: Duration,
     /// A server that says nothing for so long while it owes answers is left.
     pub silence_timeout: Duration,

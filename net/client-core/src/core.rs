@@ -1,14 +1,13 @@
 //! The core: inputs and calls in, actions out.
 
+use ::core::time::Duration;
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use palisade_types::{
     ClusterId, ClusterVersion, Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time,
 };
-use palisade_wire::{
-    Frame, Frames, Member, Push, RefusedReason, Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS,
-    VERSION_NOTES,
-};
+use palisade_wire::{Member, Push, Request, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES};
 
 use crate::api::{
     Action, CallId, ClaimId, Event, Input, LinkError, LinkId, LostReason, SessionHandle, WriteId,
@@ -16,19 +15,44 @@ use crate::api::{
 use crate::call::Call;
 use crate::claim::Claim;
 use crate::config::{CoreConfig, NoEndpoints};
-use crate::greeting::Incoming;
-use crate::net::{Link, Net, Pending, Stage, What};
-use crate::resources::Registry;
+use crate::connection::Connection;
+use crate::endpoints::Endpoints;
+use crate::link::{Incoming, Pending};
+use crate::resources::{PostId, Registry};
 use crate::session::Session;
 use crate::timers::{Item, Timers};
 use crate::write::Write;
+
+/// What a request on the way is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum What {
+    /// Open, attach or close.
+    Session(SessionHandle),
+    Renew(Vec<SessionHandle>),
+    /// Acquire, cancel or release.
+    Claim(ClaimId),
+    Call(CallId),
+    /// Put, delete, or a release that gives one up.
+    Write(WriteId),
+    /// A key's claim to a resource.
+    Post(PostId),
+    /// What the node was asked as the leader it was: the answer counts no more.
+    Void,
+}
 
 /// A client of one cluster: any number of sessions, claims and reads over one connection.
 #[derive(Debug)]
 pub struct Core {
     pub(crate) config: CoreConfig,
     pub(crate) rng: Rng,
-    pub(crate) net: Net,
+    pub(crate) endpoints: Endpoints,
+    pub(crate) connection: Connection<What>,
+    /// When to stop waiting for news of a leader at a node that does not lead. `FAR` elsewhere.
+    pub(crate) leave_at: Time,
+    /// When to reattach to a node that has just become the leader. `FAR` otherwise.
+    pub(crate) reattach_at: Time,
+    /// The last renewal that was sent.
+    pub(crate) renewal: RequestId,
     pub(crate) sessions: BTreeMap<SessionHandle, Session>,
     pub(crate) by_id: BTreeMap<SessionId, SessionHandle>,
     pub(crate) claims: BTreeMap<ClaimId, Claim>,
@@ -54,11 +78,14 @@ impl Core {
             return Err(NoEndpoints);
         }
         let mut rng = Rng::new(seed);
-        let net = Net::new(&config, &mut rng, now);
         Ok(Core {
+            endpoints: Endpoints::new(&config),
+            connection: Connection::new(config.clone(), rng.fork(), now),
             config,
             rng,
-            net,
+            leave_at: Time::FAR,
+            reattach_at: Time::FAR,
+            renewal: RequestId(0),
             sessions: BTreeMap::new(),
             by_id: BTreeMap::new(),
             claims: BTreeMap::new(),
@@ -77,37 +104,52 @@ impl Core {
     pub fn handle(&mut self, now: Time, input: Input<'_>) {
         self.run_timers(now);
         match input {
-            Input::Tick => self.check_link(now),
-            Input::Connected { link } => {
-                let (errand, left) = (self.errand(now), self.time_left(now));
-                self.net.connected(now, link, errand, &self.config, left);
-            }
-            Input::Disconnected { link } => {
-                if self.net.is_current(link) {
-                    self.drop_link(now, LinkError::Closed);
+            Input::Tick => {
+                if let Some(error) = self.connection.overdue(now, self.time_left(now)) {
+                    self.close_link(now, error);
                 }
             }
-            Input::Received { link, bytes } => self.received(now, link, bytes),
+            Input::Connected { link } => {
+                let left = self.time_left(now);
+                self.connection.connected(now, link, self.purpose(left), left, &self.endpoints);
+            }
+            Input::Disconnected { link } => {
+                if self.connection.current(link).is_some() {
+                    self.close_link(now, LinkError::Closed);
+                }
+            }
+            Input::Received { link, bytes } => {
+                if let Err(error) = self.received(now, link, bytes) {
+                    let is_foreign = error.is_other_cluster();
+                    self.close_link(now, error);
+                    if is_foreign && self.endpoints.is_replaced() {
+                        self.cluster_reset();
+                    }
+                }
+            }
         }
         self.settle(now);
     }
 
     /// Shows this token in the next hello. Call it before each [`Input::Connected`] whose connection may carry one.
     pub fn show_token(&mut self, token: &[u8]) {
-        self.net.token = token.to_vec();
+        self.connection.token = token.to_vec();
     }
 
     /// The node has sent a byte of its TLS handshake ahead, after [`Input::Connected`]: it lives, and has others to serve
     /// first. A client with a session gives it more time.
     pub fn queued(&mut self, now: Time, link: LinkId) {
+        // A session needs the leader, and when all clients have lost it at once, to leave only lengthens the queue.
+        // Whoever has none may be served elsewhere.
         let left = self.time_left(now);
-        self.net.queued(now, link, &self.config, left);
+        if left < Duration::MAX {
+            self.connection.queued(now, link, left);
+        }
     }
 
     /// The node has proved itself in a TLS handshake, after [`Input::Connected`]. It gets more time to greet.
     pub fn secured(&mut self, now: Time, link: LinkId) {
-        let left = self.time_left(now);
-        self.net.secured(now, link, &self.config, left);
+        self.connection.secured(now, link, self.time_left(now));
     }
 
     /// Replaces a working connection by a new one to the same node, for example to show a new certificate. It does
@@ -115,36 +157,25 @@ impl Core {
     pub fn reconnect(&mut self, now: Time, link: LinkId) {
         self.run_timers(now);
         let must_stay = self.calls.values().any(|call| call.request.is_some() && call.is_operators());
-        if self.net.is_current(link)
-            && !must_stay
-            && let Some(old) = self.hang_up(LinkError::Closed)
-        {
+        if self.connection.current(link).is_some() && !must_stay {
+            self.connection.redial(now);
+            self.link_down(self.connection.address().into(), LinkError::Closed);
             self.actions.push_back(Action::Hangup { link });
-            self.net.redial(now, &old);
         }
         self.settle(now);
     }
 
     /// The next thing to do, until there is none.
     pub fn poll_action(&mut self) -> Option<Action> {
-        if let Some(action) = self.actions.pop_front() {
-            return Some(action);
-        }
-        let link = self.net.link.as_mut()?;
-        if link.out.is_empty() {
-            return None;
-        }
-        Some(Action::Send { link: link.id, bytes: ::core::mem::take(&mut link.out) })
+        let output = || self.connection.take_output().map(|(link, bytes)| Action::Send { link, bytes });
+        self.actions.pop_front().or_else(output)
     }
 
     /// When to hand over [`Input::Tick`]; [`Time::FAR`] when nothing is due.
     pub fn next_deadline(&self) -> Time {
-        let net = match &self.net.link {
-            Some(link) => link.deadline(&self.config).min(link.waits_until()),
-            None if self.wants_link() => self.net.rest_until,
-            None => Time::FAR,
-        };
-        net.min(self.timers.next())
+        let needs_link = self.connection.link.is_some() || !self.is_idle();
+        let link = if needs_link { self.connection.deadline() } else { Time::FAR };
+        link.min(self.leave_at).min(self.reattach_at).min(self.timers.next())
     }
 
     /// Whether nothing is left to do: no session, no read, no release on its way.
@@ -161,10 +192,6 @@ impl Core {
         self.next_handle
     }
 
-    fn wants_link(&self) -> bool {
-        !self.is_idle()
-    }
-
     /// Lets every deadline that has passed act.
     pub(crate) fn run_timers(&mut self, now: Time) {
         while let Some(item) = self.timers.due(now) {
@@ -178,87 +205,38 @@ impl Core {
         }
     }
 
-    fn check_link(&mut self, now: Time) {
-        let left = self.time_left(now);
-        let Some(link) = &mut self.net.link else { return };
-        let due = link.deadline(&self.config);
-        if now < due || link.excuse(now, due, left) {
+    /// Gives the link up. The connection plans the next.
+    pub(crate) fn close_link(&mut self, now: Time, error: LinkError) {
+        let demand = self.demand(now);
+        let Some((link, endpoint)) = self.connection.close(now, &error, demand, &mut self.endpoints) else {
             return;
-        }
-        let error = match link.stage {
-            Stage::Dialing | Stage::Greeting => LinkError::Timeout,
-            Stage::Up(_) => LinkError::Silent,
         };
-        self.drop_link(now, error);
+        if error != LinkError::Closed {
+            self.actions.push_back(Action::Hangup { link });
+        }
+        self.link_down(endpoint, error);
     }
 
-    pub(crate) fn hang_up(&mut self, error: LinkError) -> Option<Link> {
-        let link = self.net.link.take()?;
-        if error != LinkError::Closed {
-            self.actions.push_back(Action::Hangup { link: link.id });
-        }
-        self.event(Event::LinkDown { endpoint: link.endpoint.clone(), error });
+    fn link_down(&mut self, endpoint: String, error: LinkError) {
+        self.event(Event::LinkDown { endpoint, error });
+        (self.leave_at, self.reattach_at) = (Time::FAR, Time::FAR);
         self.wanting.clear();
         self.detach_all(|_| true);
-        Some(link)
     }
 
-    fn received(&mut self, now: Time, id: LinkId, bytes: &[u8]) {
-        let Some(link) = self.net.link.as_mut().filter(|l| l.id == id) else { return };
-        link.hears(now);
-        let mut held = ::core::mem::take(&mut link.rest);
-        let whole = if held.is_empty() {
-            bytes
-        } else {
-            held.extend_from_slice(bytes);
-            &held
-        };
-        let mut frames = Frames::new(whole);
-        loop {
-            let result = match frames.next_frame() {
-                Ok(Some(frame)) => self.frame(now, &frame),
-                Ok(None) => break,
-                Err(error) => Err(LinkError::Protocol(error.to_string())),
-            };
-            if let Err(error) = result {
-                let is_reset = error.is_other_cluster() && self.net.is_reset_by_stranger();
-                self.drop_link(now, error);
-                if is_reset {
-                    self.cluster_reset();
+    fn received(&mut self, now: Time, link: LinkId, bytes: &[u8]) -> Result<(), LinkError> {
+        self.connection.receive(now, link, bytes);
+        while let Some(incoming) = self.connection.next_incoming(link, &mut self.endpoints)? {
+            match incoming {
+                Incoming::Hello(hello) => {
+                    let endpoint = self.connection.address().into();
+                    self.event(Event::LinkUp { endpoint, node: hello.node, leader: hello.leader });
+                    self.everybody_wants();
                 }
-            }
-            if !self.net.is_current(id) {
-                return;
-            }
-        }
-        let rest = &whole[frames.consumed()..];
-        if let Some(link) = self.net.link.as_mut() {
-            link.rest = rest.to_vec();
-        }
-    }
-
-    fn frame(&mut self, now: Time, frame: &Frame<'_>) -> Result<(), LinkError> {
-        match Incoming::of(frame)? {
-            Incoming::Hello(hello) => self.greeted(&hello),
-            Incoming::Full { text, pause } => {
-                let pause = pause.unwrap_or(self.config.backoff_max);
-                self.net.no_room(now, pause, &mut self.rng);
-                Err(LinkError::Refused { reason: RefusedReason::Full, text })
-            }
-            Incoming::Reply(id, reply, signature) => self.reply(now, id, reply, signature),
-            Incoming::Push(push, signature) => {
-                self.push(now, push, signature);
-                Ok(())
+                Incoming::Reply(request, reply, signature) => self.reply(now, request, reply, signature)?,
+                Incoming::Push(push, signature) => self.push(now, push, signature),
             }
         }
-    }
-
-    fn greeted(&mut self, hello: &ServerHello) -> Result<(), LinkError> {
-        self.net.greeted(hello)?;
-        let Some(link) = &self.net.link else { return Ok(()) };
-        let endpoint = link.endpoint.clone();
-        self.event(Event::LinkUp { endpoint, node: hello.node, leader: hello.leader });
-        self.everybody_wants();
         Ok(())
     }
 
@@ -272,18 +250,13 @@ impl Core {
     fn reply(
         &mut self,
         now: Time,
-        id: RequestId,
+        Pending { id, what, sent }: Pending<What>,
         reply: Reply,
         signature: Option<Signature>,
     ) -> Result<(), LinkError> {
-        let up = self.net.link.as_mut().and_then(|l| l.up_mut());
-        let answered = up.and_then(|up| {
-            up.renewal.take_if(|(renewal, _)| *renewal == id);
-            up.pending.remove(&id)
-        });
-        let Some(Pending { what, sent }) = answered else {
-            return Err(LinkError::Protocol("an answer to nothing that was asked".to_string()));
-        };
+        if id == self.renewal {
+            self.connection.set_due(Time::FAR);
+        }
         if what == What::Void {
             return Ok(());
         }
@@ -291,7 +264,7 @@ impl Core {
             self.refused(now, id, what, refusal);
             return Ok(());
         }
-        self.net.succeeded();
+        self.connection.served(&mut self.endpoints);
         let fits = match what {
             What::Session(handle) => self.session_reply(now, handle, id, &reply),
             What::Renew(handles) => self.renew_reply(now, &handles, sent, reply),
@@ -306,11 +279,7 @@ impl Core {
 
     fn refused(&mut self, now: Time, id: RequestId, what: What, refusal: Refusal) {
         if let Refusal::NotLeader { leader } | Refusal::Interrupted { leader } = refusal {
-            match self.is_deposed(&what, leader) {
-                true => self.leader_changed(now, leader),
-                false => self.leave(now, leader),
-            }
-            return;
+            return self.refused_as_follower(now, &what, leader);
         }
         if let Refusal::SessionEnded { session, cause } = &refusal
             && let Some(handle) = self.by_id.get(session)
@@ -363,7 +332,7 @@ impl Core {
                 }
             }
             Push::LeaderChanged { leader } => self.leader_changed(now, leader),
-            Push::MembersChanged { members } => self.net.places.learn(members),
+            Push::MembersChanged { members } => self.endpoints.set_members(members),
             // Watches have connections of their own.
             Push::Events { .. } | Push::Progress { .. } | Push::WatchEnded { .. } => {}
         }
@@ -375,62 +344,47 @@ impl Core {
 
     /// The cluster in use, and its members as a node last listed them.
     pub fn cluster(&self) -> Option<(ClusterId, &[Member])> {
-        Some((self.net.cluster?, self.net.places.members()))
+        Some((self.endpoints.cluster?, &self.endpoints.members))
     }
 
     /// The refusal of a request that the connected node would not understand.
     pub(crate) fn too_new(&self, request: &Request) -> Option<Refusal> {
-        let up = self.net.link.as_ref()?.up()?;
-        let needed = match up.version {
+        let peer = self.connection.peer()?;
+        let needed = match peer.version {
             ..VERSION_NOTES if request.needs_wire_5() => ClusterVersion::NOTES,
             ..VERSION_ACCESS if request.needs_wire_6() => ClusterVersion::ACCESS,
             _ => return None,
         };
         // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
-        let present = match up.version {
+        let present = match peer.version {
             ..VERSION_ERRANDS => ClusterVersion::MEMBERS,
             VERSION_ERRANDS => ClusterVersion::ROLL_CALL,
             _ => ClusterVersion::NOTES,
         };
-        Some(Refusal::NotYet { needed, present, held_by: alloc::vec![up.node] })
-    }
-
-    /// Sends a request on the connection; there must be one that has greeted.
-    pub(crate) fn send(&mut self, now: Time, what: What, request: &Request) -> RequestId {
-        let id = self.net.next_request();
-        let link = self.net.link.as_mut().expect("requests are sent only while a connection is up");
-        request.encode(id, &mut link.out);
-        let up = link.up_mut().expect("requests are sent only after the greeting");
-        up.pending.insert(id, Pending { what, sent: now });
-        id
+        Some(Refusal::NotYet { needed, present, held_by: alloc::vec![peer.node] })
     }
 
     /// After every input and call: connects, moves on, or sends what is to be sent.
     pub(crate) fn settle(&mut self, now: Time) {
-        if self.on_the_way_to_leader() && !self.calls.values().any(Call::keeps_link) {
-            self.seek_leader(now);
-        } else if let Some(up) = self.net.link.as_mut().and_then(|l| l.up_mut()) {
-            up.waits_until = Time::FAR;
+        match self.seeks_leader() && !self.calls.values().any(Call::keeps_link) {
+            true => self.seek_leader(now),
+            false => self.leave_at = Time::FAR,
         }
-        match &self.net.link {
-            None if self.wants_link() && now >= self.net.rest_until => {
-                let left = self.time_left(now);
-                let (link, endpoint) = self.net.dial(now, &self.config, left);
-                self.actions.push_back(Action::Dial { link, endpoint });
-            }
-            Some(link) if link.up().is_some() => self.pump(now),
-            _ => {}
+        if self.connection.peer().is_some() {
+            self.pump(now);
+        } else if self.connection.is_due_to_dial(now) && !self.is_idle() {
+            let (link, endpoint) = self.connection.dial(now, self.time_left(now), &mut self.endpoints);
+            self.actions.push_back(Action::Dial { link, endpoint });
         }
     }
 
     /// Sends what wants to be sent, renewals first, the rest as far as the server takes it.
     fn pump(&mut self, now: Time) {
-        self.end_yield(now);
+        self.reattach_if_due(now);
         if self.renewals_due {
             self.send_renewals(now);
         }
-        while self.net.link.as_ref().and_then(|l| l.up()).is_some_and(|up| up.pending.len() < up.inflight_max)
-        {
+        while self.connection.has_room() {
             match self.wanting.pop_front() {
                 None => break,
                 Some(Item::Session(handle)) => self.session_send(now, handle),

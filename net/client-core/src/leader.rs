@@ -3,12 +3,20 @@
 use ::core::time::Duration;
 use palisade_types::time::millis;
 use palisade_types::{NodeId, RequestId, Time};
-use palisade_wire::{Errand, RefusedReason};
+use palisade_wire::Errand;
 
 use crate::api::LinkError;
 use crate::call::Call;
-use crate::core::Core;
-use crate::net::{Up, What};
+use crate::connection::Demand;
+use crate::core::{Core, What};
+use crate::link::Peer;
+use crate::session::Session;
+use crate::timeouts::up_to;
+
+/// A client that waits for nothing reattaches to a new leader within this …
+const REATTACH_MAX: Duration = Duration::from_millis(500);
+/// … and within this part of what is left of its shortest lease.
+const REATTACH_SHARE: u32 = 8;
 
 impl Core {
     /// What is left until the first session must be given up; without end if there is none to lose.
@@ -17,18 +25,20 @@ impl Core {
         first.map_or(Duration::MAX, |first| first.since(now))
     }
 
-    /// Remembers by when a renewal that was just sent must be answered: when half of what is left is over, but not
-    /// before there can be another leader.
-    pub(crate) fn watch_renewal(&mut self, now: Time, renewal: RequestId) {
-        let by = now + (self.time_left(now) / 2).max(self.net.election);
-        if let Some(up) = self.net.link.as_mut().and_then(|l| l.up_mut()) {
-            up.renewal = Some((renewal, by));
-        }
+    pub(crate) fn demand(&self, now: Time) -> Demand {
+        let any_node = !self.calls.values().all(Call::needs_leader);
+        Demand { left: self.time_left(now), leader: self.needs_leader(), any_node }
     }
 
-    /// What a server is told that this client comes for.
-    pub(crate) fn errand(&self, now: Time) -> Errand {
-        let left = self.time_left(now);
+    /// A renewal that was just sent must be answered when half of what is left is over, so that another leader can still
+    /// answer in its place; but not before there can be one.
+    pub(crate) fn watch_renewal(&mut self, now: Time, renewal: RequestId) {
+        self.renewal = renewal;
+        self.connection.set_due(now + (self.time_left(now) / 2).max(self.endpoints.election));
+    }
+
+    /// What a node is told that this client comes for.
+    pub(crate) fn purpose(&self, left: Duration) -> Errand {
         if left < Duration::MAX {
             return Errand::Keep { within_ms: u32::try_from(millis(left)).unwrap_or(u32::MAX) };
         }
@@ -36,139 +46,98 @@ impl Core {
         if operates { Errand::Operate } else { Errand::Visit }
     }
 
-    pub(crate) fn needs_leader(&self) -> bool {
+    fn needs_leader(&self) -> bool {
         !self.sessions.is_empty() || self.calls.values().any(Call::needs_leader)
     }
 
-    /// Whether the connection is to a node that does not lead, though somebody needs the leader.
-    pub(crate) fn on_the_way_to_leader(&self) -> bool {
-        let up = self.net.link.as_ref().and_then(|l| l.up());
-        up.is_some_and(|up| !up.leads()) && self.needs_leader()
+    /// Whether the link is to a node that does not lead, though somebody needs the leader.
+    pub(crate) fn seeks_leader(&self) -> bool {
+        self.connection.peer().is_some_and(|peer| !peer.leads()) && self.needs_leader()
     }
 
     /// Whether requests of sessions can be sent.
     pub(crate) fn leader_link(&self) -> bool {
-        self.net.link.as_ref().and_then(|l| l.up()).is_some_and(Up::leads)
+        self.connection.peer().is_some_and(Peer::leads)
     }
 
-    /// Leaves a node that does not lead, unless it is the place to wait for news of a leader.
+    /// Leaves a node that does not lead, once there is no more sense in waiting there.
     pub(crate) fn seek_leader(&mut self, now: Time) {
-        let Some(up) = self.net.link.as_ref().and_then(|l| l.up()) else { return };
-        let (leader, until) = (up.leader, up.waits_until);
-        if until != Time::FAR {
-            if now < until {
-                return;
-            }
-            self.net.forgive(leader);
-        } else if up.announces_leaders() {
+        if self.leave_at == Time::FAR {
             let left = self.time_left(now);
-            let until = self.net.wait_for_news(now, leader, &self.config, left, &mut self.rng);
-            if let (Some(until), Some(up)) = (until, self.net.link.as_mut().and_then(|l| l.up_mut())) {
-                up.waits_until = until;
-                return;
-            }
+            self.leave_at = self.connection.wait_for_leader(now, left, &self.endpoints).unwrap_or(now);
         }
-        self.leave(now, leader);
-    }
-
-    /// Leaves a server that does not lead.
-    pub(crate) fn leave(&mut self, now: Time, leader: Option<NodeId>) {
-        let from = self.net.link.as_ref().and_then(|l| l.up()).map(|up| up.node);
-        if self.hang_up(LinkError::NotLeader { leader }).is_some() {
-            self.net.hinted(now, from, leader, &self.config, &mut self.rng);
-            self.hurry(now);
+        if let Some(peer) = self.connection.peer().filter(|_| now >= self.leave_at) {
+            self.close_link(now, LinkError::NotLeader { leader: peer.leader });
         }
     }
 
-    /// Gives up the connection because it failed.
-    pub(crate) fn drop_link(&mut self, now: Time, error: LinkError) {
-        let is_cut = error == LinkError::Closed && self.is_worth_coming_back();
-        let is_full = matches!(error, LinkError::Refused { reason: RefusedReason::Full, .. });
-        if error == LinkError::Timeout {
-            self.net.timed_out();
-        }
-        let Some(link) = self.hang_up(error) else { return };
-        // Where some other node has something to answer too, it is asked meanwhile.
-        let awaits_room =
-            is_full && self.calls.values().all(Call::needs_leader) && self.net.await_room(&link);
-        if is_cut {
-            self.net.come_back(now, &link, &self.config, &mut self.rng);
-        } else if !awaits_room {
-            self.net.failed(now, &link, &self.config, &mut self.rng);
-        }
-        self.hurry(now);
-    }
-
-    /// Whether to try the same server first when its connection breaks: so if it leads, did what it was asked,
-    /// and would have told us of another leader.
-    fn is_worth_coming_back(&self) -> bool {
-        let up = self.net.link.as_ref().and_then(|l| l.up());
-        self.net.failures == 0
-            && up.is_some_and(|up| up.leads() && up.announces_leaders())
-            && self.needs_leader()
-    }
-
-    /// Who has not much time left cannot make long pauses.
-    fn hurry(&mut self, now: Time) {
-        let left = self.time_left(now);
-        self.net.hurry(now, left, &self.config);
-    }
-
-    /// Whether a node that led, as it said, and tells of leaders, says by refusing this that it leads no more.
-    pub(crate) fn is_deposed(&self, what: &What, leader: Option<NodeId>) -> bool {
-        let up = self.net.link.as_ref().and_then(|l| l.up());
-        let led = up.is_some_and(|up| up.announces_leaders() && up.leads() && leader != Some(up.node));
+    /// The node has refused a request because it does not lead.
+    pub(crate) fn refused_as_follower(&mut self, now: Time, what: &What, leader: Option<NodeId>) {
+        let has_led = |peer: Peer| peer.announces_leaders() && peer.leads() && leader != Some(peer.node);
         // Of what any node can answer it says only that another should be asked.
-        led && !self.is_for_any_node(what)
+        match self.connection.peer().is_some_and(has_led) && !self.is_for_any_node(what) {
+            true => self.leader_changed(now, leader),
+            false => self.close_link(now, LinkError::NotLeader { leader }),
+        }
     }
 
     fn is_for_any_node(&self, what: &What) -> bool {
-        match what {
-            What::Call(call) => self.calls.get(call).is_some_and(|call| !call.needs_leader()),
-            _ => false,
-        }
+        matches!(what, What::Call(call) if self.calls.get(call).is_some_and(|call| !call.needs_leader()))
     }
 
     /// The node connected says who leads.
     pub(crate) fn leader_changed(&mut self, now: Time, leader: Option<NodeId>) {
-        let needs_leader = self.needs_leader();
-        let Some(up) = self.net.link.as_mut().and_then(|l| l.up_mut()) else { return };
-        let (led, announces) = (up.leads(), up.announces_leaders());
-        up.leader = leader;
-        (up.waits_until, up.yields_until) = (Time::FAR, Time::FAR);
-        let leads = up.leads();
-        self.net.hear_of(leader);
-        if announces {
-            // It is news, so whoever is named has been elected since it failed us.
-            self.net.forgive(leader);
-            if led {
-                self.detach();
-                // There was a leader until this moment, and an election is due.
-                self.net.failures = self.net.failures.max(1);
-            }
+        let Some(before) = self.connection.peer() else { return };
+        let announces = before.announces_leaders();
+        self.connection.leader_changed(leader, &mut self.endpoints);
+        (self.leave_at, self.reattach_at) = (Time::FAR, Time::FAR);
+        if announces && before.leads() {
+            self.deposed();
         }
-        match (leads, led) {
-            (true, true) if !announces => self.renew_all(now),
-            (true, _) if announces => self.join_crowd(now),
-            (true, _) => self.everybody_wants(),
+        match self.leader_link() {
+            // All clients learn of it at once. Those that only hold something let the others go first.
+            true if announces && self.only_holds() => {
+                let within = (self.time_left(now) / REATTACH_SHARE).min(REATTACH_MAX);
+                self.reattach_at = now + up_to(within, &mut self.rng);
+            }
+            true if !announces && before.leads() => self.renew_all(now),
+            true => self.everybody_wants(),
+            false if !announces && self.needs_leader() => {
+                self.close_link(now, LinkError::NotLeader { leader })
+            }
             // Whether to wait here is decided when all that has arrived is looked at.
-            (false, _) if announces || !needs_leader => {}
-            (false, _) => self.leave(now, leader),
+            false => {}
+        }
+    }
+
+    /// Whether it has sessions, and nobody waits for an answer.
+    fn only_holds(&self) -> bool {
+        !self.sessions.is_empty()
+            && self.calls.is_empty()
+            && self.writes.is_empty()
+            && self.registry.posts().next().is_none()
+            && self.sessions.values().all(Session::is_open)
+            && self.claims.values().all(|claim| claim.held().is_some())
+    }
+
+    /// Reattaches when the others have had their time, or as soon as there is something to send.
+    pub(crate) fn reattach_if_due(&mut self, now: Time) {
+        if self.reattach_at != Time::FAR && (now >= self.reattach_at || !self.wanting.is_empty()) {
+            self.reattach_at = Time::FAR;
+            self.everybody_wants();
         }
     }
 
     /// The node has been deposed, if only to lead anew: nothing is attached to it any more, and what it was asked as
     /// the leader will be asked again. Its answers to that are under way, and count no more.
-    fn detach(&mut self) {
-        self.detach_all(|call| call.needs_leader());
-        let Some(mut link) = self.net.link.take() else { return };
-        if let Some(up) = link.up_mut() {
-            up.renewal = None;
-            for pending in up.pending.values_mut().filter(|pending| !self.is_for_any_node(&pending.what)) {
-                pending.what = What::Void;
-            }
+    fn deposed(&mut self) {
+        self.detach_all(Call::needs_leader);
+        self.connection.set_due(Time::FAR);
+        let Some(mut link) = self.connection.link.take() else { return };
+        for pending in link.pending.values_mut().filter(|pending| !self.is_for_any_node(&pending.what)) {
+            pending.what = What::Void;
         }
-        self.net.link = Some(link);
+        self.connection.link = Some(link);
     }
 
     /// Forgets what is on its way, and of calls so much.

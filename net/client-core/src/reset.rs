@@ -12,33 +12,11 @@ use palisade_wire::RefusedReason;
 
 use crate::api::{CallId, Event, LinkError, LostReason, SessionHandle};
 use crate::core::Core;
-use crate::net::Net;
 
 impl LinkError {
     /// Whether the server belongs to another cluster than the one meant.
     pub fn is_other_cluster(&self) -> bool {
         matches!(self, LinkError::OtherCluster | LinkError::Refused { reason: RefusedReason::Cluster, .. })
-    }
-}
-
-impl Net {
-    /// The server that is connected belongs to another cluster. Whether ours is gone.
-    pub(crate) fn is_reset_by_stranger(&mut self) -> bool {
-        if let Some(link) = &self.link {
-            self.strangers.insert(link.endpoint.clone());
-        }
-        let members = self.places.members();
-        let strange = members.iter().filter(|m| self.strangers.contains(&m.address)).count();
-        // Of a cluster that was never met there is nothing to lose. Where the nodes' own addresses lead nowhere, each that
-        // was given is taken to be that of another node.
-        !members.is_empty() && (strange > members.len() / 2 || self.places.lead_only_to(&self.strangers))
-    }
-
-    /// Whichever cluster answers next is ours.
-    fn forget_cluster(&mut self) {
-        self.cluster = None;
-        self.places.forget_members();
-        self.strangers.clear();
     }
 }
 
@@ -60,7 +38,7 @@ impl Core {
         }
         self.registry.forget_answers();
         if !only_one {
-            self.net.forget_cluster();
+            self.endpoints.forget_cluster();
         }
     }
 }

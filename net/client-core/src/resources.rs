@@ -10,8 +10,7 @@ use palisade_types::{Key, Name, Refusal, Reply, RequestId, Time};
 use palisade_wire::Request;
 
 use crate::api::{ClaimId, Conflict, Event};
-use crate::core::Core;
-use crate::net::What;
+use crate::core::{Core, What};
 use crate::session::{cluster_is_full, is_hopeless, retry_after};
 use crate::timers::Item;
 
@@ -173,7 +172,7 @@ impl Core {
             return;
         }
         let request = Request::ClaimResource { resource: post.resource.clone(), key: post.key.clone() };
-        let sent = self.send(now, What::Post(id), &request);
+        let sent = self.connection.send(now, What::Post(id), &request);
         if let Some(post) = self.registry.posts.get_mut(&id) {
             post.request = Some(sent);
         }

@@ -12,9 +12,8 @@ use palisade_wire::{RENEW_SESSIONS_MAX, Request};
 
 use crate::api::{ClaimId, Event, LostReason, SessionHandle, SessionSpec, WriteId};
 use crate::config::CoreConfig;
-use crate::core::Core;
-use crate::net::What;
-use crate::search::{backoff, growing, jittered, up_to};
+use crate::core::{Core, What};
+use crate::timeouts::{backoff, growing, jittered, up_to};
 use crate::timers::Item;
 
 /// A server that asks for a longer pause is asked again after this.
@@ -275,7 +274,7 @@ impl Core {
             Some(id) if session.closing => Request::CloseSession { session: id },
             Some(_) => return,
         };
-        let id = self.send(now, What::Session(handle), &request);
+        let id = self.connection.send(now, What::Session(handle), &request);
         if let Some(session) = self.sessions.get_mut(&handle) {
             session.request = Some(id);
         }
@@ -433,7 +432,7 @@ impl Core {
         for part in all.chunks(RENEW_SESSIONS_MAX) {
             let sessions = part.iter().map(|(_, id)| *id).collect();
             let handles = part.iter().map(|(handle, _)| *handle).collect();
-            let renewal = self.send(now, What::Renew(handles), &Request::Renew { sessions });
+            let renewal = self.connection.send(now, What::Renew(handles), &Request::Renew { sessions });
             self.watch_renewal(now, renewal);
             for (handle, _) in part {
                 if let Some(session) = self.sessions.get_mut(handle) {

@@ -11,17 +11,21 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::{
     Actor, AnyEvent, ClusterIdentity, Cursor, Event, Events, LogIndex, NodeId, NoteEvent, Refusal, Reply,
-    RequestId, Rng, Selector, ShardId, Time,
+    Rng, Selector, ShardId, Time,
 };
-use palisade_wire::{Errand, Frame, Frames, Push, RefusedReason, Request, WatchEnd};
+use palisade_wire::{Errand, Push, Request, WatchEnd};
 
 use crate::api::{Input, LinkError, LinkId};
 use crate::config::{CoreConfig, NoEndpoints};
-use crate::greeting::Incoming;
-use crate::net::{Net, Stage};
+use crate::connection::{Connection, Demand};
+use crate::endpoints::Endpoints;
+use crate::link::Incoming;
 
 /// A node that says nothing of a watch for so long is left: it marks progress every 5 s.
 const SILENCE: Duration = Duration::from_secs(12);
+
+/// A watch has no lease to lose, and any node can serve it.
+const DEMAND: Demand = Demand { left: Duration::MAX, leader: false, any_node: true };
 
 /// Where a watch begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,27 +141,16 @@ pub enum WatchAction {
     },
 }
 
-/// What is known of the present connection's watch.
-#[derive(Debug)]
-enum Phase {
-    /// Nothing is asked yet.
-    Idle,
-    /// Asked, and not answered.
-    Asked { id: RequestId, since: Time },
-    /// It tells.
-    Told { since: Time },
-}
-
 /// A watch without I/O, driven like [`crate::Core`].
 #[derive(Debug)]
 pub struct Watch {
-    config: CoreConfig,
-    rng: Rng,
-    net: Net,
+    endpoints: Endpoints,
+    connection: Connection<()>,
     selector: Selector,
-    phase: Phase,
     /// The number of the watch on the present connection.
     number: u64,
+    /// The node has accepted that watch.
+    is_accepted: bool,
     /// All is known up to here.
     known: Option<(ClusterIdentity, ShardId, LogIndex)>,
     /// The present state is to be told first, and why.
@@ -171,10 +164,9 @@ pub struct Watch {
     /// Nodes that no longer keep what is needed.
     compacted: BTreeSet<NodeId>,
     is_over: bool,
-    actions: VecDeque<WatchAction>,
-    /// One for each item and note among the actions.
-    actors: VecDeque<Option<Actor>>,
-    /// That of the one that was polled last.
+    /// Items and notes come with the owner of their session.
+    actions: VecDeque<(WatchAction, Option<Actor>)>,
+    /// That of the item or note that was polled last.
     actor: Option<Actor>,
 }
 
@@ -193,8 +185,6 @@ impl Watch {
         if config.endpoints.is_empty() {
             return Err(NoEndpoints);
         }
-        let mut rng = Rng::new(seed);
-        let net = Net::new(&config, &mut rng, now);
         let list = (from == WatchFrom::Present).then_some(Listing::Asked);
         let known = match from {
             WatchFrom::Cursor(cursor) => {
@@ -204,12 +194,11 @@ impl Watch {
             WatchFrom::Now | WatchFrom::Present => None,
         };
         let mut watch = Watch {
-            config,
-            rng,
-            net,
+            endpoints: Endpoints::new(&config),
+            connection: Connection::new(config, Rng::new(seed), now),
             selector,
-            phase: Phase::Idle,
             number: 0,
+            is_accepted: false,
             known,
             list,
             listing: false,
@@ -218,10 +207,9 @@ impl Watch {
             compacted: BTreeSet::new(),
             is_over: false,
             actions: VecDeque::new(),
-            actors: VecDeque::new(),
             actor: None,
         };
-        watch.settle(now);
+        watch.dial_if_due(now);
         Ok(watch)
     }
 
@@ -235,44 +223,44 @@ impl Watch {
         if self.is_over {
             return;
         }
+        let mut error = None;
         match input {
             Input::Tick => {}
             Input::Connected { link } => {
-                self.net.connected(now, link, Errand::Visit, &self.config, Duration::MAX);
+                self.connection.connected(now, link, Errand::Visit, DEMAND.left, &self.endpoints);
             }
-            Input::Disconnected { link } => {
-                if self.net.is_current(link) {
-                    self.leave(now, LinkError::Closed);
-                }
-            }
-            Input::Received { link, bytes } => self.received(now, link, bytes),
+            Input::Disconnected { link } => error = self.connection.current(link).map(|_| LinkError::Closed),
+            Input::Received { link, bytes } => error = self.received(now, link, bytes).err(),
         }
-        self.check_link(now);
-        self.settle(now);
+        if let Some(error) = error.or_else(|| self.connection.overdue(now, DEMAND.left)) {
+            self.close_link(now, error);
+        }
+        self.dial_if_due(now);
     }
 
     /// As [`crate::Core::show_token`].
     pub fn show_token(&mut self, token: &[u8]) {
-        self.net.token = token.to_vec();
+        self.connection.token = token.to_vec();
     }
 
     /// As [`crate::Core::secured`].
     pub fn secured(&mut self, now: Time, link: LinkId) {
-        self.net.secured(now, link, &self.config, Duration::MAX);
+        self.connection.secured(now, link, DEMAND.left);
     }
 
     /// The endpoint of the connection, once the node there has accepted the hello.
     pub fn endpoint(&self) -> Option<&str> {
-        self.net.link.as_ref().filter(|link| link.up().is_some()).map(|link| &*link.endpoint)
+        self.connection.peer().map(|_| self.connection.address())
     }
 
     /// As [`crate::Core::reconnect`]. It does nothing during a listing, which would have to begin again.
     pub fn reconnect(&mut self, now: Time, link: LinkId) {
-        let Some(old) = self.net.link.take_if(|old| old.id == link && !self.listing) else { return };
-        self.actions.push_back(WatchAction::Hangup { link });
-        self.phase = Phase::Idle;
-        self.net.redial(now, &old);
-        self.settle(now);
+        if self.connection.current(link).is_some() && !self.listing {
+            self.tell(WatchAction::Hangup { link }, None);
+            self.is_accepted = false;
+            self.connection.redial(now);
+            self.dial_if_due(now);
+        }
     }
 
     /// The owner of the session in the item or note that was polled last, if it has a name.
@@ -282,126 +270,64 @@ impl Watch {
 
     /// The next thing to do, until there is none.
     pub fn poll_action(&mut self) -> Option<WatchAction> {
-        if let Some(action) = self.actions.pop_front() {
-            if let WatchAction::Item(_) | WatchAction::Note(_) = action {
-                self.actor = self.actors.pop_front().flatten();
-            }
-            return Some(action);
+        let Some((action, actor)) = self.actions.pop_front() else {
+            return self.connection.take_output().map(|(link, bytes)| WatchAction::Send { link, bytes });
+        };
+        if let WatchAction::Item(_) | WatchAction::Note(_) = action {
+            self.actor = actor;
         }
-        let link = self.net.link.as_mut()?;
-        if link.out.is_empty() {
-            return None;
-        }
-        Some(WatchAction::Send { link: link.id, bytes: ::core::mem::take(&mut link.out) })
+        Some(action)
     }
 
     /// When to hand over [`Input::Tick`].
     pub fn next_deadline(&self) -> Time {
-        if self.is_over {
-            return Time::FAR;
-        }
-        match &self.net.link {
-            None => self.net.rest_until,
-            Some(_) => self.patience(),
+        if self.is_over { Time::FAR } else { self.connection.deadline() }
+    }
+
+    fn dial_if_due(&mut self, now: Time) {
+        if !self.is_over && self.connection.is_due_to_dial(now) {
+            let (link, endpoint) = self.connection.dial(now, DEMAND.left, &mut self.endpoints);
+            self.tell(WatchAction::Dial { link, endpoint }, None);
         }
     }
 
-    /// When the present connection is given up.
-    fn patience(&self) -> Time {
-        let Some(link) = &self.net.link else { return Time::FAR };
-        match (&link.stage, &self.phase) {
-            (Stage::Dialing | Stage::Greeting, _) => link.deadline(&self.config),
-            (Stage::Up(_), Phase::Asked { since, .. }) => *since + self.config.silence_timeout,
-            (Stage::Up(_), Phase::Told { since }) => *since + SILENCE,
-            (Stage::Up(_), Phase::Idle) => Time::FAR,
-        }
-    }
-
-    fn check_link(&mut self, now: Time) {
-        if self.net.link.is_some() && now >= self.patience() {
-            let error =
-                if matches!(self.phase, Phase::Idle) { LinkError::Timeout } else { LinkError::Silent };
-            self.leave(now, error);
-        }
-    }
-
-    fn settle(&mut self, now: Time) {
-        if !self.is_over && self.net.link.is_none() && now >= self.net.rest_until {
-            let (link, endpoint) = self.net.dial(now, &self.config, Duration::MAX);
-            self.actions.push_back(WatchAction::Dial { link, endpoint });
-        }
-    }
-
-    /// Gives the connection up; another node is tried, after a pause.
-    fn leave(&mut self, now: Time, error: LinkError) {
-        if error == LinkError::Timeout {
-            self.net.timed_out();
-        }
-        let Some(link) = self.net.link.take() else { return };
+    /// Gives the link up. The connection plans the next.
+    fn close_link(&mut self, now: Time, error: LinkError) {
+        let Some((link, endpoint)) = self.connection.close(now, &error, DEMAND, &mut self.endpoints) else {
+            return;
+        };
         if error != LinkError::Closed {
-            self.actions.push_back(WatchAction::Hangup { link: link.id });
+            self.tell(WatchAction::Hangup { link }, None);
         }
-        self.actions.push_back(WatchAction::LinkDown { endpoint: link.endpoint.clone(), error });
-        self.phase = Phase::Idle;
+        if error.is_other_cluster() && self.endpoints.is_replaced() {
+            return self.fail(WatchError::ClusterReset);
+        }
+        self.tell(WatchAction::LinkDown { endpoint, error }, None);
+        self.is_accepted = false;
         if self.listing {
             self.listing = false;
             self.list = Some(Listing::Interrupted);
         }
-        self.net.failed(now, &link, &self.config, &mut self.rng);
     }
 
     fn fail(&mut self, error: WatchError) {
-        if let Some(link) = self.net.link.take() {
-            self.actions.push_back(WatchAction::Hangup { link: link.id });
+        if let Some(link) = self.connection.link.take() {
+            self.tell(WatchAction::Hangup { link: link.id }, None);
         }
         self.is_over = true;
-        self.actions.push_back(WatchAction::Failed(error));
+        self.tell(WatchAction::Failed(error), None);
     }
 
-    fn received(&mut self, now: Time, id: LinkId, bytes: &[u8]) {
-        let Some(link) = self.net.link.as_mut().filter(|l| l.id == id) else { return };
-        let mut held = ::core::mem::take(&mut link.rest);
-        held.extend_from_slice(bytes);
-        let mut frames = Frames::new(&held);
-        loop {
-            let result = match frames.next_frame() {
-                Ok(Some(frame)) => self.frame(now, &frame),
-                Ok(None) => break,
-                Err(error) => Err(LinkError::Protocol(error.to_string())),
-            };
-            if let Err(error) = result {
-                self.leave(now, error);
-            }
-            if self.is_over || !self.net.is_current(id) {
-                return;
+    fn received(&mut self, now: Time, link: LinkId, bytes: &[u8]) -> Result<(), LinkError> {
+        self.connection.receive(now, link, bytes);
+        while let Some(incoming) = self.connection.next_incoming(link, &mut self.endpoints)? {
+            match incoming {
+                Incoming::Hello(_) => self.ask(now),
+                Incoming::Reply(_, reply, _) => self.reply(now, reply)?,
+                Incoming::Push(push, _) => self.push(now, push)?,
             }
         }
-        let consumed = frames.consumed();
-        held.drain(..consumed);
-        if let Some(link) = self.net.link.as_mut() {
-            link.rest = held;
-        }
-    }
-
-    fn frame(&mut self, now: Time, frame: &Frame<'_>) -> Result<(), LinkError> {
-        let done = match Incoming::of(frame) {
-            Ok(Incoming::Full { text, pause }) => {
-                let pause = pause.unwrap_or(self.config.backoff_max);
-                self.net.no_room(now, pause, &mut self.rng);
-                Err(LinkError::Refused { reason: RefusedReason::Full, text })
-            }
-            Ok(Incoming::Hello(hello)) => self.net.greeted(&hello).map(|()| self.ask(now)),
-            Ok(Incoming::Reply(id, reply, _)) => self.reply(now, id, reply),
-            Ok(Incoming::Push(push, _)) => self.push(now, push),
-            Err(error) => Err(error),
-        };
-        if let Err(error) = &done
-            && error.is_other_cluster()
-            && self.net.is_reset_by_stranger()
-        {
-            self.fail(WatchError::ClusterReset);
-        }
-        done
+        Ok(())
     }
 
     /// Asks for the watch, on a connection that has greeted.
@@ -413,25 +339,18 @@ impl Watch {
             present: self.list.is_some(),
             cursor: self.cursor(),
         };
-        let id = self.net.next_request();
-        if let Some(link) = self.net.link.as_mut() {
-            request.encode(id, &mut link.out);
-        }
-        self.phase = Phase::Asked { id, since: now };
+        self.connection.send(now, (), &request);
+        self.connection.set_due(Time::FAR);
+        self.is_accepted = false;
     }
 
-    fn reply(&mut self, now: Time, id: RequestId, reply: Reply) -> Result<(), LinkError> {
-        let other = || Err(LinkError::Protocol("an answer to nothing that was asked".to_string()));
-        match self.phase {
-            Phase::Asked { id: asked, .. } if asked == id => {}
-            _ => return other(),
-        }
+    fn reply(&mut self, now: Time, reply: Reply) -> Result<(), LinkError> {
         match reply {
             Reply::Watching { watch, cluster, shard, revision } if watch == self.number => {
                 self.watching(now, cluster, shard, revision)
             }
             Reply::Refused(refusal) => self.refused(now, refusal),
-            _ => other(),
+            _ => Err(LinkError::Protocol("an answer to another question".to_string())),
         }
     }
 
@@ -446,8 +365,9 @@ impl Watch {
             self.fail(WatchError::ClusterReset);
             return Ok(());
         }
-        self.phase = Phase::Told { since: now };
-        self.net.succeeded();
+        self.is_accepted = true;
+        self.connection.set_due(now + SILENCE);
+        self.connection.served(&mut self.endpoints);
         self.compacted.clear();
         if self.known.is_none() {
             self.known = Some((cluster, shard, revision));
@@ -464,12 +384,12 @@ impl Watch {
     }
 
     fn refused(&mut self, now: Time, refusal: Refusal) -> Result<(), LinkError> {
-        let node = self.net.link.as_ref().and_then(|l| l.up()).map(|up| up.node);
+        let node = self.connection.peer().map(|peer| peer.node);
         match refusal {
             Refusal::ClusterReset => self.fail(WatchError::ClusterReset),
             Refusal::Compacted { .. } => {
                 let seen = node.is_some_and(|node| !self.compacted.insert(node));
-                if !seen && self.compacted.len() < self.net.places.members().len() {
+                if !seen && self.compacted.len() < self.endpoints.members.len() {
                     return Err(LinkError::Compacted);
                 }
                 // Nobody keeps it: the present state must do.
@@ -487,7 +407,7 @@ impl Watch {
     fn push(&mut self, now: Time, push: Push) -> Result<(), LinkError> {
         match push {
             Push::Events { watch, present, coalesced, continued, upto, events } if self.is_mine(watch) => {
-                self.phase = Phase::Told { since: now };
+                self.connection.set_due(now + SILENCE);
                 if self.listing != present {
                     return Err(LinkError::Protocol("rows of the present state out of place".to_string()));
                 }
@@ -497,7 +417,7 @@ impl Watch {
                 }
             }
             Push::Progress { watch, upto } if self.is_mine(watch) => {
-                self.phase = Phase::Told { since: now };
+                self.connection.set_due(now + SILENCE);
                 if !self.listing {
                     self.move_to(upto)?;
                     if let Some(cursor) = self.cursor() {
@@ -518,7 +438,7 @@ impl Watch {
     }
 
     fn is_mine(&self, watch: u64) -> bool {
-        watch == self.number && matches!(self.phase, Phase::Told { .. })
+        watch == self.number && self.is_accepted
     }
 
     fn item(&mut self, item: WatchItem) {
@@ -526,8 +446,7 @@ impl Watch {
     }
 
     fn tell(&mut self, action: WatchAction, actor: Option<Actor>) {
-        self.actions.push_back(action);
-        self.actors.push_back(actor);
+        self.actions.push_back((action, actor));
     }
 
     fn change(&mut self, event: AnyEvent, actor: Option<Actor>, coalesced: bool, cursor: Option<Cursor>) {

@@ -10,8 +10,7 @@ use palisade_types::{Outcome, Refusal, Reply, RequestId, SessionId, Ticket, Time
 use palisade_wire::Request;
 
 use crate::api::{ClaimId, Event, LostReason, SessionHandle, WriteId, WriteSpec};
-use crate::core::Core;
-use crate::net::What;
+use crate::core::{Core, What};
 use crate::session::{cluster_is_full, is_hopeless, retry_after};
 use crate::timers::Item;
 
@@ -167,7 +166,7 @@ impl Core {
         if let Some(refusal) = self.too_new(&request) {
             return self.write_hopeless(id, refusal);
         }
-        let sent = self.send(now, What::Write(id), &request);
+        let sent = self.connection.send(now, What::Write(id), &request);
         if let Some(write) = self.writes.get_mut(&id) {
             write.request = Some(sent);
         }

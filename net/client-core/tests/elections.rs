@@ -136,6 +136,38 @@ fn a_leader_that_failed_and_is_elected_anew_is_gone_to_at_once() {
 }
 
 #[test]
+fn a_leader_that_is_still_named_when_its_death_would_be_known_is_dialed_again() {
+    for is_silent in [false, true] {
+        let mut w = World::announcing();
+        let (_, session) = w.open(30_000);
+        w.cut();
+        assert_eq!(w.await_dial(), 1);
+        let missed = w.now;
+        match is_silent {
+            true => w.advance(1_000),
+            false => w.fail_dial(),
+        }
+        assert_ne!(w.greet(Some(1)), 1);
+        assert_eq!(w.greet(Some(1)), 1);
+        let waited = w.now.since(missed);
+        assert!((ms(1_990)..ms(2_510)).contains(&waited), "{waited:?}");
+        w.reattach(session, 30_000);
+    }
+}
+
+/// That node stands for election first, and then most clients are at the leader already.
+#[test]
+fn clients_of_a_leader_that_died_gather_at_one_node() {
+    for seed in 0..30 {
+        let mut w = World::announcing();
+        w.core = Core::new(CoreConfig::new((1..=3).map(endpoint).collect()), seed, w.now).unwrap();
+        w.open(TTL);
+        w.advance(1_000);
+        assert_eq!(leader_dies(&mut w), 2);
+    }
+}
+
+#[test]
 fn a_node_that_never_tells_of_a_leader_is_left_after_an_election_s_time() {
     let mut w = World::announcing();
     w.open(TTL);
@@ -179,7 +211,11 @@ fn a_connection_that_merely_broke_is_made_again_with_the_same_leader() {
     w.cut();
     assert_eq!(w.greet(Some(1)), 1);
     assert!(w.now.since(start) < ms(40));
-    // One that breaks again before it did anything is no better than others.
+    // A leader that never gets to serve is no better than others.
+    for _ in 0..2 {
+        w.cut();
+        assert_eq!(w.greet(Some(1)), 1);
+    }
     w.cut();
     assert_ne!(w.await_dial(), 1);
     w.fail_dial();

@@ -6,6 +6,7 @@ mod claims;
 mod elections;
 mod kit;
 mod links;
+mod losses;
 mod modes;
 mod observers;
 mod once;

@@ -31,7 +31,7 @@ pub struct ClientConfig {
     /// every change of leader visible.
     pub call_timeout: Duration,
     /// How long to wait for a TCP connection before the next node is tried. 1 s by default; a node that was just
-    /// named as the leader gets twice as long, and so do all when none has answered in time.
+    /// named as the leader gets twice as long, and so does one that did not answer before.
     pub dial_timeout: Duration,
     /// How long a node may stay silent during a request before the client tries another. 2 s by default. A
     /// shorter time detects a hung node sooner, but may abandon one that is only slow.

@@ -279,10 +279,8 @@ impl World {
         };
         let node = self.links.get(conn).node;
         let n = &self.nodes[node];
-        // A client waits at a node that knows no leader, or names one that the client has just failed to reach.
-        // It cannot tell either from an election.
-        let is_doubted = node != leader && self.links.follows_loss_at(conn, leader);
-        let knows = n.shard.as_deref().and_then(Shard::leader).is_some() && !is_doubted;
+        // A client waits at a node that knows no leader: it cannot tell that from an election.
+        let knows = n.shard.as_deref().and_then(Shard::leader).is_some();
         let answers = knows
             && !n.paused
             && !n.ears.is_deaf()

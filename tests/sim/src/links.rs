@@ -115,13 +115,6 @@ impl Links {
         self.all.iter().filter(|c| c.client == client && c.proxy.is_some()).count()
     }
 
-    /// Whether the connection that its client had before led to this node, and lost bytes.
-    pub(crate) fn follows_loss_at(&self, conn: ConnId, node: usize) -> bool {
-        let client = self.get(conn).client;
-        let before = self.all[..conn.0 as usize - 1].iter().rfind(|c| c.client == client);
-        before.is_some_and(|c| c.node == node && (c.up_dead || c.down_dead))
-    }
-
     /// The server learns that it is closed. False if it knew.
     pub(crate) fn close_at_server(&mut self, conn: ConnId) -> bool {
         let c = self.get_mut(conn);

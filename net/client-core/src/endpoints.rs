@@ -1,0 +1,229 @@
+//! What a client knows of its cluster: one record for each address, and one ranking of them.
+//!
+//! The addresses that it was given need not be those that the nodes announce, and those need not be reachable from
+//! here. A given address that no node announces is called a *proxy*: another name, a mapped port or a load balancer.
+//! Beside a proxy, the announced addresses are *unproven* until one of them has answered.
+
+use ::core::time::Duration;
+use alloc::string::String;
+use alloc::vec::Vec;
+use palisade_types::{ClusterId, NodeId, Time};
+use palisade_wire::{Member, ServerHello};
+
+use crate::api::LinkId;
+use crate::config::CoreConfig;
+
+/// Other routes to a node are tried once the usual one has failed so often. One failure mostly means that the node is dead.
+const FALLBACK_AFTER: u32 = 2;
+
+/// Who has greeted at an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Greeter {
+    Nobody,
+    One(NodeId),
+    /// It is a load balancer.
+    Several,
+}
+
+/// How the last connection to an address ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Health {
+    /// Nothing speaks against it.
+    Fine,
+    /// The node has no room, and has said when to come again.
+    Full,
+    /// The node greeted, but fell silent or knew no leader.
+    Stalled,
+    /// Nobody greeted.
+    Down,
+    /// The node belongs to another cluster.
+    Foreign,
+}
+
+/// An address, and how it has served.
+#[derive(Debug)]
+pub(crate) struct Endpoint {
+    pub(crate) address: String,
+    is_given: bool,
+    greeter: Greeter,
+    pub(crate) health: Health,
+    /// How often it was down since a node last served a request.
+    pub(crate) failures: u32,
+    /// Until then it ranks behind the others, and is not dialed even if its node is said to lead.
+    pub(crate) not_before: Time,
+}
+
+impl Endpoint {
+    fn new(address: &str, is_given: bool) -> Endpoint {
+        let (greeter, health) = (Greeter::Nobody, Health::Fine);
+        Endpoint { address: address.into(), is_given, greeter, health, failures: 0, not_before: Time::ZERO }
+    }
+}
+
+/// All addresses of one cluster. Any number of connections can share them.
+#[derive(Debug)]
+pub(crate) struct Endpoints {
+    /// The given ones, then the announced ones. Never empty, and no address is in it twice.
+    all: Vec<Endpoint>,
+    pub(crate) members: Vec<Member>,
+    pub(crate) cluster: Option<ClusterId>,
+    /// The shortest time in which the nodes notice that their leader is gone. The longest is twice that.
+    pub(crate) election: Duration,
+    /// An address that was only announced has answered.
+    is_proven: bool,
+    links: u64,
+}
+
+impl Endpoints {
+    pub(crate) fn new(config: &CoreConfig) -> Endpoints {
+        let mut endpoints = Endpoints {
+            all: Vec::new(),
+            members: Vec::new(),
+            cluster: config.cluster,
+            election: Duration::from_secs(1),
+            is_proven: false,
+            links: 0,
+        };
+        config.endpoints.iter().for_each(|address| endpoints.add(address, true));
+        endpoints
+    }
+
+    fn add(&mut self, address: &str, is_given: bool) {
+        if self.get(address).is_none() {
+            self.all.push(Endpoint::new(address, is_given));
+        }
+    }
+
+    pub(crate) fn get(&self, address: &str) -> Option<&Endpoint> {
+        self.all.iter().find(|e| e.address == address)
+    }
+
+    fn get_mut(&mut self, address: &str) -> Option<&mut Endpoint> {
+        self.all.iter_mut().find(|e| e.address == address)
+    }
+
+    pub(crate) fn count(&self) -> u32 {
+        self.all.len() as u32
+    }
+
+    pub(crate) fn next_link(&mut self) -> LinkId {
+        self.links += 1;
+        LinkId(self.links)
+    }
+
+    fn is_proxy(&self, endpoint: &Endpoint) -> bool {
+        self.members.iter().all(|member| member.address != endpoint.address)
+    }
+
+    pub(crate) fn is_unproven(&self, endpoint: &Endpoint) -> bool {
+        !endpoint.is_given && !self.is_proven && self.all.iter().any(|e| self.is_proxy(e))
+    }
+
+    fn announced(&self, node: NodeId) -> Option<&Endpoint> {
+        self.get(&self.members.iter().find(|member| member.node == node)?.address)
+    }
+
+    /// The usual route to a node: the given address at which it has greeted, or else its own.
+    pub(crate) fn route(&self, node: NodeId) -> Option<&Endpoint> {
+        self.all.iter().find(|e| e.is_given && e.greeter == Greeter::One(node)).or(self.announced(node))
+    }
+
+    /// Whether to seek a node at another address than its usual one.
+    fn is_fallback(&self, endpoint: &Endpoint, node: NodeId, usual: &Endpoint) -> bool {
+        let is_own = self.announced(node).is_some_and(|own| own.address == endpoint.address);
+        usual.failures >= FALLBACK_AFTER
+            && match endpoint.greeter {
+                Greeter::One(other) => other == node,
+                Greeter::Nobody | Greeter::Several => is_own || self.is_proxy(endpoint),
+            }
+    }
+
+    /// The ranking: the best address at which to find this node, or any. Among equals it is the next behind `last` in the
+    /// list, so that the clients of a dead leader gather at one node, which then stands for election first.
+    pub(crate) fn best(&self, now: Time, node: Option<NodeId>, last: &str) -> Option<&Endpoint> {
+        let has_answering =
+            self.all.iter().any(|e| e.is_given && matches!(e.health, Health::Fine | Health::Full));
+        // Whether it is a last resort, when it can be dialed, and how far it is from the first choice.
+        let rank = |e: &Endpoint| {
+            let ready = e.not_before.max(now);
+            let Some(node) = node else {
+                let is_unproven = self.is_unproven(e);
+                return Some((is_unproven && has_answering, ready, u32::from(is_unproven)));
+            };
+            match self.route(node)? {
+                usual if usual.address == e.address => Some((false, ready, 0)),
+                usual => {
+                    self.is_fallback(e, node, usual).then_some((false, ready, e.failures.saturating_add(1)))
+                }
+            }
+        };
+        let (before, behind) =
+            self.all.split_at(self.all.iter().position(|e| e.address == last).map_or(0, |at| at + 1));
+        let ranked = behind.iter().chain(before).filter_map(|e| Some((rank(e)?, e)));
+        ranked.min_by_key(|(rank, _)| *rank).map(|(_, e)| e)
+    }
+
+    /// A node of this cluster has greeted at an address.
+    pub(crate) fn record_hello(&mut self, address: &str, hello: &ServerHello) {
+        self.cluster = Some(hello.cluster);
+        self.election = Duration::from_millis(u64::from(hello.election_timeout_ms));
+        self.set_members(hello.members.clone());
+        let Some(endpoint) = self.get_mut(address) else { return };
+        endpoint.greeter = match endpoint.greeter {
+            Greeter::Nobody => Greeter::One(hello.node),
+            Greeter::One(before) if before == hello.node => Greeter::One(before),
+            Greeter::One(_) | Greeter::Several => Greeter::Several,
+        };
+        self.is_proven |= !endpoint.is_given;
+    }
+
+    pub(crate) fn set_members(&mut self, members: Vec<Member>) {
+        self.all.retain(|e| e.is_given || members.iter().any(|member| member.address == e.address));
+        members.iter().for_each(|member| self.add(&member.address, false));
+        self.members = members;
+    }
+
+    /// A connection has ended.
+    pub(crate) fn record_end(&mut self, address: &str, health: Health, not_before: Time) {
+        let Some(endpoint) = self.get_mut(address) else { return };
+        endpoint.failures = endpoint.failures.saturating_add(u32::from(health == Health::Down));
+        (endpoint.health, endpoint.not_before) = (health, not_before);
+    }
+
+    /// A node has served a request, so the next search begins afresh. What has just failed is still avoided.
+    pub(crate) fn record_success(&mut self) {
+        for e in &mut self.all {
+            if e.health == Health::Fine && e.greeter != Greeter::Nobody {
+                e.not_before = Time::ZERO;
+            }
+            (e.health, e.failures) = (Health::Fine, 0);
+        }
+    }
+
+    /// A newly elected leader is alive, whatever was before. That says nothing of an address that never led to it.
+    pub(crate) fn clear_backoff(&mut self, leader: NodeId) {
+        let route = self.route(leader).filter(|e| !self.is_unproven(e)).map(|e| e.address.clone());
+        if let Some(endpoint) = route.and_then(|address| self.get_mut(&address)) {
+            endpoint.not_before = Time::ZERO;
+        }
+    }
+
+    /// Whether another cluster answers for a majority of the members. Where their own addresses lead nowhere, each given
+    /// one is taken to stand for another member.
+    pub(crate) fn is_replaced(&self) -> bool {
+        let is_foreign = |e: &Endpoint| e.health == Health::Foreign;
+        let no_other_answers = self.all.iter().all(|e| is_foreign(e) || !e.is_given && e.failures > 0);
+        let count =
+            |of: &dyn Fn(&Endpoint) -> bool| self.all.iter().filter(|e| is_foreign(e) && of(e)).count();
+        let foreign = count(&|e| !self.is_proxy(e)).max(count(&|e| e.is_given && no_other_answers));
+        // Of a cluster that was never met there is nothing to lose.
+        !self.members.is_empty() && foreign > self.members.len() / 2
+    }
+
+    /// Whichever cluster answers next is ours.
+    pub(crate) fn forget_cluster(&mut self) {
+        self.cluster = None;
+        self.members.clear();
+        self.all.iter_mut().for_each(|e| *e = Endpoint::new(&e.address, e.is_given));
+    }
+}

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use palisade_client_core::LinkId;
-use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId};
+use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, Time};
 use palisade_wire::{
     ClientHello, Group, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello,
     VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, common_version, encode_reply, take_frame,
@@ -35,8 +35,8 @@ pub(crate) struct Connection {
     pub(crate) link: LinkId,
     pub(crate) node: usize,
     node_life: Option<u64>,
-    /// The proxy that it goes through.
-    pub(crate) proxy: Option<usize>,
+    /// The proxy that it goes through, and since when.
+    pub(crate) proxy: Option<(usize, Time)>,
     /// During a handshake: what the client sends when that is over.
     pub(crate) unsent: Option<Vec<u8>>,
     /// Bytes were lost on the way: nothing may follow them.

@@ -166,7 +166,7 @@ impl World {
         };
         self.trace.line(|| format!("c{client} dials {to}"));
         let conn = self.links.dial(client, life, link, node);
-        self.links.get_mut(conn).proxy = proxy;
+        self.links.get_mut(conn).proxy = proxy.map(|proxy| (proxy, self.now));
         let outage = match proxy {
             Some(proxy) => self.proxies.outage(proxy, self.now),
             None => self.options.proxies.and_then(|o| o.announced),
@@ -188,12 +188,15 @@ impl World {
 
     /// Whether what is sent on a connection, in either direction, gets past its proxy.
     pub(crate) fn passes_proxy(&mut self, conn: ConnId, is_answer: bool) -> bool {
-        let (Some(proxy), Some(o)) = (self.links.get(conn).proxy, self.options.proxies) else { return true };
+        let (Some((proxy, dialed)), Some(o)) = (self.links.get(conn).proxy, self.options.proxies) else {
+            return true;
+        };
         if let Some(outage) = self.proxies.outage(proxy, self.now) {
             self.proxies.counts.failed += 1;
             self.sever(conn, outage);
         } else if is_answer && self.phase == Phase::Storm && self.proxies.rng.per_mille(o.loss_per_mille) {
             self.proxies.counts.lost += 1;
+            self.keeping.on_lost_answer(self.links.get(conn).client, self.now.since(dialed));
             self.sever(conn, Outage::Refuses);
         } else {
             return true;

@@ -74,6 +74,14 @@ impl KeepingCheck {
         }
     }
 
+    /// A proxy has lost an answer with a connection of this age. That was a dead connection like any other, which shows
+    /// only now. The pauses between connections still count.
+    pub fn on_lost_answer(&mut self, client: usize, age: Duration) {
+        if let Some(path) = self.paths.get_mut(client) {
+            path.open = path.open.saturating_sub(age);
+        }
+    }
+
     /// A live client has lost a session to silence.
     ///
     /// # Errors

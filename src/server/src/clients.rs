@@ -1,126 +1,146 @@
-//! Requests on their way to the shard, and answers on their way back, whichever core has the client's socket.
+//! The node's clients: requests on their way to the group and answers on their way back, whichever core has the socket.
 
 mod admission;
 mod rights;
 pub(crate) mod socket_cores;
 
-use palisade_shard::Input;
-use palisade_types::{ConnId, Refusal, Reply, RequestId, Time};
-use palisade_wire::{Push, Query, Request};
+use std::sync::Arc;
 
-use crate::clients::socket_cores::{News, Order};
-use crate::node::Core;
+use palisade_shard::reception::Reception;
+use palisade_shard::{Actions, Input};
+use palisade_types::access::Document;
+use palisade_types::{Class, ConnId, Fence, Name, Reply, RequestId, Time};
+use palisade_wire::{Push, Query, Request, ServerHello};
+
+use self::socket_cores::SocketCores;
+use crate::group::Group;
+use crate::metrics::Metrics;
 use crate::signing::{fence_of_push, fence_of_reply};
-use crate::sockets::Chunk;
+use crate::sockets::{News, Order, Sockets};
 
-impl Core {
-    /// Takes what a client of this core has sent.
-    pub(super) fn take_requests(&mut self, conn: ConnId, chunk: Chunk, now: Time) {
-        let mut requests = std::mem::take(&mut self.requests);
-        self.sockets.take_requests(conn, chunk, |id, request| requests.push((id, request)));
-        requests.drain(..).for_each(|(id, request)| self.request(conn, id, request, now));
-        self.requests = requests;
+pub(crate) struct Clients {
+    pub(crate) cores: SocketCores,
+    /// Decides who is let in, and who is told first of a new leader.
+    queue: Reception,
+    /// What a client is greeted with, but for its version and the leader.
+    hello: ServerHello,
+    cluster_name: Name,
+    /// The clients in this slot and behind it are still to be told of the members.
+    telling_members: Option<usize>,
+    /// The access document that the administration was last given.
+    document: Option<Arc<Document>>,
+    metrics: Arc<Metrics>,
+}
+
+impl Clients {
+    /// With room for `max`.
+    pub(crate) fn new(
+        cores: SocketCores,
+        max: usize,
+        hello: ServerHello,
+        cluster_name: Name,
+        metrics: Arc<Metrics>,
+    ) -> Clients {
+        let queue = Reception::new(hello.node, max);
+        Clients { cores, queue, hello, cluster_name, telling_members: None, document: None, metrics }
     }
 
-    /// Takes what a socket core reports.
-    pub(super) fn take_news(&mut self, news: Vec<News>, now: Time) {
-        // What this core has said of congestion comes before the answer to it.
-        self.note_congestion(now);
-        for news in news {
+    /// Hands the group what the sockets of any core report, and empties `news`.
+    pub(crate) fn take(&self, news: &mut Vec<News>, now: Time, sockets: &mut Sockets, group: &mut Group) {
+        for news in news.drain(..) {
             match news {
-                News::Request(conn, id, request) => self.request(conn, id, request, now),
-                News::Congestion(conn, is_congested) => self.tell_shard(now, congestion(conn, is_congested)),
-                News::Closed(conn) => self.sockets.lent_is_closed(conn),
-                News::Drained(core, drain) => self.tell_shard(now, Input::Drained { core, drain }),
+                News::Request(conn, id, Request::Read { query: Query::Host, .. }) => {
+                    group.reply(conn, id, rights::host_reply(conn, sockets, group));
+                }
+                News::Request(conn, id, request) => {
+                    if let Request::Renew { .. } = request {
+                        self.metrics.renewals.one();
+                    }
+                    group.request(now, conn, id, request);
+                }
+                News::Congestion(conn, true) => group.handle(now, Input::Congested { conn }),
+                News::Congestion(conn, false) => group.handle(now, Input::Cleared { conn }),
+                News::Closed(conn) => sockets.lent_is_closed(conn),
+                News::Drained(core, drain) => group.handle(now, Input::Drained { core, drain }),
             }
         }
     }
 
-    /// Tells the shard whose connections take no more of what watches push, and whose do again.
-    pub(super) fn note_congestion(&mut self, now: Time) {
-        for (conn, is_congested) in self.sockets.take_congestion() {
-            self.tell_shard(now, congestion(conn, is_congested));
+    /// Carries out those of the group's actions that concern clients, and sends all that waits.
+    pub(crate) fn carry_out(
+        &mut self,
+        actions: &mut Actions,
+        now: Time,
+        sockets: &mut Sockets,
+        group: &Group,
+    ) {
+        self.metrics.replies.add(actions.replies.len() as u64);
+        for (conn, id, reply) in actions.replies.drain(..) {
+            self.answer(conn, id, reply, now, sockets, group);
         }
-    }
-
-    pub(super) fn tell_shard(&mut self, now: Time, input: Input) {
-        if let Some(shard) = &mut self.shard {
-            shard.handle(now, input, &mut self.actions);
+        for (conn, push) in actions.pushes.drain(..) {
+            self.push(conn, push, now, sockets, group);
         }
-    }
-
-    #[inline]
-    fn request(&mut self, conn: ConnId, id: RequestId, request: Request, now: Time) {
-        if let Request::Renew { .. } = request {
-            self.metrics.renewals.one();
+        if let Some(drain) = actions.drain.take() {
+            sockets.obey(Order::Drain(drain), now);
+            self.cores.drain(drain);
         }
-        let reply = match (&mut self.shard, &request) {
-            (_, Request::Read { query: Query::Host, .. }) => self.host_reply(conn),
-            (Some(shard), _) => {
-                return shard.handle(now, Input::Request { conn, id, request }, &mut self.actions);
-            }
-            (None, Request::Status) => Reply::Status(Box::new(self.status())),
-            (None, _) => Reply::Refused(Refusal::NotLeader { leader: None }),
-        };
-        self.actions.replies.push((conn, id, reply));
+        self.flush(sockets);
     }
 
     #[inline]
-    pub(super) fn answer(&mut self, conn: ConnId, id: RequestId, reply: Reply) {
+    fn answer(
+        &mut self,
+        conn: ConnId,
+        id: RequestId,
+        reply: Reply,
+        now: Time,
+        sockets: &mut Sockets,
+        group: &Group,
+    ) {
         match &reply {
-            Reply::Opened { .. } | Reply::Attached { .. } => self.reception.keeps(conn),
-            Reply::AttachedMany { .. } if self.has_sessions(conn) => self.reception.keeps(conn),
-            Reply::SessionClosed { .. } if !self.has_sessions(conn) => self.reception.keeps_nothing(conn),
-            Reply::Refused(refusal) => self.note_refusal(conn, refusal),
+            Reply::Opened { .. } | Reply::Attached { .. } => self.queue.keeps(conn),
+            Reply::AttachedMany { .. } if group.has_sessions(conn) => self.queue.keeps(conn),
+            Reply::SessionClosed { .. } if !group.has_sessions(conn) => self.queue.keeps_nothing(conn),
+            Reply::Refused(refusal) => rights::note_refusal(conn, refusal, sockets),
             _ => {}
         }
-        let is_signed = self.signs(|| fence_of_reply(&reply));
-        match self.client_cores.of(conn) {
-            None => self.sockets.reply(conn, id, &reply, is_signed),
-            Some(orders) => orders.push(Order::Reply { conn, id, reply, is_signed }),
-        }
+        let is_signed = signs(sockets, group, || fence_of_reply(&reply));
+        self.order(conn, Order::Reply { conn, id, reply, is_signed }, now, sockets);
     }
 
-    pub(super) fn push(&mut self, conn: ConnId, push: Push) {
+    fn push(&mut self, conn: ConnId, push: Push, now: Time, sockets: &mut Sockets, group: &Group) {
         // A client that has no session left can be asked to make room.
-        if matches!(push, Push::SessionEnded { .. }) && !self.has_sessions(conn) {
-            self.reception.keeps_nothing(conn);
+        if matches!(push, Push::SessionEnded { .. }) && !group.has_sessions(conn) {
+            self.queue.keeps_nothing(conn);
         }
-        let is_signed = self.signs(|| fence_of_push(&push));
-        let Some(orders) = self.client_cores.of(conn) else {
-            return self.sockets.push(conn, &push, is_signed);
-        };
-        let owes = matches!(&push, Push::Events { events, .. } if self.sockets.owes_confirmation(conn, events.bytes().len()));
-        orders.push(Order::Push { conn, push, is_signed });
-        orders.extend(owes.then_some(Order::ConfirmSent(conn)));
-    }
-
-    /// A client was let in: it moves to its socket core, if there are any.
-    pub(super) fn place_client(&mut self, conn: ConnId) {
-        if let Some(orders) = self.client_cores.of(conn) {
-            orders.extend(self.sockets.lend(conn).map(Order::Adopt));
+        let is_signed = signs(sockets, group, || fence_of_push(&push));
+        let owes = matches!(&push, Push::Events { events, .. } if sockets.owes_confirmation(conn, events.bytes().len()));
+        self.order(conn, Order::Push { conn, push, is_signed }, now, sockets);
+        if owes {
+            self.order(conn, Order::ConfirmSent(conn), now, sockets);
         }
     }
 
-    /// Closes a client that was let in.
-    pub(super) fn shed_client(&mut self, conn: ConnId, why: &'static str) {
-        match self.client_cores.of(conn) {
-            None => self.sockets.shed(conn, why),
-            Some(orders) => orders.push(Order::Shed(conn, why)),
+    /// Gives an order to the core that has this client's socket.
+    #[inline]
+    fn order(&mut self, conn: ConnId, order: Order, now: Time, sockets: &mut Sockets) {
+        match self.cores.of(conn) {
+            None => sockets.obey(order, now),
+            Some(orders) => orders.push(order),
         }
     }
 
-    /// Sends all that this turn has to say so far.
-    pub(super) fn flush(&mut self) {
-        self.sockets.flush();
-        self.client_cores.flush();
-    }
-
-    fn has_sessions(&self, conn: ConnId) -> bool {
-        self.shard.as_ref().is_some_and(|shard| shard.has_sessions(conn))
+    fn flush(&mut self, sockets: &mut Sockets) {
+        sockets.flush();
+        self.cores.flush();
     }
 }
 
-fn congestion(conn: ConnId, is_congested: bool) -> Input {
-    if is_congested { Input::Congested { conn } } else { Input::Cleared { conn } }
+/// Whether a message holds a grant that is signed.
+#[inline]
+fn signs<'a>(sockets: &Sockets, group: &Group, fence: impl FnOnce() -> Option<&'a Fence>) -> bool {
+    // A grant without a record is over, and so would be what is signed.
+    let class = |_| group.shard()?.machine().class(fence()?.key());
+    sockets.signer.get().and_then(class).is_some_and(|class| class != Class::Advisory)
 }

@@ -8,22 +8,19 @@ use std::time::Duration;
 
 use palisade_os::clock;
 use palisade_types::{
-    ClusterId, ConnId, Epoch, Fence, Key, LogIndex, NodeId, Outcome, Refusal, Reply, RequestId, SessionId,
-    ShardId, Ticket,
+    ClusterId, ConnId, Epoch, Fence, Key, LogIndex, NodeId, Outcome, Refusal, Reply, SessionId, ShardId,
+    Ticket,
 };
-use palisade_wire::{
-    ClientHello, FRAME_BYTES_MAX, Frame, Frames, Kind, Member, Request, ServerHello, VERSION_MAX,
-    encode_reply,
-};
+use palisade_wire::{ClientHello, FRAME_BYTES_MAX, Frames, Member, Request, ServerHello, VERSION_MAX};
 
+use crate::error::{CoreError, ServeError};
 use crate::metrics::Metrics;
 use crate::sockets::conn::Role;
-use crate::sockets::{self, Chunk, Ready, SocketLimits, Sockets};
-use crate::{CoreError, ServeError};
+use crate::sockets::{self, Arrival, Chunk, News, Order, SocketLimits, Sockets};
 
 /// The defaults of the configuration that matter here.
 const LIMITS: SocketLimits =
-    SocketLimits { door: 4_096, in_flight: 1_024, hello: Duration::from_secs(5), per_turn: 48 };
+    SocketLimits { pending: 4_096, in_flight: 1_024, hello: Duration::from_secs(5), per_turn: 48 };
 
 /// One sleep, at most; it ends as soon as a socket is ready.
 const WAIT: Duration = Duration::from_secs(1);
@@ -67,53 +64,42 @@ impl Echo {
 
     fn run(mut self) -> Result<(), CoreError> {
         self.sockets.open()?;
-        let mut ready = Vec::new();
+        let mut news = Vec::new();
         loop {
-            self.sockets.wait(WAIT, &mut ready)?;
-            for event in ready.drain(..) {
-                match event {
-                    Ready::Listener => self.sockets.accept(clock::now()),
-                    Ready::Conn { id, read, write } => {
-                        if let Some(chunk) = self.sockets.serve(id, read, write) {
-                            self.take(id, chunk);
-                        }
-                    }
+            self.sockets.poll(if self.sockets.has_work() { Duration::ZERO } else { WAIT })?;
+            let now = clock::now();
+            while let Some(arrival) = self.sockets.next_arrival(now, &mut news) {
+                if let Arrival::Frames(id, chunk) = arrival {
+                    self.greet(id, chunk);
+                }
+                for news in news.drain(..) {
+                    let News::Request(conn, id, request) = news else { continue };
+                    let reply = self.reply(request);
+                    self.sockets.obey(Order::Reply { conn, id, reply, is_signed: false }, now);
                 }
             }
             self.sockets.flush();
-            self.sockets.tend_door(clock::now());
+            self.sockets.tend_pending(now);
             self.sockets.take_closed();
         }
     }
 
-    fn take(&mut self, id: ConnId, chunk: Chunk) {
+    fn greet(&mut self, id: ConnId, chunk: Chunk) {
         let mut frames = Frames::new(chunk.bytes());
-        while let Ok(Some(frame)) = frames.next_frame() {
-            if self.answer(id, &frame).is_none() {
-                self.sockets.close_when_sent(id);
-                break;
-            }
-        }
+        let is_hello =
+            frames.next_frame().map(|frame| frame.map(|frame| ClientHello::decode(&frame).is_ok()));
         let consumed = frames.consumed();
-        self.sockets.give_back(id, chunk, consumed, false);
-    }
-
-    /// `None` for what is not the protocol.
-    fn answer(&mut self, id: ConnId, frame: &Frame<'_>) -> Option<()> {
-        if frame.kind == Kind::ClientHello {
-            ClientHello::decode(frame).ok()?;
-            self.sockets.introduce(id, Role::Client);
-            self.hello.encode(self.sockets.out(id)?);
-            return Some(());
+        // Requests behind the hello are held back until the connection is a client's.
+        self.sockets.give_back(id, chunk, consumed, matches!(is_hello, Ok(Some(true))));
+        match (is_hello, self.sockets.get_mut(id)) {
+            (Ok(None), _) => {}
+            (Ok(Some(true)), Some(conn)) => {
+                conn.version = self.hello.version;
+                self.sockets.introduce(id, Role::Client);
+                self.sockets.out(id).into_iter().for_each(|out| self.hello.encode(out));
+            }
+            _ => self.sockets.close(id),
         }
-        let request = Request::decode(frame).ok()?;
-        let reply = self.reply(request);
-        self.encode(id, frame.id, &reply)
-    }
-
-    fn encode(&mut self, conn: ConnId, id: RequestId, reply: &Reply) -> Option<()> {
-        encode_reply(reply, id, self.sockets.out(conn)?);
-        Some(())
     }
 
     fn reply(&mut self, request: Request) -> Reply {

@@ -1,6 +1,229 @@
-//! What belongs to the Raft group.
+//! One Raft group: its shard and its disk. It takes inputs and hands out actions, and never sees a socket.
 
-pub(crate) mod endings;
+mod config;
+mod endings;
+mod gauges;
 mod notes;
-pub(crate) mod stages;
+mod stages;
 pub(crate) mod stopping;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use palisade_os::clock;
+use palisade_shard::{Actions, Founding, Input, Machine, Shard, ShardConfig};
+use palisade_types::reply::NodeStatus;
+use palisade_types::{
+    ClusterIdentity, ClusterVersion, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, ShardId, Term, Time,
+};
+use palisade_wal::{Identity, Recovered};
+use palisade_wire::Request;
+
+use self::endings::Endings;
+use self::stages::Stages;
+use crate::disk::Disk;
+use crate::exit::fatal;
+use crate::inbox::Owner;
+use crate::warnings::Warnings;
+
+pub(crate) use self::config::shard_config;
+
+/// What a shard is made from once the cluster is formed.
+pub(crate) struct Parts {
+    pub(crate) config: ShardConfig,
+    pub(crate) recovered: Recovered,
+    /// The state of the snapshot in `recovered`, if there is one.
+    pub(crate) state: Option<Machine>,
+    /// Of every random draw of the shard.
+    pub(crate) seed: u64,
+}
+
+enum State {
+    /// The parts are missing only while [`Group::start`] runs.
+    Forming(Option<Box<Parts>>),
+    Running(Box<Shard>),
+}
+
+pub(crate) struct Group {
+    pub(crate) id: ShardId,
+    pub(crate) disk: Disk,
+    state: State,
+    /// What the shard has asked for in this turn.
+    actions: Actions,
+    identity: Identity,
+    dir: PathBuf,
+    /// The number of this start.
+    boot: u64,
+    lease_reads: bool,
+    /// The cluster versions that the peers with a link support, by which the shard raises the version.
+    supported: BTreeMap<NodeId, ClusterVersion>,
+    stages: Stages,
+    endings: Endings,
+    warnings: Warnings,
+}
+
+impl Group {
+    pub(crate) fn new(id: ShardId, parts: Parts, disk: Disk, identity: Identity, dir: PathBuf) -> Group {
+        Group {
+            id,
+            disk,
+            actions: Actions::default(),
+            identity,
+            dir,
+            boot: parts.config.boot,
+            lease_reads: parts.config.lease_reads,
+            state: State::Forming(Some(Box::new(parts))),
+            supported: BTreeMap::new(),
+            stages: Stages::new(clock::now()),
+            endings: Endings::default(),
+            warnings: Warnings::default(),
+        }
+    }
+
+    /// The cluster is formed: the shard comes to life, and is told what was heard before.
+    pub(crate) fn start(&mut self, now: Time, cluster: ClusterIdentity, founding: Founding) {
+        let State::Forming(parts) = &mut self.state else { return };
+        let Some(Parts { mut config, recovered, state, seed }) = parts.take().map(|parts| *parts) else {
+            return;
+        };
+        (config.watch.cluster, config.founding) = (cluster, Some(founding));
+        let mut shard = Shard::new(config, recovered, state, seed, now)
+            .unwrap_or_else(|error| fatal(&format!("the shard cannot start: {error}")));
+        for (&node, &version) in &self.supported {
+            shard.handle(now, Input::Supports { node, version: Some(version) }, &mut self.actions);
+        }
+        self.state = State::Running(Box::new(shard));
+    }
+
+    /// `None` until the group has started.
+    #[inline]
+    pub(crate) fn shard(&self) -> Option<&Shard> {
+        match &self.state {
+            State::Running(shard) => Some(shard),
+            State::Forming(_) => None,
+        }
+    }
+
+    pub(crate) fn shard_mut(&mut self) -> Option<&mut Shard> {
+        match &mut self.state {
+            State::Running(shard) => Some(shard),
+            State::Forming(_) => None,
+        }
+    }
+
+    /// A group that has not started forgets it.
+    #[inline]
+    pub(crate) fn handle(&mut self, now: Time, input: Input) {
+        if let State::Running(shard) = &mut self.state {
+            shard.handle(now, input, &mut self.actions);
+        }
+    }
+
+    /// A client's request, which is answered whether the group has started or not.
+    #[inline]
+    pub(crate) fn request(&mut self, now: Time, conn: ConnId, id: RequestId, request: Request) {
+        match (&self.state, request) {
+            (State::Running(_), request) => self.handle(now, Input::Request { conn, id, request }),
+            (_, Request::Status) => self.reply(conn, id, Reply::Status(Box::new(self.status()))),
+            _ => self.reply(conn, id, Reply::Refused(Refusal::NotLeader { leader: None })),
+        }
+    }
+
+    /// Adds an answer to those of this turn.
+    pub(crate) fn reply(&mut self, conn: ConnId, id: RequestId, reply: Reply) {
+        self.actions.replies.push((conn, id, reply));
+    }
+
+    /// A peer was let in, or the link to it is lost.
+    pub(crate) fn set_supported(&mut self, now: Time, node: NodeId, version: Option<ClusterVersion>) {
+        match version {
+            Some(version) => self.supported.insert(node, version),
+            None => self.supported.remove(&node),
+        };
+        self.handle(now, Input::Supports { node, version });
+    }
+
+    /// What is sent in this turn is sent after this look at the clock of leases.
+    pub(crate) fn begin_turn(&mut self) {
+        if let (State::Running(shard), true) = (&mut self.state, self.lease_reads) {
+            shard.lease_time(clock::lease_now());
+        }
+    }
+
+    /// All inputs of this turn have arrived: the shard decides what goes to the peers and to the disk.
+    pub(crate) fn finish_turn(&mut self, now: Time) {
+        let State::Running(shard) = &mut self.state else { return };
+        // Whether the lease holds is looked up only now, with a clock read anew: this process may have stood still
+        // since the turn began.
+        if shard.has_lease_reads() {
+            shard.serve_leases(now, clock::lease_now(), &mut self.actions);
+        }
+        shard.finish_turn(now, &mut self.actions);
+    }
+
+    /// Applies what is committed.
+    pub(crate) fn apply_turn(&mut self, now: Time) {
+        if let State::Running(shard) = &mut self.state {
+            shard.apply_turn(now, &mut self.actions);
+        }
+    }
+
+    pub(crate) fn has_actions(&self) -> bool {
+        !self.actions.is_empty()
+    }
+
+    /// Logs what the shard has noted, ends the process if it says so, and lends the other actions to `perform`, which
+    /// takes them all and adds none.
+    pub(crate) fn carry_out(&mut self, now: Time, perform: impl FnOnce(&mut Group, &mut Actions)) {
+        let mut actions = std::mem::take(&mut self.actions);
+        let replies = actions.replies.len() + actions.pushes.len();
+        let decided = self.stages.take(now, &mut actions.passed);
+        actions.notes.drain(..).for_each(|note| self.log(&note));
+        if let Some(stop) = actions.stop.take() {
+            self.end_process(&stop);
+        }
+        perform(self, &mut actions);
+        self.stages.replied(decided, replies);
+        debug_assert!(actions.is_empty() && self.actions.is_empty());
+        // For their allocations.
+        self.actions = actions;
+    }
+
+    /// Starts those of the actions that are for the disk.
+    pub(crate) fn start_disk(&mut self, actions: &mut Actions) {
+        actions.disk.drain(..).for_each(|op| self.disk.start(Owner::Shard, op));
+    }
+
+    pub(crate) fn next_deadline(&self) -> Time {
+        self.shard().map_or(Time::FAR, Shard::next_deadline)
+    }
+
+    pub(crate) fn has_sessions(&self, conn: ConnId) -> bool {
+        self.shard().is_some_and(|shard| shard.has_sessions(conn))
+    }
+
+    /// What this node says of itself.
+    pub(crate) fn status(&self) -> NodeStatus {
+        match self.shard() {
+            Some(shard) => shard.status(),
+            None => NodeStatus {
+                node: self.identity.node,
+                role: "forming".to_owned(),
+                term: Term(0),
+                leader: None,
+                last: LogIndex(0),
+                durable: LogIndex(0),
+                commit: LogIndex(0),
+                applied: LogIndex(0),
+                sessions: 0,
+                keys: 0,
+                log_bytes: 0,
+                snapshot: LogIndex(0),
+                boot: self.boot,
+                cluster: None,
+                version: ClusterVersion(0),
+                supports: ClusterVersion(0),
+            },
+        }
+    }
+}

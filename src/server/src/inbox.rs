@@ -9,8 +9,8 @@ use palisade_types::NodeId;
 use palisade_types::reply::{HostStatus, NodeStatus};
 use palisade_wal::{DiskResult, OpId};
 
-use crate::clients::socket_cores::News;
 use crate::mailbox::Mailbox;
+use crate::sockets::News;
 use crate::tls::Finished;
 
 /// For whom a disk operation was done.
@@ -41,7 +41,6 @@ pub(crate) enum Event {
     Status(tokio::sync::oneshot::Sender<Report>),
     /// The name of a peer was looked up.
     Resolved {
-        /// Whose.
         node: NodeId,
         /// Its addresses, or why there are none.
         result: Result<Vec<SocketAddr>, String>,

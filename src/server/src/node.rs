@@ -1,580 +1,371 @@
-//! The loop of the consensus core: everything that happened since the last turn goes into the shard, the turn
-//! is finished, and what the shard asks for is carried out. One thread, bounded turns, and one place where
-//! it sleeps: an epoll set of all sockets, the inbox and the log's ring.
+//! The node: one for each process, run by the consensus core. [`Node::turn`] is the order of everything it does.
+//!
+//! The node owns the parts and passes between them. [`Sockets`] moves bytes, [`Clients`] and [`Cluster`] speak to
+//! clients and to peers, and the [`Group`] decides. It sleeps in one place: an epoll set of all sockets, the inbox and
+//! the log's ring.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_datadir::config::Cores;
-use palisade_fence::SigningKey;
+use palisade_fence::{Signer, SigningKey};
 use palisade_os::clock;
-use palisade_shard::reception::Reception;
-use palisade_shard::{Actions, CoreId, DrainId, Input, Machine, Shard, ShardConfig};
-use palisade_types::access::Document;
-use palisade_types::reply::{HostStatus, NodeStatus};
-use palisade_types::{ClusterVersion, ConnId, LogIndex, NodeId, RequestId, Term, Time};
-use palisade_wal::{DiskFault, DiskResult, Recovered};
-use palisade_wire::{PeerHello, Request};
+use palisade_shard::{Input, Shard};
+use palisade_types::{ConnId, Time};
+use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
-use crate::clients::socket_cores::{ClientCores, Order};
-use crate::cluster::members::Members;
-use crate::cluster::peers::Peers;
-use crate::disk::Disk;
-use crate::group::endings::Endings;
-use crate::group::stages::Stages;
+use crate::clients::Clients;
+use crate::cluster::Cluster;
+use crate::group::Group;
 use crate::group::stopping::Stopping;
-use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
+use crate::heartbeat::{Heartbeat, PULSE};
 use crate::inbox::{Done, Event, Inbox, Owner, Report};
 use crate::metrics::Metrics;
 use crate::sockets::conn::Role;
-use crate::sockets::drain::Mark;
-use crate::sockets::{Ready, Secure, Sockets};
-use crate::warnings::Warnings;
-use crate::{fatal, pin, sys};
+use crate::sockets::{Arrival, Chunk, News, Sockets};
 
-/// How long a stopping node waits for the disk.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
 /// A loop that did not run for so long was held up.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Looks after a pause, at most: others wait too.
-const DRAIN_LOOKS_MAX: usize = 1_000;
+/// Polls after a pause, at most: others wait too.
+const POLLS_AFTER_PAUSE_MAX: usize = 1_000;
+/// How old a gauge may be.
+const PUBLISH_EVERY: Duration = Duration::from_millis(20);
+/// Why a peer is none that answers as a web server does.
+const IN_HTTP: &str = "it answers in HTTP, as an administration port does: `peers` names the ports of `listen`, which are 100 below";
 
-/// How long a node that has started waits for the others to let it in. Those who are there do so at once.
-const INTRODUCTIONS: Duration = Duration::from_secs(1);
-
-/// What a core is built from, on its own thread.
-pub(crate) struct CoreParts {
-    pub(crate) dir: PathBuf,
-    pub(crate) members: Members,
-    pub(crate) shard: ShardConfig,
-    pub(crate) recovered: Recovered,
-    /// The state of the snapshot in `recovered`, if there is one.
-    pub(crate) state: Option<Machine>,
-    /// Of every random draw of this core.
-    pub(crate) seed: u64,
-    pub(crate) settings: Settings,
-    /// What fences are signed with, if they are.
-    pub(crate) signing_key: Option<SigningKey>,
-    pub(crate) peers: BTreeMap<NodeId, String>,
-    pub(crate) listener: std::net::TcpListener,
-    pub(crate) limits: crate::sockets::SocketLimits,
-    pub(crate) secure: Secure,
-    /// How many clients it takes.
-    pub(crate) clients_max: usize,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) heartbeat: Arc<Heartbeat>,
-    pub(crate) socket_heartbeats: SocketHeartbeats,
+/// What a node is told at its start, and shares with the other threads.
+pub(crate) struct Context {
     pub(crate) inbox: Arc<Inbox>,
-    pub(crate) disk: Disk,
-    pub(crate) cores: Cores,
+    pub(crate) heartbeat: Arc<Heartbeat>,
+    pub(crate) metrics: Arc<Metrics>,
+    /// How long the core polls before it sleeps.
+    pub(crate) spin: Duration,
+    pub(crate) election_min: Duration,
+    /// It goes to the sockets once it is known which cluster this is.
+    pub(crate) signing_key: Option<SigningKey>,
 }
 
-/// What clients are told of this node.
-#[derive(Clone, Debug)]
-pub(crate) struct Settings {
-    pub(crate) members: Vec<palisade_wire::Member>,
-    pub(crate) in_flight: u32,
-    pub(crate) election_min_ms: u32,
-}
-
-impl Settings {
-    /// Where each member is reached.
-    pub(crate) fn addresses(&self) -> BTreeMap<NodeId, String> {
-        self.members.iter().map(|member| (member.node, member.address.clone())).collect()
-    }
-}
-
-/// One core.
-pub(crate) struct Core {
-    pub(super) sockets: Sockets,
-    pub(super) client_cores: ClientCores,
-    /// Kept between chunks for its memory.
-    pub(super) requests: Vec<(RequestId, Request)>,
-    spin: Duration,
-    pub(super) peers: Peers,
-    pub(super) members: Members,
-    pub(super) dir: PathBuf,
-    /// Peers that have introduced themselves and wait for BOOT: on which connection, whom this node had dialled, and
-    /// what was said.
-    pub(super) waiting: Vec<(ConnId, Option<NodeId>, PeerHello)>,
-    /// Who of the clients is let in, and told who leads.
-    pub(super) reception: Reception,
-    /// Clients in this place and behind it are still to be told of the members.
-    pub(super) telling_members: Option<usize>,
-    /// Until then a node that has started takes no part, unless all others have let it in.
-    introduced: Time,
-    pub(super) shard: Option<Shard>,
-    /// The members that peers and clients were last told of.
-    pub(super) members_seen: (u64, LogIndex),
-    /// What the peers with a link support.
-    pub(super) versions: BTreeMap<NodeId, ClusterVersion>,
-    lease_reads: bool,
-    /// What the shard is made from once the cluster is formed.
-    unborn: Option<(ShardConfig, Recovered, Option<Machine>, u64)>,
-    pub(super) actions: Actions,
-    pub(super) disk: Disk,
-    pub(super) settings: Settings,
-    /// Until it is known which cluster this is.
-    pub(super) signing_key: Option<SigningKey>,
-    /// The access document that the administration was last given.
-    pub(super) document: Option<Arc<Document>>,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) stages: Stages,
-    pub(super) scratch: Vec<u8>,
-    inbox: Arc<Inbox>,
-    ready: Vec<Ready>,
-    /// There may be more ready than `ready` tells.
-    more: bool,
-    /// The shard waits for this mark of the sockets.
-    mark: Option<Mark>,
-    heartbeat: Arc<Heartbeat>,
+pub(crate) struct Node {
+    sockets: Sockets,
+    clients: Clients,
+    cluster: Cluster,
+    group: Group,
+    context: Context,
+    /// Of this core's own clients. Empty between steps, and kept for its memory.
+    news: Vec<News>,
+    /// When the sockets were last served.
+    polled: Time,
+    published: Time,
     stopping: Option<Stopping>,
-    pub(super) published: Time,
-    pub(super) endings: Endings,
-    pub(super) warnings: Warnings,
-    /// The end of the last turn of the sockets.
-    turned: Time,
 }
 
-impl Core {
-    /// # Errors
-    /// What the sockets refused.
-    pub(crate) fn new(parts: CoreParts) -> Result<Core, CoreError> {
-        let (inbox, disk) = (parts.inbox, parts.disk);
-        let mut sockets =
-            Sockets::new(parts.listener, parts.limits, Arc::clone(&parts.metrics))?.secured(parts.secure);
-        sockets.wake_for(&*inbox, sys::READ | sys::EDGE)?;
-        if let Some(ring) = disk.ring() {
-            sockets.wake_for(&ring, sys::READ)?;
-            sockets.send_in_bulk();
-        }
-        let Cores { consensus, sockets: cpus, spin, .. } = parts.cores;
-        let client_cores = ClientCores::start(&cpus, spin, &sockets, &inbox)?;
-        parts.socket_heartbeats.get_or_init(|| client_cores.heartbeats());
-        if consensus.is_some() || !cpus.is_empty() || !spin.is_zero() {
-            let pinned_to: Vec<_> = consensus.iter().chain(cpus.iter().flatten()).collect();
-            tracing::info!(
-                socket_cores = cpus.len(),
-                ?pinned_to,
-                spin_us = spin.as_micros(),
-                "the cores start"
-            );
-        }
-        // Only now, or socket cores that are not pinned would inherit its CPU.
-        pin(consensus);
-        let mut core = Core {
-            client_cores,
-            requests: Vec::new(),
-            spin,
+impl Node {
+    pub(crate) fn new(
+        sockets: Sockets,
+        clients: Clients,
+        cluster: Cluster,
+        group: Group,
+        context: Context,
+    ) -> Node {
+        let (polled, published) = (clock::now(), Time::ZERO);
+        Node {
             sockets,
-            reception: Reception::new(parts.members.identity().node, parts.clients_max),
-            telling_members: None,
-            peers: Peers::new(parts.peers, Arc::clone(&inbox), parts.seed ^ 1),
-            members: parts.members,
-            dir: parts.dir,
-            waiting: Vec::new(),
-            introduced: clock::now() + INTRODUCTIONS,
-            shard: None,
-            members_seen: (0, LogIndex(0)),
-            versions: BTreeMap::new(),
-            lease_reads: parts.shard.lease_reads,
-            unborn: Some((parts.shard, parts.recovered, parts.state, parts.seed)),
-            actions: Actions::default(),
-            disk,
-            settings: parts.settings,
-            signing_key: parts.signing_key,
-            document: None,
-            metrics: parts.metrics,
-            stages: Stages::new(clock::now()),
-            scratch: Vec::new(),
-            inbox,
-            ready: Vec::new(),
-            more: false,
-            mark: None,
-            heartbeat: parts.heartbeat,
+            clients,
+            cluster,
+            group,
+            context,
+            news: Vec::new(),
+            polled,
+            published,
             stopping: None,
-            published: Time::ZERO,
-            endings: Endings::default(),
-            warnings: Warnings::default(),
-            turned: clock::now(),
-        };
-        // A node that is alone forms by itself.
-        if let Some(op) = core.members.write() {
-            core.disk.start(Owner::Boot, op);
         }
-        Ok(core)
     }
 
     /// Runs until told to stop.
-    ///
-    /// # Errors
-    /// What the sockets refused.
-    pub(crate) fn run(mut self) -> Result<(), CoreError> {
-        if !self.members.is_formed() {
-            tracing::info!(missing = ?self.members.missing(), "waiting to meet all initial members");
+    pub(crate) fn run(mut self) -> io::Result<()> {
+        // A node that is alone forms by itself.
+        self.cluster.write_boot(&mut self.group);
+        if !self.cluster.members.is_formed() {
+            tracing::info!(missing = ?self.cluster.members.missing(), "waiting to meet all initial members");
         }
-        self.form_if_ready(clock::now());
+        self.start_group_if_ready(clock::now());
         self.sockets.open()?;
         loop {
             self.sleep()?;
-            // Before the clock is read: a renewal counts from a time after it arrived.
-            let events = self.inbox.take();
-            let now = clock::now();
-            self.metrics.turns.one();
-            self.begin_turn();
-            self.take_events(events, now);
-            self.sockets.close_lapsed(now);
-            // Sockets before time: what has arrived must count before anything expires, and after
-            // every sleep, because the sleep may have been a long pause of the whole process.
-            self.drain_sockets(now)?;
-            self.note_congestion(now);
-            self.peers.act(now, &mut self.sockets);
-            self.form_if_ready(now);
-            self.serve_leases(now);
-            if let Some(shard) = &mut self.shard {
-                shard.finish_turn(now, &mut self.actions);
-            }
-            self.carry_out(now);
-            // Disks and peers have their work; now the answers.
-            if let Some(shard) = &mut self.shard {
-                shard.apply_turn(now, &mut self.actions);
-            }
-            self.follow_access();
-            if !self.actions.is_empty() {
-                self.carry_out(now);
-            }
-            self.follow_members(now);
-            self.bury_closed(now);
-            self.receive_clients(now);
-            self.client_cores.watch(now);
-            self.publish(now);
-            if self.may_end(now) {
-                self.client_cores.stop();
+            let now = self.turn()?;
+            let is_linked = || !self.cluster.peers.linked().is_empty();
+            if self.stopping.as_mut().is_some_and(|stopping| stopping.advance(now, &self.group, is_linked()))
+            {
+                self.clients.cores.stop();
                 return Ok(());
             }
         }
     }
 
-    /// What is sent in this turn is sent after this look at the clock of leases.
-    fn begin_turn(&mut self) {
-        if let Some(shard) = self.shard.as_mut().filter(|_| self.lease_reads) {
-            shard.lease_time(clock::lease_now());
+    /// All that happened since the last turn goes into the group, and what that asks for is carried out. Safety rests
+    /// on this order. Returns the time of the turn.
+    fn turn(&mut self) -> io::Result<Time> {
+        // The inbox before the clock: a renewal counts from a time after it arrived.
+        let events = self.context.inbox.take();
+        let now = clock::now();
+        self.context.metrics.turns.one();
+        self.group.begin_turn();
+        events.into_iter().for_each(|event| self.take_event(event, now));
+        self.sockets.close_lapsed(now);
+        // Sockets before expiry: what has arrived must count before anything expires, and after every sleep, because
+        // the sleep may have been a long pause of the whole process.
+        self.serve_sockets(now)?;
+        self.take_congestion(now);
+        self.cluster.peers.act(now, &mut self.sockets);
+        self.start_group_if_ready(now);
+        self.group.finish_turn(now);
+        self.carry_out(now);
+        // Disks and peers have their work; now the answers.
+        self.group.apply_turn(now);
+        self.clients.follow_access(&self.sockets, &self.group);
+        if self.group.has_actions() {
+            self.carry_out(now);
         }
+        self.follow_members(now);
+        self.take_closed(now);
+        self.clients.admit(now, &mut self.sockets, &mut self.group);
+        self.clients.cores.watch(now);
+        self.publish(now);
+        Ok(now)
     }
 
-    /// All reads of this turn have arrived: only now is it looked up whether the lease holds, with a
-    /// clock read anew. This process may have stood still since the turn began.
-    fn serve_leases(&mut self, now: Time) {
-        if let Some(shard) = self.shard.as_mut().filter(|shard| shard.has_lease_reads()) {
-            shard.serve_leases(now, clock::lease_now(), &mut self.actions);
-        }
-    }
-
-    /// Does what the shard asks for, and sends all that it has to say.
+    /// Does what the group asks for.
     fn carry_out(&mut self, now: Time) {
-        let replies = self.actions.replies.len() + self.actions.pushes.len();
-        let decided = self.stages.take(now, &mut self.actions.passed);
-        self.perform();
-        self.flush();
-        self.stages.replied(decided, replies);
+        self.group.carry_out(now, |group, actions| {
+            // Peers before the disk: a follower's disk is a round trip further away than this node's. Both work while
+            // the answers are encoded.
+            self.cluster.carry_out(actions, group.id, &mut self.sockets);
+            group.start_disk(actions);
+            self.clients.carry_out(actions, now, &mut self.sockets, group);
+        });
     }
 
     /// Sleeps until a socket is ready, something is in the inbox or something is due. A step of the
     /// disk that leads only to its next step does not end the sleep.
-    fn sleep(&mut self) -> Result<(), CoreError> {
-        let spins_until = clock::now() + self.spin;
-        let enough = self.shard.as_ref().map_or(1, Shard::commands_awaited);
+    fn sleep(&mut self) -> io::Result<()> {
+        let Context { inbox, heartbeat, spin, .. } = &self.context;
+        let spins_until = clock::now() + *spin;
+        let enough = self.group.shard().map_or(1, Shard::commands_awaited);
         loop {
             let now = clock::now();
-            self.heartbeat.beat(now);
+            heartbeat.beat(now);
             let deadline = self.next_deadline();
-            let marking = self.mark.as_ref().is_some_and(Mark::wants_look);
-            let told = self.sockets.has_resumable()
-                || self.sockets.has_congestion()
-                || marking
-                || self.has_clients_to_receive();
-            let sleeps = !told && now >= spins_until && self.inbox.may_sleep(enough);
-            let limit = if sleeps { deadline.since(now).min(PULSE) } else { Duration::ZERO };
-            self.more = self.sockets.wait(limit, &mut self.ready)?;
-            self.inbox.woke();
-            self.disk.reap();
-            let woken = told || !self.ready.is_empty() || !self.inbox.is_empty();
-            if woken || clock::now() >= deadline {
+            let has_work = self.sockets.has_work() || self.clients.has_work();
+            let sleeps = !has_work && now >= spins_until && inbox.may_sleep(enough);
+            let is_ready =
+                self.sockets.poll(if sleeps { deadline.since(now).min(PULSE) } else { Duration::ZERO })?;
+            inbox.woke();
+            self.group.disk.reap();
+            if has_work || is_ready || !inbox.is_empty() || clock::now() >= deadline {
                 return Ok(());
             }
         }
     }
 
     fn next_deadline(&self) -> Time {
-        let shard = self.shard.as_ref().map_or(Time::FAR, Shard::next_deadline);
-        let stop = self.stopping.map_or(Time::FAR, |stopping| stopping.next_deadline(STOP_PATIENCE));
-        let mark = self.mark.as_ref().map_or(Time::FAR, Mark::next_deadline);
-        let waits = self.unborn.is_some() && self.members.is_formed();
-        let shard = if waits { shard.min(self.introduced) } else { shard };
-        shard.min(self.peers.next_deadline()).min(self.sockets.next_deadline()).min(stop).min(mark)
+        let stop = self.stopping.map_or(Time::FAR, Stopping::deadline);
+        let cluster = self.cluster.next_deadline(&self.group);
+        self.group.next_deadline().min(cluster).min(self.sockets.next_deadline()).min(stop)
     }
 
-    fn take_events(&mut self, events: Vec<Event>, now: Time) {
-        for event in events {
-            match event {
-                Event::Disk(done) => self.disk_done(now, done),
-                Event::Status(reply) => {
-                    // Whoever asked may have given up.
-                    let _ = reply.send(self.report());
+    fn take_event(&mut self, event: Event, now: Time) {
+        match event {
+            Event::Disk(Done { owner, id, result }) => {
+                self.group.disk.ended();
+                match owner {
+                    Owner::Shard => self.group.handle(now, Input::Disk { id, result }),
+                    Owner::Boot => {
+                        self.cluster.on_boot_written(result, now, &mut self.sockets, &mut self.group);
+                        self.start_group_if_ready(now);
+                    }
                 }
-                Event::Resolved { node, result } => {
-                    self.peers.on_resolved(node, result, now, &mut self.sockets);
+            }
+            Event::Clients(mut news) => {
+                // What this core has said of congestion comes before the answer to it.
+                self.take_congestion(now);
+                self.clients.take(&mut news, now, &mut self.sockets, &mut self.group);
+            }
+            // Whoever asked may have given up.
+            Event::Status(reply) => drop(reply.send(self.report())),
+            Event::Resolved { node, result } => {
+                self.cluster.peers.on_resolved(node, result, now, &mut self.sockets)
+            }
+            Event::Handshakes(all) => {
+                for finished in all {
+                    if let Some(ended) = self.sockets.take_back(finished, now) {
+                        self.cluster.on_handshake(ended, now, &mut self.sockets);
+                    }
                 }
-                Event::Handshakes(all) => all.into_iter().for_each(|one| self.after_handshake(one, now)),
-                // It has ended the sleep. `close_lapsed` follows.
-                Event::Withdrawn => {}
-                Event::Clients(news) => self.take_news(news, now),
-                Event::Stop => {
-                    tracing::info!("stopping");
-                    self.begin_stop(now);
-                }
+            }
+            // It has ended the sleep. `close_lapsed` follows.
+            Event::Withdrawn => {}
+            Event::Stop => {
+                tracing::info!("stopping");
+                self.sockets.stop_listening();
+                let is_linked = !self.cluster.peers.linked().is_empty();
+                let begin = || Stopping::begin(now, &mut self.group, is_linked, self.context.election_min);
+                self.stopping.get_or_insert_with(begin);
             }
         }
     }
 
-    fn disk_done(&mut self, now: Time, Done { owner, id, result }: Done) {
-        self.disk.ended();
-        if owner == Owner::Boot {
-            self.boot_written(now, result);
-        } else if let Some(shard) = &mut self.shard {
-            shard.handle(now, Input::Disk { id, result }, &mut self.actions);
-        }
-    }
-
-    fn boot_written(&mut self, now: Time, result: DiskResult) {
-        if let Err(fault) = result {
-            fatal(&format!("the disk failed: {fault}"));
-        }
-        let was_formed = self.members.is_formed();
-        let (next, done) = self.members.on_written();
-        if let Some(op) = next {
-            self.disk.start(Owner::Boot, op);
-        }
-        if self.members.is_formed() && !was_formed {
-            let cluster = format!("{}-{}", self.members.identity().cluster, self.members.cluster_identity());
-            tracing::info!(cluster, "the cluster is formed: all initial members have met");
-        }
-        if done {
-            self.meet_again(now);
-            self.form_if_ready(now);
-        }
-    }
-
-    /// The shard comes to life when the cluster is formed and the others have let this start in, as far as they are
-    /// there: nobody votes before. Who is turned away by one of them does not take part with the rest.
-    pub(super) fn form_if_ready(&mut self, now: Time) {
-        let alone = now < self.introduced && !self.peers.all_linked();
-        if self.unborn.is_none() || !self.members.is_formed() || alone {
-            return;
-        }
-        let Some((mut config, recovered, state, seed)) = self.unborn.take() else { return };
-        config.watch.cluster = self.members.cluster_identity();
-        config.founding = Some(self.members.founding(&self.settings.addresses()));
-        self.begin_signing();
-        match Shard::new(config, recovered, state, seed, now) {
-            Ok(shard) => {
-                self.shard = Some(shard);
-                self.identify_all(now);
-                self.follow_access();
-                self.follow_members(now);
-            }
-            Err(error) => fatal(&format!("the shard cannot start: {error}")),
-        }
-        self.tell_versions(now);
-    }
-
-    /// Works what the sleep found ready. After a pause of this process it takes as many looks as it needs to read all that
+    /// Serves what the sleep found ready. After a pause of this process it polls as often as it needs to read all that
     /// arrived, so that no renewal that is already here is taken for silence.
-    fn drain_sockets(&mut self, now: Time) -> Result<(), CoreError> {
-        let looks = if now.since(self.turned) > PAUSE { DRAIN_LOOKS_MAX } else { 1 };
-        for look in 1..=looks {
-            let more = self.work_sockets(now);
-            self.advance_mark(now, !more);
+    fn serve_sockets(&mut self, now: Time) -> io::Result<()> {
+        let polls = if now.since(self.polled) > PAUSE { POLLS_AFTER_PAUSE_MAX } else { 1 };
+        for poll in 1..=polls {
+            while let Some(arrival) = self.sockets.next_arrival(now, &mut self.news) {
+                match arrival {
+                    Arrival::Requests => self.take_news(now),
+                    Arrival::Frames(id, chunk) => self.take_frames(id, chunk, now),
+                    Arrival::Dialled(id, node, result) => {
+                        self.cluster.on_dialled(id, node, result, now, &mut self.sockets)
+                    }
+                }
+            }
+            let more = self.sockets.end_poll(now, &mut self.news);
+            self.take_news(now);
             // What the sleep found may be older than the pause.
-            if look == looks || (look > 1 && !more) {
+            if poll == polls || (poll > 1 && !more) {
                 break;
             }
-            self.more = self.sockets.wait(Duration::ZERO, &mut self.ready)?;
+            self.sockets.poll(Duration::ZERO)?;
         }
         // What was written meanwhile is synced now, not after this turn.
-        self.disk.reap();
-        self.turned = clock::now();
+        self.group.disk.reap();
+        self.polled = clock::now();
         Ok(())
     }
 
-    /// The shard wants a mark: it begins with the next look.
-    pub(super) fn begin_mark(&mut self, drain: DrainId) {
-        self.mark = Some(Mark::of(drain, clock::now(), &self.sockets));
-        self.client_cores.tell_all(|| Order::Drain(drain));
+    fn take_news(&mut self, now: Time) {
+        self.clients.take(&mut self.news, now, &mut self.sockets, &mut self.group);
     }
 
-    fn advance_mark(&mut self, now: Time, complete: bool) {
-        if let Some(drain) = self.mark.as_mut().and_then(|mark| mark.looked_at(now, complete, &self.sockets))
-        {
-            self.mark = None;
-            self.tell_shard(now, Input::Drained { core: CoreId::CONSENSUS, drain });
-        }
+    fn take_congestion(&mut self, now: Time) {
+        self.sockets.report_congestion(&mut self.news);
+        self.take_news(now);
     }
 
-    /// Works the sockets that are ready, a bounded number. Returns whether there may be more to read.
-    fn work_sockets(&mut self, now: Time) -> bool {
-        let mut ready = std::mem::take(&mut self.ready);
-        let mut more = std::mem::take(&mut self.more);
-        for (n, event) in ready.iter().enumerate() {
-            match *event {
-                Ready::Listener => self.sockets.accept(now),
-                Ready::Conn { id, read, write } => {
-                    more |= self.work_conn(id, read, write, ready.get(n + 1), now)
+    /// Works through the whole frames of a peer, or of somebody who is not let in yet. Whatever breaks the protocol
+    /// gets an answer that says so and a closed connection.
+    fn take_frames(&mut self, id: ConnId, chunk: Chunk, now: Time) {
+        let mut frames = Frames::new(chunk.bytes());
+        let mut held_back = false;
+        while let Some(role) = self.sockets.get(id).map(|conn| conn.role) {
+            // One that waits is read on, so that its end is noticed, unless it sends more than its hello.
+            if role == Role::Waiting && frames.consumed() < chunk.bytes().len() {
+                held_back = true;
+                break;
+            }
+            match frames.next_frame() {
+                Ok(Some(frame)) => self.take_frame(id, &frame, now),
+                Ok(None) => break,
+                Err(error) => {
+                    let text = if chunk.bytes().starts_with(b"HTTP/") {
+                        IN_HTTP.to_owned()
+                    } else {
+                        error.to_string()
+                    };
+                    if let Role::Dialled(node) = role {
+                        self.cluster.peers.on_refused(node, &text, now);
+                    }
+                    self.sockets.protocol_error(id, text);
+                    break;
                 }
             }
         }
-        ready.clear();
-        self.ready = ready;
-        for id in self.sockets.take_resumable() {
-            if let Some(chunk) = self.sockets.held(id) {
-                self.take_frames(id, chunk, now);
-            }
+        let consumed = frames.consumed();
+        if self.sockets.get(id).is_some_and(|conn| conn.role == Role::New) {
+            self.sockets.bound_unfinished(id, chunk.bytes().len() - consumed);
         }
-        more
+        self.sockets.give_back(id, chunk, consumed, held_back);
     }
 
-    /// Returns whether there may be more to read.
-    fn work_conn(&mut self, id: ConnId, read: bool, write: bool, next: Option<&Ready>, now: Time) -> bool {
-        let Some(conn) = self.sockets.get(id) else { return false };
-        if let (Role::Dialled(node), true) = (conn.role, conn.is_connecting()) {
-            match conn.attempt_error() {
-                Some(error) => {
-                    self.peers.on_closed(node, id, now, &error.to_string());
-                    self.sockets.close(id);
-                }
-                None if write => self.open_link(id, node),
-                None => {}
+    fn take_frame(&mut self, id: ConnId, frame: &Frame<'_>, now: Time) {
+        let Node { sockets, clients, cluster, group, .. } = self;
+        let Some(role) = sockets.get(id).filter(|conn| !conn.is_closing()).map(|conn| conn.role) else {
+            return;
+        };
+        match (role, frame.kind) {
+            (Role::PeerIn(node) | Role::PeerOut(node), Kind::Peer) => {
+                cluster.receive(id, node, frame, now, sockets, group)
             }
-            return false;
-        }
-        match self.sockets.serve(id, read, write) {
-            Some(chunk) => {
-                self.sockets.expect(next);
-                let full = chunk.full;
-                self.take_frames(id, chunk, now);
-                full
+            (Role::New, Kind::ClientHello) => clients.on_hello(id, frame, now, sockets),
+            (Role::New, Kind::PeerHello) => cluster.on_hello(id, frame, now, sockets, group),
+            (Role::New, _) => {
+                sockets.refuse(id, RefusedReason::Malformed, "the first frame is a hello".to_owned())
             }
-            None => false,
+            (Role::Dialled(node), Kind::PeerHello) => {
+                cluster.on_answer(id, node, frame, now, sockets, group);
+                // At once, or the messages behind the answer would be lost.
+                self.start_group_if_ready(now);
+            }
+            (Role::Dialled(node), Kind::HelloRefused) => cluster.on_refused(id, node, frame, now, sockets),
+            (role, kind) => {
+                sockets.protocol_error(id, format!("a {kind:?} frame has no place here ({role:?})"))
+            }
         }
     }
 
     /// Tells the parts what was closed during this turn.
-    fn bury_closed(&mut self, now: Time) {
-        for (id, role) in self.sockets.take_closed() {
+    fn take_closed(&mut self, now: Time) {
+        for (conn, role) in self.sockets.take_closed() {
             match role {
                 Role::Client => {
-                    self.reception.closed(id);
-                    if let Some(shard) = &mut self.shard {
-                        shard.handle(now, Input::ConnClosed { conn: id }, &mut self.actions);
-                    }
+                    self.clients.on_closed(conn);
+                    self.group.handle(now, Input::ConnClosed { conn });
                 }
-                Role::Dialled(node) | Role::PeerOut(node) => {
-                    let alert = self.sockets.take_alert(id);
-                    self.peers.on_closed(
-                        node,
-                        id,
-                        now,
-                        alert.as_deref().unwrap_or("the peer closed the connection"),
-                    );
-                    if self.peers.conn(node).is_none() {
-                        self.note_version(now, node, None);
-                        if role == Role::PeerOut(node) {
-                            self.members.on_link_lost(node);
-                        }
-                    }
-                }
-                Role::Waiting => self.reception.closed(id),
-                Role::New | Role::PeerIn(_) => {}
+                Role::Waiting => self.clients.on_closed(conn),
+                _ => self.cluster.on_closed(conn, role, now, &mut self.sockets, &mut self.group),
             }
         }
     }
 
-    fn begin_stop(&mut self, now: Time) {
-        self.sockets.stop_listening();
-        if self.stopping.is_none() {
-            let is_linked = !self.peers.linked().is_empty();
-            let election_min = Duration::from_millis(u64::from(self.settings.election_min_ms));
-            let shard = self.shard.as_mut();
-            self.stopping = Some(Stopping::begin(now, shard, is_linked, election_min, &mut self.actions));
+    fn start_group_if_ready(&mut self, now: Time) {
+        if !self.cluster.start_if_ready(now, &mut self.group) {
+            return;
+        }
+        if let Some(key) = self.context.signing_key.take() {
+            tracing::info!(cluster = self.cluster.name(), public_key = %key.public(), "grants are signed");
+            self.sockets.signer.get_or_init(|| Signer::new(self.cluster.members.cluster_identity(), key));
+        }
+        self.clients.identify_all(now, &self.sockets, &mut self.group);
+        self.clients.follow_access(&self.sockets, &self.group);
+        self.follow_members(now);
+    }
+
+    fn follow_members(&mut self, now: Time) {
+        if let Some(members) = self.cluster.follow_members(now, &mut self.sockets, &mut self.group) {
+            self.clients.on_members(members);
         }
     }
 
-    fn may_end(&mut self, now: Time) -> bool {
-        let Some(stopping) = &mut self.stopping else { return false };
-        let is_linked = !self.peers.linked().is_empty();
-        let Some(since) = stopping.waits_for_disk_since(now, self.shard.as_ref(), is_linked) else {
-            return false;
-        };
-        if self.disk.is_idle() {
-            return true;
+    /// States what others count, now and then: no turn pays for it.
+    fn publish(&mut self, now: Time) {
+        if now < self.published + PUBLISH_EVERY {
+            return;
         }
-        if now < since + STOP_PATIENCE {
-            return false;
-        }
-        tracing::warn!("the disk does not finish; stopping without it");
-        true
-    }
-
-    /// What this node says of itself.
-    pub(super) fn status(&self) -> NodeStatus {
-        match &self.shard {
-            Some(shard) => shard.status(),
-            None => NodeStatus {
-                node: self.members.identity().node,
-                role: "forming".to_owned(),
-                term: Term(0),
-                leader: None,
-                last: LogIndex(0),
-                durable: LogIndex(0),
-                commit: LogIndex(0),
-                applied: LogIndex(0),
-                sessions: 0,
-                keys: 0,
-                log_bytes: 0,
-                snapshot: LogIndex(0),
-                boot: self.members.boot(),
-                cluster: None,
-                version: ClusterVersion(0),
-                supports: ClusterVersion(0),
-            },
-        }
-    }
-
-    pub(super) fn host_status(&self) -> HostStatus {
-        self.disk.status().with_tls(Some(self.sockets.tls_status()))
+        self.published = now;
+        let metrics = &self.context.metrics;
+        metrics.connections.set(self.sockets.len() as u64);
+        metrics.plain_clients.set(self.sockets.plain_clients() as u64);
+        metrics.in_line.set(self.clients.queued() as u64);
+        self.group.publish(now, metrics);
     }
 
     fn report(&self) -> Report {
         Report {
-            status: self.status(),
-            host: self.host_status(),
-            missing: self.members.missing(),
-            formed: self.members.is_formed(),
-            serving: self.shard.as_ref().is_some_and(Shard::is_serving),
-            linked: self.peers.linked(),
+            status: self.group.status(),
+            host: self.group.disk.status().with_tls(Some(self.sockets.tls_status())),
+            missing: self.cluster.members.missing(),
+            formed: self.cluster.members.is_formed(),
+            serving: self.group.shard().is_some_and(Shard::is_serving),
+            linked: self.cluster.peers.linked(),
         }
     }
-}
-
-/// Why a core cannot go on.
-#[derive(Debug, thiserror::Error)]
-pub enum CoreError {
-    /// A file.
-    #[error("the disk failed: {0}")]
-    Disk(#[from] DiskFault),
-    /// A socket or the epoll set.
-    #[error("sockets: {0}")]
-    Io(#[from] std::io::Error),
 }

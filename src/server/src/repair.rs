@@ -6,12 +6,11 @@ use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use palisade_datadir::directory::{DirectoryError, DirectorySource, create_private, failed, sync_dir};
 use palisade_types::{Block, Holding, LogIndex, Mutants, ShardId};
 use palisade_wal::{
     DiskOp, Identity, Preparation, RecoverError, Recovered, RepairKind, prepare_shard, reseed_steps,
 };
-
-use crate::directory::{DirectoryError, DirectorySource, create_private, failed, sync_dir};
 
 /// Marker, setting aside, and a second time for what only shows then; more is a fault that does not go away.
 const ROUNDS_MAX: usize = 8;

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::thread::sleep;
 use std::time::Duration;
 
+use palisade_datadir::directory::DirectorySource;
 use palisade_types::ShardId;
 use palisade_wal::{Identity, Scrub, ScrubFile, Source, SourceError, is_alone, scrub_files};
 use rustix::fs::{Advice, fadvise};
 
-use crate::directory::DirectorySource;
+use crate::exit::start_again;
 use crate::metrics::Metrics;
-use crate::start_again;
 
 /// Bytes of one read, and the pause after each: 1 MiB a second at most.
 const READ: usize = 64 << 10;

@@ -6,12 +6,10 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use palisade_fence::{KeyError, Signer, SigningKey};
+use palisade_fence::{KeyError, SigningKey};
 use palisade_tls::is_exposed;
-use palisade_types::{Class, Fence, Reply};
+use palisade_types::{Fence, Reply};
 use palisade_wire::Push;
-
-use crate::node::Core;
 
 /// No file of a key is longer.
 const KEY_BYTES_MAX: u64 = 16 << 10;
@@ -91,26 +89,6 @@ pub(super) fn fence_of_push(push: &Push) -> Option<&Fence> {
         Push::Granted { fence, .. } => Some(fence),
         Push::GrantedWithNote(grant) => Some(&grant.fence),
         _ => None,
-    }
-}
-
-impl Core {
-    /// Signs from now on, if there is a key: which cluster this is is known.
-    pub(super) fn begin_signing(&mut self) {
-        let cluster = self.members.cluster_identity();
-        if let Some(key) = self.signing_key.take() {
-            let number = format!("{}-{cluster}", self.members.identity().cluster);
-            tracing::info!(cluster = number, public_key = %key.public(), "grants are signed");
-            self.sockets.signer.get_or_init(|| Signer::new(cluster, key));
-        }
-    }
-
-    /// Whether a message holds a grant that is signed.
-    #[inline]
-    pub(super) fn signs<'a>(&self, fence: impl FnOnce() -> Option<&'a Fence>) -> bool {
-        // A grant without a record is over, and so would be what is signed.
-        let class = |_| self.shard.as_ref()?.machine().class(fence()?.key());
-        self.sockets.signer.get().and_then(class).is_some_and(|class| class != Class::Advisory)
     }
 }
 

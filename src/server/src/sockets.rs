@@ -7,8 +7,9 @@ mod acceptor;
 mod bulk;
 mod clients;
 pub(crate) mod conn;
-pub(crate) mod drain;
+mod drain;
 mod lending;
+mod poll;
 mod secure;
 mod sys;
 
@@ -19,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use palisade_fence::Signer;
-use palisade_shard::SLOT_BITS;
+use palisade_shard::{CoreId, SLOT_BITS};
 use palisade_tls::is_tls;
 use palisade_types::{ConnId, NodeId};
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
@@ -28,10 +29,12 @@ use crate::metrics::Metrics;
 use crate::sockets::conn::{
     CLIENT_UNSENT_MAX, Conn, PEER_UNSENT_MAX, Received, Role, Sent, WATCH_UNSENT_MAX,
 };
-use crate::sys::{BROKEN, Epoll, Event, NO_EVENT, READ, WRITE};
-use acceptor::{Door, LISTENER};
+use crate::sys::{Epoll, Event, NO_EVENT, READ, WRITE};
+use acceptor::Acceptor;
 
 pub(crate) use acceptor::{RECOVERY, SILENCE_MAX, concerns_one};
+pub(crate) use clients::{News, Order};
+pub(crate) use poll::Arrival;
 pub(crate) use secure::{DialEnded, Secure};
 
 /// Room to receive into behind what is left of the last receive.
@@ -49,7 +52,7 @@ const WAKE: u64 = u64::MAX - 1;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SocketLimits {
     /// Connections that were accepted and are not let in yet.
-    pub(crate) door: usize,
+    pub(crate) pending: usize,
     /// Requests in flight per client.
     pub(crate) in_flight: usize,
     /// How long a connection may take to introduce itself.
@@ -58,29 +61,13 @@ pub(crate) struct SocketLimits {
     pub(crate) per_turn: usize,
 }
 
-/// What became ready.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ready {
-    /// The listener: somebody connects.
-    Listener,
-    /// A connection.
-    Conn {
-        /// Which.
-        id: ConnId,
-        /// Bytes, or the end, can be received.
-        read: bool,
-        /// Bytes can be sent, or an attempt to connect has ended.
-        write: bool,
-    },
-}
-
 /// Bytes of one connection, taken out of the set while they are worked on.
 #[derive(Debug)]
 pub(crate) struct Chunk {
     buffer: Vec<u8>,
     len: usize,
     /// The receive filled all room: there may be more.
-    pub(crate) full: bool,
+    full: bool,
 }
 
 impl Chunk {
@@ -93,7 +80,7 @@ impl Chunk {
 /// The set.
 pub(crate) struct Sockets {
     epoll: Epoll,
-    door: Door,
+    acceptor: Acceptor,
     secure: Secure,
     limits: SocketLimits,
     metrics: Arc<Metrics>,
@@ -101,8 +88,9 @@ pub(crate) struct Sockets {
     free: Vec<usize>,
     /// By slot, the clients that socket cores have.
     lent: Vec<Option<lending::Lent>>,
-    /// This is the set of a socket core, whose slots the lender gives out.
-    is_borrower: bool,
+    /// Whose set this is. The consensus core gives out the slots of all.
+    core: CoreId,
+    poll: poll::Poll,
     /// Set once it is known which cluster this is, if fences are signed.
     pub(super) signer: Arc<OnceLock<Signer>>,
     bulk: Option<bulk::Bulk>,
@@ -115,9 +103,9 @@ pub(crate) struct Sockets {
     resumable: Vec<ConnId>,
     /// Clients that are not read at present: too much in flight, or they do not take their answers.
     unread: BTreeSet<ConnId>,
-    /// Closed since the last look, with what they were.
+    /// Closed since the last report, with what they were.
     closed: Vec<(ConnId, Role)>,
-    /// Connections with watches that take no more, or do again, since the last look.
+    /// Connections with watches that take no more, or do again, since the last report.
     congestion: Vec<(ConnId, bool)>,
 }
 
@@ -138,7 +126,7 @@ impl Sockets {
     ) -> io::Result<Sockets> {
         Ok(Sockets {
             epoll: Epoll::new()?,
-            door: Door::new(listener, limits.door, limits.hello),
+            acceptor: Acceptor::new(listener, limits.pending, limits.hello),
             secure: Secure::default(),
             events: vec![NO_EVENT; limits.per_turn],
             limits,
@@ -146,7 +134,8 @@ impl Sockets {
             slots: Vec::new(),
             free: Vec::new(),
             lent: Vec::new(),
-            is_borrower: false,
+            core: CoreId::CONSENSUS,
+            poll: poll::Poll::default(),
             signer: Arc::default(),
             bulk: None,
             sequence: 0,
@@ -170,25 +159,6 @@ impl Sockets {
     /// How many connections are open, those that are lent included. For a socket core it is an upper bound.
     pub(crate) fn len(&self) -> usize {
         self.slots.len() - self.free.len()
-    }
-
-    /// Waits until something is ready or the time is over. Adds what is ready, at most one turn's
-    /// worth, and returns whether there may be more.
-    pub(crate) fn wait(&mut self, timeout: Duration, out: &mut Vec<Ready>) -> io::Result<bool> {
-        let n = self.epoll.wait(&mut self.events, timeout)?;
-        for event in &self.events[..n] {
-            let (events, token) = (event.events, event.u64);
-            // A broken connection is read: the error or the end is found there.
-            let read = events & (READ | BROKEN) != 0;
-            let write = events & (WRITE | BROKEN) != 0;
-            match token {
-                // Whoever waits looks at the disk and the inbox after every wait.
-                WAKE => {}
-                LISTENER => out.push(Ready::Listener),
-                conn => out.push(Ready::Conn { id: ConnId(conn), read, write }),
-            }
-        }
-        Ok(n == self.events.len())
     }
 
     /// Starts to connect to a peer.
@@ -242,19 +212,14 @@ impl Sockets {
         self.slots.get(Self::slot(id))?.as_deref().filter(|c| c.id == id)
     }
 
-    /// The clients in so many places from this one on that speak this version or a later one, and the next place, if
+    /// The clients in so many slots from this one on that speak this version or a later one, and the next slot, if
     /// there is one.
-    pub(crate) fn clients_from(
-        &self,
-        at: usize,
-        places: usize,
-        version: u16,
-    ) -> (Vec<ConnId>, Option<usize>) {
-        let conns = self.slots.iter().skip(at).take(places).flatten();
+    pub(crate) fn clients_from(&self, at: usize, slots: usize, version: u16) -> (Vec<ConnId>, Option<usize>) {
+        let conns = self.slots.iter().skip(at).take(slots).flatten();
         let clients = conns.filter(|c| c.role == Role::Client && c.version >= version).map(|c| c.id);
         let lent =
-            self.lent.iter().skip(at).take(places).flatten().filter(|c| c.version >= version).map(|c| c.id);
-        (clients.chain(lent).collect(), Some(at + places).filter(|next| *next < self.slots.len()))
+            self.lent.iter().skip(at).take(slots).flatten().filter(|c| c.version >= version).map(|c| c.id);
+        (clients.chain(lent).collect(), Some(at + slots).filter(|next| *next < self.slots.len()))
     }
 
     /// The same, to change it.
@@ -273,11 +238,11 @@ impl Sockets {
         }
         let slot = Self::slot(id);
         if let Some(conn) = self.slots[slot].take() {
-            if !self.is_borrower {
+            if self.core == CoreId::CONSENSUS {
                 self.free.push(slot);
             }
-            if conn.role.is_at_door() {
-                self.door.leave();
+            if conn.role.is_pending() {
+                self.acceptor.leave();
             }
             self.unread.remove(&id);
             self.secure.forget(&conn);
@@ -298,24 +263,6 @@ impl Sockets {
     /// What was closed since the last call.
     pub(crate) fn take_closed(&mut self) -> Vec<(ConnId, Role)> {
         std::mem::take(&mut self.closed)
-    }
-
-    /// Connections with watches that take no more (true), or do again, since the last call.
-    pub(crate) fn take_congestion(&mut self) -> Vec<(ConnId, bool)> {
-        std::mem::take(&mut self.congestion)
-    }
-
-    /// Whether there are such connections.
-    pub(crate) fn has_congestion(&self) -> bool {
-        !self.congestion.is_empty()
-    }
-
-    /// Sends and receives once, as far as a connection is ready for it.
-    pub(crate) fn serve(&mut self, id: ConnId, read: bool, write: bool) -> Option<Chunk> {
-        if write {
-            self.send(id);
-        }
-        if read { self.receive(id) } else { None }
     }
 
     /// One receive, behind what the connection still held. `None` when there is nothing to work on;
@@ -357,7 +304,7 @@ impl Sockets {
     }
 
     /// What a connection still holds, without a receive: for one that was held back.
-    pub(crate) fn held(&mut self, id: ConnId) -> Option<Chunk> {
+    fn held(&mut self, id: ConnId) -> Option<Chunk> {
         let mut buffer = std::mem::take(&mut self.buffer);
         let Some(conn) = self.get_mut(id).filter(|c| !c.closing && !c.rest.is_empty()) else {
             self.buffer = buffer;
@@ -386,31 +333,6 @@ impl Sockets {
         }
         self.buffer = chunk.buffer;
         self.update_interest(id);
-    }
-
-    /// Clients that are not read at present.
-    pub(crate) fn unread_clients(&self) -> Vec<ConnId> {
-        self.unread.iter().copied().collect()
-    }
-
-    /// Whether this is one of them.
-    pub(crate) fn is_unread(&self, id: ConnId) -> bool {
-        self.unread.contains(&id)
-    }
-
-    /// How many ready connections one look takes.
-    pub(crate) fn per_look(&self) -> usize {
-        self.events.len()
-    }
-
-    /// Whether there are connections whose held-back frames may be taken now.
-    pub(crate) fn has_resumable(&self) -> bool {
-        !self.resumable.is_empty()
-    }
-
-    /// Connections whose held-back frames may be taken now.
-    pub(crate) fn take_resumable(&mut self) -> Vec<ConnId> {
-        std::mem::take(&mut self.resumable)
     }
 
     /// Appends to what a connection is to send. `None` when it is gone, or does not read: a client
@@ -522,13 +444,13 @@ impl Sockets {
             // Peers are few and talk all the time: notice a dead one soon.
             let _ = prepare(&conn.stream, PEER_TIMEOUT);
         }
-        if role.is_at_door() || !before.is_at_door() {
+        if role.is_pending() || !before.is_pending() {
             return;
         }
         self.secure.plain_clients += usize::from(conn.is_plain_client());
         // What it has sent meanwhile was held back.
         let resumes = std::mem::take(&mut conn.paused);
-        self.door.leave();
+        self.acceptor.leave();
         if resumes {
             self.resumable.push(id);
             if role == Role::Client {

@@ -1,6 +1,7 @@
 //! The process of a node before it has a directory to serve: it stops on a signal, and says what it waits for.
 
-use std::net::SocketAddr;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,11 +10,13 @@ use palisade_datadir::config::{ADMIN_PORT_OFFSET, Security};
 use palisade_types::NodeId;
 
 use crate::admin::{self, CoreView};
+use crate::error::ServeError;
+use crate::exit::{outdated, start_again};
 use crate::process::log;
 use crate::process::notify::Notifier;
 use crate::process::signals::Stops;
+use crate::sockets;
 use crate::tls::{Guard, start_renewal};
-use crate::{ServeError, listen, outdated, start_again};
 
 /// See [`Startup::start_again_if_rejected`].
 static ASKS_AGAIN: AtomicBool = AtomicBool::new(false);
@@ -93,6 +96,13 @@ impl Startup {
     pub fn start_again_if_rejected(&self) {
         ASKS_AGAIN.store(true, Ordering::Relaxed);
     }
+}
+
+pub(crate) fn listen(address: SocketAddr) -> Result<TcpListener, ServeError> {
+    sockets::bind(address).map_err(|error| match error.kind() {
+        io::ErrorKind::AddrInUse => ServeError::PortTaken { address },
+        _ => ServeError::Listen { address, error },
+    })
 }
 
 /// Ends the process of a node whose directory a peer has rejected for good.

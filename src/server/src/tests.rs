@@ -3,23 +3,34 @@
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
+use std::net::SocketAddr;
 use std::net::TcpStream;
 use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use palisade_datadir::config::{Config, NodeConfig};
+use palisade_datadir::directory;
 use palisade_datadir::format::{FormatSpec, format};
+use palisade_types::NodeId;
 use palisade_types::limits::{PAGE_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
 use palisade_types::reply::Consistency;
 use palisade_types::{
     ClusterId, ClusterVersion, Incarnation, Name, Reply, RequestId, SessionToken, StartNonce, Starts, Ticket,
 };
+use palisade_wal::Identity;
 use palisade_wire::{
     ClientHello, Frames, HelloRefused, Kind, PeerHello, ProtocolError, Query, RefusedReason, Request,
     ServerHello,
 };
 
-use super::*;
+use crate::admin::CoreView;
+use crate::disk::Plan;
+use crate::inbox::Event;
+use crate::process::host::Room;
+use crate::serve::prepare;
+use crate::sockets;
+use crate::startup::listen;
 
 mod admission;
 mod requests;
@@ -51,8 +62,8 @@ fn node_of(members: u32, change: impl FnOnce(&mut Config)) -> Node {
     node_with(members, 1_024, change)
 }
 
-/// The same with room for so many at the door.
-fn node_with(members: u32, door: usize, change: impl FnOnce(&mut Config)) -> Node {
+/// The same with room for so many pending connections.
+fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut Config)) -> Node {
     let dir = scratch();
     let peers = (1..=members).map(|n| (NodeId(n), format!("127.0.0.{n}:7401"))).collect();
     format(dir.path(), &FormatSpec::new(Name::new("lone").unwrap(), NodeId(1), peers)).unwrap();
@@ -66,10 +77,11 @@ fn node_with(members: u32, door: usize, change: impl FnOnce(&mut Config)) -> Nod
     // Any free port: the configuration's is only what clients are told.
     let listener = listen("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = listener.local_addr().unwrap();
-    let room = Room { clients: config.connections_max, door };
-    let (view, plan) = (CoreView::new().unwrap(), Plan::RingOrThreads);
-    let parts = prepare(dir.path(), &all, identity.clone(), room, listener, &view, plan).unwrap();
-    let thread = Some(std::thread::spawn(|| Core::new(parts).and_then(Core::run).unwrap()));
+    let room = Room { clients: config.connections_max, pending };
+    let view = CoreView::new().unwrap();
+    let (path, own, shared) = (dir.path().to_owned(), identity.clone(), view.clone());
+    let prepare = move || prepare(&path, &all, own, room, listener, &shared, Plan::RingOrThreads).unwrap();
+    let thread = Some(std::thread::spawn(|| prepare().run().unwrap()));
     Node { _dir: dir, address, view, identity, thread }
 }
 

@@ -5,44 +5,46 @@ use std::sync::Arc;
 use palisade_shard::{Input, Shard};
 use palisade_types::{ConnId, Refusal, Reply, Time};
 
-use crate::node::Core;
+use super::Clients;
+use crate::group::Group;
+use crate::sockets::Sockets;
 
-impl Core {
-    /// Tells the shard who a client is.
-    pub(crate) fn identify(&mut self, conn: ConnId, now: Time) {
-        if let (Some(shard), Some(caller)) = (&mut self.shard, self.sockets.caller(conn)) {
-            shard.handle(now, Input::Identified { conn, caller: Arc::clone(caller) }, &mut self.actions);
-        }
-    }
-
-    /// The same for all that were let in before there was a shard.
-    pub(crate) fn identify_all(&mut self, now: Time) {
-        let (clients, _) = self.sockets.clients_from(0, usize::MAX, 0);
-        clients.into_iter().for_each(|conn| self.identify(conn, now));
+impl Clients {
+    /// The group has started: it is told who those are that were let in before.
+    pub(crate) fn identify_all(&self, now: Time, sockets: &Sockets, group: &mut Group) {
+        let (clients, _) = sockets.clients_from(0, usize::MAX, 0);
+        clients.into_iter().for_each(|conn| identify(conn, now, sockets, group));
     }
 
     /// Hands a new document to the administration, which must judge even while this core is held up.
-    pub(crate) fn follow_access(&mut self) {
-        let document = self.shard.as_ref().and_then(Shard::status_document);
+    pub(crate) fn follow_access(&mut self, sockets: &Sockets, group: &Group) {
+        let document = group.shard().and_then(Shard::status_document);
         if document.map(Arc::as_ptr) != self.document.as_ref().map(Arc::as_ptr) {
             self.document = document.cloned();
-            self.sockets.guard().set_document(self.document.clone());
+            sockets.guard().set_document(self.document.clone());
             tracing::info!(rules = document.map(|it| it.rules().len()), "the access document has changed");
         }
     }
+}
 
-    /// The answer to [`palisade_wire::Query::Host`].
-    pub(crate) fn host_reply(&self, conn: ConnId) -> Reply {
-        match self.sockets.caller(conn).map(|caller| self.sockets.guard().shows_status(caller)) {
-            Some(Err(refusal)) => Reply::Refused(refusal),
-            _ => Reply::Host(Box::new(self.host_status())),
-        }
+/// Tells the group who a client is.
+pub(super) fn identify(conn: ConnId, now: Time, sockets: &Sockets, group: &mut Group) {
+    if let Some(caller) = sockets.caller(conn) {
+        group.handle(now, Input::Identified { conn, caller: Arc::clone(caller) });
     }
+}
 
-    /// Counts and logs a refusal for lack of a right.
-    pub(crate) fn note_refusal(&self, conn: ConnId, refusal: &Refusal) {
-        if let Some(caller) = self.sockets.caller(conn).filter(|_| refusal.is_not_allowed()) {
-            self.sockets.guard().not_allowed(caller, refusal);
-        }
+/// The answer to [`palisade_wire::Query::Host`].
+pub(super) fn host_reply(conn: ConnId, sockets: &Sockets, group: &Group) -> Reply {
+    match sockets.caller(conn).map(|caller| sockets.guard().shows_status(caller)) {
+        Some(Err(refusal)) => Reply::Refused(refusal),
+        _ => Reply::Host(Box::new(group.disk.status().with_tls(Some(sockets.tls_status())))),
+    }
+}
+
+/// Counts and logs a refusal for lack of a right.
+pub(super) fn note_refusal(conn: ConnId, refusal: &Refusal, sockets: &Sockets) {
+    if let Some(caller) = sockets.caller(conn).filter(|_| refusal.is_not_allowed()) {
+        sockets.guard().not_allowed(caller, refusal);
     }
 }

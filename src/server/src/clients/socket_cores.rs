@@ -11,16 +11,15 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use palisade_shard::{CoreId, DrainId};
-use palisade_types::{ConnId, Reply, RequestId, Time};
-use palisade_wire::{Push, Request};
+use palisade_types::{ConnId, Time};
 
-use self::worker::Worker;
+use self::worker::{Mail, Worker};
+use crate::exit::{fatal, start_again};
 use crate::heartbeat::Heartbeat;
 use crate::inbox::Inbox;
 use crate::mailbox::Mailbox;
-use crate::sockets::Sockets;
-use crate::sockets::conn::Conn;
-use crate::{fatal, pin, start_again};
+use crate::process::host::pin;
+use crate::sockets::{Order, Sockets};
 
 /// The descriptors of one socket core: its epoll set, its bell and its ring.
 pub(crate) const DESCRIPTORS: usize = 3;
@@ -29,40 +28,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// After so many looks in vain the node ends. The sessions of a core that is held up do not expire, so it must not last.
 const LOOKS_MAX: u32 = 10;
 
-/// What the consensus core tells a socket core.
-#[derive(Debug)]
-pub(crate) enum Order {
-    Adopt(Box<Conn>),
-    Reply {
-        conn: ConnId,
-        id: RequestId,
-        reply: Reply,
-        is_signed: bool,
-    },
-    Push {
-        conn: ConnId,
-        push: Push,
-        is_signed: bool,
-    },
-    /// See [`Sockets::confirm_sent`].
-    ConfirmSent(ConnId),
-    Shed(ConnId, &'static str),
-    Drain(DrainId),
-    Stop,
-}
-
-/// What a socket core tells the consensus core, in the order in which it happened.
-#[derive(Debug)]
-pub(crate) enum News {
-    Request(ConnId, RequestId, Request),
-    /// A connection takes no more events (true), or does again.
-    Congestion(ConnId, bool),
-    Closed(ConnId),
-    Drained(CoreId, DrainId),
-}
-
 struct Handle {
-    mailbox: Arc<Mailbox<Vec<Order>>>,
+    mailbox: Arc<Mailbox<Mail>>,
     /// Of this turn.
     orders: Vec<Order>,
     heartbeat: Arc<Heartbeat>,
@@ -71,21 +38,21 @@ struct Handle {
 }
 
 /// All socket cores. There are none by default: the consensus core then keeps its clients.
-pub(crate) struct ClientCores {
+pub(crate) struct SocketCores {
     cores: Vec<Handle>,
     looks_at: Time,
 }
 
-impl ClientCores {
+impl SocketCores {
     /// Starts a thread for each entry, pinned if it names a CPU. The others inherit the CPUs of the calling thread.
     pub(crate) fn start(
         cpus: &[Option<usize>],
         spin: Duration,
         lender: &Sockets,
         inbox: &Arc<Inbox>,
-    ) -> io::Result<ClientCores> {
+    ) -> io::Result<SocketCores> {
         let start = |(&cpu, number)| {
-            let worker = Worker::new(CoreId(number), lender.borrower()?, Arc::clone(inbox), spin)?;
+            let worker = Worker::new(lender.borrower(CoreId(number))?, Arc::clone(inbox), spin)?;
             let (mailbox, heartbeat) = (Arc::clone(&worker.mailbox), Arc::clone(&worker.heartbeat));
             let thread = std::thread::Builder::new().name(format!("core-{number}")).spawn(move || {
                 pin(cpu);
@@ -93,7 +60,7 @@ impl ClientCores {
             })?;
             Ok(Handle { mailbox, orders: Vec::new(), heartbeat, looks_in_vain: 0, thread })
         };
-        Ok(ClientCores {
+        Ok(SocketCores {
             cores: cpus.iter().zip(1..).map(start).collect::<io::Result<_>>()?,
             looks_at: Time::ZERO,
         })
@@ -110,15 +77,15 @@ impl ClientCores {
         Some(&mut self.cores[usize::from(number.checked_sub(1)?)].orders)
     }
 
-    pub(crate) fn tell_all(&mut self, order: impl Fn() -> Order) {
-        self.cores.iter_mut().for_each(|core| core.orders.push(order()));
+    pub(crate) fn drain(&mut self, drain: DrainId) {
+        self.cores.iter_mut().for_each(|core| core.orders.push(Order::Drain(drain)));
     }
 
     /// Hands each core its orders.
     pub(crate) fn flush(&mut self) {
         for core in self.cores.iter_mut().filter(|core| !core.orders.is_empty()) {
             let next = Vec::with_capacity(core.orders.len());
-            core.mailbox.send(std::mem::replace(&mut core.orders, next));
+            core.mailbox.send(Mail::Orders(std::mem::replace(&mut core.orders, next)));
         }
     }
 
@@ -140,10 +107,10 @@ impl ClientCores {
     }
 
     /// Waits until the cores have sent the last answers.
-    pub(crate) fn stop(mut self) {
-        self.tell_all(|| Order::Stop);
+    pub(crate) fn stop(&mut self) {
         self.flush();
+        self.cores.iter().for_each(|core| core.mailbox.send(Mail::Stop));
         // A panic has said all there is to say.
-        self.cores.into_iter().for_each(|core| drop(core.thread.join()));
+        self.cores.drain(..).for_each(|core| drop(core.thread.join()));
     }
 }

@@ -1,55 +1,92 @@
-//! TLS between members: each side proves that it is the node that it claims to be, before its hello counts.
+//! How a link to a peer begins and ends. With TLS each side proves that it is the node that it claims to be, before its
+//! hello counts.
+
+use std::io;
 
 use palisade_datadir::config::TlsMode;
 use palisade_tls::NotMember;
 use palisade_types::{ConnId, NodeId, Time};
 
-use crate::node::Core;
-use crate::sockets::DialEnded;
-use crate::tls::{Channel, Finished, Proof};
+use super::Cluster;
+use crate::group::Group;
+use crate::sockets::conn::Role;
+use crate::sockets::{DialEnded, Sockets};
+use crate::tls::{Channel, Proof};
 
-impl Core {
-    /// A dialled peer has accepted the connection.
-    pub(crate) fn open_link(&mut self, id: ConnId, node: NodeId) {
-        self.sockets.connected(id);
-        if self.sockets.guard().mode() == TlsMode::Off || self.peers.is_fallback(node, id) {
-            self.say_hello(id, node);
+impl Cluster {
+    /// An attempt to connect to a peer has ended.
+    pub(crate) fn on_dialled(
+        &mut self,
+        id: ConnId,
+        node: NodeId,
+        result: io::Result<()>,
+        now: Time,
+        sockets: &mut Sockets,
+    ) {
+        if let Err(error) = result {
+            self.peers.on_closed(node, id, now, &error.to_string());
+            return sockets.close(id);
+        }
+        sockets.connected(id);
+        if sockets.guard().mode() == TlsMode::Off || self.peers.is_fallback(node, id) {
+            self.say_hello(id, node, sockets);
         } else {
-            self.sockets.dial_tls(id, self.peers.addresses(node).first().unwrap_or(&""));
+            sockets.dial_tls(id, self.peers.addresses(node).first().unwrap_or(&""));
         }
     }
 
-    fn say_hello(&mut self, id: ConnId, node: NodeId) {
-        let hello = self.members.hello(node);
-        if let Some(out) = self.sockets.out(id) {
-            hello.encode(out);
+    /// A connection that this node has dialled has ended.
+    pub(crate) fn on_closed(
+        &mut self,
+        id: ConnId,
+        role: Role,
+        now: Time,
+        sockets: &mut Sockets,
+        group: &mut Group,
+    ) {
+        let (Role::Dialled(node) | Role::PeerOut(node)) = role else { return };
+        let alert = sockets.take_alert(id);
+        self.peers.on_closed(node, id, now, alert.as_deref().unwrap_or("the peer closed the connection"));
+        if self.peers.conn(node).is_none() {
+            group.set_supported(now, node, None);
+            if role == Role::PeerOut(node) {
+                self.members.on_link_lost(node);
+            }
         }
     }
 
-    /// A handshake has ended, with a client or a peer.
-    pub(crate) fn after_handshake(&mut self, finished: Finished, now: Time) {
-        let Some(DialEnded { id, node, address, result }) = self.sockets.take_back(finished, now) else {
-            return;
-        };
+    /// The handshake with a dialled peer has ended.
+    pub(crate) fn on_handshake(
+        &mut self,
+        DialEnded { id, node, address, result }: DialEnded,
+        now: Time,
+        sockets: &mut Sockets,
+    ) {
         if !self.peers.is_dialling(node, id) {
-            return self.sockets.close(id);
+            return sockets.close(id);
         }
-        match result.and_then(|()| Ok(self.check_peer(id, node, now)?)) {
-            Ok(()) => self.say_hello(id, node),
-            Err(failure) if failure.is_plain && self.sockets.guard().mode() == TlsMode::Accept => {
-                self.peers.fall_back(node, address, now, &mut self.sockets);
+        match result.and_then(|()| Ok(self.check_peer(id, node, now, sockets)?)) {
+            Ok(()) => self.say_hello(id, node, sockets),
+            Err(failure) if failure.is_plain && sockets.guard().mode() == TlsMode::Accept => {
+                self.peers.fall_back(node, address, now, sockets);
             }
             Err(failure) => {
                 self.peers.on_closed(node, id, now, &failure.why);
-                self.sockets.close(id);
+                sockets.close(id);
             }
         }
     }
 
     /// Checks that the other side of a connection may speak as this member.
-    pub(crate) fn check_peer(&self, id: ConnId, node: NodeId, now: Time) -> Result<(), String> {
-        match self.sockets.get(id).ok_or("the connection is closed")?.channel() {
-            Channel::Plain if self.sockets.guard().mode() != TlsMode::Require => Ok(()),
+    pub(super) fn check_peer(
+        &self,
+        id: ConnId,
+        node: NodeId,
+        now: Time,
+        sockets: &Sockets,
+    ) -> Result<(), String> {
+        match sockets.get(id).ok_or("the connection is closed")?.channel() {
+            Channel::Plain if sockets.guard().mode() != TlsMode::Require => Ok(()),
             Channel::Plain => Err(format!("TLS is required here: set `tls` and its files on node {node}")),
             Channel::Tls(None) => {
                 Err(format!("a member needs a certificate: set `tls_certificate` on node {node}"))
@@ -66,8 +103,7 @@ impl Core {
             // A replacement has a new number at an old address. It may be the leader from which this node has yet
             // to learn of it.
             Err(unknown @ NotMember::NoAddress(_)) => {
-                let known: Vec<&str> =
-                    self.settings.members.iter().map(|member| member.address.as_str()).collect();
+                let known: Vec<&str> = self.in_force.iter().map(|member| member.address.as_str()).collect();
                 proof.check_member(node, &known).map_err(|_| unknown)
             }
             checked => checked,

@@ -124,11 +124,6 @@ impl Members {
         &self.identity
     }
 
-    /// How often this node has started.
-    pub(crate) fn boot(&self) -> u64 {
-        self.boot.value().starts.number
-    }
-
     /// What cursors carry: the cluster and the incarnations of its initial members. Known once the
     /// cluster is formed.
     pub(crate) fn cluster_identity(&self) -> ClusterIdentity {

@@ -187,7 +187,7 @@ impl Disk {
 type Job = Box<dyn FnOnce() + Send>;
 
 fn failed(fault: &DiskFault) -> ! {
-    crate::fatal(&format!("the disk failed: {fault}"))
+    crate::exit::fatal(&format!("the disk failed: {fault}"))
 }
 
 /// Whether a file is a segment of a log, and no slots file.

@@ -4,57 +4,60 @@
 
 use std::time::Duration;
 
-use palisade_shard::{Actions, Input, Shard};
+use palisade_shard::{Input, Shard};
 use palisade_types::Time;
 
-/// A core that was told to stop.
+use super::Group;
+
+/// How long a stopping node waits for the disk.
+const DISK_PATIENCE: Duration = Duration::from_secs(3);
+
+/// A group that was told to stop.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stopping {
-    /// Since then nothing but the disk is waited for.
-    since: Time,
-    /// A hand-over is under way, until then at the latest.
-    hands_over_until: Option<Time>,
+pub(crate) enum Stopping {
+    HandingOver {
+        until: Time,
+    },
+    /// Nothing but the disk is waited for.
+    Writing {
+        until: Time,
+    },
 }
 
 impl Stopping {
-    /// Told to stop: begins to hand over, if this node leads and has a peer to hand over to.
-    pub(crate) fn begin(
-        now: Time,
-        shard: Option<&mut Shard>,
-        is_linked: bool,
-        election_min: Duration,
-        actions: &mut Actions,
-    ) -> Stopping {
-        let mut stopping = Stopping { since: now, hands_over_until: None };
-        if let Some(shard) = shard.filter(|shard| is_linked && shard.is_leading()) {
-            shard.handle(now, Input::HandOver, actions);
-            stopping.hands_over_until = shard.is_handing_over().then(|| now + election_min);
+    /// Begins to hand over, if this node leads and has a peer to hand over to.
+    pub(crate) fn begin(now: Time, group: &mut Group, is_linked: bool, election_min: Duration) -> Stopping {
+        if is_linked && group.shard().is_some_and(Shard::is_leading) {
+            group.handle(now, Input::HandOver);
+            if group.shard().is_some_and(Shard::is_handing_over) {
+                return Stopping::HandingOver { until: now + election_min };
+            }
         }
-        stopping
+        Stopping::Writing { until: now + DISK_PATIENCE }
     }
 
-    /// Since when the disk alone is waited for, if nothing else is.
-    pub(crate) fn waits_for_disk_since(
-        &mut self,
-        now: Time,
-        shard: Option<&Shard>,
-        is_linked: bool,
-    ) -> Option<Time> {
-        let Some(until) = self.hands_over_until else { return Some(self.since) };
-        // Once it no longer leads, its vote may be needed until another does.
-        let goes_on =
-            |shard: &Shard| shard.is_handing_over() || !shard.is_leading() && shard.leader().is_none();
-        if now < until && is_linked && shard.is_some_and(goes_on) {
-            return None;
+    /// Takes the next step, if it is due. Returns whether the process may end.
+    pub(crate) fn advance(&mut self, now: Time, group: &Group, is_linked: bool) -> bool {
+        if let Stopping::HandingOver { until } = *self {
+            // Once it no longer leads, its vote may be needed until another does.
+            let goes_on =
+                |shard: &Shard| shard.is_handing_over() || !shard.is_leading() && shard.leader().is_none();
+            if now < until && is_linked && group.shard().is_some_and(goes_on) {
+                return false;
+            }
+            let leader = group.shard().and_then(Shard::leader);
+            tracing::info!(leader = ?leader.map(|node| node.0), "done with handing over");
+            *self = Stopping::Writing { until: now + DISK_PATIENCE };
         }
-        let leader = shard.and_then(Shard::leader);
-        tracing::info!(leader = ?leader.map(|node| node.0), "done with handing over");
-        *self = Stopping { since: now, hands_over_until: None };
-        Some(now)
+        let gives_up = !group.disk.is_idle() && now >= self.deadline();
+        if gives_up {
+            tracing::warn!("the disk does not finish; stopping without it");
+        }
+        gives_up || group.disk.is_idle()
     }
 
-    /// When to look again, if the disk may take so long.
-    pub(crate) fn next_deadline(&self, disk_patience: Duration) -> Time {
-        self.hands_over_until.unwrap_or(self.since + disk_patience)
+    pub(crate) fn deadline(self) -> Time {
+        let (Stopping::HandingOver { until } | Stopping::Writing { until }) = self;
+        until
     }
 }

@@ -8,8 +8,8 @@ use palisade_datadir::config::Io;
 use palisade_shard::reception::OPERATORS_MAX;
 use palisade_types::members::MEMBERS_MAX;
 
-use crate::ServeError;
 use crate::disk::Plan;
+use crate::error::ServeError;
 use crate::sys::{self, Limit};
 
 /// glommio refuses to build a ring below this.
@@ -18,9 +18,9 @@ const LOCKED_MEMORY_MIN: u64 = 512 << 10;
 const FILES_RESERVED: usize = 64;
 /// Each peer has a connection in each direction, and may replace one of them.
 const LINKS_MAX: usize = 3 * (MEMBERS_MAX - 1);
-/// At least and at most so many connections stand at the door: a fair part of all descriptors, so that a crowd
-/// is seen at once, and who has the least time left comes first.
-const DOOR: (usize, usize) = (16, 16_384);
+/// At least and at most so many connections may be pending: a fair part of all descriptors, so that many who come together
+/// are seen at once, and who has the least time left comes first.
+const PENDING: (usize, usize) = (16, 16_384);
 
 /// Decides how to reach the disk.
 ///
@@ -67,6 +67,13 @@ pub(crate) fn check(dir: &Path) -> Result<(), ServeError> {
     Ok(())
 }
 
+/// Pins the calling thread, if a CPU is named for it.
+pub(crate) fn pin(cpu: Option<usize>) {
+    if let Some(cpu) = cpu.filter(|cpu| !palisade_tuning::pin_current_thread(*cpu)) {
+        tracing::warn!(cpu, "`cores` names a CPU that this process may not use: the core is not pinned");
+    }
+}
+
 fn host(error: io::Error) -> ServeError {
     ServeError::Host { what: "asking for limits", error }
 }
@@ -77,7 +84,7 @@ pub(crate) struct Room {
     /// Clients that are in.
     pub(crate) clients: usize,
     /// Connections that were accepted and are not let in yet.
-    pub(crate) door: usize,
+    pub(crate) pending: usize,
 }
 
 /// How many connections fit: as many clients as the configuration allows, less if the limit on open files is lower.
@@ -100,9 +107,9 @@ pub(crate) fn room(configured: usize, taken: usize) -> Result<Room, ServeError> 
 /// Peers and operators find a descriptor however many clients there are, and so does whoever is to be told
 /// that there is no room.
 fn room_within(files: usize, configured: usize) -> Room {
-    let door = (files / 25).clamp(DOOR.0, DOOR.1);
-    let reserved = FILES_RESERVED + LINKS_MAX + OPERATORS_MAX + door;
-    Room { clients: files.saturating_sub(reserved).min(configured), door }
+    let pending = (files / 25).clamp(PENDING.0, PENDING.1);
+    let reserved = FILES_RESERVED + LINKS_MAX + OPERATORS_MAX + pending;
+    Room { clients: files.saturating_sub(reserved).min(configured), pending }
 }
 
 #[cfg(test)]
@@ -110,11 +117,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_leave_descriptors_to_the_door_to_peers_and_to_operators() {
+    fn clients_leave_descriptors_to_pending_connections_to_peers_and_to_operators() {
         for files in [200, 1_024, 20_000, 1 << 20] {
             let room = room_within(files, 1_000_000);
-            assert!(room.clients > 0 && room.door >= 16, "{files}: {room:?}");
-            assert!(room.clients + room.door + LINKS_MAX + OPERATORS_MAX + FILES_RESERVED <= files);
+            assert!(room.clients > 0 && room.pending >= 16, "{files}: {room:?}");
+            assert!(room.clients + room.pending + LINKS_MAX + OPERATORS_MAX + FILES_RESERVED <= files);
         }
         assert_eq!(room_within(1 << 20, 300).clients, 300);
         assert_eq!(room_within(100, 300).clients, 0, "then it does not start");

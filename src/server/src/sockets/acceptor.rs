@@ -1,9 +1,9 @@
-//! The door of a node: whoever has connected and was not let in yet.
+//! Accepts connections, and bounds those that are pending: accepted, and not let in yet.
 //!
-//! So many may stand there, and as many more as the node has room for clients: a crowd whose own host is slow to
-//! greet does not keep others out while there are places. While it is full nobody else is accepted, and the
-//! system's backlog holds them. Nobody is closed whose hello has arrived; whoever says nothing makes
-//! room for those outside after a second, and leaves after the configured time in any case.
+//! So many may be pending, and as many more as the node has room for clients: many whose own host is slow to greet do
+//! not keep others out while there is room. At the bound nobody else is accepted, and the system's backlog holds them.
+//! Nobody is closed whose hello has arrived; whoever says nothing makes room for the backlog after a second, and
+//! leaves after the configured time in any case.
 
 use std::collections::VecDeque;
 use std::io;
@@ -27,15 +27,14 @@ pub(crate) const RECOVERY: Duration = Duration::from_millis(50);
 /// The epoll set's name for the listener.
 pub(super) const LISTENER: u64 = u64::MAX;
 
-/// See the module.
-pub(super) struct Door {
+pub(super) struct Acceptor {
     listener: Option<TcpListener>,
-    /// So many may stand here, …
-    room: usize,
-    /// … and in the places that clients leave free, …
-    lent: usize,
-    /// … and so many do, silent, in a handshake or in line.
-    standing: usize,
+    /// So many may be pending in any case.
+    pending_max: usize,
+    /// So many more clients would have room, so as many more may be pending.
+    spare: usize,
+    /// So many are silent, in a handshake or in the admission queue.
+    pending: usize,
     /// How long anybody may say nothing.
     hello: Duration,
     /// When they were accepted, oldest first; some have greeted or are gone by now.
@@ -49,14 +48,14 @@ pub(super) struct Door {
     is_awaited: bool,
 }
 
-impl Door {
+impl Acceptor {
     /// With room for so many, who may be silent for so long.
-    pub(super) fn new(listener: Option<TcpListener>, room: usize, hello: Duration) -> Door {
-        Door {
+    pub(super) fn new(listener: Option<TcpListener>, pending_max: usize, hello: Duration) -> Acceptor {
+        Acceptor {
             listener,
-            room,
-            lent: 0,
-            standing: 0,
+            pending_max,
+            spare: 0,
+            pending: 0,
             hello,
             accepted: VecDeque::new(),
             recovers: None,
@@ -66,9 +65,9 @@ impl Door {
         }
     }
 
-    /// Somebody who stood here was let in, or is gone.
+    /// A pending connection was let in, or is gone.
     pub(super) fn leave(&mut self) {
-        self.standing -= 1;
+        self.pending -= 1;
     }
 
     /// The time for a connection's hello begins.
@@ -77,14 +76,20 @@ impl Door {
     }
 
     fn has_room(&self) -> bool {
-        self.standing < self.room + self.lent && self.recovers.is_none()
+        self.pending < self.pending_max + self.spare && self.recovers.is_none()
     }
 
     fn patience(&self) -> Duration {
         if self.is_awaited { self.hello.min(SILENCE_MAX) } else { self.hello }
     }
 
-    /// The next who is outside, if there is room.
+    /// When [`Sockets::tend_pending`] is due.
+    pub(super) fn next_deadline(&self) -> Time {
+        let silent = self.accepted.front().map_or(Time::FAR, |(since, _)| *since + self.patience());
+        silent.min(self.recovers.unwrap_or(Time::FAR))
+    }
+
+    /// The next from the backlog, if there is room.
     fn accept(&mut self, now: Time) -> Option<(TcpStream, SocketAddr)> {
         for _ in 0..ACCEPTS_PER_TURN {
             if !self.has_room() {
@@ -143,65 +148,56 @@ pub(crate) fn concerns_one(error: &io::Error) -> bool {
 impl Sockets {
     /// Starts to listen.
     pub(crate) fn open(&mut self) -> io::Result<()> {
-        let Some(listener) = &self.door.listener else { return Ok(()) };
+        let Some(listener) = &self.acceptor.listener else { return Ok(()) };
         self.epoll.add(listener, sys::READ, LISTENER)
     }
 
     /// Stops listening; what is connected stays.
     pub(crate) fn stop_listening(&mut self) {
         // Closing the descriptor takes it out of the set.
-        self.door.listener = None;
+        self.acceptor.listener = None;
     }
 
-    /// So many clients more would have room: their places are free for those at the door.
-    pub(crate) fn lend_places(&mut self, places: usize) {
-        self.door.lent = places;
+    /// So many more clients would have room.
+    pub(crate) fn set_spare(&mut self, clients: usize) {
+        self.acceptor.spare = clients;
     }
 
     /// Takes in those who connect.
-    pub(crate) fn accept(&mut self, now: Time) {
+    pub(super) fn accept(&mut self, now: Time) {
         for _ in 0..ACCEPTS_PER_TURN {
-            let Some((stream, from)) = self.door.accept(now) else { return };
+            let Some((stream, from)) = self.acceptor.accept(now) else { return };
             self.metrics.accepted.one();
             if let Err(error) = prepare(&stream, CLIENT_TIMEOUT) {
                 tracing::debug!(%error, "a connection was gone before it was set up");
                 continue;
             }
             if let Some(id) = self.insert(stream, from, Role::New, sys::READ) {
-                self.door.standing += 1;
-                self.door.await_hello(id, now);
+                self.acceptor.pending += 1;
+                self.acceptor.await_hello(id, now);
             }
         }
     }
 
-    /// Closes those at the door who have said nothing for too long, and opens or shuts it.
-    pub(crate) fn tend_door(&mut self, now: Time) {
-        while let Some(&(since, id)) = self.door.accepted.front() {
+    /// Closes pending connections that have said nothing for too long, and pauses or resumes accepting.
+    pub(crate) fn tend_pending(&mut self, now: Time) {
+        while let Some(&(since, id)) = self.acceptor.accepted.front() {
             let is_silent = self.get(id).is_some_and(|conn| conn.role == Role::New);
-            if is_silent && now < since + self.door.patience() {
+            if is_silent && now < since + self.acceptor.patience() {
                 break;
             }
-            self.door.accepted.pop_front();
+            self.acceptor.accepted.pop_front();
             // After a pause of this process, or in a crowd, its hello may have arrived and wait to be read.
             if is_silent && self.get(id).is_some_and(Conn::has_unread) {
-                self.door.await_hello(id, now);
+                self.acceptor.await_hello(id, now);
             } else if is_silent {
                 self.shed(id, "it did not introduce itself in time");
             }
         }
-        self.door.watch(&self.epoll, now);
+        self.acceptor.watch(&self.epoll, now);
         if let Some(handshakes) = &self.secure.handshakes {
-            handshakes.set_crowded(self.door.is_awaited);
+            handshakes.set_crowded(self.acceptor.is_awaited);
         }
-    }
-
-    /// When [`Sockets::tend_door`] or [`Sockets::close_lapsed`] is due.
-    pub(crate) fn next_deadline(&self) -> Time {
-        let silent = self.door.accepted.front().map(|(since, _)| *since + self.door.patience());
-        silent
-            .unwrap_or(Time::FAR)
-            .min(self.door.recovers.unwrap_or(Time::FAR))
-            .min(self.secure.next_deadline())
     }
 }
 
@@ -212,7 +208,8 @@ mod tests {
 
     use super::*;
     use crate::metrics::Metrics;
-    use crate::sockets::{Ready, SocketLimits, bind};
+    use crate::sockets::poll::Ready;
+    use crate::sockets::{SocketLimits, bind};
 
     const HELLO: Duration = Duration::from_secs(5);
 
@@ -220,11 +217,11 @@ mod tests {
         Time::from_millis(seconds * 1_000)
     }
 
-    /// With room for so many at the door, and with these outside.
-    fn sockets(door: usize, outside: usize) -> (Sockets, Vec<TcpStream>) {
+    /// With room for so many pending connections, and with these outside.
+    fn sockets(pending: usize, outside: usize) -> (Sockets, Vec<TcpStream>) {
         let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap();
-        let limits = SocketLimits { door, in_flight: 1, hello: HELLO, per_turn: 8 };
+        let limits = SocketLimits { pending, in_flight: 1, hello: HELLO, per_turn: 8 };
         let mut sockets = Sockets::new(listener, limits, Arc::new(Metrics::default())).unwrap();
         sockets.open().unwrap();
         (sockets, (0..outside).map(|_| TcpStream::connect(address).unwrap()).collect())
@@ -232,29 +229,24 @@ mod tests {
 
     /// What is ready, once something is.
     fn ready(sockets: &mut Sockets) -> Vec<Ready> {
-        let mut ready = Vec::new();
-        while ready.is_empty() {
-            sockets.wait(Duration::from_secs(10), &mut ready).unwrap();
-        }
-        ready
+        while !sockets.poll(Duration::from_secs(10)).unwrap() {}
+        sockets.poll.ready.drain(..).collect()
     }
 
     #[test]
-    fn while_the_door_is_full_one_is_told_once_that_somebody_is_outside_and_the_silent_leave() {
+    fn at_the_bound_one_is_told_once_that_somebody_is_outside_and_the_silent_leave() {
         let (mut sockets, _outside) = sockets(1, 2);
         let mut turn = |now| {
             assert_eq!(ready(&mut sockets), [Ready::Listener]);
             sockets.accept(now);
-            sockets.tend_door(now);
+            sockets.tend_pending(now);
             sockets.len()
         };
         assert_eq!(turn(at(0)), 1, "there is room for one");
         assert_eq!(turn(at(0)), 1, "the other one is outside");
-        let mut none = Vec::new();
-        sockets.wait(Duration::ZERO, &mut none).unwrap();
-        assert_eq!(none, [], "the loop sleeps meanwhile");
+        assert!(!sockets.poll(Duration::ZERO).unwrap(), "the loop sleeps meanwhile");
         assert_eq!(sockets.next_deadline(), at(1));
-        sockets.tend_door(at(1));
+        sockets.tend_pending(at(1));
         assert_eq!((sockets.len(), ready(&mut sockets)), (0, vec![Ready::Listener]));
     }
 
@@ -267,10 +259,10 @@ mod tests {
         }
         outside[0].write_all(b"hello").unwrap();
         let [Ready::Conn { id, .. }] = ready(&mut sockets)[..] else { panic!("nothing has arrived") };
-        sockets.tend_door(at(60));
+        sockets.tend_pending(at(60));
         assert!(sockets.len() == 1 && sockets.get(id).is_some());
         assert!(sockets.receive(id).is_some());
-        sockets.tend_door(at(120));
+        sockets.tend_pending(at(120));
         assert_eq!(sockets.len(), 0, "it was no whole hello");
     }
 }

@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn full_and_broken_sockets_cost_no_connection_a_byte() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let limits = SocketLimits { door: 1, in_flight: 1, hello: Duration::ZERO, per_turn: 1 };
+        let limits = SocketLimits { pending: 1, in_flight: 1, hello: Duration::ZERO, per_turn: 1 };
         let mut sockets = Sockets::with(None, limits, Default::default()).unwrap();
         sockets.send_in_bulk();
         let connect = |_| {

@@ -1,25 +1,73 @@
 //! Requests out of a client's bytes, and answers into them. Whichever core has the socket does this.
 
-use palisade_types::{ConnId, Fence, Refusal, Reply, RequestId, Signature};
+use palisade_shard::{CoreId, DrainId};
+use palisade_types::{ConnId, Fence, Refusal, Reply, RequestId, Signature, Time};
 use palisade_wire::{
-    Frame, Frames, HEADER_BYTES, MessageError, ProtocolError, Push, REQUEST_BODY_BYTES_MAX, Request,
-    VERSION_SIGNED, encode_reply_in,
+    Frame, Frames, HEADER_BYTES, HelloRefused, MessageError, ProtocolError, Push, REQUEST_BODY_BYTES_MAX,
+    RefusedReason, Request, VERSION_SIGNED, encode_reply_in,
 };
 
+use super::conn::Conn;
 use super::{Chunk, Sockets};
 use crate::signing::{fence_of_push, fence_of_reply};
 
 /// The most bytes of an unfinished frame a client or a stranger may leave here.
 const UNFINISHED_MAX: usize = HEADER_BYTES + REQUEST_BODY_BYTES_MAX;
 
+/// What the sockets of clients tell the consensus core, in the order in which it happened.
+#[derive(Debug)]
+pub(crate) enum News {
+    Request(ConnId, RequestId, Request),
+    /// A connection takes no more events (true), or does again.
+    Congestion(ConnId, bool),
+    /// A socket core has closed a client.
+    Closed(ConnId),
+    Drained(CoreId, DrainId),
+}
+
+/// What the consensus core tells the sockets of clients. `is_signed`: it holds a grant that gets a signature.
+#[derive(Debug)]
+pub(crate) enum Order {
+    /// Take over this client from the consensus core.
+    Adopt(Box<Conn>),
+    Reply {
+        conn: ConnId,
+        id: RequestId,
+        reply: Reply,
+        is_signed: bool,
+    },
+    Push {
+        conn: ConnId,
+        push: Push,
+        is_signed: bool,
+    },
+    /// Report the end of a congestion once all that is encoded for this client is sent.
+    ConfirmSent(ConnId),
+    Shed(ConnId, &'static str),
+    Drain(DrainId),
+}
+
 impl Sockets {
+    /// Call it between two polls.
+    #[inline]
+    pub(crate) fn obey(&mut self, order: Order, now: Time) {
+        match order {
+            Order::Adopt(conn) => self.adopt(conn, now),
+            Order::Reply { conn, id, reply, is_signed } => self.reply(conn, id, &reply, is_signed),
+            Order::Push { conn, push, is_signed } => self.push(conn, &push, is_signed),
+            Order::ConfirmSent(conn) => self.confirm_sent(conn),
+            Order::Shed(conn, why) => self.shed(conn, why),
+            Order::Drain(drain) => self.begin_drain(drain, now),
+        }
+    }
+
+    /// Adds the connections with watches that take no more, or do again, since the last call.
+    pub(crate) fn report_congestion(&mut self, news: &mut Vec<News>) {
+        news.extend(self.congestion.drain(..).map(|(conn, is)| News::Congestion(conn, is)));
+    }
+
     /// Decodes the whole frames of a client's chunk, as far as there is room for what they ask.
-    pub(crate) fn take_requests(
-        &mut self,
-        id: ConnId,
-        chunk: Chunk,
-        mut take: impl FnMut(RequestId, Request),
-    ) {
+    pub(super) fn take_requests(&mut self, id: ConnId, chunk: Chunk, news: &mut Vec<News>) {
         let (mut frames, mut count, limit) = (Frames::new(chunk.bytes()), 0, self.limits.in_flight);
         let held_back = loop {
             let Some(conn) =
@@ -42,7 +90,7 @@ impl Sockets {
                         frame.id,
                         matches!(&request, Request::Read { query, .. } if query.rows().is_some()),
                     );
-                    take(frame.id, request);
+                    news.push(News::Request(id, frame.id, request));
                 }
                 Err(error) => self.no_request(id, &frame, error),
             }
@@ -83,8 +131,22 @@ impl Sockets {
         self.close_when_sent(id);
     }
 
-    /// Encodes an answer into its connection's buffer. `is_signed`: it is a grant that gets a signature.
-    pub(crate) fn reply(&mut self, id: ConnId, request: RequestId, reply: &Reply, is_signed: bool) {
+    /// Refuses a hello, and closes its connection.
+    pub(crate) fn refuse(&mut self, id: ConnId, reason: RefusedReason, text: String) {
+        self.refuse_until(id, HelloRefused { reason, text }, None);
+    }
+
+    /// The same with when to come again.
+    pub(crate) fn refuse_until(&mut self, id: ConnId, refused: HelloRefused, retry_after_ms: Option<u32>) {
+        self.metrics.shed.one();
+        if let Some(out) = self.out(id) {
+            refused.encode_until(retry_after_ms, out);
+        }
+        self.close_when_sent(id);
+    }
+
+    /// Encodes an answer into its connection's buffer.
+    fn reply(&mut self, id: ConnId, request: RequestId, reply: &Reply, is_signed: bool) {
         let Some(conn) = Self::find(&mut self.slots, id) else { return };
         conn.answered(request);
         // Half, so that a full connection is not opened and closed for every answer.
@@ -100,7 +162,7 @@ impl Sockets {
     }
 
     /// The same for a push.
-    pub(crate) fn push(&mut self, id: ConnId, push: &Push, is_signed: bool) {
+    fn push(&mut self, id: ConnId, push: &Push, is_signed: bool) {
         let Some(conn) = self.get_mut(id) else { return };
         conn.watched |= matches!(push, Push::Events { .. } | Push::Progress { .. } | Push::WatchEnded { .. });
         let version = conn.version;

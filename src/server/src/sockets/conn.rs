@@ -41,7 +41,7 @@ impl Role {
     }
 
     /// Whether it was accepted and is not let in yet.
-    pub(crate) fn is_at_door(self) -> bool {
+    pub(crate) fn is_pending(self) -> bool {
         matches!(self, Role::New | Role::Waiting)
     }
 }

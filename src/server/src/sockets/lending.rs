@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
+use palisade_shard::CoreId;
 use palisade_types::{Caller, ConnId, Time};
 
 use super::conn::{Conn, Role};
@@ -24,16 +25,16 @@ pub(super) struct Lent {
 
 impl Sockets {
     /// An empty set for a socket core, with the limits, the guard and the signer of this one.
-    pub(crate) fn borrower(&self) -> io::Result<Sockets> {
+    pub(crate) fn borrower(&self, core: CoreId) -> io::Result<Sockets> {
         let mut empty = Sockets::with(None, self.limits, Arc::clone(&self.metrics))?;
         if self.bulk.is_some() {
             empty.send_in_bulk();
         }
         let secure = Secure::new(Arc::clone(&self.secure.guard), None);
-        Ok(Sockets { signer: Arc::clone(&self.signer), secure, is_borrower: true, ..empty })
+        Ok(Sockets { signer: Arc::clone(&self.signer), secure, core, ..empty })
     }
 
-    /// Takes a client out, for [`Sockets::adopt`].
+    /// Takes a client out, for [`super::Order::Adopt`].
     pub(crate) fn lend(&mut self, id: ConnId) -> Option<Box<Conn>> {
         if self.epoll.remove(&self.get(id)?.stream).is_err() {
             self.close(id);
@@ -54,7 +55,7 @@ impl Sockets {
     }
 
     /// Takes over a client, with what it has sent and what it is to be sent.
-    pub(crate) fn adopt(&mut self, mut conn: Box<Conn>, now: Time) {
+    pub(super) fn adopt(&mut self, mut conn: Box<Conn>, now: Time) {
         let (id, slot) = (conn.id, Self::slot(conn.id));
         let is_watched = self.epoll.add(&conn.stream, conn.interest, id.0).is_ok();
         self.secure.adopt(&conn, now);
@@ -81,10 +82,12 @@ impl Sockets {
         self.lent.get(Self::slot(id))?.as_ref().filter(|lent| lent.id == id)
     }
 
-    /// Counts events for a client that is lent. Returns true if its watches must now wait for [`Sockets::confirm_sent`]:
+    /// Counts events for a client that is lent. Returns true if its watches must now wait for [`super::Order::ConfirmSent`]:
     /// a core that is held up would not say in time that the client takes no more.
     pub(crate) fn owes_confirmation(&mut self, id: ConnId, bytes: usize) -> bool {
-        let Some(lent) = self.lent[Self::slot(id)].as_mut().filter(|lent| lent.id == id) else {
+        let Some(lent) =
+            self.lent.get_mut(Self::slot(id)).and_then(Option::as_mut).filter(|lent| lent.id == id)
+        else {
             return false;
         };
         lent.event_bytes += bytes;
@@ -96,8 +99,8 @@ impl Sockets {
         owes
     }
 
-    /// Has [`Sockets::take_congestion`] report when all that is encoded for a client is sent.
-    pub(crate) fn confirm_sent(&mut self, id: ConnId) {
+    /// Has [`Sockets::report_congestion`] say when all that is encoded for a client is sent.
+    pub(super) fn confirm_sent(&mut self, id: ConnId) {
         if let Some(conn) = self.get_mut(id) {
             conn.congested = true;
         }

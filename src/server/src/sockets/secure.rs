@@ -11,8 +11,8 @@ use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, ConnId, NodeId, Time};
 use palisade_wire::ProtocolError;
 
+use super::Sockets;
 use super::conn::{Conn, Role};
-use super::{Ready, Sockets};
 use crate::sys;
 use crate::tls::{Failure, Finished, Guard, Handshakes, Purpose};
 
@@ -100,16 +100,6 @@ impl Sockets {
         }
     }
 
-    /// A hint that this is served next. Give it before the work on a chunk, during which the key arrives from memory.
-    #[inline]
-    pub(crate) fn expect(&self, next: Option<&Ready>) {
-        if let Some(Ready::Conn { id, .. }) = next
-            && let Some(Conn { tls: Some(tls), .. }) = self.get(*id)
-        {
-            tls.records.expect_to_receive();
-        }
-    }
-
     /// Clients that are in without TLS.
     pub(crate) fn plain_clients(&self) -> usize {
         self.secure.plain_clients
@@ -175,7 +165,7 @@ impl Sockets {
         if conn.role == Role::New {
             // Under a new name its time for the hello begins anew.
             conn.id = self.name(slot);
-            self.door.await_hello(conn.id, now);
+            self.acceptor.await_hello(conn.id, now);
         }
         let (id, role, address) = (conn.id, conn.role, conn.remote);
         conn.interest = sys::READ;

@@ -7,7 +7,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use io_uring::types::Fd;
 use io_uring::{IoUring, opcode};
 
-use crate::fatal;
+use crate::exit::fatal;
 
 /// The most sends of one call.
 pub(super) const SENDS_MAX: usize = 64;

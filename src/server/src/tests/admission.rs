@@ -55,7 +55,7 @@ fn a_crowd_that_comes_at_once_is_let_in_and_nobody_is_closed() {
 }
 
 #[test]
-fn a_silent_crowd_at_the_door_keeps_nobody_out() {
+fn silent_connections_keep_nobody_out() {
     let node = node_with(1, 4, |c| (c.hello_timeout, c.connections_max) = (Duration::from_secs(600), 1));
     // They take the place of the only client as well.
     let mut silent: Vec<Link> = (0..5).map(|_| node.connect()).collect();

@@ -19,7 +19,7 @@ use rustix::event::{EventfdFlags, eventfd};
 use super::backlog::Backlog;
 use super::handshake::{BUFFER_BYTES, Failure, Finished, Handshake, Purpose};
 use super::{Guard, lower_priority};
-use crate::fatal;
+use crate::exit::fatal;
 use crate::inbox::{Event, Inbox};
 use crate::sockets::SILENCE_MAX;
 use crate::sockets::conn::Conn;

@@ -1,71 +1,56 @@
-//! The loop of a socket core.
+//! The thread of a socket core.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_os::clock;
-use palisade_shard::{CoreId, DrainId};
-use palisade_types::{ConnId, Time};
+use palisade_types::Time;
 use palisade_wire::Request;
 
-use super::{News, Order};
 use crate::heartbeat::Heartbeat;
 use crate::inbox::{Event, Inbox};
 use crate::mailbox::{Mailbox, URGENT};
-use crate::sockets::drain::Mark;
-use crate::sockets::{Chunk, Ready, Sockets};
+use crate::sockets::{News, Order, Sockets};
 use crate::sys;
 
 /// An idle core shows this often that it runs, and looks whether credentials were withdrawn.
 const SLEEP_MAX: Duration = Duration::from_millis(250);
 
+pub(super) enum Mail {
+    /// All that one turn of the consensus core has for this core.
+    Orders(Vec<Order>),
+    Stop,
+}
+
 pub(super) struct Worker {
-    id: CoreId,
     sockets: Sockets,
-    pub(super) mailbox: Arc<Mailbox<Vec<Order>>>,
+    pub(super) mailbox: Arc<Mailbox<Mail>>,
     pub(super) heartbeat: Arc<Heartbeat>,
     consensus: Arc<Inbox>,
     spin: Duration,
     /// Of this turn.
     news: Vec<News>,
-    mark: Option<Mark>,
-    /// The newest mark that was asked for and is not begun. If it replaced the one under way, none might ever end.
-    next_mark: Option<DrainId>,
     is_stopping: bool,
 }
 
 impl Worker {
-    pub(super) fn new(
-        id: CoreId,
-        sockets: Sockets,
-        consensus: Arc<Inbox>,
-        spin: Duration,
-    ) -> io::Result<Worker> {
+    pub(super) fn new(sockets: Sockets, consensus: Arc<Inbox>, spin: Duration) -> io::Result<Worker> {
         let (mailbox, heartbeat) = (Arc::new(Mailbox::new()?), Arc::new(Heartbeat::every(SLEEP_MAX)));
         heartbeat.start();
         sockets.wake_for(&*mailbox, sys::READ | sys::EDGE)?;
-        Ok(Worker {
-            id,
-            sockets,
-            mailbox,
-            heartbeat,
-            consensus,
-            spin,
-            news: Vec::new(),
-            mark: None,
-            next_mark: None,
-            is_stopping: false,
-        })
+        Ok(Worker { sockets, mailbox, heartbeat, consensus, spin, news: Vec::new(), is_stopping: false })
     }
 
     pub(super) fn run(mut self) -> io::Result<()> {
-        let (mut ready, mut spins_until) = (Vec::new(), Time::ZERO);
+        let mut spins_until = Time::ZERO;
         while !self.is_stopping {
             let now = clock::now();
             self.heartbeat.beat(now);
-            let limit = if now < spins_until { Duration::ZERO } else { self.time_to_sleep(now) };
-            if self.turn(limit, &mut ready)? {
+            let sleeps = now >= spins_until && !self.sockets.has_work() && self.mailbox.may_sleep(1);
+            let limit =
+                if sleeps { self.sockets.next_deadline().since(now).min(SLEEP_MAX) } else { Duration::ZERO };
+            if self.turn(limit)? {
                 spins_until = clock::now() + self.spin;
             }
         }
@@ -73,88 +58,30 @@ impl Worker {
     }
 
     /// Sleeps for so long at most, and works what has come. Returns whether there was anything.
-    fn turn(&mut self, limit: Duration, ready: &mut Vec<Ready>) -> io::Result<bool> {
-        let more = self.sockets.wait(limit, ready)?;
+    fn turn(&mut self, limit: Duration) -> io::Result<bool> {
+        let is_ready = self.sockets.poll(limit)?;
         self.mailbox.woke();
-        let (now, is_ready) = (clock::now(), !ready.is_empty());
+        let now = clock::now();
         self.sockets.close_lapsed(now);
-        let more = self.work_sockets(ready) || more;
-        // Only a look that began after the mark counts for it, so orders come after this.
-        if let Some(drain) = self.mark.as_mut().and_then(|mark| mark.looked_at(now, !more, &self.sockets)) {
-            self.mark = None;
-            self.news.push(News::Drained(self.id, drain));
-        }
+        while self.sockets.next_arrival(now, &mut self.news).is_some() {}
+        self.sockets.end_poll(now, &mut self.news);
         self.report();
-        let has_orders = self.obey(now);
+        let mail = self.mailbox.take();
+        let has_mail = !mail.is_empty();
+        for mail in mail {
+            match mail {
+                Mail::Orders(orders) => orders.into_iter().for_each(|order| self.sockets.obey(order, now)),
+                Mail::Stop => self.is_stopping = true,
+            }
+        }
         self.sockets.flush();
         self.report();
-        Ok(has_orders || is_ready)
-    }
-
-    fn time_to_sleep(&self, now: Time) -> Duration {
-        let mark = self.mark.as_ref();
-        if self.sockets.has_resumable() || mark.is_some_and(Mark::wants_look) || !self.mailbox.may_sleep(1) {
-            return Duration::ZERO;
-        }
-        self.sockets
-            .next_deadline()
-            .min(mark.map_or(Time::FAR, Mark::next_deadline))
-            .since(now)
-            .min(SLEEP_MAX)
-    }
-
-    /// Returns whether there may be more to read.
-    fn work_sockets(&mut self, ready: &mut Vec<Ready>) -> bool {
-        let mut more = false;
-        for (n, event) in ready.iter().enumerate() {
-            let Ready::Conn { id, read, write } = *event else { continue };
-            if let Some(chunk) = self.sockets.serve(id, read, write) {
-                self.sockets.expect(ready.get(n + 1));
-                more |= chunk.full;
-                self.decode(id, chunk);
-            }
-        }
-        ready.clear();
-        for id in self.sockets.take_resumable() {
-            if let Some(chunk) = self.sockets.held(id) {
-                self.decode(id, chunk);
-            }
-        }
-        more
-    }
-
-    fn decode(&mut self, conn: ConnId, chunk: Chunk) {
-        self.sockets
-            .take_requests(conn, chunk, |id, request| self.news.push(News::Request(conn, id, request)));
-    }
-
-    /// Returns whether there were orders.
-    fn obey(&mut self, now: Time) -> bool {
-        let batches = self.mailbox.take();
-        let has_orders = !batches.is_empty();
-        for order in batches.into_iter().flatten() {
-            match order {
-                Order::Adopt(conn) => self.sockets.adopt(conn, now),
-                Order::Reply { conn, id, reply, is_signed } => {
-                    self.sockets.reply(conn, id, &reply, is_signed)
-                }
-                Order::Push { conn, push, is_signed } => self.sockets.push(conn, &push, is_signed),
-                Order::ConfirmSent(conn) => self.sockets.confirm_sent(conn),
-                Order::Shed(conn, why) => self.sockets.shed(conn, why),
-                Order::Drain(drain) => self.next_mark = Some(drain),
-                Order::Stop => self.is_stopping = true,
-            }
-        }
-        if self.mark.is_none() {
-            self.mark = self.next_mark.take().map(|drain| Mark::of(drain, now, &self.sockets));
-        }
-        has_orders
+        Ok(has_mail || is_ready)
     }
 
     /// Hands the news to the consensus core. Acquires and releases need not wake it while it gathers a block.
     fn report(&mut self) {
-        self.news
-            .extend(self.sockets.take_congestion().into_iter().map(|(conn, is)| News::Congestion(conn, is)));
+        self.sockets.report_congestion(&mut self.news);
         self.news.extend(self.sockets.take_closed().into_iter().map(|(conn, _)| News::Closed(conn)));
         let count = self.news.len();
         if count > 0 {

@@ -4,12 +4,13 @@ use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 
 use palisade_datadir::config::Security;
+use palisade_shard::CoreId;
 use palisade_tls::TokenHash;
 use palisade_types::RequestId;
 
 use super::*;
 use crate::sockets::conn::Role;
-use crate::sockets::{Secure, SocketLimits};
+use crate::sockets::{Arrival, Secure, SocketLimits};
 use crate::tls::{Guard, renew_once};
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -19,23 +20,24 @@ fn with_client(guard: &Arc<Guard>, token: &[u8]) -> (Worker, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    let limits = SocketLimits { door: 1, in_flight: 16, hello: PATIENCE, per_turn: 4 };
+    let limits = SocketLimits { pending: 1, in_flight: 16, hello: PATIENCE, per_turn: 4 };
     let lender = Sockets::new(listener, limits, Arc::default()).unwrap();
     let mut lender = lender.secured(Secure::new(Arc::clone(guard), None));
     lender.open().unwrap();
     ask(&mut client);
-    let mut ready = Vec::new();
-    lender.wait(PATIENCE, &mut ready).unwrap();
-    lender.accept(clock::now());
-    lender.wait(PATIENCE, &mut ready).unwrap();
-    let [Ready::Listener, Ready::Conn { id, .. }] = ready[..] else { panic!("{ready:?}") };
+    let mut next = || {
+        lender.poll(PATIENCE).unwrap();
+        lender.next_arrival(clock::now(), &mut Vec::new())
+    };
+    let (None, Some(Arrival::Frames(id, chunk))) = (next(), next()) else { panic!("nothing has arrived") };
+    lender.give_back(id, chunk, 0, false);
     lender.authenticate(id, token, clock::now()).unwrap();
     lender.introduce(id, Role::Client);
 
     let inbox = Arc::new(Inbox::new().unwrap());
-    let mut worker = Worker::new(CoreId(1), lender.borrower().unwrap(), inbox, Duration::ZERO).unwrap();
-    worker.mailbox.send(vec![Order::Adopt(lender.lend(id).unwrap())]);
-    worker.turn(Duration::ZERO, &mut Vec::new()).unwrap();
+    let mut worker = Worker::new(lender.borrower(CoreId(1)).unwrap(), inbox, Duration::ZERO).unwrap();
+    worker.mailbox.send(Mail::Orders(vec![Order::Adopt(lender.lend(id).unwrap())]));
+    worker.turn(Duration::ZERO).unwrap();
     (worker, client)
 }
 
@@ -47,7 +49,7 @@ fn ask(client: &mut TcpStream) {
 
 /// What one turn tells the consensus core, once the client's socket is readable.
 fn news_of_turn(worker: &mut Worker) -> Vec<News> {
-    worker.turn(PATIENCE, &mut Vec::new()).unwrap();
+    worker.turn(PATIENCE).unwrap();
     let news = |event| if let Event::Clients(news) = event { news } else { Vec::new() };
     worker.consensus.take().into_iter().flat_map(news).collect()
 }

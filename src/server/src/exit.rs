@@ -1,0 +1,33 @@
+//! How a node ends by itself: at once, without a goodbye. Peers and clients notice, and what is on the disk is what was
+//! acknowledged.
+
+use palisade_os::stdio;
+
+/// The exit status of a node whose disk failed or whose state is impossible.
+pub(crate) const EXIT_FATAL: i32 = 74;
+/// The exit status of a node that has to be started again, and is repaired by that. Whoever looks after it does so at once.
+const EXIT_REPAIR: i32 = 75;
+/// The exit status of a node whose directory is an old copy, or was formatted anew: as for any directory that is not
+/// what it should be.
+const EXIT_OUTDATED: i32 = 78;
+
+/// Logs why this node cannot go on, and ends the process.
+pub(crate) fn fatal(why: &str) -> ! {
+    tracing::error!(why, "this node ends now");
+    stdio::flush();
+    std::process::exit(EXIT_FATAL)
+}
+
+/// Ends the process of a node that its next start repairs.
+pub(crate) fn start_again(why: &str) -> ! {
+    tracing::error!(why, "this node ends now, and has to be started again");
+    stdio::flush();
+    std::process::exit(EXIT_REPAIR)
+}
+
+/// Ends the process of a node whose directory must not be used again: nothing that it does counts with its peers.
+pub(crate) fn outdated(why: &str) -> ! {
+    tracing::error!(why, "this node must not go on with this directory, and ends now");
+    stdio::flush();
+    std::process::exit(EXIT_OUTDATED)
+}

@@ -1,0 +1,48 @@
+//! The settings of a shard, from those of its node.
+
+use palisade_datadir::config::Config;
+use palisade_shard::ShardConfig;
+use palisade_types::{ClusterVersion, ShardId};
+use palisade_wal::{Identity, WalConfig};
+
+/// The most bytes of blocks in one message to a peer: with the largest block it still fits a frame.
+const APPEND_BYTES_MAX: usize = 256 << 10;
+/// Room for an event, on average: names may have 512 bytes, but hardly all of them.
+const WATCH_EVENT_BYTES: usize = 640;
+
+/// `salt` and `hash_seed` are random.
+pub(crate) fn shard_config(
+    id: ShardId,
+    config: &Config,
+    identity: &Identity,
+    salt: u64,
+    hash_seed: u64,
+) -> ShardConfig {
+    let voters = if identity.is_founder() { identity.voters.clone() } else { Vec::new() };
+    let mut raft = palisade_raft::Config::new(identity.node, id, voters);
+    raft.heartbeat = config.heartbeat;
+    raft.election_min = config.election_min;
+    raft.election_max = config.election_max;
+    raft.leases = config.lease_reads;
+    raft.append_bytes_max = APPEND_BYTES_MAX;
+    raft.disk_stall = config.election_max;
+    let mut wal = WalConfig::new(identity, id, salt);
+    wal.segment_bytes = config.segment_bytes;
+    wal.batch_bytes_max =
+        wal.batch_bytes_max.min(usize::try_from(config.segment_bytes / 4).unwrap_or(usize::MAX));
+    let mut shard = ShardConfig::new(identity.node, raft, wal, identity.limits);
+    shard.hash_seed = hash_seed;
+    shard.supports = config.hold_version.unwrap_or(ClusterVersion::NEWEST);
+    shard.log_bytes_max = config.log_bytes_max;
+    shard.snapshot_bytes = config.snapshot_bytes;
+    // So much of the log stays in memory behind a snapshot, for nodes that are a little behind.
+    shard.raft.log_keep_bytes = shard.snapshot_every(0) / 4;
+    shard.lease_reads = config.lease_reads;
+    shard.block_gap = config.batch_gap;
+    shard.block_commands = config.batch_commands;
+    shard.watch.per_node = config.watches_max;
+    shard.watch.per_connection = config.watches_per_connection;
+    shard.watch.history_events = config.watch_history;
+    shard.watch.history_bytes = config.watch_history.saturating_mul(WATCH_EVENT_BYTES);
+    shard
+}

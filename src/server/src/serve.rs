@@ -1,0 +1,320 @@
+//! From a formatted directory to a node that serves.
+//!
+//! In this order: handle signals, lock the directory, read its configuration and identity, check the host, bind the
+//! ports, start the administration thread, recover the log, raise the boot counter durably, and run the cores.
+
+use std::io;
+use std::net::TcpListener;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+
+use palisade_datadir::config::{Config, NodeConfig};
+use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
+use palisade_datadir::format::read_random;
+use palisade_os::{clock, stdio};
+use palisade_shard::{Machine, ShardConfig, read_state, version_needed};
+use palisade_types::{Block, NodeId, ShardId};
+use palisade_wal::{Identity, Recovered};
+use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
+
+use crate::admin::CoreView;
+use crate::clients::Clients;
+use crate::clients::socket_cores::{self, SocketCores};
+use crate::cluster::Cluster;
+use crate::cluster::members::Members;
+use crate::disk::{Disk, OpenError, Plan};
+use crate::error::{CoreError, ServeError};
+use crate::exit::{EXIT_FATAL, fatal};
+use crate::group::{Group, Parts, shard_config};
+use crate::inbox::{Event, Inbox};
+use crate::node::{Context, Node};
+use crate::process::host::{self, Room};
+use crate::process::log;
+use crate::sockets::{Secure, SocketLimits, Sockets};
+use crate::startup::{Startup, listen};
+use crate::tls::{self, Handshakes};
+use crate::{repair, scrub, signing, sys};
+
+/// A node has one group.
+const GROUP: ShardId = ShardId(0);
+/// How long the cores may take to end after a signal, beside handing over.
+const STOP_WITHIN: Duration = Duration::from_secs(10);
+
+/// How to serve, beyond what the configuration says.
+#[derive(Clone, Debug, Default)]
+pub struct ServeOptions {
+    /// What is logged, in place of the configuration's `log`.
+    pub log: Option<String>,
+}
+
+/// Runs the node of a directory until SIGTERM or SIGINT.
+///
+/// # Errors
+/// When it cannot start; see [`ServeError`]. A failure after the start ends the process.
+pub fn serve(dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
+    Startup::begin()?.serve(dir, options)
+}
+
+impl Startup {
+    /// Goes on as [`serve`] does.
+    ///
+    /// # Errors
+    /// As [`serve`].
+    pub fn serve(self, dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
+        run(self, dir, options)
+    }
+}
+
+fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
+    let lock = directory::lock(dir)?;
+    let all = NodeConfig::read(dir)?;
+    let NodeConfig { base: config, io, security, cores, .. } = &all;
+    log::start(options.log.as_deref().unwrap_or(&config.log));
+    let identity = directory::identity(dir)?;
+    check_members(dir, config, &identity)?;
+    host::check(dir)?;
+    let plan = host::plan(*io)?;
+    startup.secure(dir, security)?;
+    let taken = if startup.view.guard().has_files() { tls::DESCRIPTORS } else { 0 };
+    let room = host::room(config.connections_max, taken + cores.sockets.len() * socket_cores::DESCRIPTORS)?;
+    let listener = listen(config.listen)?;
+    // Whoever looks after this process learns at once that it lives, however long the log is.
+    startup.administer(config.listen)?;
+    let Startup { view, stops, .. } = startup;
+    let node = prepare(dir, &all, identity, room, listener, &view, plan)?;
+    let result = run_cores(node, &all, &view, stops.take());
+    drop(lock);
+    result
+}
+
+/// Recovers log and state, counts the start, and puts the node together. Whatever this build does not know is refused
+/// before anything is changed.
+///
+/// Call it before the thread is pinned: the threads for the disk, for handshakes and for sockets inherit its CPUs.
+pub(crate) fn prepare(
+    dir: &Path,
+    NodeConfig { base: config, cores, .. }: &NodeConfig,
+    identity: Identity,
+    room: Room,
+    listener: TcpListener,
+    view: &CoreView,
+    plan: Plan,
+) -> Result<Node, ServeError> {
+    let signing_key =
+        config.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
+    let boot = directory::boot(dir, &identity)?;
+    let recovered = repair::recover(dir, &identity)?;
+    let mut shard = shard_config(GROUP, config, &identity, random_u64()?, random_u64()?);
+    shard.client_cores += cores.sockets.len() as u16;
+    let state = restore(dir, &identity, &shard, &recovered)?;
+    let (version, supports) = (version_needed(state.as_ref(), &recovered.blocks), shard.supports);
+    if version > supports {
+        return Err(DirectoryError::Ahead { dir: dir.to_owned(), version, supports }.into());
+    }
+    let boot = directory::raise_boot(dir, boot)?;
+    (shard.boot, shard.raft.boot) = (boot.value().starts.number, boot.value().starts.number);
+    let last = recovered.blocks.last().map_or(recovered.base.index, Block::last);
+    tracing::info!(
+        node = %identity.node,
+        cluster = %identity.cluster_name,
+        cluster_id = %identity.cluster,
+        boot = boot.value().starts.number,
+        listen = %config.listen,
+        last = last.0,
+        snapshot = recovered.snapshot.map_or(0, |id| id.last.0),
+        "starting"
+    );
+    start_scrub(dir, config, &identity, view)?;
+    let members = Members::new(identity.clone(), boot, repair::holding(&recovered), supports);
+    // Whatever names it, in the log too, means the same from everywhere.
+    let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
+    let disk = open_disk(&dir, plan, view)?;
+    let secure = secure(config, identity.node, view)?;
+    let sockets = open_sockets(listener, config, room, &disk, view).map_err(CoreError::Io)?.secured(secure);
+    let socket_cores =
+        SocketCores::start(&cores.sockets, cores.spin, &sockets, &view.inbox).map_err(CoreError::Io)?;
+    view.socket_heartbeats.get_or_init(|| socket_cores.heartbeats());
+
+    let CoreView { inbox, heartbeat, metrics, .. } = view.clone();
+    let hello = hello(config, &identity);
+    let cluster = Cluster::new(
+        members,
+        hello.members.clone(),
+        clock::now(),
+        random_u64()?,
+        Arc::clone(&inbox),
+        Arc::clone(&metrics),
+    );
+    let clients =
+        Clients::new(socket_cores, room.clients, hello, identity.cluster_name.clone(), Arc::clone(&metrics));
+    let parts = Parts { config: shard, recovered, state, seed: random_u64()? };
+    let group = Group::new(GROUP, parts, disk, identity, dir);
+    let context = Context {
+        inbox,
+        heartbeat,
+        metrics,
+        spin: cores.spin,
+        election_min: config.election_min,
+        signing_key,
+    };
+    Ok(Node::new(sockets, clients, cluster, group, context))
+}
+
+/// The consensus core's set, whose wait the inbox and the log's ring end too.
+fn open_sockets(
+    listener: TcpListener,
+    config: &Config,
+    room: Room,
+    disk: &Disk,
+    view: &CoreView,
+) -> io::Result<Sockets> {
+    let limits = SocketLimits {
+        pending: room.pending,
+        in_flight: config.inflight_max,
+        hello: config.hello_timeout,
+        per_turn: config.clients_per_turn,
+    };
+    let mut sockets = Sockets::new(listener, limits, Arc::clone(&view.metrics))?;
+    sockets.wake_for(&*view.inbox, sys::READ | sys::EDGE)?;
+    if let Some(ring) = disk.ring() {
+        sockets.wake_for(&ring, sys::READ)?;
+        sockets.send_in_bulk();
+    }
+    Ok(sockets)
+}
+
+/// What clients are told of this node.
+fn hello(config: &Config, identity: &Identity) -> ServerHello {
+    let member = |(node, address): (&NodeId, &String)| Member { node: *node, address: address.clone() };
+    ServerHello {
+        version: VERSION_MAX,
+        node: identity.node,
+        cluster: identity.cluster,
+        shards: identity.shards,
+        leader: None,
+        members: config.peers.iter().map(member).collect(),
+        frame_bytes_max: FRAME_BYTES_MAX as u32,
+        inflight_max: u32::try_from(config.inflight_max).unwrap_or(u32::MAX),
+        election_timeout_ms: u32::try_from(config.election_min.as_millis()).unwrap_or(u32::MAX),
+    }
+}
+
+fn secure(config: &Config, node: NodeId, view: &CoreView) -> Result<Secure, ServeError> {
+    let guard = view.guard();
+    guard.serve(node, &config.peers[&node]);
+    let handshakes =
+        guard.certificates().map(|_| Handshakes::start(&guard, &view.inbox, config.hello_timeout));
+    let refused = |error| ServeError::Host { what: "starting the threads for handshakes", error };
+    Ok(Secure::new(guard, handshakes.transpose().map_err(refused)?))
+}
+
+fn open_disk(dir: &Path, plan: Plan, view: &CoreView) -> Result<Disk, ServeError> {
+    let disk = Disk::open(dir, plan, Arc::clone(&view.inbox), Arc::clone(&view.metrics));
+    let disk = disk.map_err(|error| match error {
+        OpenError::Disk(fault) => fatal(&CoreError::Disk(fault).to_string()),
+        OpenError::Ring(error) => ServeError::IoUring(error),
+        OpenError::Threads(error) => ServeError::Host { what: "starting the threads of the disk", error },
+    })?;
+    let status = disk.status();
+    tracing::info!(io = %status.io, why = status.io_why, "the disk is open");
+    Ok(disk)
+}
+
+fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView) -> Result<(), ServeError> {
+    if config.scrub_interval.is_zero() {
+        return Ok(());
+    }
+    let scrubbed = scrub::Scrubbed {
+        dir: dir.to_owned(),
+        identity: identity.clone(),
+        interval: config.scrub_interval,
+        metrics: Arc::clone(&view.metrics),
+    };
+    scrub::start(scrubbed).map_err(|error| ServeError::Host { what: "starting the scrub", error })
+}
+
+fn check_members(dir: &Path, config: &Config, identity: &Identity) -> Result<(), ServeError> {
+    let found: Vec<NodeId> = config.peers.keys().copied().collect();
+    // Of a node that joined later they are those it was to look for: who belongs to the cluster is in the log.
+    let fits = found == identity.voters || (!identity.is_founder() && found.contains(&identity.node));
+    let file = dir.join(palisade_datadir::config::FILE).display().to_string();
+    if fits {
+        let node = identity.node;
+        let at = |address: &String| address.parse() == Ok(config.listen);
+        return match config.peers.iter().find(|(other, address)| **other != node && at(address)) {
+            None => Ok(()),
+            Some((other, _)) => {
+                Err(ServeError::AnothersAddress { file, address: config.listen, node, other: *other })
+            }
+        };
+    }
+    Err(ServeError::Members { file, found, expected: identity.voters.clone() })
+}
+
+/// The state that the newest snapshot holds, if there is one.
+fn restore(
+    dir: &Path,
+    identity: &Identity,
+    shard: &ShardConfig,
+    recovered: &Recovered,
+) -> Result<Option<Machine>, ServeError> {
+    let Some(id) = recovered.snapshot else { return Ok(None) };
+    let began = clock::now();
+    let state = read_state(&DirectorySource::new(dir), identity, shard, id)
+        .map_err(|error| DirectoryError::State { dir: dir.to_owned(), error })?;
+    let took_ms = clock::now().since(began).as_millis() as u64;
+    tracing::info!(snapshot = id.last.0, bytes = id.bytes, took_ms, "the state of the snapshot is restored");
+    Ok(Some(state))
+}
+
+fn random_u64() -> Result<u64, ServeError> {
+    let mut bytes = [0; 8];
+    read_random(&mut bytes)?;
+    Ok(u64::from_le_bytes(bytes))
+}
+
+/// Runs the consensus core until a signal stops it.
+///
+/// It runs on the main thread for the sake of glibc's allocator. The heap of any other thread grows page by page, with
+/// a system call for each step, and so gets no huge pages.
+fn run_cores(
+    node: Node,
+    NodeConfig { base, cores, .. }: &NodeConfig,
+    view: &CoreView,
+    stops: Receiver<()>,
+) -> Result<(), ServeError> {
+    let host = |what| move |error| ServeError::Host { what, error };
+    // SIGUSR2 is harmless to a node, whichever form its disk has.
+    sys::install_wake_signal().map_err(host("handling signals"))?;
+    let (inbox, patience) = (Arc::clone(&view.inbox), base.election_min + STOP_WITHIN);
+    let wait = move || wait_for_signal(&stops, &inbox, patience);
+    std::thread::Builder::new().name("stop".into()).spawn(wait).map_err(host("starting a thread"))?;
+    if cores.consensus.is_some() || !cores.sockets.is_empty() || !cores.spin.is_zero() {
+        let pinned_to: Vec<_> = cores.consensus.iter().chain(cores.sockets.iter().flatten()).collect();
+        tracing::info!(
+            socket_cores = cores.sockets.len(),
+            ?pinned_to,
+            spin_us = cores.spin.as_micros(),
+            "the cores start"
+        );
+    }
+    host::pin(cores.consensus);
+    view.heartbeat.start();
+    node.run().unwrap_or_else(|error| fatal(&CoreError::Io(error).to_string()));
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Waits for SIGTERM or SIGINT and passes it on; a second one, or patience running out, ends the
+/// process.
+fn wait_for_signal(stops: &Receiver<()>, inbox: &Inbox, patience: Duration) {
+    let Ok(()) = stops.recv() else { return };
+    inbox.send(Event::Stop);
+    if stops.recv_timeout(patience).is_err() {
+        tracing::error!("the cores do not end");
+        stdio::flush();
+    }
+    std::process::exit(EXIT_FATAL)
+}

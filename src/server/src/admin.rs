@@ -21,8 +21,8 @@ use palisade_os::stdio;
 use palisade_types::NodeId;
 use palisade_types::limits::BEHIND_MAX;
 
-use self::connections::Visitors;
-use self::tls::{Admitted, Entrance, Origin};
+use self::connections::Connections;
+use self::tls::{Admitted, HttpListener, Origin};
 use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
 use crate::inbox::{Event, Inbox, Report};
 use crate::metrics::{self, Metrics};
@@ -86,8 +86,8 @@ pub(crate) fn start(listener: TcpListener, cores: Vec<CoreView>) -> std::io::Res
     let cores: Cores = Arc::new(cores);
     let serve = move || {
         let served = runtime.block_on(async move {
-            let entrance = Entrance::open(Visitors::at(listener)?, cores[0].clone());
-            axum::serve(entrance, router(cores).into_make_service_with_connect_info::<Origin>()).await
+            let listener = HttpListener::start(Connections::accepted_by(listener)?, cores[0].clone());
+            axum::serve(listener, router(cores).into_make_service_with_connect_info::<Origin>()).await
         });
         if let Err(error) = served {
             tracing::error!(%error, "administration has ended");
@@ -310,7 +310,7 @@ mod tests {
     use palisade_types::reply::{HostStatus, NodeStatus};
     use palisade_types::{ClusterVersion, LogIndex, Term};
 
-    use self::connections::PLACES;
+    use self::connections::CONNECTIONS_MAX;
     use super::*;
     use crate::sockets::bind;
 
@@ -351,20 +351,20 @@ mod tests {
     }
 
     #[test]
-    fn while_the_log_is_read_it_lives_and_is_not_ready_and_idle_visitors_make_room() {
+    fn while_the_log_is_read_it_lives_and_is_not_ready_and_idle_connections_make_room() {
         let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap();
         let core = CoreView::new().unwrap();
         start(listener, vec![core.clone()]).unwrap();
         let visit = || TcpStream::connect(address).unwrap();
-        let mut idle: Vec<TcpStream> = (0..3 * PLACES).map(|_| visit()).collect();
+        let mut idle: Vec<TcpStream> = (0..3 * CONNECTIONS_MAX).map(|_| visit()).collect();
         assert!(get(&mut visit(), "/healthz").ends_with("\r\n\r\nok\n"));
         for path in ["/readyz", "/status"] {
             let answer = get(&mut visit(), path);
             assert!(answer.contains(" 503 ") && answer.contains("recovering"), "{answer}");
         }
-        assert_eq!(idle[0].read(&mut [0]).unwrap(), 0, "its place was wanted");
-        assert!(get(&mut idle[3 * PLACES - 1], "/healthz").contains("ok"), "there is room for some");
+        assert_eq!(idle[0].read(&mut [0]).unwrap(), 0, "its permit was wanted");
+        assert!(get(&mut idle[3 * CONNECTIONS_MAX - 1], "/healthz").contains("ok"), "there is room for some");
         core.heartbeat.start();
         assert!(get(&mut visit(), "/readyz").contains(" 504 "), "now the core is asked");
     }

@@ -1,26 +1,24 @@
 //! The other nodes: who they are, the links to them, and the messages of Raft on those links.
 
+mod boot;
 mod hellos;
 mod links;
 pub(crate) mod members;
+mod messages;
 mod peers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use palisade_shard::{Actions, peer_codec};
-use palisade_types::{ConnId, LogIndex, MemberRecord, NodeId, ShardId, Time};
-use palisade_wal::DiskResult;
-use palisade_wire::{Frame, Member};
+use palisade_types::{LogIndex, MemberRecord, NodeId, Time};
+use palisade_wire::Member;
 
 use self::hellos::Hello;
 use self::members::Members;
 use self::peers::Peers;
-use crate::exit::fatal;
 use crate::group::Group;
-use crate::inbox::{Inbox, Owner};
+use crate::inbox::Inbox;
 use crate::metrics::Metrics;
 use crate::sockets::Sockets;
 
@@ -92,36 +90,6 @@ impl Cluster {
         is_ready
     }
 
-    /// Writes BOOT, if it has changed.
-    pub(crate) fn write_boot(&mut self, group: &mut Group) {
-        if let Some(op) = self.members.write() {
-            group.disk.start(Owner::Boot, op);
-        }
-    }
-
-    pub(crate) fn on_boot_written(
-        &mut self,
-        result: DiskResult,
-        now: Time,
-        sockets: &mut Sockets,
-        group: &mut Group,
-    ) {
-        if let Err(fault) = result {
-            fatal(&format!("the disk failed: {fault}"));
-        }
-        let was_formed = self.members.is_formed();
-        let (next, done) = self.members.on_written();
-        if let Some(op) = next {
-            group.disk.start(Owner::Boot, op);
-        }
-        if self.members.is_formed() && !was_formed {
-            tracing::info!(cluster = self.name(), "the cluster is formed: all initial members have met");
-        }
-        if done {
-            self.meet_again(now, sockets, group);
-        }
-    }
-
     /// Follows what the log says of members: links to those in force, and lets out who has left. Returns those in
     /// force, if the log has said something new.
     pub(crate) fn follow_members(
@@ -151,59 +119,6 @@ impl Cluster {
             left.into_iter().for_each(|conn| sockets.close(conn));
         }
         is_new.then_some(&self.in_force)
-    }
-
-    /// A message of a peer that was let in.
-    pub(crate) fn receive(
-        &self,
-        id: ConnId,
-        from: NodeId,
-        frame: &Frame<'_>,
-        now: Time,
-        sockets: &mut Sockets,
-        group: &mut Group,
-    ) {
-        // One copy of the frame: its blocks share these bytes from here to the disk and into apply.
-        match peer_codec::decode_input(from, &Bytes::copy_from_slice(frame.body)) {
-            Ok((shard, input)) => {
-                self.metrics.peer_received.one();
-                if shard == group.id && self.peers.is_of(from, id) {
-                    group.handle(now, input);
-                } else {
-                    // Of no group of ours, or on a connection that a newer one has replaced.
-                    self.metrics.peer_astray.one();
-                }
-            }
-            Err(error) => {
-                tracing::error!(peer = %from, %error, "a peer sent bytes that are no message");
-                sockets.protocol_error(id, error.to_string());
-            }
-        }
-    }
-
-    /// Sends those of a group's actions that are messages to peers.
-    pub(crate) fn carry_out(&mut self, actions: &mut Actions, shard: ShardId, sockets: &mut Sockets) {
-        for (node, message) in actions.peers.drain(..) {
-            self.send(node, sockets, |out| peer_codec::encode(shard, &message, out));
-        }
-        for (node, report) in actions.reports.drain(..) {
-            self.send(node, sockets, |out| peer_codec::encode_report(shard, &report, out));
-        }
-        sockets.flush();
-    }
-
-    fn send(&mut self, node: NodeId, sockets: &mut Sockets, encode: impl FnOnce(&mut Vec<u8>)) {
-        self.scratch.clear();
-        // Who does not know yet where a newer member is reached answers it on the connection it has made.
-        let conn = self.peers.conn(node).or(self.peers.incoming(node));
-        match conn.and_then(|conn| sockets.out(conn)) {
-            Some(out) => {
-                encode(&mut self.scratch);
-                palisade_wire::encode_peer(out, &[&self.scratch]);
-                self.metrics.peer_sent.one();
-            }
-            None => self.metrics.peer_dropped.one(),
-        }
     }
 }
 

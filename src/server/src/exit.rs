@@ -6,10 +6,10 @@ use palisade_os::stdio;
 /// The exit status of a node whose disk failed or whose state is impossible.
 pub(crate) const EXIT_FATAL: i32 = 74;
 /// The exit status of a node that has to be started again, and is repaired by that. Whoever looks after it does so at once.
-const EXIT_REPAIR: i32 = 75;
+pub(crate) const EXIT_REPAIR: i32 = 75;
 /// The exit status of a node whose directory is an old copy, or was formatted anew: as for any directory that is not
 /// what it should be.
-const EXIT_OUTDATED: i32 = 78;
+pub(crate) const EXIT_OUTDATED: i32 = 78;
 
 /// Logs why this node cannot go on, and ends the process.
 pub(crate) fn fatal(why: &str) -> ! {

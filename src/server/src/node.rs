@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_fence::{Signer, SigningKey};
+use palisade_fence::SigningKey;
 use palisade_os::clock;
 use palisade_shard::{Input, Shard};
 use palisade_types::{ConnId, Time};
@@ -21,6 +21,7 @@ use crate::group::stopping::Stopping;
 use crate::heartbeat::{Heartbeat, PULSE};
 use crate::inbox::{Done, Event, Inbox, Owner, Report};
 use crate::metrics::Metrics;
+use crate::signing;
 use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
 
@@ -331,8 +332,8 @@ impl Node {
             return;
         }
         if let Some(key) = self.context.signing_key.take() {
-            tracing::info!(cluster = self.cluster.name(), public_key = %key.public(), "grants are signed");
-            self.sockets.signer.get_or_init(|| Signer::new(self.cluster.members.cluster_identity(), key));
+            let signer = signing::signer(key, self.cluster.members.cluster_identity(), &self.cluster.name());
+            self.sockets.signer.get_or_init(|| signer);
         }
         self.clients.identify_all(now, &self.sockets, &mut self.group);
         self.clients.follow_access(&self.sockets, &self.group);

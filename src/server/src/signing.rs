@@ -6,9 +6,9 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use palisade_fence::{KeyError, SigningKey};
+use palisade_fence::{KeyError, Signer, SigningKey};
 use palisade_tls::is_exposed;
-use palisade_types::{Fence, Reply};
+use palisade_types::{ClusterIdentity, Fence, Reply};
 use palisade_wire::Push;
 
 /// No file of a key is longer.
@@ -74,6 +74,12 @@ pub(crate) fn read_key(dir: &Path, path: &Path) -> Result<SigningKey, SigningKey
     let mut text = String::new();
     open.take(KEY_BYTES_MAX).read_to_string(&mut text).map_err(unreadable)?;
     SigningKey::from_pem(&text).map_err(|why| SigningKeyError::Key { file, why })
+}
+
+/// Signs for the cluster of this identity and name.
+pub(crate) fn signer(key: SigningKey, cluster: ClusterIdentity, name: &str) -> Signer {
+    tracing::info!(cluster = name, public_key = %key.public(), "grants are signed");
+    Signer::new(cluster, key)
 }
 
 pub(super) fn fence_of_reply(reply: &Reply) -> Option<&Fence> {

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
-use std::net::SocketAddr;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -12,11 +11,11 @@ use std::time::Duration;
 use palisade_datadir::config::{Config, NodeConfig};
 use palisade_datadir::directory;
 use palisade_datadir::format::{FormatSpec, format};
-use palisade_types::NodeId;
 use palisade_types::limits::{PAGE_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    ClusterId, ClusterVersion, Incarnation, Name, Reply, RequestId, SessionToken, StartNonce, Starts, Ticket,
+    ClusterId, ClusterVersion, Incarnation, Name, NodeId, Reply, RequestId, SessionToken, ShardId,
+    StartNonce, Starts, Ticket,
 };
 use palisade_wal::Identity;
 use palisade_wire::{
@@ -29,8 +28,8 @@ use crate::disk::Plan;
 use crate::inbox::Event;
 use crate::process::host::Room;
 use crate::serve::prepare;
-use crate::sockets;
 use crate::startup::listen;
+use crate::{repair, sockets, sys};
 
 mod admission;
 mod requests;
@@ -409,6 +408,6 @@ fn the_shipped_unit_starts_a_node_again_that_this_repairs_and_no_other_that_gave
     let unit = include_str!("../../../tuning/palisade.service");
     let prevented = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
     let prevented: Vec<i32> = prevented.unwrap().split(' ').map(|status| status.parse().unwrap()).collect();
-    assert_eq!(prevented, [crate::EXIT_FATAL, crate::EXIT_OUTDATED]);
-    assert!(!prevented.contains(&crate::EXIT_REPAIR) && unit.contains("\nRestart=on-failure\n"));
+    assert_eq!(prevented, [crate::exit::EXIT_FATAL, crate::exit::EXIT_OUTDATED]);
+    assert!(!prevented.contains(&crate::exit::EXIT_REPAIR) && unit.contains("\nRestart=on-failure\n"));
 }

@@ -1,5 +1,5 @@
 //! The connections of the administration port. Descriptors are kept for a few, so these few find room at any time: who comes
-//! when all places are taken gets that of whoever has been there for longest, and who says nothing for long is closed.
+//! when all permits are taken gets that of whoever has been there for longest, and who says nothing for long is closed.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -20,28 +20,28 @@ use crate::sockets::{RECOVERY, concerns_one};
 use crate::warnings::Seldom;
 
 /// Connections at a time.
-pub(super) const PLACES: usize = 16;
+pub(super) const CONNECTIONS_MAX: usize = 16;
 /// How long a connection may be idle: longer than most pauses between two looks at the metrics.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// Lets visitors in.
-pub(super) struct Visitors {
+/// Accepts connections, and bounds their number.
+pub(super) struct Connections {
     listener: TcpListener,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// Who is in, the oldest first. Who is dropped here has to go.
     inside: VecDeque<oneshot::Sender<Infallible>>,
     warned: Seldom,
 }
 
-impl Visitors {
+impl Connections {
     /// Those who come to this listener.
     ///
     /// # Errors
     /// When the runtime cannot watch it.
-    pub(super) fn at(listener: std::net::TcpListener) -> io::Result<Visitors> {
+    pub(super) fn accepted_by(listener: std::net::TcpListener) -> io::Result<Connections> {
         let listener = TcpListener::from_std(listener)?;
-        let (places, inside) = (Arc::new(Semaphore::new(PLACES)), VecDeque::new());
-        Ok(Visitors { listener, places, inside, warned: Seldom::default() })
+        let (permits, inside) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), VecDeque::new());
+        Ok(Connections { listener, permits, inside, warned: Seldom::default() })
     }
 
     async fn next(&mut self) -> (TcpStream, SocketAddr) {
@@ -59,32 +59,32 @@ impl Visitors {
         }
     }
 
-    /// The next visitor and its address.
-    pub(super) async fn accept(&mut self) -> (Visitor, SocketAddr) {
+    /// The next connection and its address.
+    pub(super) async fn accept(&mut self) -> (Connection, SocketAddr) {
         let (stream, from) = self.next().await;
-        self.inside.retain(|visitor| !visitor.is_closed());
-        if self.inside.len() >= PLACES {
+        self.inside.retain(|connection| !connection.is_closed());
+        if self.inside.len() >= CONNECTIONS_MAX {
             self.inside.pop_front();
         }
-        let place = Arc::clone(&self.places).acquire_owned().await.expect("nobody closes it");
+        let permit = Arc::clone(&self.permits).acquire_owned().await.expect("nobody closes it");
         let (stays, is_told) = oneshot::channel();
         self.inside.push_back(stays);
         let silence = Box::pin(sleep(SILENCE_MAX));
-        (Visitor { stream, is_told, is_over: false, silence, _place: place }, from)
+        (Connection { stream, is_told, is_over: false, silence, _permit: permit }, from)
     }
 }
 
 /// A connection. To who serves it, it looks as if the other side had gone when its time is over.
-pub(super) struct Visitor {
+pub(super) struct Connection {
     stream: TcpStream,
-    /// Ends when its place is wanted.
+    /// Ends when its permit is wanted.
     is_told: oneshot::Receiver<Infallible>,
     is_over: bool,
     silence: Pin<Box<Sleep>>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl Visitor {
+impl Connection {
     fn must_go(&mut self, cx: &mut Context<'_>) -> bool {
         self.is_over = self.is_over || Pin::new(&mut self.is_told).poll(cx).is_ready();
         self.is_over
@@ -99,7 +99,7 @@ impl Visitor {
     }
 }
 
-impl AsyncRead for Visitor {
+impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -118,7 +118,7 @@ impl AsyncRead for Visitor {
     }
 }
 
-impl AsyncWrite for Visitor {
+impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
         if written.is_pending() && (self.must_go(cx) || self.is_silent(cx)) {

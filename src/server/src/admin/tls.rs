@@ -1,5 +1,5 @@
-//! TLS and identities on the administration port. Each visitor has a task for its handshake, and keeps its place
-//! among the [`Visitors`] meanwhile, so a stalled one is closed like any that says nothing.
+//! TLS and identities on the administration port. Each connection has a task for its handshake, and keeps its permit
+//! among the [`Connections`] meanwhile, so a stalled one is closed like any that says nothing.
 
 use std::io::{self, Cursor};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio_rustls::TlsAcceptor;
 
-use super::connections::{Visitor, Visitors};
+use super::connections::{Connection, Connections};
 use crate::admin::CoreView;
 use crate::tls::Channel;
 
@@ -27,29 +27,29 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Yields the visitors that are ready for HTTP.
-pub(super) struct Entrance(UnboundedReceiver<(Box<dyn Stream>, Origin)>);
+/// Yields the connections that are ready for HTTP.
+pub(super) struct HttpListener(UnboundedReceiver<(Box<dyn Stream>, Origin)>);
 
-impl Entrance {
+impl HttpListener {
     /// Starts a task on the current runtime.
-    pub(super) fn open(mut visitors: Visitors, view: CoreView) -> Entrance {
+    pub(super) fn start(mut connections: Connections, view: CoreView) -> HttpListener {
         let (sender, receiver) = unbounded_channel();
         tokio::spawn(async move {
             loop {
-                let (visitor, from) = visitors.accept().await;
+                let (connection, from) = connections.accept().await;
                 let (sender, origin) =
                     (sender.clone(), Origin { from, channel: Channel::Plain, view: view.clone() });
-                tokio::spawn(async move { sender.send(enter(visitor, origin).await?).ok() });
+                tokio::spawn(async move { sender.send(negotiate(connection, origin).await?).ok() });
             }
         });
-        Entrance(receiver)
+        HttpListener(receiver)
     }
 }
 
-async fn enter(mut visitor: Visitor, origin: Origin) -> Option<(Box<dyn Stream>, Origin)> {
+async fn negotiate(mut connection: Connection, origin: Origin) -> Option<(Box<dyn Stream>, Origin)> {
     let mut first = [0; 3];
-    visitor.read_exact(&mut first).await.ok()?;
-    let (reader, writer) = tokio::io::split(visitor);
+    connection.read_exact(&mut first).await.ok()?;
+    let (reader, writer) = tokio::io::split(connection);
     let stream = tokio::io::join(Cursor::new(first).chain(reader), writer);
     let guard = origin.view.guard();
     let Some(set) = guard.certificates().filter(|_| is_tls(&first) == Some(true)) else {
@@ -71,7 +71,7 @@ async fn enter(mut visitor: Visitor, origin: Origin) -> Option<(Box<dyn Stream>,
     }
 }
 
-impl Listener for Entrance {
+impl Listener for HttpListener {
     type Io = Box<dyn Stream>;
     type Addr = Origin;
 
@@ -111,8 +111,8 @@ impl Origin {
     }
 }
 
-impl Connected<IncomingStream<'_, Entrance>> for Origin {
-    fn connect_info(stream: IncomingStream<'_, Entrance>) -> Origin {
+impl Connected<IncomingStream<'_, HttpListener>> for Origin {
+    fn connect_info(stream: IncomingStream<'_, HttpListener>) -> Origin {
         stream.remote_addr().clone()
     }
 }

@@ -1,0 +1,65 @@
+//! The messages of Raft, between the links and the group.
+
+use bytes::Bytes;
+use palisade_shard::{Actions, peer_codec};
+use palisade_types::{ConnId, NodeId, ShardId, Time};
+use palisade_wire::Frame;
+
+use super::Cluster;
+use crate::group::Group;
+use crate::sockets::Sockets;
+
+impl Cluster {
+    /// A message of a peer that was let in.
+    pub(crate) fn receive(
+        &self,
+        id: ConnId,
+        from: NodeId,
+        frame: &Frame<'_>,
+        now: Time,
+        sockets: &mut Sockets,
+        group: &mut Group,
+    ) {
+        // One copy of the frame: its blocks share these bytes from here to the disk and into apply.
+        match peer_codec::decode_input(from, &Bytes::copy_from_slice(frame.body)) {
+            Ok((shard, input)) => {
+                self.metrics.peer_received.one();
+                if shard == group.id && self.peers.is_of(from, id) {
+                    group.handle(now, input);
+                } else {
+                    // Of no group of ours, or on a connection that a newer one has replaced.
+                    self.metrics.peer_astray.one();
+                }
+            }
+            Err(error) => {
+                tracing::error!(peer = %from, %error, "a peer sent bytes that are no message");
+                sockets.protocol_error(id, error.to_string());
+            }
+        }
+    }
+
+    /// Sends those of a group's actions that are messages to peers.
+    pub(crate) fn carry_out(&mut self, actions: &mut Actions, shard: ShardId, sockets: &mut Sockets) {
+        for (node, message) in actions.peers.drain(..) {
+            self.send(node, sockets, |out| peer_codec::encode(shard, &message, out));
+        }
+        for (node, report) in actions.reports.drain(..) {
+            self.send(node, sockets, |out| peer_codec::encode_report(shard, &report, out));
+        }
+        sockets.flush();
+    }
+
+    fn send(&mut self, node: NodeId, sockets: &mut Sockets, encode: impl FnOnce(&mut Vec<u8>)) {
+        self.scratch.clear();
+        // Who does not know yet where a newer member is reached answers it on the connection it has made.
+        let conn = self.peers.conn(node).or(self.peers.incoming(node));
+        match conn.and_then(|conn| sockets.out(conn)) {
+            Some(out) => {
+                encode(&mut self.scratch);
+                palisade_wire::encode_peer(out, &[&self.scratch]);
+                self.metrics.peer_sent.one();
+            }
+            None => self.metrics.peer_dropped.one(),
+        }
+    }
+}

@@ -104,6 +104,8 @@ impl Core {
     pub fn handle(&mut self, now: Time, input: Input<'_>) {
         self.run_timers(now);
         match input {
+            // Most ticks are for other timers, and need no look at every session.
+            Input::Tick if now < self.connection.deadline() => {}
             Input::Tick => {
                 if let Some(error) = self.connection.overdue(now, self.time_left(now)) {
                     self.close_link(now, error);

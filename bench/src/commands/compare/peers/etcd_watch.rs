@@ -74,7 +74,7 @@ async fn receive(
     _client: Client,
     mut stream: WatchStream,
     base: i64,
-    audience: Arc<Collector>,
+    collector: Arc<Collector>,
 ) -> Result<(), PeerError> {
     while let Some(answer) = stream.message().await? {
         if answer.canceled() {

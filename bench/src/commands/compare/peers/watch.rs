@@ -126,7 +126,7 @@ mod tests {
 
     /// Gives every watcher a change as it makes it.
     struct Loopback {
-        audience: Arc<Collector>,
+        collector: Arc<Collector>,
         made: Vec<u64>,
     }
 
@@ -150,7 +150,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let collector = Collector::new(watchers);
-            let mut loopback = Loopback { audience: collector.clone(), made: Vec::new() };
+            let mut loopback = Loopback { collector: collector.clone(), made: Vec::new() };
             let mut receivers = JoinSet::new();
             receivers.spawn(async {
                 match receiver {

@@ -1,13 +1,10 @@
 //! The blocking front against the same server, which has a thread of its own here.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use kit::{CLUSTER, HELD, Order, SESSION, Server, holder};
 use palisade_client::blocking::Client;
 use palisade_client::{
     AcquireError, CallError, Cause, ClientConfig, ConnectError, Cursor, Happened, Listing, LogIndex,
@@ -15,6 +12,8 @@ use palisade_client::{
 };
 use palisade_types::{ClusterIdentity, ShardId};
 use palisade_wire::{Push, Request};
+
+use crate::kit::{CLUSTER, HELD, Order, SESSION, Server, holder};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

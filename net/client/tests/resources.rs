@@ -1,9 +1,8 @@
 //! The warning that another key protects the same resource.
 
-mod kit;
-
-use kit::Server;
 use palisade_wire::Request;
+
+use crate::kit::Server;
 
 #[tokio::test]
 async fn a_guard_warns_of_another_key_of_its_resource_and_asks_once() {

@@ -1,20 +1,19 @@
 //! Handles and guards between threads and runtimes, and after the runtime of their client has ended.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
 use std::pin::Pin;
 use std::sync::mpsc;
 use std::task::{Context, Waker};
 use std::thread;
 use std::time::Duration;
 
-use kit::{HELD, Order, SESSION, Server};
 use palisade_client::{AcquireError, CallError, Client, Guard, LostReason, Selector, Session, WatchError};
 use palisade_types::Ticket;
 use palisade_wire::Request;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
+
+use crate::kit::{HELD, Order, SESSION, Server};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -3,14 +3,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
 use std::time::Duration;
 
-use kit::{HELD, Order, SESSION, Server};
 use palisade_client::{AcquireError, CallError, LostReason, Session, SetError};
 use palisade_types::{Outcome, Ticket};
 use palisade_wire::{Push, Request, Wait};
+
+use crate::kit::{HELD, Order, SESSION, Server};
 
 async fn session(server: &Server) -> Session {
     server.client().session().open().await.unwrap()

@@ -1,17 +1,16 @@
 //! The client against a server of a few lines that speaks the real protocol: what the handles do, and
 //! what the server gets to see of it.
 
-mod kit;
-
 use std::time::Duration;
 
-use kit::{HELD, Order, PRESENT, SESSION, STUBBORN, Server, holder, worker};
 use palisade_client::{AcquireError, CallError, Cause, Client, ClientConfig, LogIndex, LostReason};
 use palisade_types::{OperatorAct, Outcome, Refusal, Ticket};
 use palisade_wire::{HelloRefused, Push, RefusedReason, Request};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
+
+use crate::kit::{HELD, Order, PRESENT, SESSION, STUBBORN, Server, holder, worker};
 
 #[tokio::test]
 async fn a_guard_carries_its_fence_and_releases_when_dropped() {

@@ -2,14 +2,13 @@
 //! is lost is renewed no more.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod kit;
-
 use std::time::Duration;
 
-use kit::{HELD, SESSION, Server};
 use palisade_client::{AcquireError, CallError, Client, LostReason, ShutDownError};
 use palisade_wire::Request;
 use tokio::sync::oneshot;
+
+use crate::kit::{HELD, SESSION, Server};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -174,7 +173,7 @@ async fn a_session_that_is_closed_or_lost_says_which() {
     let server = Server::start().await;
     let session = server.client().session().open().await.unwrap();
     let cause = palisade_client::Cause::Expired { silent_ms: 7 };
-    server.order(kit::Order::Push(palisade_wire::Push::SessionEnded { session: SESSION, cause }));
+    server.order(crate::kit::Order::Push(palisade_wire::Push::SessionEnded { session: SESSION, cause }));
     session.lost().await;
     let lost = CallError::SessionLost(LostReason::Ended(cause));
     assert_eq!(session.shut_down(PATIENCE).await, Err(ShutDownError::Call(lost)));
@@ -189,7 +188,7 @@ async fn an_end_of_the_session_ends_the_wait_for_guards() {
     let shutting_down = tokio::spawn(async move { closing.shut_down(PATIENCE).await });
     guard.lost().await;
     let cause = palisade_client::Cause::Evicted { action: palisade_client::LogIndex(9) };
-    server.order(kit::Order::Push(palisade_wire::Push::SessionEnded { session: SESSION, cause }));
+    server.order(crate::kit::Order::Push(palisade_wire::Push::SessionEnded { session: SESSION, cause }));
     let lost = CallError::SessionLost(LostReason::Ended(cause));
     assert_eq!(shutting_down.await.unwrap(), Err(ShutDownError::Call(lost)));
 }

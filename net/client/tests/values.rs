@@ -1,11 +1,10 @@
 //! Ephemeral keys through the client's handles, against a server of a few lines.
 
-mod kit;
-
-use kit::{HELD, SESSION, Server, holder, value_row};
 use palisade_client::CallError;
 use palisade_types::{Key, Refusal, Ticket};
 use palisade_wire::{Push, Query, Request};
+
+use crate::kit::{HELD, SESSION, Server, holder, value_row};
 
 #[tokio::test]
 async fn a_put_is_sent_with_its_bytes_and_done_when_the_server_says_so() {
@@ -46,7 +45,7 @@ async fn a_put_on_a_lost_session_says_why_it_is_lost() {
     let server = Server::start().await;
     let session = server.client().session().open().await.unwrap();
     let cause = palisade_client::Cause::Expired { silent_ms: 7 };
-    server.order(kit::Order::Push(Push::SessionEnded { session: SESSION, cause }));
+    server.order(crate::kit::Order::Push(Push::SessionEnded { session: SESSION, cause }));
     let reason = session.lost().await;
     assert_eq!(session.put("k", "v").await, Err(CallError::SessionLost(reason)));
 }

@@ -3,13 +3,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod samples;
-
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use palisade_wire::{HEADER_BYTES, Kind};
 use samples::{Message, all, only_frame};
+
+use crate::samples;
 
 const ABOUT: &str = "\
 # Test vectors of the protocol in net/PROTOCOL.md: the name of a message, then its frame in

@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod samples;
-
 use bytes::BytesMut;
 use palisade_types::access::{DOCUMENT_BYTES_MAX, Document, Rule, Verb};
 use palisade_types::limits::VALUE_BYTES_MAX;
@@ -20,6 +18,8 @@ use palisade_wire::{
     common_version, decode_reply, encode_peer, encode_reply, take_frame,
 };
 use samples::{Message, all, only_frame};
+
+use crate::samples;
 
 fn header(length: u32, kind: u16, flags: u16) -> Vec<u8> {
     let mut bytes = length.to_le_bytes().to_vec();

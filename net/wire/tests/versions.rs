@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-mod samples;
-
 use palisade_types::{Events, Reply, Signature};
 use palisade_wire::{Push, VERSION, VERSION_MAX, VERSION_MIN, decode_reply, encode_reply_in, signature_of};
 use samples::{Message, all, only_frame};
+
+use crate::samples;
 
 fn sample(name: &str) -> Message {
     all().into_iter().find(|(n, _)| n == name).unwrap().1

@@ -2,7 +2,7 @@
 
 use palisade_fence::{Failed, Fence, FencedFile, FileError, Key, OperationId, Written};
 
-use crate::{Answer, KEY, holds};
+use super::{Answer, KEY, holds};
 
 pub(crate) struct Resource(FencedFile);
 
@@ -21,7 +21,7 @@ fn answer(written: Result<Written, Failed<FileError>>) -> Answer {
     }
 }
 
-impl crate::Resource for Resource {
+impl super::Resource for Resource {
     fn write(&mut self, fence: &Fence, text: &str, between: &mut dyn FnMut()) -> Answer {
         between();
         answer(self.0.write(fence, text.as_bytes()).map(|()| Written::Now))

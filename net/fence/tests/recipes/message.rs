@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use palisade_fence::{Failed, Fence, FenceGate, OperationId, RedbLedger};
 use ureq::Agent;
 
-use crate::fence;
+use super::fence;
 
 /// A payment service that does each `Idempotency-Key` once and answers a repeat as the first time. It loses its first answer.
 struct Payments {

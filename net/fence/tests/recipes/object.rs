@@ -7,8 +7,8 @@ use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use ureq::Agent;
 use ureq::http::StatusCode;
 
-use crate::servers::ObjectStore;
-use crate::{Answer, KEY, holds, is_found};
+use super::servers::ObjectStore;
+use super::{Answer, KEY, holds, is_found};
 
 /// Which of the recipes.
 #[derive(Clone, Copy)]
@@ -106,7 +106,7 @@ impl Resource {
     }
 }
 
-impl crate::Resource for Resource {
+impl super::Resource for Resource {
     fn write(&mut self, fence: &Fence, text: &str, between: &mut dyn FnMut()) -> Answer {
         self.replace(fence, None, text, between)
     }

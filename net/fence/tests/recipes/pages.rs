@@ -5,8 +5,8 @@ use std::process::{Command, Output, Stdio};
 
 use palisade_fence::{Fence, sql};
 
-use crate::fence;
-use crate::servers::{Postgres, find};
+use super::fence;
+use super::servers::{Postgres, find};
 
 /// The pieces of a page that are in this language.
 fn pieces(page: &str, language: &str) -> Vec<String> {

@@ -3,8 +3,8 @@
 use palisade_fence::{Fence, OperationId, sql};
 use postgres::{Client, NoTls, Transaction};
 
-use crate::servers::Postgres;
-use crate::{Answer, KEY, holds, is_found};
+use super::servers::Postgres;
+use super::{Answer, KEY, holds, is_found};
 
 /// Which of the recipes.
 #[derive(Clone, Copy)]
@@ -63,7 +63,7 @@ fn refused(tx: &mut Transaction<'_>) -> Answer {
 
 const SET: &str = "UPDATE report SET body = $1 WHERE name = $2";
 
-impl crate::Resource for Resource {
+impl super::Resource for Resource {
     fn write(&mut self, fence: &Fence, text: &str, between: &mut dyn FnMut()) -> Answer {
         if matches!(self.how, How::Row) {
             between();

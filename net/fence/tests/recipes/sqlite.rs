@@ -5,7 +5,7 @@ use std::time::Duration;
 use palisade_fence::{Fence, OperationId, sql};
 use rusqlite::{Connection, OptionalExtension, Transaction, TransactionBehavior, params};
 
-use crate::{Answer, KEY, holds, is_found};
+use super::{Answer, KEY, holds, is_found};
 
 /// Which of the recipes.
 #[derive(Clone, Copy)]
@@ -67,7 +67,7 @@ fn set(db: &Connection, text: &str) {
     db.execute("UPDATE report SET body = ?1 WHERE name = ?2", [text, RESOURCE]).unwrap();
 }
 
-impl crate::Resource for Resource {
+impl super::Resource for Resource {
     fn write(&mut self, fence: &Fence, text: &str, between: &mut dyn FnMut()) -> Answer {
         if matches!(self.how, How::Row) {
             between();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use palisade_fence::{Fence, OperationId};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{Answer, Resource, fence, open};
+use super::{Answer, Resource, fence, open};
 
 const RECIPE: &str = "PALISADE_RECIPE";
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -34,7 +34,7 @@ impl Writer {
     /// This test binary again, running [`writer_process`] alone.
     fn start(kind: &str, address: &str) -> Writer {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "zombie::writer_process", "--nocapture"])
+            .args(["--exact", "recipes::zombie::writer_process", "--nocapture"])
             .env(RECIPE, format!("{kind} {address}"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

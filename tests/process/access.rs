@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::shell::{has, line_with};
 use crate::snapshots::run;
-use crate::support::{Cluster, PATIENCE, finish, one_cluster, until};
+use crate::support::{Cluster, PATIENCE, finish, half_the_host, one_cluster, until};
 use crate::upgrade::all_at;
 
 const SETTINGS: &str = r#"tls = "accept"
@@ -40,7 +40,7 @@ limit = [{ prefix = "full/", keys = 0 }]
 /// A cluster without a document, in which only node 3 keeps a long history. `./as NAME` is `palisade` with that
 /// certificate.
 fn secured() -> Cluster {
-    let mut cluster = Cluster::format(SETTINGS);
+    let mut cluster = Cluster::format_steady(SETTINGS);
     std::fs::write(cluster.path("access.toml"), DOCUMENT).expect("a file");
     cluster.prints(
         r#"palisade certs init ca; palisade certs node --ca ca --host 127.0.0.1 node
@@ -70,7 +70,7 @@ fn token(cluster: &Cluster, name: &str) -> String {
 
 #[test]
 fn each_right_allows_its_commands_and_the_others_end_with_77() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let cluster = secured();
     a_document_is_checked_tested_and_applied(&cluster);
     one_verb_is_enough(&cluster);
@@ -307,7 +307,7 @@ fn a_session_is_taken_over_once_and_names_and_document_outlive_restart_and_resto
 
 #[test]
 fn the_audit_is_complete_while_any_node_keeps_it_and_says_gap_after_that() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = secured();
     let mut follower = cluster.spawn("palisade audit --follow");
     let client = client(&cluster, "put");

@@ -6,7 +6,7 @@ use std::path::Path;
 use palisade_client::{Client, ClientConfig, Cursor, Epoch, Selector, Session, Watch, WatchError, WatchItem};
 use serde_json::Value;
 
-use crate::support::{Cluster, Finished, PATIENCE, finish, format_alone, one_cluster, palisade};
+use crate::support::{Cluster, Finished, PATIENCE, finish, format_alone, half_the_host, palisade};
 
 /// A snapshot every quarter of a megabyte, in segments of one.
 const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
@@ -73,7 +73,7 @@ pub(crate) fn now() -> u64 {
 
 #[test]
 fn a_lost_cluster_is_restored_from_one_survivors_directory() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::start_with(SETTINGS);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {

@@ -4,6 +4,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::containers::installed;
 use crate::support::{Cluster, Process, finish, one_cluster, until};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_palisade");
@@ -48,6 +49,9 @@ fn the_end_of_stdin_ends_what_is_kept() {
 
 #[test]
 fn the_example_in_python_leads_no_longer_than_it_lives() {
+    if !installed(&["python3"]) {
+        return;
+    }
     let _one = one_cluster();
     let cluster = Cluster::start();
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/net/client/examples/leader_election.py");

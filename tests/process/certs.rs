@@ -11,7 +11,9 @@ use palisade_tls::issue::{Authority, Subject, Validity};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, Finished, Process, finish, free_ports, note, one_cluster, palisade, until};
+use crate::support::{
+    Cluster, Finished, Process, finish, free_ports, half_the_host, note, one_cluster, palisade, until,
+};
 
 /// `palisade` in this directory. Its timeout is beyond the patience of the tests, so no refusal may wait for it.
 fn at(dir: &Path, line: &str) -> Command {
@@ -173,7 +175,7 @@ fn commands_work_with_credentials_and_end_with_77_and_the_cause_without() {
 
 #[test]
 fn a_holder_a_waiter_and_a_watch_outlast_bad_files_and_move_to_a_renewed_certificate() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let cluster = secured();
     let dir = cluster.path("");
     // Each has its own files, so that three kinds of bad ones are tried at once.

@@ -151,7 +151,7 @@ fn in_containers_whose_clocks_are_days_apart_all_agree_on_what_is_left() {
     let apart = ["unshare", "--fork", "--time", "--boottime", "1000000", "--monotonic", "500000"];
     let possible = std::process::Command::new(apart[0]).args(&apart[1..]).arg("true").output();
     if !possible.is_ok_and(|end| end.status.success()) {
-        return note("no time namespaces here: clocks that are apart are not tested");
+        return note("SKIPPED: no time namespaces");
     }
     let _one = one_cluster();
     let cluster = Cluster::start();

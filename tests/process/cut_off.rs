@@ -12,7 +12,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::network::{Cut, NODES, Network};
 use crate::supervisor::rounds;
-use crate::support::{Cluster, Process, marked, note, one_cluster, until};
+use crate::support::{Cluster, Process, half_the_host, marked, note, until};
 
 /// Where the processes of the first holder write to; they are known by it.
 const DIR: &str = "TEST_CUT_OFF_DIR";
@@ -158,7 +158,7 @@ fn round(network: &Network, cluster: &Cluster, number: u32, fate: Wrapper) -> Fi
 }
 
 fn rounds_of(fate: Wrapper) {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(network) = Network::make() else { return };
     let cluster = Cluster::start_within(&network.nodes, NODES);
     let figures: Vec<Figures> = (0..rounds()).map(|number| round(&network, &cluster, number, fate)).collect();

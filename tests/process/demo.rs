@@ -7,7 +7,7 @@ use std::time::Instant;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Process, finish, marked, one_cluster, palisade, until};
+use crate::support::{Process, finish, marked, palisade, the_demo, until};
 
 const MARK: &str = "TEST_DEMO_MARK";
 
@@ -30,7 +30,7 @@ fn unique(name: &str) -> String {
 
 #[test]
 fn the_late_write_is_refused_with_the_fence_and_taken_without_it() {
-    let _one = one_cluster();
+    let _one = the_demo();
     let dir = tempfile::tempdir().expect("a directory for temporary files");
     let mark = unique("story");
     let began = Instant::now();
@@ -80,7 +80,7 @@ fn the_late_write_is_refused_with_the_fence_and_taken_without_it() {
 
 #[test]
 fn the_story_is_told_in_json_too() {
-    let _one = one_cluster();
+    let _one = the_demo();
     let dir = tempfile::tempdir().expect("a directory for temporary files");
     let mark = unique("json");
     let end = finish(demo(dir.path(), &mark).arg("--json"));
@@ -115,7 +115,7 @@ fn the_story_is_told_in_json_too() {
 
 #[test]
 fn a_demo_that_is_interrupted_or_read_by_nobody_leaves_nothing_behind() {
-    let _one = one_cluster();
+    let _one = the_demo();
     let dir = tempfile::tempdir().expect("a directory for temporary files");
     let mark = unique("interrupted");
     let mut process = Process::start(&mut demo(dir.path(), &mark));

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::containers::{Container, disk_directory, output_of, packaging, root_file_system};
 use crate::network::Switch;
 use crate::readme::{Example, examples, gist};
-use crate::support::{one_cluster, until};
+use crate::support::{half_the_host, until};
 
 const ADDRESSES: [&str; 3] = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
 /// Prints the owner, mode, time and content of everything in a node's directory.
@@ -129,7 +129,7 @@ fn keeps_its_data_without_the_package(host: &Container) {
 #[ignore = "needs root, runc and a root file system: .ci/run calls it"]
 fn the_page_gives_a_cluster_whose_data_outlasts_crashes_an_upgrade_and_the_package() {
     let Some(rootfs) = root_file_system() else { return };
-    let _one = one_cluster();
+    let _half = half_the_host();
     let out = disk_directory();
     let [first, second] = ["1", "2"].map(|revision| package(revision, out.path()));
     let switch = Switch::make().unwrap();
@@ -179,7 +179,7 @@ fn the_page_gives_a_cluster_whose_data_outlasts_crashes_an_upgrade_and_the_packa
 #[ignore = "needs root, runc and a root file system: .ci/run calls it"]
 fn a_node_that_is_installed_without_the_package_grants_locks() {
     let Some(rootfs) = root_file_system() else { return };
-    let _one = one_cluster();
+    let _half = half_the_host();
     let files =
         [env!("CARGO_BIN_EXE_palisade"), concat!(env!("CARGO_MANIFEST_DIR"), "/tuning/palisade.service")];
     let switch = Switch::make().unwrap();

@@ -30,7 +30,7 @@ fn a_list_of_endpoints_may_have_blanks_line_ends_and_a_comma_too_many() {
 #[test]
 fn a_variable_that_is_set_and_empty_is_not_set() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     for name in ["PALISADE_TIMEOUT", "PALISADE_JSON", "PALISADE_LOG", "PALISADE_BY", "PALISADE_CLUSTER_ID"] {
         for empty in ["", " \n"] {
             succeeds(cluster.command(["transfer", "--reason", "test"]).env(name, empty));

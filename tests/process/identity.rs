@@ -49,7 +49,7 @@ fn follower(cluster: &Cluster) -> u16 {
 #[test]
 fn an_old_copy_of_a_directory_is_refused_by_all_and_ends() {
     let _alone = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     serves(&cluster, &[1, 2, 3]);
     let (dir, old) = (cluster.node_dir(3), cluster.path("backup"));
     cluster.kill_node(3);
@@ -78,7 +78,7 @@ fn an_old_copy_of_a_directory_is_refused_by_all_and_ends() {
 #[ignore = "slow: .ci/run asks for it"]
 fn who_alone_holds_what_was_acknowledged_says_so_and_how_to_save_it() {
     let _alone = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     serves(&cluster, &[1, 2, 3]);
     cluster.kill_node(3);
     let (dir, old) = (cluster.node_dir(2), cluster.path("backup"));
@@ -121,7 +121,7 @@ fn who_alone_holds_what_was_acknowledged_says_so_and_how_to_save_it() {
 #[test]
 fn a_copy_of_a_directory_is_not_let_in_beside_the_original() {
     let _alone = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     serves(&cluster, &[1, 2, 3]);
     let node = follower(&cluster);
     let others: Vec<u16> = (1..=3).filter(|n| *n != node).collect();
@@ -147,7 +147,7 @@ fn a_copy_of_a_directory_is_not_let_in_beside_the_original() {
 #[test]
 fn a_directory_that_was_copied_while_its_node_ran_is_refused_when_the_node_had_gone_on() {
     let _alone = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     serves(&cluster, &[1, 2, 3]);
     let follower = follower(&cluster);
     let (dir, old) = (cluster.node_dir(follower), cluster.path("backup"));
@@ -169,7 +169,7 @@ fn a_directory_that_was_copied_while_its_node_ran_is_refused_when_the_node_had_g
 #[test]
 fn a_directory_formatted_anew_ends_where_the_cluster_is_formed() {
     let _alone = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     serves(&cluster, &[1, 2, 3]);
     cluster.kill_node(2);
     let dir = cluster.node_dir(2);
@@ -183,7 +183,7 @@ fn a_directory_formatted_anew_ends_where_the_cluster_is_formed() {
 #[test]
 fn a_node_of_another_cluster_is_refused_and_the_cluster_goes_on() {
     let _alone = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     serves(&cluster, &[1, 2, 3]);
     cluster.kill_node(3);
     let foreign = cluster.path("foreign");
@@ -199,7 +199,7 @@ fn a_node_of_another_cluster_is_refused_and_the_cluster_goes_on() {
 #[test]
 fn two_directories_that_were_swapped_are_refused() {
     let _alone = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     serves(&cluster, &[1, 2, 3]);
     for node in [2, 3] {
         cluster.kill_node(node);
@@ -218,7 +218,7 @@ fn two_directories_that_were_swapped_are_refused() {
 #[test]
 fn a_second_process_is_refused_also_when_the_lock_file_was_deleted() {
     let _alone = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     serves(&cluster, &[1, 2, 3]);
     ends_with(serve(&cluster.node_dir(1)), "in use");
     std::fs::remove_file(cluster.node_dir(1).join("LOCK")).unwrap();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::containers::installed;
 use crate::pods::{Pod, Site};
-use crate::support::{one_cluster, until};
+use crate::support::{half_the_host, until};
 
 const SETTINGS: &str = include_str!("../../packaging/kubernetes/settings.env");
 const CONTAINERFILE: &str = include_str!("../../packaging/Containerfile");
@@ -80,7 +80,7 @@ fn confined_nodes_form_a_cluster_that_outlasts_a_lost_volume_and_new_addresses()
     if !installed(&["runc", "umoci", "busybox", "dnsmasq"]) {
         return;
     }
-    let _one = one_cluster();
+    let _half = half_the_host();
     let site = Site::make();
     assert_eq!(site.image_settings(), settings_of_the_containerfile());
 

@@ -12,7 +12,7 @@ use palisade_client::{Client, ClientConfig, Epoch, NodeStatus, Session};
 use palisade_types::Rng;
 use rustix::fs::{major, minor};
 
-use crate::support::{Cluster, PATIENCE, one_cluster};
+use crate::support::{Cluster, PATIENCE, half_the_host};
 
 const ROUNDS: &str = "PALISADE_KILL_ROUNDS";
 const ROUNDS_DEFAULT: u32 = 5;
@@ -144,8 +144,8 @@ async fn rounds(cluster: &mut Cluster, client: &Client, ledger: &Ledger, rounds:
 
 #[test]
 fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
-    let _one = one_cluster();
-    let mut cluster = Cluster::start();
+    let _half = half_the_host();
+    let mut cluster = Cluster::start_steady("");
     let wanted =
         std::env::var(ROUNDS).ok().map_or(ROUNDS_DEFAULT, |r| r.parse().expect("a number of rounds"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
@@ -211,7 +211,7 @@ fn sum(cluster: &Cluster, name: &str) -> u64 {
 
 #[test]
 fn every_acknowledged_command_was_flushed_to_the_device() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let cluster = Cluster::start();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let cycles = 100;

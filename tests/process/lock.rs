@@ -3,7 +3,7 @@
 
 use rustix::process::{Pid, Signal};
 
-use crate::support::{Cluster, Process, finish, one_cluster, until};
+use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, until};
 
 /// Whether a process runs whose command line holds this.
 fn runs(mark: &str) -> bool {
@@ -123,8 +123,8 @@ fn losing_the_lock_ends_the_whole_group_before_the_lease_does() {
 
 #[test]
 fn a_wrapper_stopped_past_its_lease_ends_the_command_on_waking() {
-    let _one = one_cluster();
-    let cluster = Cluster::start();
+    let _half = half_the_host();
+    let cluster = Cluster::start_steady("");
     let mark = format!("74{}", std::process::id());
     let mut job = Process::start(&mut cluster.command([
         "lock",
@@ -174,8 +174,8 @@ fn epoch_of_next(cluster: &Cluster) -> String {
 
 #[test]
 fn when_the_wrapper_is_killed_nothing_renews_its_lock_and_its_command_ends() {
-    let _one = one_cluster();
-    let cluster = Cluster::start();
+    let _half = half_the_host();
+    let cluster = Cluster::start_steady("");
     let (mut job, command) = job(&cluster, "1s");
     job.kill();
     // Waits in the queue until the session has expired: it would never, were it renewed by anything.

@@ -1,6 +1,6 @@
 //! Real processes on a real kernel: what no simulation covers. Each test runs on ports and in
 //! directories of its own, waits for what it expects with a deadline, and leaves no process behind.
-//! Two clusters run at a time: more on two cores would test the scheduler.
+//! [`sharing`] says how many run at a time.
 
 mod access;
 mod backup;
@@ -51,6 +51,7 @@ mod secure;
 mod service;
 mod sessions;
 mod sets;
+mod sharing;
 mod shell;
 mod signals;
 mod signed;

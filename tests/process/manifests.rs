@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::containers::{installed, output_of};
 use crate::network::Switch;
-use crate::support::{Process, finish, one_cluster, until};
+use crate::support::{Process, finish, half_the_host, until};
 
 const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging");
 const API_SERVER: &str = "kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address 127.0.0.1 \
@@ -21,7 +21,7 @@ fn an_api_server_accepts_the_manifests_under_the_restricted_policy() {
     if !installed(&["etcd", "kube-apiserver", "kubectl", "openssl"]) {
         return;
     }
-    let _one = one_cluster();
+    let _half = half_the_host();
     let dir = tempfile::tempdir().unwrap();
     let switch = Switch::make().unwrap();
     let host = switch.plug("10.0.0.1").unwrap();

@@ -5,7 +5,7 @@ use palisade_types::Rng;
 use rustix::process::Signal;
 
 use crate::kill::{Ledger, WORKERS, all, eventually, work};
-use crate::support::{Cluster, PATIENCE, finish, note, one_cluster, until};
+use crate::support::{Cluster, PATIENCE, finish, half_the_host, note, one_cluster, until};
 
 /// Runs `palisade member` and returns what it says.
 fn member(cluster: &Cluster, endpoints: &[u16], arguments: &[&str]) -> String {
@@ -59,7 +59,7 @@ impl Left for crate::support::Finished {
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn all_three_members_are_replaced_one_by_one_under_load_and_nothing_is_lost() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::start_with("snapshot_bytes = 262144\nsegment_bytes = 1048576");
     let ledger = Ledger::default();
     let (endpoints, newest) = (cluster.endpoints(), (4..=6).map(|n| cluster.endpoint(n)).collect::<Vec<_>>());
@@ -109,7 +109,7 @@ fn all_three_members_are_replaced_one_by_one_under_load_and_nothing_is_lost() {
 #[test]
 fn members_are_listed_and_what_cannot_be_is_refused_with_the_reason() {
     let _one = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let led = runtime.block_on(crate::kill::leader(&cluster));
     let dir = cluster.path("unused");

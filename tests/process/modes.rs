@@ -7,7 +7,7 @@ use palisade_client::{ClientConfig, Mode};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, Process, finish, one_cluster, until};
+use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, until};
 
 fn describe(cluster: &Cluster, key: &str) -> Value {
     let end = finish(&mut cluster.command(["--json", "describe", key]));
@@ -75,8 +75,8 @@ fn a_downgrade_lets_readers_in_and_dropping_it_midway_leaves_nothing_behind() {
 
 #[test]
 fn a_key_in_quarantine_opens_to_nobody_until_the_death_is_reported() {
-    let _one = one_cluster();
-    let cluster = Cluster::start();
+    let _half = half_the_host();
+    let cluster = Cluster::start_steady("");
     let flags = ["lock", "--ttl", "500ms", "--owner", "job-7", "--quarantine", "--advisory", "--hold", "k"];
     let (mut dead, _) = start(&cluster, &flags);
     let mut next = Process::start(&mut cluster.command(["lock", "--advisory", "k", "--", "echo", "mine"]));
@@ -97,8 +97,8 @@ fn a_key_in_quarantine_opens_to_nobody_until_the_death_is_reported() {
 
 #[test]
 fn an_election_goes_to_the_next_candidate_when_its_leader_is_killed_or_resigns() {
-    let _one = one_cluster();
-    let cluster = Cluster::start();
+    let _half = half_the_host();
+    let cluster = Cluster::start_steady("");
     let (mut first, a) = start(&cluster, &["elect", "--ttl", "1s", "--value", "one", "e"]);
     let seen = describe(&cluster, "e");
     assert_eq!((&seen["value"], &seen["class"]), (&"one".into(), &"election".into()));

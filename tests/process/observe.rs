@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_client::{Client, ClientConfig, Listing, Observed, Observer};
 use serde_json::Value;
 
-use crate::support::{Cluster, PATIENCE, Process, finish, one_cluster, until};
+use crate::support::{Cluster, PATIENCE, Process, finish, half_the_host, one_cluster, until};
 
 fn json(process: &mut Process) -> Value {
     serde_json::from_str(&process.line()).expect("one line of JSON")
@@ -28,8 +28,8 @@ fn candidate(cluster: &Cluster, value: &str) -> Process {
 
 #[test]
 fn a_killed_leader_leaves_a_vacancy_or_its_successor_and_a_cursor_goes_on_after_everything_was_restarted() {
-    let _one = one_cluster();
-    let mut cluster = Cluster::start();
+    let _half = half_the_host();
+    let mut cluster = Cluster::start_steady("");
     let observe = ["--json", "--timeout", "60s", "observe", "e"];
     let mut seen = Process::start(&mut cluster.command(observe));
     let first = json(&mut seen);

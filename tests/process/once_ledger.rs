@@ -3,7 +3,7 @@
 use palisade_types::random::Rng;
 
 use crate::backup::now;
-use crate::support::{Cluster, Process, one_cluster, until};
+use crate::support::{Cluster, Process, half_the_host, until};
 
 const SLOTS: u64 = 20;
 
@@ -74,7 +74,7 @@ fn run_slot(cluster: &mut Cluster, rng: &mut Rng, slot: u64, first_fate: u64) {
 
 #[test]
 fn every_slot_succeeds_and_no_run_begins_behind_an_acknowledged_success() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::start();
     std::fs::write(cluster.path("job"), JOB).expect("a file");
     let seed = now();

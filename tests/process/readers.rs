@@ -40,7 +40,7 @@ fn goes_on(cluster: &Cluster) {
 #[test]
 fn nodes_whose_log_loses_its_reader_go_on_and_tell_the_next_one_what_it_has_missed() {
     let _one = one_cluster();
-    let mut cluster = Cluster::format("");
+    let mut cluster = Cluster::format_steady("");
     let log = cluster.path("log");
     assert!(Command::new("mkfifo").arg(&log).status().expect("mkfifo(1)").success());
     let read = || Process::start(Command::new("cat").arg(&log));
@@ -62,7 +62,7 @@ fn nodes_whose_log_loses_its_reader_go_on_and_tell_the_next_one_what_it_has_miss
 #[test]
 fn nodes_whose_log_is_full_and_never_read_start_serve_and_stop() {
     let _one = one_cluster();
-    let mut cluster = Cluster::format("");
+    let mut cluster = Cluster::format_steady("");
     let readers = (1..=3).map(|node| {
         let (stderr, reader) = full();
         cluster.start_node_saying(node, stderr);

@@ -37,7 +37,7 @@ async fn grant(session: &Session, key: &str) -> u64 {
 #[test]
 fn a_follower_shows_what_was_acknowledged_before_it_was_asked() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     run(async || {
         let writer = client(cluster.endpoints());
         let session = writer.session().owner("writer").open().await.expect("a session");
@@ -57,7 +57,7 @@ fn a_follower_shows_what_was_acknowledged_before_it_was_asked() {
 #[test]
 fn a_node_without_a_quorum_shows_the_past_to_who_asks_for_it_and_nothing_to_others() {
     let _one = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     run(async || {
         let writer = client(cluster.endpoints());
         let session = writer.session().owner("writer").open().await.expect("a session");
@@ -104,7 +104,7 @@ fn a_node_without_a_quorum_shows_the_past_to_who_asks_for_it_and_nothing_to_othe
 #[test]
 fn every_verb_that_looks_asks_any_node_or_trusts_the_lease_where_it_is_told_to() {
     let _one = one_cluster();
-    let cluster = Cluster::start_with("lease_reads = true");
+    let cluster = Cluster::start_steady("lease_reads = true");
     let put = ["put", "svc/a", "here", "--", env!("CARGO_BIN_EXE_palisade")];
     let inside = |words: &[&str]| finish(cluster.command(put).args(words));
     assert_eq!(inside(&["get", "svc/a"]).stdout, "here");
@@ -139,7 +139,7 @@ fn every_verb_that_looks_asks_any_node_or_trusts_the_lease_where_it_is_told_to()
 #[test]
 fn programs_without_an_executor_have_readers_of_every_strength() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     let mut config = ClientConfig::new(cluster.endpoints());
     config.call_timeout = PATIENCE;
     let client = palisade_client::blocking::Client::connect(config).expect("a client");
@@ -168,7 +168,7 @@ fn programs_without_an_executor_have_readers_of_every_strength() {
 #[test]
 fn a_leader_that_was_stopped_shows_nothing_old_by_its_lease() {
     let _one = one_cluster();
-    let cluster = Cluster::start_with("lease_reads = true");
+    let cluster = Cluster::start_steady("lease_reads = true");
     run(async || {
         let writer = client(cluster.endpoints());
         let session =

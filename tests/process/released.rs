@@ -1,33 +1,247 @@
-//! This build beside the released one, whose program `PALISADE_TEST_RELEASED` names: as nodes of one cluster across the
-//! raise of its version, and as wrapper and command of each other.
+//! This build beside the released ones: as nodes of one cluster, as clients of each other's nodes, and on their data.
+//! `PALISADE_TEST_RELEASED` names a folder with `COMMIT/palisade` for each.
 
-use std::path::Path;
+mod paths;
+
+use std::path::{Path, PathBuf};
 
 use palisade_client::ClusterVersion;
+use rustix::process::Signal;
 
+use crate::backup::{lines, now, restore};
+use crate::forming::until_says;
 use crate::kill::{eventually, everybody_caught_up, status};
 use crate::shell::{has, line_with};
 use crate::snapshots::{SETTINGS, Told, client, nothing_is_lost, run, work};
-use crate::support::{Cluster, note, one_cluster};
+use crate::support::{Cluster, OURS, PATIENCE, finish, half_the_host, note, until};
 use crate::upgrade::all_at;
 
-#[test]
-#[ignore = "needs the released program: .ci/run asks for it"]
-fn both_builds_are_one_cluster_until_the_raise_and_old_clients_work_after_it() {
-    let Some(old) = std::env::var_os("PALISADE_TEST_RELEASED") else {
-        return note("SKIPPED: PALISADE_TEST_RELEASED does not name the released `palisade`");
+const FIRST: &str = "d52f00c";
+/// It has notes, jobs, TLS and rights.
+const SECOND: &str = "a01dd36";
+
+/// The program of a release. If there is none, says what is SKIPPED.
+fn program_of(commit: &str) -> Option<PathBuf> {
+    let Some(dir) = std::env::var_os("PALISADE_TEST_RELEASED") else {
+        note("SKIPPED: PALISADE_TEST_RELEASED does not name the released programs");
+        return None;
     };
-    let old = std::fs::canonicalize(old).expect("the released program");
-    let _one = one_cluster();
-    let mut cluster = Cluster::format(SETTINGS);
-    std::os::unix::fs::symlink(&old, cluster.path("old")).expect("a link");
+    Some(std::fs::canonicalize(Path::new(&dir).join(commit).join("palisade")).expect("the released program"))
+}
+
+/// Three nodes that this program has formatted. In their shell `./old` is the released one.
+fn formatted(by: &Path, old: &Path, settings: &str) -> Cluster {
+    let cluster = Cluster::format_by(by, settings);
+    std::os::unix::fs::symlink(old, cluster.path("old")).expect("a link");
+    cluster
+}
+
+#[test]
+#[ignore = "needs the released programs: .ci/run asks for it"]
+fn a_cluster_of_the_first_release_is_upgraded_node_by_node() {
+    is_upgraded_node_by_node(FIRST);
+}
+
+#[test]
+#[ignore = "needs the released programs: .ci/run asks for it"]
+fn a_cluster_of_the_second_release_is_upgraded_node_by_node() {
+    is_upgraded_node_by_node(SECOND);
+}
+
+fn is_upgraded_node_by_node(commit: &str) {
+    let Some(old) = program_of(commit) else { return };
+    let _half = half_the_host();
+    let mut cluster = formatted(&old, &old, SETTINGS);
+    (1..=3).for_each(|node| cluster.start_node_of(node, &old));
+    let mut holder =
+        cluster.spawn("./old lock --timeout 1m --ttl 10m --owner veteran --advisory --hold held");
+    holder.line();
+    both_command_lines_work(&cluster, commit);
+    for node in 1..=3 {
+        if node == 1 {
+            run(installs_a_snapshot(&mut cluster, 1, Path::new(OURS)));
+        } else {
+            cluster.stop_node(node);
+            cluster.start_node(node);
+        }
+        run(everybody_caught_up(&cluster));
+        // Node 3 is the last of the release.
+        for leader in [3, 1] {
+            cluster.prints(&format!("palisade transfer --to {leader}"));
+            both_command_lines_work(&cluster, commit);
+        }
+        if node == 2 {
+            run(installs_a_snapshot(&mut cluster, 3, &old));
+        }
+    }
+    run(all_at(&cluster, ClusterVersion::NEWEST));
+    both_command_lines_work(&cluster, commit);
+    holder.signal(Signal::TERM);
+    assert_eq!(holder.wait().code(), Some(0), "{}", holder.stderr());
+}
+
+/// Each sees what the other does, and is refused the key that the veteran holds.
+fn both_command_lines_work(cluster: &Cluster, commit: &str) {
+    for (one, other) in [("palisade", "./old"), ("./old", "palisade")] {
+        let epoch = cluster.prints(&format!("{one} lock --resource r k -- printenv PALISADE_EPOCH"));
+        has(&cluster.prints(&format!("{other} --json describe k")), &format!("\"epoch\":{epoch},"));
+        assert_eq!(cluster.prints(&format!("{one} put p here -- {other} get p")), "here");
+        cluster.prints(&format!("{one} elect e --value v -- {other} check; {one} status"));
+        assert_eq!(cluster.prints(&format!("{one} member list")).matches(" voter ").count(), 3);
+        cluster.ends(&format!("{one} lock -n --advisory held -- true"), 1, "veteran");
+        if commit != FIRST {
+            let once = format!("once j --slot {epoch} --");
+            let script =
+                format!("{one} {once} {other} note set {epoch}; {other} {once} echo again; {one} note get j");
+            assert_eq!(cluster.prints(&script), epoch);
+        }
+    }
+}
+
+/// A node is away for longer than the log reaches, and comes back as this build.
+async fn installs_a_snapshot(cluster: &mut Cluster, node: u16, build: &Path) {
+    everybody_caught_up(cluster).await;
+    cluster.stop_node(node);
+    let session = client(cluster.endpoints()).session().open().await.expect("a session");
+    let mut told = Told::default();
+    work(&session, &mut told, 600).await;
+    cluster.start_node_of(node, build);
+    eventually("the node installs a snapshot", || async {
+        status(cluster, node).await?;
+        (cluster.metric(node, "palisade_snapshots_installed_total") > 0).then_some(())
+    })
+    .await;
+    everybody_caught_up(cluster).await;
+    nothing_is_lost(cluster, node, &told).await;
+    session.close().await.expect("a close");
+}
+
+#[test]
+#[ignore = "needs the released programs: .ci/run asks for it"]
+fn directories_and_backups_of_the_first_release_are_opened() {
+    data_is_opened(FIRST);
+}
+
+#[test]
+#[ignore = "needs the released programs: .ci/run asks for it"]
+fn directories_and_backups_of_the_second_release_are_opened() {
+    data_is_opened(SECOND);
+}
+
+fn data_is_opened(commit: &str) {
+    let Some(old) = program_of(commit) else { return };
+    let _half = half_the_host();
+    let mut cluster = formatted(&old, &old, SETTINGS);
+    (1..=3).for_each(|node| cluster.start_node_of(node, &old));
+    // What comes before the work is in a snapshot, what comes after it in the log.
+    let leave = |cluster: &Cluster, key: &str| {
+        let command = if commit == FIRST { "true" } else { "./old note set kept" };
+        cluster.prints(&format!("./old --timeout 1m lock --resource {key} {key} -- {command}"));
+    };
+    let is_kept = |cluster: &Cluster| {
+        for key in ["early", "late"] {
+            let seen = cluster.object(&format!("--timeout 1m describe {key}"));
+            assert!(seen["class"] == "fenced" && seen["resource"] == key, "{seen}");
+            assert!(commit == FIRST || seen["note"]["value"] == "kept", "{seen}");
+            let lock = format!("palisade lock --resource {key} {key} -- printenv PALISADE_EPOCH");
+            assert!(cluster.prints(&lock).parse::<u64>().expect("an epoch") > 1);
+        }
+    };
+    leave(&cluster, "early");
+    run(async {
+        let session = client(cluster.endpoints()).session().ttl(PATIENCE).open().await.expect("a session");
+        let mut told = Told::default();
+        work(&session, &mut told, 60).await;
+        eventually("a snapshot", || async { status(&cluster, 1).await.filter(|s| s.snapshot.0 > 0) }).await;
+        leave(&cluster, "late");
+        everybody_caught_up(&cluster).await;
+        cluster.stop_node(1);
+        cluster.prints(
+            "./old backup running; ./old backup --offline node-1 stopped; palisade log verify node-1",
+        );
+        cluster.kill_all();
+        cluster.start_all();
+        everybody_caught_up(&cluster).await;
+        for node in 1..=3 {
+            nothing_is_lost(&cluster, node, &told).await;
+        }
+        session.close().await.expect("the session has outlived its nodes");
+    });
+    is_kept(&cluster);
+    for backup in ["running", "stopped"] {
+        cluster.kill_all();
+        let as_of = now().to_string();
+        for node in 1..=3 {
+            std::fs::remove_dir_all(cluster.node_dir(node)).expect("a directory");
+            lines(&restore(&cluster, &cluster.path(backup), node, &as_of));
+        }
+        cluster.start_all();
+        is_kept(&cluster);
+    }
+}
+
+#[test]
+#[ignore = "needs the released programs: .ci/run asks for it"]
+fn certificates_tokens_and_rights_of_the_second_release_hold_during_the_upgrade() {
+    const SECURED: &str = r#"tls = "require"
+tls_certificate = "../node/tls.crt"
+tls_key = "../node/tls.key"
+tls_authorities = "../node/ca.crt"
+tokens = "../tokens"
+admins = ["cn:root"]"#;
+    let Some(old) = program_of(SECOND) else { return };
+    let _half = half_the_host();
+    let mut cluster = formatted(&old, &old, SECURED);
+    cluster.prints(
+        r#"./old certs init ca; ./old certs node --ca ca --host 127.0.0.1 node; ./old certs token nightly token > tokens
+        for name in root app; do ./old certs client --ca ca $name $name; done
+        echo 'allow = [{ who = ["cn:app", "token:nightly"], may = ["lock"], keys = ["ours/"] },
+            { who = ["cn:root"], may = ["read"], keys = [""] }, { who = ["cn:root"], may = ["members"] }]' > access.toml"#,
+    );
+    (1..=3).for_each(|node| cluster.start_node_of(node, &old));
+    let apply = "./old --credentials root access apply access.toml";
+    until("the cluster has its version", || {
+        (finish(&mut cluster.shell(apply)).code == Some(0)).then_some(())
+    });
+    let mut holder = cluster.spawn("./old --credentials app lock --ttl 10m --advisory --hold ours/held");
+    holder.line();
+    for upgraded in 0..=3 {
+        if upgraded > 0 {
+            cluster.stop_node(upgraded);
+            cluster.start_node(upgraded);
+        }
+        (1..=3).for_each(|node| until_says(cluster.base() + node, "/readyz", " 200 "));
+        for leader in [3, 1] {
+            cluster.prints(&format!("./old --credentials root transfer --to {leader}"));
+            for program in ["palisade", "./old"] {
+                for who in ["--credentials app", "--authorities ca/ca.crt --token-file token"] {
+                    cluster.prints(&format!("{program} {who} lock --advisory ours/k -- true"));
+                    cluster.ends(
+                        &format!("{program} {who} lock --advisory theirs -- true"),
+                        77,
+                        "not allowed",
+                    );
+                }
+            }
+        }
+    }
+    holder.signal(Signal::TERM);
+    assert_eq!(holder.wait().code(), Some(0), "{}", holder.stderr());
+}
+
+#[test]
+#[ignore = "needs the released programs: .ci/run asks for it"]
+fn notes_wait_for_the_last_node_of_the_first_release_whose_clients_work_on_and_whose_nodes_do_not() {
+    let Some(old) = program_of(FIRST) else { return };
+    let _half = half_the_host();
+    let mut cluster = formatted(Path::new(OURS), &old, SETTINGS);
     (1..=3).for_each(|node| cluster.start_node_of(node, &old));
     new_commands_work_without_notes(&cluster);
     for node in 1..=2 {
         cluster.stop_node(node);
         cluster.start_node(node);
     }
-    run(old_node_installs_a_snapshot(&mut cluster, &old));
+    run(everybody_caught_up(&cluster));
     for leader in [3, 1] {
         cluster.prints(&format!("palisade transfer --to {leader}"));
         new_commands_work_without_notes(&cluster);
@@ -52,23 +266,6 @@ fn new_commands_work_without_notes(cluster: &Cluster) {
     line_with(&mut watch, "changes:");
     cluster.prints("palisade retire plain");
     line_with(&mut watch, "retired");
-}
-
-async fn old_node_installs_a_snapshot(cluster: &mut Cluster, old: &Path) {
-    everybody_caught_up(cluster).await;
-    cluster.stop_node(3);
-    let session = client(cluster.endpoints()).session().open().await.expect("a session");
-    let mut told = Told::default();
-    work(&session, &mut told, 600).await;
-    cluster.start_node_of(3, old);
-    eventually("the old node installs a snapshot", || async {
-        status(cluster, 3).await?;
-        (cluster.metric(3, "palisade_snapshots_installed_total") > 0).then_some(())
-    })
-    .await;
-    everybody_caught_up(cluster).await;
-    nothing_is_lost(cluster, 3, &told).await;
-    session.close().await.expect("a close");
 }
 
 fn old_commands_work_on_noted_keys(cluster: &Cluster) {

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 
 use crate::kill::{eventually, everybody_caught_up, leader, status};
 use crate::snapshots::{Told, client, nothing_is_lost, run, work};
-use crate::support::{Cluster, Finished, Process, finish, format_alone, one_cluster, palisade, until};
+use crate::support::{Cluster, Finished, Process, finish, format_alone, half_the_host, palisade, until};
 
 const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
 /// Where the batches of a segment begin, and the chunks of a snapshot.
@@ -80,7 +80,7 @@ async fn comes_back_whole(cluster: &mut Cluster, session: &Session, told: &mut T
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn a_node_with_a_flipped_bit_in_its_log_is_made_whole_by_the_others() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::start();
     run(async {
         let (session, mut told) = (open(&cluster).await, Told::default());
@@ -96,7 +96,7 @@ fn a_node_with_a_flipped_bit_in_its_log_is_made_whole_by_the_others() {
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn a_node_with_flipped_bits_in_its_snapshots_is_made_whole_by_the_others() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::start_with(SETTINGS);
     run(async {
         let (session, mut told) = (open(&cluster).await, Told::default());
@@ -142,7 +142,7 @@ fn a_node_alone_refuses_to_start_and_names_file_and_offset() {
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn damage_that_the_scrub_finds_ends_the_node_and_the_next_start_repairs_it() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::start_with("segment_bytes = 1048576\nscrub_interval_s = 1");
     run(async {
         let (session, mut told) = (open(&cluster).await, Told::default());

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::backup::{lines, now, restore};
 use crate::kill::{Ledger, WORKERS, all, leader, status, work};
-use crate::support::{Cluster, Finished, PATIENCE, Process, finish, one_cluster, palisade, until};
+use crate::support::{Cluster, Finished, PATIENCE, Process, finish, half_the_host, palisade, until};
 
 /// A snapshot every quarter of a megabyte, in segments of one.
 const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
@@ -130,8 +130,8 @@ fn end_of(process: &mut Process) -> Finished {
 
 #[test]
 fn a_backup_of_a_working_cluster_is_restored_and_old_clients_are_told() {
-    let _one = one_cluster();
-    let mut cluster = Cluster::start_with(SETTINGS);
+    let _half = half_the_host();
+    let mut cluster = Cluster::start_steady(SETTINGS);
     let client = Client::connect(config(&cluster)).expect("a client");
     let session = client.session().owner("worker").ttl(TTL).open().expect("a session");
     let held = session.advisory("held").acquire().expect("a grant");

@@ -13,7 +13,7 @@ fn listed(cluster: &Cluster, flags: &[&str]) -> Vec<Value> {
 #[test]
 fn a_second_key_of_a_resource_is_warned_of_the_first_listed_and_withdrawn() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     let hold = |key: &str| {
         let flags = ["lock", "--resource", "billing db", "--hold", key];
         let mut holder = Process::start(&mut cluster.command(flags));

@@ -114,7 +114,7 @@ fn client(cluster: &Cluster) -> Client {
 #[test]
 fn without_a_session_nothing_is_acquired_and_none_is_made_for_it() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     let mut raw = Raw::connect(&cluster);
     for opened in [0, 1, u64::MAX] {
         let nobody = SessionId { shard: ShardId(0), opened: LogIndex(opened) };
@@ -130,7 +130,7 @@ fn without_a_session_nothing_is_acquired_and_none_is_made_for_it() {
 #[test]
 fn a_lock_is_freed_by_its_ticket_and_its_session_and_by_nobody_else() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     let (mut one, mut other) = (Raw::connect(&cluster), Raw::connect(&cluster));
     let (ours, theirs) = (one.open(1), other.open(2));
     let held = one.ask(&acquire(ours, 1));
@@ -154,7 +154,7 @@ fn a_lock_is_freed_by_its_ticket_and_its_session_and_by_nobody_else() {
 #[ignore = "slow: .ci/run asks for it"]
 fn the_simplest_use_keeps_its_lock_ten_times_the_ttl_under_one_epoch() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     run(async || {
         let ttl = Duration::from_secs(2);
         let session = client(&cluster).session().ttl(ttl).open().await.expect("a session");
@@ -175,7 +175,7 @@ fn the_simplest_use_keeps_its_lock_ten_times_the_ttl_under_one_epoch() {
 #[test]
 fn a_try_that_is_given_up_at_any_moment_keeps_neither_lock_nor_session() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     run(async || {
         // This client lives on, and renews whatever it believes to have.
         let client = client(&cluster);

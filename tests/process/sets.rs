@@ -8,7 +8,7 @@ use std::time::Duration;
 use palisade_client::blocking::{Client, Session};
 use palisade_client::{AcquireError, ClientConfig, SetError};
 
-use crate::support::{Cluster, one_cluster, until};
+use crate::support::{Cluster, half_the_host, one_cluster, until};
 
 /// Sets that wait for longer than this are taken for a deadlock.
 const STUCK: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ fn shuffled(rng: &mut palisade_types::Rng) -> Vec<&'static str> {
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn sets_of_the_same_keys_in_any_order_never_wait_for_each_other_in_a_circle() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let cluster = Cluster::start();
     let endpoints = cluster.endpoints();
     let inside = Mutex::new(());

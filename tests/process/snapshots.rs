@@ -7,7 +7,7 @@ use std::time::Instant;
 use palisade_client::{Client, ClientConfig, Epoch, Session};
 
 use crate::kill::{eventually, everybody_caught_up, status};
-use crate::support::{Cluster, PATIENCE, one_cluster};
+use crate::support::{Cluster, PATIENCE, half_the_host};
 
 /// A snapshot every quarter of a megabyte, in segments of one.
 pub(crate) const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
@@ -71,7 +71,7 @@ pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn a_node_that_was_away_for_longer_than_the_log_reaches_is_made_whole_by_a_snapshot() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::start_with(SETTINGS);
     run(async {
         let session = client(cluster.endpoints()).session().owner("worker").open().await.expect("a session");
@@ -107,7 +107,7 @@ fn a_node_that_was_away_for_longer_than_the_log_reaches_is_made_whole_by_a_snaps
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn nodes_killed_all_at_once_start_from_their_snapshots() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::start_with(SETTINGS);
     run(async {
         let session = client(cluster.endpoints()).session().owner("worker").open().await.expect("a session");

@@ -8,7 +8,7 @@ use std::process::Command;
 use rustix::process::{Pid, Signal};
 
 use crate::seccomp::without_pidfds;
-use crate::support::{Cluster, Finished, Process, finish, marked, one_cluster, until};
+use crate::support::{Cluster, Finished, Process, finish, half_the_host, marked, one_cluster, until};
 
 const MARK: &str = "TEST_SUPERVISOR_MARK";
 /// How often the races are run: twice, or as this variable says. The slow ones here need `-- --ignored`.
@@ -221,7 +221,7 @@ fn a_supervisor_that_is_killed_or_stopped_leaves_nothing_behind() {
 
 #[test]
 fn who_flees_by_forking_and_ending_all_the_time_is_caught() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let cluster = Cluster::start();
     // Each generation starts the next and ends; without its file the last one ends too.
     let flee = cluster.path("flee");
@@ -308,7 +308,8 @@ fn every_signal_but_those_that_nobody_catches_is_handed_on() {
     let mut tree = Tree::start(&cluster, "signals", &["lock", "--advisory", "k"], &script);
     let pid = tree.wrapper.pid().as_raw_nonzero().to_string();
     for number in numbers {
-        let sent = Command::new("kill").args([&format!("-{number}"), &pid]).status().expect("kill(1)");
+        let sent =
+            Command::new("sh").args(["-c", &format!("kill -{number} {pid}")]).status().expect("a shell");
         assert!(sent.success());
         assert_eq!(tree.wrapper.line(), number.to_string());
     }

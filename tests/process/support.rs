@@ -2,47 +2,32 @@
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
 
 use crate::network::{Host, run_at};
+pub(crate) use crate::sharing::{Permit, free_ports, half_the_host, one_cluster, the_demo};
 use crate::sys::hear_signals;
+
+/// The program of this build.
+pub(crate) const OURS: &str = env!("CARGO_BIN_EXE_palisade");
 
 /// Longer than anything here takes on a busy machine; nothing waits so long unless it is broken.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-/// Pause between two looks at something that cannot be waited for.
+/// The shortest and the longest pause between two looks at something that cannot be waited for.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const LOOK_AGAIN_MAX: Duration = Duration::from_millis(100);
 
-/// Clusters that run at a time, however many cores there are: they share one disk.
-const CLUSTERS_MAX: usize = 2;
-
-static CLUSTERS: Mutex<usize> = Mutex::new(0);
-static CLUSTER_ENDED: Condvar = Condvar::new();
-
-/// The right to run one cluster.
-pub(crate) struct Permit(());
-
-/// Waits until this test may run a cluster.
-pub(crate) fn one_cluster() -> Permit {
-    let running = CLUSTERS.lock().unwrap_or_else(PoisonError::into_inner);
-    let waited = CLUSTER_ENDED.wait_while(running, |running| *running == CLUSTERS_MAX);
-    *waited.unwrap_or_else(PoisonError::into_inner) += 1;
-    Permit(())
-}
-
-impl Drop for Permit {
-    fn drop(&mut self) {
-        *CLUSTERS.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
-        CLUSTER_ENDED.notify_one();
-    }
-}
+/// Half of the timeouts that are shipped, for clusters in which one election more does no harm.
+const QUICK_ELECTIONS: &str = "heartbeat_ms = 50\nelection_min_ms = 500\nelection_max_ms = 1000";
+/// A node fills a segment with zeros and syncs it before it serves, and all clusters share one disk.
+const SMALL_SEGMENTS: &str = "segment_bytes = 4194304";
 
 /// Says something that is seen also when the test passes.
 pub(crate) fn note(text: &str) {
@@ -53,17 +38,19 @@ pub(crate) fn note(text: &str) {
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
+        let began = Instant::now();
         if let Some(seen) = look() {
             return seen;
         }
         assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        std::thread::sleep(LOOK_AGAIN);
+        // A look may start a process, and without a pause to match it would take a CPU from all other tests.
+        std::thread::sleep((began.elapsed() * 2).clamp(LOOK_AGAIN, LOOK_AGAIN_MAX));
     }
 }
 
 /// The `palisade` of this build, without anything of the user's environment that would change it.
 pub(crate) fn palisade() -> Command {
-    program(env!("CARGO_BIN_EXE_palisade"))
+    program(OURS)
 }
 
 /// The same for another program.
@@ -225,22 +212,6 @@ impl Drop for Process {
     }
 }
 
-/// A port P such that P+1 to P+9 and P+101 to P+109 were free a moment ago, below the range from
-/// which the kernel draws.
-pub(crate) fn free_ports() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    let start = u16::try_from(std::process::id() % 80).unwrap_or(0);
-    for _ in 0..80 {
-        // Between the ports that `palisade demo` picks, or it could take those of nodes that a test has killed.
-        let base = 12_010 + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % 80 * 220;
-        if (1..=9).all(|n| free(base + n) && free(base + 100 + n)) {
-            return base;
-        }
-    }
-    panic!("no free ports");
-}
-
 /// Three nodes formatted by hand, each a `palisade serve` of its own.
 pub(crate) struct Cluster {
     dir: tempfile::TempDir,
@@ -260,23 +231,38 @@ impl Cluster {
 
     /// The same with these lines in each node's configuration.
     pub(crate) fn start_with(settings: &str) -> Cluster {
-        Cluster::start_at(None, "127.0.0.1", settings)
+        Cluster::format(settings).started()
     }
 
-    /// The same on another host, under an address that it has.
+    /// The same with the timeouts that are shipped: where failover time is the subject, a leader must stay, or
+    /// leadership is handed over, which may take as long as an election.
+    pub(crate) fn start_steady(settings: &str) -> Cluster {
+        Cluster::format_steady(settings).started()
+    }
+
+    /// Three such nodes on another host, under an address that it has.
     pub(crate) fn start_within(host: &Host, address: &str) -> Cluster {
-        Cluster::start_at(Some(host.name().to_owned()), address, "")
+        Cluster::format_at(Path::new(OURS), Some(host.name().to_owned()), address, "").started()
     }
 
-    fn start_at(host: Option<String>, address: &str, settings: &str) -> Cluster {
-        let mut cluster = Cluster::format_at(host, address, settings);
-        cluster.start_all();
-        cluster
+    fn started(mut self) -> Cluster {
+        self.start_all();
+        self
     }
 
     /// Formats three nodes, with these lines in their configurations, and starts none.
     pub(crate) fn format(settings: &str) -> Cluster {
-        Cluster::format_at(None, "127.0.0.1", settings)
+        Cluster::format_steady(&format!("{QUICK_ELECTIONS}\n{settings}"))
+    }
+
+    /// The same with the timeouts that are shipped, or that the lines name.
+    pub(crate) fn format_steady(settings: &str) -> Cluster {
+        Cluster::format_by(Path::new(OURS), settings)
+    }
+
+    /// The same by another build.
+    pub(crate) fn format_by(build: &Path, settings: &str) -> Cluster {
+        Cluster::format_at(build, None, "127.0.0.1", settings)
     }
 
     /// Starts three nodes that do not run.
@@ -300,12 +286,13 @@ impl Cluster {
         place.take().map(|mut process| process.finished(status))
     }
 
-    fn format_at(host: Option<String>, address: &str, settings: &str) -> Cluster {
+    fn format_at(build: &Path, host: Option<String>, address: &str, settings: &str) -> Cluster {
+        let segments = if settings.contains("segment_bytes") { "" } else { SMALL_SEGMENTS };
         let dir = tempfile::tempdir().expect("a directory for temporary files");
         let base = free_ports();
         let mut cluster = Cluster { dir, address: address.to_owned(), host, base, nodes: Vec::new() };
         for node in 1..=3 {
-            let mut format = format_at(address, &cluster.node_dir(node), base, node);
+            let mut format = format_at(build, address, &cluster.node_dir(node), base, node);
             if cluster.host.is_some() {
                 format.arg("--insecure");
             }
@@ -313,7 +300,7 @@ impl Cluster {
             assert_eq!(end.code, Some(0), "{}", end.stderr);
             let file = cluster.node_dir(node).join("palisade.toml");
             let text = std::fs::read_to_string(&file).expect("format wrote it");
-            std::fs::write(&file, format!("{settings}\n{text}")).expect("a configuration");
+            std::fs::write(&file, format!("{segments}\n{settings}\n{text}")).expect("a configuration");
             cluster.nodes.push(None);
         }
         cluster
@@ -481,12 +468,12 @@ pub(crate) fn format_alone(dir: &Path) -> String {
 
 /// `palisade format` of one of three nodes.
 pub(crate) fn format(dir: &Path, base: u16, node: u16) -> Command {
-    format_at("127.0.0.1", dir, base, node)
+    format_at(Path::new(OURS), "127.0.0.1", dir, base, node)
 }
 
-fn format_at(address: &str, dir: &Path, base: u16, node: u16) -> Command {
+fn format_at(build: &Path, address: &str, dir: &Path, base: u16, node: u16) -> Command {
     let peers: Vec<String> = (1..=3).map(|n| format!("{n}={address}:{}", base + n)).collect();
-    let mut command = palisade();
+    let mut command = program(build);
     command
         .args(["format", "--cluster", "test", "--node", &node.to_string(), "--peers", &peers.join(",")])
         .arg(dir);

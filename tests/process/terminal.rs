@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, channel};
 
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 
-use crate::support::{Cluster, PATIENCE, Process, one_cluster};
+use crate::support::{Cluster, PATIENCE, Process, one_cluster, the_demo};
 
 /// An interactive shell on a terminal of its own.
 struct Shell {
@@ -204,7 +204,7 @@ fn a_command_whose_output_the_shell_captures_can_ask_at_the_terminal() {
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn nodes_and_demo_run_at_a_terminal_too_in_colour_where_it_is_wanted() {
-    let _one = one_cluster();
+    let _one = the_demo();
     let cluster = Cluster::start();
     let mut shell = Shell::start(&cluster);
     shell.types("TERM=xterm $P demo; echo status:$?\n");

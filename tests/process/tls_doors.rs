@@ -16,7 +16,7 @@ use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 use crate::containers::installed;
 use crate::forming::until_says;
-use crate::support::{Cluster, Permit, Process, finish, note, one_cluster, program, until};
+use crate::support::{Cluster, Permit, Process, finish, half_the_host, note, one_cluster, program, until};
 use crate::tls_kit::{
     FILES, Link, authority, certify, certify_client, configure, connect, connect_narrow, frame, hello, https,
     settings, trust, until_logged,
@@ -33,7 +33,10 @@ struct Secured {
 
 impl Secured {
     fn format(more: &str) -> Secured {
-        let _permit = one_cluster();
+        Secured::format_under(one_cluster(), more)
+    }
+
+    fn format_under(_permit: Permit, more: &str) -> Secured {
         let cluster = Cluster::format(&format!("tls = \"require\"\ntokens = \"../tokens\"\n{FILES}{more}"));
         let ca = authority(&cluster, "ca");
         (1..=3).for_each(|node| drop(certify(&cluster, &ca, node, 90)));
@@ -45,7 +48,11 @@ impl Secured {
 
     /// Only node 1 runs. It greets clients and tells its status.
     fn first(more: &str) -> Secured {
-        let mut secured = Secured::format(more);
+        Secured::first_under(one_cluster(), more)
+    }
+
+    fn first_under(permit: Permit, more: &str) -> Secured {
+        let mut secured = Secured::format_under(permit, more);
         secured.cluster.start_node(1);
         until_logged(&secured.cluster, 1, "waiting to meet");
         secured
@@ -307,7 +314,7 @@ fn openssl_is_understood_in_each_cipher_with_padded_records_and_sees_an_orderly_
 
 #[test]
 fn records_may_be_cut_anywhere_pile_up_change_their_keys_and_end() {
-    let s = Secured::first("");
+    let s = Secured::first_under(half_the_host(), "");
     let mut link = s.open();
     let drip =
         |link: &mut Link| link.records().iter().for_each(|byte| link.tls.sock.write_all(&[*byte]).unwrap());
@@ -372,7 +379,7 @@ fn two_thousand_unfinished_handshakes_hold_up_neither_members_nor_clients() {
         return note("SKIPPED: 2,000 handshakes need 4,096 open files");
     }
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
-    let mut s = Secured::first("hello_timeout_ms = 600000\n");
+    let mut s = Secured::first_under(half_the_host(), "hello_timeout_ms = 600000\n");
     let _stalled = stalled(&s, 300);
     let mut crowd: Vec<Link> = (0..2_000).map(|_| s.open()).collect();
     for link in &mut crowd {

@@ -15,7 +15,7 @@ use palisade_tls::issue::{Authority, create_token};
 use rustix::process::Signal;
 
 use crate::forming::until_says;
-use crate::support::{Cluster, finish, note, one_cluster, until};
+use crate::support::{Cluster, finish, half_the_host, note, until};
 use crate::tls_kit::{
     FILES, Link, authority, certify, certify_client, configure, https, trust, until_logged,
 };
@@ -144,7 +144,7 @@ fn roll(cluster: &mut Cluster, key: &str, value: &str, loads: &[&Load]) {
 #[test]
 fn credentials_that_would_cost_the_locks_are_an_error_and_change_nothing() {
     use AuthenticationCause::{NoTls, Refused, Untrusted};
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::format(&format!("{FILES}tls = \"accept\"\ntokens = \"../tokens\""));
     let (ca, foreign) = (authority(&cluster, "ca"), authority(&cluster, "foreign"));
     (1..=3).for_each(|node| drop(certify(&cluster, &ca, node, 90)));
@@ -171,7 +171,7 @@ fn credentials_that_would_cost_the_locks_are_an_error_and_change_nothing() {
 
 #[test]
 fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let mut cluster = Cluster::start_with(&format!("{FILES}client_certificates = \"optional\""));
     let (old, new) = (authority(&cluster, "old"), authority(&cluster, "new"));
     (1..=3).for_each(|node| drop(certify(&cluster, &old, node, 90)));

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::kill::{eventually, everybody_caught_up, leader, status};
-use crate::support::{Cluster, Process, finish, format_alone, one_cluster, palisade};
+use crate::support::{Cluster, Process, finish, format_alone, half_the_host, one_cluster, palisade};
 
 /// Writers, each of which starts a cycle so often.
 const WRITERS: usize = 4;
@@ -115,8 +115,8 @@ fn hand_overs(cluster: &Cluster, node: u16) -> (u64, u64) {
 
 #[test]
 fn a_rolling_restart_hands_over_and_loses_nothing() {
-    let _one = one_cluster();
-    let mut cluster = Cluster::start();
+    let _half = half_the_host();
+    let mut cluster = Cluster::start_steady("");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let ledger = Ledger::default();
     runtime.block_on(async {
@@ -150,7 +150,7 @@ fn json(text: &str) -> Value {
 #[test]
 fn an_operator_hands_leadership_to_a_node_and_it_is_on_record() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let led = runtime.block_on(leader(&cluster));
     let to = led % 3 + 1;
@@ -182,7 +182,7 @@ fn an_operator_hands_leadership_to_a_node_and_it_is_on_record() {
 #[test]
 fn a_leader_that_nobody_follows_stops_without_handing_over() {
     let _one = one_cluster();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_steady("");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let led = runtime.block_on(leader(&cluster));
     for node in (1..=3).filter(|node| *node != led) {

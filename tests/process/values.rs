@@ -5,7 +5,7 @@ use palisade_client::blocking::Client;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, Process, finish, one_cluster, until};
+use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, until};
 
 #[allow(dead_code, reason = "its main is not run here")]
 #[path = "../../net/client/examples/service_discovery.rs"]
@@ -90,8 +90,8 @@ fn with_a_command_the_key_lasts_as_long_as_that_and_the_status_is_the_commands()
 
 #[test]
 fn a_killed_process_leaves_its_key_until_its_ttl_or_a_death_report() {
-    let _one = one_cluster();
-    let cluster = Cluster::start();
+    let _half = half_the_host();
+    let cluster = Cluster::start_steady("");
     let (mut silent, _) = put(&cluster, &["--ttl", "1s", "silent", "v"]);
     let (mut reported, line) = put(&cluster, &["--ttl", "10m", "reported", "v"]);
     silent.kill();

@@ -7,7 +7,7 @@ use crate::support::{Cluster, Finished, Process, finish, one_cluster, until};
 
 /// A cluster that has a leader, however busy this host is.
 fn usable_cluster() -> Cluster {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_steady("");
     let end = finish(&mut cluster.command(["--timeout", "1m", "describe", "k"]));
     assert_eq!(end.code, Some(0), "{}", end.stderr);
     cluster
@@ -173,11 +173,20 @@ fn locks_are_listed_by_prefix_and_by_whether_they_are_held() {
 }
 
 #[test]
-fn what_was_typed_as_elsewhere_or_came_to_nothing_is_explained() {
+fn unquoted_command_suggests_sh_c() {
     let _one = one_cluster();
-    let cluster = usable_cluster();
-    says(&cluster, &["lock", "--advisory", "k", "--", "echo hi"], 127, &["sh -c 'echo hi'"]);
-    says(&cluster, &["get", "gone"], 1, &["no such key", "palisade put"]);
+    says(&usable_cluster(), &["lock", "--advisory", "k", "--", "echo hi"], 127, &["sh -c 'echo hi'"]);
+}
+
+#[test]
+fn get_of_a_missing_key_suggests_put() {
+    let _one = one_cluster();
+    says(&usable_cluster(), &["get", "gone"], 1, &["no such key", "palisade put"]);
+}
+
+#[test]
+fn report_of_an_unknown_owner_says_that_nobody_was_reported() {
+    let _one = one_cluster();
     let typo = ["report-dead", "--owner", "typo", "--evidence", "x"];
-    says(&cluster, &typo, 0, &["nobody was reported", "typo", "palisade sessions"]);
+    says(&usable_cluster(), &typo, 0, &["nobody was reported", "typo", "palisade sessions"]);
 }

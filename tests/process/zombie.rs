@@ -10,7 +10,7 @@ use std::time::Duration;
 use palisade_client::{Client, ClientConfig, Epoch, Fence, Floor, LostReason, Refused};
 use rustix::process::Signal;
 
-use crate::support::{Cluster, PATIENCE, Process, one_cluster};
+use crate::support::{Cluster, PATIENCE, Process, half_the_host};
 
 const ENDPOINTS: &str = "TEST_ZOMBIE_ENDPOINTS";
 const RESOURCE: &str = "TEST_ZOMBIE_RESOURCE";
@@ -69,8 +69,8 @@ fn holder() {
 
 #[test]
 fn the_late_write_of_a_stopped_holder_is_refused() {
-    let _one = one_cluster();
-    let cluster = Cluster::start();
+    let _half = half_the_host();
+    let cluster = Cluster::start_steady("");
     let path = cluster.path("ledger");
     let mut command = std::process::Command::new(std::env::current_exe().expect("this executable"));
     command.args(["--exact", "zombie::holder", "--nocapture", "--test-threads=1"]);

@@ -5,7 +5,7 @@ use palisade_disk_faults::{Call, Cut, Fault, Rule};
 
 use super::{Machines, QUICK, end_of, grants_go_on, nothing_is_lost, under_load};
 use crate::kill::{eventually, everybody_caught_up, leader, status};
-use crate::support::{Finished, finish, one_cluster, palisade};
+use crate::support::{Finished, finish, half_the_host, palisade};
 
 /// It ended with this status, and its last words say all of this.
 fn ended(end: &Finished, code: i32, says: &[&str]) {
@@ -34,7 +34,7 @@ fn follower(leader: u16) -> u16 {
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn a_write_or_sync_that_failed_is_not_tried_again_and_nothing_in_it_was_acknowledged() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };
     under_load(&mut machines, async |machines, client, ledger| {
         let writes = Rule::every(&[Call::Write], Fault::Io).of("wal-");
@@ -72,7 +72,7 @@ fn a_write_or_sync_that_failed_is_not_tried_again_and_nothing_in_it_was_acknowle
 
 #[test]
 fn the_others_go_on_without_a_node_whose_disk_failed_and_take_it_back() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };
     let rules = [
         (Rule::every(&[Call::Sync], Fault::Io).of("wal-").nth(1), "error 5"),
@@ -101,7 +101,7 @@ fn the_others_go_on_without_a_node_whose_disk_failed_and_take_it_back() {
 /// Whatever the start reads or writes: it says which file and why, and tries nothing twice.
 #[test]
 fn a_start_on_a_disk_that_fails_is_refused_with_the_reason() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };
     under_load(&mut machines, async |machines, _, ledger| {
         grants_go_on(ledger, 50).await;
@@ -126,7 +126,7 @@ fn a_start_on_a_disk_that_fails_is_refused_with_the_reason() {
 /// What the others have too is fetched from them, though the disk goes on failing where it did.
 #[test]
 fn a_log_that_cannot_be_read_is_fetched_from_the_others() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };
     under_load(&mut machines, async |machines, _, ledger| {
         grants_go_on(ledger, 50).await;
@@ -147,7 +147,7 @@ fn a_log_that_cannot_be_read_is_fetched_from_the_others() {
 /// Of a snapshot the log has no need yet.
 #[test]
 fn a_snapshot_that_finds_no_room_is_given_up_and_taken_when_there_is() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start("snapshot_bytes = 65536") else { return };
     under_load(&mut machines, async |machines, _, ledger| {
         let led = leader(&machines.cluster).await;
@@ -173,7 +173,7 @@ fn a_snapshot_that_finds_no_room_is_given_up_and_taken_when_there_is() {
 /// As some older file systems are, and some behind a network.
 #[test]
 fn a_disk_that_can_neither_allocate_nor_sync_a_directory_will_do() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };
     for disk in &machines.disks {
         disk.fail(Rule::every(&[Call::Allocate], Fault::Unknown));

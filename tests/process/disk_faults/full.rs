@@ -11,14 +11,14 @@ use palisade_disk_faults::small::{mount_ext4, mount_for_oneself, mount_partition
 
 use super::{Machines, QUICK, grants_go_on, under_load};
 use crate::kill::{eventually, everybody_caught_up, leader};
-use crate::support::{Cluster, finish, note, one_cluster};
+use crate::support::{Cluster, finish, half_the_host, note};
 
 /// Room for the journal of the file system and for some segments.
 const BYTES: u64 = 24 << 20;
 
 /// Three nodes, each on a small file system of its own. Only this thread and what it starts sees them.
 fn small_machines(settings: &str) -> Option<Machines> {
-    let cluster = Cluster::format(&format!("{}\n{QUICK}{settings}", super::SETTINGS));
+    let cluster = Cluster::format_steady(&format!("{}\n{QUICK}{settings}", super::SETTINGS));
     let mount = |node: u16| {
         let at = cluster.node_dir(node);
         let formatted = cluster.path(&format!("formatted-{node}"));
@@ -41,7 +41,7 @@ fn small_machines(settings: &str) -> Option<Machines> {
 
 /// Runs a test on a thread of its own, whose mounts go with it.
 fn with_own_mounts(test: fn()) {
-    let _one = one_cluster();
+    let _half = half_the_host();
     if let Err(panic) = std::thread::spawn(test).join() {
         std::panic::resume_unwind(panic);
     }

@@ -31,7 +31,7 @@ struct Machines {
 impl Machines {
     /// Formats and starts them; where there are no such disks, says what is SKIPPED and why.
     fn start(settings: &str) -> Option<Machines> {
-        let cluster = Cluster::format(&format!("{SETTINGS}\n{settings}"));
+        let cluster = Cluster::format_steady(&format!("{SETTINGS}\n{settings}"));
         let mut machines = Machines { cluster, disks: Vec::new() };
         for node in 1..=3 {
             let (at, below) =

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 
 use super::{Machines, QUICK, grants_go_on, under_load};
 use crate::kill::{Ledger, eventually, everybody_caught_up, leader};
-use crate::support::{note, one_cluster};
+use crate::support::{half_the_host, note};
 
 const CUTS: &str = "TEST_POWER_CUTS";
 const CUTS_DEFAULT: u32 = 20;
@@ -104,7 +104,7 @@ async fn rounds(machines: &mut Machines, client: &Client, ledger: &Ledger, cuts:
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn nothing_acknowledged_is_lost_when_the_power_of_all_nodes_is_cut() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start(&format!("{QUICK}snapshot_bytes = 65536")) else { return };
     let number = |name, default| std::env::var(name).map_or(default, |n| n.parse().expect("a number"));
     let cuts = number(CUTS, CUTS_DEFAULT.into()) as u32;

@@ -2,7 +2,7 @@
 
 use super::{Machines, QUICK, grants_go_on, under_load};
 use crate::kill::{eventually, everybody_caught_up, leader, status};
-use crate::support::{finish, one_cluster, palisade};
+use crate::support::{finish, half_the_host, palisade};
 
 /// Waits for a sync of such a file to hang at the node.
 async fn hang(machines: &Machines, node: u16, name: &str) {
@@ -12,7 +12,7 @@ async fn hang(machines: &Machines, node: u16, name: &str) {
 
 #[test]
 fn a_cluster_goes_on_while_a_sync_of_a_follower_hangs() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start("") else { return };
     under_load(&mut machines, async |machines, _, ledger| {
         let led = leader(&machines.cluster).await;
@@ -35,7 +35,7 @@ fn a_cluster_goes_on_while_a_sync_of_a_follower_hangs() {
 #[test]
 #[ignore = "slow: .ci/run asks for it"]
 fn a_leader_whose_sync_hangs_is_replaced_and_is_one_of_the_others_when_it_is_released() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };
     under_load(&mut machines, async |machines, _, ledger| {
         // A batch or a seal; the directory of a new segment, which is missed when the one before is full.
@@ -67,7 +67,7 @@ fn a_leader_whose_sync_hangs_is_replaced_and_is_one_of_the_others_when_it_is_rel
 /// Who looks after a node must not take it for dead while it reads a long log.
 #[test]
 fn a_node_that_recovers_lives_and_is_not_ready() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };
     under_load(&mut machines, async |machines, _, ledger| {
         grants_go_on(ledger, 20).await;
@@ -88,7 +88,7 @@ fn a_node_that_recovers_lives_and_is_not_ready() {
 
 #[test]
 fn a_snapshot_whose_sync_hangs_holds_up_nobody() {
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start("snapshot_bytes = 65536") else { return };
     under_load(&mut machines, async |machines, _, ledger| {
         let led = leader(&machines.cluster).await;
@@ -110,7 +110,7 @@ fn a_snapshot_whose_sync_hangs_holds_up_nobody() {
 fn writes_that_end_short_are_written_to_their_ends() {
     /// A batch of several pages.
     const VALUE: [u8; 15_000] = [7; 15_000];
-    let _one = one_cluster();
+    let _half = half_the_host();
     let Some(mut machines) = Machines::start("snapshot_bytes = 262144") else { return };
     machines.disks.iter().for_each(|disk| disk.shorten(10));
     under_load(&mut machines, async |machines, client, ledger| {

@@ -24,7 +24,7 @@ fn one_host_runs_a_slot_and_waiting_or_late_hosts_succeed_in_silence() {
     let waiters = [cluster.spawn(again), cluster.spawn(again)];
     cluster.until_waiting("j", 2);
     cluster.ends("palisade once j --slot s -n -- echo again", 1, "held by first");
-    cluster.ends("palisade once j --slot s -w 50ms -E 9 -- echo again", 9, "ran out");
+    cluster.ends("palisade once j --slot s -w 2s -E 9 -- echo again", 9, "ran out");
     cluster.prints("touch go");
     assert!(first.wait().success());
     for mut other in waiters.into_iter().chain([cluster.spawn(again)]) {

@@ -2,11 +2,16 @@
 //! somewhere, and its pages can be read on a screen.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use palisade::config;
-use palisade_types::limits::ClusterLimits;
+use palisade_types::access::DOCUMENT_BYTES_MAX;
+use palisade_types::caller::{NAMES_BYTES_MAX, NAMES_MAX};
+use palisade_types::limits::{self, ClusterLimits};
+use palisade_types::members::{MEMBERS_MAX, VOTERS_MAX};
+use palisade_types::name::NAME_BYTES_MAX;
 use palisade_types::{Mutant, NodeId};
 
 /// The most lines of the README, and of any other Markdown file.
@@ -181,11 +186,16 @@ fn every_link_leads_to_a_file_and_a_heading() {
     assert!(followed > 100, "only {followed} links were found");
 }
 
+/// The configuration that `format` writes, with every default in a comment.
+fn template() -> String {
+    let peers = BTreeMap::from([(NodeId(1), "127.0.0.1:7401".to_owned())]);
+    config::template("127.0.0.1:7401".parse().expect("an address"), false, &peers)
+}
+
 #[test]
 fn every_key_of_the_configuration_has_its_row_with_its_default() {
     let page = read("docs/configuration.md");
-    let peers = BTreeMap::from([(NodeId(1), "127.0.0.1:7401".to_owned())]);
-    let template = config::template("127.0.0.1:7401".parse().expect("an address"), false, &peers);
+    let template = template();
     let mut keys = 0;
     for line in template.lines().take_while(|line| *line != "[peers]") {
         let Some((key, default)) = line.trim_start_matches("# ").split_once(" = ") else { continue };
@@ -245,38 +255,90 @@ fn every_command_is_in_the_table_of_commands() {
 fn every_exit_status_has_its_row() {
     let page = read("docs/cli.md");
     let (_, table) = page.split_once("## Exit statuses").expect("the statuses");
-    let statuses = read("src/cli/src/exit.rs");
-    let statuses = statuses.lines().filter(|line| line.starts_with("pub(crate) const "));
+    let cells = table.lines().filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
+    let listed: Vec<&str> = cells.flat_map(|cell| cell.split([' ', ','])).collect();
+    let (command_line, mut server) = (read("src/cli/src/exit.rs"), String::new());
+    sources(&root().join("src/server"), &mut server);
+    let constants = command_line.lines().filter(|line| line.starts_with("pub(crate) const "));
+    let constants = constants.chain(server.lines().filter(|line| line.contains("const EXIT_")));
     let numbers: Vec<&str> =
-        statuses.filter_map(|line| line.rsplit_once(" = ")?.1.strip_suffix(';')).collect();
-    assert!(numbers.len() >= 9, "{numbers:?}");
+        constants.filter_map(|line| line.rsplit_once(" = ")?.1.strip_suffix(';')).collect();
+    assert!(numbers.len() >= 13, "{numbers:?}");
     for number in numbers {
-        let is_of = |row: &str| row.split(" | ").next().is_some_and(|cell| cell.contains(number));
-        assert!(table.lines().any(|row| row.starts_with("| ") && is_of(row)), "status {number}");
+        assert!(listed.contains(&number), "status {number}");
     }
 }
 
-#[test]
-fn the_limits_of_a_cluster_are_those_of_the_page() {
+/// A number as the manual writes it.
+fn count(number: impl Display) -> String {
+    let digits = number.to_string();
+    let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
+    groups.collect::<Vec<_>>().join(",")
+}
+
+/// Bytes in the largest unit that divides them.
+fn size(bytes: u64) -> String {
+    let power = (bytes.trailing_zeros() / 10).min(3);
+    format!("{} {}", bytes >> (10 * power), ["bytes", "KiB", "MiB", "GiB"][power as usize])
+}
+
+/// The row of docs/limits.md that begins with these words has a value that begins with those.
+#[track_caller]
+fn limit_is(words: &str, value: impl Display) {
     let page = read("docs/limits.md");
-    let (_, rest) = page.split_once("\n## Cluster").expect("the cluster's limits");
-    let (table, _) = rest.split_once("\n## ").expect("what follows them");
-    let limits = ClusterLimits::default();
-    for limit in [
-        limits.sessions,
-        limits.claims,
-        limits.waiters_per_key,
-        limits.idle_keys,
-        limits.resource_claims,
-        limits.ended_sessions,
-    ] {
-        let digits = limit.to_string();
-        let groups: Vec<&str> =
-            digits.as_bytes().rchunks(3).rev().filter_map(|group| std::str::from_utf8(group).ok()).collect();
-        let value = groups.join(",");
-        assert!(table.contains(&format!("| {value}")), "{value}");
-    }
-    assert_eq!(limits.state_bytes, 1 << 30, "the page says 1 GiB");
+    let mut rows = page.lines().filter_map(|row| row.strip_prefix("| ")).filter(|row| row.starts_with(words));
+    let cell =
+        rows.next().and_then(|row| row.split(" | ").nth(1)).unwrap_or_else(|| panic!("no row {words}"));
+    assert_eq!(rows.next(), None, "two rows begin with {words}");
+    let rest = cell.strip_prefix(&value.to_string());
+    let ends = |rest: &str| rest.is_empty() || [", ", "; ", " "].iter().any(|gap| rest.starts_with(gap));
+    assert!(rest.is_some_and(ends), "{words}: the page says {cell:?}, the code {value}");
+}
+
+#[test]
+fn every_limit_of_a_cluster_is_that_of_its_row() {
+    let cluster = ClusterLimits::default();
+    assert_eq!(limits::KEPT_SHARE, 4, "the page says a quarter");
+    limit_is("State:", size(cluster.state_bytes));
+    limit_is("Sessions |", count(cluster.sessions));
+    limit_is("Keys held or awaited", count(cluster.claims));
+    limit_is("Clients that wait for one key", count(cluster.waiters_per_key));
+    limit_is("Records of free keys", count(cluster.idle_keys));
+    limit_is("[Notes]", count(limits::NOTES_MAX));
+    limit_is("[Jobs]", count(limits::JOBS_MAX));
+    limit_is("Slots on record", format!("{0} that are done, and {0} others", count(limits::SLOTS_KEPT)));
+    let per_key = limits::RESOURCES_PER_KEY_MAX;
+    limit_is("Claims that a key", format!("{}; {per_key} of one key", count(cluster.resource_claims)));
+    limit_is("Ended sessions", count(cluster.ended_sessions));
+    limit_is("Actions of operators", count(limits::OPERATOR_ACTS_KEPT));
+    limit_is("Transitions on record", limits::TRANSITIONS_KEPT);
+    limit_is("Members", format!("{MEMBERS_MAX}, of which {VOTERS_MAX} vote"));
+    limit_is("Commands that a learner", count(limits::BEHIND_MAX));
+    limit_is("Keys that a session", count(cluster.keys_per_session));
+    limit_is("Finished tickets", limits::OUTCOMES_KEPT);
+    let (shortest, longest) = (limits::TTL_MIN.as_millis(), limits::TTL_MAX.as_secs_f64() / 3_600.0);
+    limit_is("Time to live", format!("{shortest} ms to {longest} h"));
+    limit_is("Name of a key", format!("1 to {NAME_BYTES_MAX} bytes"));
+    limit_is("Value of an ephemeral key", size(limits::VALUE_BYTES_MAX as u64));
+    limit_is("Rows of a page", count(limits::PAGE_ROWS_MAX));
+    limit_is("Waiters that `describe`", limits::DESCRIBE_WAITERS_MAX);
+    limit_is("Access document", size(DOCUMENT_BYTES_MAX as u64));
+    limit_is("Names of one client", format!("{NAMES_MAX}, of {} bytes", count(NAMES_BYTES_MAX)));
+}
+
+#[test]
+fn every_default_limit_of_a_node_is_that_of_its_row() {
+    let template = template();
+    let default = |key: &str| -> u64 {
+        let value = template.lines().find_map(|line| line.strip_prefix(&format!("# {key} = ")));
+        value.and_then(|value| value.parse().ok()).expect(key)
+    };
+    limit_is("Client connections", count(default("connections_max")));
+    limit_is("Unanswered requests", count(default("inflight_max")));
+    let [all, each] = ["watches_max", "watches_per_connection"].map(|key| count(default(key)));
+    limit_is("Watches", format!("{all}; {each} of a connection"));
+    limit_is("Events kept", count(default("watch_history")));
+    limit_is("Size of the log", size(default("log_bytes_max")));
 }
 
 /// All source text below a folder, with continued strings joined, and without its tests.

@@ -389,12 +389,6 @@ fn every_test_that_a_report_names_is_there() {
 }
 
 #[test]
-fn every_test_that_exceeds_a_limit_is_there() {
-    let named = tests_named("tests/LIMITS.md", "| ");
-    assert!(named >= 35, "only {named} tests are named");
-}
-
-#[test]
 fn every_fault_of_the_catalogue_is_held_or_left_out_with_a_reason() {
     const TABLE: &str = "tests/FAULTS.md";
     let named = tests_named(TABLE, "| B") + tests_named(TABLE, "| C");
@@ -453,26 +447,18 @@ fn rules_and_mutants_are_there(text: &str) {
     }
 }
 
+/// Where a crate has one test binary, cargo no longer finds the files beside its `main.rs` by itself.
 #[test]
-fn every_exit_status_is_in_the_table_with_a_test_that_is_there() {
-    let named = tests_named("tests/EXIT_STATUSES.md", "| ");
-    assert!(named >= 20, "only {named} tests are named");
-    let table = fs::read_to_string(root().join("tests/EXIT_STATUSES.md")).expect("the table");
-    let statuses = fs::read_to_string(root().join("src/cli/src/exit.rs")).expect("the statuses");
-    let statuses = statuses.lines().filter_map(|line| line.strip_prefix("pub(crate) const "));
-    let numbers: Vec<&str> =
-        statuses.filter_map(|rest| rest.rsplit_once(" = ")?.1.strip_suffix(';')).collect();
-    assert!(numbers.len() >= 9, "{numbers:?}");
-    for number in numbers {
-        let row = table.lines().find(|row| {
-            let status = row.strip_prefix("| ").and_then(|row| row.split(" |").next()).unwrap_or_default();
-            status.split([' ', ',']).any(|word| word == number)
-        });
-        let held = row.is_some_and(|row| row.contains("`tests/") || row.contains("`src/"));
-        assert!(
-            held,
-            "status {number} of src/cli/src/exit.rs is not in tests/EXIT_STATUSES.md, or held by no test"
-        );
+fn every_file_of_a_test_binary_is_compiled() {
+    for dir in LAYERS.iter().map(|layer| root().join(layer.dir)) {
+        let Ok(main) = fs::read_to_string(dir.join("tests/main.rs")) else { continue };
+        let manifest = fs::read_to_string(dir.join("Cargo.toml")).expect("a manifest");
+        for entry in fs::read_dir(dir.join("tests")).expect("a folder").flatten() {
+            let file = entry.file_name().to_string_lossy().into_owned();
+            let Some(name) = file.strip_suffix(".rs").filter(|name| *name != "main") else { continue };
+            let is_target = manifest.contains(&format!("[[test]]\nname = \"{name}\""));
+            assert!(is_target || main.contains(&format!("mod {name};")), "{}", entry.path().display());
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use palisade_types::{
     ClusterId, ClusterVersion, Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time,
 };
-use palisade_wire::{Member, Push, Request, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES};
+use palisade_wire::{Member, Push, Request, VERSION_ACCESS, VERSION_ERRANDS};
 
 use crate::api::{
     Action, CallId, ClaimId, Event, Input, LinkError, LinkId, LostReason, SessionHandle, WriteId,
@@ -352,10 +352,10 @@ impl Core {
     /// The refusal of a request that the connected node would not understand.
     pub(crate) fn too_new(&self, request: &Request) -> Option<Refusal> {
         let peer = self.connection.peer()?;
-        let needed = match peer.version {
-            ..VERSION_NOTES if request.needs_wire_5() => ClusterVersion::NOTES,
-            ..VERSION_ACCESS if request.needs_wire_6() => ClusterVersion::ACCESS,
-            _ => return None,
+        let needed = match request.kind().min_version() {
+            since if since <= peer.version => return None,
+            ..VERSION_ACCESS => ClusterVersion::NOTES,
+            _ => ClusterVersion::ACCESS,
         };
         // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
         let present = match peer.version {

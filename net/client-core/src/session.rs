@@ -5,9 +5,9 @@ use ::core::time::Duration;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::limits::{THE_LOG, TTL_DEFAULT};
+use palisade_types::limits::TTL_DEFAULT;
 use palisade_types::time::millis;
-use palisade_types::{Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Ticket, Time};
+use palisade_types::{LimitKind, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Ticket, Time};
 use palisade_wire::{RENEW_SESSIONS_MAX, Request};
 
 use crate::api::{ClaimId, Event, LostReason, SessionHandle, SessionSpec, WriteId};
@@ -34,7 +34,7 @@ pub(crate) fn retry_after(refusal: &Refusal, attempts: u32, config: &CoreConfig,
             let asked = Duration::from_millis(u64::from(*retry_after_ms)).min(BUSY_MAX);
             jittered(asked.max(config.backoff_min), rng)
         }
-        Refusal::QuotaExceeded { what, .. } if what != THE_LOG => {
+        Refusal::QuotaExceeded { .. } if refusal.limit_kind() != Some(LimitKind::Log) => {
             growing(config, config.backoff_max * FULL_PATIENCE, attempts, rng)
         }
         _ => backoff(config, attempts, rng),
@@ -539,7 +539,7 @@ pub(crate) fn cluster_is_full(refusal: &Refusal) -> bool {
 
 /// Whether a limit of the access document is reached. A client that asked again would be a waiter that no limit counts.
 fn is_access_limit(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::QuotaExceeded { what, .. } if what.starts_with("by the access document"))
+    refusal.limit_kind() == Some(LimitKind::AccessDocument)
 }
 
 /// Whether the request is not repeated: it is refused for good, its own session is full, or it has reached a limit of the

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{ClaimResult, Event, LostReason};
-use palisade_types::{Class, NodeId, Outcome, Refusal, Reply, Ticket};
+use palisade_types::{Class, LimitKind, NodeId, Outcome, Refusal, Reply, Ticket};
 use palisade_wire::{Push, Request, Wait};
 
 use crate::kit::{World, fence, holder, refused, renewed, session_id};
@@ -306,10 +306,25 @@ fn a_full_session_refuses_at_once_who_waits_as_well_and_asks_no_more() {
     }
 }
 
-/// Each refusal of a cluster at its limit is an entry in its log.
+/// A refusal by the state machine is an entry in the log. One for a full log is not.
 #[test]
-fn a_full_cluster_is_asked_ever_more_rarely() {
+fn the_kind_of_a_limit_says_how_often_a_claim_is_repeated() {
+    for version in [6, 7] {
+        for (kind, times) in [
+            (LimitKind::WaitersPerKey, 20..70),
+            (LimitKind::Other, 20..70),
+            (LimitKind::Log, 200..3_000),
+            (LimitKind::AccessDocument, 1..2),
+        ] {
+            let asked = acquires_in_five_minutes(version, &kind.exceeded(1u32));
+            assert!(times.contains(&asked), "{kind:?} in version {version}: it asked {asked} times");
+        }
+    }
+}
+
+fn acquires_in_five_minutes(version: u16, refusal: &Refusal) -> u32 {
     let mut w = World::new();
+    w.version = version;
     let (handle, session) = w.open(TTL);
     w.acquire(handle, Wait::Forever);
     let (mut asked, mut refused_ticket) = (0, None);
@@ -323,14 +338,19 @@ fn a_full_cluster_is_asked_ever_more_rarely() {
                 }
                 Request::Acquire { ticket, .. } => {
                     (asked, refused_ticket) = (asked + 1, Some(ticket));
-                    refused(Refusal::QuotaExceeded { what: "the queue of this key".to_string(), limit: 1 })
+                    refused(refusal.clone())
+                }
+                Request::Release { ticket, .. } => {
+                    Reply::Finished { session, ticket, outcome: Outcome::Refused }
                 }
                 other => panic!("{session}: {other:?}"),
             };
-            w.reply(id, reply);
+            let mut bytes = Vec::new();
+            palisade_wire::encode_reply_in(version, &reply, None, id, &mut bytes);
+            w.bytes(&bytes);
         }
     }
-    assert!((20..70).contains(&asked), "in five minutes it asked {asked} times");
+    asked
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::clock;
 use crate::command::{Command, Tag};
 use crate::config::ClientConfig;
 use crate::driver::Driver;
-use crate::error::{CallError, ConnectError};
+use crate::error::{CallError, ConnectError, IS_FULL};
 use crate::link::{self, Dialer};
 use crate::rejections::AuthenticationError;
 use crate::session::SessionBuilder;
@@ -148,7 +148,7 @@ impl Trouble {
             LinkError::Silent => "has fallen silent".to_owned(),
             LinkError::Protocol(what) => format!("does not speak our protocol: {what}"),
             LinkError::Refused { reason: RefusedReason::Full, text } => {
-                return self.keep(format!("{endpoint}: is full: {text}"), true);
+                return self.keep(format!("{endpoint}: {IS_FULL}: {text}"), true);
             }
             LinkError::Refused { text, .. } => format!("refuses us: {text}"),
             LinkError::OtherCluster => "belongs to another cluster".to_owned(),

@@ -6,7 +6,7 @@ use std::{fmt, io};
 use palisade_client_core as core;
 use palisade_types::time::Span;
 use palisade_types::{
-    Cause, HolderInfo, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing,
+    Cause, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing,
 };
 
 use crate::rejections::AuthenticationError;
@@ -99,7 +99,7 @@ pub enum CallError {
     Unavailable {
         /// How long it was tried.
         waited: Duration,
-        /// The last connection problem, for logs.
+        /// The last connection problem, for logs. Programs ask [`CallError::unavailable_cause`].
         last: String,
     },
     /// The session is gone. Final.
@@ -133,6 +133,23 @@ pub enum CallError {
     Authentication(AuthenticationError),
 }
 
+/// What a client met last before a call failed as [`CallError::Unavailable`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnavailableCause {
+    /// A node has as many clients as it takes.
+    Full,
+    /// An endpoint answers in HTTP: it is the wrong port.
+    Http,
+    /// Anything else, such as a node that does not answer or knows no leader.
+    Other,
+}
+
+// Programs match on the fields of `Unavailable`, so it cannot gain one for the cause. The client puts one of these behind
+// the endpoint in `last`, and only `unavailable_cause` reads them.
+pub(crate) const IS_FULL: &str = "is full";
+pub(crate) const ANSWERS_IN_HTTP: &str = "answers in HTTP";
+
 /// A name of a caller's.
 pub(crate) fn name(what: &'static str, text: &str) -> Result<Name, CallError> {
     Name::new(text).map_err(|error| CallError::Name { what, error })
@@ -143,6 +160,26 @@ impl CallError {
     /// not accepted at all are [`CallError::Authentication`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, CallError::Refused(refusal) | CallError::SessionLost(LostReason::Refused(refusal)) if refusal.is_not_allowed())
+    }
+
+    /// Which limit the call has reached, if it was refused for one.
+    pub fn limit_kind(&self) -> Option<LimitKind> {
+        match self {
+            CallError::Refused(refusal) | CallError::SessionLost(LostReason::Refused(refusal)) => {
+                refusal.limit_kind()
+            }
+            _ => None,
+        }
+    }
+
+    /// Why no cluster was usable, if that is the error.
+    pub fn unavailable_cause(&self) -> Option<UnavailableCause> {
+        let CallError::Unavailable { last, .. } = self else { return None };
+        Some(match last.split_once(": ") {
+            Some((_, met)) if met.starts_with(IS_FULL) => UnavailableCause::Full,
+            Some((_, met)) if met.starts_with(ANSWERS_IN_HTTP) => UnavailableCause::Http,
+            _ => UnavailableCause::Other,
+        })
     }
 
     /// Whether the same call can never succeed. Ask this in a retry loop.
@@ -276,6 +313,14 @@ impl AcquireError {
     /// As [`CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, AcquireError::Call(error) if error.is_not_allowed())
+    }
+
+    /// As [`CallError::limit_kind`].
+    pub fn limit_kind(&self) -> Option<LimitKind> {
+        match self {
+            AcquireError::Call(error) => error.limit_kind(),
+            _ => None,
+        }
     }
 
     /// Whether the same acquire, on the same session, can never succeed. Ask this in a retry loop.

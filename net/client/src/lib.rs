@@ -71,6 +71,7 @@ pub use credentials::{CredentialFiles, Credentials};
 pub use election::{CampaignRequest, Leader, Leadership};
 pub use error::{
     AcquireError, CallError, ConnectError, LostReason, NotDowngraded, ReportError, ShutDownError, TooLate,
+    UnavailableCause,
 };
 pub use lock::{AdvisoryRequest, FencedRequest, Guard, Queued};
 pub use observe::{NotAnElection, ObserveError, ObserveRequest, Observed, Observer};
@@ -86,8 +87,8 @@ pub use palisade_types::reply::{
 pub use palisade_types::{
     Actor, AuditRow, BackupPlan, Caller, Cause, Class, ClusterId, ClusterIdentity, ClusterVersion, Cursor,
     CursorError, Description, Epoch, Event, Fence, FenceError, Floor, Happened, HolderInfo, Incarnation,
-    LockRow, LogIndex, MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow,
-    OperatorAct, OperatorRow, Outcome, Refusal, Refused, ResourceRow, RunState, Selector, SessionId,
+    LimitKind, LockRow, LogIndex, MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent,
+    NoteRow, OperatorAct, OperatorRow, Outcome, Refusal, Refused, ResourceRow, RunState, Selector, SessionId,
     SessionRow, Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind,
     Value, ValueRow, WaiterInfo,
 };

@@ -15,6 +15,7 @@ use tokio::task::AbortHandle;
 
 use crate::config::ClientConfig;
 use crate::credentials::{Credentials, Loaded};
+use crate::error::ANSWERS_IN_HTTP;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 use handshake::{await_turn, secure};
 
@@ -107,7 +108,7 @@ enum Never {}
 
 /// Who answers is a web server.
 #[derive(Debug, thiserror::Error)]
-#[error("answers in HTTP, as the administration port of a node does{}", instead.as_deref().unwrap_or_default())]
+#[error("{}, as the administration port of a node does{}", ANSWERS_IN_HTTP, instead.as_deref().unwrap_or_default())]
 struct Http {
     /// What to say of the port that is probably meant.
     instead: Option<String>,

@@ -191,6 +191,7 @@ async fn who_waits_in_vain_for_room_at_a_node_learns_that_it_is_full() {
     let full = Client::connect(config).unwrap().session().open().await.err().unwrap();
     let why = "is full: 3 clients are here";
     assert!(matches!(&full, CallError::Unavailable { last, .. } if last.ends_with(why)), "{full}");
+    assert_eq!(full.unavailable_cause(), Some(palisade_client::UnavailableCause::Full));
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, Me
 /// The first field of every hello: the bytes `PLSD`.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
 /// The protocol version this build speaks.
-pub const VERSION: u16 = 6;
+pub const VERSION: u16 = 7;
 /// The oldest version this build speaks.
 pub const VERSION_MIN: u16 = 1;
 /// From this version on a grant may carry a signature, and a node's status the identity of its cluster.
@@ -29,6 +29,8 @@ pub const VERSION_ERRANDS: u16 = 4;
 pub const VERSION_NOTES: u16 = 5;
 /// From this version on there are the access document and the audit, and events carry names.
 pub const VERSION_ACCESS: u16 = 6;
+/// From this version on a refusal gives the kind of a limit, and that a right is missing, as numbers.
+pub const VERSION_LIMIT_KINDS: u16 = 7;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 

@@ -3,12 +3,13 @@
 use palisade_types::reply::{HostStatus, TlsStatus};
 use palisade_types::{DecodeError, Reader, Writer};
 
+use crate::VERSION_ACCESS;
 use crate::parts::{put_text, text};
 
-pub(crate) fn put_host(w: &mut Writer<'_>, host: &HostStatus) {
+pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     put_text(w, &host.io);
     put_text(w, &host.io_why);
-    let Some(tls) = &host.tls else { return };
+    let (Some(tls), VERSION_ACCESS..) = (&host.tls, version) else { return };
     put_text(w, &tls.mode);
     w.u64(tls.plain_clients);
     w.bool(tls.soonest_expiry.is_some());

@@ -18,7 +18,7 @@ pub enum Group {
 }
 
 macro_rules! kinds {
-    ($($(#[$doc:meta])* $name:ident = $number:literal, $group:ident;)*) => {
+    ($($(#[$doc:meta])* $name:ident = $number:literal, $group:ident, since $version:literal;)*) => {
         /// What a frame holds. The numbers are part of the protocol and never change their meaning.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[repr(u16)]
@@ -44,213 +44,220 @@ macro_rules! kinds {
                     $(Kind::$name => Group::$group,)*
                 }
             }
+
+            /// The first version of the protocol that has it. A peer of an earlier one hangs up on it.
+            pub fn min_version(self) -> u16 {
+                match self {
+                    $(Kind::$name => $version,)*
+                }
+            }
         }
     };
 }
 
 kinds! {
     /// A client's first frame.
-    ClientHello = 0x0001, Handshake;
+    ClientHello = 0x0001, Handshake, since 1;
     /// The answer to it.
-    ServerHello = 0x0002, Handshake;
+    ServerHello = 0x0002, Handshake, since 1;
     /// A peer's first frame, and the answer to it.
-    PeerHello = 0x0003, Handshake;
+    PeerHello = 0x0003, Handshake, since 1;
     /// The answer of a server that will not talk; the connection is closed after it.
-    HelloRefused = 0x0004, Handshake;
+    HelloRefused = 0x0004, Handshake, since 1;
     /// What the other side sent is not this protocol; the connection is closed after it.
-    ProtocolError = 0x0005, Handshake;
+    ProtocolError = 0x0005, Handshake, since 1;
 
     /// [`crate::Request::OpenSession`].
-    OpenSession = 0x0101, Request;
+    OpenSession = 0x0101, Request, since 1;
     /// [`crate::Request::Attach`].
-    Attach = 0x0102, Request;
+    Attach = 0x0102, Request, since 1;
     /// [`crate::Request::Renew`].
-    Renew = 0x0103, Request;
+    Renew = 0x0103, Request, since 1;
     /// [`crate::Request::CloseSession`].
-    CloseSession = 0x0104, Request;
+    CloseSession = 0x0104, Request, since 1;
     /// [`crate::Request::Acquire`].
-    Acquire = 0x0110, Request;
+    Acquire = 0x0110, Request, since 1;
     /// [`crate::Request::Release`].
-    Release = 0x0111, Request;
+    Release = 0x0111, Request, since 1;
     /// [`crate::Request::Cancel`].
-    Cancel = 0x0112, Request;
+    Cancel = 0x0112, Request, since 1;
     /// Turns an exclusive grant into a shared one.
-    Downgrade = 0x0113, Request;
+    Downgrade = 0x0113, Request, since 1;
     /// Asks to lead an election.
-    Campaign = 0x0114, Request;
+    Campaign = 0x0114, Request, since 1;
     /// Changes the value of a leader.
-    Proclaim = 0x0115, Request;
+    Proclaim = 0x0115, Request, since 1;
     /// [`crate::Request::Describe`].
-    Describe = 0x0120, Request;
+    Describe = 0x0120, Request, since 1;
     /// [`crate::Request::ListLocks`].
-    ListLocks = 0x0121, Request;
+    ListLocks = 0x0121, Request, since 1;
     /// [`crate::Request::ListSessions`].
-    ListSessions = 0x0122, Request;
+    ListSessions = 0x0122, Request, since 1;
     /// [`crate::Request::Status`].
-    Status = 0x0123, Request;
+    Status = 0x0123, Request, since 1;
     /// [`crate::Request::Operate`].
-    Operate = 0x0130, Request;
+    Operate = 0x0130, Request, since 1;
     /// [`crate::Request::ListOperatorActs`].
-    ListOperatorActs = 0x0131, Request;
+    ListOperatorActs = 0x0131, Request, since 1;
     /// [`crate::Request::Put`].
-    Put = 0x0140, Request;
+    Put = 0x0140, Request, since 1;
     /// [`crate::Request::Delete`].
-    Delete = 0x0141, Request;
+    Delete = 0x0141, Request, since 1;
     /// [`crate::Request::Get`].
-    Get = 0x0142, Request;
+    Get = 0x0142, Request, since 1;
     /// [`crate::Request::ListValues`].
-    ListValues = 0x0143, Request;
+    ListValues = 0x0143, Request, since 1;
 
     /// [`crate::Request::Watch`].
-    Watch = 0x0150, Request;
+    Watch = 0x0150, Request, since 1;
     /// [`crate::Request::Unwatch`].
-    Unwatch = 0x0151, Request;
+    Unwatch = 0x0151, Request, since 1;
 
     /// [`crate::Request::ClaimResource`].
-    ClaimResource = 0x0160, Request;
+    ClaimResource = 0x0160, Request, since 1;
     /// [`crate::Query::ListResources`].
-    ListResources = 0x0161, Request;
+    ListResources = 0x0161, Request, since 1;
 
     /// [`crate::Query::PlanBackup`].
-    PlanBackup = 0x0170, Request;
+    PlanBackup = 0x0170, Request, since 1;
     /// [`crate::Query::ReadSnapshot`].
-    ReadSnapshot = 0x0171, Request;
+    ReadSnapshot = 0x0171, Request, since 1;
     /// [`crate::Query::ReadBlocks`].
-    ReadBlocks = 0x0172, Request;
+    ReadBlocks = 0x0172, Request, since 1;
     /// [`crate::Query::Members`].
-    ListMembers = 0x0180, Request;
+    ListMembers = 0x0180, Request, since 1;
 
     /// [`crate::Request::SetNote`].
-    SetNote = 0x0190, Request;
+    SetNote = 0x0190, Request, since 5;
     /// [`crate::Query::GetNote`].
-    GetNote = 0x0191, Request;
+    GetNote = 0x0191, Request, since 5;
     /// [`crate::Query::ListNotes`].
-    ListNotes = 0x0192, Request;
+    ListNotes = 0x0192, Request, since 5;
     /// [`crate::Request::Once`].
-    Once = 0x0193, Request;
+    Once = 0x0193, Request, since 5;
     /// [`crate::Request::FinishRun`].
-    FinishRun = 0x0194, Request;
+    FinishRun = 0x0194, Request, since 5;
     /// [`crate::Query::ListRuns`].
-    ListRuns = 0x0195, Request;
+    ListRuns = 0x0195, Request, since 5;
     /// [`crate::Query::ListJobs`].
-    ListJobs = 0x0196, Request;
+    ListJobs = 0x0196, Request, since 5;
     /// [`crate::Query::Host`].
-    Host = 0x0197, Request;
+    Host = 0x0197, Request, since 5;
     /// [`crate::Request::OpenSessionFor`].
-    OpenSessionFor = 0x01a0, Request;
+    OpenSessionFor = 0x01a0, Request, since 6;
     /// [`crate::Request::AttachMany`].
-    AttachMany = 0x01a1, Request;
+    AttachMany = 0x01a1, Request, since 6;
     /// [`crate::Request::SetAccess`].
-    SetAccess = 0x01a2, Request;
+    SetAccess = 0x01a2, Request, since 6;
     /// [`crate::Query::Access`].
-    Access = 0x01a3, Request;
+    Access = 0x01a3, Request, since 6;
     /// [`crate::Query::WhoAmI`].
-    WhoAmI = 0x01a4, Request;
+    WhoAmI = 0x01a4, Request, since 6;
     /// [`crate::Query::KeyActors`].
-    KeyActors = 0x01a5, Request;
+    KeyActors = 0x01a5, Request, since 6;
     /// [`crate::Query::SessionActors`].
-    SessionActors = 0x01a6, Request;
+    SessionActors = 0x01a6, Request, since 6;
     /// [`crate::Query::Audit`].
-    Audit = 0x01a7, Request;
+    Audit = 0x01a7, Request, since 6;
 
     /// `Reply::Opened`.
-    Opened = 0x0201, Reply;
+    Opened = 0x0201, Reply, since 1;
     /// `Reply::Attached`.
-    Attached = 0x0202, Reply;
+    Attached = 0x0202, Reply, since 1;
     /// `Reply::Renewed`.
-    Renewed = 0x0203, Reply;
+    Renewed = 0x0203, Reply, since 1;
     /// `Reply::SessionClosed`.
-    SessionClosed = 0x0204, Reply;
+    SessionClosed = 0x0204, Reply, since 1;
     /// `Reply::Granted`.
-    Granted = 0x0210, Reply;
+    Granted = 0x0210, Reply, since 1;
     /// `Reply::Queued`.
-    Queued = 0x0211, Reply;
+    Queued = 0x0211, Reply, since 1;
     /// `Reply::Denied`.
-    Denied = 0x0212, Reply;
+    Denied = 0x0212, Reply, since 1;
     /// `Reply::Finished`.
-    Finished = 0x0213, Reply;
+    Finished = 0x0213, Reply, since 1;
     /// `Reply::Described`.
-    Described = 0x0220, Reply;
+    Described = 0x0220, Reply, since 1;
     /// `Reply::Locks`.
-    Locks = 0x0221, Reply;
+    Locks = 0x0221, Reply, since 1;
     /// `Reply::Sessions`.
-    Sessions = 0x0222, Reply;
+    Sessions = 0x0222, Reply, since 1;
     /// `Reply::Status`.
-    StatusIs = 0x0223, Reply;
+    StatusIs = 0x0223, Reply, since 1;
     /// `Reply::OperatorDone`.
-    OperatorDone = 0x0230, Reply;
+    OperatorDone = 0x0230, Reply, since 1;
     /// `Reply::OperatorActs`.
-    OperatorActs = 0x0231, Reply;
+    OperatorActs = 0x0231, Reply, since 1;
     /// `Reply::PutDone`.
-    PutDone = 0x0240, Reply;
+    PutDone = 0x0240, Reply, since 1;
     /// `Reply::Deleted`.
-    Deleted = 0x0241, Reply;
+    Deleted = 0x0241, Reply, since 1;
     /// `Reply::Value`.
-    Value = 0x0242, Reply;
+    Value = 0x0242, Reply, since 1;
     /// `Reply::Values`.
-    Values = 0x0243, Reply;
+    Values = 0x0243, Reply, since 1;
     /// `Reply::Watching`.
-    Watching = 0x0250, Reply;
+    Watching = 0x0250, Reply, since 1;
     /// `Reply::Unwatched`.
-    Unwatched = 0x0251, Reply;
+    Unwatched = 0x0251, Reply, since 1;
     /// `Reply::ResourceClaimed`.
-    ResourceClaimed = 0x0260, Reply;
+    ResourceClaimed = 0x0260, Reply, since 1;
     /// `Reply::Resources`.
-    Resources = 0x0261, Reply;
+    Resources = 0x0261, Reply, since 1;
     /// `Reply::BackupPlanned`.
-    BackupPlanned = 0x0270, Reply;
+    BackupPlanned = 0x0270, Reply, since 1;
     /// `Reply::SnapshotChunk`.
-    SnapshotChunk = 0x0271, Reply;
+    SnapshotChunk = 0x0271, Reply, since 1;
     /// `Reply::Blocks`.
-    Blocks = 0x0272, Reply;
+    Blocks = 0x0272, Reply, since 1;
     /// `Reply::Members`.
-    Members = 0x0280, Reply;
+    Members = 0x0280, Reply, since 1;
     /// `Reply::GrantedWithNote`.
-    GrantedWithNote = 0x0290, Reply;
+    GrantedWithNote = 0x0290, Reply, since 5;
     /// `Reply::Note`.
-    Note = 0x0291, Reply;
+    Note = 0x0291, Reply, since 5;
     /// `Reply::Notes`.
-    Notes = 0x0292, Reply;
+    Notes = 0x0292, Reply, since 5;
     /// `Reply::SlotOver`.
-    SlotOver = 0x0293, Reply;
+    SlotOver = 0x0293, Reply, since 5;
     /// `Reply::Runs`.
-    Runs = 0x0294, Reply;
+    Runs = 0x0294, Reply, since 5;
     /// `Reply::Host`.
-    HostIs = 0x0295, Reply;
+    HostIs = 0x0295, Reply, since 5;
     /// `Reply::AttachedMany`.
-    AttachedMany = 0x02a0, Reply;
+    AttachedMany = 0x02a0, Reply, since 6;
     /// `Reply::Access`.
-    AccessIs = 0x02a1, Reply;
+    AccessIs = 0x02a1, Reply, since 6;
     /// `Reply::Actors`.
-    Actors = 0x02a2, Reply;
+    Actors = 0x02a2, Reply, since 6;
     /// `Reply::Audit`.
-    AuditRows = 0x02a3, Reply;
+    AuditRows = 0x02a3, Reply, since 6;
     /// `Reply::Refused`.
-    Refused = 0x02ff, Reply;
+    Refused = 0x02ff, Reply, since 1;
 
     /// [`crate::Push::Granted`].
-    PushGranted = 0x0301, Push;
+    PushGranted = 0x0301, Push, since 1;
     /// [`crate::Push::Finished`].
-    PushFinished = 0x0302, Push;
+    PushFinished = 0x0302, Push, since 1;
     /// [`crate::Push::SessionEnded`].
-    PushSessionEnded = 0x0303, Push;
+    PushSessionEnded = 0x0303, Push, since 1;
     /// [`crate::Push::LeaderChanged`].
-    PushLeaderChanged = 0x0304, Push;
+    PushLeaderChanged = 0x0304, Push, since 1;
     /// [`crate::Push::MembersChanged`].
-    PushMembersChanged = 0x0305, Push;
+    PushMembersChanged = 0x0305, Push, since 3;
     /// [`crate::Push::GrantedWithNote`].
-    PushGrantedWithNote = 0x0306, Push;
+    PushGrantedWithNote = 0x0306, Push, since 5;
     /// [`crate::Push::SlotOver`].
-    PushSlotOver = 0x0307, Push;
+    PushSlotOver = 0x0307, Push, since 5;
     /// [`crate::Push::Events`].
-    PushEvents = 0x0310, Push;
+    PushEvents = 0x0310, Push, since 1;
     /// [`crate::Push::Progress`].
-    PushProgress = 0x0311, Push;
+    PushProgress = 0x0311, Push, since 1;
     /// [`crate::Push::WatchEnded`].
-    PushWatchEnded = 0x0312, Push;
+    PushWatchEnded = 0x0312, Push, since 1;
 
     /// Traffic between nodes; the body is theirs.
-    Peer = 0x0401, Peer;
+    Peer = 0x0401, Peer, since 1;
 }
 
 impl Kind {

@@ -25,8 +25,8 @@ mod signed;
 pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
 pub use hello::{
     ClientHello, Errand, HelloRefused, MAGIC, Member, PeerHello, ProtocolError, RefusedReason, ServerHello,
-    VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MIN, VERSION_NOTES,
-    VERSION_SIGNED, common_version,
+    VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_LIMIT_KINDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MIN,
+    VERSION_NOTES, VERSION_SIGNED, common_version,
 };
 pub use kind::{Group, Kind};
 pub use push::{Push, WatchEnd};

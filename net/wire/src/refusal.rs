@@ -1,14 +1,19 @@
 //! Refusals: a number, then what the caller needs next.
 
+use alloc::string::String;
+
 use palisade_types::{
-    Cause, ClusterVersion, DecodeError, Epoch, LogIndex, NodeId, Reader, Refusal, Term, Ticket, Writer,
+    Cause, ClusterVersion, DecodeError, Epoch, LimitKind, LogIndex, NodeId, Reader, Refusal, Term, Ticket,
+    Writer,
 };
 
-use crate::LISTED_NODES_MAX;
 use crate::members::{members_error, put_members_error};
 use crate::parts::{class, outcome, put_class, put_outcome, put_text, text};
+use crate::{LISTED_NODES_MAX, VERSION_LIMIT_KINDS};
 
-pub(crate) fn put_refusal(w: &mut Writer<'_>, refusal: &Refusal) {
+pub(crate) fn put_refusal(w: &mut Writer<'_>, version: u16, refusal: &Refusal) {
+    let numbered = version >= VERSION_LIMIT_KINDS;
+    let kind = refusal.limit_kind().filter(|_| numbered);
     match refusal {
         Refusal::NotLeader { leader } => {
             w.u16(1);
@@ -18,11 +23,7 @@ pub(crate) fn put_refusal(w: &mut Writer<'_>, refusal: &Refusal) {
             w.u16(2);
             w.u32(*retry_after_ms);
         }
-        Refusal::QuotaExceeded { what, limit } => {
-            w.u16(3);
-            w.u64(*limit);
-            put_text(w, what);
-        }
+        Refusal::QuotaExceeded { what, limit } => put_limit(w, [3, 41], kind, *limit, what),
         Refusal::SessionEnded { session, cause } => {
             w.u16(4);
             w.session(*session);
@@ -32,11 +33,7 @@ pub(crate) fn put_refusal(w: &mut Writer<'_>, refusal: &Refusal) {
             w.u16(5);
             w.session(*session);
         }
-        Refusal::SessionFull { what, limit } => {
-            w.u16(6);
-            w.u64(*limit);
-            put_text(w, what);
-        }
+        Refusal::SessionFull { what, limit } => put_limit(w, [6, 42], kind, *limit, what),
         Refusal::ClassMismatch { has } => {
             w.u16(7);
             put_class(w, *has);
@@ -51,8 +48,9 @@ pub(crate) fn put_refusal(w: &mut Writer<'_>, refusal: &Refusal) {
             put_outcome(w, *outcome);
         }
         Refusal::BadRequest { reason } => {
-            w.u16(10);
-            put_text(w, reason);
+            let why = refusal.why_not_allowed().filter(|_| numbered);
+            w.u16(if why.is_some() { 43 } else { 10 });
+            put_text(w, why.unwrap_or(reason));
         }
         Refusal::Interrupted { leader } => {
             w.u16(11);
@@ -104,6 +102,25 @@ pub(crate) fn put_refusal(w: &mut Writer<'_>, refusal: &Refusal) {
         Refusal::NotCaughtUp { node, behind, answers } => put_not_caught_up(w, *node, *behind, *answers),
         Refusal::NotYet { needed, present, held_by } => put_not_yet(w, *needed, *present, held_by),
     }
+}
+
+/// A refusal for a limit has one number without its kind, and one with it.
+fn put_limit(w: &mut Writer<'_>, [without, with]: [u16; 2], kind: Option<LimitKind>, limit: u64, what: &str) {
+    match kind {
+        None => w.u16(without),
+        Some(kind) => {
+            w.u16(with);
+            w.u16(kind.number());
+        }
+    }
+    w.u64(limit);
+    put_text(w, what);
+}
+
+/// The number decides the kind, whatever the text says.
+fn limit_of_kind(r: &mut Reader<'_>) -> Result<(u64, String), DecodeError> {
+    let kind = LimitKind::from_number(r.u16()?);
+    Ok((r.u64()?, kind.labelled(text(r)?)))
 }
 
 fn put_not_caught_up(w: &mut Writer<'_>, node: NodeId, behind: u64, answers: bool) {
@@ -161,6 +178,9 @@ pub(crate) fn refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
             Refusal::NotYet { needed, present, held_by }
         }
         18 => Refusal::DiskFull { node: NodeId(r.u32()?) },
+        41 => limit_of_kind(r).map(|(limit, what)| Refusal::QuotaExceeded { what, limit })?,
+        42 => limit_of_kind(r).map(|(limit, what)| Refusal::SessionFull { what, limit })?,
+        43 => Refusal::not_allowed(&text(r)?),
         other => return Err(DecodeError::Unknown { what: "refusal", value: u64::from(other) }),
     })
 }

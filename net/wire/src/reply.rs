@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::access::AccessReport;
-use palisade_types::reply::{HostStatus, ReadMark};
+use palisade_types::reply::ReadMark;
 use palisade_types::{
     Actor, AuditRow, BackupPlan, ClusterIdentity, DecodeError, LogIndex, Note, NotedGrant, Reader, Reply,
     RequestId, SNAPSHOT_CHUNK_MAX, ShardId, Signature, Writer, block,
@@ -22,7 +22,7 @@ use crate::rows::{
     resource_row, session_row, status, value_row,
 };
 use crate::signed::{put_signature, signature};
-use crate::{Group, Kind, MessageError, VERSION_ACCESS, VERSION_NOTES, VERSION_SIGNED};
+use crate::{Group, Kind, MessageError, VERSION_MAX, VERSION_NOTES, VERSION_SIGNED};
 
 fn kind_of(reply: &Reply) -> Kind {
     match reply {
@@ -66,9 +66,9 @@ fn kind_of(reply: &Reply) -> Kind {
     }
 }
 
-/// Appends a reply as one frame that answers request `id`, for a connection of a version. Of the few replies that versions
-/// tell apart: a grant has the signature behind it, if one is given and the version knows them, and a node's status has the
-/// identity of its cluster. A version that knows no notes gets a plain grant.
+/// Appends a reply as one frame that answers request `id`, for a connection of a version: what the version does not know
+/// is left out. A grant has the signature behind it, if one is given. A page of a listing that does not fit a frame ends
+/// early and says that there are more rows.
 pub fn encode_reply_in(
     version: u16,
     reply: &Reply,
@@ -76,40 +76,25 @@ pub fn encode_reply_in(
     id: RequestId,
     out: &mut Vec<u8>,
 ) {
-    let new = version >= VERSION_SIGNED;
-    match reply {
-        Reply::GrantedWithNote(grant) if version < VERSION_NOTES => {
-            let NotedGrant { session, ticket, fence, .. } = NotedGrant::clone(grant);
-            encode_reply_in(version, &Reply::Granted { session, ticket, fence }, signature, id, out);
-        }
-        Reply::Granted { .. } | Reply::GrantedWithNote(_) if new => {
-            let open = begin(out, kind_of(reply), id);
-            let mut w = Writer(out);
-            encode_body(reply, &mut w);
-            put_signature(&mut w, signature);
-            open.finish(out);
-        }
-        Reply::Status(status) if !new => {
-            let open = begin(out, Kind::StatusIs, id);
-            put_status(&mut Writer(out), status);
-            open.finish(out);
-        }
-        Reply::Host(host) if version < VERSION_ACCESS => {
-            encode_reply(&Reply::Host(Box::new(HostStatus::clone(host).with_tls(None))), id, out);
-        }
-        other => encode_reply(other, id, out),
+    if let (Reply::GrantedWithNote(grant), ..VERSION_NOTES) = (reply, version) {
+        let NotedGrant { session, ticket, fence, .. } = NotedGrant::clone(grant);
+        return encode_reply_in(version, &Reply::Granted { session, ticket, fence }, signature, id, out);
     }
-}
-
-/// Appends a reply as one frame that answers request `id`, in the newest version and without a signature. A page of a
-/// listing that does not fit a frame ends early and says that there are more rows.
-pub fn encode_reply(reply: &Reply, id: RequestId, out: &mut Vec<u8>) {
     let open = begin(out, kind_of(reply), id);
-    encode_body(reply, &mut Writer(out));
+    let mut w = Writer(out);
+    encode_body(version, reply, &mut w);
+    if let (Reply::Granted { .. } | Reply::GrantedWithNote(_), VERSION_SIGNED..) = (reply, version) {
+        put_signature(&mut w, signature);
+    }
     open.finish(out);
 }
 
-fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
+/// As [`encode_reply_in`], in the newest version and without a signature.
+pub fn encode_reply(reply: &Reply, id: RequestId, out: &mut Vec<u8>) {
+    encode_reply_in(VERSION_MAX, reply, None, id, out);
+}
+
+fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
     match reply {
         Reply::Opened { session, ttl_ms, gone_within_ms, short_ttl } => {
             w.session(*session);
@@ -124,7 +109,7 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
         Reply::Renewed { refused } | Reply::AttachedMany { refused } => {
             w.u32(refused.len() as u32);
             for refusal in refused {
-                put_refusal(w, refusal);
+                put_refusal(w, version, refusal);
             }
         }
         Reply::SessionClosed { session } => w.session(*session),
@@ -144,9 +129,11 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
         }
         Reply::Status(status) => {
             put_status(w, status);
-            put_since_2(w, status);
+            if version >= VERSION_SIGNED {
+                put_since_2(w, status);
+            }
         }
-        Reply::Host(host) => put_host(w, host),
+        Reply::Host(host) => put_host(w, version, host),
         Reply::OperatorDone { action } => w.u64(action.0),
         Reply::PutDone { session, ticket, revision } => {
             put_claim(w, *session, *ticket);
@@ -168,7 +155,7 @@ fn encode_body(reply: &Reply, w: &mut Writer<'_>) {
             w.u64(revision.0);
         }
         Reply::Unwatched { watch } => w.u64(*watch),
-        Reply::Refused(refusal) => put_refusal(w, refusal),
+        Reply::Refused(refusal) => put_refusal(w, version, refusal),
         Reply::GrantedWithNote(grant) => put_noted_grant(w, grant),
         Reply::SlotOver { session, ticket, run } => {
             put_claim(w, *session, *ticket);

@@ -285,14 +285,16 @@ impl Request {
         }
     }
 
-    /// Whether only connections of [`crate::VERSION_NOTES`] and later may carry it. An older server would hang up.
+    /// Whether it came with [`crate::VERSION_NOTES`].
+    #[deprecated(note = "use `kind().min_version()`")]
     pub fn needs_wire_5(&self) -> bool {
-        (Kind::SetNote..=Kind::Host).contains(&self.kind())
+        self.kind().min_version() == crate::VERSION_NOTES
     }
 
-    /// The same for [`crate::VERSION_ACCESS`].
+    /// Whether it came with [`crate::VERSION_ACCESS`].
+    #[deprecated(note = "use `kind().min_version()`")]
     pub fn needs_wire_6(&self) -> bool {
-        (Kind::OpenSessionFor..=Kind::Audit).contains(&self.kind())
+        self.kind().min_version() == crate::VERSION_ACCESS
     }
 
     /// Appends the request as one frame. At most [`crate::RENEW_SESSIONS_MAX`] sessions may be renewed at

@@ -47,16 +47,17 @@ fn parse(text: &str) -> Vec<(String, Vec<u8>)> {
 
 #[test]
 fn every_message_has_the_bytes_of_the_golden_file_and_reads_back() {
-    compare("messages.txt", samples::up_to_version_4());
-    compare("messages-5.txt", samples::notes::all());
-    compare("messages-6.txt", samples::access::all());
+    compare("messages.txt", 4, samples::up_to_version_4());
+    compare("messages-5.txt", 5, samples::notes::all());
+    compare("messages-6.txt", 6, samples::access::all());
+    compare("messages-7.txt", 7, samples::limits::all());
 }
 
-fn compare(file: &str, samples: Vec<(String, Message)>) {
+fn compare(file: &str, version: u16, samples: Vec<(String, Message)>) {
     let file = format!("{}/tests/golden/{file}", env!("CARGO_MANIFEST_DIR"));
     let mut wanted = ABOUT.to_string();
     for (name, message) in &samples {
-        write!(wanted, "\n{name}\n{}", text(&message.encode())).unwrap();
+        write!(wanted, "\n{name}\n{}", text(&message.encode_in(version))).unwrap();
     }
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(&file, &wanted).unwrap();

@@ -8,8 +8,8 @@ use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::signature::SIGNATURE_BYTES;
 use palisade_types::{
-    Class, ClusterId, DecodeError, Epoch, HolderInfo, LockRow, LogIndex, Mode, Name, NameError, NodeId,
-    Refusal, Reply, RequestId, SessionId, SessionToken, Standing, Ticket, Value,
+    Class, ClusterId, DecodeError, Epoch, HolderInfo, LimitKind, LockRow, LogIndex, Mode, Name, NameError,
+    NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, Standing, Ticket, Value,
 };
 use palisade_wire::{
     ADDRESS_BYTES_MAX, ATTACH_SESSIONS_MAX, BODY_BYTES_MAX, CREDENTIALS_BYTES_MAX, ClientHello, Errand,
@@ -104,10 +104,22 @@ fn earlier_end(message: &Message, body: &[u8]) -> Option<usize> {
     }
 }
 
+fn names_a_limit(message: &Message) -> bool {
+    let refusals = match message {
+        Message::Reply(_, Reply::Refused(refusal)) => std::slice::from_ref(refusal),
+        Message::Reply(_, Reply::Renewed { refused } | Reply::AttachedMany { refused }) => refused,
+        _ => return false,
+    };
+    refusals.iter().any(|refusal| refusal.limit_kind().is_some())
+}
+
 #[test]
 fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
-    for (_, message) in all() {
-        let bytes = message.encode();
+    // Refusals have another form before version 7.
+    let differs = |(_, message): &(String, Message)| message.encode_in(6) != message.encode();
+    let earlier = all().into_iter().filter(differs).map(|(_, message)| (6, message));
+    for (version, message) in all().into_iter().map(|(_, message)| (VERSION_MAX, message)).chain(earlier) {
+        let bytes = message.encode_in(version);
         let frame = only_frame(&bytes);
         for cut in 0..frame.body.len() {
             let short = Frame { body: &frame.body[..cut], ..frame };
@@ -122,11 +134,14 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             let mut body = frame.body.to_vec();
             body[bit / 8] ^= 1 << (bit % 8);
             let Ok(read) = Message::decode(&Frame { body: &body, ..frame }) else { continue };
-            let again = read.encode();
+            let again = read.encode_in(version);
             // A hello may have fields of a later version behind those known.
             let known = if grows(&message) { &body[..again.len() - HEADER_BYTES] } else { &body };
-            // A limit of 0 is read as the default: it was written before there was one.
-            if matches!(read, Message::Reply(_, Reply::Members { .. })) && only_frame(&again).body != known {
+            // A limit of 0 is read as the default: it was written before there was one. And where the number
+            // of a limit and its text disagree, the text is mended.
+            let mended = matches!(read, Message::Reply(_, Reply::Members { .. }))
+                || (version > 6 && names_a_limit(&read));
+            if mended && only_frame(&again).body != known {
                 assert_eq!(Message::decode(&only_frame(&again)), Ok(read), "bit {bit}");
                 continue;
             }
@@ -337,6 +352,54 @@ fn long_texts_are_cut_at_a_character() {
         panic!("unreadable");
     };
     assert_eq!(reason, "é".repeat(TEXT_BYTES_MAX / 2));
+}
+
+/// A refusal as another server might write it.
+fn refusal(fields: &[&[u8]], text: &str) -> Result<Refusal, MessageError> {
+    let body = [&fields.concat(), &(text.len() as u16).to_le_bytes()[..], text.as_bytes()].concat();
+    match decode_reply(&Frame { kind: Kind::Refused, id: RequestId(1), body: &body })? {
+        Reply::Refused(refusal) => Ok(refusal),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn the_number_of_a_limit_decides_whatever_its_text_says_and_an_unknown_one_is_another_limit() {
+    let longest = "é".repeat(TEXT_BYTES_MAX / 2);
+    let texts = [
+        "",
+        "le journal",
+        "the log",
+        "the logins",
+        "by the access document, keys",
+        "another limit",
+        &longest,
+    ];
+    let known = LimitKind::ALL.iter().map(|kind| (kind.number(), *kind));
+    let unknown = [LimitKind::ALL.len() as u16, 0x0101, u16::MAX].map(|number| (number, LimitKind::Other));
+    for (number, kind) in known.chain(unknown) {
+        for (code, text) in [41, 42].into_iter().flat_map(|code| texts.map(|text| (code, text))) {
+            let read = refusal(&[&[code, 0], &number.to_le_bytes(), &9u64.to_le_bytes()], text).unwrap();
+            assert_eq!(read.limit_kind(), Some(kind), "{number} with {text:?}");
+            assert!(read.to_string().contains(text) && !read.is_final(), "{read}");
+            match read {
+                Refusal::QuotaExceeded { limit: 9, .. } => assert_eq!(code, 41),
+                Refusal::SessionFull { limit: 9, .. } => assert_eq!(code, 42),
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+    assert!(refusal(&[&[41, 0, 1, 0], &[0; 8]], &"x".repeat(TEXT_BYTES_MAX + 1)).is_err());
+    let unnumbered = refusal(&[&[3, 0], &[0; 8]], "the logins").unwrap();
+    assert_eq!(unnumbered.limit_kind(), Some(LimitKind::Other), "a label is more than the first letters");
+}
+
+#[test]
+fn the_number_of_a_missing_right_decides_whatever_its_text_says() {
+    for text in ["", "interdit", "not allowed: twice"] {
+        assert_eq!(refusal(&[&[43, 0]], text).unwrap().why_not_allowed(), Some(text));
+    }
+    assert!(!refusal(&[&[10, 0]], "interdit").unwrap().is_not_allowed());
 }
 
 #[test]

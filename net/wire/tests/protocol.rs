@@ -1,5 +1,6 @@
 //! `net/PROTOCOL.md` names what the code knows.
 
+use palisade_types::{LimitKind, Refusal};
 use palisade_wire::{FRAME_BYTES_MAX, Kind, REQUEST_BODY_BYTES_MAX};
 
 const TEXT: &str = include_str!("../../PROTOCOL.md");
@@ -27,4 +28,16 @@ fn the_document_lists_every_kind_under_its_number_and_no_other() {
 fn the_document_gives_the_limits_of_the_code() {
     assert!(TEXT.contains("| frame | 1,048,576 bytes") && FRAME_BYTES_MAX == 1_048_576);
     assert!(TEXT.contains("push frame | 20,480 bytes") && REQUEST_BODY_BYTES_MAX == 20_480);
+}
+
+#[test]
+fn the_document_lists_every_kind_of_limit_with_its_number_and_label() {
+    for kind in &LimitKind::ALL[1..] {
+        let (Refusal::QuotaExceeded { what, .. } | Refusal::SessionFull { what, .. }) = kind.exceeded(0u32)
+        else {
+            panic!("{kind:?} is no limit");
+        };
+        let (begin, end) = (format!("| {} | {kind:?} |", kind.number()), format!("| `{what}` |"));
+        assert!(TEXT.lines().any(|line| line.starts_with(&begin) && line.ends_with(&end)), "{kind:?}");
+    }
 }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-use palisade_types::{Events, Reply, Signature};
+use palisade_types::{Events, LimitKind, Refusal, Reply, RequestId, Signature};
 use palisade_wire::{Push, VERSION, VERSION_MAX, VERSION_MIN, decode_reply, encode_reply_in, signature_of};
 use samples::{Message, all, only_frame};
 
@@ -14,7 +14,7 @@ fn sample(name: &str) -> Message {
 
 #[test]
 fn what_version_1_knows_has_the_bytes_it_had() {
-    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 6, 6));
+    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 7, 7));
     let signature = Signature([9; 64]);
     for (name, message) in samples::up_to_version_4() {
         let Message::Reply(id, reply) = &message else { continue };
@@ -22,7 +22,7 @@ fn what_version_1_knows_has_the_bytes_it_had() {
         encode_reply_in(1, reply, Some(&signature), *id, &mut old);
         encode_reply_in(2, reply, None, *id, &mut new);
         encode_reply_in(2, reply, Some(&signature), *id, &mut signed);
-        assert_eq!(new, message.encode(), "{name}");
+        assert_eq!(new, message.encode_in(4), "{name}");
         assert_eq!(Message::decode(&only_frame(&new)).unwrap(), message, "{name}");
         match reply {
             // Nothing but what version 2 puts behind it is left out.
@@ -82,8 +82,7 @@ fn versions_before_5_get_plain_grants_and_no_events_of_notes() {
 
 #[test]
 fn version_5_changes_no_earlier_message_and_knows_which_requests_are_new() {
-    let is_new =
-        |message: &Message| matches!(message, Message::Request(_, request) if request.needs_wire_5());
+    let is_new = |message: &Message| matches!(message, Message::Request(_, request) if request.kind().min_version() == 5);
     for (name, message) in samples::up_to_version_4() {
         assert!(
             !is_new(&message) && [3, 4].iter().all(|old| sent(*old, &message) == sent(5, &message)),
@@ -114,10 +113,75 @@ fn versions_before_6_get_events_without_actors_and_hosts_without_tls() {
 
 #[test]
 fn version_6_changes_no_earlier_message_and_knows_which_requests_are_new() {
-    let is_new =
-        |message: &Message| matches!(message, Message::Request(_, request) if request.needs_wire_6());
+    let is_new = |message: &Message| matches!(message, Message::Request(_, request) if request.kind().min_version() == 6);
     for (name, message) in [samples::up_to_version_4(), samples::notes::all()].concat() {
         assert!(!is_new(&message) && sent(5, &message) == sent(6, &message), "{name}");
     }
     assert!(samples::access::all().iter().all(|(name, m)| is_new(m) == name.starts_with("request")));
+}
+
+#[test]
+fn a_kind_of_frame_is_as_old_as_the_first_samples_that_have_it() {
+    let mut seen = std::collections::BTreeSet::new();
+    let (old, notes, access) = (samples::up_to_version_4(), samples::notes::all(), samples::access::all());
+    for (version, messages) in [(1, old), (5, notes), (6, access), (7, samples::limits::all())] {
+        for kind in
+            messages.iter().map(|(_, m)| only_frame(&m.encode()).kind).filter(|kind| seen.insert(*kind))
+        {
+            let since = if kind == palisade_wire::Kind::PushMembersChanged { 3 } else { version };
+            assert_eq!(kind.min_version(), since, "{kind:?}");
+        }
+    }
+}
+
+#[test]
+#[expect(deprecated, reason = "programs still call them")]
+fn the_former_questions_for_a_version_keep_their_answers() {
+    for (name, message) in all() {
+        let Message::Request(_, request) = message else { continue };
+        let number = request.kind().number();
+        let wanted = ((0x190..=0x197).contains(&number), (0x1a0..=0x1a7).contains(&number));
+        assert_eq!((request.needs_wire_5(), request.needs_wire_6()), wanted, "{name}");
+    }
+}
+
+/// The texts are those of the released builds: their clients decide by them, and their nodes send nothing else.
+#[test]
+fn versions_before_7_get_limits_and_missing_rights_as_the_text_they_know() {
+    let by_document = "the number of keys under \"a/\"".to_owned();
+    let by_document =
+        Refusal::QuotaExceeded { what: LimitKind::AccessDocument.labelled(by_document), limit: 9 };
+    let limit = |kind: LimitKind| kind.exceeded(9u32);
+    let cases = [
+        (limit(LimitKind::Log), 3, "the log"),
+        (by_document, 3, "by the access document, the number of keys under \"a/\""),
+        (limit(LimitKind::StateBytes), 3, "the state in bytes"),
+        (limit(LimitKind::Sessions), 3, "the number of live sessions"),
+        (limit(LimitKind::Claims), 3, "the number of keys held or awaited"),
+        (limit(LimitKind::WaitersPerKey), 3, "the queue of this key"),
+        (limit(LimitKind::ResourcesPerKey), 3, "the resources of one key"),
+        (limit(LimitKind::Notes), 3, "the number of notes"),
+        (limit(LimitKind::NoteBytes), 3, "the size of all notes in bytes"),
+        (limit(LimitKind::Jobs), 3, "the number of jobs"),
+        (limit(LimitKind::JobBytes), 3, "the size of all jobs in bytes"),
+        (limit(LimitKind::WatchesPerConnection), 3, "watches of one connection"),
+        (limit(LimitKind::WatchesPerNode), 3, "watches of this node"),
+        (limit(LimitKind::KeysPerSession), 6, "keys held, awaited or put"),
+        (limit(LimitKind::TicketsPerSession), 6, "open tickets and ranges of finished ones"),
+        (Refusal::not_allowed("why"), 10, "not allowed: why"),
+    ];
+    for (at, (refusal, number, text)) in cases.into_iter().enumerate() {
+        assert_eq!(refusal.limit_kind().map(LimitKind::number), (number != 10).then_some(at as u16 + 1));
+        let limit = if number == 10 { &[][..] } else { &9u64.to_le_bytes() };
+        let body = [&[number, 0], limit, &[text.len() as u8, 0], text.as_bytes()].concat();
+        let alone = (Reply::Refused(refusal.clone()), body.clone());
+        let listed = (Reply::Renewed { refused: vec![refusal] }, [&[1, 0, 0, 0], &body[..]].concat());
+        for (reply, body) in [alone, listed] {
+            let message = Message::Reply(RequestId(1), reply);
+            for version in 1..=VERSION_MAX {
+                assert_eq!(only_frame(&message.encode_in(version)).body == body, version < 7, "{text}");
+                assert_eq!(sent(version, &message), message, "{text} in version {version}");
+            }
+        }
+    }
 }

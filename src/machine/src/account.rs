@@ -8,13 +8,10 @@
 use palisade_types::limits::{
     CLAIM_COST, KEPT_SHARE, KEY_COST, RESOURCE_CLAIM_COST, SESSION_COST, VALUE_COST,
 };
-use palisade_types::{Key, Name, Refusal};
+use palisade_types::{Key, LimitKind, Name, Refusal};
 
 use crate::locks::bytes_of;
 use crate::machine::Machine;
-
-/// What is refused for the sake of the quota says this.
-const WHAT: &str = "the state in bytes";
 
 /// What the first acquire of a key without a record adds: the record and the claim, which both name the
 /// resource.
@@ -35,14 +32,14 @@ impl Machine {
     }
 
     /// Whether so many bytes of notes, or of jobs, exceed their share of the quota, and how that is refused.
-    pub(crate) fn over_share(&self, what: &str, bytes: u64) -> Option<Refusal> {
+    pub(crate) fn over_share(&self, kind: LimitKind, bytes: u64) -> Option<Refusal> {
         let limit = self.limits.state_bytes / KEPT_SHARE;
-        (bytes > limit).then(|| Refusal::QuotaExceeded { what: what.into(), limit })
+        (bytes > limit).then(|| kind.exceeded(limit))
     }
 
     /// Whether so many bytes more exceed the quota, and how that is refused.
     pub(crate) fn over_quota(&self, more: u64) -> Option<Refusal> {
         let limit = self.limits.state_bytes;
-        (self.state_bytes() + more > limit).then(|| Refusal::QuotaExceeded { what: WHAT.into(), limit })
+        (self.state_bytes() + more > limit).then(|| LimitKind::StateBytes.exceeded(limit))
     }
 }

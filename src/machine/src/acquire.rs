@@ -1,11 +1,10 @@
 //! Acquire: granted, queued, denied or refused, in one step.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use palisade_types::limits::TICKET_RANGES_MAX;
-use palisade_types::{Class, HolderInfo, Mutant, Outcome, Refusal, Reply, SessionId, Ticket};
+use palisade_types::{Class, HolderInfo, LimitKind, Mutant, Outcome, Refusal, Reply, SessionId, Ticket};
 
 use crate::access::Use;
 use crate::account::cost_of_new;
@@ -191,19 +190,15 @@ impl Machine {
 
     /// Which limit forbids one more claim, if any does; of one that would join a queue, how many wait.
     fn over_limit(&self, owner: Slot, queue: Option<u32>) -> Option<Refusal> {
-        let quota = |what: &str, limit: u32| {
-            Some(Refusal::QuotaExceeded { what: String::from(what), limit: u64::from(limit) })
-        };
         let keys_max = self.limits.keys_per_session;
         if self.sessions.records[owner].keys() >= keys_max as usize {
-            let what = String::from(KEYS_OF_A_SESSION);
-            return Some(Refusal::SessionFull { what, limit: u64::from(keys_max) });
+            return Some(LimitKind::KeysPerSession.exceeded(keys_max));
         }
         if self.claims.records.len() >= self.limits.claims as usize {
-            return quota("the number of keys held or awaited", self.limits.claims);
+            return Some(LimitKind::Claims.exceeded(self.limits.claims));
         }
         if queue.is_some_and(|waiting| waiting >= self.limits.waiters_per_key) {
-            return quota("the queue of this key", self.limits.waiters_per_key);
+            return Some(LimitKind::WaitersPerKey.exceeded(self.limits.waiters_per_key));
         }
         None
     }
@@ -225,14 +220,10 @@ impl Machine {
     }
 }
 
-/// What a session has so many of that it is full.
-pub(crate) const KEYS_OF_A_SESSION: &str = "keys held, awaited or put";
-
 pub(crate) fn bad_ticket() -> Reply {
     Reply::Refused(Refusal::BadRequest { reason: "tickets count 1, 2, 3 … and stay below 2^60".into() })
 }
 
 pub(crate) fn tickets_full() -> Reply {
-    let what = String::from("open tickets and ranges of finished ones");
-    Reply::Refused(Refusal::SessionFull { what, limit: TICKET_RANGES_MAX as u64 })
+    Reply::Refused(LimitKind::TicketsPerSession.exceeded(TICKET_RANGES_MAX as u64))
 }

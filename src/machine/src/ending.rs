@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use palisade_types::access::Need;
 use palisade_types::limits::{RELEASES_PER_ENTRY, SESSION_COST, TTL_DEFAULT, TTL_MAX, TTL_MIN};
 use palisade_types::{
-    Caller, Cause, Happened, Mutant, Name, Refusal, Reply, SessionId, SessionToken, Ticket, TransitionKind,
+    Caller, Cause, Happened, LimitKind, Mutant, Name, Refusal, Reply, SessionId, SessionToken, Ticket,
+    TransitionKind,
 };
 
 use crate::access::Use;
@@ -50,9 +51,8 @@ impl Machine {
             return effects.push(Effect::Reply(Reply::Refused(Refusal::BadRequest { reason })));
         }
         if self.sessions.live() >= self.limits.sessions as usize {
-            let what = String::from("the number of live sessions");
-            let limit = u64::from(self.limits.sessions);
-            return effects.push(Effect::Reply(Reply::Refused(Refusal::QuotaExceeded { what, limit })));
+            let refusal = LimitKind::Sessions.exceeded(self.limits.sessions);
+            return effects.push(Effect::Reply(Reply::Refused(refusal)));
         }
         let tag_bytes: usize = tags.iter().flatten().map(|tag| tag.len()).sum();
         if let Some(refusal) = self.over_quota(SESSION_COST + tag_bytes as u64) {

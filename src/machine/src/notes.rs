@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{KEY_COST, NOTE_COST, NOTES_MAX};
 use palisade_types::{
-    Key, Mutant, Note, NoteEvent, NoteRow, Outcome, Refusal, Reply, SessionId, Ticket, Value,
+    Key, LimitKind, Mutant, Note, NoteEvent, NoteRow, Outcome, Refusal, Reply, SessionId, Ticket, Value,
 };
 
 use crate::access::Use;
@@ -122,17 +122,14 @@ impl Machine {
         let longer = value.len().checked_sub(before).filter(|longer| *longer > 0)? as u64;
         let (more, of_key) = match before {
             0 if self.notes.by_key.len() >= NOTES_MAX => {
-                return Some(Refusal::QuotaExceeded {
-                    what: "the number of notes".into(),
-                    limit: NOTES_MAX as u64,
-                });
+                return Some(LimitKind::Notes.exceeded(NOTES_MAX as u64));
             }
             0 if let Some(refusal) = self.access.over_prefix(key, Use::Kept) => return Some(refusal),
             0 => (NOTE_COST + longer, KEY_COST + key.len() as u64),
             _ => (longer, 0),
         };
         let kept = self.notes.kept_bytes() + more + of_key;
-        self.over_share("the size of all notes in bytes", kept).or_else(|| self.over_quota(more))
+        self.over_share(LimitKind::NoteBytes, kept).or_else(|| self.over_quota(more))
     }
 
     /// The one place where a note changes. No bytes remove it. The key is held, or about to be forgotten.

@@ -13,7 +13,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST};
-use palisade_types::{Epoch, Key, Mutant, Name, Outcome, Refusal, Reply, RunState, SlotRun, Ticket};
+use palisade_types::{
+    Epoch, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState, SlotRun, Ticket,
+};
 
 use crate::access::Use;
 use crate::claims::{Claim, State};
@@ -55,15 +57,11 @@ impl Machine {
     ) -> Option<(Outcome, Reply)> {
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
         let of_slot = SLOT_COST + wish.slot.len() as u64;
-        let over =
-            |more| self.over_share("the size of all jobs in bytes", self.jobs.kept_bytes() + of_slot + more);
+        let over = |more| self.over_share(LimitKind::JobBytes, self.jobs.kept_bytes() + of_slot + more);
         let lock = match key {
             Wanted::Known(lock) => &self.locks.records[*lock],
             Wanted::New(_) if self.jobs.len() >= JOBS_MAX => {
-                return refuse(Refusal::QuotaExceeded {
-                    what: "the number of jobs".into(),
-                    limit: JOBS_MAX as u64,
-                });
+                return refuse(LimitKind::Jobs.exceeded(JOBS_MAX as u64));
             }
             Wanted::New(key) => return over(JOB_COST + KEY_COST + key.len() as u64).and_then(refuse),
         };

@@ -1,17 +1,16 @@
 //! Put and delete, what becomes of a session's keys when it ends, and the reads.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_types::limits::{TICKET_RANGES_MAX, VALUE_COST};
 use palisade_types::{
-    Cause, Happened, Key, LogIndex, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, ValueRow,
+    Cause, Happened, Key, LimitKind, LogIndex, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, ValueRow,
 };
 
 use crate::access::Use;
-use crate::acquire::{KEYS_OF_A_SESSION, bad_ticket, tickets_full};
+use crate::acquire::{bad_ticket, tickets_full};
 use crate::machine::{Applied, Machine};
 use crate::page::page_of_values;
 use crate::session::Life;
@@ -98,8 +97,7 @@ impl Machine {
         let (keys_max, size) = (self.limits.keys_per_session, value.len() as u64);
         let Some(before) = self.values.find(key) else {
             if self.sessions.records[owner].keys() >= keys_max as usize {
-                let what = String::from(KEYS_OF_A_SESSION);
-                return Some(Refusal::SessionFull { what, limit: u64::from(keys_max) });
+                return Some(LimitKind::KeysPerSession.exceeded(keys_max));
             }
             return self
                 .over_quota(VALUE_COST + key.len() as u64 + size)

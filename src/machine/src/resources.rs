@@ -14,7 +14,7 @@ use palisade_types::access::{Need, Verb};
 use palisade_types::limits::{
     PAGE_ROWS_MAX, RESOURCE_CLAIM_COST, RESOURCE_KEYS_SHOWN, RESOURCES_PER_KEY_MAX,
 };
-use palisade_types::{Caller, Key, LogIndex, Mutant, Name, Refusal, Reply, ResourceRow};
+use palisade_types::{Caller, Key, LimitKind, LogIndex, Mutant, Name, Reply, ResourceRow};
 
 use crate::machine::{Applied, Machine};
 use crate::remains::Remains;
@@ -238,8 +238,7 @@ impl Machine {
         if self.resources.find(resource, key).is_none() {
             let claimed = self.resources.by_key.get(key).map_or(0, BTreeSet::len);
             if claimed >= RESOURCES_PER_KEY_MAX {
-                let (what, limit) = ("the resources of one key".into(), RESOURCES_PER_KEY_MAX as u64);
-                return Reply::Refused(Refusal::QuotaExceeded { what, limit });
+                return Reply::Refused(LimitKind::ResourcesPerKey.exceeded(RESOURCES_PER_KEY_MAX as u64));
             }
             if let Some(refusal) = self.over_quota(RESOURCE_CLAIM_COST + size(resource, key)) {
                 return Reply::Refused(refusal);

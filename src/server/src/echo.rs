@@ -11,7 +11,9 @@ use palisade_types::{
     ClusterId, ConnId, Epoch, Fence, Key, LogIndex, NodeId, Outcome, Refusal, Reply, SessionId, ShardId,
     Ticket,
 };
-use palisade_wire::{ClientHello, FRAME_BYTES_MAX, Frames, Member, Request, ServerHello, VERSION_MAX};
+use palisade_wire::{
+    ClientHello, FRAME_BYTES_MAX, Frames, Member, Request, ServerHello, VERSION_MAX, common_version,
+};
 
 use crate::error::{CoreError, ServeError};
 use crate::metrics::Metrics;
@@ -86,15 +88,17 @@ impl Echo {
 
     fn greet(&mut self, id: ConnId, chunk: Chunk) {
         let mut frames = Frames::new(chunk.bytes());
-        let is_hello =
-            frames.next_frame().map(|frame| frame.map(|frame| ClientHello::decode(&frame).is_ok()));
+        let version_of = |hello: ClientHello| common_version(hello.version_min, hello.version_max);
+        let version = frames
+            .next_frame()
+            .map(|frame| frame.map(|frame| ClientHello::decode(&frame).ok().and_then(version_of)));
         let consumed = frames.consumed();
         // Requests behind the hello are held back until the connection is a client's.
-        self.sockets.give_back(id, chunk, consumed, matches!(is_hello, Ok(Some(true))));
-        match (is_hello, self.sockets.get_mut(id)) {
+        self.sockets.give_back(id, chunk, consumed, matches!(version, Ok(Some(Some(_)))));
+        match (version, self.sockets.get_mut(id)) {
             (Ok(None), _) => {}
-            (Ok(Some(true)), Some(conn)) => {
-                conn.version = self.hello.version;
+            (Ok(Some(Some(version))), Some(conn)) => {
+                (conn.version, self.hello.version) = (version, version);
                 self.sockets.introduce(id, Role::Client);
                 self.sockets.out(id).into_iter().for_each(|out| self.hello.encode(out));
             }

@@ -20,6 +20,7 @@ pub mod hard_state;
 pub mod hash;
 pub mod ids;
 pub mod lease_clock;
+mod limit_kind;
 pub mod limits;
 pub mod members;
 pub mod mutant;
@@ -55,6 +56,7 @@ pub use ids::{
     StartNonce, Term, Ticket,
 };
 pub use lease_clock::{LeaseClock, Moment, SystemClock};
+pub use limit_kind::LimitKind;
 pub use limits::ClusterLimits;
 pub use members::{Charter, MemberRecord, Members, MembersError, Suffrage};
 pub use mutant::{Mutant, Mutants};

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use crate::codec::{DecodeError, Reader, Writer};
 
-/// What a refusal calls a log that has reached its limit. It costs no entry of the log, and a snapshot soon ends it.
+/// What a refusal calls a log that has reached its limit. To recognise one, ask [`crate::Refusal::limit_kind`].
 pub const THE_LOG: &str = "the log";
 
 /// The shortest and longest TTL of a session.

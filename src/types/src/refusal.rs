@@ -37,7 +37,7 @@ pub enum Refusal {
     /// The log or the state has reached its limit; releases, renewals and reads still pass.
     #[error("quota exceeded: {what} has reached its limit of {limit}")]
     QuotaExceeded {
-        /// Of what.
+        /// Of what, for people. Programs ask [`Refusal::limit_kind`].
         what: String,
         /// The limit.
         limit: u64,
@@ -66,7 +66,7 @@ pub enum Refusal {
     /// The session holds and awaits as many keys, or as many ranges of tickets, as it may.
     #[error("the session is full: at most {limit} {what}")]
     SessionFull {
-        /// Of what.
+        /// Of what, for people. Programs ask [`Refusal::limit_kind`].
         what: String,
         /// The limit.
         limit: u64,
@@ -189,8 +189,8 @@ pub enum Refusal {
     },
 }
 
-/// Begins the reason of a refusal for lack of a right. That has no variant and no number of its own, because released
-/// programs match on all variants and hang up on a number that they do not know.
+/// Begins the reason of a refusal for lack of a right, which has no variant of its own because programs match on all
+/// variants. It never changes: before version 7 of the protocol nothing else tells of a missing right.
 const NOT_ALLOWED: &str = "not allowed: ";
 
 struct Hint(Option<NodeId>);
@@ -258,7 +258,15 @@ impl Refusal {
 
     /// Whether the caller lacks a right. Only other credentials or another access document help.
     pub fn is_not_allowed(&self) -> bool {
-        matches!(self, Refusal::BadRequest { reason } if reason.starts_with(NOT_ALLOWED))
+        self.why_not_allowed().is_some()
+    }
+
+    /// Which right the caller lacks, for people, if it lacks one.
+    pub fn why_not_allowed(&self) -> Option<&str> {
+        match self {
+            Refusal::BadRequest { reason } => reason.strip_prefix(NOT_ALLOWED),
+            _ => None,
+        }
     }
 
     /// Whether sending the same request again, here or elsewhere, can never succeed.

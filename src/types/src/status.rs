@@ -55,6 +55,11 @@ impl NodeStatus {
         self.role.strip_prefix(REPAIR_ROLE)
     }
 
+    /// Whether the node waits for the other founders of its cluster, and takes no part yet.
+    pub fn is_forming(&self) -> bool {
+        self.role == "forming"
+    }
+
     /// Whether the node is still making its state from its log, as after a restart: it has a log and does
     /// not know yet how much of it is committed, or it is far behind with applying that.
     pub fn is_recovering(&self) -> bool {
@@ -91,6 +96,16 @@ impl TlsStatus {
     /// Of these fields.
     pub fn new(mode: String, plain_clients: u64, soonest_expiry: Option<(String, i64)>) -> TlsStatus {
         TlsStatus { mode, plain_clients, soonest_expiry }
+    }
+
+    /// Whether the node speaks TLS.
+    pub fn is_on(&self) -> bool {
+        self.mode != "off"
+    }
+
+    /// Whether the node lets in only connections with TLS.
+    pub fn is_required(&self) -> bool {
+        self.mode == "require"
     }
 }
 

@@ -10,7 +10,7 @@ use palisade_client_core::LinkId;
 use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, Time};
 use palisade_wire::{
     ClientHello, Group, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello,
-    VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, common_version, encode_reply, take_frame,
+    VERSION_ERRANDS, common_version, encode_reply_in, take_frame,
 };
 
 use crate::check::witness::{Grant, Viewer};
@@ -257,8 +257,7 @@ impl World {
                 format!("a client sent {:?}", frame.kind)
             })?;
             let request = Request::decode(&frame).map_err(|e| broken(e.to_string()))?;
-            let is_known = (c.version >= VERSION_NOTES || !request.needs_wire_5())
-                && (c.version >= VERSION_ACCESS || !request.needs_wire_6());
+            let is_known = c.version >= frame.kind.min_version();
             demand(is_known, "codec", || format!("a client sent {request:?} to a node of an older build"))?;
             let asked = Asked { request: request.clone(), committed };
             let twice = c.asked.insert(frame.id, asked);
@@ -373,7 +372,13 @@ impl World {
                 Reply::SessionClosed { .. } => self.session_is_over(node, conn),
                 _ => {}
             }
-            encode_reply(&reply, id, gathered.entry(conn).or_default());
+            encode_reply_in(
+                self.links.get(conn).version,
+                &reply,
+                None,
+                id,
+                gathered.entry(conn).or_default(),
+            );
         }
         for (conn, push) in pushes {
             let c = self.links.get(conn);

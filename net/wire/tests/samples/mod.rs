@@ -3,6 +3,7 @@
 pub(crate) mod access;
 mod backups;
 mod hellos;
+pub(crate) mod limits;
 mod members;
 pub(crate) mod notes;
 
@@ -16,7 +17,7 @@ use palisade_types::{
 };
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, PeerHello, ProtocolError,
-    Push, Query, Request, ServerHello, VERSION_MAX, Wait, WatchEnd, decode_reply, encode_peer, encode_reply,
+    Push, Query, Request, ServerHello, VERSION_MAX, Wait, WatchEnd, decode_reply, encode_peer,
     encode_reply_in, signature_of,
 };
 
@@ -42,6 +43,10 @@ pub(crate) enum Message {
 
 impl Message {
     pub(crate) fn encode(&self) -> Vec<u8> {
+        self.encode_in(VERSION_MAX)
+    }
+
+    pub(crate) fn encode_in(&self, version: u16) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
             Message::ClientHello(m, errand) => m.encode_for(*errand, &mut out),
@@ -50,10 +55,10 @@ impl Message {
             Message::HelloRefused(m, until) => m.encode_until(*until, &mut out),
             Message::ProtocolError(m) => m.encode(&mut out),
             Message::Request(id, m) => m.encode(*id, &mut out),
-            Message::Reply(id, m) => encode_reply(m, *id, &mut out),
+            Message::Reply(id, m) => encode_reply_in(version, m, None, *id, &mut out),
             Message::Push(m) => m.encode(&mut out),
-            Message::SignedReply(id, m, s) => encode_reply_in(VERSION_MAX, m, Some(s), *id, &mut out),
-            Message::SignedPush(m, s) => m.encode_in(VERSION_MAX, Some(s), &mut out),
+            Message::SignedReply(id, m, s) => encode_reply_in(version, m, Some(s), *id, &mut out),
+            Message::SignedPush(m, s) => m.encode_in(version, Some(s), &mut out),
             Message::Peer(body) => encode_peer(&mut out, &[body]),
         }
         out
@@ -126,7 +131,7 @@ fn read() -> ReadMark {
 
 /// Name and message, one line each in the golden file.
 pub(crate) fn all() -> Vec<(String, Message)> {
-    [up_to_version_4(), notes::all(), access::all()].concat()
+    [up_to_version_4(), notes::all(), access::all(), limits::all()].concat()
 }
 
 pub(crate) fn up_to_version_4() -> Vec<(String, Message)> {

@@ -114,8 +114,8 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
 
 /// How a node reaches its disk, and its TLS unless that is off.
 fn host_texts(host: &HostStatus) -> impl Iterator<Item = String> {
-    let tls = host.tls.as_ref().filter(|tls| tls.mode != "off").map(|tls| {
-        let plain = (tls.mode == "accept").then(|| format!("plain clients: {}", tls.plain_clients));
+    let tls = host.tls.as_ref().filter(|tls| tls.is_on()).map(|tls| {
+        let plain = (!tls.is_required()).then(|| format!("plain clients: {}", tls.plain_clients));
         let end =
             tls.soonest_expiry.as_ref().map(|(_, seconds)| format!("a certificate {}", expiry(*seconds)));
         format!("tls {} ({})", tls.mode, plain.into_iter().chain(end).collect::<Vec<_>>().join(", "))

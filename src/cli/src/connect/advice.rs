@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use palisade_client::{CallError, Cause, Class, Refusal};
+use palisade_client::{CallError, Cause, Class, Refusal, UnavailableCause};
 use palisade_types::time::Span;
 
 /// That a cluster was not usable for so long.
@@ -15,7 +15,7 @@ pub(crate) fn unusable(waited: Duration) -> String {
 /// there is to do.
 pub(crate) fn outage(error: &CallError) -> Option<&str> {
     match error {
-        CallError::Unavailable { last, .. } if !last.contains(": is full") && !last.contains(" in HTTP") => {
+        CallError::Unavailable { last, .. } if error.unavailable_cause() == Some(UnavailableCause::Other) => {
             Some(last)
         }
         _ => None,

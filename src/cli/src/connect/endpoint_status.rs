@@ -214,7 +214,7 @@ impl Census {
             return Some(format!("{there} of {all} {answer}, {needed} {are} needed{unasked}"));
         }
         self.answers().next()?;
-        if self.answers().all(|status| status.role == "forming") {
+        if self.answers().all(NodeStatus::is_forming) {
             return Some(format!(
                 "{there} of {all} {answer}, and none takes part yet: to form a cluster, all founders must run"
             ));

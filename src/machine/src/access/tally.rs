@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 
 use palisade_types::access::{Bounds, Document};
-use palisade_types::{Name, Refusal};
+use palisade_types::{LimitKind, Name, Refusal};
 
 use super::Access;
 use crate::machine::Machine;
@@ -39,7 +39,7 @@ impl Use {
             Use::Kept => ("notes and jobs", bounds.keys?),
         };
         (i64::from(usage[self as usize]) >= i64::from(bound)).then(|| Refusal::QuotaExceeded {
-            what: format!("by the access document, the number of {what} {of} {whom:?}"),
+            what: LimitKind::AccessDocument.labelled(format!("the number of {what} {of} {whom:?}")),
             limit: bound.into(),
         })
     }

@@ -1,12 +1,10 @@
 //! The open block: which commands may join it, and when it is sealed and proposed.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use palisade_machine::{Command, CommandRef};
 use palisade_types::block::{BODY_BYTES_MAX, COMMANDS_MAX};
-use palisade_types::limits::THE_LOG;
-use palisade_types::{Refusal, SessionId, Ticket, Time};
+use palisade_types::{LimitKind, Refusal, SessionId, Ticket, Time};
 
 use crate::action::Actions;
 use crate::lead::Lead;
@@ -81,10 +79,7 @@ impl Lead {
             return Err(Refusal::DiskFull { node });
         }
         if replica.is_log_full() {
-            return Err(Refusal::QuotaExceeded {
-                what: String::from(THE_LOG),
-                limit: replica.config.log_bytes_max,
-            });
+            return Err(LimitKind::Log.exceeded(replica.config.log_bytes_max));
         }
         Ok(())
     }

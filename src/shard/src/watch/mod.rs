@@ -31,8 +31,8 @@ use palisade_machine::{Machine, Place};
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
-    AuditRow, ClusterIdentity, ConnId, Cursor, LogIndex, Mutant, Mutants, NoteEvent, Refusal, Reply,
-    Selector, ShardId, Time,
+    AuditRow, ClusterIdentity, ConnId, Cursor, LimitKind, LogIndex, Mutant, Mutants, NoteEvent, Refusal,
+    Reply, Selector, ShardId, Time,
 };
 
 pub(crate) use feed::Turn;
@@ -312,20 +312,17 @@ impl Watches {
         cursor: Option<&Cursor>,
         present: bool,
     ) -> Result<Option<LogIndex>, Refusal> {
-        let quota = |what: &str, limit: usize| {
-            Err(Refusal::QuotaExceeded { what: String::from(what), limit: limit as u64 })
-        };
         let bad = |reason: &str| Err(Refusal::BadRequest { reason: String::from(reason) });
         if let Some(known) = self.conns.get(&conn) {
             if known.watches.contains_key(&watch) {
                 return bad("that number is in use by another watch of this connection");
             }
             if known.watches.len() >= self.config.per_connection {
-                return quota("watches of one connection", self.config.per_connection);
+                return Err(LimitKind::WatchesPerConnection.exceeded(self.config.per_connection as u64));
             }
         }
         if self.watchers.len() >= self.config.per_node {
-            return quota("watches of this node", self.config.per_node);
+            return Err(LimitKind::WatchesPerNode.exceeded(self.config.per_node as u64));
         }
         let Some(cursor) = cursor else { return Ok(None) };
         if cursor.cluster != self.config.cluster {

@@ -1,0 +1,118 @@
+//! Which limit a refusal is about.
+//!
+//! Programs match on the fields of [`Refusal`], so it cannot gain one for the kind. Its `what` begins with the kind's
+//! label instead, and this file alone writes and reads labels. They never change: before version 7 of the protocol a
+//! node sends nothing else, and clients of those versions decide by them.
+
+use alloc::format;
+use alloc::string::String;
+
+use crate::limits::THE_LOG;
+use crate::refusal::Refusal;
+
+/// Stands between a label and what follows it.
+const SEPARATOR: &str = ", ";
+
+macro_rules! limit_kinds {
+    ($($(#[$doc:meta])* $name:ident = $number:literal, $label:expr;)*) => {
+        /// The limit that `QuotaExceeded` or `SessionFull` is about: see [`Refusal::limit_kind`]. The numbers are part of
+        /// the protocol and never change their meaning.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[non_exhaustive]
+        #[repr(u16)]
+        pub enum LimitKind {
+            $($(#[$doc])* $name = $number,)*
+        }
+
+        impl LimitKind {
+            /// All kinds, in the order of their numbers.
+            pub const ALL: &'static [LimitKind] = &[$(LimitKind::$name),*];
+
+            fn label(self) -> &'static str {
+                match self {
+                    $(LimitKind::$name => $label,)*
+                }
+            }
+        }
+    };
+}
+
+limit_kinds! {
+    /// A limit that this build does not know.
+    Other = 0, "another limit";
+    /// The bytes of the leader's log. A snapshot soon makes room.
+    Log = 1, THE_LOG;
+    /// A limit that the access document sets for a name or a prefix. The client does not repeat the request.
+    AccessDocument = 2, "by the access document";
+    /// The bytes of the cluster's state.
+    StateBytes = 3, "the state in bytes";
+    /// The live sessions of the cluster.
+    Sessions = 4, "the number of live sessions";
+    /// The keys held or awaited in the cluster.
+    Claims = 5, "the number of keys held or awaited";
+    /// The waiters for one key.
+    WaitersPerKey = 6, "the queue of this key";
+    /// The resources that one key protects.
+    ResourcesPerKey = 7, "the resources of one key";
+    /// The number of notes.
+    Notes = 8, "the number of notes";
+    /// The notes' share of the state.
+    NoteBytes = 9, "the size of all notes in bytes";
+    /// The number of jobs.
+    Jobs = 10, "the number of jobs";
+    /// The jobs' share of the state.
+    JobBytes = 11, "the size of all jobs in bytes";
+    /// The watches of one connection.
+    WatchesPerConnection = 12, "watches of one connection";
+    /// The watches of one node.
+    WatchesPerNode = 13, "watches of this node";
+    /// The keys that one session holds, awaits or has put.
+    KeysPerSession = 14, "keys held, awaited or put";
+    /// The open tickets of one session, and its ranges of finished ones.
+    TicketsPerSession = 15, "open tickets and ranges of finished ones";
+}
+
+impl LimitKind {
+    /// Its number on the wire.
+    pub fn number(self) -> u16 {
+        self as u16
+    }
+
+    /// The kind with this number, or [`LimitKind::Other`].
+    pub fn from_number(number: u16) -> LimitKind {
+        Self::ALL.iter().copied().find(|kind| kind.number() == number).unwrap_or(LimitKind::Other)
+    }
+
+    /// The refusal of a request that would exceed this limit.
+    pub fn exceeded(self, limit: impl Into<u64>) -> Refusal {
+        let (what, limit) = (self.label().into(), limit.into());
+        match self {
+            LimitKind::KeysPerSession | LimitKind::TicketsPerSession => Refusal::SessionFull { what, limit },
+            _ => Refusal::QuotaExceeded { what, limit },
+        }
+    }
+
+    /// The `what` of a refusal of this kind that says `text`: the label is put in front unless it is there.
+    pub fn labelled(self, text: String) -> String {
+        if LimitKind::of_label(&text) == self { text } else { format!("{}{SEPARATOR}{text}", self.label()) }
+    }
+
+    fn of_label(what: &str) -> LimitKind {
+        let begins = |kind: &LimitKind| {
+            what.strip_prefix(kind.label()).is_some_and(|rest| rest.is_empty() || rest.starts_with(SEPARATOR))
+        };
+        Self::ALL.iter().copied().find(begins).unwrap_or(LimitKind::Other)
+    }
+}
+
+impl Refusal {
+    /// Which limit is reached, if this is `QuotaExceeded` or `SessionFull`. Decide by this, not by their `what`.
+    pub fn limit_kind(&self) -> Option<LimitKind> {
+        match self {
+            Refusal::QuotaExceeded { what, .. } | Refusal::SessionFull { what, .. } => {
+                Some(LimitKind::of_label(what))
+            }
+            _ => None,
+        }
+    }
+}

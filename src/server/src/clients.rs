@@ -6,7 +6,7 @@ pub(crate) mod socket_cores;
 
 use std::sync::Arc;
 
-use palisade_shard::reception::Reception;
+use palisade_shard::admission_queue::AdmissionQueue;
 use palisade_shard::{Actions, Input};
 use palisade_types::access::Document;
 use palisade_types::{Class, ConnId, Fence, Name, Reply, RequestId, Time};
@@ -21,7 +21,7 @@ use crate::sockets::{News, Order, Sockets};
 pub(crate) struct Clients {
     pub(crate) cores: SocketCores,
     /// Decides who is let in, and who is told first of a new leader.
-    queue: Reception,
+    queue: AdmissionQueue,
     /// What a client is greeted with, but for its version and the leader.
     hello: ServerHello,
     cluster_name: Name,
@@ -41,7 +41,7 @@ impl Clients {
         cluster_name: Name,
         metrics: Arc<Metrics>,
     ) -> Clients {
-        let queue = Reception::new(hello.node, max);
+        let queue = AdmissionQueue::new(hello.node, max);
         Clients { cores, queue, hello, cluster_name, telling_members: None, document: None, metrics }
     }
 

@@ -6,7 +6,7 @@
 //!
 //! Read `shard.rs`, `turn.rs` and `apply.rs` first. They drive `lead/`, which exists while this node leads, and
 //! `replica/`, which every node has. `reads/` and `watch/` serve clients at any node. `formation.rs`, `starts.rs`,
-//! `floors.rs` and `reception.rs` decide which peers and clients a driver lets in.
+//! `floors.rs` and `admission_queue.rs` decide which peers and clients a driver lets in.
 //!
 //! What it holds to:
 //! - An answer that says something took effect leaves only from apply, found by index *and* term.
@@ -26,6 +26,7 @@ extern crate alloc;
 extern crate std;
 
 mod action;
+pub mod admission_queue;
 mod apply;
 mod config;
 mod counters;
@@ -35,7 +36,6 @@ mod input;
 mod lead;
 pub mod peer_codec;
 mod reads;
-pub mod reception;
 mod refusals;
 mod replica;
 mod request;
@@ -61,3 +61,12 @@ pub use restored::{FirstState, RestoreError, first_state};
 pub use shard::Shard;
 pub use starts::{Astray, Showing};
 pub use watch::{WatchConfig, WatchCounters};
+
+/// The former name of [`admission_queue`].
+#[deprecated(note = "use `admission_queue`")]
+pub mod reception {
+    pub use crate::admission_queue::{Admission, OPERATORS_MAX};
+
+    /// The former name of [`crate::admission_queue::AdmissionQueue`].
+    pub type Reception = crate::admission_queue::AdmissionQueue;
+}

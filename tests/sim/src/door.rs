@@ -1,11 +1,11 @@
-//! The door of a node: the real [`Reception`], which lets a few clients in at a time, and who of them keeps a
+//! The door of a node: the real [`AdmissionQueue`], which lets a few clients in at a time, and who of them keeps a
 //! session there. Crowds at it are a profile of their own.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_raft::ProgressState;
-use palisade_shard::reception::{Admission, Reception};
+use palisade_shard::admission_queue::{Admission, AdmissionQueue};
 use palisade_shard::{Actions, Input, Shard};
 use palisade_types::{ConnId, NodeId, Rng, Time};
 use palisade_wire::{Push, VERSION_ERRANDS};
@@ -56,7 +56,7 @@ pub struct DoorCounts {
 
 /// The door of one process.
 pub(crate) struct Door {
-    pub(crate) reception: Reception,
+    pub(crate) reception: AdmissionQueue,
     /// Nobody else is let in before, in true time.
     next: Time,
     /// Connections that have had a session, as seen from outside.
@@ -72,7 +72,7 @@ impl Door {
     pub(crate) fn new(node: NodeId, speaks: u16, options: &Options) -> Door {
         let knows = speaks >= VERSION_ERRANDS;
         let clients_max = if knows { options.door.clients_max } else { DoorOptions::WIDE.clients_max };
-        let reception = Reception::new(node, clients_max).with_mutants(options.mutants);
+        let reception = AdmissionQueue::new(node, clients_max).with_mutants(options.mutants);
         Door {
             reception,
             next: Time::ZERO,

@@ -2,7 +2,7 @@
 //! each turn, after the log, the peers and those who have asked for something. The shard's admission queue decides who.
 
 use palisade_shard::Shard;
-use palisade_shard::reception::Admission;
+use palisade_shard::admission_queue::Admission;
 use palisade_types::{ConnId, Time};
 use palisade_wire::{
     ClientHello, Frame, HelloRefused, Member, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,

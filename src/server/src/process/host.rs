@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use palisade_datadir::config::Io;
-use palisade_shard::reception::OPERATORS_MAX;
+use palisade_shard::admission_queue::OPERATORS_MAX;
 use palisade_types::members::MEMBERS_MAX;
 
 use crate::disk::Plan;

@@ -15,7 +15,7 @@ fn keep(within_ms: u32) -> Option<Errand> {
 }
 
 /// Who is let in, in order, until nobody waits or somebody is turned away.
-fn entering(r: &mut Reception, now: Time) -> Vec<u64> {
+fn entering(r: &mut AdmissionQueue, now: Time) -> Vec<u64> {
     core::iter::from_fn(|| match r.admit(now) {
         Some(Admission::Enter { conn, .. }) => Some(conn.0),
         _ => None,
@@ -24,8 +24,8 @@ fn entering(r: &mut Reception, now: Time) -> Vec<u64> {
 }
 
 /// With clients 1, 2, 3 … of these errands inside.
-fn with(clients_max: usize, errands: &[Option<Errand>]) -> Reception {
-    let mut r = Reception::new(OWN, clients_max);
+fn with(clients_max: usize, errands: &[Option<Errand>]) -> AdmissionQueue {
+    let mut r = AdmissionQueue::new(OWN, clients_max);
     for (i, errand) in errands.iter().enumerate() {
         r.arrive(at(0), ConnId(i as u64 + 1), 4, *errand);
         assert_eq!(entering(&mut r, at(0)), [i as u64 + 1]);
@@ -34,8 +34,8 @@ fn with(clients_max: usize, errands: &[Option<Errand>]) -> Reception {
 }
 
 #[test]
-fn operators_come_first_then_whose_lease_ends_first_and_visitors_last() {
-    let mut r = Reception::new(OWN, 10);
+fn operators_come_first_then_whose_lease_ends_first_and_clients_without_sessions_last() {
+    let mut r = AdmissionQueue::new(OWN, 10);
     r.arrive(at(0), ConnId(1), 4, Some(Errand::Visit));
     r.arrive(at(0), ConnId(2), 3, None);
     r.arrive(at(0), ConnId(3), 4, keep(9_000));
@@ -47,8 +47,8 @@ fn operators_come_first_then_whose_lease_ends_first_and_visitors_last() {
 }
 
 #[test]
-fn visitors_that_are_let_in_first_are_found() {
-    let mut r = Reception::new(OWN, 10).with_mutants(Mutants::only(Mutant::AdmitSessionsLast));
+fn clients_with_sessions_that_are_let_in_last_are_found() {
+    let mut r = AdmissionQueue::new(OWN, 10).with_mutants(Mutants::only(Mutant::AdmitSessionsLast));
     r.arrive(at(0), ConnId(1), 4, keep(700));
     r.arrive(at(0), ConnId(2), 4, Some(Errand::Visit));
     assert_eq!(entering(&mut r, at(0)), [2, 1]);
@@ -56,7 +56,7 @@ fn visitors_that_are_let_in_first_are_found() {
 
 #[test]
 fn who_waits_too_long_is_told_to_come_again_and_who_has_hung_up_is_forgotten() {
-    let mut r = Reception::new(OWN, 10);
+    let mut r = AdmissionQueue::new(OWN, 10);
     r.arrive(at(0), ConnId(1), 4, keep(5_000));
     r.arrive(at(0), ConnId(2), 4, keep(100));
     r.arrive(at(400), ConnId(3), 4, keep(100));
@@ -71,9 +71,9 @@ fn who_waits_too_long_is_told_to_come_again_and_who_has_hung_up_is_forgotten() {
 
 #[test]
 fn a_slow_node_lets_a_crowd_in_although_all_have_waited_too_long_and_come_again() {
-    let mut r = Reception::new(OWN, 100);
+    let mut r = AdmissionQueue::new(OWN, 100);
     let mut next = 0;
-    let mut come = |r: &mut Reception, now| {
+    let mut come = |r: &mut AdmissionQueue, now| {
         next += 1;
         r.arrive(now, ConnId(next), 4, keep(5_000));
     };
@@ -92,7 +92,7 @@ fn a_slow_node_lets_a_crowd_in_although_all_have_waited_too_long_and_come_again(
 }
 
 #[test]
-fn a_full_node_takes_who_has_a_session_in_the_place_of_a_visitor() {
+fn a_full_node_takes_who_has_a_session_in_the_place_of_one_without() {
     let mut r = with(3, &[Some(Errand::Visit), Some(Errand::Visit), Some(Errand::Visit)]);
     r.keeps(ConnId(3));
     r.arrive(at(0), ConnId(10), 4, keep(1_000));
@@ -107,7 +107,7 @@ fn a_full_node_takes_who_has_a_session_in_the_place_of_a_visitor() {
 }
 
 #[test]
-fn whose_sessions_are_over_makes_room_as_visitors_do() {
+fn whose_sessions_are_over_makes_room_like_one_that_had_none() {
     let mut r = with(2, &[keep(1_000), Some(Errand::Visit)]);
     (1..=2).for_each(|conn| r.keeps(ConnId(conn)));
     r.arrive(at(0), ConnId(10), 4, keep(1_000));
@@ -135,11 +135,11 @@ fn who_does_not_say_what_it_comes_for_makes_room_when_it_has_shown_no_session() 
     assert_eq!(comes(5_000, 13, keep(1_000)), Some(ConnId(2)));
     let mut r = with(1, &[Some(Errand::Visit)]);
     r.arrive(at(0), ConnId(10), 3, None);
-    assert_eq!(entering(&mut r, at(0)), [10], "it may have a session, and a visitor has none");
+    assert_eq!(entering(&mut r, at(0)), [10], "it may have a session, and the other has none");
 }
 
 #[test]
-fn a_full_node_turns_visitors_away_but_no_operator() {
+fn a_full_node_turns_clients_without_sessions_away_but_no_operator() {
     let mut r = with(1, &[keep(1_000)]);
     for conn in 2..4 {
         r.arrive(at(0), ConnId(conn), 4, Some(Errand::Visit));
@@ -189,7 +189,7 @@ fn whoever_leads_anew_says_so_since_all_attachments_are_void() {
 
 #[test]
 fn earlier_versions_are_told_only_when_their_sessions_are_attached_no_more() {
-    let mut r = Reception::new(OWN, 10);
+    let mut r = AdmissionQueue::new(OWN, 10);
     for conn in [1, 2] {
         r.arrive(at(0), ConnId(conn), 3, None);
     }

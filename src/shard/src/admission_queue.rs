@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// When a client may come again that found the node full, …
 const FULL_RETRY: Duration = Duration::from_secs(1);
 /// … and one that has sessions to keep.
-const KEEPER_RETRY: Duration = Duration::from_millis(250);
+const SESSION_RETRY: Duration = Duration::from_millis(250);
 /// A client that does not say what it comes for has shown its sessions by then.
 const UNKNOWN_PATIENCE: Duration = Duration::from_secs(2);
 /// Operators are let in even if the node is full, so many more than it takes clients.
@@ -37,28 +37,28 @@ const LOOKS: usize = 256;
 enum Rank {
     Operator,
     /// It has sessions to keep, the first until then.
-    Keeper(Time),
+    WithSessions(Time),
     /// It speaks an earlier version and does not say.
     Unknown,
-    Visitor,
+    WithoutSessions,
 }
 
-/// A place in line: by rank, then by arrival.
-type Place = (Rank, u64);
+/// The order of the line: by rank, then by arrival.
+type QueueKey = (Rank, u64);
 
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
-    place: Place,
+    key: QueueKey,
     version: u16,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Inside {
+struct Admitted {
     version: u16,
     /// It came to keep a session.
-    is_keeper: bool,
+    came_with_sessions: bool,
     /// It has had a session on this connection.
-    keeps: bool,
+    has_session: bool,
     /// The last change of leader that it knows of.
     told: u64,
 }
@@ -82,29 +82,30 @@ pub enum Admission {
     },
 }
 
-/// See the module.
+/// The clients of one node: those that wait to be let in, and those that are in.
 #[derive(Debug)]
-pub struct Reception {
+pub struct AdmissionQueue {
     node: NodeId,
     clients_max: usize,
-    line: BTreeMap<Place, ConnId>,
+    line: BTreeMap<QueueKey, ConnId>,
     waiting: BTreeMap<ConnId, Waiting>,
     /// Who has greeted, and when, oldest first; some are in or gone by now.
     arrivals: VecDeque<(Time, ConnId)>,
     arrived: u64,
-    inside: BTreeMap<ConnId, Inside>,
-    /// Those inside that have nothing to lose: they have said so, or their sessions are over.
-    visitors: BTreeSet<ConnId>,
-    /// Those inside that have not said what they came for, nor shown a session, and since when.
+    admitted: BTreeMap<ConnId, Admitted>,
+    /// Those admitted that have nothing to lose: they have said so, or their sessions are over.
+    without_sessions: BTreeSet<ConnId>,
+    /// Those admitted that have not said what they came for, nor shown a session, and since when.
     unknown: BTreeMap<ConnId, Time>,
     /// Operators that came when the node was full. The places they have are kept for them.
     operators: BTreeSet<ConnId>,
-    /// How many inside came to keep a session.
-    keepers: usize,
-    /// How many were let in since that time: the pace.
-    pace: (Time, u32),
-    /// How long the last hundred or so took, each.
-    each: Duration,
+    /// How many of those admitted came to keep a session.
+    with_sessions: usize,
+    /// The window in which admissions are timed. It begins anew after 128, and when somebody joins an empty line.
+    window_start: Time,
+    admitted_in_window: u32,
+    /// The mean of the last full window.
+    time_per_admission: Duration,
     /// The last answer was to somebody who had waited for too long.
     has_turned_away: bool,
     leader: (Term, Option<NodeId>),
@@ -114,28 +115,29 @@ pub struct Reception {
     change: u64,
     /// The last of them that ended a leadership of this node, and with it all attachments.
     ended: u64,
-    /// Up to here those inside have been told of the last change; `None` when all have.
+    /// Up to here those admitted have been told of the last change; `None` when all have.
     telling: Option<ConnId>,
     mutants: Mutants,
 }
 
-impl Reception {
+impl AdmissionQueue {
     /// Of a node that takes so many clients.
-    pub fn new(node: NodeId, clients_max: usize) -> Reception {
-        Reception {
+    pub fn new(node: NodeId, clients_max: usize) -> AdmissionQueue {
+        AdmissionQueue {
             node,
             clients_max,
             line: BTreeMap::new(),
             waiting: BTreeMap::new(),
             arrivals: VecDeque::new(),
             arrived: 0,
-            inside: BTreeMap::new(),
-            visitors: BTreeSet::new(),
+            admitted: BTreeMap::new(),
+            without_sessions: BTreeSet::new(),
             unknown: BTreeMap::new(),
             operators: BTreeSet::new(),
-            keepers: 0,
-            pace: (Time::ZERO, 0),
-            each: Duration::ZERO,
+            with_sessions: 0,
+            window_start: Time::ZERO,
+            admitted_in_window: 0,
+            time_per_admission: Duration::ZERO,
             has_turned_away: false,
             leader: (Term(0), None),
             is_unheard: false,
@@ -148,8 +150,8 @@ impl Reception {
 
     /// With bugs, for the simulator.
     #[must_use]
-    pub fn with_mutants(self, mutants: Mutants) -> Reception {
-        Reception { mutants, ..self }
+    pub fn with_mutants(self, mutants: Mutants) -> AdmissionQueue {
+        AdmissionQueue { mutants, ..self }
     }
 
     /// A client has greeted, in a version of the protocol that both speak: it joins the line.
@@ -157,18 +159,18 @@ impl Reception {
         let rank = match errand {
             Some(Errand::Operate) => Rank::Operator,
             Some(Errand::Keep { within_ms }) => {
-                Rank::Keeper(now + Duration::from_millis(u64::from(within_ms)))
+                Rank::WithSessions(now + Duration::from_millis(u64::from(within_ms)))
             }
-            Some(Errand::Visit) => Rank::Visitor,
+            Some(Errand::Visit) => Rank::WithoutSessions,
             None => Rank::Unknown,
         };
         self.arrived += 1;
-        let place = (rank, self.arrived);
+        let key = (rank, self.arrived);
         if self.line.is_empty() {
-            self.pace = (now, 0);
+            (self.window_start, self.admitted_in_window) = (now, 0);
         }
-        self.line.insert(place, conn);
-        self.waiting.insert(conn, Waiting { place, version });
+        self.line.insert(key, conn);
+        self.waiting.insert(conn, Waiting { key, version });
         self.arrivals.push_back((now, conn));
     }
 
@@ -200,26 +202,29 @@ impl Reception {
         let (&(rank, _), &conn) = next?;
         let waiting = self.leave_line(conn)?;
         let is_full = self.is_full();
-        let is_kept_for = rank == Rank::Operator && self.operators.len() < OPERATORS_MAX;
+        let is_reserved = rank == Rank::Operator && self.operators.len() < OPERATORS_MAX;
         let instead_of = if is_full { self.makes_room(now, rank) } else { None };
-        if is_full && !is_kept_for && instead_of.is_none() {
-            let pause = if matches!(rank, Rank::Keeper(_)) { KEEPER_RETRY } else { FULL_RETRY };
+        if is_full && !is_reserved && instead_of.is_none() {
+            let pause = if matches!(rank, Rank::WithSessions(_)) { SESSION_RETRY } else { FULL_RETRY };
             return Some(Admission::TurnAway { conn, retry_after_ms: millis(pause) as u32 });
         }
-        if let Some(visitor) = instead_of {
-            self.closed(visitor);
+        if let Some(displaced) = instead_of {
+            self.closed(displaced);
         }
-        self.count(now);
+        self.time_admission(now);
         // It is greeted with the leader of this moment, if there is one.
         let told = self.change - u64::from(self.is_unheard);
-        let is_keeper = matches!(rank, Rank::Keeper(_));
-        self.keepers += usize::from(is_keeper);
-        self.inside.insert(conn, Inside { version: waiting.version, is_keeper, keeps: false, told });
+        let came_with_sessions = matches!(rank, Rank::WithSessions(_));
+        self.with_sessions += usize::from(came_with_sessions);
+        self.admitted.insert(
+            conn,
+            Admitted { version: waiting.version, came_with_sessions, has_session: false, told },
+        );
         match rank {
             Rank::Operator if is_full => drop(self.operators.insert(conn)),
-            Rank::Operator | Rank::Visitor => drop(self.visitors.insert(conn)),
+            Rank::Operator | Rank::WithoutSessions => drop(self.without_sessions.insert(conn)),
             Rank::Unknown => drop(self.unknown.insert(conn, now)),
-            Rank::Keeper(_) => {}
+            Rank::WithSessions(_) => {}
         }
         Some(Admission::Enter { conn, instead_of })
     }
@@ -227,14 +232,16 @@ impl Reception {
     /// Who has to leave for such a client: whoever can do as well with another node. Clients of earlier versions do not
     /// say what they come for, and may have a session to keep.
     fn makes_room(&self, now: Time, rank: Rank) -> Option<ConnId> {
-        if self.mutants.has(Mutant::VisitorsKeepPlaces) || !matches!(rank, Rank::Keeper(_) | Rank::Unknown) {
+        if self.mutants.has(Mutant::VisitorsKeepPlaces)
+            || !matches!(rank, Rank::WithSessions(_) | Rank::Unknown)
+        {
             return None;
         }
         let silent = || {
             let (conn, since) = self.unknown.first_key_value()?;
-            (matches!(rank, Rank::Keeper(_)) && now >= *since + UNKNOWN_PATIENCE).then_some(*conn)
+            (matches!(rank, Rank::WithSessions(_)) && now >= *since + UNKNOWN_PATIENCE).then_some(*conn)
         };
-        self.visitors.last().copied().or_else(silent)
+        self.without_sessions.last().copied().or_else(silent)
     }
 
     /// Whoever has waited for too long would be gone before its turn: it comes again when the line is shorter.
@@ -249,8 +256,8 @@ impl Reception {
             if is_waiting {
                 let ahead = self.line.len() as u32;
                 self.leave_line(conn);
-                let (since, count) = self.pace;
-                let each = self.each.max(now.since(since) / count.max(1));
+                let so_far = now.since(self.window_start) / self.admitted_in_window.max(1);
+                let each = self.time_per_admission.max(so_far);
                 let each = if self.mutants.has(Mutant::RejectLongestWaiting) { Duration::ZERO } else { each };
                 let pause = (each * ahead).clamp(Duration::from_millis(50), FULL_RETRY);
                 return Some(Admission::TurnAway { conn, retry_after_ms: millis(pause) as u32 });
@@ -261,35 +268,34 @@ impl Reception {
 
     fn leave_line(&mut self, conn: ConnId) -> Option<Waiting> {
         let waiting = self.waiting.remove(&conn)?;
-        self.line.remove(&waiting.place);
+        self.line.remove(&waiting.key);
         Some(waiting)
     }
 
     /// Measures how long it takes to let one in, over some hundred at a time.
-    fn count(&mut self, now: Time) {
-        let (since, count) = self.pace;
-        self.pace = (since, count + 1);
-        if count + 1 >= 128 {
-            self.each = now.since(since) / (count + 1);
-            self.pace = (now, 0);
+    fn time_admission(&mut self, now: Time) {
+        self.admitted_in_window += 1;
+        if self.admitted_in_window >= 128 {
+            self.time_per_admission = now.since(self.window_start) / self.admitted_in_window;
+            (self.window_start, self.admitted_in_window) = (now, 0);
         }
     }
 
     /// The client has opened a session on this connection, or attached one.
     pub fn keeps(&mut self, conn: ConnId) {
-        if let Some(inside) = self.inside.get_mut(&conn).filter(|inside| !inside.keeps) {
-            inside.keeps = true;
-            self.visitors.remove(&conn);
+        if let Some(admitted) = self.admitted.get_mut(&conn).filter(|admitted| !admitted.has_session) {
+            admitted.has_session = true;
+            self.without_sessions.remove(&conn);
             self.unknown.remove(&conn);
         }
     }
 
     /// The last session of this connection is over.
     pub fn keeps_nothing(&mut self, conn: ConnId) {
-        if let Some(inside) = self.inside.get_mut(&conn).filter(|inside| inside.keeps) {
-            inside.keeps = false;
+        if let Some(admitted) = self.admitted.get_mut(&conn).filter(|admitted| admitted.has_session) {
+            admitted.has_session = false;
             if !self.operators.contains(&conn) {
-                self.visitors.insert(conn);
+                self.without_sessions.insert(conn);
             }
         }
     }
@@ -297,9 +303,9 @@ impl Reception {
     /// The connection is closed.
     pub fn closed(&mut self, conn: ConnId) {
         self.leave_line(conn);
-        if let Some(inside) = self.inside.remove(&conn) {
-            self.keepers -= usize::from(inside.is_keeper);
-            self.visitors.remove(&conn);
+        if let Some(admitted) = self.admitted.remove(&conn) {
+            self.with_sessions -= usize::from(admitted.came_with_sessions);
+            self.without_sessions.remove(&conn);
             self.unknown.remove(&conn);
             self.operators.remove(&conn);
         }
@@ -312,12 +318,12 @@ impl Reception {
 
     /// How many clients more would have room.
     pub fn places_left(&self) -> usize {
-        (self.clients_max + self.operators.len()).saturating_sub(self.inside.len())
+        (self.clients_max + self.operators.len()).saturating_sub(self.admitted.len())
     }
 
     /// How many clients are in.
     pub fn clients(&self) -> usize {
-        self.inside.len()
+        self.admitted.len()
     }
 
     /// Whether a crowd is in that came to keep sessions. At a node that does not lead, it waits for a leader.
@@ -327,7 +333,7 @@ impl Reception {
 
     /// The same if so many others are on their way in. A large crowd's handshakes can outlast an election.
     pub fn expects_crowd(&self, coming: usize) -> bool {
-        self.keepers + coming >= CROWD
+        self.with_sessions + coming >= CROWD
     }
 
     /// Takes note of who leads. Clients are told when there is a new leader, and when this node no longer is one: what
@@ -368,16 +374,16 @@ impl Reception {
         let mut to = alloc::vec::Vec::new();
         let Some(from) = self.telling else { return (self.leader.1, to) };
         let mut looked = 0;
-        for (&conn, inside) in self.inside.range_mut((Excluded(from), Unbounded)).take(LOOKS) {
+        for (&conn, admitted) in self.admitted.range_mut((Excluded(from), Unbounded)).take(LOOKS) {
             looked += 1;
             self.telling = Some(conn);
-            let missed_end = inside.told < self.ended;
+            let missed_end = admitted.told < self.ended;
             // Earlier versions expect it where they have sessions, when these are attached no more.
-            let wants = inside.version >= VERSION_ERRANDS || (inside.keeps && missed_end);
-            if inside.told < self.change && wants {
+            let wants = admitted.version >= VERSION_ERRANDS || (admitted.has_session && missed_end);
+            if admitted.told < self.change && wants {
                 to.push(conn);
             }
-            inside.told = self.change;
+            admitted.told = self.change;
         }
         if looked < LOOKS {
             self.telling = None;

@@ -6,13 +6,15 @@ use alloc::collections::VecDeque;
 use alloc::vec::{IntoIter, Vec};
 use core::mem::take;
 
-use palisade_raft::{AskId, RoundId};
+use palisade_raft::{AskId, RoundError, RoundId};
 use palisade_types::{
-    ConnId, Key, LogIndex, Name, NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, Time,
+    ConnId, Key, LogIndex, Mutant, Name, NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, Time,
 };
 
 use crate::action::Actions;
+use crate::lead::Lead;
 use crate::lead::expiry::Suspect;
+use crate::replica::Replica;
 use crate::replica::queries::Read;
 
 /// Items served in a turn, each session of a renewal counted: all others wait for the next.
@@ -195,6 +197,64 @@ impl Rounds {
         let confirmed = self.confirmed.into_iter().flat_map(|(_, items)| items);
         confirmed.chain(items).chain(self.gathering).for_each(|item| item.redirect(leader, out));
         reads.iter().chain(&self.reads).for_each(|read| read.redirect(leader, out));
+    }
+}
+
+impl Lead {
+    /// Serves the rounds that are confirmed and whose read index is applied, as much as a turn may.
+    pub(crate) fn serve_rounds(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        while let Some(item) = self.rounds.next_served(replica.applied) {
+            self.serve(replica, now, item, out);
+        }
+    }
+
+    fn serve(&mut self, replica: &mut Replica, now: Time, item: Item, out: &mut Actions) {
+        match item {
+            Item::Renew { conn, id, sessions, mut refused, arrived } => {
+                let undead = replica.config.mutants.has(Mutant::RenewEndingSession);
+                for session in sessions {
+                    if self.clocks.renew(session, arrived, undead) {
+                        replica.counters.renewals += 1;
+                    } else if let Some(cause) = replica.machine.ended(session) {
+                        refused.push(Refusal::SessionEnded { session, cause });
+                    } else {
+                        // Its end is in the log: attaching again will tell.
+                        refused.push(Refusal::NotAttached { session });
+                    }
+                }
+                out.replies.push((conn, id, Reply::Renewed { refused }));
+            }
+            Item::Attach { conn, id, token, session } => {
+                self.attach(replica, (conn, id), token, session, out)
+            }
+            Item::AttachMany { conn, id, sessions } => {
+                let reply = self.attach_many(replica, conn, &sessions, out);
+                out.replies.push((conn, id, reply));
+            }
+            Item::Claim { conn, id, resource, key } => {
+                self.serve_claim(replica, conn, id, resource, key, out)
+            }
+            Item::Expire(suspects) => {
+                self.ends.confirmed(suspects);
+                self.end_silent(replica, now);
+            }
+        }
+    }
+
+    pub(crate) fn start_round(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        if !self.serving || !self.rounds.wants_start() {
+            return;
+        }
+        match replica.raft.start_round(now) {
+            Ok(round) => {
+                replica.counters.rounds += 1;
+                self.rounds.started(round.id, round.read_index);
+            }
+            Err(RoundError::NotReady) => {}
+            Err(RoundError::NotLeader { leader }) => {
+                core::mem::take(&mut self.rounds).redirect_all(leader, out);
+            }
+        }
     }
 }
 

@@ -10,7 +10,6 @@ mod answers;
 mod attachments;
 mod callers;
 mod confirmation;
-mod confirmed;
 mod expiry;
 pub(crate) mod leftovers;
 mod members;

@@ -88,6 +88,7 @@ impl Lead {
         if self.open.is_empty() {
             self.opened_at = replica.seen;
         }
+        self.block_has_only_waiters = false;
         self.open.push(|bytes| command.encode(bytes));
         self.open_origins.push(origin);
     }
@@ -104,7 +105,7 @@ impl Lead {
 
     /// See [`crate::Shard::commands_awaited`]. A block that is still open after a turn waits for the disk or for the pace.
     pub(crate) fn commands_awaited(&self, replica: &Replica) -> usize {
-        if self.queuers == self.open.count() || !replica.raft.takes_proposals() {
+        if self.block_has_only_waiters || !replica.raft.takes_proposals() {
             return 1;
         }
         let absent = self.attachments.sessions().saturating_sub(self.pending.len());
@@ -121,7 +122,7 @@ impl Lead {
         }
         let all_in = self.pending.len() + self.open_origins.len() >= self.attachments.sessions();
         // A block of its own would bring a waiter no nearer to its key, and keep the disk from the holder's release.
-        if self.queuers == self.open.count() && now < replica.pace.next() {
+        if self.block_has_only_waiters && now < replica.pace.next() {
             return;
         }
         if replica.raft.takes_proposals() && replica.pace.may_seal(now, self.open.count(), all_in) {
@@ -134,7 +135,7 @@ impl Lead {
         if self.open.is_empty() {
             return;
         }
-        self.queuers = 0;
+        self.block_has_only_waiters = true;
         let own = core::mem::take(&mut self.own);
         let builder = core::mem::take(&mut self.open);
         let next = Vec::with_capacity(self.open_origins.len());

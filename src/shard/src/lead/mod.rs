@@ -60,8 +60,8 @@ pub(crate) struct Lead {
     open_origins: Vec<Origin>,
     /// When the first command joined the open block.
     opened_at: Time,
-    /// So many commands at the start of the open block will only join a queue behind other waiters.
-    queuers: u32,
+    /// Every command of the open block is an acquire that will join a queue behind other waiters. True while it is empty.
+    block_has_only_waiters: bool,
     /// What this leader has put into the open block by itself.
     own: Own,
     pending: Pending,
@@ -99,7 +99,7 @@ impl Lead {
             open: BlockBuilder::new(),
             open_origins: Vec::new(),
             opened_at: replica.seen,
-            queuers: 0,
+            block_has_only_waiters: true,
             own: Own::default(),
             pending: Pending::default(),
             stages: Stages::default(),

@@ -55,10 +55,10 @@ impl Lead {
                 let (key, resource) = (key.as_bytes(), resource.as_ref().map(|name| name.as_bytes()));
                 let command =
                     CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death };
+                let had_only_waiters = self.block_has_only_waiters;
                 self.submit(replica, command, origin, Priority::Growth)?;
-                self.queuers += u32::from(
-                    wait && self.queuers + 1 == self.open.count() && replica.machine.is_awaited(key),
-                );
+                // Behind other waiters it is not next in line, so nobody gains if its block is sealed early.
+                self.block_has_only_waiters = had_only_waiters && wait && replica.machine.is_awaited(key);
                 Ok(())
             }
             Request::Campaign { session, ticket, key, value, wait } => {

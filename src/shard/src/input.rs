@@ -66,12 +66,12 @@ pub enum Input {
         /// What.
         report: StateReport,
     },
-    /// A core has handed in everything of its clients that was readable when the mark
+    /// A core has handed in everything of its clients that was readable when the drain
     /// [`crate::Actions::drain`] asks for began.
     Drained {
         /// Which core.
         core: CoreId,
-        /// Which mark.
+        /// Which drain.
         drain: DrainId,
     },
     /// This node is about to stop: if it leads, it hands over. [`crate::Shard::is_handing_over`] tells how long
@@ -86,7 +86,7 @@ pub enum Input {
     },
 }
 
-/// The number of a mark; rises with each of a shard.
+/// The number of a drain; rises with each of a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DrainId(pub u64);
 

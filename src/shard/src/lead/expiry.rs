@@ -1,7 +1,7 @@
 //! How silence ends sessions, however many fall silent at once.
 //!
 //! A session whose deadline has passed is a *suspect*. On its way from its clock to the log it waits for
-//! marks of all cores that own sockets ([`crate::lead::socket_drains`]), then for a round of confirmation that begins
+//! drains of all cores that own sockets ([`crate::lead::socket_drains`]), then for a round of confirmation that begins
 //! after them ([`crate::lead::confirmation`]), then in a queue of its own here for its place in a block. Each step is
 //! taken once. Only some thousands are on this way at a time; all others that are due stay with their
 //! clocks, in the order of their deadlines, so that no turn has to do with more than some thousands.
@@ -12,8 +12,8 @@
 //!
 //! - *It has not been renewed since, and no renewal of it has arrived.* Its clock is asked at the very
 //!   moment its end joins the open block, and from that moment refuses renewals. What had arrived
-//!   before the deadline has been read since the marks, so the clock knows of it.
-//! - *Marks and confirmation are of this deadline.* A suspect carries it. A renewal moves the deadline on
+//!   before the deadline has been read since the drains, so the clock knows of it.
+//! - *Drains and confirmation are of this deadline.* A suspect carries it. A renewal moves the deadline on
 //!   and puts the session back under watch; if it falls silent again while the old suspect waits still,
 //!   that one no longer fits the clock and is passed over, and the new one goes the whole way.
 //! - *The leadership was confirmed in a round that began after the session was due.* That stays true
@@ -50,7 +50,7 @@ const TOGETHER: usize = 250;
 
 /// Clocks looked at in a turn because they may be due.
 const LOOKS_PER_TURN: usize = 1_000;
-/// Suspects on their way at a time: what ends within the time that marks and a round take on a busy node.
+/// Suspects on their way at a time: what ends within the time that drains and a round take on a busy node.
 const SUSPECTS_MAX: usize = 8_000;
 
 /// A session that was due, and its deadline then, on session time.
@@ -58,7 +58,7 @@ const SUSPECTS_MAX: usize = 8_000;
 pub(crate) struct Suspect {
     /// Which.
     pub(crate) session: SessionId,
-    /// What marks and confirmation are of.
+    /// What drains and confirmation are of.
     pub(crate) deadline: Time,
 }
 
@@ -195,7 +195,7 @@ impl Lead {
         })
     }
 
-    /// A core has read all that had arrived when this mark was asked for.
+    /// A core has read all that had arrived when this drain was asked for.
     pub(crate) fn drained(&mut self, replica: &Replica, core: CoreId, drain: DrainId) {
         let mut suspects = self.drains.drained(core, drain);
         if replica.config.mutants.has(Mutant::FirstCoreEndsDrain) {

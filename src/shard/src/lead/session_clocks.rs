@@ -334,7 +334,7 @@ mod tests {
         let old = c.take_due(at(1000), 10)[0];
         assert!(c.renewal_arrived(S, false) && c.renew(S, at(1100), false));
         let new = c.take_due(at(2100), 10)[0];
-        assert_eq!(c.silence(at(2200), old, false), None, "its marks and its round are of another deadline");
+        assert_eq!(c.silence(at(2200), old, false), None, "its drains and its round are of another deadline");
         assert_eq!(c.silence(at(2200), new, false), Some(Duration::from_millis(1100)));
     }
 

@@ -1,10 +1,10 @@
-//! Marks of the cores that own clients' sockets: before silence ends a session,
-//! all that had arrived when its deadline passed is read. Each core says of a mark that what was
-//! readable when it was asked has been handed in; one mark is under way at a time, and who falls due
+//! Drains of the cores that own clients' sockets: before silence ends a session,
+//! all that had arrived when its deadline passed is read. Each core says of a drain that what was
+//! readable when it was asked has been handed in; one drain is under way at a time, and who falls due
 //! meanwhile waits for the next.
 //!
 //! A socket core that does not answer in time holds up only its own sessions. They are set aside until it answers, so its
-//! stall is not taken for their silence. Later marks do not wait for that core until it has answered.
+//! stall is not taken for their silence. Later drains do not wait for that core until it has answered.
 //!
 //! A session belongs to the core that had its connection when it fell due. A renewal that came in time can lie only
 //! there, wherever the session attaches afterwards.
@@ -25,21 +25,21 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(250);
 /// What a leader knows of one core.
 #[derive(Debug, Default)]
 struct Core {
-    /// The newest mark that it has answered. That covers all earlier ones, which a core may skip.
+    /// The newest drain that it has answered. That covers all earlier ones, which a core may skip.
     answered: DrainId,
-    /// A mark went on without it, and it has not answered since.
+    /// A drain went on without it, and it has not answered since.
     is_late: bool,
-    /// Its sessions that are set aside, each with the mark that it waits for, in order.
+    /// Its sessions that are set aside, each with the drain that it waits for, in order.
     aside: VecDeque<(DrainId, Suspect)>,
 }
 
 impl Core {
     fn has_freed(&self) -> bool {
-        self.aside.front().is_some_and(|(mark, _)| *mark <= self.answered)
+        self.aside.front().is_some_and(|(drain, _)| *drain <= self.answered)
     }
 }
 
-/// The sessions of one mark.
+/// The sessions of one drain.
 #[derive(Debug, Default)]
 struct Batch {
     suspects: Vec<(CoreId, Suspect)>,
@@ -47,16 +47,16 @@ struct Batch {
     since: Time,
 }
 
-/// Sessions that are due and wait for marks.
+/// Sessions that are due and wait for drains.
 #[derive(Debug)]
 pub(crate) struct Drains {
     /// By their numbers, so the consensus core is first.
     cores: Vec<Core>,
-    /// The newest mark of this leadership.
+    /// The newest drain of this leadership.
     asked: DrainId,
-    /// For the next mark.
+    /// For the next drain.
     gathering: Batch,
-    /// For the mark under way.
+    /// For the drain under way.
     waiting: Batch,
 }
 
@@ -71,7 +71,7 @@ impl Drains {
         }
     }
 
-    /// A session is due, with the connection that it is attached to. It waits for a mark that begins after this.
+    /// A session is due, with the connection that it is attached to. It waits for a drain that begins after this.
     pub(crate) fn suspect(&mut self, now: Time, suspect: Suspect, conn: Option<ConnId>) {
         if self.gathering.suspects.is_empty() {
             self.gathering.since = now;
@@ -80,7 +80,7 @@ impl Drains {
         self.gathering.suspects.push((core, suspect));
     }
 
-    /// A mark to be asked of every core now, if one is wanted and none is under way. `last` numbers the marks of
+    /// A drain to be asked of every core now, if one is wanted and none is under way. `last` numbers the drains of
     /// all leaderships of this node.
     pub(crate) fn start(&mut self, last: &mut DrainId) -> Option<DrainId> {
         if self.gathering.suspects.is_empty() || !self.waiting.suspects.is_empty() {
@@ -92,7 +92,7 @@ impl Drains {
         Some(self.asked)
     }
 
-    /// A core has handed in all that was readable when it was asked. Returns whom the mark was for,
+    /// A core has handed in all that was readable when it was asked. Returns whom the drain was for,
     /// once it was the last core to do so.
     pub(crate) fn drained(&mut self, core: CoreId, drain: DrainId) -> Vec<Suspect> {
         if let Some(core) = self.cores.get_mut(usize::from(core.0)).filter(|_| drain <= self.asked) {
@@ -101,12 +101,12 @@ impl Drains {
         if self.cores.iter().any(|core| core.answered < self.asked) { Vec::new() } else { self.end_mark() }
     }
 
-    /// Ends the mark under way, and returns all its sessions.
+    /// Ends the drain under way, and returns all its sessions.
     pub(crate) fn end_mark(&mut self) -> Vec<Suspect> {
         take(&mut self.waiting).suspects.into_iter().map(|(_, suspect)| suspect).collect()
     }
 
-    /// When the mark under way goes on without the socket cores that still owe it.
+    /// When the drain under way goes on without the socket cores that still owe it.
     pub(crate) fn deadline(&self) -> Time {
         if self.waiting.suspects.is_empty() || self.cores[0].answered < self.asked {
             return Time::FAR;
@@ -115,7 +115,7 @@ impl Drains {
         self.waiting.since + if awaits { ANSWER_WITHIN } else { Duration::ZERO }
     }
 
-    /// Ends the mark under way, and sets the sessions of the cores that owe it aside. Returns the others, and how many
+    /// Ends the drain under way, and sets the sessions of the cores that owe it aside. Returns the others, and how many
     /// it has set aside.
     pub(crate) fn give_up(&mut self) -> (Vec<Suspect>, usize) {
         self.cores.iter_mut().for_each(|core| core.is_late = core.answered < self.asked);
@@ -166,7 +166,7 @@ mod tests {
         assert_eq!(d.drained(CoreId(1), first), [], "a core counts once");
         assert_eq!(d.drained(CoreId(0), first), [suspect(1)]);
         let second = d.start(&mut last).unwrap();
-        assert_eq!(d.drained(CoreId(0), first), [], "an old mark says nothing");
+        assert_eq!(d.drained(CoreId(0), first), [], "an old drain says nothing");
         assert_eq!(d.drained(CoreId(0), second), []);
         assert_eq!(d.drained(CoreId(1), second), [suspect(2)]);
     }
@@ -188,12 +188,12 @@ mod tests {
     const ON_1: Option<ConnId> = Some(ConnId(2));
     const ON_2: Option<ConnId> = Some(ConnId(1));
 
-    /// Starts a mark that only these cores answer.
-    fn mark(d: &mut Drains, cores: &[u16]) -> DrainId {
+    /// Starts a drain that only these cores answer.
+    fn drain(d: &mut Drains, cores: &[u16]) -> DrainId {
         let mut last = d.asked;
-        let mark = d.start(&mut last).unwrap();
-        cores.iter().for_each(|core| assert_eq!(d.drained(CoreId(*core), mark), []));
-        mark
+        let drain = d.start(&mut last).unwrap();
+        cores.iter().for_each(|core| assert_eq!(d.drained(CoreId(*core), drain), []));
+        drain
     }
 
     #[test]
@@ -202,7 +202,7 @@ mod tests {
         for (n, conn) in [(1, ON_1), (2, ON_2), (3, None)] {
             d.suspect(Time::ZERO, suspect(n), conn);
         }
-        let first = mark(&mut d, &[1]);
+        let first = drain(&mut d, &[1]);
         assert_eq!(d.deadline(), Time::FAR, "the consensus core is always awaited");
         d.drained(CoreId::CONSENSUS, first);
         assert_eq!(d.deadline(), Time::from_millis(250));
@@ -213,16 +213,16 @@ mod tests {
     #[test]
     fn a_late_answer_frees_the_sessions_of_its_mark_and_of_earlier_ones() {
         let mut d = Drains::new(3);
-        let marks = [1, 2, 3].map(|n| {
+        let drains = [1, 2, 3].map(|n| {
             d.suspect(Time::ZERO, suspect(n), ON_2);
-            let mark = mark(&mut d, &[0, 1]);
+            let drain = drain(&mut d, &[0, 1]);
             d.give_up();
-            mark
+            drain
         });
         assert!(!d.has_freed());
-        d.drained(CoreId(2), marks[1]);
+        d.drained(CoreId(2), drains[1]);
         assert_eq!([(); 3].map(|()| d.next_freed()), [Some(suspect(1)), Some(suspect(2)), None]);
-        d.drained(CoreId(2), marks[2]);
+        d.drained(CoreId(2), drains[2]);
         assert_eq!(d.next_freed(), Some(suspect(3)));
     }
 
@@ -230,11 +230,11 @@ mod tests {
     fn a_late_core_is_awaited_again_once_it_answers_and_the_limit_counts_from_falling_due() {
         let mut d = Drains::new(3);
         d.suspect(Time::ZERO, suspect(1), ON_1);
-        let first = mark(&mut d, &[0, 1]);
+        let first = drain(&mut d, &[0, 1]);
         d.suspect(Time::from_millis(10), suspect(2), ON_1);
         d.suspect(Time::from_millis(200), suspect(3), ON_1);
         d.give_up();
-        mark(&mut d, &[0, 1]);
+        drain(&mut d, &[0, 1]);
         assert_eq!(d.deadline(), Time::from_millis(10));
         d.drained(CoreId(2), first);
         assert_eq!(d.deadline(), Time::from_millis(260));

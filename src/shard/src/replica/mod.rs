@@ -60,7 +60,7 @@ pub(crate) struct Replica {
     pub(crate) seen: Time,
 
     // Only a leader changes the following, but each must outlive its leadership.
-    /// The number of the last socket mark. If a new leadership counted from 1 again, a late answer to a mark of the
+    /// The number of the last socket drain. If a new leadership counted from 1 again, a late answer to a drain of the
     /// old one would pass for its own, and a session could expire while its renewal lies unread.
     pub(crate) last_drain: DrainId,
     /// The node that was invited to lead. Clients are sent there until a leader is known.

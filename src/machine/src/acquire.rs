@@ -130,7 +130,7 @@ impl Machine {
             Wanted::Known(lock) if !self.may_enter(&self.locks.records[lock], wish.flags) => {
                 self.access.over_bounds(owner, wish.key.name(&self.locks), Use::Waiter)
             }
-            Wanted::New(ref key) if wish.once.is_some() => self.access.over_prefix(key, Use::Kept),
+            Wanted::New(ref key) if wish.once.is_some() => self.access.over_prefix(key, Use::NoteOrJob),
             _ => None,
         })
     }

@@ -150,7 +150,7 @@ impl Machine {
         if self.calls_roll() {
             self.digest_roll(&mut d);
         }
-        self.digest_kept(&mut d);
+        self.digest_notes_and_jobs(&mut d);
         if self.access().is_some() {
             d.bytes(&self.access_record().in_force);
         }
@@ -170,7 +170,7 @@ impl Machine {
     }
 
     /// Adds nothing while there are no notes and no jobs, so states of earlier versions keep their digests.
-    fn digest_kept(&self, d: &mut Digest) {
+    fn digest_notes_and_jobs(&self, d: &mut Digest) {
         for (key, note) in self.notes.by_key.iter() {
             d.name(Some(key));
             d.u64(note.epoch.0);

@@ -109,7 +109,7 @@ impl Machine {
         let id = SessionId { shard: self.shard, opened: session };
         let what = Happened::Released { epoch, barrier, how };
         let lock = &self.locks.records[ended.lock];
-        let is_kept = lock.is_kept();
+        let has_note_or_job = lock.has_note_or_job();
         self.access.sign(self.news.len(), ended.session);
         self.news.push(of_grant(at.index, lock, id, owner.owner.as_ref(), what));
         if !owner.is_live() && owner.open.is_empty() {
@@ -119,15 +119,15 @@ impl Machine {
         self.leave_holders(&ended);
         let tenure = Tenure { session, epoch, granted: ended.since, ended: at.when(), how };
         self.locks.history_mut(ended.lock).record(tenure);
-        if is_kept {
-            self.leave_kept(at, ended.lock, how, effects);
+        if has_note_or_job {
+            self.leave_note_or_job(at, ended.lock, how, effects);
         }
         self.admit(at, ended.lock, effects);
     }
 
     /// A holder has left a key that has a note or is a job.
     #[cold]
-    fn leave_kept(&mut self, at: Applied, lock: Slot, how: TransitionKind, effects: &mut Vec<Effect>) {
+    fn leave_note_or_job(&mut self, at: Applied, lock: Slot, how: TransitionKind, effects: &mut Vec<Effect>) {
         if self.locks.records[lock].is_job {
             self.end_run(at, lock, effects);
         }

@@ -101,7 +101,7 @@ impl Jobs {
     }
 
     /// What stays when nobody holds or waits: runs, and the records of the keys.
-    pub(crate) fn kept_bytes(&self) -> u64 {
+    pub(crate) fn share_bytes(&self) -> u64 {
         self.len() as u64 * (JOB_COST + KEY_COST) + self.key_bytes + self.run_bytes
     }
 

@@ -115,7 +115,7 @@ mod warm;
 pub use access::{Ask, Deed, InForce, Named, Party, Tie};
 pub use command::{Command, CommandRef};
 pub use index::Index;
-pub use machine::{Applied, ApplyError, ClaimView, Counts, Effect, KeptCounts, Machine, SessionView};
+pub use machine::{Applied, ApplyError, ClaimView, Counts, Effect, Machine, NoteAndJobCounts, SessionView};
 pub use news::Place;
 pub use remains::Remains;
 pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored};
@@ -123,3 +123,7 @@ pub use roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};
 pub use snapshot::{Restore, SnapshotFault};
 pub use steps::Steps;
 pub use tickets::TICKET_MAX;
+
+/// The former name of [`NoteAndJobCounts`].
+#[deprecated(note = "use `NoteAndJobCounts`")]
+pub type KeptCounts = NoteAndJobCounts;

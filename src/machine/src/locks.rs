@@ -46,7 +46,7 @@ const _: () = assert!(size_of::<Option<Lock>>() == 64);
 impl Lock {
     /// Whether the record must stay while nobody holds the key. It is not among the idle ones then.
     #[inline]
-    pub(crate) fn is_kept(&self) -> bool {
+    pub(crate) fn has_note_or_job(&self) -> bool {
         self.has_note | self.is_job
     }
 
@@ -299,7 +299,7 @@ impl Locks {
     pub(crate) fn make_idle(&mut self, slot: Slot) {
         let lock = &mut self.records[slot];
         assert!(lock.holder == NONE && lock.queue.len == 0 && !lock.is_due, "idle is free and not awaited");
-        if lock.is_kept() {
+        if lock.has_note_or_job() {
             return;
         }
         lock.chunk_or_group = self.idle.push(slot);
@@ -361,9 +361,13 @@ impl Locks {
         assert_eq!(self.name_bytes, self.records.iter().map(|(_, lock)| names(lock)).sum::<u64>());
         self.idle.check();
         for lock in self.idle() {
-            assert!(lock.is_idle() && lock.queue.len == 0 && !lock.is_kept(), "nobody needs an idle key");
+            assert!(
+                lock.is_idle() && lock.queue.len == 0 && !lock.has_note_or_job(),
+                "nobody needs an idle key"
+            );
         }
-        let free = self.records.iter().filter(|(_, lock)| lock.holder == NONE && !lock.is_kept()).count();
+        let free =
+            self.records.iter().filter(|(_, lock)| lock.holder == NONE && !lock.has_note_or_job()).count();
         assert_eq!(free, self.idle.len() as usize, "every free key is idle or kept");
         assert!(self.idle.len() <= self.idle_max);
     }

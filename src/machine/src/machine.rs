@@ -181,7 +181,7 @@ pub struct Counts {
 
 /// How much there is of what only an operator removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct KeptCounts {
+pub struct NoteAndJobCounts {
     /// Keys with a note.
     pub notes: u64,
     /// What they use of the share of notes, in bytes.
@@ -524,13 +524,19 @@ impl Machine {
         }
     }
 
+    /// The former name of [`Machine::note_and_job_counts`].
+    #[deprecated(note = "use `note_and_job_counts`")]
+    pub fn kept_counts(&self) -> NoteAndJobCounts {
+        self.note_and_job_counts()
+    }
+
     /// How much there is of notes and jobs.
-    pub fn kept_counts(&self) -> KeptCounts {
-        KeptCounts {
+    pub fn note_and_job_counts(&self) -> NoteAndJobCounts {
+        NoteAndJobCounts {
             notes: self.notes.by_key.len() as u64,
-            note_bytes: self.notes.kept_bytes(),
+            note_bytes: self.notes.share_bytes(),
             jobs: self.jobs.len() as u64,
-            job_bytes: self.jobs.kept_bytes(),
+            job_bytes: self.jobs.share_bytes(),
         }
     }
 

@@ -45,7 +45,7 @@ impl Notes {
     }
 
     /// The same with the records of the keys, which notes keep from being reclaimed.
-    pub(crate) fn kept_bytes(&self) -> u64 {
+    pub(crate) fn share_bytes(&self) -> u64 {
         self.bytes() + self.by_key.len() as u64 * KEY_COST + self.key_bytes
     }
 }
@@ -124,11 +124,11 @@ impl Machine {
             0 if self.notes.by_key.len() >= NOTES_MAX => {
                 return Some(LimitKind::Notes.exceeded(NOTES_MAX as u64));
             }
-            0 if let Some(refusal) = self.access.over_prefix(key, Use::Kept) => return Some(refusal),
+            0 if let Some(refusal) = self.access.over_prefix(key, Use::NoteOrJob) => return Some(refusal),
             0 => (NOTE_COST + longer, KEY_COST + key.len() as u64),
             _ => (longer, 0),
         };
-        let kept = self.notes.kept_bytes() + more + of_key;
+        let kept = self.notes.share_bytes() + more + of_key;
         self.over_share(LimitKind::NoteBytes, kept).or_else(|| self.over_quota(more))
     }
 
@@ -141,7 +141,7 @@ impl Machine {
         self.access.count(
             None,
             &lock.key,
-            Use::Kept,
+            Use::NoteOrJob,
             i32::from(!value.is_empty()) - i32::from(lock.has_note),
         );
         lock.has_note = !value.is_empty();

@@ -57,7 +57,7 @@ impl Machine {
     ) -> Option<(Outcome, Reply)> {
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
         let of_slot = SLOT_COST + wish.slot.len() as u64;
-        let over = |more| self.over_share(LimitKind::JobBytes, self.jobs.kept_bytes() + of_slot + more);
+        let over = |more| self.over_share(LimitKind::JobBytes, self.jobs.share_bytes() + of_slot + more);
         let lock = match key {
             Wanted::Known(lock) => &self.locks.records[*lock],
             Wanted::New(_) if self.jobs.len() >= JOBS_MAX => {
@@ -97,7 +97,7 @@ impl Machine {
         SlotWish { slot, tries }: SlotWish,
     ) {
         let record = &mut self.locks.records[lock];
-        self.access.count(None, &record.key, Use::Kept, i32::from(!record.is_job));
+        self.access.count(None, &record.key, Use::NoteOrJob, i32::from(!record.is_job));
         record.is_job = true;
         let is_new = self.jobs.add_bid(claim, Bid { lock, slot, tries, asked: at.index });
         assert!(is_new, "a command makes one claim");

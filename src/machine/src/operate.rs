@@ -280,7 +280,7 @@ impl Machine {
         self.tell_retired(key, self.locks.records[slot].epoch);
         self.write_note(slot, None, &[]);
         self.jobs.forget(key);
-        self.access.count(None, key, Use::Kept, -i32::from(self.locks.records[slot].is_job));
+        self.access.count(None, key, Use::NoteOrJob, -i32::from(self.locks.records[slot].is_job));
         self.locks.reclaim(slot);
         self.withdraw_claims(key);
         if self.mutants.has(Mutant::RetiredKeyReusesEpoch) {

@@ -154,7 +154,7 @@ impl World {
             );
         }
         self.watcher.compare(&self.model, &self.machine);
-        self.compare_kept(keys);
+        self.compare_notes_and_jobs(keys);
         for key in keys {
             let description = self.machine.describe(key, self.clock_ms);
             assert_eq!(description, self.model.describe(key, self.clock_ms));
@@ -197,7 +197,7 @@ impl World {
     }
 
     /// The same for notes and jobs, which are read in small pages.
-    fn compare_kept(&self, keys: &[Key]) {
+    fn compare_notes_and_jobs(&self, keys: &[Key]) {
         let (machine, now, notes) = (&self.machine, self.clock_ms, self.model.notes());
         assert_pages(&notes, |last| machine.list_notes("", last.map(|row| row.key.as_str()), 2));
         for key in keys {

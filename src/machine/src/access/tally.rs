@@ -24,7 +24,7 @@ pub(crate) enum Use {
     /// A claim in a queue, which is a key as well.
     Waiter,
     /// A note or a job. If they counted as keys, a full prefix would refuse the claim that removes a note.
-    Kept,
+    NoteOrJob,
 }
 
 type Usage = [i32; 4];
@@ -36,7 +36,7 @@ impl Use {
             Use::Session => ("sessions", bounds.sessions?),
             Use::Key => ("keys", bounds.keys?),
             Use::Waiter => ("waiters", bounds.waiters?),
-            Use::Kept => ("notes and jobs", bounds.keys?),
+            Use::NoteOrJob => ("notes and jobs", bounds.keys?),
         };
         (i64::from(usage[self as usize]) >= i64::from(bound)).then(|| Refusal::QuotaExceeded {
             what: LimitKind::AccessDocument.labelled(format!("the number of {what} {of} {whom:?}")),
@@ -183,7 +183,7 @@ impl Machine {
             let lock = &self.locks.records[slot];
             usage[Use::Key as usize] += (self.holding(slot) + lock.queue.len) as i32;
             usage[Use::Waiter as usize] += lock.queue.len as i32;
-            usage[Use::Kept as usize] += i32::from(lock.has_note) + i32::from(lock.is_job);
+            usage[Use::NoteOrJob as usize] += i32::from(lock.has_note) + i32::from(lock.is_job);
         }
         for _ in self.values.after(prefix, None) {
             pace.one().await;

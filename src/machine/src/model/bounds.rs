@@ -75,7 +75,7 @@ impl Model {
             .or_else(|| self.over_prefix(key, "waiters", |b| b.waiters, all.map(|waiter| waiter.0)))
     }
 
-    pub(super) fn too_many_kept(&self, key: &Key) -> Option<Refusal> {
+    pub(super) fn too_many_notes_and_jobs(&self, key: &Key) -> Option<Refusal> {
         let notes = self.locks.iter().filter(|(_, lock)| lock.note.is_some());
         let jobs = self.locks.iter().filter(|(_, lock)| !lock.runs.is_empty());
         self.over_prefix(key, "notes and jobs", |b| b.keys, notes.chain(jobs).map(|(key, _)| key))
@@ -85,7 +85,7 @@ impl Model {
     pub(super) fn too_many_for(&self, key: &Key, claim: &Claim) -> Option<Refusal> {
         let further = match self.locks.get(key) {
             Some(lock) => self.too_many_waiters(claim.session, key).filter(|_| !may_enter(lock, claim.mode)),
-            None => self.too_many_kept(key).filter(|_| claim.once.is_some()),
+            None => self.too_many_notes_and_jobs(key).filter(|_| claim.once.is_some()),
         };
         self.too_many_keys(claim.session, key).or(further)
     }

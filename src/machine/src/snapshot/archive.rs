@@ -48,7 +48,7 @@ impl Machine {
         let due: Vec<Slot> = self.due.iter().copied().collect();
         let (section, roll) = (section::HEAD, self.frozen_roll());
         let format = format_at(ClusterVersion(head.version as u16));
-        let kept = (format >= 2).then(|| self.kept_records());
+        let kept = (format >= 2).then(|| self.note_and_job_records());
         let access = (format >= 3).then(|| self.access_record());
         self.frozen = Some(Box::new(Freeze {
             section,

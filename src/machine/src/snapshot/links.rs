@@ -82,7 +82,7 @@ impl Machine {
         for (slot, lock) in self.locks.records.iter() {
             pace.one().await;
             if lock.holder == NONE {
-                free += u32::from(!lock.is_kept());
+                free += u32::from(!lock.has_note_or_job());
                 continue;
             }
             let first = found(self.claims.records.get(lock.holder), "a key's holder is no claim")?;

@@ -55,7 +55,7 @@ pub(crate) struct Bid {
 pub(super) type Counts = [u64; 3];
 
 impl Machine {
-    pub(super) fn kept_records(&self) -> Counts {
+    pub(super) fn note_and_job_records(&self) -> Counts {
         [self.notes.by_key.len(), self.jobs.runs.len(), self.jobs.bids.len()].map(|len| len as u64)
     }
 
@@ -93,7 +93,7 @@ impl Machine {
     }
 
     /// The record of a key that is not idle and has reached an epoch.
-    fn kept_record(&self, key: &Key, epoch: Epoch) -> Option<Slot> {
+    fn record_of_note_or_job(&self, key: &Key, epoch: Epoch) -> Option<Slot> {
         let slot = self.locks.find(key.as_bytes())?;
         let lock = &self.locks.records[slot];
         (!lock.is_idle() && epoch <= lock.epoch).then_some(slot)
@@ -102,7 +102,9 @@ impl Machine {
     /// False if the note does not follow the last, or does not fit its key.
     pub(super) fn restore_note(&mut self, (key, note): (Key, palisade_types::Note)) -> bool {
         let follows = self.notes.by_key.last_key_value().is_none_or(|(last, _)| *last < key);
-        let Some(lock) = self.kept_record(&key, note.epoch).filter(|_| follows) else { return false };
+        let Some(lock) = self.record_of_note_or_job(&key, note.epoch).filter(|_| follows) else {
+            return false;
+        };
         let lock = &mut self.locks.records[lock];
         lock.has_note = true;
         self.notes.set(&lock.key, note);
@@ -114,7 +116,7 @@ impl Machine {
         let follows = self.jobs.runs.last_key_value().is_none_or(|(last, earlier)| {
             *last < id && (last.0 != id.0 || earlier.state != RunState::Running)
         });
-        let Some(lock) = self.kept_record(&id.0, id.1).filter(|_| follows) else { return false };
+        let Some(lock) = self.record_of_note_or_job(&id.0, id.1).filter(|_| follows) else { return false };
         let (lock, before) = (&mut self.locks.records[lock], self.jobs.runs.len());
         lock.is_job = true;
         self.jobs.record(&lock.key, id.1, run);

@@ -83,7 +83,7 @@ fn a_leader_writes_the_note_and_no_waiter_sharer_or_former_holder_does() {
     for holds in 1..=7 {
         w.refusal(&set(a, 10 + holds, holds, b"no", true));
     }
-    assert_eq!((w.machine.kept_counts().notes, w.holder("shared")), (0, Some(a)));
+    assert_eq!((w.machine.note_and_job_counts().notes, w.holder("shared")), (0, Some(a)));
     w.apply(&set(b, 7, 6, b"yes", false));
     assert_eq!(note(&w.machine, "e"), Some((&b"yes"[..], 1)));
 }
@@ -130,7 +130,7 @@ fn a_key_with_a_note_is_not_reclaimed_until_the_note_is_removed_or_the_key_retir
         assert!(w.machine.noted().unwrap().note.value.is_empty());
     }
     assert_eq!(churn(&mut w, 20), (1, 1));
-    assert_eq!(w.machine.kept_counts(), crate::KeptCounts::default());
+    assert_eq!(w.machine.note_and_job_counts(), crate::NoteAndJobCounts::default());
     w.compare(&[]);
 }
 
@@ -142,7 +142,7 @@ fn notes_fill_a_quarter_of_the_state_at_most_and_leave_the_rest_to_others() {
     w.take(a, 1, "k");
     assert_eq!(w.refusal(&set(a, 2, 1, &[1; 1_001], true)), full);
     w.apply(&set(a, 3, 1, &[1; 1_000], false));
-    assert_eq!(w.machine.kept_counts().note_bytes, share);
+    assert_eq!(w.machine.note_and_job_counts().note_bytes, share);
     w.take(a, 4, "other");
     assert_eq!(w.refusal(&set(a, 5, 4, b"v", false)), full);
     w.apply(&set(a, 6, 1, &[2; 1_000], false));

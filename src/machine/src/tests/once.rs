@@ -120,7 +120,7 @@ fn a_job_is_no_lock_and_is_forgotten_only_when_it_is_retired() {
     assert_eq!(w.refusal(&acquire(a, 7, "job", true)), crate::once::key_is_a_job());
     assert!(!runs(&mut w, a, "mon", 0));
     w.apply(&retire("job", 1));
-    assert_eq!(w.machine.kept_counts(), crate::KeptCounts::default());
+    assert_eq!(w.machine.note_and_job_counts(), crate::NoteAndJobCounts::default());
     assert!(runs(&mut w, a, "mon", 0));
     assert_eq!(w.describe("job").epoch, Epoch(2));
 }
@@ -151,7 +151,7 @@ fn jobs_that_fill_their_share_get_no_new_slots_unless_those_replace_old_ones() {
             3 => assert_eq!(w.refusal(&once(a, 2, "job", "next", 1)), full),
             _ => assert!(runs(&mut w, a, "next", 0)),
         }
-        assert_eq!(w.machine.kept_counts().job_bytes, share);
+        assert_eq!(w.machine.note_and_job_counts().job_bytes, share);
         w.take(a, 3, "a lock still has room");
     }
 }

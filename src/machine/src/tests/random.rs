@@ -138,7 +138,7 @@ impl Run {
     }
 
     /// A command about a note or a job, mostly under a new ticket, and by a holder where it needs one.
-    fn kept_command(&mut self, shape: &Shape) -> Command {
+    fn note_or_job_command(&mut self, shape: &Shape) -> Command {
         let at = self.session();
         let ((session, next), rng) = (self.sessions[at], &mut self.rng);
         let ticket = if rng.per_mille(900) { next } else { rng.between(next.saturating_sub(3), next) };
@@ -247,7 +247,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
             run.call_roll(&mut leaders);
         }
         let is_kept = shape.kept > 0 && !run.sessions.is_empty() && run.rng.per_mille(shape.kept);
-        let command = if is_kept { run.kept_command(shape) } else { run.command(shape) };
+        let command = if is_kept { run.note_or_job_command(shape) } else { run.command(shape) };
         let command = if shape.named { run.named(command) } else { command };
         run.world.clock_ms += run.rng.below(50);
         let is_unknown = match &command {

@@ -68,7 +68,10 @@ fn same_after_restores(mutants: Mutants) -> bool {
             }
             b = restore(limits, &of_b, rng.next_u64(), mutants).unwrap();
             b.check();
-            if a.digest() != b.digest() || a.counts() != b.counts() || a.kept_counts() != b.kept_counts() {
+            if a.digest() != b.digest()
+                || a.counts() != b.counts()
+                || a.note_and_job_counts() != b.note_and_job_counts()
+            {
                 return false;
             }
         }

@@ -52,7 +52,7 @@ impl Group {
         metrics.expiry_lag_ms.set(shard.expiry_lag().as_millis() as u64);
         metrics.values.set(counts.values);
         metrics.value_bytes.set(counts.value_bytes);
-        let kept = shard.machine().kept_counts();
+        let kept = shard.machine().note_and_job_counts();
         metrics.notes.set(kept.notes);
         metrics.note_bytes.set(kept.note_bytes);
         metrics.jobs.set(kept.jobs);

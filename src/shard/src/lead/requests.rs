@@ -104,7 +104,7 @@ impl Lead {
                 self.submit(replica, command, origin, Priority::Release)
             }
             Request::SetNote { .. } | Request::Once { .. } | Request::FinishRun { .. } => {
-                self.take_kept(replica, now, conn, id, &request)
+                self.take_note_or_job(replica, now, conn, id, &request)
             }
             request => self.take_sessionless(replica, now, conn, id, request),
         }
@@ -165,7 +165,7 @@ impl Lead {
     }
 
     /// Takes a request about a note or a job. Members of older builds could not apply its command.
-    fn take_kept(
+    fn take_note_or_job(
         &mut self,
         replica: &Replica,
         now: Time,

@@ -11,7 +11,7 @@ use palisade_types::{Mode, Name, Ticket};
 use crate::locks::{When, bytes_of};
 use crate::remains::Remains;
 use crate::slab::{NONE, Record, Slab, Slot};
-use crate::steps::Pace;
+use crate::steps::StepBudget;
 
 /// The most waiters of one chunk; two neighbours that together fill half of it are merged.
 pub(crate) const CHUNK_MAX: u32 = 512;
@@ -162,11 +162,11 @@ impl Claims {
         &self,
         list: &List,
         belongs: impl Fn(&Claim) -> bool,
-        pace: &mut Pace,
+        budget: &mut StepBudget,
     ) -> bool {
         let (mut at, mut before) = (list.head, NONE);
         for _ in 0..list.len {
-            pace.one().await;
+            budget.one().await;
             let Some(claim) = self.records.get(at) else { return false };
             if claim.prev != before || !belongs(claim) {
                 return false;
@@ -177,10 +177,10 @@ impl Claims {
     }
 
     /// Makes the chunks of a queue that is whole.
-    pub(crate) async fn restore_chunks(&mut self, queue: &List, pace: &mut Pace) {
+    pub(crate) async fn restore_chunks(&mut self, queue: &List, budget: &mut StepBudget) {
         let (mut at, mut chunk) = (queue.head, NONE);
         while at != NONE {
-            pace.one().await;
+            budget.one().await;
             if chunk == NONE || self.chunks[chunk].count == CHUNK_MAX {
                 let new = self.chunks.insert(Chunk { count: 0, prev: chunk, next: NONE });
                 if chunk != NONE {

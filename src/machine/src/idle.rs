@@ -91,17 +91,17 @@ pub(crate) struct Idle {
 }
 
 /// Where a record stands: its chunk's number, and its place there.
-type Place = (u64, u8);
+type Position = (u64, u8);
 
 /// The order at a freeze, from `next` to `end`.
 struct Frozen {
-    next: Place,
-    end: Place,
+    next: Position,
+    end: Position,
     left: usize,
     /// The chunk that `next` is in, or the first after it.
     chunk: Slot,
     /// Those that left since.
-    gone: BTreeMap<Place, Slot>,
+    gone: BTreeMap<Position, Slot>,
 }
 
 impl Idle {
@@ -150,13 +150,13 @@ impl Idle {
     /// Takes a record out of its chunk.
     pub(crate) fn remove(&mut self, chunk: Slot, record: Slot) {
         let at = &mut self.chunks[chunk];
-        let place = at.members.iter().position(|member| *member == record);
-        let place = place.expect("a record is in its chunk");
-        at.members[place] = NONE;
+        let position = at.members.iter().position(|member| *member == record);
+        let position = position.expect("a record is in its chunk");
+        at.members[position] = NONE;
         if let Some(frozen) = &mut self.frozen {
-            let place = (at.number, place as u8);
-            if (frozen.next..frozen.end).contains(&place) {
-                frozen.gone.insert(place, record);
+            let position = (at.number, position as u8);
+            if (frozen.next..frozen.end).contains(&position) {
+                frozen.gone.insert(position, record);
             }
         }
         at.live -= 1;
@@ -210,20 +210,20 @@ impl Idle {
                 (chunk, at)
             });
             if let Some((chunk, None)) = live {
-                let has_gone = |place: Place| place.0 <= chunk.number;
-                if !frozen.gone.first_key_value().is_some_and(|(&place, _)| has_gone(place)) {
+                let has_gone = |position: Position| position.0 <= chunk.number;
+                if !frozen.gone.first_key_value().is_some_and(|(&position, _)| has_gone(position)) {
                     frozen.chunk = chunk.next;
                     continue;
                 }
             }
             let live = live.and_then(|(chunk, at)| Some(((chunk.number, at? as u8), chunk.members[at?])));
-            let gone = frozen.gone.first_key_value().map(|(&place, &record)| (place, record));
-            let (place, record) = match (gone, live) {
+            let gone = frozen.gone.first_key_value().map(|(&position, &record)| (position, record));
+            let (position, record) = match (gone, live) {
                 (Some(gone), Some(live)) => gone.min(live),
                 (gone, live) => gone.or(live)?,
             };
-            frozen.gone.remove(&place);
-            frozen.next = (place.0, place.1 + 1);
+            frozen.gone.remove(&position);
+            frozen.next = (position.0, position.1 + 1);
             frozen.left -= 1;
             given.push(record);
         }

@@ -14,7 +14,7 @@ use crate::idle::Idle;
 use crate::index::Index;
 use crate::remains::Remains;
 use crate::slab::{NONE, Slab, Slot};
-use crate::steps::Pace;
+use crate::steps::StepBudget;
 
 /// What every acquire and release of a key touches: one cache line.
 #[repr(align(64))]
@@ -210,11 +210,11 @@ impl Locks {
     }
 
     /// Whether a snapshot gave each place a record and its history, or left it free.
-    pub(crate) async fn is_whole(&mut self, pace: &mut Pace) -> bool {
+    pub(crate) async fn is_whole(&mut self, budget: &mut StepBudget) -> bool {
         // Both have the same free places.
         self.records.len() == self.histories.len()
-            && self.records.is_whole(pace).await
-            && self.histories.is_whole(pace).await
+            && self.records.is_whole(budget).await
+            && self.histories.is_whole(budget).await
     }
 
     pub(crate) fn histories_mut(&mut self) -> &mut Slab<History> {

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use core::ops::{Index, IndexMut};
 
 use crate::remains::Remains;
-use crate::steps::Pace;
+use crate::steps::StepBudget;
 
 /// The place of a record.
 pub(crate) type Slot = u32;
@@ -243,15 +243,15 @@ impl<T: Record> Slab<T> {
     }
 
     /// Whether each place of a slab that was restored is either taken or free.
-    pub(crate) async fn is_whole(&mut self, pace: &mut Pace) -> bool {
+    pub(crate) async fn is_whole(&mut self, budget: &mut StepBudget) -> bool {
         while self.segments.len() * SEGMENT < self.used as usize {
-            pace.some(SEGMENT as u32).await;
+            budget.some(SEGMENT as u32).await;
             self.segments.push(empty());
         }
         // There are as many places as records and free slots.
         let mut is_free = alloc::vec![false; self.used as usize];
         for &slot in &self.free {
-            pace.one().await;
+            budget.one().await;
             let is_known =
                 is_free.get_mut(slot as usize).is_none_or(|is_free| core::mem::replace(is_free, true));
             if is_known || self.get(slot).is_some() {

@@ -40,9 +40,9 @@ pub(crate) fn at_once<T>(work: impl Future<Output = T>) -> T {
 
 /// Counts what was done in this step.
 #[derive(Default)]
-pub(crate) struct Pace(u32);
+pub(crate) struct StepBudget(u32);
 
-impl Pace {
+impl StepBudget {
     /// To be awaited for each record: ends the step when it has had its share.
     #[inline]
     pub(crate) async fn one(&mut self) {
@@ -72,9 +72,9 @@ mod tests {
     #[test]
     fn a_step_does_its_share_and_the_last_one_says_what_came_of_it() {
         let sum = async {
-            let (mut pace, mut sum) = (Pace::default(), 0);
+            let (mut budget, mut sum) = (StepBudget::default(), 0);
             for n in 0..10 * u64::from(STEP) {
-                pace.one().await;
+                budget.one().await;
                 sum += n;
             }
             sum
@@ -82,6 +82,6 @@ mod tests {
         let mut steps = Steps::new(sum);
         let stops = core::iter::from_fn(|| steps.step().is_none().then_some(())).take(10).count();
         assert_eq!((stops, steps.step()), (10, Some(5 * 1_024 * (10 * 1_024 - 1))));
-        assert_eq!(at_once(async { Pace(STEP).one().await }), ());
+        assert_eq!(at_once(async { StepBudget(STEP).one().await }), ());
     }
 }

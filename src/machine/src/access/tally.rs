@@ -13,7 +13,7 @@ use super::Access;
 use crate::machine::Machine;
 use crate::session::Session;
 use crate::slab::Slot;
-use crate::steps::{Pace, at_once};
+use crate::steps::{StepBudget, at_once};
 
 /// What is counted.
 #[derive(Clone, Copy)]
@@ -146,16 +146,16 @@ impl Machine {
     }
 
     /// Counts the state of a snapshot.
-    pub(crate) async fn count_all(&mut self, pace: &mut Pace) {
-        self.access.tally = self.tally(pace).await;
+    pub(crate) async fn count_all(&mut self, budget: &mut StepBudget) {
+        self.access.tally = self.tally(budget).await;
     }
 
     /// Unlike other work of a command, this grows with the state. It runs when the limits of the document change.
     pub(super) fn tally_at_once(&self) -> Option<Box<Tally>> {
-        at_once(self.tally(&mut Pace::default()))
+        at_once(self.tally(&mut StepBudget::default()))
     }
 
-    async fn tally(&self, pace: &mut Pace) -> Option<Box<Tally>> {
+    async fn tally(&self, budget: &mut StepBudget) -> Option<Box<Tally>> {
         let document = &self.access()?.document;
         let limits = document.limits();
         limits
@@ -165,28 +165,28 @@ impl Machine {
         let mut tally =
             Box::new(Tally { document: Arc::clone(document), by_name: BTreeMap::new(), by_prefix });
         for (slot, session) in self.sessions.records.iter() {
-            pace.one().await;
+            budget.one().await;
             tally.add_session(self.access.caller_of(slot).name(), session, 1);
         }
         for (limit, usage) in limits.iter().zip(&mut tally.by_prefix) {
             if let Some(prefix) = &limit.prefix {
-                *usage = self.usage_under(prefix, pace).await;
+                *usage = self.usage_under(prefix, budget).await;
             }
         }
         Some(tally)
     }
 
-    async fn usage_under(&self, prefix: &str, pace: &mut Pace) -> Usage {
+    async fn usage_under(&self, prefix: &str, budget: &mut StepBudget) -> Usage {
         let mut usage = Usage::default();
         for slot in self.locks.walk(Some(prefix), None) {
-            pace.one().await;
+            budget.one().await;
             let lock = &self.locks.records[slot];
             usage[Use::Key as usize] += (self.holding(slot) + lock.queue.len) as i32;
             usage[Use::Waiter as usize] += lock.queue.len as i32;
             usage[Use::NoteOrJob as usize] += i32::from(lock.has_note) + i32::from(lock.is_job);
         }
         for _ in self.values.after(prefix, None) {
-            pace.one().await;
+            budget.one().await;
             usage[Use::Key as usize] += 1;
         }
         usage

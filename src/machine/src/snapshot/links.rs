@@ -7,7 +7,7 @@ use crate::claims::{Claim, List, State};
 use crate::machine::Machine;
 use crate::session::Life;
 use crate::slab::{NONE, Slot};
-use crate::steps::Pace;
+use crate::steps::StepBudget;
 
 pub(super) type Checked = Result<(), SnapshotFault>;
 
@@ -22,40 +22,40 @@ fn found<T>(it: Option<T>, what: &'static str) -> Result<T, SnapshotFault> {
 impl Machine {
     /// Makes the links between records that have come one by one, and judges the whole.
     pub(super) async fn join(&mut self, seen: Seen) -> Checked {
-        let mut pace = Pace::default();
-        let pace = &mut pace;
+        let mut budget = StepBudget::default();
+        let budget = &mut budget;
         let is_past = self.members_at() <= self.applied;
         require(is_past, "members are of a record that was not applied")?;
-        let is_whole = self.sessions.records.is_whole(pace).await
-            && self.locks.is_whole(pace).await
-            && self.claims.records.is_whole(pace).await
-            && self.holders.holds_mut().is_whole(pace).await
-            && self.holders.groups_mut().is_whole(pace).await;
+        let is_whole = self.sessions.records.is_whole(budget).await
+            && self.locks.is_whole(budget).await
+            && self.claims.records.is_whole(budget).await
+            && self.holders.holds_mut().is_whole(budget).await
+            && self.holders.groups_mut().is_whole(budget).await;
         require(is_whole, "a place has no record and is not free, or both")?;
         require(self.resources.restore_last(seen.resources_last), "a claim to a resource is of later")?;
-        self.link_claims(pace).await?;
-        self.link_holders(pace).await?;
-        self.link_queues(pace).await?;
-        self.link_backlog(pace).await?;
-        self.link_due(pace).await?;
+        self.link_claims(budget).await?;
+        self.link_holders(budget).await?;
+        self.link_queues(budget).await?;
+        self.link_backlog(budget).await?;
+        self.link_due(budget).await?;
         require(seen.waiting == seen.ending.len(), "an ephemeral key is to go, and no sweep finds it")?;
-        self.link_values(pace).await?;
-        self.judge(pace).await?;
-        self.count_all(pace).await;
+        self.link_values(budget).await?;
+        self.judge(budget).await?;
+        self.count_all(budget).await;
         for _ in seen.dead {
-            pace.one().await;
+            budget.one().await;
         }
         for _ in seen.ending {
-            pace.one().await;
+            budget.one().await;
         }
         Ok(())
     }
 
     /// Claims are of sessions and keys that are there, and each ticket is one claim.
-    async fn link_claims(&mut self, pace: &mut Pace) -> Checked {
+    async fn link_claims(&mut self, budget: &mut StepBudget) -> Checked {
         let Machine { claims, sessions, locks, .. } = self;
         for (slot, claim) in claims.records.iter() {
-            pace.one().await;
+            budget.one().await;
             require(locks.records.get(claim.lock).is_some(), "a claim is of no key")?;
             require(sessions.records.get(claim.session).is_some(), "a claim is of no session")?;
             let session = &mut sessions.records[claim.session];
@@ -70,17 +70,17 @@ impl Machine {
             }
         }
         for (_, session) in sessions.records.iter() {
-            pace.one().await;
+            budget.one().await;
             require(session.is_live() || session.open.held > 0, "a session has ended and holds nothing")?;
         }
         Ok(())
     }
 
     /// Every claim that does not wait holds its key: alone, or in the group of the key's holders.
-    async fn link_holders(&self, pace: &mut Pace) -> Checked {
+    async fn link_holders(&self, budget: &mut StepBudget) -> Checked {
         let (mut holders, mut held, mut groups, mut free) = (0, 0, 0, 0);
         for (slot, lock) in self.locks.records.iter() {
-            pace.one().await;
+            budget.one().await;
             if lock.holder == NONE {
                 free += u32::from(!lock.has_note_or_job());
                 continue;
@@ -96,34 +96,34 @@ impl Machine {
                 continue;
             }
             groups += 1;
-            held += self.link_group(slot, pace).await?;
+            held += self.link_group(slot, budget).await?;
         }
         require(free == self.locks.idle_len(), "the idle keys are not those that nobody holds")?;
         require(groups == self.holders.groups_slab().len(), "a group is no key's")?;
         require(held == self.holders.holds().len(), "a holder is in no group")?;
-        let waiting = self.waiting(pace).await;
+        let waiting = self.waiting(budget).await;
         require(holders + held + waiting == self.claims.records.len(), "a claim neither holds nor waits")
     }
 
     /// How many claims stand in queues.
-    async fn waiting(&self, pace: &mut Pace) -> usize {
+    async fn waiting(&self, budget: &mut StepBudget) -> usize {
         let mut waiting = 0;
         for (_, claim) in self.claims.records.iter() {
-            pace.one().await;
+            budget.one().await;
             waiting += usize::from(claim.state == State::Queued);
         }
         waiting
     }
 
     /// How many share a key.
-    async fn link_group(&self, slot: Slot, pace: &mut Pace) -> Result<usize, SnapshotFault> {
+    async fn link_group(&self, slot: Slot, budget: &mut StepBudget) -> Result<usize, SnapshotFault> {
         let lock = &self.locks.records[slot];
         let group = found(self.holders.groups_slab().get(lock.chunk_or_group), "a shared key has no group")?;
         let (mut at, tail) = group.ends();
         let (mut before, mut len, mut ending, mut last) = (NONE, 0, 0, 0);
         let lowest = self.holders.holds().get(at).map_or(0, |hold| hold.epoch.0);
         while at != NONE {
-            pace.one().await;
+            budget.one().await;
             let hold = found(self.holders.holds().get(at), "a group has a holder that is not there")?;
             let claim = found(self.claims.records.get(hold.claim), "a holder has no claim")?;
             let is_its = claim.lock == slot && claim.chunk_or_hold == at && claim.state != State::Queued;
@@ -142,31 +142,31 @@ impl Machine {
     }
 
     /// Queues are of waiters for their key; each stands in one.
-    async fn link_queues(&mut self, pace: &mut Pace) -> Checked {
-        let waiting = self.waiting(pace).await;
+    async fn link_queues(&mut self, budget: &mut StepBudget) -> Checked {
+        let waiting = self.waiting(budget).await;
         let Machine { locks, claims, .. } = self;
         let mut queued = 0;
         for (slot, lock) in locks.records.iter() {
-            pace.one().await;
+            budget.one().await;
             require(lock.queue.len == 0 || lock.holder != NONE, "a key is free and awaited")?;
             let belongs = |c: &Claim| c.lock == slot && c.state == State::Queued;
-            require(claims.is_list(&lock.queue, belongs, pace).await, "a queue is broken")?;
-            claims.restore_chunks(&lock.queue, pace).await;
+            require(claims.is_list(&lock.queue, belongs, budget).await, "a queue is broken")?;
+            claims.restore_chunks(&lock.queue, budget).await;
             queued += lock.queue.len as usize;
         }
         require(queued == waiting, "a waiter is in no queue")
     }
 
     /// The backlog is of the keys of the dead, and who is on no list has no neighbours.
-    async fn link_backlog(&self, pace: &mut Pace) -> Checked {
+    async fn link_backlog(&self, budget: &mut StepBudget) -> Checked {
         for (list, is_wanted) in [(&self.wanted, true), (&self.unwanted, false)] {
             let awaited = |lock: Slot| self.locks.records[lock].queue.len > 0;
             let fits = |c: &Claim| c.state == State::Ending && awaited(c.lock) == is_wanted;
-            require(self.claims.is_list(list, fits, pace).await, "the backlog is broken")?;
+            require(self.claims.is_list(list, fits, budget).await, "the backlog is broken")?;
         }
         let mut ending = 0;
         for (_, claim) in self.claims.records.iter() {
-            pace.one().await;
+            budget.one().await;
             let is_alone = claim.prev == NONE && claim.next == NONE;
             match claim.state {
                 State::Ending => ending += 1,
@@ -177,32 +177,32 @@ impl Machine {
         require(ending == self.wanted.len as u64 + u64::from(self.unwanted.len), "a key is in no backlog")
     }
 
-    async fn link_due(&self, pace: &mut Pace) -> Checked {
+    async fn link_due(&self, budget: &mut StepBudget) -> Checked {
         for &slot in &self.due {
-            pace.one().await;
+            budget.one().await;
             let lock = found(self.locks.records.get(slot), "a key that is due is not there")?;
             require(lock.is_due && lock.holder != NONE, "a key on the list is not due")?;
         }
         let mut marked = 0;
         for (_, lock) in self.locks.records.iter() {
-            pace.one().await;
+            budget.one().await;
             marked += usize::from(lock.is_due);
         }
         require(marked == self.due.len(), "keys that are due are not those on their list")
     }
 
     /// Sessions count their ephemeral keys.
-    async fn link_values(&mut self, pace: &mut Pace) -> Checked {
+    async fn link_values(&mut self, budget: &mut StepBudget) -> Checked {
         let Machine { values, sessions, .. } = self;
         for (session, count) in values.owners() {
-            pace.one().await;
+            budget.one().await;
             let slot = found(sessions.find(session), "an ephemeral key is of no session")?;
             if let Life::Live { values, .. } = &mut sessions.records[slot].life {
                 *values = count;
             }
         }
         for (_, value) in values.iter() {
-            pace.one().await;
+            budget.one().await;
             let fits = value.ending.is_none() || sessions.find(value.session).is_none();
             require(fits, "an ephemeral key goes, and its session lives")?;
         }

@@ -6,18 +6,18 @@ use palisade_types::limits::TICKET_RANGES_MAX;
 use super::links::{Checked, require};
 use crate::machine::Machine;
 use crate::slab::NONE;
-use crate::steps::Pace;
+use crate::steps::StepBudget;
 
 impl Machine {
-    pub(super) async fn judge(&self, pace: &mut Pace) -> Checked {
-        self.judge_sessions(pace).await?;
-        self.judge_locks(pace).await?;
+    pub(super) async fn judge(&self, budget: &mut StepBudget) -> Checked {
+        self.judge_sessions(budget).await?;
+        self.judge_locks(budget).await?;
         self.judge_limits()
     }
 
-    async fn judge_sessions(&self, pace: &mut Pace) -> Checked {
+    async fn judge_sessions(&self, budget: &mut StepBudget) -> Checked {
         for (_, session) in self.sessions.records.iter() {
-            pace.one().await;
+            budget.one().await;
             let keys = session.keys();
             require(session.opened.0 > 0 && session.opened <= self.applied, "a session opens later")?;
             require(keys <= self.limits.keys_per_session as usize, "a session has too many keys")?;
@@ -32,9 +32,9 @@ impl Machine {
         Ok(())
     }
 
-    async fn judge_locks(&self, pace: &mut Pace) -> Checked {
+    async fn judge_locks(&self, budget: &mut StepBudget) -> Checked {
         for (_, lock) in self.locks.records.iter() {
-            pace.one().await;
+            budget.one().await;
             require(lock.queue.len <= self.limits.waiters_per_key, "a queue is too long")?;
             let both = [lock.holder, lock.queue.head];
             let is_open =
@@ -45,7 +45,7 @@ impl Machine {
         }
         let mut candidates = 0;
         for (slot, claim) in self.claims.records.iter() {
-            pace.one().await;
+            budget.one().await;
             let is_candidate = self.locks.records[claim.lock].class == Class::Election;
             let has_said = self.candidates.said(slot).is_some();
             require(is_candidate == has_said, "a candidate says nothing, or another says something")?;

@@ -18,7 +18,7 @@ use crate::machine::Machine;
 use crate::slab::Slot;
 
 #[derive(Archive, Serialize)]
-pub(crate) struct Note {
+pub(crate) struct NoteRecord {
     #[rkyv(with = Text)]
     key: Name,
     #[rkyv(with = Bytes)]
@@ -61,7 +61,8 @@ impl Machine {
 
     pub(super) fn note_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
         let notes = self.notes.by_key.give(bytes_max, |key, note| 24 + key.len() + note.value.len())?;
-        let notes = notes.into_iter().map(|(key, note)| Note { key, value: note.value, epoch: note.epoch.0 });
+        let notes =
+            notes.into_iter().map(|(key, note)| NoteRecord { key, value: note.value, epoch: note.epoch.0 });
         Some(chunk(section::NOTES, &notes.collect()))
     }
 
@@ -135,7 +136,7 @@ pub(super) fn counts(counts: &rkyv::Archived<Counts>) -> Option<Counts> {
     Some(counts.map(|count| count.to_native()))
 }
 
-pub(super) fn note(n: &ArchivedNote) -> Option<(Key, palisade_types::Note)> {
+pub(super) fn note(n: &ArchivedNoteRecord) -> Option<(Key, palisade_types::Note)> {
     let value = value(&n.value).filter(|value| !value.is_empty())?;
     Some((name(&n.key)?, palisade_types::Note { value, epoch: Epoch(n.epoch.to_native()) }))
 }

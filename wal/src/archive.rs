@@ -64,7 +64,7 @@ pub(crate) fn snapshot_name(name: &str) -> Option<(LogIndex, bool)> {
 
 /// Where a log can be begun: with the first batch of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct LogStart {
     /// The segment's number.
     pub(crate) segment: u64,
     /// The batch before its first one, 0 for none, and its chain hash.
@@ -74,9 +74,9 @@ pub(crate) struct Place {
     pub(crate) edge: Edge,
 }
 
-impl Place {
+impl LogStart {
     /// The beginning of every log.
-    pub(crate) const START: Place = Place {
+    pub(crate) const START: LogStart = LogStart {
         segment: 1,
         seq: 0,
         chain: 0,
@@ -91,7 +91,7 @@ pub(crate) struct SnapshotHeader {
     /// Drawn for this file; every chunk in it repeats it.
     pub(crate) salt: u128,
     /// The log from here on goes with it. Its edge is not behind the snapshot.
-    pub(crate) place: Place,
+    pub(crate) log_start: LogStart,
     /// The newest batch that was durable when the snapshot was written.
     pub(crate) durable_upto: u64,
     /// See [`crate::Wal::snapshot_behind_mark`]. Older builds leave it 0 and do not read it.
@@ -103,10 +103,10 @@ impl SnapshotHeader {
         page::seal(MAGIC, KIND_WHOLE, owner, |w| {
             self.id.encode(w);
             w.u128(self.salt);
-            w.u64(self.place.segment);
-            w.u64(self.place.seq);
-            w.u128(self.place.chain);
-            self.place.edge.encode(w);
+            w.u64(self.log_start.segment);
+            w.u64(self.log_start.seq);
+            w.u128(self.log_start.chain);
+            self.log_start.edge.encode(w);
             w.u64(self.durable_upto);
             w.u64(self.behind_mark);
         })
@@ -117,8 +117,8 @@ fn decode_header(r: &mut Reader<'_>) -> Result<SnapshotHeader, DecodeError> {
     let id = SnapshotId::decode(r)?;
     let salt = r.u128()?;
     let (segment, seq, chain) = (r.u64()?, r.u64()?, r.u128()?);
-    let place = Place { segment, seq, chain, edge: Edge::decode(r)? };
-    Ok(SnapshotHeader { id, salt, place, durable_upto: r.u64()?, behind_mark: r.u64()? })
+    let log_start = LogStart { segment, seq, chain, edge: Edge::decode(r)? };
+    Ok(SnapshotHeader { id, salt, log_start, durable_upto: r.u64()?, behind_mark: r.u64()? })
 }
 
 /// The first page of a snapshot that is not finished.
@@ -151,7 +151,7 @@ pub(crate) fn read_header(
         return Ok(None);
     }
     let header = decode_header(&mut fields).ok();
-    Ok(header.filter(|h| h.place.edge.index <= h.id.last && h.place.segment > 0))
+    Ok(header.filter(|h| h.log_start.edge.index <= h.id.last && h.log_start.segment > 0))
 }
 
 /// Where a chunk lies.

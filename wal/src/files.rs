@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use palisade_types::{LogIndex, Mutant, Mutants};
 
 use crate::archive::{
-    Place, SnapshotHeader, chunk_offset, is_our_leftover, read_chunks, read_header, snapshot_file,
+    LogStart, SnapshotHeader, chunk_offset, is_our_leftover, read_chunks, read_header, snapshot_file,
     snapshot_name,
 };
 use crate::batch;
@@ -43,16 +43,16 @@ pub(crate) struct Files {
     /// Those of them that say whose they are.
     pub(crate) stale: Vec<String>,
     /// Where the snapshots say the log can be begun, rising.
-    pub(crate) places: Vec<Place>,
+    pub(crate) log_starts: Vec<LogStart>,
     /// Where it is begun.
-    pub(crate) place: Place,
+    pub(crate) log_start: LogStart,
     /// A batch that was durable when a snapshot was written.
     pub(crate) durable_upto: u64,
     removals: VecDeque<Removal>,
     /// The log is to be begun anew, and is not yet.
     pub(crate) anew: bool,
     /// Where it was, or is to be.
-    renewal: Option<Place>,
+    renewal: Option<LogStart>,
     /// Set aside by a repair under way.
     pub(crate) aside: Vec<String>,
 }
@@ -74,8 +74,8 @@ impl Files {
             best: None,
             damaged: Vec::new(),
             stale: Vec::new(),
-            places: Vec::new(),
-            place: Place::START,
+            log_starts: Vec::new(),
+            log_start: LogStart::START,
             durable_upto: 0,
             removals: VecDeque::new(),
             anew: false,
@@ -112,18 +112,18 @@ impl Files {
         files.snapshots.reverse();
         if let Some(renewal) = files.renewal {
             // What they say of segments before is true of none that counts.
-            let before = |h: &&mut SnapshotHeader| h.place.segment < renewal.segment;
-            files.snapshots.iter_mut().filter(before).for_each(|h| h.place = renewal);
+            let before = |h: &&mut SnapshotHeader| h.log_start.segment < renewal.segment;
+            files.snapshots.iter_mut().filter(before).for_each(|h| h.log_start = renewal);
         }
-        files.places = files.snapshots.iter().map(|h| h.place).collect();
-        files.places.sort_unstable_by_key(|p| p.segment);
+        files.log_starts = files.snapshots.iter().map(|h| h.log_start).collect();
+        files.log_starts.sort_unstable_by_key(|p| p.segment);
         Ok(files)
     }
 
     /// Where the log was begun anew after damage, if it was: at the last segment that says so, or at the one
     /// the marker names, if that is still to be made.
     fn find_renewal(&mut self, source: &dyn Source, marker: Option<&Repair>) -> Result<(), RecoverError> {
-        let at = |segment, seq, chain| Place { segment, seq, chain, edge: Place::START.edge };
+        let at = |segment, seq, chain| LogStart { segment, seq, chain, edge: LogStart::START.edge };
         if let Some(marker) = marker.filter(|m| m.is_anew()) {
             self.anew = !repair::is_begun(source, self.owner, marker)?;
             if self.anew || self.segments.contains(&marker.segment) {
@@ -193,14 +193,14 @@ impl Files {
     /// were removed.
     pub(crate) fn choose_place(&mut self, source: &dyn Source, mutants: Mutants) -> Result<(), RecoverError> {
         if let Some(renewal) = self.renewal.filter(|_| self.anew) {
-            self.place = renewal;
+            self.log_start = renewal;
             return Ok(());
         }
-        let known = |p: &&Place| self.gap_from(p.segment).is_none();
-        let places = [self.renewal.unwrap_or(Place::START)];
-        if let Some(place) = places.iter().chain(&self.places).find(known) {
-            self.place = *place;
-        } else if let Some(newest) = self.places.last() {
+        let known = |p: &&LogStart| self.gap_from(p.segment).is_none();
+        let log_starts = [self.renewal.unwrap_or(LogStart::START)];
+        if let Some(log_start) = log_starts.iter().chain(&self.log_starts).find(known) {
+            self.log_start = *log_start;
+        } else if let Some(newest) = self.log_starts.last() {
             let missing = self.gap_from(newest.segment).unwrap_or(newest.segment);
             return Err(RecoverError::Missing { file: segment_file(self.owner.shard, missing) });
         } else if let Some(first) = self.segments.first().copied().filter(|n| *n > 1) {
@@ -209,29 +209,30 @@ impl Files {
             return Err(RecoverError::Missing { file: segment_file(self.owner.shard, missing) });
         }
         if mutants.has(Mutant::RecoverLeftoverSegments)
-            && let Some(place) = self.guess(source)?
+            && let Some(log_start) = self.guess(source)?
         {
-            self.place = place;
+            self.log_start = log_start;
         }
         Ok(())
     }
 
     /// The bug to be found: the first segment there is begins the log, whatever nobody says of it.
-    fn guess(&self, source: &dyn Source) -> Result<Option<Place>, RecoverError> {
-        let Some(first) = self.segments.first().copied().filter(|n| *n < self.place.segment) else {
+    fn guess(&self, source: &dyn Source) -> Result<Option<LogStart>, RecoverError> {
+        let Some(first) = self.segments.first().copied().filter(|n| *n < self.log_start.segment) else {
             return Ok(None);
         };
         let bytes = source.read(&segment_file(self.owner.shard, first))?;
         let Some((batch, _)) = batch::read(&bytes, DATA_START) else { return Ok(None) };
-        let mut place = Place { segment: first, seq: batch.seq - 1, chain: batch.prev_chain, ..self.place };
-        place.edge.index = batch.first.prev();
+        let mut log_start =
+            LogStart { segment: first, seq: batch.seq - 1, chain: batch.prev_chain, ..self.log_start };
+        log_start.edge.index = batch.first.prev();
         if let Some(block) = batch
             .body(&bytes)
             .and_then(|b| palisade_types::Block::decode(bytes::Bytes::copy_from_slice(b)).ok())
         {
-            place.edge.chain = block.prev_chain();
+            log_start.edge.chain = block.prev_chain();
         }
-        Ok(Some(place))
+        Ok(Some(log_start))
     }
 
     /// The first number from `number` on that has no segment although a later one has; that number
@@ -261,7 +262,7 @@ impl Files {
 
     /// The segments of the log, rising.
     pub(crate) fn in_use(&self) -> impl Iterator<Item = u64> + '_ {
-        self.segments.iter().copied().filter(|n| *n >= self.place.segment)
+        self.segments.iter().copied().filter(|n| *n >= self.log_start.segment)
     }
 
     /// Which snapshots stay, and what is to be removed, in this order.
@@ -275,15 +276,15 @@ impl Files {
         let whole: Vec<SnapshotHeader> =
             self.snapshots.iter().copied().filter(|h| h.id.last <= best).collect();
         let surplus = whole.len().saturating_sub(KEPT);
-        let useful = |(place, h): &(usize, &SnapshotHeader)| {
-            h.id.last == best || (*place >= surplus && log.has(&h.id.edge()))
+        let useful = |(position, h): &(usize, &SnapshotHeader)| {
+            h.id.last == best || (*position >= surplus && log.has(&h.id.edge()))
         };
         let kept: Vec<SnapshotHeader> = whole.iter().enumerate().filter(useful).map(|(_, h)| *h).collect();
         let shard = self.owner.shard;
         for old in whole.iter().filter(|h| !kept.contains(h)) {
             self.leave(Removal::Snapshot(snapshot_file(shard, old.id.last)), notes);
         }
-        let below: Vec<u64> = self.segments.iter().copied().filter(|n| *n < self.place.segment).collect();
+        let below: Vec<u64> = self.segments.iter().copied().filter(|n| *n < self.log_start.segment).collect();
         for number in below {
             let file = segment_file(shard, number);
             match recover::read_header(source, self.owner, number, &file) {

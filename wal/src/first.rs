@@ -11,7 +11,7 @@ use bytes::Bytes;
 use palisade_types::snapshot::{Edge, SnapshotId};
 use palisade_types::{HardState, LogIndex, ShardId};
 
-use crate::archive::{Place, SnapshotHeader, Sum, chunk_buffers, chunk_offset, snapshot_file};
+use crate::archive::{LogStart, SnapshotHeader, Sum, chunk_buffers, chunk_offset, snapshot_file};
 use crate::hard::HardRecord;
 use crate::identity::Identity;
 use crate::segment::{DATA_START, Opening, SegmentHeader, segment_file};
@@ -45,8 +45,8 @@ pub fn first_files<'a>(
 ) -> Vec<FirstFile<'a>> {
     let owner = identity.owner(shard);
     let [salt, segment_salt] = salts;
-    let header =
-        SnapshotHeader { id, salt, place: Place::START, durable_upto: 0, behind_mark: 0 }.encode(&owner);
+    let header = SnapshotHeader { id, salt, log_start: LogStart::START, durable_upto: 0, behind_mark: 0 }
+        .encode(&owner);
     let chunks = chunks.iter().zip(0..).map(move |(chunk, number)| {
         (chunk_offset(number), chunk_buffers(&owner, salt, number, Bytes::copy_from_slice(chunk)))
     });

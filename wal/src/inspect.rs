@@ -138,7 +138,7 @@ fn snapshot_view(source: &dyn Source, owner: Owner, last: LogIndex) -> SnapshotV
     let header = header_of(source, owner, last, &file);
     let known = header.as_ref().ok().copied();
     let whole = header.and_then(|h| read_chunks(source, &owner, &file, &h, &mut |_| ()));
-    SnapshotView { file, id: known.map(|h| h.id), segment: known.map(|h| h.place.segment), whole }
+    SnapshotView { file, id: known.map(|h| h.id), segment: known.map(|h| h.log_start.segment), whole }
 }
 
 fn header_of(

@@ -8,7 +8,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::{Block, Edge, HardState, LogIndex, Mutant, Mutants, ShardId, SnapshotId, Term};
 
-use crate::archive::{Place, SnapshotHeader};
+use crate::archive::{LogStart, SnapshotHeader};
 use crate::boot::is_alone;
 use crate::error::{RecoverError, check_owner};
 use crate::files::Files;
@@ -126,7 +126,7 @@ pub fn recover_with(
         notes.push(Note::TermRaised { from: hard_state.term, to: term });
         hard_state = HardState { term, vote: None, ..hard_state };
     }
-    let named = files.places.iter().map(|p| p.segment).max().unwrap_or(0);
+    let named = files.log_starts.iter().map(|p| p.segment).max().unwrap_or(0);
     if unfinished.is_none()
         && segments.len() > 1
         && segments.pop_if(|s| s.pristine && s.header.number > named).is_some()
@@ -137,7 +137,7 @@ pub fn recover_with(
         // creation had begun.
         log.begins.pop();
     }
-    let next = segments.last().map_or(files.place.segment, |s| s.header.number + 1);
+    let next = segments.last().map_or(files.log_start.segment, |s| s.header.number + 1);
     debug_assert!(unfinished.is_none_or(|u| u == next));
     let (kept, removals) = files.settle(source, &log, &mut notes)?;
     let suspect = suspect.filter(|_| !is_alone(source, identity));
@@ -205,9 +205,10 @@ pub(crate) fn reach(
 ) -> (LogIndex, LogIndex) {
     let mut seen = LogIndex(0);
     if files.choose_place(source, mutants).is_err() {
-        files.place = Place { segment: files.segments.first().copied().unwrap_or(1), ..Place::START };
+        files.log_start =
+            LogStart { segment: files.segments.first().copied().unwrap_or(1), ..LogStart::START };
     }
-    let mut log = Log::new(owner, &files.place);
+    let mut log = Log::new(owner, &files.log_start);
     let mut whole = true;
     for number in files.in_use() {
         let file = segment_file(owner.shard, number);
@@ -253,14 +254,14 @@ fn read_log(
 ) -> Result<ReadLog, RecoverError> {
     files.choose_place(source, mutants)?;
     let (mut segments, unfinished) = list_segments(source, owner, files, notes)?;
-    if segments.is_empty() && !files.anew && (hard.generation() > 1 || !files.places.is_empty()) {
+    if segments.is_empty() && !files.anew && (hard.generation() > 1 || !files.log_starts.is_empty()) {
         // The first segment is durable before the first hard state is written.
-        return Err(RecoverError::Missing { file: segment_file(owner.shard, files.place.segment) });
+        return Err(RecoverError::Missing { file: segment_file(owner.shard, files.log_start.segment) });
     }
     set_limits(&mut segments)?;
-    let mut log = Log::new(owner, &files.place);
+    let mut log = Log::new(owner, &files.log_start);
     for at in 0..segments.len() {
-        check_opening(&segments, at, &log, &files.place)?;
+        check_opening(&segments, at, &log, &files.log_start)?;
         let bytes = source.read(&segments[at].file)?;
         log.read_segment(&mut segments[at], &bytes)?;
     }
@@ -277,7 +278,7 @@ fn join(
     notes: &mut Vec<Note>,
 ) -> Result<Option<Edge>, RecoverError> {
     let hole = |from: LogIndex| RecoverError::Hole {
-        file: segment_file(log.owner.shard, files.place.segment),
+        file: segment_file(log.owner.shard, files.log_start.segment),
         from: from.next(),
         to: log.base.index,
     };
@@ -338,7 +339,7 @@ fn list_segments(
     files: &Files,
     notes: &mut Vec<Note>,
 ) -> Result<(Vec<Segment>, Option<u64>), RecoverError> {
-    let named = files.places.iter().map(|p| p.segment).max().unwrap_or(0);
+    let named = files.log_starts.iter().map(|p| p.segment).max().unwrap_or(0);
     let mut segments = Vec::new();
     for number in files.in_use() {
         let file = segment_file(owner.shard, number);
@@ -418,11 +419,16 @@ fn set_limits(segments: &mut [Segment]) -> Result<(), RecoverError> {
 }
 
 /// A segment opened at a start says with which batch it goes on: the log must have come that far.
-fn check_opening(segments: &[Segment], at: usize, log: &Log, place: &Place) -> Result<(), RecoverError> {
+fn check_opening(
+    segments: &[Segment],
+    at: usize,
+    log: &Log,
+    log_start: &LogStart,
+) -> Result<(), RecoverError> {
     let segment = &segments[at];
     let expected = (log.seq + 1, log.chain);
     let Some(Opening { first_seq, prev_chain, .. }) = segment.header.opening else {
-        if at == 0 && place.segment == Place::START.segment {
+        if at == 0 && log_start.segment == LogStart::START.segment {
             return Err(segment.damaged(0, "the first segment was not made by a start".to_string()));
         }
         return Ok(());

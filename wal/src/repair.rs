@@ -326,7 +326,7 @@ fn plan(source: &dyn Source, owner: Owner, mutants: Mutants) -> Result<Repair, R
             return Err(fault);
         }
     }
-    segment = files.places.iter().map(|p| p.segment).fold(segment, u64::max);
+    segment = files.log_starts.iter().map(|p| p.segment).fold(segment, u64::max);
     segment = old.as_ref().map_or(segment, |o| segment.max(o.segment));
     let seq = hard.value().batch.max(files.durable_upto).max(old.as_ref().map_or(0, |o| o.seq));
     let keep = files.best.map_or(LogIndex(0), |h: SnapshotHeader| h.id.last);

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::{Block, BlockError, Edge, LogIndex, Reader, Term};
 
-use crate::archive::Place;
+use crate::archive::LogStart;
 use crate::batch::{self, BatchHeader};
 use crate::error::RecoverError;
 use crate::page::{Owner, PAGE, content_len};
@@ -74,12 +74,12 @@ pub(crate) struct Stray {
 
 impl Log {
     /// A log that begins at this place.
-    pub(crate) fn new(owner: Owner, place: &Place) -> Log {
+    pub(crate) fn new(owner: Owner, log_start: &LogStart) -> Log {
         Log {
             owner,
-            seq: place.seq,
-            chain: place.chain,
-            base: place.edge,
+            seq: log_start.seq,
+            chain: log_start.chain,
+            base: log_start.edge,
             blocks: Vec::new(),
             hint: LogIndex(0),
             begins: Vec::new(),

@@ -15,7 +15,7 @@ use palisade_types::snapshot::{Edge, SNAPSHOT_CHUNK_MAX, SnapshotId};
 use palisade_types::{Mutant, Mutants};
 
 use crate::archive::{
-    Place, SLOT, SLOT_START, SnapshotHeader, Sum, chunk_buffers, chunk_offset, is_longer, open_chunk,
+    LogStart, SLOT, SLOT_START, SnapshotHeader, Sum, chunk_buffers, chunk_offset, is_longer, open_chunk,
     read_header, snapshot_file, temporary_file, unfinished,
 };
 use crate::op::{DiskFault, DiskOp, DiskResult, OpId, Part};
@@ -162,13 +162,13 @@ impl Snapshots {
     /// No segment from this one on is removed: the older of the kept snapshots needs it.
     pub(crate) fn floor(&self) -> u64 {
         let needed = match self.kept.as_slice() {
-            [.., before, _] => before.place.segment,
-            [only] if self.replaced => only.place.segment,
-            _ => Place::START.segment,
+            [.., before, _] => before.log_start.segment,
+            [only] if self.replaced => only.log_start.segment,
+            _ => LogStart::START.segment,
         };
         match self.kept.last() {
             // The bug to be found: what goes before the newest is durable is what it replaces.
-            Some(newest) if self.mutants.has(Mutant::DeleteBeforeRenameDurable) => newest.place.segment,
+            Some(newest) if self.mutants.has(Mutant::DeleteBeforeRenameDurable) => newest.log_start.segment,
             _ => needed,
         }
     }
@@ -277,11 +277,11 @@ impl Snapshots {
         self.scrap.take_if(|(scrap, _)| scrap == file);
     }
 
-    /// The next step of the snapshot being written. `place` says where the log can be begun with it.
+    /// The next step of the snapshot being written. `log_start` says where the log can be begun with it.
     pub(crate) fn poll(
         &mut self,
         end: LogEnd,
-        place: impl FnOnce(Edge) -> Place,
+        log_start: impl FnOnce(Edge) -> LogStart,
         op_id: impl FnOnce() -> OpId,
     ) -> Option<DiskOp> {
         if self.op.is_some() || self.scrap.is_some() {
@@ -298,7 +298,7 @@ impl Snapshots {
             w.header = Some(SnapshotHeader {
                 id,
                 salt: w.salt,
-                place: place(w.edge),
+                log_start: log_start(w.edge),
                 durable_upto: end.seq,
                 behind_mark: w.behind_mark,
             });

@@ -7,11 +7,11 @@ use palisade_types::{Block, Edge, LogIndex, Mutants, Term};
 use super::damage::near_content;
 use super::snapshots::{chunks_of, edge_of, state_of};
 use super::{Run, SHARD, identity, recover};
-use crate::archive::{Place, SnapshotHeader, Sum, chunk_buffers, chunk_offset, unfinished};
+use crate::archive::{LogStart, SnapshotHeader, Sum, chunk_buffers, chunk_offset, unfinished};
 use crate::*;
 
 /// A file as a finished snapshot is.
-fn put_snapshot(disk: &mut SimDisk, edge: Edge, place: Place) {
+fn put_snapshot(disk: &mut SimDisk, edge: Edge, log_start: LogStart) {
     let owner = identity().owner(SHARD);
     let mut sum = Sum::default();
     let mut file = vec![0; PAGE];
@@ -21,7 +21,7 @@ fn put_snapshot(disk: &mut SimDisk, edge: Edge, place: Place) {
         file.resize(at, 0);
         chunk_buffers(&owner, 5, number as u32, chunk).iter().for_each(|b| file.extend_from_slice(b));
     }
-    let header = SnapshotHeader { id: sum.id(edge), salt: 5, place, durable_upto: 0, behind_mark: 0 };
+    let header = SnapshotHeader { id: sum.id(edge), salt: 5, log_start, durable_upto: 0, behind_mark: 0 };
     file[..PAGE].copy_from_slice(&header.encode(&owner));
     disk.put(&snapshot_file(SHARD, edge.index), &file);
 }
@@ -62,7 +62,7 @@ fn combinations(mutants: Mutants) -> Result<usize, alloc::string::String> {
                 if matches && own.is_none() && snapshot <= end {
                     continue;
                 }
-                put_snapshot(&mut disk, edge, Place::START);
+                put_snapshot(&mut disk, edge, LogStart::START);
                 let what = std::format!("log {base}+{len}, snapshot {snapshot}, matches {matches}");
                 let result = recover_with(&disk, &identity(), SHARD, mutants);
                 cases += 1;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use palisade_types::{Edge, LogIndex, SnapshotId, Term};
 
 use super::{Accepted, Job, Queued, Wal, draw_salt};
-use crate::archive::Place;
+use crate::archive::LogStart;
 use crate::op::{DiskOp, DiskResult, OpId};
 use crate::scan::Begin;
 use crate::segment::segment_file;
@@ -163,9 +163,9 @@ impl Wal {
             *next_op += 1;
             OpId(*next_op)
         };
-        let place = |edge: Edge| place_before(begins, edge.index.min(*committed));
+        let log_start = |edge: Edge| log_start_before(begins, edge.index.min(*committed));
         let end = LogEnd { durable: *durable, seq: *seq };
-        snapshots.poll(end, place, &mut op_id).or_else(|| snapshots.poll_read(&mut op_id))
+        snapshots.poll(end, log_start, &mut op_id).or_else(|| snapshots.poll_read(&mut op_id))
     }
 
     pub(super) fn removed(&mut self, removal: &Removal) {
@@ -177,9 +177,10 @@ impl Wal {
 }
 
 /// The last segment that begins at or before an index that no cut goes below.
-fn place_before(begins: &VecDeque<Begin>, index: LogIndex) -> Place {
+fn log_start_before(begins: &VecDeque<Begin>, index: LogIndex) -> LogStart {
     let fits = |b: &&Begin| b.edge.is_some_and(|e| e.index <= index);
-    let place = |b: &Begin| b.edge.map(|edge| Place { segment: b.segment, seq: b.seq, chain: b.chain, edge });
-    let found = begins.iter().rev().find(fits).and_then(place);
+    let log_start =
+        |b: &Begin| b.edge.map(|edge| LogStart { segment: b.segment, seq: b.seq, chain: b.chain, edge });
+    let found = begins.iter().rev().find(fits).and_then(log_start);
     found.expect("a log begins at or before what is committed")
 }

@@ -117,13 +117,13 @@ impl<F: Shown> FencedFile<F> {
     /// # Errors
     /// When it cannot be read.
     pub fn read(&self) -> Result<Option<Vec<u8>>, FileError> {
-        let place = self.place()?;
-        let _lock = place.lock()?;
-        place.finish(&self.key)?;
-        match fs::read(&place.path) {
+        let paths = self.paths()?;
+        let _lock = paths.lock()?;
+        paths.finish(&self.key)?;
+        match fs::read(&paths.path) {
             Ok(content) => Ok(Some(content)),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(io_error("read", &place.path, e)),
+            Err(e) => Err(io_error("read", &paths.path, e)),
         }
     }
 
@@ -136,38 +136,38 @@ impl<F: Shown> FencedFile<F> {
         if *fence.key() != self.key {
             return Err(Failed::WrongKey { wanted: self.key.clone(), shown: fence.key().clone() });
         }
-        let place = self.place().map_err(Failed::Ledger)?;
-        let _lock = place.lock().map_err(Failed::Ledger)?;
-        let record = place.finish(&self.key).map_err(Failed::Ledger)?;
+        let paths = self.paths().map_err(Failed::Ledger)?;
+        let _lock = paths.lock().map_err(Failed::Ledger)?;
+        let record = paths.finish(&self.key).map_err(Failed::Ledger)?;
         match record.admit(fence, operation, self.keep)? {
             Step::Before { epoch, raised } => {
                 if let Some(raised) = raised {
-                    let same = fs::read(&place.path).map_err(|e| io_error("read", &place.path, e));
-                    same.and_then(|same| place.commit(&self.key, &raised, &same)).map_err(Failed::Ledger)?;
+                    let same = fs::read(&paths.path).map_err(|e| io_error("read", &paths.path, e));
+                    same.and_then(|same| paths.commit(&self.key, &raised, &same)).map_err(Failed::Ledger)?;
                 }
                 Ok(Written::Before { epoch })
             }
             Step::Write(next) => {
-                place.commit(&self.key, &next, content).map_err(Failed::Ledger)?;
+                paths.commit(&self.key, &next, content).map_err(Failed::Ledger)?;
                 Ok(Written::Now)
             }
         }
     }
 
-    fn place(&self) -> Result<Place, FileError> {
+    fn paths(&self) -> Result<Paths, FileError> {
         let path = real_path(&self.path).map_err(|e| io_error("find", &self.path, e))?;
-        Ok(Place { path, named: self.path.clone() })
+        Ok(Paths { path, named: self.path.clone() })
     }
 }
 
 /// Where the file really is, and what lies beside it.
-struct Place {
+struct Paths {
     path: PathBuf,
     /// As it was given, perhaps by a link.
     named: PathBuf,
 }
 
-impl Place {
+impl Paths {
     /// The write itself, under the lock.
     fn commit(&self, key: &Key, record: &Record, content: &[u8]) -> Result<(), FileError> {
         let next = self.next(record.number());

@@ -13,13 +13,12 @@
 //! `config.rs` says what can be set, `routes.rs` which key protects which paths, `paths.rs` what a path stands for; `serve.rs` takes
 //! connections; `proxy.rs` is the way of one request, `turns.rs` keeps those of one key in order and remembers unknown outcomes;
 //! `resource.rs` sends requests on, `body.rs` and `relay.rs` watch the bodies of request and answer pass, `outcome.rs` says what a status tells;
-//! `answers.rs` is what the gate itself answers. `door.rs` and `tls.rs` make the handshakes.
+//! `answers.rs` is what the gate itself answers. `tls_acceptor.rs` and `tls.rs` make the handshakes.
 
 mod answers;
 mod body;
 mod config;
 mod connector;
-mod door;
 mod metrics;
 mod outcome;
 mod paths;
@@ -29,6 +28,7 @@ mod resource;
 mod routes;
 mod serve;
 mod tls;
+mod tls_acceptor;
 mod turns;
 
 use palisade_fence::LedgerError;

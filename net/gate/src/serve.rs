@@ -17,9 +17,9 @@ use tokio::task::JoinSet;
 
 use crate::GateError;
 use crate::config::Config;
-use crate::door::Door;
 use crate::proxy::{self, Proxy};
 use crate::tls::{Accepted, Tls};
+use crate::tls_acceptor::Acceptor;
 
 /// How long the head of a request may take, and a connection be idle.
 const HEAD_WITHIN: Duration = Duration::from_secs(15);
@@ -88,13 +88,13 @@ impl Gate {
 
     async fn accept(self, listener: TcpListener, stop: impl Future<Output = ()>) {
         let room = Arc::new(Semaphore::new(self.connections));
-        let (mut door, ending) = (Door::new(listener, self.tls.clone()), watch::Sender::new(()));
+        let (mut acceptor, ending) = (Acceptor::new(listener, self.tls.clone()), watch::Sender::new(()));
         let app = Router::new().fallback(proxy::handle).with_state(Arc::clone(&self.proxy));
         let mut stop = std::pin::pin!(stop);
         loop {
             let accepted = async {
                 let permit = Arc::clone(&room).acquire_owned().await;
-                (door.next().await, permit)
+                (acceptor.next().await, permit)
             };
             let (accepted, permit) = tokio::select! {
                 () = &mut stop => break,
@@ -106,7 +106,7 @@ impl Gate {
                 drop(permit);
             });
         }
-        drop((door, ending));
+        drop((acceptor, ending));
         // Whoever still needs the ledger is done, or has had its time: another gate may open it.
         let all = u32::try_from(self.connections).unwrap_or(u32::MAX);
         let over = async {

@@ -18,16 +18,16 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The listener with its handshakes. Dropping it ends them.
-pub(crate) struct Door {
+pub(crate) struct Acceptor {
     listener: TcpListener,
     tls: Tls,
     handshakes: JoinSet<Option<Accepted>>,
     oldest_first: VecDeque<AbortHandle>,
 }
 
-impl Door {
-    pub(crate) fn new(listener: TcpListener, tls: Tls) -> Door {
-        Door { listener, tls, handshakes: JoinSet::new(), oldest_first: VecDeque::new() }
+impl Acceptor {
+    pub(crate) fn new(listener: TcpListener, tls: Tls) -> Acceptor {
+        Acceptor { listener, tls, handshakes: JoinSet::new(), oldest_first: VecDeque::new() }
     }
 
     /// The next client that may send requests.

@@ -1,0 +1,353 @@
+//! Commands that own their names. Tests and the model use them; leader and replicas use [`CommandRef`].
+
+use alloc::vec::Vec;
+use core::num::NonZeroU16;
+
+use palisade_types::{
+    Cause, Class, ClusterVersion, DecodeError, Key, Mode, Name, OnDeath, OperatorAct, SessionId,
+    SessionToken, Ticket, Value,
+};
+
+use super::{CommandRef, bytes};
+
+/// What a replica is told to do. No command (zero bytes) is also one: the first of a leadership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Opens a session, or finds the live one with this token.
+    OpenSession {
+        /// Drawn by the client.
+        token: SessionToken,
+        /// TTL in milliseconds; 0 asks for the default.
+        ttl_ms: u32,
+        /// Free tag.
+        owner: Option<Name>,
+        /// Free tag.
+        incarnation: Option<Name>,
+    },
+    /// Ends a session.
+    EndSession {
+        /// Which.
+        session: SessionId,
+        /// Why; never [`Cause::Forgotten`].
+        cause: Cause,
+        /// How many of its keys to release in this same entry; the rest joins the backlog.
+        release_now: u32,
+    },
+    /// Releases keys of ended sessions from the backlog.
+    Sweep {
+        /// How many.
+        releases: u32,
+    },
+    /// Claims a key.
+    Acquire {
+        /// Whose claim.
+        session: SessionId,
+        /// The number of the claim.
+        ticket: Ticket,
+        /// What is claimed.
+        key: Key,
+        /// What the lock is for.
+        class: Class,
+        /// What it protects; a fenced claim must say.
+        resource: Option<Name>,
+        /// Alone, or with others of this mode.
+        mode: Mode,
+        /// Whether to stand in the queue when the key is held.
+        wait: bool,
+        /// What becomes of the key should the session die with it.
+        on_death: OnDeath,
+    },
+    /// Gives a claim up, whether it holds or waits.
+    Release {
+        /// Whose claim.
+        session: SessionId,
+        /// The ticket of its acquire.
+        ticket: Ticket,
+    },
+    /// Gives a claim up unless it holds.
+    Cancel {
+        /// Whose claim.
+        session: SessionId,
+        /// The ticket of its acquire.
+        ticket: Ticket,
+        /// Its time to wait ran out, rather than its client's patience.
+        timeout: bool,
+    },
+    /// An operator acts on another's session or key, and is put on record.
+    Operator {
+        /// Who.
+        by: Name,
+        /// Why.
+        reason: Name,
+        /// What is to be done.
+        act: OperatorAct,
+        /// Where a session is ended: how many of its keys to release in this same entry.
+        release_now: u32,
+    },
+    /// Turns an exclusive grant into a shared one, as a new grant under a new ticket.
+    Downgrade {
+        /// Whose claim.
+        session: SessionId,
+        /// The ticket that takes over the claim.
+        ticket: Ticket,
+        /// The ticket that holds it.
+        holds: Ticket,
+    },
+    /// Claims an election, with a value.
+    Campaign {
+        /// Whose claim.
+        session: SessionId,
+        /// The number of the claim.
+        ticket: Ticket,
+        /// The election.
+        key: Key,
+        /// What observers are shown once the campaign has won.
+        value: Value,
+        /// Whether to stand in the queue when somebody leads.
+        wait: bool,
+    },
+    /// Changes the value of a leader.
+    Proclaim {
+        /// Whose.
+        session: SessionId,
+        /// The number of this command.
+        ticket: Ticket,
+        /// The ticket of the campaign that won.
+        leads: Ticket,
+        /// The new value.
+        value: Value,
+    },
+    /// Gives an ephemeral key of the session a value.
+    Put {
+        /// Whose key.
+        session: SessionId,
+        /// The number of the command.
+        ticket: Ticket,
+        /// Which key.
+        key: Key,
+        /// At most [`palisade_types::limits::VALUE_BYTES_MAX`] bytes.
+        value: Value,
+    },
+    /// Removes an ephemeral key of the session.
+    Delete {
+        /// Whose key.
+        session: SessionId,
+        /// The number of the command.
+        ticket: Ticket,
+        /// Which key.
+        key: Key,
+    },
+    /// Puts a key's claim to a resource on record, or makes it the newest.
+    ClaimResource {
+        /// What is protected.
+        resource: Name,
+        /// By which lock.
+        key: Key,
+    },
+    /// Raises the version of the cluster: commands and semantics up to it may be used from the next command on.
+    RaiseVersion {
+        /// To this one. A lower one than the present changes nothing.
+        version: ClusterVersion,
+    },
+    /// Says that sessions were heard under the present leadership, which may acknowledge their renewals from here on.
+    Heard {
+        /// The revisions at which they were opened, each as its bytes, at most [`crate::HEARD_MAX`]. None: all that live.
+        sessions: Vec<[u8; 8]>,
+    },
+    /// Says how long ago leaderships began, at least; those that are not named are forgotten.
+    Leaderships {
+        /// Each as [`crate::Leadership::to_bytes`] has it, in order, at most [`crate::LEADERSHIPS_MAX`].
+        began: Vec<[u8; 16]>,
+    },
+    /// Writes the note of a key that the session holds exclusively.
+    SetNote {
+        /// Whose.
+        session: SessionId,
+        /// The number of this command.
+        ticket: Ticket,
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// The note. No bytes remove it.
+        value: Value,
+        /// Whether to release the key in the same step.
+        release: bool,
+    },
+    /// Claims the key of a job, to run a slot.
+    Once {
+        /// Whose claim.
+        session: SessionId,
+        /// The number of the claim.
+        ticket: Ticket,
+        /// The job.
+        key: Key,
+        /// The slot.
+        slot: Name,
+        /// The slot runs only if it was granted fewer times than this.
+        tries: NonZeroU16,
+        /// Whether to stand in the queue while the job runs.
+        wait: bool,
+    },
+    /// Records the result of a run, and releases the key of its job.
+    FinishRun {
+        /// Whose.
+        session: SessionId,
+        /// The number of this command.
+        ticket: Ticket,
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// 0 is a success.
+        status: u8,
+    },
+    /// A command that names its caller.
+    Named {
+        /// See [`crate::Named`].
+        bytes: Vec<u8>,
+    },
+}
+
+impl Command {
+    /// No command has more bytes than this, not counting a caller that it names.
+    pub const BYTES_MAX: usize = bytes::CAMPAIGN_BYTES_MAX;
+    /// No command but those that carry a value, and those of roll calls, has more bytes than this.
+    pub const PLAIN_BYTES_MAX: usize = bytes::OPERATOR_BYTES_MAX;
+    /// No command of a roll call has more bytes than this.
+    pub const ROLL_BYTES_MAX: usize = bytes::ROLL_BYTES_MAX;
+
+    /// Appends the bytes of the command.
+    ///
+    /// # Panics
+    /// On [`Cause::Forgotten`]: nothing ever ends for that reason; and on the causes that are
+    /// operators', whose command is another.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        self.as_ref().encode(out);
+    }
+
+    /// The command of these bytes.
+    ///
+    /// # Errors
+    /// When they are not exactly one command.
+    pub fn decode(bytes: &[u8]) -> Result<Command, DecodeError> {
+        CommandRef::decode(bytes)?.to_command()
+    }
+
+    /// The version that a command raises the cluster to, if it is one that does, whatever build knows it.
+    pub fn raises_to(bytes: &[u8]) -> Option<ClusterVersion> {
+        bytes::raises_to(bytes)
+    }
+
+    /// The same command with borrowed names.
+    pub fn as_ref(&self) -> CommandRef<'_> {
+        match *self {
+            Command::OpenSession { token, ttl_ms, ref owner, ref incarnation } => CommandRef::OpenSession {
+                token,
+                ttl_ms,
+                owner: owner.as_deref(),
+                incarnation: incarnation.as_deref(),
+            },
+            Command::EndSession { session, cause, release_now } => {
+                CommandRef::EndSession { session, cause, release_now }
+            }
+            Command::Sweep { releases } => CommandRef::Sweep { releases },
+            Command::Acquire { session, ticket, ref key, class, ref resource, mode, wait, on_death } => {
+                let (key, resource) = (key.as_bytes(), resource.as_ref().map(|name| name.as_bytes()));
+                CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death }
+            }
+            Command::Release { session, ticket } => CommandRef::Release { session, ticket },
+            Command::Cancel { session, ticket, timeout } => CommandRef::Cancel { session, ticket, timeout },
+            Command::Operator { ref by, ref reason, ref act, release_now } => {
+                CommandRef::Operator { by, reason, act: act.as_ref(), release_now }
+            }
+            Command::Downgrade { session, ticket, holds } => CommandRef::Downgrade { session, ticket, holds },
+            Command::Campaign { session, ticket, ref key, ref value, wait } => {
+                CommandRef::Campaign { session, ticket, key: key.as_bytes(), value, wait }
+            }
+            Command::Proclaim { session, ticket, leads, ref value } => {
+                CommandRef::Proclaim { session, ticket, leads, value }
+            }
+            Command::Put { session, ticket, ref key, ref value } => {
+                CommandRef::Put { session, ticket, key, value }
+            }
+            Command::Delete { session, ticket, ref key } => CommandRef::Delete { session, ticket, key },
+            Command::ClaimResource { ref resource, ref key } => CommandRef::ClaimResource { resource, key },
+            Command::RaiseVersion { version } => CommandRef::RaiseVersion { version },
+            Command::SetNote { session, ticket, holds, ref value, release } => {
+                CommandRef::SetNote { session, ticket, holds, value, release }
+            }
+            Command::Once { session, ticket, ref key, ref slot, tries, wait } => {
+                CommandRef::Once { session, ticket, key, slot, tries, wait }
+            }
+            Command::FinishRun { session, ticket, holds, status } => {
+                CommandRef::FinishRun { session, ticket, holds, status }
+            }
+            Command::Named { ref bytes } => CommandRef::Named { bytes },
+            Command::Heard { ref sessions } => CommandRef::Heard { sessions },
+            Command::Leaderships { ref began } => CommandRef::Leaderships { began },
+        }
+    }
+}
+
+impl CommandRef<'_> {
+    /// The same command with names of its own.
+    ///
+    /// # Errors
+    /// When a name is none.
+    pub fn to_command(self) -> Result<Command, DecodeError> {
+        Ok(match self {
+            CommandRef::OpenSession { token, ttl_ms, owner, incarnation } => Command::OpenSession {
+                token,
+                ttl_ms,
+                owner: owner.map(Name::new).transpose()?,
+                incarnation: incarnation.map(Name::new).transpose()?,
+            },
+            CommandRef::EndSession { session, cause, release_now } => {
+                Command::EndSession { session, cause, release_now }
+            }
+            CommandRef::Sweep { releases } => Command::Sweep { releases },
+            CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
+                let (key, resource) = (Key::from_bytes(key)?, resource.map(Name::from_bytes).transpose()?);
+                Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death }
+            }
+            CommandRef::Release { session, ticket } => Command::Release { session, ticket },
+            CommandRef::Cancel { session, ticket, timeout } => Command::Cancel { session, ticket, timeout },
+            CommandRef::Operator { by, reason, act, release_now } => Command::Operator {
+                by: Name::new(by)?,
+                reason: Name::new(reason)?,
+                act: act.to_act()?,
+                release_now,
+            },
+            CommandRef::Downgrade { session, ticket, holds } => Command::Downgrade { session, ticket, holds },
+            CommandRef::Campaign { session, ticket, key, value, wait } => Command::Campaign {
+                session,
+                ticket,
+                key: Key::from_bytes(key)?,
+                value: Value::from(value),
+                wait,
+            },
+            CommandRef::Proclaim { session, ticket, leads, value } => {
+                Command::Proclaim { session, ticket, leads, value: Value::from(value) }
+            }
+            CommandRef::Put { session, ticket, key, value } => {
+                Command::Put { session, ticket, key: Key::new(key)?, value: Value::from(value) }
+            }
+            CommandRef::Delete { session, ticket, key } => {
+                Command::Delete { session, ticket, key: Key::new(key)? }
+            }
+            CommandRef::ClaimResource { resource, key } => {
+                Command::ClaimResource { resource: Name::new(resource)?, key: Key::new(key)? }
+            }
+            CommandRef::RaiseVersion { version } => Command::RaiseVersion { version },
+            CommandRef::SetNote { session, ticket, holds, value, release } => {
+                Command::SetNote { session, ticket, holds, value: Value::from(value), release }
+            }
+            CommandRef::Once { session, ticket, key, slot, tries, wait } => {
+                Command::Once { session, ticket, key: Key::new(key)?, slot: Name::new(slot)?, tries, wait }
+            }
+            CommandRef::FinishRun { session, ticket, holds, status } => {
+                Command::FinishRun { session, ticket, holds, status }
+            }
+            CommandRef::Named { bytes } => Command::Named { bytes: crate::Named::decode(bytes)?.to_bytes() },
+            CommandRef::Heard { sessions } => Command::Heard { sessions: sessions.to_vec() },
+            CommandRef::Leaderships { began } => Command::Leaderships { began: began.to_vec() },
+        })
+    }
+}

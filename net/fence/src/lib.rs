@@ -16,7 +16,7 @@
 //! makes verification mandatory.
 //!
 //! [`OperationId`]s make a retried operation happen once, also when a successor under a newer fence
-//! retries it. `net/fence/FENCING.md` tells the whole story, and what a fence does not promise.
+//! retries it. `docs/fencing.md` tells the whole story, and what a fence does not promise.
 //!
 //! ```
 //! use palisade_fence::{Fence, Floor};

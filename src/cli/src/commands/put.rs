@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::args::{Global, PutArgs};
 use crate::connect;
-use crate::connect::mixture::Lookout;
+use crate::connect::mixture::MixtureCheck;
 use crate::exec::keep::{Kept, farewell, hold, unless_ended, with_cause};
 use crate::exec::run::run_command;
 use crate::exec::signals::Signals;
@@ -69,14 +69,14 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
         Ok(put) => put.map_err(|e| connect::failure(&e))?,
         Err(code) => return Ok(code),
     };
-    let lookout = Lookout::start(global, &client);
+    let mixture_check = MixtureCheck::start(global, &client);
     let present = Present { key: args.key.to_owned(), session };
     let end = match put {
-        Ok(()) => keep(global, &present, &args, &lookout, &mut signals).await,
+        Ok(()) => keep(global, &present, &args, &mixture_check, &mut signals).await,
         Err(error) => Err(connect::failure(&error)),
     };
     farewell(global, "close the session", present.session.close()).await;
-    lookout.finish().await;
+    mixture_check.finish().await;
     end.map_err(|failure| with_cause(&client, failure))
 }
 
@@ -84,7 +84,7 @@ async fn keep(
     global: &Global,
     present: &Present,
     args: &PutArgs,
-    lookout: &Lookout,
+    mixture_check: &MixtureCheck,
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
     let session = present.session.id().to_string();
@@ -102,6 +102,6 @@ async fn keep(
         ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
     ];
     environment.extend(global.credentials.environment());
-    environment.extend(lookout.for_check());
+    environment.extend(mixture_check.for_check());
     run_command(present, (&args.command[..], &environment[..], args.session.at_end()), signals).await
 }

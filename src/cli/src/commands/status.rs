@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::access;
 use crate::args::Global;
 use crate::connect;
-use crate::connect::endpoint_status::{self, Census, Seen};
+use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
 use crate::connect::outage;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -26,10 +26,10 @@ const STATUS_TIME: Duration = Duration::from_secs(3);
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let time = global.timeout.min(STATUS_TIME);
     let whole = tokio::spawn(is_usable(connect::quiet_client(global, time)?));
-    let census = endpoint_status::take(&global.endpoints, time).await?;
-    print(global, &census)?;
-    census.seen.iter().filter_map(expiry_warning).for_each(|warning| remark(&warning));
-    let in_repair = census.answers().filter(|status| status.repair().is_some()).count();
+    let survey = endpoint_status::take(&global.endpoints, time).await?;
+    print(global, &survey)?;
+    survey.seen.iter().filter_map(expiry_warning).for_each(|warning| remark(&warning));
+    let in_repair = survey.answers().filter(|status| status.repair().is_some()).count();
     if in_repair * 2 >= global.endpoints.len().max(2) {
         remark(&format!(
             "{in_repair} of {} nodes are in repair, and no majority is left to make them whole: see `palisade log \
@@ -37,19 +37,19 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
             global.endpoints.len()
         ));
     }
-    if let Some(wrong) = census.wrong_cluster(connect::meant(global)) {
+    if let Some(wrong) = survey.wrong_cluster(connect::meant(global)) {
         return Err(Failure::new(exit::CONFIG, wrong));
     }
-    if let Some(refusal) = census.refusals().next() {
+    if let Some(refusal) = survey.refusals().next() {
         return Err(connect::failure(refusal));
     }
     // Where nobody is there, nobody has to be waited for.
-    if census.answers().next().is_some() && whole.await.unwrap_or(false) {
+    if survey.answers().next().is_some() && whole.await.unwrap_or(false) {
         return Ok(0);
     }
     let trouble =
-        census.trouble().unwrap_or_else(|| format!("no answer of a quorum within {}", Span::from(time)));
-    let message = format!("nothing can be locked: {trouble}{}", outage::next_step(global, &census));
+        survey.trouble().unwrap_or_else(|| format!("no answer of a quorum within {}", Span::from(time)));
+    let message = format!("nothing can be locked: {trouble}{}", outage::next_step(global, &survey));
     Err(Failure::new(exit::UNAVAILABLE, message))
 }
 
@@ -58,13 +58,13 @@ async fn is_usable(client: Client) -> bool {
     !matches!(client.read_anywhere().locks(None, 1).await, Err(CallError::Unavailable { .. }))
 }
 
-fn print(global: &Global, census: &Census) -> Result<(), Failure> {
+fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
     let mut out = Output::new(global.json);
     let as_table = !global.json && terminal::shows_stdout();
     if as_table {
         out.line(|| json!(null), || HEADING.to_owned())?;
     }
-    for Seen { endpoint, node, cluster_id, host, access, answer } in &census.seen {
+    for EndpointStatus { endpoint, node, cluster_id, host, access, answer } in &survey.seen {
         match answer {
             Ok(status) if as_table => out.line(|| json!(null), || as_row(endpoint, status))?,
             Ok(status) => out.line(
@@ -101,13 +101,13 @@ fn print(global: &Global, census: &Census) -> Result<(), Failure> {
         }
     }
     if as_table {
-        let access = census.seen.iter().filter_map(|seen| seen.access).max();
-        host_lines(census)
+        let access = survey.seen.iter().filter_map(|seen| seen.access).max();
+        host_lines(survey)
             .chain(access.map(access::in_force))
             .try_for_each(|line| out.line(|| json!(null), || line))?;
     }
-    if let Some(cluster) = census.cluster.as_ref().filter(|_| as_table) {
-        out.line(|| json!(null), || cluster_text(cluster, census.newest()))?;
+    if let Some(cluster) = survey.cluster.as_ref().filter(|_| as_table) {
+        out.line(|| json!(null), || cluster_text(cluster, survey.newest()))?;
     }
     out.flush()
 }
@@ -128,7 +128,7 @@ fn expiry(seconds: i64) -> String {
     if seconds < 0 { format!("expired {time} ago") } else { format!("expires in {time}") }
 }
 
-fn expiry_warning(seen: &Seen) -> Option<String> {
+fn expiry_warning(seen: &EndpointStatus) -> Option<String> {
     let (which, seconds) = seen.host.as_ref()?.tls.as_ref()?.soonest_expiry.as_ref()?;
     let (node, end) = (seen.node?, expiry(*seconds));
     (*seconds <= EXPIRY_WARNING.as_secs().cast_signed()).then(|| {
@@ -137,9 +137,9 @@ fn expiry_warning(seen: &Seen) -> Option<String> {
 }
 
 /// Under the table, a line for each of those texts, with its nodes.
-fn host_lines(census: &Census) -> impl Iterator<Item = String> {
+fn host_lines(survey: &Survey) -> impl Iterator<Item = String> {
     let mut nodes: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (host, node) in census.seen.iter().filter_map(|seen| seen.host.as_ref().zip(seen.node)) {
+    for (host, node) in survey.seen.iter().filter_map(|seen| seen.host.as_ref().zip(seen.node)) {
         host_texts(host).for_each(|text| nodes.entry(text).or_default().push(node.to_string()));
     }
     nodes.into_iter().map(|(text, nodes)| format!("{text} on node {}", nodes.join(", ")))

@@ -18,7 +18,7 @@ use crate::exit::{self, Failure};
 const MEMBERS_TIME: Duration = Duration::from_millis(500);
 
 /// An endpoint, and what it says.
-pub(crate) struct Seen {
+pub(crate) struct EndpointStatus {
     pub(crate) endpoint: String,
     /// Its node; of one that does not answer, by the word of the others.
     pub(crate) node: Option<NodeId>,
@@ -32,8 +32,8 @@ pub(crate) struct Seen {
 }
 
 /// All endpoints, in the order of their nodes; those whose node is not known are the last.
-pub(crate) struct Census {
-    pub(crate) seen: Vec<Seen>,
+pub(crate) struct Survey {
+    pub(crate) seen: Vec<EndpointStatus>,
     pub(crate) cluster: Option<ClusterReport>,
 }
 
@@ -41,17 +41,17 @@ pub(crate) struct Census {
 ///
 /// # Errors
 /// With 64 for endpoints that are none, and with 77 if authentication fails with all that answer.
-pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Census, Failure> {
-    let census = survey(endpoints, within).await?;
-    let mut errors = census.seen.iter().filter_map(|one| one.answer.as_ref().err());
+pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Survey, Failure> {
+    let survey = ask_all(endpoints, within).await?;
+    let mut errors = survey.seen.iter().filter_map(|one| one.answer.as_ref().err());
     match errors.find(|error| matches!(error, CallError::Authentication(_))) {
-        Some(error) if census.is_silent() => Err(connect::failure(error)),
-        _ => Ok(census),
+        Some(error) if survey.is_silent() => Err(connect::failure(error)),
+        _ => Ok(survey),
     }
 }
 
 /// As [`take`], but an endpoint with which authentication fails is only one that does not answer.
-pub(crate) async fn survey(endpoints: &[String], within: Duration) -> Result<Census, Failure> {
+pub(crate) async fn ask_all(endpoints: &[String], within: Duration) -> Result<Survey, Failure> {
     let mut asked = JoinSet::new();
     for (place, endpoint) in endpoints.iter().cloned().enumerate() {
         let client = client_of(vec![endpoint.clone()], within)?;
@@ -70,7 +70,7 @@ pub(crate) async fn survey(endpoints: &[String], within: Duration) -> Result<Cen
         |answer: &Result<NodeStatus, CallError>| answer.as_ref().map_or(0, |status| status.applied.0);
     let newest = answers.iter().filter(|(.., cluster)| cluster.is_some()).max_by_key(|(.., a, _)| applied(a));
     let cluster = newest.and_then(|(.., cluster)| cluster.clone());
-    let seen = answers.into_iter().map(|(_, endpoint, host, access, answer, report)| Seen {
+    let seen = answers.into_iter().map(|(_, endpoint, host, access, answer, report)| EndpointStatus {
         access,
         host,
         endpoint,
@@ -78,7 +78,7 @@ pub(crate) async fn survey(endpoints: &[String], within: Duration) -> Result<Cen
         cluster_id: report.map(|report| report.charter.cluster),
         answer,
     });
-    Ok(Census::new(seen.collect(), cluster))
+    Ok(Survey::new(seen.collect(), cluster))
 }
 
 async fn ask(
@@ -113,8 +113,8 @@ async fn access_of(client: &Client, status: Option<&NodeStatus>) -> Option<LogIn
     Some(tokio::time::timeout(MEMBERS_TIME, client.read_stale().whoami()).await.ok()?.ok()?.value.revision)
 }
 
-impl Census {
-    fn new(mut seen: Vec<Seen>, cluster: Option<ClusterReport>) -> Census {
+impl Survey {
+    fn new(mut seen: Vec<EndpointStatus>, cluster: Option<ClusterReport>) -> Survey {
         let at = |endpoint: &str| {
             let members = cluster.iter().flat_map(|report| &report.members);
             members.map(|row| &row.member).find(|member| member.address.as_str() == endpoint).map(|m| m.node)
@@ -123,7 +123,7 @@ impl Census {
             one.node = one.answer.as_ref().map_or_else(|_| at(&one.endpoint), |status| Some(status.node));
         }
         seen.sort_by_key(|one| (one.node.is_none(), one.node));
-        Census { seen, cluster }
+        Survey { seen, cluster }
     }
 
     /// Who votes, if anybody has said it.
@@ -172,7 +172,7 @@ impl Census {
     }
 
     fn strangers(&self, meant: ClusterId) -> Option<String> {
-        let stranger = |one: &Seen| {
+        let stranger = |one: &EndpointStatus| {
             one.cluster_id.filter(|id| *id != meant).map(|id| format!("{} belongs to {id}", one.endpoint))
         };
         let each: Vec<String> = self.seen.iter().filter_map(stranger).collect();
@@ -234,7 +234,7 @@ impl Census {
     }
 }
 
-impl Seen {
+impl EndpointStatus {
     /// What it said, in a few words.
     pub(crate) fn said(&self) -> String {
         let status = match &self.answer {

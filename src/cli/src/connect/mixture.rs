@@ -17,21 +17,21 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 const LAST_WORD: Duration = Duration::from_millis(100);
 
 /// A look at the endpoints. It runs beside the work, so that an endpoint that is down does not delay a lock.
-pub(crate) struct Lookout {
+pub(crate) struct MixtureCheck {
     looking: Option<JoinHandle<()>>,
     used: Option<ClusterId>,
 }
 
-impl Lookout {
+impl MixtureCheck {
     /// Begins to look, unless the client has no choice between clusters. The client must have opened a session.
-    pub(crate) fn start(global: &Global, client: &Client) -> Lookout {
+    pub(crate) fn start(global: &Global, client: &Client) -> MixtureCheck {
         let (known, endpoints) = (client.known_cluster(), &global.endpoints);
         let is_member = |endpoint| known.as_ref().is_some_and(|known| known.addresses.contains(endpoint));
         // The usual list names only members, and costs neither a request nor a right.
         let has_choice =
             connect::meant(global).is_none() && endpoints.len() > 1 && !endpoints.iter().all(is_member);
         let looking = has_choice.then(|| tokio::spawn(look(client.clone(), endpoints.clone())));
-        Lookout { looking, used: known.map(|known| known.id) }
+        MixtureCheck { looking, used: known.map(|known| known.id) }
     }
 
     /// The variable that tells `palisade check` which cluster the client uses.
@@ -50,7 +50,7 @@ impl Lookout {
 async fn look(client: Client, endpoints: Vec<String>) {
     let Ok(report) = client.read_stale().members().await else { return };
     if let Some(mixture) =
-        endpoint_status::take(&endpoints, ANSWER_TIME).await.ok().and_then(|census| census.mixture())
+        endpoint_status::take(&endpoints, ANSWER_TIME).await.ok().and_then(|survey| survey.mixture())
     {
         let used = report.value.charter;
         stdio::say(format_args!(

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::CommandFactory;
 
-use super::endpoint_status::{self, Census};
+use super::endpoint_status::{self, Survey};
 use crate::args::{Cli, Global};
 use crate::connect;
 use crate::exit::{self, Failure};
@@ -13,8 +13,8 @@ use crate::exit::{self, Failure};
 const LAST_LOOK: Duration = Duration::from_secs(1);
 
 /// What to do when too few answer: a cluster for trying out is started only by who has none of its own.
-pub(crate) fn next_step(global: &Global, census: &Census) -> &'static str {
-    if !census.is_silent() {
+pub(crate) fn next_step(global: &Global, survey: &Survey) -> &'static str {
+    if !survey.is_silent() {
         return "";
     }
     if is_default(global) {
@@ -36,24 +36,24 @@ fn is_default(global: &Global) -> bool {
 /// A failure; and where there was no usable cluster, what each endpoint says, and what to do.
 pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
     let Some(last) = failure.outage.clone() else { return failure };
-    let census = match endpoint_status::take(&global.endpoints, global.timeout.min(LAST_LOOK)).await {
-        Ok(census) => census,
+    let survey = match endpoint_status::take(&global.endpoints, global.timeout.min(LAST_LOOK)).await {
+        Ok(survey) => survey,
         Err(rejected) if rejected.code == exit::NOT_ALLOWED => return rejected,
         Err(_) => return failure,
     };
     let code = failure.code;
     // Nodes of different clusters do not add up to a majority, so counting them would mislead.
-    if let Some(wrong) = census.wrong_cluster(connect::meant(global)) {
-        return Failure::new(code, format!("{failure}; {wrong}\n{}", census.told()));
+    if let Some(wrong) = survey.wrong_cluster(connect::meant(global)) {
+        return Failure::new(code, format!("{failure}; {wrong}\n{}", survey.told()));
     }
-    Failure::new(code, format!("{failure}{}", explanation(&census, &last, next_step(global, &census))))
+    Failure::new(code, format!("{failure}{}", explanation(&survey, &last, next_step(global, &survey))))
 }
 
-fn explanation(census: &Census, last: &str, next: &str) -> String {
-    match census.trouble() {
-        Some(trouble) => format!("; {trouble}\n{}{}", census.told(), next.replacen("; ", "\n", 1)),
+fn explanation(survey: &Survey, last: &str, next: &str) -> String {
+    match survey.trouble() {
+        Some(trouble) => format!("; {trouble}\n{}{}", survey.told(), next.replacen("; ", "\n", 1)),
         // They have found each other meanwhile, or it was something else.
-        None => format!(" ({last})\n{}\nnow they answer: try again once that cause is gone", census.told()),
+        None => format!(" ({last})\n{}\nnow they answer: try again once that cause is gone", survey.told()),
     }
 }
 
@@ -63,14 +63,14 @@ mod tests {
     use palisade_client::CallError;
 
     use super::*;
-    use crate::connect::endpoint_status::Seen;
+    use crate::connect::endpoint_status::EndpointStatus;
 
-    fn nobody(endpoints: &str) -> (Global, Census) {
+    fn nobody(endpoints: &str) -> (Global, Survey) {
         let global = Cli::try_parse_from(["palisade", "--endpoints", endpoints, "status"]).unwrap().global;
         let refused = |endpoint: &String| {
             let last = format!("{endpoint}: refused");
             let answer = Err(CallError::Unavailable { waited: Duration::ZERO, last });
-            Seen {
+            EndpointStatus {
                 endpoint: endpoint.clone(),
                 node: None,
                 cluster_id: None,
@@ -80,19 +80,19 @@ mod tests {
             }
         };
         let seen = global.endpoints.iter().map(refused).collect();
-        (global, Census { seen, cluster: None })
+        (global, Survey { seen, cluster: None })
     }
 
     #[test]
     fn a_cluster_for_trying_out_is_recommended_only_to_who_has_named_none() {
-        let (global, census) = nobody("127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403");
-        assert!(next_step(&global, &census).contains("palisade dev"));
-        let told = explanation(&census, "refused", next_step(&global, &census));
+        let (global, survey) = nobody("127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403");
+        assert!(next_step(&global, &survey).contains("palisade dev"));
+        let told = explanation(&survey, "refused", next_step(&global, &survey));
         assert!(
             told.starts_with("; 0 of 3 answer, 2 are needed\n  127.0.0.1:7401         refused\n"),
             "{told}"
         );
-        let (global, census) = nobody("db1:7401,db2:7401");
-        assert!(!next_step(&global, &census).contains("palisade dev"));
+        let (global, survey) = nobody("db1:7401,db2:7401");
+        assert!(!next_step(&global, &survey).contains("palisade dev"));
     }
 }

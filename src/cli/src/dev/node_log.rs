@@ -28,14 +28,14 @@ pub(crate) enum Logs {
 }
 
 /// What one run of a node says.
-pub(crate) enum Said {
+pub(crate) enum NodeOutput {
     File { path: PathBuf, from: u64 },
     Here { node: u32, lines: JoinSet<()> },
 }
 
 impl Logs {
     /// Directs what a process is about to say, of which nothing is for our stdout.
-    pub(crate) fn direct(&self, command: &mut Command, node: u32, path: &Path) -> io::Result<Said> {
+    pub(crate) fn direct(&self, command: &mut Command, node: u32, path: &Path) -> io::Result<NodeOutput> {
         match self {
             Logs::Files => {
                 let file = File::options().create(true).append(true).open(path)?;
@@ -44,20 +44,20 @@ impl Logs {
                 }
                 let from = file.metadata()?.len();
                 command.stdout(file.try_clone()?).stderr(file);
-                Ok(Said::File { path: path.to_owned(), from })
+                Ok(NodeOutput::File { path: path.to_owned(), from })
             }
             Logs::Here(filter) => {
                 command.args(["--log", filter]).stdout(Stdio::piped()).stderr(Stdio::piped());
-                Ok(Said::Here { node, lines: JoinSet::new() })
+                Ok(NodeOutput::Here { node, lines: JoinSet::new() })
             }
         }
     }
 }
 
-impl Said {
+impl NodeOutput {
     /// Passes on what the process says from now on, if that is to be seen here.
     pub(crate) fn follow(&mut self, child: &mut Child) {
-        if let Said::Here { node, lines } = self {
+        if let NodeOutput::Here { node, lines } = self {
             let node = *node;
             if let Some(out) = child.stdout.take() {
                 lines.spawn(pass_on(node, out));
@@ -70,7 +70,7 @@ impl Said {
 
     /// The process has ended: waits until all is passed on that is to be seen here.
     pub(crate) async fn drain(&mut self) {
-        if let Said::Here { lines, .. } = self {
+        if let NodeOutput::Here { lines, .. } = self {
             let all = async { while lines.join_next().await.is_some() {} };
             let _ = tokio::time::timeout(LAST_WORDS, all).await;
         }
@@ -79,7 +79,7 @@ impl Said {
     /// The process has ended by itself: shows its last words where they are not here already.
     pub(crate) fn show_end(&self, node: u32) {
         // What cannot be read is not there to be shown.
-        if let Said::File { path, from } = self {
+        if let NodeOutput::File { path, from } = self {
             last_lines(path, *from).unwrap_or_default().iter().for_each(|line| say(node, line));
         }
     }

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::layout::Layout;
-use super::node_log::{Logs, Said};
+use super::node_log::{Logs, NodeOutput};
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::sys;
@@ -34,7 +34,7 @@ pub(crate) struct Nodes {
     /// Who started them, as it calls itself on stderr.
     name: &'static str,
     stop: watch::Sender<bool>,
-    keepers: JoinSet<()>,
+    runners: JoinSet<()>,
     reports: mpsc::UnboundedReceiver<Report>,
 }
 
@@ -44,14 +44,14 @@ impl Nodes {
         let (stop, stopping) = watch::channel(false);
         let (report, reports) = mpsc::unbounded_channel();
         let program = own_program();
-        let mut keepers = JoinSet::new();
+        let mut runners = JoinSet::new();
         for node in 1..=layout.nodes {
             let (program, report) = (program.clone(), report.clone());
             let (dir, log_file, logs) = (layout.node_dir(node), layout.log_file(node), logs.clone());
-            let keeper = Keeper { node, dir, log_file, program, logs, report };
-            keepers.spawn(keeper.run(stopping.clone()));
+            let runner = NodeRunner { node, dir, log_file, program, logs, report };
+            runners.spawn(runner.run(stopping.clone()));
         }
-        Nodes { name, stop, keepers, reports }
+        Nodes { name, stop, runners, reports }
     }
 
     /// Returns once the cluster answers.
@@ -79,7 +79,7 @@ impl Nodes {
         loop {
             match self.reports.recv().await {
                 Some(report) => self.say(&report),
-                // No keeper ends before it is told to.
+                // No runner ends before it is told to.
                 None => std::future::pending().await,
             }
         }
@@ -98,7 +98,7 @@ impl Nodes {
     /// Stops them all and returns when they have ended.
     pub(crate) async fn stop(mut self) {
         self.stop.send_replace(true);
-        while self.keepers.join_next().await.is_some() {}
+        while self.runners.join_next().await.is_some() {}
     }
 }
 
@@ -149,7 +149,7 @@ impl Report {
 }
 
 /// Keeps one node running.
-struct Keeper {
+struct NodeRunner {
     node: u32,
     dir: PathBuf,
     program: PathBuf,
@@ -159,7 +159,7 @@ struct Keeper {
     report: mpsc::UnboundedSender<Report>,
 }
 
-impl Keeper {
+impl NodeRunner {
     async fn run(self, mut stopping: watch::Receiver<bool>) {
         let mut ends_in_a_row = 0;
         let mut again = BACKOFF_MIN;
@@ -208,7 +208,7 @@ impl Keeper {
     }
 
     /// Starts the node. It lives in a process group of its own, so that Ctrl-C reaches us alone, and dies with us.
-    fn spawn(&self) -> std::io::Result<(Child, Said)> {
+    fn spawn(&self) -> std::io::Result<(Child, NodeOutput)> {
         let mut command = std::process::Command::new(&self.program);
         command.arg0("palisade").arg("serve").arg(&self.dir).process_group(0).stdin(Stdio::null());
         // These are meant for the process that they were given to.

@@ -25,7 +25,7 @@ use super::terminal;
 use super::within;
 use crate::args::{Global, SessionArgs, WaitArgs};
 use crate::connect;
-use crate::connect::mixture::Lookout;
+use crate::connect::mixture::MixtureCheck;
 use crate::exit::{self, Failure};
 use crate::output::{self, holder_text};
 
@@ -111,7 +111,7 @@ pub(crate) async fn in_session<G: Granted>(
         Ok(opened) => opened.map_err(|e| connect::failure(&e))?,
         Err(code) => return Ok(code),
     };
-    let lookout = Lookout::start(global, client);
+    let mixture_check = MixtureCheck::start(global, client);
     let queued = LastHolder::default();
     let getting = async {
         tokio::select! {
@@ -137,7 +137,7 @@ pub(crate) async fn in_session<G: Granted>(
                 None => hold(&kept, (grant_json(kept.guard()), G::LASTS), signals).await,
                 Some(notes) => {
                     let mut environment = environment(global, kept.guard());
-                    environment.extend(lookout.for_check());
+                    environment.extend(mixture_check.for_check());
                     environment.extend(kept.variable());
                     environment.push(notes.variable());
                     let job = (wanted.command, &environment[..], wanted.session.at_end());
@@ -156,7 +156,7 @@ pub(crate) async fn in_session<G: Granted>(
         }
     };
     farewell(global, "close the session", session.close()).await;
-    lookout.finish().await;
+    mixture_check.finish().await;
     end.map_err(|failure| with_cause(client, failure))
 }
 

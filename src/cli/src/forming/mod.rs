@@ -117,11 +117,11 @@ fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Fa
 
 /// Asks the peers and acts on their answers. `exists` remembers that one of them has had a cluster.
 async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bool) -> Result<(), Halt> {
-    let census = endpoint_status::survey(&wanted.endpoints(), ANSWER_WITHIN).await?;
+    let survey = endpoint_status::ask_all(&wanted.endpoints(), ANSWER_WITHIN).await?;
     let found = volume::examine(dir).map_err(unusable)?;
-    *exists |= census.cluster.is_some() || census.answers().any(|status| status.cluster.is_some());
+    *exists |= survey.cluster.is_some() || survey.answers().any(|status| status.cluster.is_some());
     // Only a cluster has an access document.
-    *exists |= census.refusals().next().is_some();
+    *exists |= survey.refusals().next().is_some();
     if !*exists {
         if found == Volume::Empty {
             format(dir, &wanted.spec).map_err(unusable)?;
@@ -132,11 +132,11 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
         }
         return Ok(());
     }
-    if let Some(mixture) = census.mixture() {
+    if let Some(mixture) = survey.mixture() {
         return Err(Halt::Wait(mixture));
     }
-    let Some(report) = &census.cluster else {
-        let why = census
+    let Some(report) = &survey.cluster else {
+        let why = survey
             .refusals()
             .next()
             .map_or(String::new(), |error| format!(" (that takes `members`): {error}"));
@@ -154,7 +154,7 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
         // The others finished forming while this founder was down.
         Volume::Unused(identity) if identity.is_founder() && is_member(report, identity) => Ok(()),
         _ if wanted.may_replace => {
-            replace::enter(dir, &found, wanted, startup, &census, report.charter.cluster).await
+            replace::enter(dir, &found, wanted, startup, &survey, report.charter.cluster).await
         }
         _ => Err(Halt::Fail(refusal(format!(
             "{}: the cluster {name} exists, and this directory has none of its data. If the volume of {address} is \

@@ -17,7 +17,7 @@ use super::environment::{PEERS, Wanted};
 use super::{ANSWER_WITHIN, Halt, act_as_node, is_member, persist, refusal, runtime, unusable};
 use crate::commands::member;
 use crate::connect;
-use crate::connect::endpoint_status::Census;
+use crate::connect::endpoint_status::Survey;
 use crate::dev::layout;
 use crate::exit::{self, Failure};
 
@@ -41,11 +41,11 @@ pub(super) async fn enter(
     found: &Volume,
     wanted: &Wanted,
     startup: &Startup,
-    census: &Census,
+    survey: &Survey,
     cluster: ClusterId,
 ) -> Result<(), Halt> {
     let client = connect::client_in(cluster, wanted.endpoints(), ANSWER_WITHIN)?;
-    let report = match (client.members().await, census.trouble()) {
+    let report = match (client.members().await, survey.trouble()) {
         (Err(_), Some(trouble)) => return Err(Halt::Wait(format!("the cluster has no quorum: {trouble}"))),
         (answer, _) => answer?.value,
     };
@@ -54,7 +54,7 @@ pub(super) async fn enter(
         Volume::Unused(identity) if is_member(&report, identity) => identity.clone(),
         _ => {
             check_certificate(startup, next_number(&report), wanted)?;
-            let old = predecessor(dir, wanted, census, &report)?;
+            let old = predecessor(dir, wanted, survey, &report)?;
             // First, so that no member is removed for a directory that cannot be written.
             let identity = make_directory(dir, found, wanted, &report, old)?;
             if let Some(old) = old {
@@ -86,7 +86,7 @@ fn check_certificate(startup: &Startup, node: NodeId, wanted: &Wanted) -> Result
 fn predecessor(
     dir: &Path,
     wanted: &Wanted,
-    census: &Census,
+    survey: &Survey,
     report: &ClusterReport,
 ) -> Result<Option<NodeId>, Halt> {
     let address = wanted.address();
@@ -101,7 +101,7 @@ fn predecessor(
         ))));
     };
     let old = row.member.node;
-    if row.answers || census.answers().any(|status| status.node == old) {
+    if row.answers || survey.answers().any(|status| status.node == old) {
         return Err(Halt::Wait(format!("node {old} has the address {address} and still answers")));
     }
     // Only a leader knows how far others are behind, and whether they answer.

@@ -17,7 +17,7 @@ use crate::exit::{self, Failure};
 use crate::output::{Output, remark, word};
 
 /// What a subcommand prints, as an object and for people.
-type Said = (Value, String);
+type Printout = (Value, String);
 
 pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure> {
     let (status, (object, text)) = match args.verb {
@@ -45,7 +45,7 @@ async fn read(global: &Global) -> Result<AccessReport, Failure> {
     Ok(connect::client(global)?.access().await.map_err(|e| connect::failure(&e))?.value)
 }
 
-fn show(report: &AccessReport) -> Said {
+fn show(report: &AccessReport) -> Printout {
     let heading = format!("# {}", in_force(report.revision));
     let Some((document, Actor { name, from, .. })) = &report.document else {
         return (json!({ "revision": 0, "name": null, "from": null, "document": null }), heading);
@@ -59,7 +59,7 @@ fn show(report: &AccessReport) -> Said {
     (object, format!("{heading}, applied by {}\n\n{}", word(name), file::to_toml(document)))
 }
 
-fn summary(document: &Document) -> Said {
+fn summary(document: &Document) -> Printout {
     let (rules, limits) = (document.rules().len(), document.limits().len());
     if !document.rules().iter().any(|rule| rule.may.contains(&Verb::Access)) {
         remark("no rule allows `access`, so only the `admins` in palisade.toml could replace this document");
@@ -67,7 +67,7 @@ fn summary(document: &Document) -> Said {
     (json!({ "rules": rules, "limits": limits }), format!("valid; rules: {rules}, limits: {limits}"))
 }
 
-async fn apply(global: &Global, document: Document, if_revision: Option<u64>) -> Result<Said, Failure> {
+async fn apply(global: &Global, document: Document, if_revision: Option<u64>) -> Result<Printout, Failure> {
     let client = connect::client(global)?;
     let before = client.whoami().await.map_err(|e| connect::failure(&e))?.value;
     if !document.rights(&before.caller).meet(Need::All(Verb::Access)) {
@@ -106,7 +106,7 @@ fn caller(names: &[String]) -> Result<Caller, Failure> {
     caller.map_err(|why| Failure::usage(format!("--as: {why}")))
 }
 
-async fn test(global: &Global, args: &AccessTestArgs) -> Result<(u8, Said), Failure> {
+async fn test(global: &Global, args: &AccessTestArgs) -> Result<(u8, Printout), Failure> {
     let (caller, verb) = (caller(&args.who)?, args.verb);
     let need = match &args.key {
         Some(key) if verb.has_keys() => check_name("KEY", key).map(|()| Need::Key(verb, key))?,
@@ -136,7 +136,7 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<(u8, Said), Fail
     verdict(false, None, format!("not allowed: no rule gives {caller} {need}{admins}"))
 }
 
-async fn whoami(global: &Global) -> Result<Said, Failure> {
+async fn whoami(global: &Global) -> Result<Printout, Failure> {
     let answer = connect::client(global)?.whoami().await.map_err(|e| connect::failure(&e))?;
     let AccessReport { caller, revision, .. } = answer.value;
     let names: Vec<&str> = caller.names().iter().map(|name| name.as_str()).collect();

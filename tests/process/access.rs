@@ -148,6 +148,10 @@ fn one_verb_is_enough(cluster: &Cluster) {
     let newcomer = cluster.endpoint(4);
     cluster.prints(&format!("./as members member add 4={newcomer} node-4; ./as members member remove 4"));
     cluster.ends("./as lock lock -n --advisory full/1 -- true", 69, "by the access document");
+    let session = client(cluster, "lock").session().open().expect("a session");
+    let kind = session.advisory("full/1").acquire().err().and_then(|error| error.limit_kind());
+    assert_eq!(kind, Some(palisade_client::LimitKind::AccessDocument));
+    session.close().expect("a refusal ends no session");
 }
 
 fn without_a_right_everything_is_refused(cluster: &Cluster) {

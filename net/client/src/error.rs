@@ -148,7 +148,7 @@ pub enum UnavailableCause {
 // Programs match on the fields of `Unavailable`, so it cannot gain one for the cause. The client puts one of these behind
 // the endpoint in `last`, and only `unavailable_cause` reads them.
 pub(crate) const IS_FULL: &str = "is full";
-pub(crate) const ANSWERS_IN_HTTP: &str = "answers in HTTP";
+pub(crate) const ANSWERS_IN_HTTP: &str = "answers in HTTP, as the administration port of a node does";
 
 /// A name of a caller's.
 pub(crate) fn name(what: &'static str, text: &str) -> Result<Name, CallError> {

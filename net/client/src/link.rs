@@ -108,7 +108,7 @@ enum Never {}
 
 /// Who answers is a web server.
 #[derive(Debug, thiserror::Error)]
-#[error("{}, as the administration port of a node does{}", ANSWERS_IN_HTTP, instead.as_deref().unwrap_or_default())]
+#[error("{}{}", ANSWERS_IN_HTTP, instead.as_deref().unwrap_or_default())]
 struct Http {
     /// What to say of the port that is probably meant.
     instead: Option<String>,

@@ -224,7 +224,7 @@ fn every_crate_imports_only_what_its_layer_may() {
             }
         }
     }
-    assert!(wrong.is_empty(), "against ARCHITECTURE.md, section "The map": {wrong:?}");
+    assert!(wrong.is_empty(), "against ARCHITECTURE.md, section \"The map\": {wrong:?}");
 }
 
 /// Cargo unifies features over the packages that it builds. So no manifest but the simulator's may ask for `mutants`,

@@ -131,7 +131,7 @@ impl From<CallError> for AuditError {
 pub struct Audit {
     client: Client,
     /// Behind the last of `rows`.
-    place: Option<AuditCursor>,
+    position: Option<AuditCursor>,
     rows: VecDeque<(AuditRow, AuditCursor)>,
     /// The revision at which this pass began. Without it, a pass over a busy cluster might never end.
     goal: Option<LogIndex>,
@@ -140,7 +140,7 @@ pub struct Audit {
 impl Client {
     /// Prepares an [`Audit`] behind a cursor, or from the oldest row that any node keeps. It needs `read` for all keys.
     pub fn audit(&self, from: Option<AuditCursor>) -> Audit {
-        Audit { client: self.clone(), place: from, rows: VecDeque::new(), goal: None }
+        Audit { client: self.clone(), position: from, rows: VecDeque::new(), goal: None }
     }
 }
 
@@ -152,13 +152,17 @@ impl Audit {
     /// [`AuditError`].
     pub async fn next(&mut self) -> Result<Option<(AuditRow, AuditCursor)>, AuditError> {
         while self.rows.is_empty() {
-            if self.goal.take_if(|goal| self.place.is_some_and(|place| place.after >= *goal)).is_some() {
+            if self
+                .goal
+                .take_if(|goal| self.position.is_some_and(|position| position.after >= *goal))
+                .is_some()
+            {
                 break;
             }
-            let (mut place, page) = self.fetch().await?;
+            let (mut position, page) = self.fetch().await?;
             self.goal.get_or_insert(page.read.revision);
-            self.rows = place.pass(page);
-            self.place = Some(place);
+            self.rows = position.pass(page);
+            self.position = Some(position);
         }
         Ok(self.rows.pop_front())
     }
@@ -179,10 +183,10 @@ impl Audit {
 
     /// The next page, and the place before it.
     async fn fetch(&self) -> Result<Fetched, AuditError> {
-        let mut from = self.place;
+        let mut from = self.position;
         loop {
             match page_of_any(&self.client, from).await {
-                Err(AuditError::Gap { resume, .. }) if self.place.is_none() => from = Some(resume),
+                Err(AuditError::Gap { resume, .. }) if self.position.is_none() => from = Some(resume),
                 fetched => return fetched,
             }
         }
@@ -227,14 +231,14 @@ async fn page_of(client: &Client, from: Option<AuditCursor>) -> Result<Fetched, 
     // A page does not name its cluster, and a client moves to a restored one between two calls.
     let cluster = client.status().await?.cluster;
     let cluster = cluster.ok_or(CallError::Refused(Refusal::NotLeader { leader: None }))?;
-    let place = AuditCursor { cluster, after, skip };
+    let position = AuditCursor { cluster, after, skip };
     match page {
-        _ if from.is_some_and(|from| from != place) => Err(AuditError::ClusterReset),
-        Err(oldest) => Err(AuditError::Gap { after, oldest, resume: place.behind(oldest) }),
+        _ if from.is_some_and(|from| from != position) => Err(AuditError::ClusterReset),
+        Err(oldest) => Err(AuditError::Gap { after, oldest, resume: position.behind(oldest) }),
         Ok(page) if after > page.read.revision => {
             Err(CallError::Beyond { asked: after, end: page.read.revision }.into())
         }
-        Ok(page) => Ok((place, page)),
+        Ok(page) => Ok((position, page)),
     }
 }
 
@@ -252,16 +256,16 @@ mod tests {
         let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(12) };
         let index = |at: AuditCursor| revisions.partition_point(|r| *r <= at.after) + at.skip as usize;
         for size in 1..=rows.len() {
-            let (mut place, mut seen) = ("00000000000000ab-0-0".parse::<AuditCursor>().unwrap(), 0);
+            let (mut position, mut seen) = ("00000000000000ab-0-0".parse::<AuditCursor>().unwrap(), 0);
             for page in rows.chunks(size) {
                 let more = seen + page.len() < rows.len();
-                for (_, cursor) in place.pass(Page { rows: page.into(), more, read }) {
+                for (_, cursor) in position.pass(Page { rows: page.into(), more, read }) {
                     seen += 1;
                     assert_eq!(index(cursor.to_string().parse().unwrap()), seen, "pages of {size}");
                 }
-                assert_eq!(index(place), seen);
+                assert_eq!(index(position), seen);
             }
-            assert_eq!(place.to_string(), "00000000000000ab-12-0");
+            assert_eq!(position.to_string(), "00000000000000ab-12-0");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! One sample of every message, and of every variant inside them.
 
+#![allow(clippy::unwrap_used, reason = "a test may fail")]
+
 pub(crate) mod access;
 mod backups;
 mod hellos;

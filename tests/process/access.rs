@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::shell::{has, line_with};
 use crate::snapshots::run;
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, one_cluster, until};
+use crate::tls_kit::{https, settings};
 use crate::upgrade::all_at;
 
 const SETTINGS: &str = r#"tls = "accept"
@@ -348,4 +349,38 @@ fn the_audit_is_complete_while_any_node_keeps_it_and_says_gap_after_that() {
     let rest = cluster.prints(&format!("{audit} --from {resume}"));
     has(&rest, "later");
     assert_eq!(cluster.prints(&audit), rest, "without a cursor it begins at the oldest row");
+}
+
+#[test]
+fn a_node_that_joins_shows_its_status_only_to_admins_until_it_has_caught_up() {
+    let _one = one_cluster();
+    let mut cluster = secured();
+    let address = cluster.endpoint(4);
+    cluster.prints(&format!(
+        "./as root access apply access.toml; ./as members member add 4={address} node-4
+        sed -i '1r /dev/stdin' node-4/palisade.toml <<END\n{SETTINGS}\nEND"
+    ));
+    cluster.kill_all();
+    cluster.start_newcomer(4);
+    until("node 4 listens", || TcpStream::connect(cluster.endpoint(104)).ok());
+    let ask = |cluster: &Cluster, name, path| https(cluster, 4, &settings(&cluster.path(name)), path);
+    for (name, path) in [("lock", "/metrics"), ("lock", "/status"), ("read", "/metrics")] {
+        has(&ask(&cluster, name, path), "joining: until this node has caught up");
+    }
+    has(&ask(&cluster, "root", "/metrics"), "200 OK");
+    until("its status says why it waits", || {
+        ask(&cluster, "root", "/readyz").contains("no leader is known").then_some(())
+    });
+    has(&ask(&cluster, "lock", "/readyz"), "not ready");
+    let status = ["--credentials", "lock", "--endpoints", &address, "--timeout", "1s", "status"];
+    let refused = finish(cluster.command(status).current_dir(cluster.path("")));
+    assert!(refused.code != Some(0) && !refused.stdout.contains("node 4"), "{}", refused.stdout);
+
+    (1..=3).for_each(|node| cluster.start_node(node));
+    until("it has caught up", || {
+        let answer = ask(&cluster, "lock", "/metrics");
+        assert!(!answer.contains("200 OK"));
+        answer.contains("403 Forbidden").then_some(())
+    });
+    has(&ask(&cluster, "read", "/metrics"), "200 OK");
 }

@@ -52,6 +52,12 @@ impl Clients {
                 News::Request(conn, id, Request::Read { query: Query::Host, .. }) => {
                     group.reply(conn, id, rights::host_reply(conn, sockets, group));
                 }
+                News::Request(conn, id, Request::Status)
+                    if group.shard().is_none()
+                        && let Some(refusal) = rights::status_refusal(conn, sockets) =>
+                {
+                    group.reply(conn, id, Reply::Refused(refusal));
+                }
                 News::Request(conn, id, request) => {
                     if let Request::Renew { .. } = request {
                         self.metrics.renewals.one();

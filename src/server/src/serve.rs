@@ -77,6 +77,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     host::check(dir)?;
     let plan = host::plan(*io)?;
     startup.secure(dir, security)?;
+    startup.view.guard().set_joining(!identity.is_founder());
     let taken = if startup.view.guard().has_files() { tls::DESCRIPTORS } else { 0 };
     let room = host::room(config.connections_max, taken + cores.sockets.len() * socket_cores::DESCRIPTORS)?;
     let listener = listen(config.listen)?;
@@ -107,6 +108,7 @@ pub(crate) fn prepare(
     let boot = directory::boot(dir, &identity)?;
     let recovered = repair::recover(dir, &identity)?;
     let mut shard = shard_config(GROUP, config, &identity, random_u64()?, random_u64()?);
+    shard.authenticates = view.guard().has_files();
     shard.client_cores += cores.sockets.len() as u16;
     let state = restore(dir, &identity, &shard, &recovered)?;
     let (version, supports) = (version_needed(state.as_ref(), &recovered.blocks), shard.supports);

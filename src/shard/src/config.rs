@@ -69,6 +69,8 @@ pub struct ShardConfig {
     pub watch: WatchConfig,
     /// How the cluster began. Without it its members can be neither told nor changed.
     pub founding: Option<Founding>,
+    /// Clients prove their names here. Only then does a node that joins keep its status from them. Default false.
+    pub authenticates: bool,
     /// For tests of what notices it: a bit of the state changes in memory once this entry is applied. Ignored
     /// unless [`Mutants::ENABLED`].
     pub harm_at: Option<LogIndex>,
@@ -122,6 +124,7 @@ impl ShardConfig {
             compare_every: 4_096,
             watch: WatchConfig::default(),
             founding: None,
+            authenticates: false,
             harm_at: None,
             mutants: Mutants::NONE,
         }

@@ -52,6 +52,11 @@ impl Shard {
         self.replica.status_document()
     }
 
+    /// Whether this node has joined the cluster and never caught up with a leader. It cannot know who may see its status.
+    pub fn is_joining(&self) -> bool {
+        self.replica.is_joining()
+    }
+
     /// What another member must at least hold when it is started again, by all that this node has heard of it.
     pub fn floor_of(&self, node: NodeId) -> Holding {
         self.floors.of(node)

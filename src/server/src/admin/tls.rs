@@ -22,6 +22,8 @@ use super::connections::{Connection, Connections};
 use crate::admin::CoreView;
 use crate::tls::Channel;
 
+const JOINING: &str = "joining: until this node has caught up with a leader, it answers only its `admins`\n";
+
 /// A connection, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -135,6 +137,9 @@ impl<S: Sync> FromRequestParts<S> for Admitted {
         })?;
         let guard = origin.view.guard();
         guard.shows_status(&caller).map(|()| Admitted).map_err(|refusal| {
+            if !refusal.is_not_allowed() {
+                return (StatusCode::SERVICE_UNAVAILABLE, JOINING).into_response();
+            }
             guard.not_allowed(&caller, &refusal);
             (StatusCode::FORBIDDEN, format!("{refusal}\n")).into_response()
         })

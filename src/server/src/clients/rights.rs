@@ -24,6 +24,9 @@ impl Clients {
             sockets.guard().set_document(self.document.clone());
             tracing::info!(rules = document.map(|it| it.rules().len()), "the access document has changed");
         }
+        if let Some(shard) = group.shard() {
+            sockets.guard().set_joining(shard.is_joining());
+        }
     }
 }
 
@@ -36,10 +39,13 @@ pub(super) fn identify(conn: ConnId, now: Time, sockets: &Sockets, group: &mut G
 
 /// The answer to [`palisade_wire::Query::Host`].
 pub(super) fn host_reply(conn: ConnId, sockets: &Sockets, group: &Group) -> Reply {
-    match sockets.caller(conn).map(|caller| sockets.guard().shows_status(caller)) {
-        Some(Err(refusal)) => Reply::Refused(refusal),
-        _ => Reply::Host(Box::new(group.disk.status().with_tls(Some(sockets.tls_status())))),
-    }
+    let host = || Reply::Host(Box::new(group.disk.status().with_tls(Some(sockets.tls_status()))));
+    status_refusal(conn, sockets).map_or_else(host, Reply::Refused)
+}
+
+/// Why a client may not see the status of this node. For answers that do not come from the shard.
+pub(super) fn status_refusal(conn: ConnId, sockets: &Sockets) -> Option<Refusal> {
+    sockets.guard().shows_status(sockets.caller(conn)?).err()
 }
 
 /// Counts and logs a refusal for lack of a right.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -62,6 +62,8 @@ pub(crate) struct Guard {
     lines: Mutex<Lines>,
     /// Says who may see the status of this node.
     document: Mutex<Option<Arc<Document>>>,
+    /// This node has joined, and does not know yet whether there is such a document.
+    is_joining: AtomicBool,
     pub(crate) issuers: Issuers,
     pub(crate) not_allowed: Metric,
     pub(crate) handshakes: Metric,
@@ -247,8 +249,16 @@ impl Guard {
         *lock(&self.document) = document;
     }
 
+    /// Give the guard the document before you say that the joining is over.
+    pub(crate) fn set_joining(&self, is_joining: bool) {
+        self.is_joining.store(is_joining, Ordering::Release);
+    }
+
     /// Whether a caller may see the status and the metrics of this node.
     pub(crate) fn shows_status(&self, caller: &Caller) -> Result<(), Refusal> {
+        if self.is_joining.load(Ordering::Acquire) && self.has_files() && !caller.is_admin() {
+            return Err(Refusal::NotLeader { leader: None });
+        }
         let document = lock(&self.document).clone();
         document.map_or(Ok(()), |document| document.allows(caller, Need::Status))
     }

@@ -102,7 +102,10 @@ impl Shard {
     pub(crate) fn on_read_answer(&mut self, answer: ReadAnswer, out: &mut Actions) {
         let reads = self.follower_reads.answered(answer.ask);
         match answer.index {
-            Some(index) => self.reads.push(index, Via::Leader, reads),
+            Some(index) => {
+                self.replica.hear_read_index(index);
+                self.reads.push(index, Via::Leader, reads);
+            }
             None => reads.iter().for_each(|read| read.redirect(None, out)),
         }
     }
@@ -139,12 +142,16 @@ impl Shard {
         self.replica.config.raft.election_min
     }
 
-    /// Asks the leader how new the answers must be for which reads wait here.
+    /// Asks the leader how new the answers must be for which reads wait here, or how far a node with old rights
+    /// has to catch up.
     pub(crate) fn ask_leader(&mut self, now: Time, out: &mut Actions) {
-        if self.lead.is_some() || !self.follower_reads.wants_ask(now) {
+        let is_idle = self.follower_reads.len() == 0;
+        let for_rights = is_idle && self.replica.wants_read_index(now);
+        if self.lead.is_some() || !(for_rights || self.follower_reads.wants_ask(now)) {
             return;
         }
         match self.replica.raft.ask_read_index(now) {
+            Ok(ask) if is_idle => self.follower_reads.asked(ask, self.replica.note_question(now)),
             // Questions and answers get lost, and nobody says so.
             Ok(ask) => self.follower_reads.asked(ask, now + self.replica.config.raft.heartbeat * 2),
             // Elected a moment ago: they join its rounds when this shard has read that.

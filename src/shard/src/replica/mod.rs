@@ -128,6 +128,7 @@ impl Replica {
         };
         replica.snapshots.since = replica.wal.snapshot_behind_mark();
         replica.learn_leaderships(now);
+        replica.note_missing_history();
         if start.index > LogIndex(0) {
             replica.clock.observe(now, start.clock_ms);
         }

@@ -38,7 +38,7 @@ impl Cluster {
         c
     }
 
-    fn raise(&mut self) {
+    pub(crate) fn raise(&mut self) {
         (0..3).for_each(|node| self.say(node, Some(ClusterVersion::ACCESS)));
         assert_eq!(self.versions(), [ClusterVersion::ACCESS; 3]);
     }

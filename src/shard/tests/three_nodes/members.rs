@@ -1,9 +1,11 @@
 //! Members that operators add, let vote and let go.
 
-use palisade_shard::{Founding, ShardConfig};
+use palisade_shard::{Founding, REVOKED_WITHIN, ShardConfig};
+use palisade_types::access::{Rule, Verb};
 use palisade_types::reply::ClusterReport;
-use palisade_types::{Charter, ClusterVersion, Members, MembersError, Suffrage};
+use palisade_types::{Caller, Charter, ClusterVersion, Members, MembersError, Selector, Suffrage};
 
+use super::access::{is_not_allowed, name, watch};
 use super::*;
 
 fn address(id: u32) -> Name {
@@ -44,6 +46,20 @@ impl Cluster {
         let id = self.nodes.len() as u32 + 1;
         self.nodes.push(node(id, 3, &founded, self.now));
         id
+    }
+
+    /// Delivers one message, or lets a millisecond pass if there is none.
+    fn pass_message(&mut self) {
+        match self.wire.pop_front() {
+            Some((from, to, message)) if to < self.nodes.len() => {
+                self.turn(to, Some(Input::Peer { from: NodeId(from as u32 + 1), message }));
+            }
+            Some(_) => {}
+            None => {
+                self.now = self.now + Duration::from_millis(1);
+                (0..self.nodes.len()).for_each(|at| self.turn(at, None));
+            }
+        }
     }
 
     fn order(&mut self, act: OperatorAct) -> Reply {
@@ -115,16 +131,7 @@ fn order_slowly(c: &mut Cluster, act: OperatorAct) -> (Reply, bool) {
         if let Some(answer) = c.take(leader, order) {
             return (answer, was_joint);
         }
-        match c.wire.pop_front() {
-            Some((from, to, message)) if to < c.nodes.len() => {
-                c.turn(to, Some(Input::Peer { from: NodeId(from as u32 + 1), message }));
-            }
-            Some(_) => {}
-            None => {
-                c.now = c.now + Duration::from_millis(1);
-                (0..c.nodes.len()).for_each(|at| c.turn(at, None));
-            }
-        }
+        c.pass_message();
     }
 }
 
@@ -235,4 +242,134 @@ fn a_member_whose_host_has_moved_is_known_at_its_new_address() {
     let taken = OperatorAct::AddMember { node: NodeId(2), incarnation: Incarnation(2), address: address(3) };
     assert_eq!(c.order(taken), Reply::Refused(Refusal::Members(MembersError::Twin(NodeId(3)))));
     assert_eq!(at(&mut c, 2), address(2));
+}
+
+impl Cluster {
+    /// A session writes so many blocks.
+    fn write_history(&mut self, blocks: u64) {
+        let (session, leader) = (self.open_for(60_000), self.leader().expect("a leader"));
+        for ticket in 1..=blocks {
+            self.ask(leader, acquire(session, ticket));
+            self.ask(leader, Request::Release { session, ticket: Ticket(ticket) });
+        }
+    }
+
+    /// Starts a node again from its disk. Its clients prove their names, and the test's is this one.
+    fn restart_for(&mut self, at: usize, who: &str) {
+        let Node { identity, shard, disk, .. } = &mut self.nodes[at];
+        let raft = palisade_raft::Config::new(identity.node, SHARD, identity.voters.clone());
+        let wal = WalConfig::new(identity, SHARD, 9);
+        let mut config = ShardConfig::new(identity.node, raft, wal, identity.limits);
+        founded(&mut config);
+        config.authenticates = true;
+        let recovered = recover_shard(disk, identity, SHARD).expect("a log");
+        *shard = Shard::new(config, recovered, None, 9, self.now).expect("a shard");
+        let caller = Caller::new(vec![name(who)], None).expect("a name").with_admins(&[name("cn:admin")]);
+        self.turn(at, Some(Input::Identified { conn: self.conn, caller: caller.into() }));
+    }
+
+    /// What a node answers at once to all that it serves without a leader and that needs a right.
+    fn answers_alone(&mut self, at: usize) -> [Reply; 4] {
+        let members = Request::Read { consistency: Consistency::Stale, query: Query::Members };
+        [read(Consistency::Stale), watch(Selector::Keys), members, Request::Status].map(|request| {
+            let id = self.send(at, request);
+            self.take(at, id).expect("an answer")
+        })
+    }
+
+    /// Delivers one message at a time until the node refuses a stranger by the newest document. It must never have
+    /// served so many of its answers before.
+    fn catch_up_under_questions(&mut self, at: usize, answers: usize) {
+        let mut places = std::collections::BTreeSet::new();
+        for _ in 0..5_000 {
+            let (replies, applied) = (self.answers_alone(at), self.nodes[at].shard.applied());
+            let replies = &replies[..answers];
+            assert!(
+                replies.iter().all(|reply| matches!(reply, Reply::Refused(_))),
+                "at {applied}: {replies:?}"
+            );
+            if replies.iter().all(is_not_allowed) {
+                return assert!(places.len() > 5, "it has caught up in few steps: {places:?}");
+            }
+            places.insert(applied);
+            self.pass_message();
+        }
+        panic!("it does not catch up");
+    }
+
+    /// Leaders send one block at a time.
+    fn founded_with_names() -> Cluster {
+        let mut c = Cluster::new(|config| {
+            founded(config);
+            (config.raft.append_bytes_max, config.raft.inflight_messages_max) = (1, 1);
+        });
+        c.raise();
+        c
+    }
+}
+
+fn only_for(who: &str) -> Vec<Rule> {
+    vec![Rule::new(&[who], Verb::ALL, &[""])]
+}
+
+#[test]
+fn a_node_that_joins_shows_nothing_before_it_knows_the_newest_document() {
+    for (is_revoked, restarts) in [(false, false), (true, false), (false, true)] {
+        let mut c = Cluster::founded_with_names();
+        c.connect(&["cn:a"]);
+        if is_revoked {
+            c.apply([only_for("cn:a"), only_for("cn:b")].concat(), vec![]);
+        }
+        c.write_history(20);
+        c.apply(only_for("cn:a"), vec![]);
+        c.cut = (0..3).map(|from| (from, 3)).collect();
+        let id = c.join();
+        c.order(add(id));
+        c.restart_for(3, "cn:b");
+        c.cut.clear();
+        if restarts {
+            while c.nodes[3].shard.applied() < LogIndex(8) {
+                c.pass_message();
+            }
+            c.restart_for(3, "cn:b");
+        }
+        c.catch_up_under_questions(3, 4);
+    }
+}
+
+#[test]
+fn a_node_that_was_away_shows_no_data_by_a_document_that_it_will_find_replaced() {
+    for restarts in [false, true] {
+        let mut c = Cluster::founded_with_names();
+        c.apply([only_for("cn:a"), only_for("cn:b")].concat(), vec![]);
+        let (away, _) = (c.follower(), c.connect(&["cn:a"]));
+        c.isolate(away);
+        c.write_history(20);
+        c.apply(only_for("cn:a"), vec![]);
+        c.pass(REVOKED_WITHIN);
+        c.connect(&["cn:b"]);
+        if restarts {
+            c.restart_for(away, "cn:b");
+        }
+        c.cut.clear();
+        c.catch_up_under_questions(away, 2);
+    }
+}
+
+#[test]
+fn without_a_document_a_node_that_has_joined_serves_once_it_has_caught_up_and_after_a_restart_alone() {
+    let served = |c: &mut Cluster| c.answers_alone(3).map(|reply| !matches!(reply, Reply::Refused(_)));
+    let mut c = Cluster::founded_with_names();
+    let id = c.join();
+    assert!(!served(&mut c)[0] && served(&mut c)[3], "without credentials its status is open");
+    c.restart_for(3, "cn:admin");
+    assert!(!served(&mut c)[0] && served(&mut c)[3], "an administrator sees the status");
+    c.restart_for(3, "cn:b");
+    assert_eq!(served(&mut c), [false; 4]);
+    c.order(add(id));
+    c.pass(Duration::from_millis(500));
+    assert_eq!(served(&mut c), [true; 4]);
+    c.restart_for(3, "cn:b");
+    let [data, .., status] = served(&mut c);
+    assert!(data && status);
 }

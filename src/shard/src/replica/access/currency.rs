@@ -23,6 +23,10 @@ pub(crate) struct Currency {
     /// The last document in the log at the start, until this node has caught up. Without it, a node that restarts would
     /// take itself for one without a document.
     unapplied: Option<Arc<Document>>,
+    /// Until this node has caught up, it cannot tell whether the cluster has a document.
+    lacks_history: bool,
+    /// No read index is asked for before.
+    asks_at: Time,
 }
 
 impl Currency {
@@ -36,7 +40,7 @@ impl Currency {
             _ => None,
         };
         let unapplied = log.iter().rev().find_map(|block| block.commands().filter_map(document).last());
-        Currency { until: Time::ZERO, goal: None, unapplied }
+        Currency { until: Time::ZERO, goal: None, unapplied, lacks_history: false, asks_at: Time::ZERO }
     }
 
     pub(super) fn unapplied(&self) -> Option<&Arc<Document>> {
@@ -45,26 +49,68 @@ impl Currency {
 }
 
 impl Replica {
-    /// Notes what a leader says it has committed.
+    /// A node that has joined and lacks its own addition, or has lost its log, may also lack the first document.
+    pub(crate) fn note_missing_history(&mut self) {
+        let is_listed = self.raft.members().is_some_and(|members| members.get(self.config.node).is_some());
+        self.currency.lacks_history = self.shows_nothing() || (self.has_joined() && !is_listed);
+    }
+
+    fn has_joined(&self) -> bool {
+        self.config.raft.voters.is_empty()
+    }
+
+    /// Notes what a leader says it has committed. That is never more than it has sent, so it keeps a node current, but
+    /// cannot make one current that is far behind.
     pub(crate) fn hear_commit(&mut self, now: Time, message: &Message) {
         if let Message::Append(append) = message
             && append.term >= self.raft.term()
+            && !self.has_old_rights_at(now)
         {
             self.currency.goal.get_or_insert((append.commit, now));
         }
     }
 
+    /// Whether the leader is to be asked for a read index, which does say all that is committed.
+    pub(crate) fn wants_read_index(&self, now: Time) -> bool {
+        self.has_old_rights()
+            && self.currency.goal.is_none()
+            && now >= self.currency.asks_at
+            && self.raft.leader().is_some()
+    }
+
+    /// Notes that it was asked, and returns when the question is given up.
+    pub(crate) fn note_question(&mut self, now: Time) -> Time {
+        self.currency.asks_at = now + self.config.raft.election_min;
+        self.currency.asks_at
+    }
+
+    pub(crate) fn hear_read_index(&mut self, index: LogIndex) {
+        self.currency.goal.get_or_insert((index, self.seen));
+    }
+
     /// Notes how new the applied state is. A leader's commit index is whole only with an entry of its own term.
     pub(crate) fn note_currency(&mut self, now: Time, leads: bool) {
         let reached = self.currency.goal.take_if(|(commit, _)| *commit <= self.applied).map(|(_, said)| said);
-        if let Some(at) = leads.then_some(now).or(reached).filter(|_| self.applied_term == self.raft.term()) {
-            (self.currency.until, self.currency.unapplied) = (at + REVOKED_WITHIN, None);
+        if let Some(at) = leads.then_some(now).or(reached).filter(|_| self.applied_term == self.raft.term())
+            && now < at + REVOKED_WITHIN
+        {
+            let currency = &mut self.currency;
+            (currency.until, currency.unapplied, currency.lacks_history) = (at + REVOKED_WITHIN, None, false);
         }
     }
 
     /// Whether rights may have been revoked long ago without this node knowing.
     pub(crate) fn has_old_rights(&self) -> bool {
-        self.seen >= self.currency.until
-            && (self.machine.access().is_some() || self.currency.unapplied.is_some())
+        self.has_old_rights_at(self.seen)
+    }
+
+    fn has_old_rights_at(&self, now: Time) -> bool {
+        let Currency { until, unapplied, lacks_history, .. } = &self.currency;
+        now >= *until && (self.machine.access().is_some() || unapplied.is_some() || *lacks_history)
+    }
+
+    /// See [`crate::Shard::is_joining`].
+    pub(crate) fn is_joining(&self) -> bool {
+        self.currency.lacks_history && self.has_joined()
     }
 }

@@ -108,8 +108,12 @@ impl Replica {
     }
 
     pub(crate) fn shows_status(&self, conn: ConnId) -> Result<(), Refusal> {
-        self.status_document()
-            .map_or(Ok(()), |document| document.allows(self.clients.caller(conn), Need::Status))
+        let caller = self.clients.caller(conn);
+        if self.is_joining() && self.config.authenticates && !caller.is_admin() {
+            // Without a leader's name, or the client would take that node's status for this one's.
+            return Err(Refusal::NotLeader { leader: None });
+        }
+        self.status_document().map_or(Ok(()), |document| document.allows(caller, Need::Status))
     }
 }
 

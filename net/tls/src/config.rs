@@ -47,8 +47,6 @@ pub fn client_config(authorities: &Authorities, identity: Option<&Identity>) -> 
         None => builder.with_no_client_auth(),
     };
     config.resumption = Resumption::disabled();
-    // For `Negotiation::finish`.
-    config.enable_secret_extraction = true;
     config
 }
 
@@ -72,8 +70,6 @@ pub fn server_config(identity: &Identity, clients: ClientCertificates<'_>) -> Se
         .with_cert_resolver(resolver(identity));
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    // For `Negotiation::finish`.
-    config.enable_secret_extraction = true;
     config
 }
 

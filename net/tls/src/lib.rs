@@ -21,27 +21,24 @@
 
 mod certificate;
 mod config;
+mod connection;
 mod explain;
 mod files;
 #[cfg(any(test, feature = "issue"))]
 pub mod issue;
 mod member;
-mod negotiation;
 mod pem;
-mod records;
 mod reload;
 mod sniff;
-mod sys;
 mod token;
 
 pub use self::pem::{Authorities, Identity};
 pub use certificate::{Certificate, EXPIRY_WARNING, unix_now};
 pub use config::{ClientCertificates, client_config, host_of, provider, server_config, server_name};
+pub use connection::{Negotiation, Records, UNFINISHED_MAX};
 pub use explain::{Cause, Explained, Side, explain, explain_io, span};
 pub use files::{FileError, Files, Problem, is_exposed};
 pub use member::{MEMBER_PROTOCOL, NODE_URI, NotMember, check_member, member_config};
-pub use negotiation::{Negotiation, UNFINISHED_MAX};
-pub use records::Records;
 pub use reload::{RELOAD_INTERVAL, Reloading};
 pub use rustls;
 pub use sniff::{ANSWER_START, is_tls};

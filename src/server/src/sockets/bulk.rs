@@ -45,10 +45,7 @@ impl Sockets {
     fn send_short(&mut self, ids: &[ConnId]) {
         let Some(Bulk { ring, bytes, sends }) = &mut self.bulk else { return };
         bytes.clear();
-        for (n, &id) in ids.iter().enumerate() {
-            if let Some(next) = ids.get(n + 1).and_then(|id| Self::find(&mut self.slots, *id)) {
-                next.tls.iter().for_each(|tls| tls.records.expect_to_send());
-            }
+        for &id in ids {
             let (Some(conn), start) = (Self::find(&mut self.slots, id), bytes.len()) else { continue };
             if !conn.connecting && (1..=BYTES_MAX).contains(&conn.unsent()) {
                 conn.take_unsent(bytes);

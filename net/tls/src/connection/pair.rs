@@ -1,18 +1,16 @@
-//! Connections in memory: this crate's end against another of its kind, or against a whole one of rustls.
+//! Connections in memory: this crate's end against another of its kind, or against a buffered one of rustls.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use std::io::{Read, Write};
 use std::sync::{Arc, LazyLock};
 
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
-use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, Connection, Error, ServerConfig, ServerConnection};
 
 use crate::issue::{Authority, Subject, Validity};
 use crate::{
     AUTHORITIES_FILE, Authorities, CERTIFICATE_FILE, ClientCertificates, Files, Identity, KEY_FILE,
-    Negotiation, Records, UNFINISHED_MAX, client_config, provider, server_config,
+    Negotiation, Records, UNFINISHED_MAX, client_config, server_config,
 };
 
 static CREDENTIALS: LazyLock<(Authorities, Identity)> = LazyLock::new(|| {
@@ -32,21 +30,6 @@ pub(super) fn client() -> ClientConfig {
     client_config(&CREDENTIALS.0, Some(&CREDENTIALS.1))
 }
 
-/// A client for each cipher, which knows no other.
-pub(super) fn clients() -> Vec<ClientConfig> {
-    let only = |suite| {
-        let provider = CryptoProvider { cipher_suites: vec![suite], ..(*provider()).clone() };
-        let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(Arc::clone(&CREDENTIALS.0.roots))
-            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&CREDENTIALS.1.key))));
-        config.enable_secret_extraction = true;
-        config
-    };
-    provider().cipher_suites.iter().copied().map(only).collect()
-}
-
 fn host() -> ServerName<'static> {
     ServerName::try_from("host").unwrap()
 }
@@ -59,14 +42,15 @@ pub(super) fn dialling(config: ClientConfig) -> Negotiation {
     Negotiation::dial(Arc::new(config), host()).unwrap()
 }
 
-/// A client and a server, both of this crate.
-pub(super) fn ours() -> (Records, Records) {
-    let (mut client, mut server, mut to_client) = (dialling(client()), accepting(), Vec::new());
+/// Makes the handshake of a client and a server, both of this crate.
+pub(crate) fn shake(client: ClientConfig, server: ServerConfig) -> Result<(Records, Records), Error> {
+    let (mut client, mut server) = (dialling(client), Negotiation::accept(Arc::new(server))?);
+    let mut to_client = Vec::new();
     loop {
         let mut to_server = Vec::new();
-        client.advance(&std::mem::take(&mut to_client), &mut to_server).unwrap();
-        if server.advance(&to_server, &mut to_client).unwrap() {
-            return (client.finish().unwrap(), server.finish().unwrap());
+        client.advance(&std::mem::take(&mut to_client), &mut to_server)?;
+        if server.advance(&to_server, &mut to_client)? {
+            return Ok((client.finish()?, server.finish()?));
         }
     }
 }
@@ -91,7 +75,7 @@ pub(super) fn farewell(records: &mut Records) -> Vec<u8> {
     wire
 }
 
-/// A connection whose records rustls handles.
+/// rustls' buffered connection.
 pub(super) struct Reference(pub(super) Connection);
 
 impl Reference {

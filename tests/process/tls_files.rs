@@ -6,6 +6,7 @@ use std::process::Command;
 
 use palisade_tls::{Certificate, Files, Problem, unix_now};
 use palisade_wire::HelloRefused;
+use rustix::process::Signal;
 
 use crate::forming::until_says;
 use crate::support::{Cluster, finish, note, one_cluster};
@@ -116,4 +117,64 @@ fn members_need_no_mark_if_their_authority_is_one_for_peers() {
     link.queue(|out| hello("", out));
     let refused = frame(&mut link.tls, HelloRefused::decode).unwrap().unwrap().unwrap();
     assert!(refused.text.contains("holds no usable name"), "{refused:?}");
+}
+
+#[test]
+fn a_cluster_runs_on_whatever_its_authorities_hold_and_a_leaf_among_them_signs_nobody() {
+    let _one = one_cluster();
+    let mut cluster =
+        Cluster::format(&format!("tls = \"require\"\ntls_peer_authorities = \"../peers.crt\"\n{FILES}"));
+    let script = r#"
+        self() {
+            mkdir -p $1; echo "$2" > extensions
+            openssl req -newkey $EC -nodes -subj /CN=$1 -keyout $1/tls.key |
+                openssl x509 -req -key $1/tls.key -days 30 -extfile extensions -out $1/tls.crt
+        }
+        self ca keyUsage=digitalSignature; self pinned basicConstraints=CA:FALSE; self peer keyUsage=digitalSignature
+        self late basicConstraints=CA:FALSE
+        for n in 1 2 3; do
+            leaf node-$n/tls ca /CN=$n subjectAltName=IP:127.0.0.1,URI:palisade:node:$n
+            cat ca/tls.crt pinned/tls.crt > node-$n/tls/ca.crt
+        done
+        cp peer/tls.crt peers.crt
+        for by in ca pinned peer late; do
+            leaf by-$by $by /DC=corp/CN=ops/CN=reports extendedKeyUsage=clientAuth
+            cp ca/tls.crt by-$by/ca.crt
+        done
+        openssl req -x509 -key ca/tls.key -subj /CN=ca -addext keyUsage=keyCertSign -days 30 -out mended.crt
+        for name in by-pinned by-peer by-late pinned peer late; do cp mended.crt $name/ca.crt; done"#;
+    if !openssl(&cluster.path(""), script) {
+        return;
+    }
+    cluster.start_all();
+    until_logged(
+        &cluster,
+        1,
+        "lacks CA:TRUE, and can sign any name only because it has issued the certificate",
+    );
+    until_logged(&cluster, 1, "ca.crt: certificate 2 (cn:pinned, serial");
+    until_logged(&cluster, 1, "peers.crt: certificate 1 (cn:peer, serial");
+    let whoami =
+        |name: &str| finish(cluster.command(["access", "whoami", "--credentials"]).arg(cluster.path(name)));
+    let only_itself = |name: &str| {
+        assert!(whoami(name).stdout.contains(&format!("cn:{name}")), "{name}");
+        assert_eq!(whoami(&format!("by-{name}")).code, Some(77), "{name}");
+    };
+    let is_served = || {
+        let names = whoami("by-ca").stdout;
+        assert!(names.contains("cn:reports") && !names.contains("cn:ops"), "{names}");
+    };
+    only_itself("pinned");
+    only_itself("peer");
+    is_served();
+
+    openssl(&cluster.path(""), "for n in 1 2 3; do cat mended.crt late/tls.crt > node-$n/tls/ca.crt; done");
+    for node in 1..=3 {
+        cluster.signal_node(node, Signal::HUP);
+        until_logged(&cluster, node, "ca.crt: certificate 2 (cn:late, serial");
+    }
+    assert!(!cluster.log_of(1).rsplit("new certificates are in use").next().unwrap().contains("(cn:ca,"));
+    only_itself("late");
+    is_served();
+    assert_eq!(whoami("pinned").code, Some(77));
 }

@@ -47,12 +47,19 @@ impl CredentialFiles {
     }
 
     fn load(&self, files: &mut Files) -> Result<Loaded, FileError> {
-        let authorities = self.authorities.as_ref().map(|file| files.authorities(file)).transpose()?;
         let identity = self
             .certificate
             .as_ref()
             .map(|file| files.identity(file, self.key.as_ref().unwrap_or(file)))
             .transpose()?;
+        let authorities = self
+            .authorities
+            .as_ref()
+            .map(|file| files.authorities_for(file, identity.as_ref()))
+            .transpose()?;
+        for warning in authorities.iter().flat_map(|trusted| trusted.warnings()) {
+            tracing::warn!("{warning}");
+        }
         Ok(Loaded {
             tls: authorities.map(|trusted| Arc::new(client_config(&trusted, identity.as_ref()))),
             chain: identity.map(|identity| identity.chain().to_vec()).unwrap_or_default(),

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use palisade_tls::rustls::{ClientConfig, ServerConfig};
 use palisade_tls::{
-    Authorities, Certificate, ClientCertificates, FileError, Identity, Problem, RELOAD_INTERVAL, Reloading,
-    Side, client_config, explain_io, server_config, server_name, unix_now,
+    Authorities, Certificate, ClientCertificates, FileError, Files, Identity, Problem, RELOAD_INTERVAL,
+    Reloading, Side, client_config, explain_io, server_config, server_name, unix_now,
 };
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -52,7 +52,7 @@ impl Tls {
             (certificate.to_owned(), key.to_owned(), clients.map(Path::to_owned));
         let front = Reloading::new(move |files| {
             let identity = in_date(files.identity(&certificate, &key)?, &certificate)?;
-            let clients = clients.as_ref().map(|file| files.authorities(file)).transpose()?;
+            let clients = clients.as_ref().map(|file| trusted(files, file, Some(&identity))).transpose()?;
             let asked = clients.as_ref().map_or(ClientCertificates::Ignored, ClientCertificates::Required);
             Ok(Front { config: Arc::new(server_config(&identity, asked)), clients })
         })?;
@@ -69,7 +69,7 @@ impl Tls {
         let back = Reloading::new(move |files| {
             let identity =
                 identity.as_ref().map(|(own, key)| in_date(files.identity(own, key)?, own)).transpose()?;
-            Ok(client_config(&files.authorities(&authorities)?, identity.as_ref()))
+            Ok(client_config(&trusted(files, &authorities, identity.as_ref())?, identity.as_ref()))
         })?;
         Ok(Tls { back: Some(Arc::new(back)), ..self })
     }
@@ -105,6 +105,13 @@ impl Tls {
             server_name(endpoint).ok_or_else(|| io::Error::other("no certificate can name its host"))?;
         Ok(Box::new(TlsConnector::from(back.current()).connect(name, stream).await?))
     }
+}
+
+fn trusted(files: &mut Files, file: &Path, own: Option<&Identity>) -> Result<Authorities, FileError> {
+    let authorities = files.authorities_for(file, own)?;
+    // A gate logs only errors unless it is told otherwise.
+    authorities.warnings().iter().for_each(|warning| tracing::error!("{warning}"));
+    Ok(authorities)
 }
 
 fn in_date(identity: Identity, file: &Path) -> Result<Identity, FileError> {

@@ -4,19 +4,19 @@
 
 use std::net::Ipv6Addr;
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{cipher_suite, kx_group};
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::pki_types::ServerName;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 
-use crate::{Authorities, Certificate, Identity};
+use crate::verifier::{OfClients, OfServers};
+use crate::{Authorities, Identity};
 
 /// The algorithms: those of TLS 1.3 from `ring`, the cheapest first.
 #[allow(deprecated, reason = "rustls flags `ring` because it has no post-quantum key exchange")]
@@ -41,7 +41,11 @@ pub fn client_config(authorities: &Authorities, identity: Option<&Identity>) -> 
     let builder = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .expect("the provider has suites of TLS 1.3")
-        .with_root_certificates(Arc::clone(&authorities.roots));
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(OfServers {
+            trusted: authorities.clone(),
+            checks_host: true,
+        }));
     let mut config = match identity {
         Some(identity) => builder.with_client_cert_resolver(resolver(identity)),
         None => builder.with_no_client_auth(),
@@ -78,29 +82,12 @@ fn resolver(identity: &Identity) -> Arc<SingleCertAndKey> {
 }
 
 fn verifier(clients: ClientCertificates<'_>) -> Arc<dyn ClientCertVerifier> {
-    let of = |trusted: &Authorities| {
-        WebPkiClientVerifier::builder_with_provider(Arc::clone(&trusted.roots), provider())
-    };
-    let builder = match clients {
+    let (trusted, is_required) = match clients {
         ClientCertificates::Ignored => return WebPkiClientVerifier::no_client_auth(),
-        ClientCertificates::Optional(trusted) => of(trusted).allow_unauthenticated(),
-        ClientCertificates::Required(trusted) => of(trusted),
+        ClientCertificates::Optional(trusted) => (trusted.clone(), false),
+        ClientCertificates::Required(trusted) => (trusted.clone(), true),
     };
-    // With hints some clients hold back a foreign certificate, and are then told that they have none.
-    builder.clear_root_hint_subjects().build().expect("there is an authority")
-}
-
-impl Authorities {
-    /// Checks a client's chain as a handshake would at this second since 1970.
-    ///
-    /// # Errors
-    /// What the handshake would fail with.
-    pub fn verify_client(&self, chain: &[Certificate], at: i64) -> Result<(), rustls::Error> {
-        let (own, others) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
-        let others: Vec<_> = others.iter().map(|other| other.der().clone()).collect();
-        let at = UnixTime::since_unix_epoch(Duration::from_secs(at.try_into().unwrap_or(0)));
-        verifier(ClientCertificates::Required(self)).verify_client_cert(own.der(), &others, at).map(|_| ())
-    }
+    Arc::new(OfClients { trusted, is_required })
 }
 
 /// The host of `HOST:PORT`, or of a host alone, without brackets, an IPv6 scope or a final dot.

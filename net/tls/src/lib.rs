@@ -19,6 +19,7 @@
 //! # Ok::<(), palisade_tls::FileError>(())
 //! ```
 
+mod authorities;
 mod certificate;
 mod config;
 mod connection;
@@ -31,8 +32,10 @@ mod pem;
 mod reload;
 mod sniff;
 mod token;
+mod verifier;
 
-pub use self::pem::{Authorities, Identity};
+pub use self::pem::Identity;
+pub use authorities::Authorities;
 pub use certificate::{Certificate, EXPIRY_WARNING, unix_now};
 pub use config::{ClientCertificates, client_config, host_of, provider, server_config, server_name};
 pub use connection::{Negotiation, Records, UNFINISHED_MAX};

@@ -4,14 +4,10 @@
 use std::sync::Arc;
 
 use palisade_types::NodeId;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::ClientConfig;
 
-use crate::{Authorities, Certificate, Identity, client_config, host_of, provider};
+use crate::verifier::OfServers;
+use crate::{Authorities, Certificate, Identity, client_config, host_of};
 
 /// The URI that marks a node's certificate. With `:N` behind it, it marks that of node N.
 pub const NODE_URI: &str = "palisade:node";
@@ -78,52 +74,8 @@ pub fn check_member(
 /// the certificate to [`check_member`] before it sends or believes anything.
 pub fn member_config(authorities: &Authorities, identity: &Identity) -> ClientConfig {
     let mut config = client_config(authorities, Some(identity));
-    let algorithms = provider().signature_verification_algorithms;
-    let verifier = ChainOnly { roots: Arc::clone(&authorities.roots), algorithms };
+    let verifier = OfServers { trusted: authorities.clone(), checks_host: false };
     config.dangerous().set_certificate_verifier(Arc::new(verifier));
     config.alpn_protocols = vec![MEMBER_PROTOCOL.to_vec()];
     config
-}
-
-#[derive(Debug)]
-struct ChainOnly {
-    roots: Arc<RootCertStore>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for ChainOnly {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let own = ParsedCertificate::try_from(own)?;
-        verify_server_cert_signed_by_trust_anchor(&own, &self.roots, others, now, self.algorithms.all)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -30,47 +29,7 @@ impl Identity {
     }
 }
 
-/// The authorities that one side trusts: at least one.
-#[derive(Clone, Debug)]
-pub struct Authorities {
-    pub(crate) roots: Arc<RootCertStore>,
-    certificates: Vec<Certificate>,
-}
-
-impl Authorities {
-    /// Their certificates.
-    pub fn certificates(&self) -> &[Certificate] {
-        &self.certificates
-    }
-
-    /// These and the others together.
-    #[must_use]
-    pub fn and(&self, others: &Authorities) -> Authorities {
-        let roots = self.roots.roots.iter().chain(&others.roots.roots).cloned().collect();
-        let certificates = [&self.certificates[..], &others.certificates].concat();
-        Authorities { roots: Arc::new(roots), certificates }
-    }
-
-    /// Whether all of the others are among these.
-    pub fn include(&self, others: &Authorities) -> bool {
-        others.roots.roots.iter().all(|root| self.roots.roots.contains(root))
-    }
-}
-
 impl Files {
-    /// Reads a bundle of authorities.
-    ///
-    /// # Errors
-    /// When it is empty, or any certificate in it is damaged.
-    pub fn authorities(&mut self, file: &Path) -> Result<Authorities, FileError> {
-        let certificates = self.certificates(file)?;
-        let mut roots = RootCertStore::empty();
-        for (at, certificate) in certificates.iter().enumerate() {
-            roots.add(certificate.der().clone()).map_err(|_| Problem::BadCertificate(at + 1).of(file))?;
-        }
-        Ok(Authorities { roots: Arc::new(roots), certificates })
-    }
-
     /// Reads a certificate with its chain, in any order, and its key. Both may be in one file.
     ///
     /// # Errors

@@ -27,9 +27,9 @@ pub(crate) struct Certificates {
 impl Certificates {
     pub(super) fn read(files: &mut Files, dir: &Path, paths: &TlsFiles) -> Result<Certificates, FileError> {
         let identity = files.identity(&dir.join(&paths.certificate), &dir.join(&paths.key))?;
-        let mut authorities = files.authorities(&dir.join(&paths.authorities))?;
-        let peer_authorities =
-            paths.peer_authorities.as_ref().map(|path| files.authorities(&dir.join(path))).transpose()?;
+        let mut read = |path| files.authorities_for(&dir.join(path), Some(&identity));
+        let mut authorities = read(&paths.authorities)?;
+        let peer_authorities = paths.peer_authorities.as_ref().map(read).transpose()?;
         if let Some(peers) = &peer_authorities {
             authorities = authorities.and(peers);
         }
@@ -37,6 +37,10 @@ impl Certificates {
         let server = Arc::new(server_config(&identity, ClientCertificates::Optional(&authorities)));
         let member = Arc::new(member_config(&authorities, &identity));
         Ok(Certificates { identity, authorities, peer_authorities, server, member })
+    }
+
+    pub(super) fn log_warnings(&self) {
+        self.authorities.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     }
 
     /// Every certificate with its role, as the metric's label has it.

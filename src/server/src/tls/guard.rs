@@ -130,6 +130,7 @@ impl Guard {
         let Some(set) = self.certificates() else { return };
         let own = set.identity.certificate();
         tracing::info!(tls = self.mode().as_str(), name = own.label(), serial = own.serial(), "TLS is on");
+        set.log_warnings();
         if let Some(why) = set.flaw(node, address) {
             tracing::warn!(why, "peers will refuse this node's certificate");
         }

@@ -69,6 +69,7 @@ impl Renewal {
             let serial = set.identity.certificate().serial();
             let authorities = set.authorities.certificates().len();
             tracing::info!(serial, authorities, "new certificates are in use");
+            set.log_warnings();
             self.warns_at = Time::ZERO;
         }
         let has_new_tokens = self.reload("tokens", self.guard.tokens.as_ref(), |_| Ok(())).is_some();

@@ -47,14 +47,14 @@ pub(crate) struct Shared {
 pub(crate) struct Trouble(Arc<Known>);
 
 struct Known {
-    note: Mutex<Note>,
+    note: Mutex<Diagnosis>,
     endpoints: Vec<String>,
     /// Told whenever each of them has answered in HTTP, or authentication has failed: then no waiting helps.
     mistaken: watch::Sender<Option<AuthenticationError>>,
 }
 
 #[derive(Default)]
-struct Note {
+struct Diagnosis {
     text: String,
     /// A node has no room. Others only say which one it is.
     is_full: bool,
@@ -72,7 +72,7 @@ impl Trouble {
         Trouble(Arc::new(Known { note: Mutex::default(), endpoints, mistaken: watch::Sender::default() }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Note> {
+    fn lock(&self) -> MutexGuard<'_, Diagnosis> {
         self.0.note.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -12,7 +12,7 @@ use palisade_types::caller::{NAMES_BYTES_MAX, NAMES_MAX};
 use palisade_types::limits::{self, ClusterLimits};
 use palisade_types::members::{MEMBERS_MAX, VOTERS_MAX};
 use palisade_types::name::NAME_BYTES_MAX;
-use palisade_types::{Mutant, NodeId};
+use palisade_types::NodeId;
 
 /// The most lines of the README, and of any other Markdown file.
 const README_LINES_MAX: usize = 110;
@@ -120,16 +120,6 @@ fn every_source_file_that_a_page_names_is_there_with_the_item_named_after_it() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
-}
-
-#[test]
-fn every_mutant_has_its_row_with_number_and_name() {
-    let page = read("tests/MUTANTS.md");
-    for mutant in Mutant::ALL {
-        let name = format!(" | `{mutant:?}` |");
-        let row = page.lines().find_map(|line| line.strip_prefix("| ")?.split_once(name.as_str()));
-        assert_eq!(row.and_then(|(number, _)| Mutant::parse(number)), Some(mutant));
-    }
 }
 
 #[test]

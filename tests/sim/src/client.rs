@@ -11,6 +11,7 @@ use palisade_client_core::{
 use palisade_types::{Cause, ConnId, Fence, Key, LogIndex, Mode, Rng, SessionId, Time};
 
 use crate::check::locks::Believer;
+use crate::check::tally::{Exception, Rule};
 use crate::check::{Checked, Violation, demand};
 use crate::clock::{Clock, HolderClock};
 use crate::hosts::Host;
@@ -321,10 +322,13 @@ impl World {
             | Told::SessionClosed { handle } => {
                 let known = c.sessions.remove(&handle);
                 c.claims.retain(|_, claim| claim.session != handle);
-                if let (Some(session), true) = (known, is_by_silence(&event))
-                    && !session.id.is_some_and(|id| self.keeping.ousted.contains(&id))
-                {
-                    self.keeping.on_lost(now, client, session.ttl)?;
+                self.tally.excuses(Exception::NeverOpened, matches!(event, Told::SessionFailed { .. }));
+                if let (Some(session), true) = (known, is_by_silence(&event)) {
+                    self.tally.excuses(
+                        Exception::BehindBalancer,
+                        self.options.proxies.is_some_and(|o| o.is_balancer),
+                    );
+                    self.keeping.on_lost(now, client, session.id, session.ttl)?;
                 }
             }
             Told::ClaimGranted { claim, fence } | Told::ClaimDowngraded { claim, fence } => {
@@ -371,8 +375,11 @@ impl World {
         known.since = now;
         let (session, mode, leads) = (known.session, known.mode, known.leads);
         // Whom an operator has ousted before the grant arrived cannot know it.
-        let ousted = self.witness.ousted(fence);
-        if known.given_up || ousted || !self.clients[client].believes(session, now) {
+        let ousted = [(Exception::GrantOusted, self.witness.ousted(fence))];
+        if known.given_up
+            || !self.clients[client].believes(session, now)
+            || !self.tally.judges(Rule::S1, &ousted)
+        {
             return Ok(());
         }
         let note = self.clients[client].core.as_ref().and_then(|core| core.note(claim));
@@ -392,10 +399,11 @@ impl World {
         for (client, c) in self.clients.iter().enumerate() {
             for (id, claim, fence) in c.held() {
                 // Whom an operator has ousted cannot know it at once: that is what the fence is for.
-                if self.witness.ousted(fence) {
-                    continue;
-                }
-                if claim.key == *key && but != Some((client, id)) && c.believes(claim.session, self.now) {
+                if claim.key == *key
+                    && but != Some((client, id))
+                    && c.believes(claim.session, self.now)
+                    && !self.tally.excuses(Exception::HolderOusted, self.witness.ousted(fence))
+                {
                     all.push(Believer { client, fence: fence.clone(), mode: claim.mode });
                 }
             }

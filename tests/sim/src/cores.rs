@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use palisade_shard::{Actions, CoreId, DrainId, Input, Shard};
 use palisade_types::{ConnId, Rng, SessionId, Time};
 
+use crate::check::tally::{Exception, Rule, Tally};
 use crate::check::{Checked, demand};
 use crate::ears::renewed_in;
 use crate::options::{FaultOptions, Options, Profile, Rate};
@@ -194,11 +195,18 @@ impl Cores {
     ///
     /// # Errors
     /// S14 when it is late, and no stall of the session's own core explains that.
-    pub(crate) fn on_expiry(&self, session: SessionId, deadline: Time, decided: Time) -> Checked {
+    pub(crate) fn on_expiry(
+        &self,
+        session: SessionId,
+        deadline: Time,
+        decided: Time,
+        tally: &Tally,
+    ) -> Checked {
         let own =
             self.all.iter().filter(|core| core.sessions.get(&session).is_some_and(|seen| *seen >= deadline));
         let held = decided.since(own.map(|core| core.stalled_until).fold(deadline, Time::max));
-        demand(!self.is_timed || held <= HELD_MAX + GRACE, "S14", || {
+        let is_judged = tally.judges(Rule::S14, &[(Exception::OtherFaults, !self.is_timed)]);
+        demand(!is_judged || held <= HELD_MAX + GRACE, "S14", || {
             format!("{session} was due at {deadline}, and was held up for {held:?} while its core ran")
         })
     }

@@ -11,6 +11,7 @@ use palisade_types::{ConnId, NodeId, Rng, Time};
 use palisade_wire::{Push, VERSION_ERRANDS};
 
 use crate::check::keeping::Way;
+use crate::check::tally::Exception;
 use crate::check::{Checked, demand};
 use crate::network::Shape;
 use crate::node::TURN_MIN;
@@ -214,6 +215,8 @@ impl World {
     /// Looks at what stands between each client and a leader that serves, and at what they know of it.
     pub(crate) fn look_at_ways(&mut self) -> Checked {
         let leader = self.serving().filter(|node| self.can_serve(*node));
+        let is_full = |node: usize| self.nodes[node].door.kept.len() >= self.options.door.clients_max;
+        self.tally.excuses(Exception::LeaderFull, self.serving().is_some_and(is_full));
         let serving = leader.map(|node| (node, self.term()));
         let ways: Vec<Way> = (0..self.options.workload.clients).map(|c| self.way(c, leader)).collect();
         self.keeping.look(self.now, serving, &ways);
@@ -256,7 +259,8 @@ impl World {
         }
         let peers = shard.raft().status().peers;
         let behind = peers.iter().filter(|peer| peer.state == ProgressState::Snapshot);
-        !self.can_serve_without(leader, &behind.map(|peer| peer.node).collect::<Vec<_>>())
+        let behind: Vec<NodeId> = behind.map(|peer| peer.node).collect();
+        self.tally.excuses(Exception::QuorumAwaitsSnapshot, !self.can_serve_without(leader, &behind))
     }
 
     fn way(&self, client: usize, leader: Option<usize>) -> Way {
@@ -266,12 +270,15 @@ impl World {
         if c.core.is_none() || c.paused || !is_open(leader) || self.awaits_snapshot(client, leader) {
             return Way::Shut;
         }
-        if self.is_obstructed(leader) {
+        if self.tally.excuses(Exception::LeaderObstructed, self.is_obstructed(leader)) {
             return Way::Shut;
         }
         let conn = c.connection().filter(|conn| !self.links.get(*conn).client_closed);
         let to_leader = conn.filter(|conn| self.links.get(*conn).node == leader);
-        if self.nodes[leader].cores.is_stalled(to_leader, self.now) {
+        if self
+            .tally
+            .excuses(Exception::LeaderCoreStalled, self.nodes[leader].cores.is_stalled(to_leader, self.now))
+        {
             return Way::Shut;
         }
         let Some(conn) = conn else {
@@ -280,7 +287,9 @@ impl World {
         let node = self.links.get(conn).node;
         let n = &self.nodes[node];
         // A client waits at a node that knows no leader: it cannot tell that from an election.
-        let knows = n.shard.as_deref().and_then(Shard::leader).is_some();
+        let knows = !self
+            .tally
+            .excuses(Exception::LeaderUnknown, n.shard.as_deref().and_then(Shard::leader).is_none());
         let answers = knows
             && !n.paused
             && !n.ears.is_deaf()

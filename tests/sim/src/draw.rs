@@ -18,6 +18,9 @@ use crate::{cores, kept, proxies, relays, tenants, upgrades};
 impl Options {
     /// Draws a run.
     pub fn draw(seed: u64, profile: Profile) -> Options {
+        if profile == Profile::Invitations {
+            return Options::draw(seed, Profile::Leases).with_late_invitations();
+        }
         let mut rng = Rng::new(seed ^ 0x05ee_d0fa_5701);
         let nodes = match rng.below(20) {
             0 => 1,
@@ -111,6 +114,23 @@ impl Options {
         options
     }
 
+    /// An old invitation must arrive while the leader is slow to hear of the election. Few other draws have that.
+    fn with_late_invitations(mut self) -> Options {
+        let (gap, low) = (Duration::from_millis(500), Duration::from_millis(300));
+        let often = Some(Rate { gap, low, high: gap });
+        self.profile = Profile::Invitations;
+        self.faults = FaultOptions {
+            hand_overs: often,
+            slow_links: often,
+            slow_answers: true,
+            leader_per_mille: 1_000,
+            ..FaultOptions::default()
+        };
+        let network = &mut self.network;
+        (network.ordered, network.duplicate_per_mille, network.late_per_mille) = (false, 700, 900);
+        self
+    }
+
     /// Bends the draw towards its profile.
     fn aim(&mut self, rng: &mut Rng) {
         if self.profile != Profile::Swarm {
@@ -124,6 +144,7 @@ impl Options {
                 faults.cuts.get_or_insert(Rate::draw(rng, (4_000, 10_000), 500, 8_000));
             }
             Profile::Swarm | Profile::Crowds | Profile::Relays | Profile::Cores | Profile::Proxies => {}
+            Profile::Invitations => unreachable!("drawn as leases"),
             Profile::SlowDisk => self.aim_at_slow_disks(rng),
             Profile::Elections => {
                 self.nodes = if rng.per_mille(300) { 5 } else { 3 };

@@ -12,6 +12,7 @@ use palisade_shard::{CoreId, DrainId, Input, Shard};
 use palisade_types::{Block, Cause, SessionId, Time};
 use palisade_wire::{Kind, Request, take_frame};
 
+use crate::check::tally::{Exception, Rule, Tally};
 use crate::check::{Checked, demand};
 use crate::clock::Clock;
 use crate::cores::Cores;
@@ -110,14 +111,18 @@ impl Ears {
         shard: &Shard,
         cores: &Cores,
         slack: Duration,
+        tally: &Tally,
     ) -> Checked {
         let commands = blocks.iter().flat_map(Block::commands).filter_map(|c| Command::decode(c).ok());
         for command in commands {
             let Command::EndSession { session, cause: Cause::Expired { silent_ms }, .. } = command else {
                 continue;
             };
-            let Some((decided, unread)) = self.decided.pop_front() else { continue };
-            let Some(view) = shard.machine().session(session) else { continue };
+            let (decision, view) = (self.decided.pop_front(), shard.machine().session(session));
+            let unknown =
+                [(Exception::DecisionUnknown, decision.is_none()), (Exception::SessionGone, view.is_none())];
+            tally.judges(Rule::S11, &unknown);
+            let (Some((decided, unread)), Some(view)) = (decision, view) else { continue };
             let ttl = u64::from(view.ttl_ms);
             let span = Duration::from_millis(ttl + ttl.div_ceil(100)) + slack / 2;
             let silent = Duration::from_millis(silent_ms + 1);
@@ -126,7 +131,7 @@ impl Ears {
             })?;
             let overdue = silent - span;
             let deadline = decided - overdue;
-            cores.on_expiry(session, deadline, decided)?;
+            cores.on_expiry(session, deadline, decided, tally)?;
             let in_time = unread.iter().find(|(of, arrived)| *of == session && *arrived < deadline);
             demand(in_time.is_none(), "S11", || {
                 format!("{session} expires with its deadline {deadline}, a renewal lay unread: {in_time:?}")

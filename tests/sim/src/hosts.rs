@@ -10,6 +10,7 @@ use palisade_types::{Rng, RunState, Time};
 use palisade_wire::Wait;
 
 use crate::check::Checked;
+use crate::check::tally::{Exception, Rule};
 use crate::kept::{NIGHTLY, name};
 use crate::options::Options;
 use crate::world::World;
@@ -120,7 +121,9 @@ impl World {
             (Told::ClaimGranted { claim, fence }, Stage::Waiting) if *claim == attempt.claim => {
                 attempt.stage =
                     Stage::Running { until: self.now + Duration::from_millis(c.rng.below(RUN_MS_MAX)) };
-                self.ledger.on_begun(slot, self.witness.ousted(fence))?;
+                let ousted =
+                    !self.tally.judges(Rule::O4, &[(Exception::RunOusted, self.witness.ousted(fence))]);
+                self.ledger.on_begun(slot, ousted)?;
             }
             (Told::ClaimDone { claim, result: ClaimResult::SlotOver(run) }, _) if *claim == attempt.claim => {
                 due.pop_first();

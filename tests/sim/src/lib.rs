@@ -15,6 +15,7 @@ pub mod faults;
 pub mod hosts;
 pub mod kept;
 pub mod links;
+pub mod mutants;
 pub mod network;
 pub mod node;
 pub mod options;

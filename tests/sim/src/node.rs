@@ -17,6 +17,7 @@ use palisade_wal::{DiskOp, Identity, OpId, SimDisk, WalConfig, hard_state_file, 
 use palisade_wire::VERSION;
 
 use crate::check::raft::{Entry, Log};
+use crate::check::tally::{Exception, Rule};
 use crate::check::{Checked, Violation, demand, durability};
 use crate::clock::Clock;
 use crate::cores::Cores;
@@ -304,7 +305,7 @@ impl World {
             Note::SnapshotInstalled(id) => Some(*id),
             _ => None,
         });
-        if !self.forgotten {
+        if !self.tally.excuses(Exception::DiskRolledBack, self.forgotten) {
             self.look(node, applied, installed.collect(), out.stop.is_some())?;
         }
         self.perform(node, out)?;
@@ -346,7 +347,7 @@ impl World {
             self.raft.on_accepted(node, leads, keep, &new)?;
             if leads.is_some() {
                 self.sessions.on_proposed(&new);
-                ears.on_proposed(&new, shard, cores, self.options.shard.expiry_slack)?;
+                ears.on_proposed(&new, shard, cores, self.options.shard.expiry_slack, &self.tally)?;
             }
         }
         self.raft.on_status(node, &status)?;
@@ -391,12 +392,13 @@ impl World {
         if !idle_turns.is_multiple_of(LOOK_WHEN_IDLE) {
             return Ok(());
         }
-        if !is_harmed {
+        if self.tally.judges(Rule::R5, &[(Exception::StateHarmed, is_harmed)]) {
             self.raft.on_state(node, shard.applied(), shard.machine().digest())?;
         }
         *looks += 1;
         // A shard that stops leaves its turn unfinished: Raft may have stepped down, for one, and the shard not yet.
-        if looks.is_multiple_of(CHECK_EVERY) && !stops {
+        if looks.is_multiple_of(CHECK_EVERY) && self.tally.judges(Rule::S3, &[(Exception::ShardStops, stops)])
+        {
             shard.check();
         }
         Ok(())

@@ -45,11 +45,13 @@ pub enum Profile {
     Cores,
     /// Mapped ports and load balancers that fail, nodes that clients cannot reach directly, and slow handshakes.
     Proxies,
+    /// As `Leases`, but leaders hand over all the time, and old invitations to lead arrive again.
+    Invitations,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 15] = [
+    pub const ALL: [Profile; 16] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -65,6 +67,7 @@ impl Profile {
         Profile::Rights,
         Profile::Cores,
         Profile::Proxies,
+        Profile::Invitations,
     ];
 
     /// Its name on the command line.
@@ -85,6 +88,7 @@ impl Profile {
             Profile::Rights => "rights",
             Profile::Cores => "cores",
             Profile::Proxies => "proxies",
+            Profile::Invitations => "invitations",
         }
     }
 

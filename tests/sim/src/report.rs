@@ -3,11 +3,15 @@
 use core::fmt;
 use core::time::Duration;
 
+use palisade_types::Time;
+
 use crate::check::ledger::Ledger;
 use crate::check::outcomes::Counts;
+use crate::check::tally::{Tally, Totals};
 use crate::door::DoorCounts;
 use crate::kept::NoteCounts;
 use crate::proxies::ProxyCounts;
+use crate::world::World;
 
 /// The figures of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -90,6 +94,8 @@ pub struct Report {
     pub notes: NoteCounts,
     /// What the hosts of the scheduled job did.
     pub ledger: Ledger,
+    /// How often rules were judged, and how often their exceptions applied.
+    pub exceptions: Totals,
 }
 
 impl Report {
@@ -104,6 +110,66 @@ impl Report {
             }
         }
         (outcomes, served)
+    }
+}
+
+impl World {
+    pub(crate) fn report(&self) -> Report {
+        let (told, coalesced, anew, observed) = self.watch_counts();
+        let tallies = [
+            &self.tally,
+            &self.raft.tally,
+            &self.sessions.tally,
+            &self.keeping.tally,
+            &self.witness.tally,
+            &self.witness.values.tally,
+            &self.watched.tally,
+        ];
+        Report {
+            exceptions: tallies.into_iter().map(Tally::totals).sum(),
+            snapshots: self.snapshots,
+            installs: self.raft.installs,
+            rots: self.rots,
+            repairs: self.repairs,
+            seed: self.options.seed,
+            hash: self.trace.hash(),
+            events: self.trace.events(),
+            simulated: self.now.since(Time::ZERO),
+            committed: self.raft.committed().0,
+            leader_changes: self.raft.leader_changes,
+            fault_kinds: self.storm.kinds()
+                + usize::from(self.network.counts.lost > 0)
+                + usize::from(self.network.counts.duplicated > 0)
+                + usize::from(self.options.clocks_ppm > 0),
+            strikes: self.storm.strikes.iter().sum(),
+            reads: self.reads.counts.all,
+            follower_reads: self.reads.counts.follower,
+            lease_reads: self.reads.counts.lease,
+            stale_reads: self.reads.counts.stale,
+            grants: self.locks.granted,
+            expired: self.sessions.expired,
+            writes: self.resource.accepted,
+            zombie_writes: self.resource.zombies_accepted + self.resource.zombies_refused,
+            zombies_refused: self.resource.zombies_refused,
+            answers: self.witness.answers(),
+            ousted: self.witness.ousted_count(),
+            outcomes: self.witness.outcomes().clone(),
+            served: self.witness.served().clone(),
+            puts: self.witness.puts(),
+            claims: self.witness.resource_claims().0,
+            claims_read: self.witness.resource_claims().1,
+            over_quota: self.witness.over_quota(),
+            door: self.door_counts,
+            proxies: self.proxies.counts,
+            notes: self.note_counts,
+            ledger: self.ledger.clone(),
+            lost: self.keeping.lost,
+            closest: self.keeping.closest,
+            told,
+            coalesced,
+            anew,
+            observed,
+        }
     }
 }
 

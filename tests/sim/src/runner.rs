@@ -2,8 +2,8 @@
 //! outcome like any other.
 
 use core::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Mutex;
+use core::num::NonZeroUsize;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use palisade_types::{Mutant, Mutants};
@@ -147,27 +147,39 @@ pub fn run(job: Job, story: Story) -> Result<Report, Box<Failure>> {
 /// A run and how it ended.
 pub type Ended = (Job, Result<Report, Box<Failure>>);
 
+/// How many threads a test may use: one for each CPU, unless its harness has fewer.
+pub fn threads() -> usize {
+    let asked = std::env::var("RUST_TEST_THREADS").ok().and_then(|threads| threads.parse().ok());
+    std::thread::available_parallelism().map_or(1, NonZeroUsize::get).min(asked.unwrap_or(usize::MAX))
+}
+
+/// Maps the items on so many threads, and keeps their order.
+pub fn map_parallel<T: Sync, R: Send>(items: &[T], threads: usize, map: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let places = core::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        places.map_while(|at| Some((at, map(items.get(at)?)))).collect::<Vec<_>>()
+    };
+    let mut all: Vec<(usize, R)> = std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(work)).collect();
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
+            .collect()
+    });
+    all.sort_by_key(|(at, _)| *at);
+    all.into_iter().map(|(_, result)| result).collect()
+}
+
 /// Makes many runs on so many threads. The outcomes come in the order of the jobs. After a few
 /// failures the rest is not tried.
 pub fn run_all(jobs: &[Job], threads: usize) -> Vec<Ended> {
     const FAILURES_MAX: usize = 5;
-    let next = AtomicUsize::new(0);
     let failures = AtomicUsize::new(0);
-    let ended: Mutex<Vec<(usize, Ended)>> = Mutex::new(Vec::new());
-    std::thread::scope(|scope| {
-        for _ in 0..threads.max(1) {
-            scope.spawn(|| {
-                while failures.load(Ordering::Relaxed) < FAILURES_MAX {
-                    let at = next.fetch_add(1, Ordering::Relaxed);
-                    let Some(&job) = jobs.get(at) else { return };
-                    let outcome = run(job, Story::No);
-                    failures.fetch_add(usize::from(outcome.is_err()), Ordering::Relaxed);
-                    ended.lock().expect("no run panics outside its net").push((at, (job, outcome)));
-                }
-            });
-        }
+    let ended = map_parallel(jobs, threads, |&job| {
+        let outcome = (failures.load(Ordering::Relaxed) < FAILURES_MAX).then(|| run(job, Story::No))?;
+        failures.fetch_add(usize::from(outcome.is_err()), Ordering::Relaxed);
+        Some((job, outcome))
     });
-    let mut ended = ended.into_inner().expect("no run panics outside its net");
-    ended.sort_by_key(|(at, _)| *at);
-    ended.into_iter().map(|(_, e)| e).collect()
+    ended.into_iter().flatten().collect()
 }

@@ -16,6 +16,7 @@ use crate::check::raft::RaftCheck;
 use crate::check::reads::ReadsCheck;
 use crate::check::replay;
 use crate::check::sessions::SessionsCheck;
+use crate::check::tally::{Exception, Rule, Tally};
 use crate::check::watches::Committed;
 use crate::check::witness::Witness;
 use crate::check::{Checked, Violation, demand};
@@ -212,6 +213,7 @@ pub struct World {
     pub(crate) sessions: SessionsCheck,
     pub(crate) keeping: KeepingCheck,
     pub(crate) liveness: LivenessCheck,
+    pub(crate) tally: Tally,
     pub(crate) door_counts: DoorCounts,
     pub(crate) note_counts: NoteCounts,
     pub(crate) ledger: Ledger,
@@ -280,6 +282,7 @@ impl World {
             sessions: SessionsCheck::new(options.shard.expiry_slack),
             keeping: KeepingCheck::new(c, options.search(), NOTICE),
             liveness: LivenessCheck::default(),
+            tally: Tally::default(),
             door_counts: DoorCounts::default(),
             note_counts: NoteCounts::default(),
             ledger: Ledger::default(),
@@ -343,10 +346,16 @@ impl World {
     /// S10 is judged while nothing goes wrong: in a storm a leader may serve that no quorum hears.
     fn look_at_bounds(&mut self) -> Checked {
         let calm = self.phase != Phase::Storm || self.options.faults.spares_nodes();
-        let sends =
-            |node: &usize| self.nodes[*node].shard.as_ref().is_some_and(|s| s.raft().is_sending_snapshot());
-        // Nor while its quorum may be waiting for a node that is sent a snapshot.
-        let undisturbed = |node: &usize| calm && !self.nodes[*node].ears.is_deaf() && !sends(node);
+        let undisturbed = |node: &usize| {
+            let node = &self.nodes[*node];
+            let sends = node.shard.as_ref().is_some_and(|s| s.raft().is_sending_snapshot());
+            let exceptions = [
+                (Exception::Storm, !calm),
+                (Exception::LeaderNotReading, node.ears.is_deaf()),
+                (Exception::LeaderSendsSnapshot, sends),
+            ];
+            self.tally.judges(Rule::S10, &exceptions)
+        };
         let serving = self.serving().filter(undisturbed).map(|node| (node, self.term()));
         let grace = Duration::from_secs(1) + 4 * self.options.disk.spread;
         self.sessions.look(self.now, serving, grace)
@@ -556,12 +565,17 @@ impl World {
     }
 
     fn heal_all(&mut self) -> Checked {
-        // A log that is full takes only what frees something, and soon there is nothing to free.
-        if !self.witness.log_was_full() && !self.doubted && !self.is_mending() && !self.is_out_of_work() {
-            let receives = |node: &Node| node.shard.as_ref().is_some_and(|s| s.raft().receiving().is_some());
-            let is_receiving = self.nodes.iter().any(receives);
-            let (committed, installs) = (self.raft.committed(), self.raft.installs);
-            self.liveness.on_core_judged(self.now, committed, installs, is_receiving)?;
+        let receives = |node: &Node| node.shard.as_ref().is_some_and(|s| s.raft().receiving().is_some());
+        let exceptions = [
+            (Exception::LogFull, self.witness.log_was_full()),
+            (Exception::RepairAtCalm, self.doubted),
+            (Exception::StillInRepair, self.is_mending()),
+            (Exception::OutOfWork, self.is_out_of_work()),
+            (Exception::SnapshotInstalled, self.liveness.has_installed(self.raft.installs)),
+            (Exception::SnapshotUnderWay, self.nodes.iter().any(receives)),
+        ];
+        if self.tally.judges(Rule::L2, &exceptions) {
+            self.liveness.on_core_judged(self.now, self.raft.committed())?;
         }
         self.trace.line(|| "everything is healed".into());
         for node in 0..self.nodes.len() {
@@ -592,7 +606,9 @@ impl World {
         // Reordered chunks wait for a retry each, so a late transfer outlasts the run. TCP reorders none. Transfers begin
         // late if a snapshot keeps no log, or if the log never gets below its limit and so causes a snapshot every 5 s.
         let is_always_full = self.options.shard.log_bytes_max < 4 * self.options.disk.segment_bytes;
-        if is_always_full || self.options.snapshots.keep_bytes == 0 {
+        let is_late = is_always_full || self.options.snapshots.keep_bytes == 0;
+        self.tally.judges(Rule::L3, &[(Exception::Flooded, is_flooded), (Exception::OrderKept, is_late)]);
+        if is_late {
             self.network.keep_order();
         }
         self.trace.line(|| "the clients stop".into());
@@ -637,53 +653,5 @@ impl World {
         self.liveness.on_end(self.network.counts.carried, beats * 2 * self.nodes.len() as u64)?;
         self.witness.notes.finish(self.raft.committed_blocks(), self.options.limits, self.options.mutants)?;
         self.witness.finish(self.raft.committed_blocks())
-    }
-
-    pub(crate) fn report(&self) -> Report {
-        let (told, coalesced, anew, observed) = self.watch_counts();
-        Report {
-            snapshots: self.snapshots,
-            installs: self.raft.installs,
-            rots: self.rots,
-            repairs: self.repairs,
-            seed: self.options.seed,
-            hash: self.trace.hash(),
-            events: self.trace.events(),
-            simulated: self.now.since(Time::ZERO),
-            committed: self.raft.committed().0,
-            leader_changes: self.raft.leader_changes,
-            fault_kinds: self.storm.kinds()
-                + usize::from(self.network.counts.lost > 0)
-                + usize::from(self.network.counts.duplicated > 0)
-                + usize::from(self.options.clocks_ppm > 0),
-            strikes: self.storm.strikes.iter().sum(),
-            reads: self.reads.counts.all,
-            follower_reads: self.reads.counts.follower,
-            lease_reads: self.reads.counts.lease,
-            stale_reads: self.reads.counts.stale,
-            grants: self.locks.granted,
-            expired: self.sessions.expired,
-            writes: self.resource.accepted,
-            zombie_writes: self.resource.zombies_accepted + self.resource.zombies_refused,
-            zombies_refused: self.resource.zombies_refused,
-            answers: self.witness.answers(),
-            ousted: self.witness.ousted_count(),
-            outcomes: self.witness.outcomes().clone(),
-            served: self.witness.served().clone(),
-            puts: self.witness.puts(),
-            claims: self.witness.resource_claims().0,
-            claims_read: self.witness.resource_claims().1,
-            over_quota: self.witness.over_quota(),
-            door: self.door_counts,
-            proxies: self.proxies.counts,
-            notes: self.note_counts,
-            ledger: self.ledger.clone(),
-            lost: self.keeping.lost,
-            closest: self.keeping.closest,
-            told,
-            coalesced,
-            anew,
-            observed,
-        }
     }
 }

@@ -6,71 +6,44 @@ mod notes;
 #[path = "seeds/rights.rs"]
 mod rights;
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use palisade_sim::check::outcomes::{OUTCOMES, RARE, SERVED, scarcest, shortcomings};
+use palisade_sim::check::tally::Totals;
 use palisade_sim::options::Profile;
 use palisade_sim::report::Report;
-use palisade_sim::runner::{Ended, Job, run, run_all};
+use palisade_sim::runner::{Job, run, run_all, threads};
 use palisade_sim::trace::Story;
 
-const SWARM: u64 = 360;
-const EACH_OTHER: u64 = 40;
-/// Of clients that keep no rule: enough for each answer.
-const ROUGH: u64 = 60;
 const RAFT_EACH: u64 = 60;
 /// Each command must have got each of its answers so often, all seeds together.
 const EACH_ANSWER: u64 = 100;
 /// Lines of the story shown for a failing seed.
 const LINES: usize = 60;
 
-/// Seeds that failed once, kept for good. They run with one core unless `on_cores` says otherwise.
-const KEPT: [Job; 26] = [
-    // S1 blamed a client that was told of its grant only after an operator had evicted it.
-    Job::new(Profile::Pauses, 77),
-    // Readers asked for more than nodes with little room could answer, and were not done in time.
-    Job::new(Profile::Leases, 85),
-    // Invariants were asserted of a leader whose disk had failed in the turn that deposed it.
-    Job::new(Profile::Pauses, 50),
-    // A node whose log had outgrown its tail in doubt never stood, and no other could be elected.
-    Job::new(Profile::SlowDisk, 230),
-    // S12 demanded a first renewal of a leader whose quorum waited for a snapshot.
-    Job::new(Profile::Watches, 535),
-    Job::new(Profile::Watches, 593),
-    Job::new(Profile::Replays, 547),
-    Job::new(Profile::Rough, 593),
-    Job::new(Profile::Rough, 665),
-    Job::new(Profile::Elections, 691),
-    Job::new(Profile::Leases, 938),
-    // S12 counted the wait at a node that knew no leader, or named one that had just timed out.
-    Job::new(Profile::Rough, 1049),
-    Job::new(Profile::Swarm, 720),
-    // S12 judged a session whose open a full or busy leader had never answered.
-    Job::new(Profile::Crowds, 555),
-    Job::new(Profile::SlowDisk, 763),
-    // S12 judged a session whose reported death waited for a commit.
-    Job::new(Profile::Swarm, 137),
-    // S13 went on counting after a full log had said that all sessions were heard.
-    Job::new(Profile::Rough, 173),
-    Job::new(Profile::Rough, 409),
-    Job::new(Profile::Rough, 647),
-    Job::new(Profile::Rough, 660),
-    Job::new(Profile::Rough, 690),
-    Job::new(Profile::Rough, 985),
-    // S10 counted the time that an end waited behind two seconds of earlier entries.
-    Job::new(Profile::Rough, 240),
-    // A log that stayed at its limit made new snapshots faster than reordered chunks arrived.
-    Job::new(Profile::Rough, 642),
-    // A leader with a slow disk retried a transfer before it had read the chunks, and the reads piled up.
-    Job::new(Profile::SlowDisk, 429),
-    // A follower learnt of a higher term, and voted within the lease that it upheld.
-    Job::new(Profile::Leases, 49).on_cores(3),
-];
+/// How many seeds of whole clusters are played.
+fn seeds(profile: Profile) -> u64 {
+    match profile {
+        Profile::Swarm => 360,
+        // Enough for each answer.
+        Profile::Rough => 60,
+        Profile::Rights => 24,
+        Profile::Invitations => 5,
+        _ => 40,
+    }
+}
 
-fn reports(ended: Vec<Ended>) -> Vec<Report> {
-    let mut reports = Vec::new();
-    let mut failed = String::new();
-    for (job, outcome) in ended {
+/// The reports of the seeds that passed, and the stories of those that failed.
+type Played = (Vec<Report>, String);
+
+/// Plays the jobs, with `SEED_OFFSET` added to their seeds.
+fn play(jobs: impl Iterator<Item = Job>) -> Played {
+    let offset: u64 =
+        std::env::var("SEED_OFFSET").map_or(0, |it| it.parse().expect("SEED_OFFSET is a number"));
+    let jobs: Vec<Job> = jobs.map(|job| Job { seed: job.seed + offset, ..job }).collect();
+    let (mut reports, mut failed) = (Vec::new(), String::new());
+    for (job, outcome) in run_all(&jobs, threads()) {
         match outcome {
             Ok(report) => reports.push(report),
             Err(failure) => {
@@ -80,29 +53,38 @@ fn reports(ended: Vec<Ended>) -> Vec<Report> {
             }
         }
     }
+    (reports, failed)
+}
+
+/// The seeds of a profile are played once for all tests.
+fn played(profile: Profile) -> &'static Played {
+    static PLAYED: [OnceLock<Played>; Profile::ALL.len()] = [const { OnceLock::new() }; _];
+    let jobs = (0..seeds(profile)).map(|seed| Job::new(profile, seed));
+    PLAYED[profile as usize].get_or_init(|| play(jobs))
+}
+
+/// The reports of a profile's seeds, which must all pass.
+fn reports(profile: Profile) -> &'static [Report] {
+    let (reports, failed) = played(profile);
     assert!(failed.is_empty(), "{failed}");
     reports
 }
 
 #[test]
+fn no_profile_breaks_a_rule_and_exceptions_stay_within_their_bounds() {
+    let all = Profile::ALL.map(played);
+    let totals: Totals = all.iter().flat_map(|(reports, _)| reports).map(|report| report.exceptions).sum();
+    println!("{}", totals.table());
+    let failed = all.map(|(_, failed)| failed.as_str()).concat();
+    assert!(failed.is_empty(), "{failed}");
+    assert_eq!(totals.out_of_bounds(), (vec![], vec![]), "judged too seldom, and applied too often");
+}
+
+#[test]
 fn whole_clusters_break_no_rule() {
-    let mut jobs: Vec<Job> = (0..SWARM).map(|seed| Job::new(Profile::Swarm, seed)).collect();
-    for profile in [
-        Profile::SlowDisk,
-        Profile::Elections,
-        Profile::Pauses,
-        Profile::Replays,
-        Profile::Leases,
-        Profile::Watches,
-        Profile::Rot,
-        Profile::Crowds,
-        Profile::Relays,
-    ] {
-        jobs.extend((0..EACH_OTHER).map(|seed| Job::new(profile, seed)));
-    }
-    jobs.extend((0..ROUGH).map(|seed| Job::new(Profile::Rough, seed)));
-    jobs.extend(KEPT.map(|job| job.on_cores(job.cores.unwrap_or(1))));
-    let reports = reports(run_all(&jobs, 2));
+    use Profile::{Crowds, Elections, Leases, Pauses, Relays, Replays, Rot, Rough, SlowDisk, Swarm, Watches};
+    let profiles = [Swarm, SlowDisk, Elections, Pauses, Replays, Leases, Watches, Rot, Crowds, Relays, Rough];
+    let reports: Vec<&Report> = profiles.into_iter().flat_map(reports).collect();
     assert!(reports.len() >= 500, "only {} seeds", reports.len());
     for r in &reports {
         assert!(r.simulated >= Duration::from_secs(60), "too short: {r}");
@@ -116,7 +98,7 @@ fn whole_clusters_break_no_rule() {
         "the leader changed in {changed} of {} seeds only",
         reports.len()
     );
-    let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
+    let sum = |of: fn(&Report) -> u64| reports.iter().copied().map(of).sum::<u64>();
     let (zombies, refused) = (sum(|r| r.zombie_writes), sum(|r| r.zombies_refused));
     println!(
         "{} seeds, {} simulated s, {} committed, {} leader changes, {} strikes, {} grants, {} ousted, {} puts, {} over the quota, {} expired, {} reads \
@@ -151,7 +133,7 @@ fn whole_clusters_break_no_rule() {
     let crowds = reports.iter().map(|r| r.door).filter(|door| door.turned_away > 10 && door.replaced > 0);
     let crowds = crowds.count() as u64;
     assert!(
-        crowds * 4 >= EACH_OTHER * 3,
+        crowds * 4 >= seeds(Crowds) * 3,
         "clients were turned away, and took visitors' places, in {crowds} seeds"
     );
     assert!(sum(|r| r.observed) > 100, "observers of elections were told too little");
@@ -164,7 +146,7 @@ fn whole_clusters_break_no_rule() {
     assert!(sum(|r| r.follower_reads) > 1_000, "followers answered too little");
     assert!(sum(|r| r.lease_reads) > 10_000, "leases answered too little");
     assert!(sum(|r| r.stale_reads) > 1_000, "too few stale reads");
-    let (outcomes, served) = Report::counts(&reports);
+    let (outcomes, served) = Report::counts(reports.iter().copied());
     println!("seen most seldom: {:?} {:?}", scarcest(&outcomes, OUTCOMES, 4), scarcest(&served, SERVED, 4));
     let mut short = shortcomings(&outcomes, OUTCOMES, RARE, EACH_ANSWER);
     short.extend(shortcomings(&served, SERVED, &[], EACH_ANSWER));
@@ -174,18 +156,16 @@ fn whole_clusters_break_no_rule() {
 
 #[test]
 fn stalled_cores_break_no_rule() {
-    let jobs: Vec<Job> = (0..EACH_OTHER).map(|seed| Job::new(Profile::Cores, seed)).collect();
-    let expired: u64 = reports(run_all(&jobs, 2)).iter().map(|r| r.expired).sum();
-    assert!(expired > 20 * EACH_OTHER, "only {expired} sessions expired");
+    let expired: u64 = reports(Profile::Cores).iter().map(|r| r.expired).sum();
+    assert!(expired > 20 * seeds(Profile::Cores), "only {expired} sessions expired");
 }
 
 #[test]
 fn clients_behind_proxies_break_no_rule() {
-    let jobs: Vec<Job> = (0..EACH_OTHER).map(|seed| Job::new(Profile::Proxies, seed)).collect();
-    let reports = reports(run_all(&jobs, 2));
+    let reports = reports(Profile::Proxies);
     let reached = |case: &str, count: fn(&Report) -> u64| {
         let seeds = reports.iter().filter(|r| count(r) > 0).count() as u64;
-        assert!(seeds >= EACH_OTHER / 5, "only {seeds} seeds have {case}");
+        assert!(seeds >= reports.len() as u64 / 5, "only {seeds} seeds have {case}");
     };
     reached("mapped ports", |r| r.proxies.mapped);
     reached("a load balancer", |r| r.proxies.balanced);
@@ -195,19 +175,18 @@ fn clients_behind_proxies_break_no_rule() {
     reached("answers that are lost with their connection", |r| r.proxies.lost);
     reached("handshakes that wait", |r| r.proxies.queued);
     reached("handshakes that are completed", |r| r.proxies.secured);
-    for r in &reports {
+    for r in reports {
         assert!(r.grants >= 20, "clients were hardly served: {r}");
     }
 }
 
 #[test]
 fn raft_alone_breaks_no_rule() {
-    let mut jobs = Vec::new();
-    for profile in Profile::ALL {
-        jobs.extend((1_000..1_000 + RAFT_EACH).map(|seed| Job::raft(profile, seed)));
-    }
-    let reports = reports(run_all(&jobs, 1));
-    assert_eq!(reports.len(), jobs.len());
+    let jobs = Profile::ALL
+        .into_iter()
+        .flat_map(|profile| (1_000..1_000 + RAFT_EACH).map(move |seed| Job::raft(profile, seed)));
+    let (reports, failed) = play(jobs);
+    assert!(failed.is_empty(), "{failed}");
     let changes: u64 = reports.iter().map(|r| r.leader_changes).sum();
     assert!(changes > reports.len() as u64 * 5, "only {changes} leader changes");
     let (snapshots, installs) = (reports.iter().map(|r| r.snapshots), reports.iter().map(|r| r.installs));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use palisade_shard::REVOKED_WITHIN;
 use palisade_types::access::{Document, Limit, Rule, Verb};
-use palisade_types::{AnyEvent, Caller, ClusterVersion, Selector, Value};
+use palisade_types::{AnyEvent, Caller, ClusterVersion, Mutant, Mutants, Selector, Value};
 
 use super::*;
 
@@ -159,6 +159,24 @@ fn a_command_that_was_admitted_before_a_document_and_stands_behind_it_is_refused
     c.pass(Duration::from_millis(100));
     assert!(late.into_iter().all(|id| is_not_allowed(&c.take(leader, id).unwrap())));
     assert_eq!(c.leader(), Some(leader));
+}
+
+#[test]
+fn a_session_whose_eviction_a_document_refuses_still_expires() {
+    let expires = |mutants| {
+        let mut c = Cluster::new(|config| config.mutants = mutants);
+        c.raise();
+        let (leader, _, session) = (c.leader().unwrap(), c.connect(&["cn:a"]), c.open_for(2_000));
+        c.send(leader, set_access(vec![], vec![]));
+        let act = OperatorAct::Evict { session };
+        let late = c.send(leader, Request::Operate { by: name("a"), reason: name("why"), act });
+        c.pass(Duration::from_millis(100));
+        assert!(is_not_allowed(&c.take(leader, late).unwrap()));
+        c.pass(Duration::from_secs(4));
+        c.nodes[leader].shard.machine().session(session).is_none()
+    };
+    assert!(expires(Mutants::NONE));
+    assert!(!expires(Mutants::only(Mutant::RefusedEvictionStopsClock)));
 }
 
 #[test]

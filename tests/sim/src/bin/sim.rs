@@ -8,14 +8,15 @@
 
 use std::process::ExitCode;
 
+use palisade_sim::check::tally::Totals;
 use palisade_sim::options::Profile;
 use palisade_sim::report::Report;
-use palisade_sim::runner::{Job, Scope, run, run_all};
+use palisade_sim::runner::{Job, Scope, run, run_all, threads};
 use palisade_sim::trace::Story;
 use palisade_types::Mutant;
 
-const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile swarm|slow-disk|elections|pauses|replays|leases|watches|rough|rot|crowds|relays|notes|rights|cores|proxies] \
-                     [--raft] [--cores N] [--mutant NAME] [--trace] [--threads N] [--outcomes]";
+const USAGE: &str = "usage: sim (--seed N | --seeds A..B) [--profile NAME] [--raft] [--cores N] [--mutant NAME] \
+                     [--trace] [--threads N] [--outcomes]";
 
 struct Args {
     from: u64,
@@ -26,7 +27,7 @@ struct Args {
     cores: Option<u16>,
     trace: bool,
     threads: usize,
-    /// Show how often each command and request got each answer.
+    /// Show how often each command and request got each answer, and how often each exception applied.
     outcomes: bool,
 }
 
@@ -39,7 +40,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
         mutant: None,
         cores: None,
         trace: false,
-        threads: 2,
+        threads: threads(),
         outcomes: false,
     };
     while let Some(word) = words.next() {
@@ -68,7 +69,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
 
 fn main() -> ExitCode {
     let Some(args) = parse(std::env::args().skip(1)) else {
-        eprintln!("{USAGE}");
+        eprintln!("{USAGE}\nprofiles: {}", Profile::ALL.map(Profile::name).join(" "));
         return ExitCode::from(64);
     };
     let job =
@@ -84,8 +85,9 @@ fn main() -> ExitCode {
     let jobs: Vec<Job> = (args.from..args.to).map(job).collect();
     let ended = run_all(&jobs, args.threads);
     if args.outcomes {
-        let (outcomes, served) =
-            Report::counts(ended.iter().filter_map(|(_, outcome)| outcome.as_ref().ok()));
+        let reports = ended.iter().filter_map(|(_, outcome)| outcome.as_ref().ok());
+        print!("{}", reports.clone().map(|report| report.exceptions).sum::<Totals>().table());
+        let (outcomes, served) = Report::counts(reports);
         for ((what, answer), times) in outcomes.into_iter().chain(served) {
             println!("{times:>9}  {what}: {answer}");
         }

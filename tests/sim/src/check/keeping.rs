@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use palisade_types::{ConnId, SessionId, Time};
 
 use super::sessions::Serving;
+use super::tally::{Exception, Rule, Tally};
 use super::{Checked, demand};
 
 /// What stands between a client and the leader.
@@ -44,6 +45,7 @@ pub struct KeepingCheck {
     pub lost: u64,
     /// The longest that the way was open before one of them was lost.
     pub closest: Duration,
+    pub(crate) tally: Tally,
 }
 
 impl KeepingCheck {
@@ -66,7 +68,7 @@ impl KeepingCheck {
                 Way::Stuck(conn) => {
                     let before = path.stuck.filter(|(of, _)| *of == conn).map_or(Duration::ZERO, |(_, d)| d);
                     path.stuck = Some((conn, before + passed));
-                    if before + passed > self.notice {
+                    if !self.tally.excuses(Exception::ConnectionStuck, before + passed <= self.notice) {
                         path.open += passed;
                     }
                 }
@@ -78,6 +80,7 @@ impl KeepingCheck {
     /// only now. The pauses between connections still count.
     pub fn on_lost_answer(&mut self, client: usize, age: Duration) {
         if let Some(path) = self.paths.get_mut(client) {
+            self.tally.excuses(Exception::AnswerLost, true);
             path.open = path.open.saturating_sub(age);
         }
     }
@@ -86,9 +89,14 @@ impl KeepingCheck {
     ///
     /// # Errors
     /// S12 when it could have kept it.
-    pub fn on_lost(&mut self, now: Time, client: usize, ttl: Duration) -> Checked {
+    pub fn on_lost(&mut self, now: Time, client: usize, id: Option<SessionId>, ttl: Duration) -> Checked {
+        if self.tally.excuses(Exception::SessionOusted, id.is_some_and(|id| self.ousted.contains(&id))) {
+            return Ok(());
+        }
         // A client renews after a third of the TTL, and gives up after nine tenths.
-        let open = self.paths[client].open.min(ttl * 17 / 30);
+        let window = ttl * 17 / 30;
+        self.tally.judges(Rule::S12, &[(Exception::TtlTooShort, window < self.search)]);
+        let open = self.paths[client].open.min(window);
         self.lost += 1;
         self.closest = self.closest.max(open);
         demand(open < self.search, "S12", || {
@@ -115,7 +123,7 @@ mod tests {
                 c.look(now, serving, &[way]);
             }
         }
-        c.on_lost(now, 0, 9 * SECOND)
+        c.on_lost(now, 0, None, 9 * SECOND)
     }
 
     #[test]
@@ -142,6 +150,6 @@ mod tests {
         let mut c = KeepingCheck::new(1, 3 * SECOND, 4 * SECOND);
         c.look(Time::ZERO, LEADER, &[Way::Open]);
         c.look(Time::from_millis(60_000), LEADER, &[Way::Open]);
-        assert_eq!(c.on_lost(Time::from_millis(60_000), 0, 5 * SECOND), Ok(()));
+        assert_eq!(c.on_lost(Time::from_millis(60_000), 0, None, 5 * SECOND), Ok(()));
     }
 }

@@ -41,21 +41,18 @@ impl LivenessCheck {
         })
     }
 
-    /// The time for progress is over. A quorum that had to wait for a snapshot to be installed, or does so still, may have
-    /// made none; that it comes to some in the end is judged by L3.
+    /// Whether any snapshot was installed since the quorum was healed; so many were in all.
+    pub fn has_installed(&self, installs: u64) -> bool {
+        installs > self.installs
+    }
+
+    /// The time for progress is over.
     ///
     /// # Errors
     /// L2 when next to nothing was committed.
-    pub fn on_core_judged(
-        &self,
-        now: Time,
-        committed: LogIndex,
-        installs: u64,
-        is_receiving: bool,
-    ) -> Checked {
+    pub fn on_core_judged(&self, now: Time, committed: LogIndex) -> Checked {
         let span = now.since(self.since);
-        let waited = is_receiving || installs > self.installs;
-        demand(waited || committed.0 >= self.committed.0 + PROGRESS_MIN, "L2", || {
+        demand(committed.0 >= self.committed.0 + PROGRESS_MIN, "L2", || {
             format!(
                 "{} to {committed} is all that was committed in {span:?} after a quorum was healed",
                 self.committed

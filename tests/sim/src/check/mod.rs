@@ -19,6 +19,7 @@ pub mod reads;
 pub mod replay;
 pub mod sessions;
 pub mod slots;
+pub mod tally;
 pub mod values;
 pub mod view;
 pub mod watches;

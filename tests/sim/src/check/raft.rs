@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use palisade_raft::{Role, Status};
 use palisade_types::{Block, Edge, HardState, LogIndex, NodeId, SnapshotId, Term};
 
+use super::tally::{Exception, Rule, Tally};
 use super::{Checked, Violation, demand};
 
 /// A block as the checkers see it.
@@ -151,6 +152,7 @@ pub struct RaftCheck {
     pub installs: u64,
     /// How often a node became leader.
     pub leader_changes: u64,
+    pub(crate) tally: Tally,
 }
 
 impl RaftCheck {
@@ -167,6 +169,7 @@ impl RaftCheck {
             snapshots: BTreeMap::new(),
             installs: 0,
             leader_changes: 0,
+            tally: Tally::default(),
         }
     }
 
@@ -219,7 +222,7 @@ impl RaftCheck {
         if let Some(id) = snapshot {
             self.know_snapshot(node, id)?;
         }
-        let rotted = self.nodes[node].rotted;
+        let rotted = !self.tally.judges(Rule::R9, &[(Exception::DiskDamaged, self.nodes[node].rotted)]);
         let had = self.nodes[node].snapshot.filter(|_| !rotted).map_or(LogIndex(0), |id| id.last);
         demand(applied >= had && base.index <= applied, "R8", || {
             format!(
@@ -518,7 +521,9 @@ impl RaftCheck {
                 })?;
                 continue;
             }
+            let intact = self.nodes.iter().filter(|n| n.durable.holds(&e)).count();
             let holders = self.nodes.iter().filter(|n| n.durable.holds(&e) || n.vouched.holds(&e)).count();
+            self.tally.judges(Rule::R6, &[(Exception::HolderInRepair, intact < self.quorum())]);
             demand(holders >= self.quorum(), "R6", || {
                 format!("node {} commits {e:?}, which is on {holders} disks only", node + 1)
             })?;
@@ -536,7 +541,10 @@ impl RaftCheck {
             let n = &mut self.nodes[node];
             let before = n.progress.insert(p.node, (p.begun_anew, p.match_index));
             // Whoever was found in repair is looked at anew, also when that news was late and it is whole again.
-            let before = before.filter(|(begun_anew, _)| !p.in_repair && *begun_anew == p.begun_anew);
+            let before = before.filter(|(begun_anew, _)| {
+                let is_anew = p.in_repair || *begun_anew != p.begun_anew;
+                self.tally.judges(Rule::R13, &[(Exception::FollowerInRepair, is_anew)])
+            });
             let before = before.map_or(LogIndex(0), |(_, index)| index);
             demand(
                 p.next > p.match_index && p.match_index <= status.last && p.match_index >= before,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use palisade_machine::Command;
 use palisade_types::{Block, Cause, LogIndex, SessionId, Time};
 
+use super::tally::{Exception, Rule, Tally};
 use super::{Checked, demand};
 
 /// How often the bounds are looked at.
@@ -43,6 +44,7 @@ pub struct SessionsCheck {
     committed: LogIndex,
     /// Sessions that ended by silence.
     pub expired: u64,
+    pub(crate) tally: Tally,
 }
 
 impl SessionsCheck {
@@ -74,6 +76,7 @@ impl SessionsCheck {
 
     /// A leader was held up and credits that.
     pub fn on_stall(&mut self, stall: Duration) {
+        self.tally.excuses(Exception::StallCredited, true);
         for live in self.live.values_mut() {
             live.since = live.since + stall;
             live.unheard = live.unheard.saturating_sub(stall);
@@ -82,6 +85,7 @@ impl SessionsCheck {
 
     /// A node starts: it knows of earlier leaderships only what was written of them.
     pub fn on_start(&mut self) {
+        self.tally.excuses(Exception::LeadershipsForgotten, true);
         self.live.values_mut().for_each(|live| live.unheard = Duration::ZERO);
     }
 
@@ -110,7 +114,9 @@ impl SessionsCheck {
             None => self.live.values_mut().for_each(|live| live.behind = None),
             // A log without room for lists says that all were heard, so later leaders cannot tell the dead from
             // the living. The clocks of this leader run on, and so does S10.
-            Some(Command::Heard { sessions }) if sessions.is_empty() => {
+            Some(Command::Heard { sessions })
+                if self.tally.excuses(Exception::AllHeard, sessions.is_empty()) =>
+            {
                 self.live.values_mut().for_each(|live| live.unheard = Duration::ZERO);
             }
             Some(_) => {}
@@ -131,9 +137,11 @@ impl SessionsCheck {
         let passed = now.since(core::mem::replace(&mut self.looked, now));
         for live in self.live.values_mut() {
             // An end cannot overtake earlier blocks, and under overload these take seconds to replicate.
-            if live.behind.is_some_and(|behind| self.committed < behind) {
+            let waits = live.behind.is_some_and(|behind| self.committed < behind);
+            if self.tally.excuses(Exception::EndBehindBacklog, waits) {
                 live.since = live.since + passed;
             } else if serving.is_some() && self.serving.is_some() {
+                self.tally.judges(Rule::S13, &[]);
                 live.unheard += passed;
             }
         }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_machine::Command;
 use palisade_types::{Key, LogIndex, SessionId, ValueRow};
 
+use super::tally::{Exception, Rule, Tally};
 use super::{Checked, demand};
 
 /// What was acknowledged and what ended.
@@ -18,6 +19,7 @@ pub struct ValuesCheck {
     ended: BTreeMap<SessionId, LogIndex>,
     /// How many different puts were acknowledged.
     pub acknowledged: u64,
+    pub(crate) tally: Tally,
 }
 
 impl ValuesCheck {
@@ -51,10 +53,14 @@ impl ValuesCheck {
         }
     }
 
+    fn is_gone(&self, key: &Key, owner: SessionId, has_ended: bool) -> bool {
+        let is_deleted = !has_ended && self.deletes.contains(&(key.clone(), owner));
+        !self.tally.judges(Rule::E2, &[(Exception::DeleteInLog, is_deleted)]) || has_ended
+    }
+
     fn may_follow(&self, key: &Key, before: SessionId, after: SessionId, revision: LogIndex) -> Checked {
-        let gone = before == after
-            || self.ended.get(&before).is_some_and(|end| *end < revision)
-            || self.deletes.contains(&(key.clone(), before));
+        let has_ended = self.ended.get(&before).is_some_and(|end| *end < revision);
+        let gone = before == after || self.is_gone(key, before, has_ended);
         demand(gone, "E2", || format!("{key} of session {before} was put by session {after} at {revision}"))
     }
 
@@ -81,8 +87,7 @@ impl ValuesCheck {
     pub fn on_nothing(&self, arrived: LogIndex, revision: LogIndex, key: &Key) -> Checked {
         let newest = self.puts.get(key).and_then(|puts| puts.range(..=arrived).next_back());
         let Some((put, session)) = newest else { return Ok(()) };
-        let gone = self.ended.get(session).is_some_and(|end| *end <= revision)
-            || self.deletes.contains(&(key.clone(), *session));
+        let gone = self.is_gone(key, *session, self.ended.get(session).is_some_and(|end| *end <= revision));
         demand(gone, "E3", || format!("{key} is not there at {revision}, session {session} put it at {put}"))
     }
 }

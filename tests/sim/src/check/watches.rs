@@ -24,6 +24,7 @@ use palisade_types::{
 use palisade_wire::Push;
 
 use super::observers::Observing;
+use super::tally::{Exception, Rule, Tally};
 use super::view::View;
 use super::{Checked, Violation, demand};
 use crate::node::SHARD;
@@ -41,6 +42,7 @@ pub struct Committed {
     kept: usize,
     /// The newest snapshot that a node has begun behind: of what was before, it knows no event.
     begun_behind: LogIndex,
+    pub(crate) tally: Tally,
 }
 
 impl Committed {
@@ -56,6 +58,7 @@ impl Committed {
             last: LogIndex(0),
             kept: history / 2,
             begun_behind: LogIndex(0),
+            tally: Tally::default(),
         }
     }
 
@@ -66,7 +69,9 @@ impl Committed {
 
     /// Whether so much has happened since a revision that nodes may have forgotten some of it.
     fn may_be_forgotten(&self, revision: LogIndex) -> bool {
-        revision < self.begun_behind || self.events.len() - self.after(revision) >= self.kept
+        let is_old = self.events.len() - self.after(revision) >= self.kept;
+        let is_behind = !is_old && revision < self.begun_behind;
+        !self.tally.judges(Rule::W8, &[(Exception::BehindSnapshot, is_behind)]) || is_old
     }
 
     /// Takes in what was committed meanwhile. `blocks` is the whole committed log.

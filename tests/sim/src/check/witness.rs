@@ -33,6 +33,7 @@ use super::outcomes::{
 use super::reads::mark_of;
 use super::sessions::SessionsCheck;
 use super::slots::SlotsCheck;
+use super::tally::{Exception, Rule, Tally};
 use super::values::ValuesCheck;
 use super::{Checked, Violation, demand, gains, unwrapped};
 use crate::links::Asked;
@@ -70,7 +71,7 @@ pub struct Witness {
     ended: BTreeMap<SessionId, Cause>,
     /// Reads to be compared when the run is over, by their revision.
     read: BTreeMap<LogIndex, Vec<(Request, Reply)>>,
-    values: ValuesCheck,
+    pub(crate) values: ValuesCheck,
     pub(crate) notes: NotesCheck,
     slots: SlotsCheck,
     rights: rights::Rights,
@@ -84,6 +85,7 @@ pub struct Witness {
     over_quota: u64,
     outcomes: Counts,
     served: Counts,
+    pub(crate) tally: Tally,
 }
 
 impl Witness {
@@ -113,6 +115,7 @@ impl Witness {
             over_quota: 0,
             outcomes: Counts::new(),
             served: Counts::new(),
+            tally: Tally::default(),
         }
     }
 
@@ -279,8 +282,11 @@ impl Witness {
         let of_the_state = |refusal: &Refusal| matches!(refusal, Refusal::QuotaExceeded { what, .. } if what == "the state in bytes");
         self.over_quota += u64::from(matches!(reply, Reply::Refused(refusal) if of_the_state(refusal)));
         self.count_service(&asked.request, reply);
+        let by_shard = matches!(reply, Reply::Refused(refusal) if is_the_shards(refusal));
+        if !self.tally.judges(Rule::S8, &[(Exception::RefusedByShard, by_shard)]) {
+            return Ok(());
+        }
         match (&asked.request, reply) {
-            (_, Reply::Refused(refusal)) if is_the_shards(refusal) => Ok(()),
             (request, Reply::Refused(Refusal::BadRequest { .. })) if self.is_bad(request) => Ok(()),
             (Request::Status, Reply::Status(_)) | (Request::Unwatch { .. }, Reply::Unwatched { .. }) => {
                 Ok(())
@@ -293,13 +299,9 @@ impl Witness {
                 ),
             ) => Ok(()),
             (Request::Attach { session, token }, reply) => self.attached(*session, *token, reply),
-(Request::AttachMany { sessions }, Reply::AttachedMany { refused }) => sessions.iter().try_for_each(|&(token, session)| {
-let is_ended = |no: &&Refusal| matches!(no, Refusal::SessionEnded { session: s, .. } if *s == session);
-match refused.iter().find(is_ended) {
-Some(ended) => self.attached(session, token, &Reply::Refused(ended.clone())),
-None if refused.contains(&Refusal::NotAttached { session }) => Ok(()),
-None => self.attached(session, token, &Reply::Attached { session, ttl_ms: 0 }),
-}}),
+            (Request::AttachMany { sessions }, Reply::AttachedMany { refused }) => {
+                sessions.iter().try_for_each(|&(token, session)| self.attached_among(session, token, refused))
+            }
             (Request::Renew { sessions }, Reply::Renewed { refused }) => {
                 refused.iter().try_for_each(|refusal| match refusal {
                     Refusal::SessionEnded { session, cause } if sessions.contains(session) => {
@@ -397,6 +399,16 @@ None => self.attached(session, token, &Reply::Attached { session, ttl_ms: 0 }),
                 rows.iter().try_for_each(|row| self.values.on_row(arrived, read.revision, row))
             }
             _ => Ok(()),
+        }
+    }
+
+    fn attached_among(&self, session: SessionId, token: SessionToken, refused: &[Refusal]) -> Checked {
+        let is_ended =
+            |no: &&Refusal| matches!(no, Refusal::SessionEnded { session: s, .. } if *s == session);
+        match refused.iter().find(is_ended) {
+            Some(ended) => self.attached(session, token, &Reply::Refused(ended.clone())),
+            None if refused.contains(&Refusal::NotAttached { session }) => Ok(()),
+            None => self.attached(session, token, &Reply::Attached { session, ttl_ms: 0 }),
         }
     }
 

@@ -3,9 +3,7 @@
 use palisade_sim::check::outcomes::Row;
 use palisade_sim::options::Profile;
 use palisade_sim::report::Report;
-use palisade_sim::runner::{Job, run_all};
 
-const SEEDS: u64 = 40;
 /// Each case must occur so often, all seeds together.
 const EACH: u64 = 10;
 
@@ -30,8 +28,7 @@ const SERVED: &[Row] = &[
 
 #[test]
 fn notes_and_slots_break_no_rule() {
-    let jobs: Vec<Job> = (0..SEEDS).map(|seed| Job::new(Profile::Notes, seed)).collect();
-    let reports = super::reports(run_all(&jobs, 2));
+    let reports = super::reports(Profile::Notes);
     let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
     let mut cases = vec![
         (("grants", "with a note"), sum(|r| r.notes.carried)),
@@ -44,7 +41,7 @@ fn notes_and_slots_break_no_rule() {
         (("hosts", "skipped"), sum(|r| r.ledger.skipped)),
         (("snapshots", "installed"), sum(|r| r.installs)),
     ];
-    let (outcomes, served) = Report::counts(&reports);
+    let (outcomes, served) = Report::counts(reports);
     for (seen, rows) in [(outcomes, OUTCOMES), (served, SERVED)] {
         let pairs = rows.iter().flat_map(|(what, answers)| answers.iter().map(|answer| (*what, *answer)));
         cases.extend(pairs.map(|pair| (pair, seen.get(&pair).copied().unwrap_or_default())));

@@ -3,10 +3,7 @@
 use palisade_sim::check::outcomes::Row;
 use palisade_sim::options::Profile;
 use palisade_sim::report::Report;
-use palisade_sim::runner::{Job, run_all};
 
-/// In seed 18 a document refuses the end of a session that the leader has admitted. That session must still expire.
-const SEEDS: u64 = 24;
 /// Each case must occur so often, all seeds together.
 const EACH: u64 = 5;
 
@@ -37,8 +34,7 @@ const SERVED: &[Row] = &[
 
 #[test]
 fn nobody_gets_or_sees_what_the_document_does_not_allow() {
-    let jobs: Vec<Job> = (0..SEEDS).map(|seed| Job::new(Profile::Rights, seed)).collect();
-    let (outcomes, served) = Report::counts(&super::reports(run_all(&jobs, 2)));
+    let (outcomes, served) = Report::counts(super::reports(Profile::Rights));
     for (seen, rows) in [(outcomes, OUTCOMES), (served, SERVED)] {
         for pair in rows.iter().flat_map(|(what, answers)| answers.iter().map(|answer| (*what, *answer))) {
             assert!(seen.get(&pair) >= Some(&EACH), "{pair:?} is too seldom: {seen:?}");

@@ -1,13 +1,11 @@
 //! Clocks that are slewed as far as chronyd may: the rates at which timers run differ by a fifth between machines.
 
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
 use std::time::Duration;
 
 use palisade_sim::world::World;
 use palisade_wire::Wait;
 
-const SECOND: Duration = Duration::from_secs(1);
+use crate::SECOND;
 
 /// A holder is cut off; somebody waits for its lock. How long that takes, with all rules checked, S5 and S1 above all.
 fn cut_off(ttl: Duration, client_ppm: i64, nodes_ppm: i64) -> Duration {

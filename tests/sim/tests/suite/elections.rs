@@ -1,7 +1,5 @@
 //! Stories of elections and long-lived sessions, told by hand on whole clusters with all checkers on.
 
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
 use std::time::Duration;
 
 use palisade_sim::network::Shape;
@@ -9,13 +7,7 @@ use palisade_sim::world::World;
 use palisade_types::Rng;
 use palisade_wire::Wait;
 
-const SECOND: Duration = Duration::from_secs(1);
-
-fn serving(seed: u64, nodes: usize, clients: usize) -> World {
-    let mut world = World::by_hand(seed, nodes, clients);
-    assert!(world.pass_until(10 * SECOND, |w| w.serving().is_some()).unwrap(), "somebody serves");
-    world
-}
+use crate::{SECOND, serving};
 
 /// How many wait for a key, and who holds it, as the leader has applied.
 fn seen(w: &World, key: &str) -> (u32, u32) {

@@ -5,15 +5,10 @@ use palisade_sim::runner::{Job, run_all};
 
 #[test]
 fn seeds_run_twice_give_equal_traces() {
-    let mut jobs: Vec<Job> = (500..508).map(|seed| Job::new(Profile::Swarm, seed)).collect();
-    jobs.push(Job::new(Profile::Watches, 500));
-    jobs.push(Job::new(Profile::Rough, 500));
-    jobs.push(Job::new(Profile::Notes, 500));
-    jobs.push(Job::new(Profile::Rights, 500));
-    jobs.push(Job::new(Profile::Cores, 500));
-    for profile in [Profile::SlowDisk, Profile::Elections, Profile::Pauses, Profile::Replays, Profile::Leases]
-    {
-        jobs.extend((500..503).map(|seed| Job::new(profile, seed)));
+    let mut jobs: Vec<Job> = (500..504).map(|seed| Job::new(Profile::Swarm, seed)).collect();
+    for profile in Profile::ALL.into_iter().filter(|profile| *profile != Profile::Swarm) {
+        // The second has socket cores.
+        jobs.extend((499..501).map(|seed| Job::new(profile, seed)));
     }
     // Side by side and on one thread, so that neither threads nor addresses play a part.
     let (once, twice) = (run_all(&jobs, 2), run_all(&jobs, 1));

@@ -1,16 +1,12 @@
 //! The last copy of what was acknowledged: a node is started from an old copy of its disk while another is away.
 
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-use std::time::Duration;
-
 use palisade_sim::options::Options;
 use palisade_sim::trace::Story;
 use palisade_sim::world::World;
 use palisade_types::{Mutant, Mutants};
 use palisade_wire::Wait;
 
-const SECOND: Duration = Duration::from_secs(1);
+use crate::SECOND;
 
 /// How the last holder is away while the others elect a leader without what it holds.
 #[derive(Clone, Copy, PartialEq, Debug)]

@@ -1,7 +1,5 @@
 //! Stories told by hand on the same world, with all its checkers on.
 
-#![allow(clippy::unwrap_used, reason = "a test may fail")]
-
 use std::time::Duration;
 
 use palisade_sim::check::Violation;
@@ -12,13 +10,7 @@ use palisade_sim::world::World;
 use palisade_types::{LogIndex, Mutant, Mutants, NodeId};
 use palisade_wire::Wait;
 
-const SECOND: Duration = Duration::from_secs(1);
-
-fn serving(seed: u64, nodes: usize, clients: usize) -> World {
-    let mut world = World::by_hand(seed, nodes, clients);
-    assert!(world.pass_until(10 * SECOND, |w| w.serving().is_some()).unwrap(), "somebody serves");
-    world
-}
+use crate::{SECOND, serving};
 
 #[test]
 fn a_zombie_writer_is_refused() {

@@ -7,12 +7,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use palisade::config;
+use palisade_types::NodeId;
 use palisade_types::access::DOCUMENT_BYTES_MAX;
 use palisade_types::caller::{NAMES_BYTES_MAX, NAMES_MAX};
 use palisade_types::limits::{self, ClusterLimits};
 use palisade_types::members::{MEMBERS_MAX, VOTERS_MAX};
 use palisade_types::name::NAME_BYTES_MAX;
-use palisade_types::NodeId;
 
 /// The most lines of the README, and of any other Markdown file.
 const README_LINES_MAX: usize = 110;

@@ -28,7 +28,7 @@ impl World {
         }
         let Some(input) = self.reach_core(node, input) else { return Ok(()) };
         let n = &mut self.nodes[node];
-        let Some(input) = n.ears.keep(n.clock, self.now, input) else { return Ok(()) };
+        let Some(input) = n.sockets.keep(n.clock, self.now, input) else { return Ok(()) };
         n.inbox.push(input);
         let turn = self.options.turn;
         if self.nodes[node].paused {
@@ -88,7 +88,7 @@ impl World {
             }
             NodeInput::HandOver => shard.handle(local, Input::HandOver, out),
             NodeInput::Closed { conn } => {
-                self.nodes[node].door.closed(conn);
+                self.nodes[node].listener.closed(conn);
                 if self.links.close_at_server(conn) {
                     shard.handle(local, Input::ConnClosed { conn }, out);
                 }

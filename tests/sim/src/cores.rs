@@ -12,8 +12,8 @@ use palisade_types::{ConnId, Rng, SessionId, Time};
 
 use crate::check::tally::{Exception, Rule, Tally};
 use crate::check::{Checked, demand};
-use crate::ears::renewed_in;
 use crate::options::{FaultOptions, Options, Profile, Rate};
+use crate::sockets::renewed_in;
 use crate::world::{ClientInput, NodeInput, World};
 
 /// How long a stalled core may hold up the sessions of other cores.

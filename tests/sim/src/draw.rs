@@ -6,8 +6,8 @@ use core::time::Duration;
 
 use palisade_types::{ClusterVersion, Mutants, Rng};
 
+use crate::admission::{self, AdmissionOptions};
 use crate::clock::SLEW_PPM_MAX;
-use crate::door::{self, DoorOptions};
 use crate::network::Shape;
 use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
@@ -51,7 +51,7 @@ impl Options {
             },
             snapshots: SnapshotOptions { every_bytes: 0, keep_bytes: 0, window: 1, compare_every: 64 },
             workload: draw_workload(&mut rng),
-            door: DoorOptions::WIDE,
+            admission: AdmissionOptions::WIDE,
             proxies: None,
             upgrades: Vec::new(),
             old_build: ClusterVersion::FIRST,
@@ -81,7 +81,7 @@ impl Options {
         }
         if profile == Profile::Crowds {
             // Last, as it replaces what is drawn above.
-            door::aim(&mut options, &mut apart);
+            admission::aim(&mut options, &mut apart);
         }
         if profile == Profile::Relays {
             relays::aim(&mut options, &mut apart);

@@ -1,16 +1,15 @@
 //! The deterministic simulator of whole Palisade clusters. `tests/SIMULATION.md` says what it
 //! models, which rules it checks, and how to replay a failing seed.
 
+pub mod admission;
 mod arrivals;
 pub mod check;
 pub mod client;
 pub mod clock;
 mod copies;
 mod cores;
-pub mod door;
 mod draw;
 mod drills;
-mod ears;
 pub mod faults;
 pub mod hosts;
 pub mod kept;
@@ -30,6 +29,7 @@ mod rot;
 pub mod rough;
 pub mod runner;
 mod scenario;
+mod sockets;
 mod tenants;
 pub mod trace;
 mod upgrades;

@@ -250,7 +250,7 @@ impl World {
                 let common = common_version(hello.version_min, hello.version_max);
                 c.version = common.ok_or_else(|| broken("no common version".into()))?.min(speaks);
                 let errand = errand.filter(|_| speaks >= VERSION_ERRANDS);
-                self.nodes[node].door.reception.arrive(local, conn, c.version, errand);
+                self.nodes[node].listener.queue.arrive(local, conn, c.version, errand);
                 continue;
             }
             demand(c.greeted && frame.kind.group() == Group::Request, "codec", || {
@@ -280,7 +280,7 @@ impl World {
         let c = self.links.get_mut(conn);
         c.greeted = true;
         if c.version >= VERSION_ERRANDS {
-            self.nodes[node].door.told(conn, leader);
+            self.nodes[node].listener.told(conn, leader);
         }
         let hello = ServerHello {
             version: c.version,
@@ -311,16 +311,16 @@ impl World {
     /// A node closes a connection. False if it was closed.
     pub(crate) fn close_from_server(&mut self, conn: ConnId) -> bool {
         let node = self.links.get(conn).node;
-        self.nodes[node].door.closed(conn);
+        self.nodes[node].listener.closed(conn);
         let was_open = self.links.close_at_server(conn);
         self.send_to_client(conn, |conn| ClientInput::Closed { conn });
         was_open
     }
 
     fn session_is_over(&mut self, node: usize, conn: ConnId) {
-        let Node { shard, door, .. } = &mut self.nodes[node];
+        let Node { shard, listener, .. } = &mut self.nodes[node];
         if shard.as_ref().is_some_and(|shard| !shard.has_sessions(conn)) {
-            door.keeps_nothing(conn);
+            listener.keeps_nothing(conn);
         }
     }
 
@@ -367,7 +367,7 @@ impl World {
             }
             match &reply {
                 Reply::Opened { .. } | Reply::Attached { .. } | Reply::AttachedMany { .. } => {
-                    self.nodes[node].door.keeps(conn)
+                    self.nodes[node].listener.keeps(conn)
                 }
                 Reply::SessionClosed { .. } => self.session_is_over(node, conn),
                 _ => {}
@@ -387,7 +387,7 @@ impl World {
             }
             let (client, version) = (c.client, c.version);
             if let (Push::LeaderChanged { leader }, VERSION_ERRANDS..) = (&push, version) {
-                self.nodes[node].door.told(conn, *leader);
+                self.nodes[node].listener.told(conn, *leader);
             }
             if let Push::SessionEnded { .. } = push {
                 self.session_is_over(node, conn);

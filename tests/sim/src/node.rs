@@ -16,14 +16,14 @@ use palisade_types::{
 use palisade_wal::{DiskOp, Identity, OpId, SimDisk, WalConfig, hard_state_file, initial_hard_state};
 use palisade_wire::VERSION;
 
+use crate::admission::Listener;
 use crate::check::raft::{Entry, Log};
 use crate::check::tally::{Exception, Rule};
 use crate::check::{Checked, Violation, demand, durability};
 use crate::clock::Clock;
 use crate::cores::Cores;
-use crate::door::Door;
-use crate::ears::Ears;
 use crate::options::Options;
+use crate::sockets::Sockets;
 use crate::upgrades::speaks;
 use crate::world::{Event, NodeInput, World};
 
@@ -73,10 +73,10 @@ pub struct Node {
     pub(crate) paused: bool,
     pub(crate) inbox: Vec<NodeInput>,
     /// What of it lies unread.
-    pub(crate) ears: Ears,
+    pub(crate) sockets: Sockets,
     pub(crate) cores: Cores,
     /// Who is let in.
-    pub(crate) door: Door,
+    pub(crate) listener: Listener,
     /// The true time of the next turn in the queue.
     wake: Time,
     turns_at: (Time, u32),
@@ -123,9 +123,9 @@ impl Node {
             life: 0,
             paused: false,
             inbox: Vec::new(),
-            ears: Ears::default(),
+            sockets: Sockets::default(),
             cores: Cores::default(),
-            door: Door::new(id, VERSION, options),
+            listener: Listener::new(id, VERSION, options),
             wake: Time::FAR,
             turns_at: (Time::ZERO, 0),
             disk_slow: Duration::ZERO,
@@ -204,8 +204,8 @@ impl World {
         n.life += 1;
         n.paused = false;
         n.inbox.clear();
-        n.ears = Ears::default();
-        n.door = Door::new(n.id, speaks, &self.options);
+        n.sockets = Sockets::default();
+        n.listener = Listener::new(n.id, speaks, &self.options);
         n.wake = Time::FAR;
         n.clock = n.clock.rebooted(&mut self.rng);
         n.disk.fail_in(u32::MAX, EIO);
@@ -285,7 +285,7 @@ impl World {
         self.run_cores(node, local, &mut shard, &mut out)?;
         self.welcome(node, local, &mut shard, &mut out);
         // All that was readable has been handed over.
-        if let Some(mark) = self.nodes[node].ears.mark() {
+        if let Some(mark) = self.nodes[node].sockets.mark() {
             shard.handle(local, mark, &mut out);
         }
         if self.options.leases {
@@ -294,8 +294,8 @@ impl World {
         shard.finish_turn(local, &mut out);
         shard.apply_turn(local, &mut out);
         self.tell_leader(node, &mut shard, &mut out);
-        let Node { ears, cores, .. } = &mut self.nodes[node];
-        ears.note_decisions(local, &shard, cores);
+        let Node { sockets, cores, .. } = &mut self.nodes[node];
+        sockets.note_decisions(local, &shard, cores);
         self.nodes[node].applied_before = applied;
         if shard.leader().is_some() {
             self.nodes[node].led = self.now;
@@ -330,7 +330,7 @@ impl World {
     /// Looks at a node after a turn: its log, its status, what it applied, its state.
     fn look(&mut self, node: usize, before: LogIndex, installed: Vec<SnapshotId>, stops: bool) -> Checked {
         self.look_at_snapshot(node)?;
-        let Node { shard: Some(shard), ears, cores, .. } = &mut self.nodes[node] else { return Ok(()) };
+        let Node { shard: Some(shard), sockets, cores, .. } = &mut self.nodes[node] else { return Ok(()) };
         let (shard, raft) = (&*shard, shard.raft());
         let status = raft.status();
         let leads = (status.role == Role::Leader).then_some(status.term);
@@ -347,7 +347,7 @@ impl World {
             self.raft.on_accepted(node, leads, keep, &new)?;
             if leads.is_some() {
                 self.sessions.on_proposed(&new);
-                ears.on_proposed(&new, shard, cores, self.options.shard.expiry_slack, &self.tally)?;
+                sockets.on_proposed(&new, shard, cores, self.options.shard.expiry_slack, &self.tally)?;
             }
         }
         self.raft.on_status(node, &status)?;
@@ -432,7 +432,7 @@ impl World {
             return self.die_in_turn(node, out, down);
         }
         if let Some(drain) = out.drain {
-            self.nodes[node].ears.ask(drain);
+            self.nodes[node].sockets.ask(drain);
             self.nodes[node].cores.ask(self.now, drain);
             self.schedule_turn(node, self.now + TURN_MIN);
         }
@@ -540,7 +540,7 @@ impl World {
         n.pending_ops.clear();
         n.cores = Cores::default();
         n.inbox.clear();
-        n.ears = Ears::default();
+        n.sockets = Sockets::default();
         n.paused = false;
         n.fail_next = false;
         n.failed = false;

@@ -5,8 +5,8 @@ use core::time::Duration;
 
 use palisade_types::{ClusterLimits, ClusterVersion, LogIndex, Mutant, Mutants, NodeId, Rng};
 
+use crate::admission::AdmissionOptions;
 use crate::clock::Rates;
-use crate::door::DoorOptions;
 use crate::hosts::Schedule;
 use crate::network::Shape;
 use crate::proxies::ProxyOptions;
@@ -372,7 +372,7 @@ pub struct Options {
     /// The clients.
     pub workload: WorkloadOptions,
     /// Who is let in.
-    pub door: DoorOptions,
+    pub admission: AdmissionOptions,
     /// What stands between clients and nodes.
     pub proxies: Option<ProxyOptions>,
     /// When each node gets the newest build, in place of an older one.
@@ -409,7 +409,7 @@ impl Options {
         // While many wait, every other one is turned away.
         Duration::from_secs(2)
             + Duration::from_millis(500) * followers
-            + self.door.takes(2 * self.workload.clients)
+            + self.admission.takes(2 * self.workload.clients)
     }
 
     /// How many nodes are a quorum.

@@ -5,10 +5,10 @@ use core::time::Duration;
 
 use palisade_types::Time;
 
+use crate::admission::AdmissionCounts;
 use crate::check::ledger::Ledger;
 use crate::check::outcomes::Counts;
 use crate::check::tally::{Tally, Totals};
-use crate::door::DoorCounts;
 use crate::kept::NoteCounts;
 use crate::proxies::ProxyCounts;
 use crate::world::World;
@@ -67,7 +67,7 @@ pub struct Report {
     /// Requests that the quota on the state refused.
     pub over_quota: u64,
     /// What came of clients that wanted to be let in.
-    pub door: DoorCounts,
+    pub admission: AdmissionCounts,
     /// What clients met on their way to the nodes.
     pub proxies: ProxyCounts,
     /// Sessions that live clients lost for want of a leader.
@@ -159,7 +159,7 @@ impl World {
             claims: self.witness.resource_claims().0,
             claims_read: self.witness.resource_claims().1,
             over_quota: self.witness.over_quota(),
-            door: self.door_counts,
+            admission: self.admission_counts,
             proxies: self.proxies.counts,
             notes: self.note_counts,
             ledger: self.ledger.clone(),
@@ -211,7 +211,7 @@ impl fmt::Display for Report {
             self.repairs,
             self.lost,
             self.closest,
-            self.door,
+            self.admission,
             self.hash
         )
     }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use palisade_types::{ClusterVersion, ConnId, Rng, Time};
 use palisade_wal::OpId;
 
+use crate::admission::AdmissionCounts;
 use crate::check::keeping::KeepingCheck;
 use crate::check::ledger::Ledger;
 use crate::check::liveness::LivenessCheck;
@@ -21,7 +22,6 @@ use crate::check::watches::Committed;
 use crate::check::witness::Witness;
 use crate::check::{Checked, Violation, demand};
 use crate::client::Client;
-use crate::door::DoorCounts;
 use crate::faults::{Class, Storm};
 use crate::kept::NoteCounts;
 use crate::links::Links;
@@ -214,7 +214,7 @@ pub struct World {
     pub(crate) keeping: KeepingCheck,
     pub(crate) liveness: LivenessCheck,
     pub(crate) tally: Tally,
-    pub(crate) door_counts: DoorCounts,
+    pub(crate) admission_counts: AdmissionCounts,
     pub(crate) note_counts: NoteCounts,
     pub(crate) ledger: Ledger,
     /// Nodes that stay broken until everything is healed.
@@ -283,7 +283,7 @@ impl World {
             keeping: KeepingCheck::new(c, options.search(), NOTICE),
             liveness: LivenessCheck::default(),
             tally: Tally::default(),
-            door_counts: DoorCounts::default(),
+            admission_counts: AdmissionCounts::default(),
             note_counts: NoteCounts::default(),
             ledger: Ledger::default(),
             outside: vec![false; n],
@@ -351,7 +351,7 @@ impl World {
             let sends = node.shard.as_ref().is_some_and(|s| s.raft().is_sending_snapshot());
             let exceptions = [
                 (Exception::Storm, !calm),
-                (Exception::LeaderNotReading, node.ears.is_deaf()),
+                (Exception::LeaderNotReading, node.sockets.is_deaf()),
                 (Exception::LeaderSendsSnapshot, sends),
             ];
             self.tally.judges(Rule::S10, &exceptions)

@@ -130,7 +130,8 @@ fn whole_clusters_break_no_rule() {
     let (rots, repairs) = (sum(|r| r.rots), sum(|r| r.repairs));
     println!("{rots} disks harmed, {repairs} repairs");
     assert!(rots > 300 && repairs > 150, "{rots} disks were harmed and {repairs} nodes made whole");
-    let crowds = reports.iter().map(|r| r.door).filter(|door| door.turned_away > 10 && door.replaced > 0);
+    let crowds =
+        reports.iter().map(|r| r.admission).filter(|counts| counts.turned_away > 10 && counts.replaced > 0);
     let crowds = crowds.count() as u64;
     assert!(
         crowds * 4 >= seeds(Crowds) * 3,

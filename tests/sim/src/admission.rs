@@ -1,5 +1,5 @@
-//! The door of a node: the real [`AdmissionQueue`], which lets a few clients in at a time, and who of them keeps a
-//! session there. Crowds at it are a profile of their own.
+//! Admission at a node: the real [`AdmissionQueue`], which lets a few clients in at a time, and who of them keeps a
+//! session there. Crowds are a profile of their own.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ const NEWS: Duration = Duration::from_millis(500);
 
 /// How many clients a node takes, and how fast.
 #[derive(Clone, Copy, Debug)]
-pub struct DoorOptions {
+pub struct AdmissionOptions {
     /// Places for clients.
     pub clients_max: usize,
     /// Clients that are let in or turned away in a turn.
@@ -32,9 +32,10 @@ pub struct DoorOptions {
     pub gap: Duration,
 }
 
-impl DoorOptions {
+impl AdmissionOptions {
     /// Room for everybody at once.
-    pub(crate) const WIDE: DoorOptions = DoorOptions { clients_max: 1_000, per_turn: 64, gap: TURN_MIN };
+    pub(crate) const WIDE: AdmissionOptions =
+        AdmissionOptions { clients_max: 1_000, per_turn: 64, gap: TURN_MIN };
 
     /// How long it takes to go through a line of so many.
     pub(crate) fn takes(&self, clients: usize) -> Duration {
@@ -44,7 +45,7 @@ impl DoorOptions {
 
 /// What came of those who wanted to be let in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DoorCounts {
+pub struct AdmissionCounts {
     /// Turns of nodes that left somebody waiting.
     pub waited: u64,
     /// They were told to come again.
@@ -55,9 +56,9 @@ pub struct DoorCounts {
     pub told: u64,
 }
 
-/// The door of one process.
-pub(crate) struct Door {
-    pub(crate) reception: AdmissionQueue,
+/// What one process knows of the clients that come to it.
+pub(crate) struct Listener {
+    pub(crate) queue: AdmissionQueue,
     /// Nobody else is let in before, in true time.
     next: Time,
     /// Connections that have had a session, as seen from outside.
@@ -68,14 +69,15 @@ pub(crate) struct Door {
     follows: (Option<NodeId>, Time),
 }
 
-impl Door {
+impl Listener {
     /// Of a process that speaks this version with clients: who does not know what they come for takes all.
-    pub(crate) fn new(node: NodeId, speaks: u16, options: &Options) -> Door {
+    pub(crate) fn new(node: NodeId, speaks: u16, options: &Options) -> Listener {
         let knows = speaks >= VERSION_ERRANDS;
-        let clients_max = if knows { options.door.clients_max } else { DoorOptions::WIDE.clients_max };
-        let reception = AdmissionQueue::new(node, clients_max).with_mutants(options.mutants);
-        Door {
-            reception,
+        let clients_max =
+            if knows { options.admission.clients_max } else { AdmissionOptions::WIDE.clients_max };
+        let queue = AdmissionQueue::new(node, clients_max).with_mutants(options.mutants);
+        Listener {
+            queue,
             next: Time::ZERO,
             kept: BTreeSet::new(),
             known: BTreeMap::new(),
@@ -85,18 +87,18 @@ impl Door {
 
     /// The connection has a session.
     pub(crate) fn keeps(&mut self, conn: ConnId) {
-        self.reception.keeps(conn);
+        self.queue.keeps(conn);
         self.kept.insert(conn);
     }
 
     /// Its last session is over.
     pub(crate) fn keeps_nothing(&mut self, conn: ConnId) {
-        self.reception.keeps_nothing(conn);
+        self.queue.keeps_nothing(conn);
         self.kept.remove(&conn);
     }
 
     pub(crate) fn closed(&mut self, conn: ConnId) {
-        self.reception.closed(conn);
+        self.queue.closed(conn);
         self.kept.remove(&conn);
         self.known.remove(&conn);
     }
@@ -116,7 +118,7 @@ impl Door {
     }
 }
 
-/// Bends a draw towards crowds: many clients and visitors, few places, a slow door, and leaders that go.
+/// Bends a draw towards crowds: many clients and visitors, few places, slow admission, and leaders that go.
 pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
     options.nodes = if rng.per_mille(200) { 5 } else { 3 };
     let w = &mut options.workload;
@@ -130,7 +132,7 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
     w.ttl_max = Duration::from_secs(12);
     let per_turn = rng.between(1, 3);
     let each = if rng.per_mille(500) { rng.between(10, 60) } else { rng.between(60, 120) };
-    options.door = DoorOptions {
+    options.admission = AdmissionOptions {
         clients_max: w.clients + rng.between(1, 5) as usize,
         per_turn: per_turn as usize,
         gap: Duration::from_millis(per_turn * each),
@@ -149,22 +151,22 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
 impl World {
     /// Lets in who waits, as many as a turn may.
     pub(crate) fn welcome(&mut self, node: usize, local: Time, shard: &mut Shard, out: &mut Actions) {
-        let o = self.options.door;
+        let o = self.options.admission;
         let n = &mut self.nodes[node];
-        if n.ears.is_deaf() || !n.door.reception.has_line() {
+        if n.sockets.is_deaf() || !n.listener.queue.has_line() {
             return;
         }
-        if self.now >= n.door.next {
-            n.door.next = self.now + o.gap;
+        if self.now >= n.listener.next {
+            n.listener.next = self.now + o.gap;
             for _ in 0..o.per_turn {
-                let Some(admission) = self.nodes[node].door.reception.admit(local) else { break };
+                let Some(admission) = self.nodes[node].listener.queue.admit(local) else { break };
                 self.admitted(node, admission, local, shard, out);
             }
         }
-        let door = &self.nodes[node].door;
-        if door.reception.has_line() {
-            self.door_counts.waited += 1;
-            self.schedule_turn(node, door.next);
+        let listener = &self.nodes[node].listener;
+        if listener.queue.has_line() {
+            self.admission_counts.waited += 1;
+            self.schedule_turn(node, listener.next);
         }
     }
 
@@ -180,7 +182,7 @@ impl World {
         match admission {
             Admission::Enter { conn, instead_of } => {
                 if let Some(visitor) = instead_of {
-                    self.door_counts.replaced += 1;
+                    self.admission_counts.replaced += 1;
                     if self.close_from_server(visitor) {
                         shard.handle(local, Input::ConnClosed { conn: visitor }, out);
                     }
@@ -189,7 +191,7 @@ impl World {
                 self.greet(conn, node, shard.leader());
             }
             Admission::TurnAway { conn, retry_after_ms } => {
-                self.door_counts.turned_away += 1;
+                self.admission_counts.turned_away += 1;
                 self.turn_away(conn, retry_after_ms);
             }
         }
@@ -197,15 +199,15 @@ impl World {
 
     /// Tells some of those who are in who leads, if that has changed.
     pub(crate) fn tell_leader(&mut self, node: usize, shard: &mut Shard, out: &mut Actions) {
-        let reception = &mut self.nodes[node].door.reception;
-        reception.note_leader(shard.raft().status().term, shard.leader());
-        shard.note_crowd(reception.has_crowd());
-        if !reception.is_telling() {
+        let queue = &mut self.nodes[node].listener.queue;
+        queue.note_leader(shard.raft().status().term, shard.leader());
+        shard.note_crowd(queue.has_crowd());
+        if !queue.is_telling() {
             return;
         }
-        let (leader, to) = reception.tell();
-        let is_telling = reception.is_telling();
-        self.door_counts.told += to.len() as u64;
+        let (leader, to) = queue.tell();
+        let is_telling = queue.is_telling();
+        self.admission_counts.told += to.len() as u64;
         out.pushes.extend(to.into_iter().map(|conn| (conn, Push::LeaderChanged { leader })));
         if is_telling {
             self.schedule_turn(node, self.now + TURN_MIN);
@@ -215,14 +217,15 @@ impl World {
     /// Looks at what stands between each client and a leader that serves, and at what they know of it.
     pub(crate) fn look_at_ways(&mut self) -> Checked {
         let leader = self.serving().filter(|node| self.can_serve(*node));
-        let is_full = |node: usize| self.nodes[node].door.kept.len() >= self.options.door.clients_max;
+        let is_full =
+            |node: usize| self.nodes[node].listener.kept.len() >= self.options.admission.clients_max;
         self.tally.excuses(Exception::LeaderFull, self.serving().is_some_and(is_full));
         let serving = leader.map(|node| (node, self.term()));
         let ways: Vec<Way> = (0..self.options.workload.clients).map(|c| self.way(c, leader)).collect();
         self.keeping.look(self.now, serving, &ways);
         for node in self.nodes.iter_mut().filter(|node| !node.paused) {
             let Some(leader) = node.shard.as_deref().map(Shard::leader) else { continue };
-            let misled = node.door.misled(self.now, leader);
+            let misled = node.listener.misled(self.now, leader);
             demand(misled.is_none(), "L8", || {
                 format!("node {} has told {misled:?} nothing of its leader {leader:?}", node.id)
             })?;
@@ -244,8 +247,8 @@ impl World {
             |n: usize| n == leader || self.network.is_quick(leader, n) && self.network.is_quick(n, leader);
         let quorum = (0..self.nodes.len()).filter(|n| stands(*n) && answers(*n)).count();
         let node = &self.nodes[leader];
-        let has_room = node.door.kept.len() < self.options.door.clients_max;
-        stands(leader) && !node.ears.is_deaf() && has_room && quorum >= self.options.quorum()
+        let has_room = node.listener.kept.len() < self.options.admission.clients_max;
+        stands(leader) && !node.sockets.is_deaf() && has_room && quorum >= self.options.quorum()
     }
 
     /// Whether a client's renewal needs a commit that the leader cannot make. The first renewal under a leader is
@@ -292,7 +295,7 @@ impl World {
             .excuses(Exception::LeaderUnknown, n.shard.as_deref().and_then(Shard::leader).is_none());
         let answers = knows
             && !n.paused
-            && !n.ears.is_deaf()
+            && !n.sockets.is_deaf()
             && is_open(node)
             && !self.is_obstructed(node)
             && !n.cores.is_stalled(Some(conn), self.now);

@@ -38,7 +38,7 @@ pub(crate) fn renewed_in(bytes: &[u8]) -> Vec<SessionId> {
 
 /// The sockets of one process.
 #[derive(Default)]
-pub(crate) struct Ears {
+pub(crate) struct Sockets {
     /// What clients send lies unread, …
     deaf: bool,
     /// … here, with the time of its arrival by the node's clock.
@@ -51,7 +51,7 @@ pub(crate) struct Ears {
     decided: VecDeque<(Time, Unread)>,
 }
 
-impl Ears {
+impl Sockets {
     /// Whether this lies in a socket that nobody reads; then it is kept.
     pub(crate) fn keep(&mut self, clock: Clock, now: Time, input: NodeInput) -> Option<NodeInput> {
         let of_client =
@@ -145,10 +145,10 @@ impl World {
     /// A node's shard goes on, but what clients send to it lies unread.
     pub fn deafen_node(&mut self, node: usize, length: Option<Duration>) {
         let n: &mut Node = &mut self.nodes[node];
-        if n.shard.is_none() || n.ears.deaf {
+        if n.shard.is_none() || n.sockets.deaf {
             return;
         }
-        n.ears.deaf = true;
+        n.sockets.deaf = true;
         let life = n.life;
         self.trace.line(|| format!("n{} reads no clients", node + 1));
         if let Some(length) = length {
@@ -159,11 +159,11 @@ impl World {
     /// It reads all that lies there.
     pub(crate) fn hear_node(&mut self, node: usize, life: u64) -> Checked {
         let n = &mut self.nodes[node];
-        if n.life != life || !n.ears.deaf {
+        if n.life != life || !n.sockets.deaf {
             return Ok(());
         }
-        n.ears.deaf = false;
-        let unread = std::mem::take(&mut n.ears.unread);
+        n.sockets.deaf = false;
+        let unread = std::mem::take(&mut n.sockets.unread);
         n.inbox.extend(unread.into_iter().map(|(_, input)| input));
         self.trace.line(|| format!("n{} reads its clients again", node + 1));
         self.go_on(node)
@@ -224,6 +224,6 @@ impl World {
 
     /// Whether a renewal of a session lies unread at a node.
     pub fn lies_unread(&self, node: usize, session: SessionId) -> bool {
-        self.nodes[node].ears.renewals().iter().any(|(of, _)| *of == session)
+        self.nodes[node].sockets.renewals().iter().any(|(of, _)| *of == session)
     }
 }

@@ -9,7 +9,6 @@ use palisade_types::{LogIndex, Mutants, NodeId, ShardId};
 /// The configuration of one node of one shard. [`Config::new`] gives the defaults.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node.
     pub id: NodeId,
     /// Counts the starts of this node, so that the numbers it gives away are never used twice over its
     /// restarts. Default 0, for a node that never restarts.

@@ -23,7 +23,6 @@ use crate::node::Raft;
 pub struct Contradiction {
     /// Who leads.
     pub leader: NodeId,
-    /// In this term.
     pub term: Term,
     /// Up to here the log is known to be committed.
     pub committed: LogIndex,

@@ -134,7 +134,6 @@ pub enum AppendResult {
         /// The logs cannot match above this place, the last edge of the follower's log that is
         /// neither above `prev_index` nor of a later term than the request's `prev_term`.
         hint_index: LogIndex,
-        /// The term there.
         hint_term: Term,
     },
 }
@@ -177,7 +176,6 @@ pub struct Snapshot {
     pub term: Term,
     /// The newest confirmation round started in this term; 0 before the first.
     pub round: u64,
-    /// Which snapshot.
     pub id: SnapshotId,
     /// The number of the chunk, from 0.
     pub chunk: u32,
@@ -193,7 +191,6 @@ pub struct SnapshotReply {
     pub term: Term,
     /// The newest round of this term's leader that the follower has seen; see [`AppendReply::round`].
     pub round: u64,
-    /// The snapshot.
     pub id: SnapshotId,
     /// The follower has written the chunks before this one: where the sender goes on. It promises
     /// nothing; what counts is the [`AppendReply`] after the installation.
@@ -238,7 +235,6 @@ pub struct Doubt {
     pub start: u64,
     /// The term of the position that it asks about.
     pub term: Term,
-    /// The index there.
     pub index: LogIndex,
 }
 

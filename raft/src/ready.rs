@@ -58,7 +58,6 @@ pub struct ChunkWanted {
 /// A chunk that the leader sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChunkReceived {
-    /// The snapshot.
     pub id: SnapshotId,
     /// The number of the chunk, from 0.
     pub chunk: u32,
@@ -86,7 +85,6 @@ impl fmt::Debug for PersistNumber {
 /// What must become durable, in the order of the fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Persist {
-    /// Its number.
     pub number: PersistNumber,
     /// The hard state, when it changed.
     pub hard_state: Option<HardState>,
@@ -188,11 +186,8 @@ pub enum RoundError {
 /// What can be seen of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The node.
     pub id: NodeId,
-    /// Its role.
     pub role: Role,
-    /// Its term.
     pub term: Term,
     /// Its vote in that term.
     pub vote: Option<NodeId>,
@@ -200,7 +195,6 @@ pub struct Status {
     pub leader: Option<NodeId>,
     /// The last index of its log in memory.
     pub last: LogIndex,
-    /// The term there.
     pub last_term: Term,
     /// Its log in memory begins behind this index.
     pub base: LogIndex,

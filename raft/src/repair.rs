@@ -41,12 +41,7 @@ pub enum InDoubt {
     /// Anything.
     Everything,
     /// A tail that ended at this place.
-    Tail {
-        /// The term there.
-        term: Term,
-        /// The index there.
-        index: LogIndex,
-    },
+    Tail { term: Term, index: LogIndex },
 }
 
 /// A node in repair.

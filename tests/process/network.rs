@@ -23,7 +23,6 @@ impl Host {
         Ok(host)
     }
 
-    /// Its name.
     pub(crate) fn name(&self) -> &str {
         &self.0
     }
@@ -135,7 +134,6 @@ impl Network {
         cut.expect("a wire that was up");
     }
 
-    /// Mends it.
     pub(crate) fn mend(&self) {
         self.join(1, &self.first).expect("a wire as it was");
     }

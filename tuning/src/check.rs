@@ -36,7 +36,6 @@ impl Verdict {
 pub struct Check {
     /// What was looked at.
     pub name: &'static str,
-    /// What was found.
     pub found: String,
     /// What to make of it.
     pub verdict: Verdict,

@@ -12,7 +12,6 @@ pub(crate) struct Limit {
 /// A line of the mount table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mount {
-    /// Where.
     pub(crate) point: String,
     /// The type of the file system.
     pub(crate) kind: String,

@@ -12,16 +12,10 @@ pub(crate) enum Unread {
     Absent(String),
     /// It is there and cannot be read.
     #[error("{path} cannot be read: {error}")]
-    Failed {
-        /// Which.
-        path: String,
-        /// Why.
-        error: io::Error,
-    },
+    Failed { path: String, error: io::Error },
     /// It reads, but as nothing known.
     #[error("{path} says {text:?}, which is not understood")]
     Strange {
-        /// Which.
         path: String,
         /// What it says, shortened.
         text: String,
@@ -49,7 +43,6 @@ impl Unread {
 pub(crate) struct Root(PathBuf);
 
 impl Root {
-    /// This host.
     pub(crate) fn host() -> Root {
         Root(PathBuf::from("/"))
     }

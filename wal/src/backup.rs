@@ -40,7 +40,6 @@ const TRAILER: usize = 16;
 pub struct BackupHeader {
     /// The cluster it was taken from.
     pub cluster: ClusterId,
-    /// Its name.
     pub name: Name,
     /// How many shards it has.
     pub shards: u32,

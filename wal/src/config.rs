@@ -11,17 +11,13 @@ use crate::segment::DATA_START;
 /// How a shard's log is written.
 #[derive(Clone, Debug)]
 pub struct WalConfig {
-    /// The cluster.
     pub cluster: ClusterId,
     /// Its name, for backups.
     pub cluster_name: Name,
     /// How many shards it has, for backups.
     pub shards: u32,
-    /// The node.
     pub node: NodeId,
-    /// Its incarnation.
     pub incarnation: Incarnation,
-    /// The shard.
     pub shard: ShardId,
     /// Bytes allocated for a segment, a multiple of 4096, at least 64 KiB.
     pub segment_bytes: u64,

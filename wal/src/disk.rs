@@ -345,7 +345,6 @@ impl SimDisk {
         }
     }
 
-    /// Removes a file.
     pub fn remove(&mut self, file: &str) {
         self.platter.remove(file);
     }

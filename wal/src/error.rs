@@ -13,9 +13,7 @@ pub enum RecoverError {
     /// Something that was acknowledged, or may have been, cannot be read any more.
     #[error("{file} is damaged at byte {offset}: {what}")]
     Damaged {
-        /// The file.
         file: String,
-        /// Where in it.
         offset: u64,
         /// What was found.
         what: String,
@@ -26,17 +24,13 @@ pub enum RecoverError {
          lost; replace this node under a new id"
     )]
     GenerationLost {
-        /// The file.
         file: String,
         /// Where the first copy lies.
         offset: u64,
     },
     /// A file that must be there is not.
     #[error("{file} is missing")]
-    Missing {
-        /// The file.
-        file: String,
-    },
+    Missing { file: String },
     /// A part of the log is gone, and no snapshot stands for it.
     #[error(
         "{file}: the log begins behind index {to}, and no readable snapshot reaches that far: {from} to {to} are \
@@ -53,7 +47,6 @@ pub enum RecoverError {
     /// A file belongs to another cluster, node, incarnation or shard.
     #[error("{file} is foreign: it belongs to another {whose}")]
     Foreign {
-        /// The file.
         file: String,
         /// Of which kind the difference is.
         whose: &'static str,
@@ -61,7 +54,6 @@ pub enum RecoverError {
     /// A file was written by a newer version. It is left as it is.
     #[error("{file} has format {format}, newer than this build")]
     Newer {
-        /// The file.
         file: String,
         /// Its format number.
         format: u16,

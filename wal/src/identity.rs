@@ -27,7 +27,6 @@ pub struct Identity {
     pub cluster: ClusterId,
     /// The cluster's name, for people.
     pub cluster_name: Name,
-    /// This node.
     pub node: NodeId,
     /// Drawn at random when the directory was formatted.
     pub incarnation: Incarnation,
@@ -88,7 +87,6 @@ pub fn format_files(identity: &Identity) -> Vec<(String, Vec<u8>)> {
 /// What [`read_identity`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdentityRead {
-    /// The identity.
     pub identity: Identity,
     /// One of the two copies is unreadable: write the file anew.
     pub copy_damaged: bool,

@@ -50,7 +50,6 @@ pub struct HardView {
 /// A snapshot's file.
 #[derive(Clone, Debug)]
 pub struct SnapshotView {
-    /// The file.
     pub file: String,
     /// Its name, if the header can be read.
     pub id: Option<SnapshotId>,
@@ -63,7 +62,6 @@ pub struct SnapshotView {
 /// A segment's file.
 #[derive(Clone, Debug, Default)]
 pub struct SegmentView {
-    /// The file.
     pub file: String,
     /// Its number, by its name.
     pub number: u64,
@@ -83,11 +81,9 @@ pub struct SegmentView {
     pub seals: u64,
     /// The newest batch that one of them says was durable.
     pub durable_upto: u64,
-    /// Blocks in them.
     pub blocks: u64,
     /// The first index; 0 without blocks.
     pub first: LogIndex,
-    /// The last index.
     pub last: LogIndex,
     /// The terms of the blocks.
     pub terms: BTreeSet<Term>,

@@ -11,7 +11,6 @@ use crate::error::RecoverError;
 pub enum Note {
     /// The last batch was being written when the process ended. It was never acknowledged.
     TornTail {
-        /// The file.
         file: String,
         /// Where the batch would have started.
         offset: u64,
@@ -23,7 +22,6 @@ pub enum Note {
     /// The same, but its mark is whole: a crash that wrote the mark first, or damage in the last
     /// milliseconds before a crash.
     SuspectTail {
-        /// The file.
         file: String,
         /// Where the batch starts.
         offset: u64,
@@ -45,25 +43,13 @@ pub enum Note {
         log: LogIndex,
     },
     /// Left by a snapshot that was never finished, or not needed any more: it is removed.
-    Leftover {
-        /// The file.
-        file: String,
-    },
+    Leftover { file: String },
     /// A segment's creation was not finished. It was never used and is made anew.
-    Unfinished {
-        /// The file.
-        file: String,
-    },
+    Unfinished { file: String },
     /// A file that is not ours. It is left alone.
-    Unknown {
-        /// The file.
-        file: String,
-    },
+    Unknown { file: String },
     /// A copy of the hard state is unreadable or was not finished; it is written anew.
-    HardStateCopy {
-        /// The file.
-        file: String,
-    },
+    HardStateCopy { file: String },
     /// The log holds blocks of a term above the stored one, which the order of writes rules out
     /// unless the disk lies. The term is raised and the vote forgotten.
     TermRaised {

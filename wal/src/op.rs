@@ -23,9 +23,7 @@ pub enum DiskOp {
     /// Makes a file (or empties the one that is there), fills it with zeros up to `size`, writes
     /// `header` at its start, syncs the file and then its directory.
     Create {
-        /// Which operation.
         id: OpId,
-        /// The file.
         file: String,
         /// Its size in bytes, a multiple of 4096.
         size: u64,
@@ -37,7 +35,6 @@ pub enum DiskOp {
     /// Writes all parts, in any order and to their last byte (a short write is completed), then
     /// syncs the data once. A part may lie behind the end of the file, which then grows.
     Write {
-        /// Which operation.
         id: OpId,
         /// The file, which exists.
         file: String,
@@ -47,7 +44,6 @@ pub enum DiskOp {
     /// The same without the sync: the next [`DiskOp::Write`] to the file makes this durable too. The one
     /// operation whose effect does not outlive a power cut when it is reported done.
     Fill {
-        /// Which operation.
         id: OpId,
         /// The file, which exists.
         file: String,
@@ -56,7 +52,6 @@ pub enum DiskOp {
     },
     /// Cuts a file to `len` bytes and syncs it.
     Truncate {
-        /// Which operation.
         id: OpId,
         /// The file, which exists.
         file: String,
@@ -65,7 +60,6 @@ pub enum DiskOp {
     },
     /// Gives a synced file another name, in place of a file that may bear it, and syncs the directory.
     Rename {
-        /// Which operation.
         id: OpId,
         /// The file, which exists.
         file: String,
@@ -73,17 +67,10 @@ pub enum DiskOp {
         to: String,
     },
     /// Removes a file and syncs its directory. It may be gone already.
-    Remove {
-        /// Which operation.
-        id: OpId,
-        /// The file.
-        file: String,
-    },
+    Remove { id: OpId, file: String },
     /// Reads from the disk itself, past every cache. Fewer bytes come back where the file ends.
     Read {
-        /// Which operation.
         id: OpId,
-        /// The file.
         file: String,
         /// From which byte on, a multiple of 4096.
         offset: u64,
@@ -138,14 +125,10 @@ impl DiskOp {
 pub enum DiskFault {
     /// The disk is full.
     #[error("{file}: no space left")]
-    NoSpace {
-        /// The file.
-        file: String,
-    },
+    NoSpace { file: String },
     /// The system refused.
     #[error("{file}: {op} failed with error {errno}")]
     Io {
-        /// The file.
         file: String,
         /// The call, such as `fdatasync`.
         op: &'static str,
@@ -155,7 +138,6 @@ pub enum DiskFault {
     /// Fewer bytes were written than asked for, and the rest could not be.
     #[error("{file}: {written} of {wanted} bytes written")]
     Short {
-        /// The file.
         file: String,
         /// How many bytes were asked for.
         wanted: u64,

@@ -43,9 +43,7 @@ pub(crate) fn content_len(bytes: &[u8]) -> usize {
 /// Whose record it is. Every record on disk says so, so that foreign bytes never read as ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The node.
     pub node: NodeId,
     /// Drawn when the directory was formatted.
     pub incarnation: Incarnation,

@@ -51,7 +51,6 @@ pub enum RepairKind {
     Suspect {
         /// The term at the end of the log with that batch.
         term: Term,
-        /// The index there.
         index: LogIndex,
     },
 }
@@ -67,7 +66,6 @@ pub struct Repair {
     pub may_have_acknowledged_upto: Option<LogIndex>,
     /// The file in which the damage was found.
     pub file: String,
-    /// Where in it.
     pub offset: u64,
     /// What was found there.
     pub what: String,

@@ -98,7 +98,6 @@ struct Wanted {
     bytes: usize,
 }
 
-/// See the module.
 pub(crate) struct Snapshots {
     owner: Owner,
     mutants: Mutants,

@@ -54,7 +54,6 @@ struct Node {
     inbox: Vec<Input>,
 }
 
-/// See the module.
 pub(crate) struct Cluster {
     pub(crate) now: Time,
     nodes: Vec<Node>,

@@ -45,7 +45,6 @@ handle! {
 /// Another key protects the same resource: two locks that do not exclude each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
-    /// The resource.
     pub resource: Name,
     /// The other key; of several the first in order.
     pub other: Key,
@@ -57,20 +56,13 @@ pub struct Conflict {
 #[derive(Clone, Copy, Debug)]
 pub enum Input<'a> {
     /// The connection asked for by [`Action::Dial`] is made.
-    Connected {
-        /// Which.
-        link: LinkId,
-    },
+    Connected { link: LinkId },
     /// The connection could not be made, or is broken.
-    Disconnected {
-        /// Which.
-        link: LinkId,
-    },
+    Disconnected { link: LinkId },
     /// Bytes arrived, cut anywhere.
     Received {
         /// On which connection.
         link: LinkId,
-        /// The bytes.
         bytes: &'a [u8],
     },
     /// Time has passed.
@@ -88,10 +80,7 @@ pub enum Action {
         endpoint: String,
     },
     /// Close the connection, or give up making it. No more inputs for it are looked at.
-    Hangup {
-        /// Which.
-        link: LinkId,
-    },
+    Hangup { link: LinkId },
     /// Send bytes.
     Send {
         /// On which connection.
@@ -117,7 +106,6 @@ pub struct SessionSpec {
 /// What is to be acquired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AcquireSpec {
-    /// The key.
     pub key: Key,
     /// What the lock is for.
     pub class: Class,
@@ -154,7 +142,6 @@ impl AcquireSpec {
 pub struct OnceSpec {
     /// The job.
     pub key: Key,
-    /// The slot.
     pub slot: Name,
     /// The slot runs only if it was granted fewer times than this.
     pub tries: NonZeroU16,
@@ -167,16 +154,12 @@ pub struct OnceSpec {
 pub enum WriteSpec {
     /// Give it a value.
     Put {
-        /// The key.
         key: Key,
         /// At most 16 KiB ([`palisade_types::limits::VALUE_BYTES_MAX`]): a longer one is refused.
         value: Value,
     },
     /// Remove it.
-    Delete {
-        /// The key.
-        key: Key,
-    },
+    Delete { key: Key },
     /// Change the value under which the session leads an election.
     Proclaim {
         /// The ticket of the campaign.
@@ -219,32 +202,23 @@ pub enum ReadFrom {
 pub enum CallRequest {
     /// A linearizable read: the answer holds everything acknowledged to anybody before it was asked.
     Read {
-        /// What.
         query: Query,
         /// Of whom.
         from: ReadFrom,
     },
     /// A read that the leader may answer by its lease, where its configuration allows that. The answer
     /// says whether it did; otherwise it is linearizable.
-    ReadByLease {
-        /// What.
-        query: Query,
-    },
+    ReadByLease { query: Query },
     /// A read of what whichever node this client is connected to has applied, however old that is.
     /// It needs neither a leader nor a quorum.
-    ReadStale {
-        /// What.
-        query: Query,
-    },
+    ReadStale { query: Query },
     /// What the node connected to says of itself, whichever it is.
     Status,
     /// Acts on somebody else's session or key.
     Operate {
         /// Who does it.
         by: Name,
-        /// Why.
         reason: Name,
-        /// What.
         act: OperatorAct,
     },
     /// Replaces the access document.
@@ -315,7 +289,6 @@ pub enum LinkError {
     Protocol(String),
     /// The server will not talk.
     Refused {
-        /// Why.
         reason: RefusedReason,
         /// The same for people.
         text: String,
@@ -338,7 +311,6 @@ pub enum LinkError {
 pub enum Event {
     /// The session is open and its lease runs.
     SessionOpened {
-        /// Which.
         handle: SessionHandle,
         /// Its id in the cluster.
         session: SessionId,
@@ -351,42 +323,22 @@ pub enum Event {
     },
     /// The session could not be opened. A caller that still wants one opens another, with another
     /// token.
-    SessionFailed {
-        /// Which.
-        handle: SessionHandle,
-        /// Why.
-        reason: LostReason,
-    },
+    SessionFailed { handle: SessionHandle, reason: LostReason },
     /// The open is refused at present, and tried again until the caller closes the session.
-    SessionDelayed {
-        /// Which.
-        handle: SessionHandle,
-        /// Why.
-        refusal: Refusal,
-    },
+    SessionDelayed { handle: SessionHandle, refusal: Refusal },
     /// The session is over. Its claims were reported lost just before.
-    SessionLost {
-        /// Which.
-        handle: SessionHandle,
-        /// Why.
-        reason: LostReason,
-    },
+    SessionLost { handle: SessionHandle, reason: LostReason },
     /// The session is closed as the caller wished, or was out of reach for so long that its lease
     /// has run out.
-    SessionClosed {
-        /// Which.
-        handle: SessionHandle,
-    },
+    SessionClosed { handle: SessionHandle },
     /// A renewal was acknowledged.
     Renewed {
-        /// Of which session.
         handle: SessionHandle,
         /// Until when it may be believed in, margin taken off.
         deadline: Time,
     },
     /// The claim stands in the queue. Comes again when the connection has changed.
     ClaimQueued {
-        /// Which.
         claim: ClaimId,
         /// How many are ahead of it, the holder not counted.
         place: u32,
@@ -394,89 +346,56 @@ pub enum Event {
         holder: Box<HolderInfo>,
     },
     /// The claim is refused at present, and tried again.
-    ClaimDelayed {
-        /// Which.
-        claim: ClaimId,
-        /// Why.
-        refusal: Refusal,
-    },
+    ClaimDelayed { claim: ClaimId, refusal: Refusal },
     /// The claim holds its key, as long as its session lives.
     ClaimGranted {
-        /// Which.
         claim: ClaimId,
         /// What to show the resource.
         fence: Fence,
     },
     /// The claim shares its key from now on, under a new fence.
     ClaimDowngraded {
-        /// Which.
         claim: ClaimId,
         /// What to show the resource from now on.
         fence: Fence,
     },
     /// The claim was not downgraded and holds its key as it did.
-    ClaimKept {
-        /// Which.
-        claim: ClaimId,
-        /// Why.
-        refusal: Refusal,
-    },
+    ClaimKept { claim: ClaimId, refusal: Refusal },
     /// The resource that the claim names is protected by another key too. Said at most once of each claim,
     /// before or after the grant.
-    ClaimConflict {
-        /// Which.
-        claim: ClaimId,
-        /// With what.
-        conflict: Conflict,
-    },
+    ClaimConflict { claim: ClaimId, conflict: Conflict },
     /// For logs: the same, said once for each key and resource.
     ResourceConflict {
         /// The key of this client.
         key: Key,
-        /// With what.
         conflict: Conflict,
     },
     /// The claim is over.
     ClaimDone {
-        /// Which.
         claim: ClaimId,
         /// How it ended.
         result: ClaimResult,
     },
     /// The claim is over because its session is, or because the cluster says so.
-    ClaimLost {
-        /// Which.
-        claim: ClaimId,
-        /// Why.
-        reason: LostReason,
-    },
+    ClaimLost { claim: ClaimId, reason: LostReason },
     /// A put or delete is done, or refused: then it has changed nothing.
     WriteDone {
-        /// Which.
         write: WriteId,
         /// How it ended.
         result: Result<(), Refusal>,
     },
     /// The session is over, and whether the put or delete took effect before is not known. That matters
     /// only for notes and results of runs: the session's ephemeral keys are gone, or about to be.
-    WriteLost {
-        /// Which.
-        write: WriteId,
-        /// Why.
-        reason: LostReason,
-    },
+    WriteLost { write: WriteId, reason: LostReason },
     /// A call is answered, or refused for good or for lack of room.
     CallDone {
-        /// Which.
         call: CallId,
         /// The answer.
         result: Result<Box<Reply>, Refusal>,
     },
     /// For logs: a server answered the greeting.
     LinkUp {
-        /// Where it is.
         endpoint: String,
-        /// Which node.
         node: NodeId,
         /// The leader it knows.
         leader: Option<NodeId>,
@@ -485,7 +404,6 @@ pub enum Event {
     LinkDown {
         /// Where it led.
         endpoint: String,
-        /// Why.
         error: LinkError,
     },
 }

@@ -45,7 +45,6 @@ pub struct Observed {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key} is a lock, and no election")]
 pub struct NotAnElection {
-    /// Which.
     pub key: Key,
 }
 

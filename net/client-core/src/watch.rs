@@ -66,7 +66,6 @@ pub enum WatchItem {
     },
     /// A change.
     Change {
-        /// Of what.
         event: Event,
         /// Earlier changes were left out, because this watch is read so slowly. They would say nothing that
         /// those that are told do not: see [`palisade_types::Happened::grant`].
@@ -115,10 +114,7 @@ pub enum WatchAction {
         endpoint: String,
     },
     /// As [`crate::Action::Hangup`].
-    Hangup {
-        /// Which.
-        link: LinkId,
-    },
+    Hangup { link: LinkId },
     /// As [`crate::Action::Send`].
     Send {
         /// On which connection.
@@ -136,7 +132,6 @@ pub enum WatchAction {
     LinkDown {
         /// Where it led.
         endpoint: String,
-        /// Why.
         error: LinkError,
     },
 }

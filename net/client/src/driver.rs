@@ -58,7 +58,6 @@ struct ClaimEntry {
     downgrading: Option<oneshot::Sender<Result<Shown, Refusal>>>,
 }
 
-/// See the module.
 pub(crate) struct Driver {
     core: Core,
     alarm: Alarm,

@@ -21,6 +21,8 @@
 //! way by then arrives all the same. Only the resource can refuse it: it stores the highest barrier
 //! it has seen and applies the rule of [`Floor`] to the [`Fence`] of each write.
 
+#![warn(missing_docs)]
+
 //!
 //! # Runtimes
 //! A client's task runs on the tokio runtime it was started on, with I/O and time enabled, and renews as long

@@ -38,6 +38,8 @@
 //! }
 //! ```
 
+#![warn(missing_docs)]
+
 #[cfg(feature = "redb")]
 mod clock;
 mod error;

@@ -13,7 +13,6 @@ use crate::paths::canonical;
 pub struct Route {
     /// The beginning of the paths, escaped or not.
     pub prefix: String,
-    /// The key.
     pub key: Key,
 }
 
@@ -35,7 +34,6 @@ pub enum RouteError {
     /// One path has two keys.
     #[error("{path} is protected by {one} and by {other}: two locks do not exclude each other")]
     Twice {
-        /// The path.
         path: String,
         /// Its first key.
         one: Key,

@@ -25,7 +25,6 @@ pub struct Authorities {
 }
 
 impl Authorities {
-    /// Their certificates.
     pub fn certificates(&self) -> &[Certificate] {
         &self.certificates
     }

@@ -15,9 +15,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file}: {problem}")]
 pub struct FileError {
-    /// Which.
     pub file: PathBuf,
-    /// Why not.
     pub problem: Problem,
 }
 
@@ -39,12 +37,7 @@ pub enum Problem {
         "this secret has mode {mode:04o} and belongs to user {owner}, so others may use it: replace it if they may \
          have, and `chmod 600` it; the group may read it only if it belongs to root (user 0)"
     )]
-    Exposed {
-        /// Its mode.
-        mode: u32,
-        /// Its owner.
-        owner: u32,
-    },
+    Exposed { mode: u32, owner: u32 },
     /// It is binary.
     #[error(
         "it is binary (DER or PKCS#12), not PEM: convert it with `openssl x509 -inform der`, `openssl pkey -inform \

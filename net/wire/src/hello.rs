@@ -71,7 +71,6 @@ pub enum Errand {
 /// A node and where it listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Which node.
     pub node: NodeId,
     /// `host:port`, for clients and peers.
     pub address: String,
@@ -108,11 +107,9 @@ pub struct PeerHello {
     pub version_min: u16,
     /// The newest.
     pub version_max: u16,
-    /// Its cluster.
     pub cluster: ClusterId,
     /// How many shards its cluster has.
     pub shards: u32,
-    /// Who it is.
     pub node: NodeId,
     /// The incarnation of its directory.
     pub incarnation: Incarnation,
@@ -201,7 +198,6 @@ impl RefusedReason {
 /// The answer of a server that will not talk. The connection is closed after it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HelloRefused {
-    /// Why.
     pub reason: RefusedReason,
     /// The same for people; cut at [`crate::TEXT_BYTES_MAX`] bytes.
     pub text: String,

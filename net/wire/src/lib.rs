@@ -72,10 +72,7 @@ pub const ADDRESS_BYTES_MAX: usize = 300;
 pub enum MessageError {
     /// The kind is another one, or of another group.
     #[error("a {found:?} frame has no place here")]
-    Unexpected {
-        /// The kind found.
-        found: Kind,
-    },
+    Unexpected { found: Kind },
     /// The body does not decode.
     #[error("the body of a {kind:?} frame is malformed: {error}")]
     Body {

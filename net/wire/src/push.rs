@@ -34,9 +34,7 @@ pub enum WatchEnd {
 pub enum Push {
     /// A claim that waited now holds its key.
     Granted {
-        /// Whose.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// What to show the resource.
         fence: Fence,
@@ -45,29 +43,20 @@ pub enum Push {
     GrantedWithNote(Box<NotedGrant>),
     /// A claim that waited does not run its slot: the slot is done, or has had its tries.
     SlotOver {
-        /// Whose.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// The slot's last run.
         run: Box<SlotRun>,
     },
     /// A claim that waited is over without a grant; or one that held, and an operator took its key.
     Finished {
-        /// Whose.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// How it ended.
         outcome: Outcome,
     },
     /// A session has ended, with everything it held.
-    SessionEnded {
-        /// Which.
-        session: SessionId,
-        /// Why.
-        cause: Cause,
-    },
+    SessionEnded { session: SessionId, cause: Cause },
     /// This node no longer leads, or knows another leader.
     LeaderChanged {
         /// The leader, if known.
@@ -81,7 +70,6 @@ pub enum Push {
     },
     /// Something that a watch selects: changes, or rows of the present state.
     Events {
-        /// Which watch.
         watch: u64,
         /// Rows of the present state may be among them; the last such push is not continued.
         present: bool,
@@ -96,17 +84,10 @@ pub enum Push {
         events: Events,
     },
     /// All that a watch selects has been told up to a revision.
-    Progress {
-        /// Which watch.
-        watch: u64,
-        /// This one.
-        upto: LogIndex,
-    },
+    Progress { watch: u64, upto: LogIndex },
     /// A watch has ended. It can be asked for anew.
     WatchEnded {
-        /// Which.
         watch: u64,
-        /// Why.
         why: WatchEnd,
         /// What happened after this revision is kept.
         oldest: LogIndex,

@@ -13,10 +13,7 @@ use crate::parts::{put_sessions, sessions};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Query {
     /// All about a key.
-    Describe {
-        /// Which.
-        key: Key,
-    },
+    Describe { key: Key },
     /// A page of keys.
     ListLocks {
         /// The last key of the page before.
@@ -39,10 +36,7 @@ pub enum Query {
         rows: u32,
     },
     /// An ephemeral key and its value.
-    Get {
-        /// Which.
-        key: Key,
-    },
+    Get { key: Key },
     /// A page of ephemeral keys with their values.
     ListValues {
         /// What the keys begin with; `None` for all.
@@ -62,10 +56,7 @@ pub enum Query {
         rows: u32,
     },
     /// The note of a key.
-    GetNote {
-        /// Which.
-        key: Key,
-    },
+    GetNote { key: Key },
     /// A page of notes.
     ListNotes {
         /// What the keys begin with; `None` for all.
@@ -102,10 +93,7 @@ pub enum Query {
     /// The names of this connection, and whether an access document is in force.
     WhoAmI,
     /// Whom the sessions belong to that [`Query::Describe`] shows as holders and waiters.
-    KeyActors {
-        /// Of this key.
-        key: Key,
-    },
+    KeyActors { key: Key },
     /// Whom sessions belong to.
     SessionActors {
         /// At most [`crate::RENEW_SESSIONS_MAX`].
@@ -124,7 +112,6 @@ pub enum Query {
     PlanBackup,
     /// A chunk of a snapshot that a plan has named.
     ReadSnapshot {
-        /// Which snapshot.
         id: SnapshotId,
         /// Which chunk, from 0.
         chunk: u32,

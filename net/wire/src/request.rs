@@ -48,26 +48,18 @@ pub enum Request {
     Attach {
         /// The token it was opened with.
         token: SessionToken,
-        /// The session.
         session: SessionId,
     },
     /// Renews sessions attached to this connection, at most [`crate::RENEW_SESSIONS_MAX`].
-    Renew {
-        /// Which.
-        sessions: Vec<SessionId>,
-    },
+    Renew { sessions: Vec<SessionId> },
     /// Ends a session and everything it holds.
-    CloseSession {
-        /// Which.
-        session: SessionId,
-    },
+    CloseSession { session: SessionId },
     /// Asks for a key. Repeating it with the same ticket is harmless.
     Acquire {
         /// For whom.
         session: SessionId,
         /// The claim's number in its session, from 1.
         ticket: Ticket,
-        /// The key.
         key: Key,
         /// What the lock is for.
         class: Class,
@@ -82,14 +74,12 @@ pub enum Request {
     },
     /// Gives a claim up, whatever became of it: granted, waiting or never seen.
     Release {
-        /// Whose.
         session: SessionId,
         /// The ticket of the acquire.
         ticket: Ticket,
     },
     /// Withdraws a claim that waits. If it was granted first, the answer is the grant.
     Cancel {
-        /// Whose.
         session: SessionId,
         /// The ticket of the acquire.
         ticket: Ticket,
@@ -107,15 +97,12 @@ pub enum Request {
     Operate {
         /// Who does it.
         by: Name,
-        /// Why.
         reason: Name,
-        /// What.
         act: OperatorAct,
     },
     /// Turns an exclusive grant into a shared one under a new ticket, as a new grant. Repeating it is
     /// harmless.
     Downgrade {
-        /// Whose.
         session: SessionId,
         /// The ticket that takes over the claim.
         ticket: Ticket,
@@ -137,7 +124,6 @@ pub enum Request {
     },
     /// Changes the value of a leader. Repeating it with the same ticket is harmless.
     Proclaim {
-        /// Whose.
         session: SessionId,
         /// The number of the command in its session, from 1.
         ticket: Ticket,
@@ -148,22 +134,18 @@ pub enum Request {
     },
     /// Gives an ephemeral key of a session a value. Repeating it with the same ticket is harmless.
     Put {
-        /// Whose.
         session: SessionId,
         /// The number of the command in its session, from 1.
         ticket: Ticket,
-        /// The key.
         key: Key,
         /// At most [`VALUE_BYTES_MAX`](palisade_types::limits::VALUE_BYTES_MAX) bytes.
         value: Value,
     },
     /// Removes an ephemeral key of a session. Repeating it with the same ticket is harmless.
     Delete {
-        /// Whose.
         session: SessionId,
         /// The number of the command in its session, from 1.
         ticket: Ticket,
-        /// The key.
         key: Key,
     },
     /// Puts on record that a key protects a resource. Belongs to no session, and repeating it is harmless.
@@ -187,7 +169,6 @@ pub enum Request {
     },
     /// Writes the note of a key that the session holds exclusively.
     SetNote {
-        /// Whose.
         session: SessionId,
         /// The number of this command.
         ticket: Ticket,
@@ -200,13 +181,11 @@ pub enum Request {
     },
     /// Claims the key of a job, to run a slot.
     Once {
-        /// Whose claim.
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
         /// The job.
         key: Key,
-        /// The slot.
         slot: Name,
         /// The slot runs only if it was granted fewer times than this.
         tries: NonZeroU16,
@@ -215,7 +194,6 @@ pub enum Request {
     },
     /// Records the result of a run, and releases the key of its job.
     FinishRun {
-        /// Whose.
         session: SessionId,
         /// The number of this command.
         ticket: Ticket,

@@ -300,7 +300,6 @@ impl Cluster {
         true
     }
 
-    /// Delivers one packet.
     pub(crate) fn deliver(&mut self, packet: Packet) {
         let now = self.now;
         let node = self.node(packet.to.0);

@@ -26,7 +26,6 @@ pub enum MakeError {
     /// The file.
     #[error("{}: {error}", path.display())]
     File {
-        /// Which.
         path: PathBuf,
         /// What is wrong with it.
         error: RestoreError,

@@ -65,34 +65,21 @@ const KEYS: [&str; 35] = [
 pub enum ConfigError {
     /// The file cannot be read.
     #[error("{file}: cannot be read: {error}")]
-    Read {
-        /// Which.
-        file: PathBuf,
-        /// Why.
-        error: std::io::Error,
-    },
+    Read { file: PathBuf, error: std::io::Error },
     /// The file is no TOML, or a value has the wrong type.
     #[error("{file}: {message}")]
     Syntax {
-        /// Which.
         file: PathBuf,
         /// What, where.
         message: String,
     },
     /// A key nobody knows.
     #[error("{file}: unknown key `{key}`{}", Suggest(key))]
-    UnknownKey {
-        /// Which.
-        file: PathBuf,
-        /// The key.
-        key: String,
-    },
+    UnknownKey { file: PathBuf, key: String },
     /// A value makes no sense.
     #[error("{file}: `{key}` {why}")]
     Value {
-        /// Which.
         file: PathBuf,
-        /// The key.
         key: &'static str,
         /// What is wrong with it.
         why: String,
@@ -104,7 +91,6 @@ pub enum ConfigError {
          or set `insecure = true` if you trust the network"
     )]
     Exposed {
-        /// Which.
         file: PathBuf,
         /// The address.
         listen: SocketAddr,

@@ -28,46 +28,30 @@ pub const PRIVATE: u32 = 0o600;
 pub enum DirectoryError {
     /// There is no such directory.
     #[error("{}: no such directory: make it with `palisade format`", dir.display())]
-    Missing {
-        /// Which.
-        dir: PathBuf,
-    },
+    Missing { dir: PathBuf },
     /// It is empty, or a format of it was never finished.
     #[error("{}: not formatted: make it with `palisade format`. A member that lost its data needs `palisade member add` \
          with a new number instead", dir.display())]
-    Unformatted {
-        /// Which.
-        dir: PathBuf,
-    },
+    Unformatted { dir: PathBuf },
     /// It holds other things.
     #[error("{}: holds `{entry}` and no {IDENTITY_FILE}: this is no directory of a Palisade node, it is left alone", dir.display())]
     Foreign {
-        /// Which.
         dir: PathBuf,
         /// One of the things in it.
         entry: String,
     },
     /// Another process uses it.
     #[error("{}: in use by another process, which has locked it", dir.display())]
-    InUse {
-        /// Which.
-        dir: PathBuf,
-    },
+    InUse { dir: PathBuf },
     /// What it holds cannot be used.
     #[error("{}: {error}", dir.display())]
-    Recover {
-        /// Which.
-        dir: PathBuf,
-        /// Why.
-        error: RecoverError,
-    },
+    Recover { dir: PathBuf, error: RecoverError },
     /// The cluster was at a later version than this node supports.
     #[error(
         "{}: it is of a cluster at version {version}, and this node supports up to {supports}: start it with a build that \
          supports it, and without a `hold_version` below it; nothing was changed", dir.display()
     )]
     Ahead {
-        /// Which.
         dir: PathBuf,
         /// That of the cluster.
         version: ClusterVersion,
@@ -76,12 +60,7 @@ pub enum DirectoryError {
     },
     /// The state in its snapshot cannot be used.
     #[error("{}: {error}", dir.display())]
-    State {
-        /// Which.
-        dir: PathBuf,
-        /// Why.
-        error: StateError,
-    },
+    State { dir: PathBuf, error: StateError },
     /// It is another user's.
     #[error(
         "{}: permission denied: it belongs to user {owner}, and this runs as user {user}. Run it as the owner, or give the \
@@ -92,7 +71,6 @@ pub enum DirectoryError {
         dir: PathBuf,
         /// What in it could not be opened.
         path: PathBuf,
-        /// Whose it is.
         owner: u32,
         /// Who has tried.
         user: u32,
@@ -104,7 +82,6 @@ pub enum DirectoryError {
         path: PathBuf,
         /// What was tried.
         op: &'static str,
-        /// Why not.
         error: io::Error,
     },
 }

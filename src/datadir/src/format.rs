@@ -30,7 +30,6 @@ pub const MEMBERS_MAX: usize = INITIAL_MEMBERS_MAX;
 pub struct FormatSpec {
     /// The cluster's name: equal on all members.
     pub cluster: Name,
-    /// This node.
     pub node: NodeId,
     /// Where each member is reached, this node included, as `host:port`: equal on all members.
     pub peers: BTreeMap<NodeId, String>,
@@ -187,7 +186,6 @@ pub(crate) fn make_new(dir: &Path, spec: &FormatSpec, cluster: Cluster<'_>) -> R
 /// Which cluster a directory is made for.
 #[derive(Clone, Copy, Debug)]
 pub struct Cluster<'a> {
-    /// Its id.
     pub id: ClusterId,
     /// The members it was formed of; none while it is to be formed, of those in the spec.
     pub founders: &'a [(NodeId, Incarnation)],

@@ -13,7 +13,6 @@ use crate::directory::{self, DirectoryError, DirectoryLock, DirectorySource};
 /// What a directory holds. As long as this lives no node can use it.
 #[derive(Debug)]
 pub struct NodeView {
-    /// Whose it is.
     pub identity: Identity,
     /// One copy of that is unreadable.
     pub identity_damaged: bool,

@@ -30,21 +30,15 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::EndSession`].
     EndSession {
-        /// Which.
         session: SessionId,
-        /// Why.
         cause: Cause,
         /// How many of its keys to release in this same entry.
         release_now: u32,
     },
     /// See [`Command::Sweep`].
-    Sweep {
-        /// How many.
-        releases: u32,
-    },
+    Sweep { releases: u32 },
     /// See [`Command::Acquire`].
     Acquire {
-        /// Whose claim.
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
@@ -63,14 +57,12 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::Release`].
     Release {
-        /// Whose claim.
         session: SessionId,
         /// The ticket of its acquire.
         ticket: Ticket,
     },
     /// See [`Command::Cancel`].
     Cancel {
-        /// Whose claim.
         session: SessionId,
         /// The ticket of its acquire.
         ticket: Ticket,
@@ -79,9 +71,7 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::Operator`].
     Operator {
-        /// Who.
         by: &'a str,
-        /// Why.
         reason: &'a str,
         /// What is to be done.
         act: ActRef<'a>,
@@ -90,7 +80,6 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::Downgrade`].
     Downgrade {
-        /// Whose claim.
         session: SessionId,
         /// The ticket that takes over the claim.
         ticket: Ticket,
@@ -99,7 +88,6 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::Campaign`].
     Campaign {
-        /// Whose claim.
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
@@ -112,7 +100,6 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::Proclaim`].
     Proclaim {
-        /// Whose.
         session: SessionId,
         /// The number of this command.
         ticket: Ticket,
@@ -123,22 +110,18 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::Put`].
     Put {
-        /// Whose key.
         session: SessionId,
         /// The number of the command.
         ticket: Ticket,
-        /// Which key.
         key: &'a str,
         /// Its bytes.
         value: &'a [u8],
     },
     /// See [`Command::Delete`].
     Delete {
-        /// Whose key.
         session: SessionId,
         /// The number of the command.
         ticket: Ticket,
-        /// Which key.
         key: &'a str,
     },
     /// See [`Command::ClaimResource`].
@@ -165,7 +148,6 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::SetNote`].
     SetNote {
-        /// Whose.
         session: SessionId,
         /// The number of this command.
         ticket: Ticket,
@@ -178,13 +160,11 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::Once`].
     Once {
-        /// Whose claim.
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
         /// The job.
         key: &'a str,
-        /// The slot.
         slot: &'a str,
         /// The slot runs only if it was granted fewer times than this.
         tries: NonZeroU16,
@@ -193,7 +173,6 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::FinishRun`].
     FinishRun {
-        /// Whose.
         session: SessionId,
         /// The number of this command.
         ticket: Ticket,

@@ -47,50 +47,30 @@ pub enum Effect {
     Reply(Reply),
     /// A waiter now holds the key, by another's release or end.
     Granted {
-        /// Whose claim.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// What to show the resource.
         fence: Fence,
     },
     /// An operator took a claim's key away; its session lives on.
-    Forced {
-        /// Whose claim.
-        session: SessionId,
-        /// Which claim.
-        ticket: Ticket,
-    },
+    Forced { session: SessionId, ticket: Ticket },
     /// A waiter has lost the right to its key. The ticket is finished as refused.
-    Dismissed {
-        /// Whose claim.
-        session: SessionId,
-        /// Which claim.
-        ticket: Ticket,
-    },
+    Dismissed { session: SessionId, ticket: Ticket },
     /// A waiter does not run its slot: the slot is done, or has had its tries. The ticket is finished.
     SlotOver {
-        /// Whose claim.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// The slot's last run.
         run: Box<SlotRun>,
     },
     /// A session was opened: its clock starts. Not repeated when its open is.
     SessionOpened {
-        /// Its id.
         session: SessionId,
         /// Its TTL in milliseconds.
         ttl_ms: u32,
     },
     /// A session has ended. Said once for each.
-    SessionEnded {
-        /// Its id.
-        session: SessionId,
-        /// Why.
-        cause: Cause,
-    },
+    SessionEnded { session: SessionId, cause: Cause },
     /// What is known of leaderships has changed: see [`Machine::leaderships`].
     Leaderships,
 }
@@ -101,25 +81,18 @@ pub enum ApplyError {
     /// Its bytes are no command.
     #[error("the command at {index} does not decode: {error}")]
     Malformed {
-        /// Where.
         index: LogIndex,
         /// What is wrong.
         error: DecodeError,
     },
     /// It raises the cluster to a version that this build does not know.
     #[error("the command at {index} raises the cluster version to {version}")]
-    Newer {
-        /// Where.
-        index: LogIndex,
-        /// To this one.
-        version: ClusterVersion,
-    },
+    Newer { index: LogIndex, version: ClusterVersion },
 }
 
 /// A live session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionView<'a> {
-    /// Its id.
     pub session: SessionId,
     /// Its TTL in milliseconds.
     pub ttl_ms: u32,

@@ -33,7 +33,6 @@ pub struct Leadership {
     pub ago_ms: u64,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Roll {
     /// Live sessions, each with the leadership under which it was last heard, or opened. Those that are missing have not been heard

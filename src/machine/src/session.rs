@@ -137,7 +137,6 @@ impl Sessions {
         self.tag_bytes
     }
 
-    /// How many live.
     pub(crate) fn live(&self) -> usize {
         self.order.len()
     }

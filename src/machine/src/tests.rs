@@ -44,7 +44,6 @@ pub(crate) struct World {
     watcher: news::Watcher,
     pub(crate) index: u64,
     pub(crate) clock_ms: u64,
-    /// What was applied.
     log: Vec<(Applied, Vec<u8>)>,
 }
 

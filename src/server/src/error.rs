@@ -22,7 +22,6 @@ pub enum ServeError {
     /// The configuration does not fit the identity.
     #[error("{file}: `peers` names nodes {found:?}, the cluster was formatted with {expected:?}")]
     Members {
-        /// The file.
         file: String,
         /// The nodes it names.
         found: Vec<NodeId>,
@@ -38,7 +37,6 @@ pub enum ServeError {
          directories may have been swapped; put each back in its place"
     )]
     AnothersAddress {
-        /// The file.
         file: String,
         /// Where it listens.
         address: SocketAddr,
@@ -75,30 +73,18 @@ pub enum ServeError {
     },
     /// Too few files may be open.
     #[error("only {limit} files may be open: raise it (ulimit -n, LimitNOFILE=)")]
-    Files {
-        /// The limit.
-        limit: u64,
-    },
+    Files { limit: u64 },
     /// A port is taken.
     #[error("{address}: the port is taken by another process")]
-    PortTaken {
-        /// The address.
-        address: SocketAddr,
-    },
+    PortTaken { address: SocketAddr },
     /// An address cannot be listened on.
     #[error("{address}: cannot listen: {error}")]
-    Listen {
-        /// The address.
-        address: SocketAddr,
-        /// Why not.
-        error: io::Error,
-    },
+    Listen { address: SocketAddr, error: io::Error },
     /// The system refused something else.
     #[error("{what}: {error}")]
     Host {
         /// What was tried.
         what: &'static str,
-        /// Why not.
         error: io::Error,
     },
     /// A core's thread failed.

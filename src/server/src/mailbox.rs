@@ -10,7 +10,6 @@ use rustix::event::{EventfdFlags, eventfd};
 /// The weight of an item that wakes a core whatever it waits for.
 pub(crate) const URGENT: usize = usize::MAX;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Mailbox<T> {
     state: Mutex<State<T>>,

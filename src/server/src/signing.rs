@@ -19,35 +19,19 @@ const KEY_BYTES_MAX: u64 = 16 << 10;
 pub enum SigningKeyError {
     /// The file cannot be read.
     #[error("{file}: the key of `fence_signing_key` cannot be read: {error}")]
-    Read {
-        /// Which.
-        file: PathBuf,
-        /// Why not.
-        error: io::Error,
-    },
+    Read { file: PathBuf, error: io::Error },
     /// It is a directory, a pipe or the like.
     #[error("{file}: `fence_signing_key` names no plain file")]
-    NoFile {
-        /// Which.
-        file: PathBuf,
-    },
+    NoFile { file: PathBuf },
     /// Others than its owner may read or write it.
     #[error(
         "{file}: the key of `fence_signing_key` has mode {mode:04o} and belongs to user {owner}, so others may use it: replace \
          it if they may have, and `chmod 600` it; only of a file of root's (user 0) may the group read"
     )]
-    Exposed {
-        /// Which.
-        file: PathBuf,
-        /// Its mode.
-        mode: u32,
-        /// Whose it is.
-        owner: u32,
-    },
+    Exposed { file: PathBuf, mode: u32, owner: u32 },
     /// It is no key.
     #[error("{file}: `fence_signing_key`: {why}")]
     Key {
-        /// Which.
         file: PathBuf,
         /// What is wrong with it.
         why: KeyError,

@@ -71,7 +71,6 @@ pub(crate) struct Chunk {
 }
 
 impl Chunk {
-    /// The bytes.
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.buffer[..self.len]
     }

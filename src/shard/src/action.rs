@@ -58,13 +58,9 @@ impl Actions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
     /// This node leads.
-    Leading {
-        /// In this term.
-        term: Term,
-    },
+    Leading { term: Term },
     /// It leads and has applied an entry of its own term: it serves.
     Serving {
-        /// In this term.
         term: Term,
         /// Sessions whose clocks it started.
         sessions: u64,
@@ -86,21 +82,11 @@ pub enum Note {
         term: Term,
     },
     /// It follows.
-    Following {
-        /// That leader.
-        leader: NodeId,
-        /// In this term.
-        term: Term,
-    },
+    Following { leader: NodeId, term: Term },
     /// The members are these from here on.
     Members(Members),
     /// A session ended.
-    SessionEnded {
-        /// Which.
-        session: SessionId,
-        /// Why.
-        cause: Cause,
-    },
+    SessionEnded { session: SessionId, cause: Cause },
     /// A snapshot of the own state is durable; the log may be cut behind it.
     SnapshotTaken(SnapshotId),
     /// A client was told what a backup is made of, and fetches that: it will hold all there is, the tokens of live
@@ -113,7 +99,6 @@ pub enum Note {
     SnapshotGivenUp {
         /// Of the state after this index.
         last: LogIndex,
-        /// Why.
         why: String,
     },
     /// A leader's snapshot took the place of this node's state and log.
@@ -215,7 +200,6 @@ pub enum Stage {
 /// A block went through a stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Passed {
-    /// Which stage.
     pub stage: Stage,
     /// How long it took, to the beginning of the turn that saw its end.
     pub took: Duration,

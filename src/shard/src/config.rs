@@ -9,9 +9,7 @@ use crate::watch::WatchConfig;
 /// The configuration of a shard. All sizes and times are this node's own, but for `limits`.
 #[derive(Clone, Debug)]
 pub struct ShardConfig {
-    /// This node.
     pub node: NodeId,
-    /// This shard.
     pub shard: ShardId,
     /// The consensus.
     pub raft: palisade_raft::Config,

@@ -5,9 +5,7 @@
 pub struct Counters {
     /// Blocks this node sealed as a leader.
     pub blocks_sealed: u64,
-    /// Commands applied.
     pub commands_applied: u64,
-    /// Blocks applied.
     pub blocks_applied: u64,
     /// Renewals acknowledged, sessions counted.
     pub renewals: u64,

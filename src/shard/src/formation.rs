@@ -66,11 +66,9 @@ pub enum Stranger {
          Start it with the directory it had, or replace it under a new number"
     )]
     OtherIncarnation {
-        /// Who.
         node: NodeId,
         /// What it showed.
         shown: Incarnation,
-        /// What is known.
         known: Incarnation,
     },
 }

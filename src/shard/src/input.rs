@@ -22,38 +22,22 @@ pub enum Input {
         request: Request,
     },
     /// A client's connection has proved who it is, before its first request. Without this it is anonymous.
-    Identified {
-        /// Which.
-        conn: ConnId,
-        /// Who.
-        caller: Arc<Caller>,
-    },
+    Identified { conn: ConnId, caller: Arc<Caller> },
     /// A client's connection is gone.
-    ConnClosed {
-        /// Which.
-        conn: ConnId,
-    },
+    ConnClosed { conn: ConnId },
     /// A client's connection takes no more of what is pushed for its watches, until
     /// [`Input::Cleared`].
-    Congested {
-        /// Which.
-        conn: ConnId,
-    },
+    Congested { conn: ConnId },
     /// It takes more again.
-    Cleared {
-        /// Which.
-        conn: ConnId,
-    },
+    Cleared { conn: ConnId },
     /// A message of another node, whose identity the connection has proved.
     Peer {
         /// Who sent it.
         from: NodeId,
-        /// The message.
         message: Message,
     },
     /// Another node has introduced itself, or is gone.
     Supports {
-        /// Which.
         node: NodeId,
         /// The highest version of the cluster that it supports; `None`: it is gone, and may come back with
         /// another build.
@@ -63,23 +47,16 @@ pub enum Input {
     Report {
         /// Who sent it.
         from: NodeId,
-        /// What.
         report: StateReport,
     },
     /// A core has handed in everything of its clients that was readable when the drain
     /// [`crate::Actions::drain`] asks for began.
-    Drained {
-        /// Which core.
-        core: CoreId,
-        /// Which drain.
-        drain: DrainId,
-    },
+    Drained { core: CoreId, drain: DrainId },
     /// This node is about to stop: if it leads, it hands over. [`crate::Shard::is_handing_over`] tells how long
     /// that goes on.
     HandOver,
     /// The disk is done with an operation.
     Disk {
-        /// Which.
         id: OpId,
         /// How it ended.
         result: DiskResult,

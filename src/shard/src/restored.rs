@@ -23,12 +23,7 @@ pub enum RestoreError {
     State(#[from] SnapshotFault),
     /// A block in it.
     #[error("the command at {index} in the backup cannot be applied: {why}")]
-    Apply {
-        /// Where.
-        index: LogIndex,
-        /// Why not.
-        why: String,
-    },
+    Apply { index: LogIndex, why: String },
     /// The epochs.
     #[error(transparent)]
     Floor(#[from] FloorError),
@@ -49,7 +44,6 @@ pub struct FirstState {
     pub cluster: ClusterId,
     /// The name of the snapshot.
     pub id: SnapshotId,
-    /// Its chunks.
     pub chunks: Vec<Vec<u8>>,
 }
 

@@ -5,7 +5,6 @@ use core::hash::{BuildHasher, Hash};
 use foldhash::fast::FixedState;
 use palisade_machine::Index;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Table<K, V> {
     entries: Index<(K, V)>,

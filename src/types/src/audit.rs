@@ -70,9 +70,7 @@ pub struct AuditRow {
     pub what: String,
     /// The operator, or the owner of the session. `None` where the log has no name.
     pub by: Option<Actor>,
-    /// The key.
     pub key: Option<Key>,
-    /// The session.
     pub session: Option<SessionId>,
     /// The epoch of the grant.
     pub epoch: Option<Epoch>,

@@ -15,7 +15,6 @@ pub const BACKUP_BLOCKS_BYTES: usize = 256 << 10;
 pub struct BackupPlan {
     /// Who answers.
     pub node: NodeId,
-    /// Its cluster.
     pub cluster: ClusterId,
     /// The cluster's name.
     pub name: Name,

@@ -20,7 +20,6 @@ pub enum DecodeError {
     Unknown {
         /// The field.
         what: &'static str,
-        /// Its value.
         value: u64,
     },
     /// A list or value is longer than it may be.

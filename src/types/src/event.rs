@@ -29,7 +29,6 @@ pub struct Event {
     pub session: SessionId,
     /// The owner tag of that session.
     pub owner: Option<Name>,
-    /// What happened.
     pub what: Happened,
 }
 
@@ -178,7 +177,6 @@ impl Events {
         self.count
     }
 
-    /// Their bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }

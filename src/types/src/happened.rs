@@ -120,10 +120,7 @@ pub enum Happened {
         ttl_ms: u32,
     },
     /// The session has ended. Its keys are released by events of their own.
-    SessionEnded {
-        /// Why.
-        cause: Cause,
-    },
+    SessionEnded { cause: Cause },
     /// Present state: the ephemeral key exists.
     Stands {
         /// The revision of its first put.
@@ -132,14 +129,12 @@ pub enum Happened {
         modified: LogIndex,
         /// The session has ended: a sweep is about to remove the key.
         ending: bool,
-        /// Its value.
         value: Value,
     },
     /// The session gave the ephemeral key a value.
     Put {
         /// The revision of its first put: that of the event if the key is new.
         created: LogIndex,
-        /// Its value.
         value: Value,
     },
     /// The session deleted the ephemeral key.

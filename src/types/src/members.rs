@@ -73,7 +73,6 @@ impl MemberRecord {
 /// What all members of a cluster agree on for ever.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Charter {
-    /// The cluster's id.
     pub cluster: ClusterId,
     /// Its name, for people.
     pub name: Name,

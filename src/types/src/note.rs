@@ -35,18 +35,14 @@ impl Note {
 /// A key in a listing of notes. List them to find notes that nobody needs any more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoteRow {
-    /// The key.
     pub key: Key,
-    /// Its note.
     pub note: Note,
 }
 
 /// The grant of a key that has a note.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotedGrant {
-    /// Whose.
     pub session: SessionId,
-    /// Which claim.
     pub ticket: Ticket,
     /// What to show the resource.
     pub fence: Fence,
@@ -59,7 +55,6 @@ pub struct NotedGrant {
 pub struct NoteEvent {
     /// The revision of the change, or that of the present state.
     pub revision: LogIndex,
-    /// The key.
     pub key: Key,
     /// The writer. It is 0-0 in the present state, and when an operator retired the key.
     pub session: SessionId,

@@ -61,7 +61,6 @@ impl fmt::Display for RunState {
 pub struct SlotRun {
     /// The job.
     pub key: Key,
-    /// The slot.
     pub slot: Name,
     /// How the run went.
     pub state: RunState,

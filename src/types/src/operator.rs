@@ -20,26 +20,18 @@ const CHANGE_VOTERS: u8 = 8;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OperatorAct {
     /// Positive knowledge that the session's owner is dead: no need to wait for its TTL.
-    ReportDead {
-        /// Which session.
-        session: SessionId,
-    },
+    ReportDead { session: SessionId },
     /// Ends a session whose owner may well be alive.
-    Evict {
-        /// Which session.
-        session: SessionId,
-    },
+    Evict { session: SessionId },
     /// Takes a key from its holder, whose session lives on. Safe *because of fencing*: an unfenced
     /// resource is open to the old holder until that one notices.
     ForceRelease {
-        /// Which key.
         key: Key,
         /// Only if this grant still holds it.
         epoch: Epoch,
     },
     /// Forgets the record of a key that nobody holds or awaits, and with it the key's class.
     Retire {
-        /// Which key.
         key: Key,
         /// Only if this was its last grant.
         epoch: Epoch,
@@ -68,7 +60,6 @@ pub enum OperatorAct {
     },
     /// Changes who votes: a learner comes in, a member goes for ever, or one takes the place of the other.
     ChangeVoters {
-        /// Who comes in.
         come: Option<NodeId>,
         /// Who goes.
         go: Option<NodeId>,

@@ -39,54 +39,34 @@ pub enum Refusal {
     QuotaExceeded {
         /// Of what, for people. Programs ask [`Refusal::limit_kind`].
         what: String,
-        /// The limit.
         limit: u64,
     },
     /// The disk of that node is full, and without it no majority of nodes has room for more; releases, renewals
     /// and reads still pass.
     #[error("the disk of node {node} is full: make room there")]
-    DiskFull {
-        /// Which node.
-        node: NodeId,
-    },
+    DiskFull { node: NodeId },
     /// The session has ended; so have its locks and waits.
     #[error("session {session} {}", Gone(*cause))]
-    SessionEnded {
-        /// Which.
-        session: SessionId,
-        /// Why.
-        cause: Cause,
-    },
+    SessionEnded { session: SessionId, cause: Cause },
     /// This connection has not presented the session's token.
     #[error("session {session} is not attached to this connection: present its token first")]
-    NotAttached {
-        /// Which.
-        session: SessionId,
-    },
+    NotAttached { session: SessionId },
     /// The session holds and awaits as many keys, or as many ranges of tickets, as it may.
     #[error("the session is full: at most {limit} {what}")]
     SessionFull {
         /// Of what, for people. Programs ask [`Refusal::limit_kind`].
         what: String,
-        /// The limit.
         limit: u64,
     },
     /// The key lives under another class.
     #[error("the key is {has}: a key has one class while its record lives")]
-    ClassMismatch {
-        /// Its class.
-        has: Class,
-    },
+    ClassMismatch { has: Class },
     /// The ticket is known with other parameters.
     #[error("ticket {ticket} was used for something else")]
-    TicketMismatch {
-        /// Which.
-        ticket: Ticket,
-    },
+    TicketMismatch { ticket: Ticket },
     /// The ticket is finished; repeating it changes nothing.
     #[error("ticket {ticket} is finished: {outcome}")]
     TicketFinished {
-        /// Which.
         ticket: Ticket,
         /// How it ended.
         outcome: Outcome,
@@ -102,7 +82,6 @@ pub enum Refusal {
     /// The ephemeral key is another session's, which lives or whose keys are about to be removed.
     #[error("the ephemeral key belongs to session {session}{}", Owner(owner.as_ref()))]
     OwnedByOther {
-        /// Whose it is.
         session: SessionId,
         /// The owner tag of that session.
         owner: Option<Name>,
@@ -120,10 +99,7 @@ pub enum Refusal {
     },
     /// Leadership cannot be handed to a node that does not vote.
     #[error("node {node} is not a voter of this cluster")]
-    NotAVoter {
-        /// Which.
-        node: NodeId,
-    },
+    NotAVoter { node: NodeId },
     /// The leadership that was to be handed over is not that of the present term.
     #[error(
         "the leadership of term {asked} is over, or already where it was to go: node {leader} leads in term {term}"
@@ -148,7 +124,6 @@ pub enum Refusal {
     /// A learner cannot vote before it has nearly all of the log: a voter that lacks much is one that is missing.
     #[error("node {node} is {behind} commands behind{}: it can vote once it has caught up", Silent(*answers))]
     NotCaughtUp {
-        /// Which.
         node: NodeId,
         /// How many commands its disk lacks.
         behind: u64,
@@ -183,10 +158,7 @@ pub enum Refusal {
     ClusterReset,
     /// The request breaks a rule, or the caller lacks a right ([`Refusal::is_not_allowed`]). Sending it again is useless.
     #[error("{}{reason}", if reason.starts_with(NOT_ALLOWED) { "" } else { "bad request: " })]
-    BadRequest {
-        /// Which rule.
-        reason: String,
-    },
+    BadRequest { reason: String },
 }
 
 /// Begins the reason of a refusal for lack of a right, which has no variant of its own because programs match on all

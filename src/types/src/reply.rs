@@ -174,9 +174,7 @@ pub struct WaiterInfo {
 pub struct Transition {
     /// When: the revision.
     pub revision: LogIndex,
-    /// What.
     pub kind: TransitionKind,
-    /// Whose session.
     pub session: SessionId,
     /// The epoch granted or ended.
     pub epoch: Epoch,
@@ -187,7 +185,6 @@ pub struct Transition {
 /// The holders, queue and recent history of a key. Read it to find out why an acquire waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// The key.
     pub key: Key,
     /// Its class; `None` when the key has no record.
     pub class: Option<Class>,
@@ -213,9 +210,7 @@ pub struct Description {
 /// A key in a listing of locks, for an overview. A [`Description`] has the details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockRow {
-    /// The key.
     pub key: Key,
-    /// Its class.
     pub class: Class,
     /// The last epoch granted.
     pub epoch: Epoch,
@@ -230,11 +225,9 @@ pub struct LockRow {
 /// An ephemeral key and its value: there as long as the session that put it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValueRow {
-    /// The key.
     pub key: Key,
     /// At most [`crate::limits::VALUE_BYTES_MAX`] bytes.
     pub value: Value,
-    /// Whose it is.
     pub session: SessionId,
     /// The owner tag of that session.
     pub owner: Option<Name>,
@@ -249,7 +242,6 @@ pub struct ValueRow {
 /// A resource in a listing, and the keys that claim to protect it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceRow {
-    /// The resource.
     pub resource: Name,
     /// How many keys claim it: one, unless there is a conflict.
     pub count: u32,
@@ -260,7 +252,6 @@ pub struct ResourceRow {
 /// A session in a listing. Use it to find the id of a session to evict or report dead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionRow {
-    /// The session.
     pub session: SessionId,
     /// Its owner tag.
     pub owner: Option<Name>,
@@ -359,7 +350,6 @@ impl fmt::Display for Consistency {
 pub enum Reply {
     /// The session is open (again, for a repeated token) and attached to this connection.
     Opened {
-        /// Its id.
         session: SessionId,
         /// The TTL granted, in milliseconds.
         ttl_ms: u32,
@@ -370,7 +360,6 @@ pub enum Reply {
     },
     /// The session is attached to this connection. This is no renewal.
     Attached {
-        /// Its id.
         session: SessionId,
         /// Its TTL, in milliseconds.
         ttl_ms: u32,
@@ -381,24 +370,17 @@ pub enum Reply {
         refused: Vec<Refusal>,
     },
     /// The session is closed, by this request or an earlier one.
-    SessionClosed {
-        /// Its id.
-        session: SessionId,
-    },
+    SessionClosed { session: SessionId },
     /// The claim holds the key.
     Granted {
-        /// Whose.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// What to show the resource.
         fence: Fence,
     },
     /// The claim stands in the queue; the grant is pushed.
     Queued {
-        /// Whose.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// How many are ahead of it, the holder not counted.
         place: u32,
@@ -407,9 +389,7 @@ pub enum Reply {
     },
     /// The claim did not want to wait. Its ticket is finished.
     Denied {
-        /// Whose.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// How many wait.
         waiting: u32,
@@ -418,9 +398,7 @@ pub enum Reply {
     },
     /// The claim is over: the answer to release and cancel, and what a claim gets that timed out.
     Finished {
-        /// Whose.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// How it ended.
         outcome: Outcome,
@@ -436,7 +414,6 @@ pub enum Reply {
     Locks {
         /// Consistency and revision.
         read: ReadMark,
-        /// The rows.
         rows: Vec<LockRow>,
         /// There are more, after the last of these.
         more: bool,
@@ -445,7 +422,6 @@ pub enum Reply {
     Sessions {
         /// Consistency and revision.
         read: ReadMark,
-        /// The rows.
         rows: Vec<SessionRow>,
         /// There are more, after the last of these.
         more: bool,
@@ -459,14 +435,12 @@ pub enum Reply {
     OperatorActs {
         /// Consistency and revision.
         read: ReadMark,
-        /// The rows.
         rows: Vec<OperatorRow>,
         /// There are more, after the last of these.
         more: bool,
     },
     /// The ephemeral key has its value.
     PutDone {
-        /// Whose it is.
         session: SessionId,
         /// The ticket of the put.
         ticket: Ticket,
@@ -475,7 +449,6 @@ pub enum Reply {
     },
     /// The ephemeral key is gone.
     Deleted {
-        /// Whose it was.
         session: SessionId,
         /// The ticket of the delete.
         ticket: Ticket,
@@ -493,7 +466,6 @@ pub enum Reply {
     Values {
         /// Consistency and revision.
         read: ReadMark,
-        /// The rows.
         rows: Vec<ValueRow>,
         /// There are more, after the last of these.
         more: bool,
@@ -511,7 +483,6 @@ pub enum Reply {
     Resources {
         /// Consistency and revision.
         read: ReadMark,
-        /// The rows.
         rows: Vec<ResourceRow>,
         /// There are more, after the last of these.
         more: bool,
@@ -520,7 +491,6 @@ pub enum Reply {
     BackupPlanned {
         /// Consistency and revision.
         read: ReadMark,
-        /// What.
         plan: Box<BackupPlan>,
     },
     /// A chunk of a snapshot.
@@ -552,7 +522,6 @@ pub enum Reply {
         watch: u64,
         /// Whose revisions it tells.
         cluster: ClusterIdentity,
-        /// Of which shard.
         shard: ShardId,
         /// Nothing is pushed that is not behind this revision.
         revision: LogIndex,
@@ -566,9 +535,7 @@ pub enum Reply {
     GrantedWithNote(Box<NotedGrant>),
     /// The slot does not run: it is done, or has had its tries. The ticket is finished.
     SlotOver {
-        /// Whose.
         session: SessionId,
-        /// Which claim.
         ticket: Ticket,
         /// The slot's last run.
         run: Box<SlotRun>,
@@ -584,7 +551,6 @@ pub enum Reply {
     Notes {
         /// Consistency and revision.
         read: ReadMark,
-        /// The rows.
         rows: Vec<NoteRow>,
         /// There are more, after the last of these.
         more: bool,
@@ -593,7 +559,6 @@ pub enum Reply {
     Runs {
         /// Consistency and revision.
         read: ReadMark,
-        /// The rows.
         rows: Vec<SlotRun>,
         /// There are more, after the last of these.
         more: bool,

@@ -62,7 +62,6 @@ impl FromStr for Signature {
 /// contain spaces.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct SignedFence {
-    /// The fence.
     pub fence: Fence,
     /// Its signature, which may be anybody's until it is verified.
     pub signature: Signature,

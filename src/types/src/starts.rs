@@ -68,7 +68,6 @@ impl Holding {
 /// What a node knows of another's starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acquaintance {
-    /// Whose.
     pub node: NodeId,
     /// The latest start of it that was let in.
     pub start: Start,

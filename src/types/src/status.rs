@@ -13,11 +13,9 @@ pub const REPAIR_ROLE: &str = "repair: ";
 /// A node's own view of itself, for monitoring. It may differ from the state of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// Which node.
     pub node: NodeId,
     /// `leader`, `follower`, `candidate`, `pre-candidate` or `forming`; or [`REPAIR_ROLE`] and what may be lost.
     pub role: String,
-    /// Its term.
     pub term: Term,
     /// The leader it knows.
     pub leader: Option<NodeId>,

@@ -21,13 +21,11 @@ use crate::world::{ClientInput, Event, NodeInput, World};
 /// A request under way, and what was committed anywhere when it arrived.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    /// The request.
     pub request: Request,
     /// The committed index at its arrival.
     pub committed: LogIndex,
 }
 
-/// A connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) client: usize,
@@ -60,7 +58,6 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// A client dials.
     pub(crate) fn dial(&mut self, client: usize, client_life: u64, link: LinkId, node: usize) -> ConnId {
         self.all.push(Connection {
             client,

@@ -38,7 +38,6 @@ pub struct Counts {
     pub lost: u64,
     /// Lost to a cut.
     pub cut: u64,
-    /// Duplicated.
     pub duplicated: u64,
 }
 

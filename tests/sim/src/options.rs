@@ -314,7 +314,6 @@ pub struct WorkloadOptions {
     pub cold_keys: u64,
     /// Of a thousand acquires, how many are shared.
     pub shared: u64,
-    /// Watchers.
     pub watchers: usize,
     /// Clients that speak the bare protocol and keep no rule of it.
     pub roughs: usize,
@@ -357,17 +356,11 @@ pub struct Options {
     pub leases: bool,
     /// After the storm only a quorum is healed at first.
     pub heal_quorum_first: bool,
-    /// The network.
     pub network: NetworkOptions,
-    /// The faults.
     pub faults: FaultOptions,
-    /// Raft.
     pub raft: RaftOptions,
-    /// The shards.
     pub shard: ShardOptions,
-    /// The disks.
     pub disk: DiskOptions,
-    /// Snapshots.
     pub snapshots: SnapshotOptions,
     /// The clients.
     pub workload: WorkloadOptions,

@@ -16,11 +16,9 @@ use crate::world::World;
 /// The figures of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Its seed.
     pub seed: u64,
     /// The hash of its trace: equal seeds, equal hashes.
     pub hash: u128,
-    /// Events.
     pub events: u64,
     /// Simulated time.
     pub simulated: Duration,

@@ -14,7 +14,6 @@ pub struct Write {
     pub client: usize,
     /// Under which grant.
     pub fence: Fence,
-    /// Of which mode.
     pub mode: Mode,
     /// When it was sent.
     pub sent: Time,

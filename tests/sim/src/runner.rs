@@ -31,7 +31,6 @@ pub struct Job {
     pub scope: Scope,
     /// The kind of draw.
     pub profile: Profile,
-    /// The seed.
     pub seed: u64,
     /// A bug to be switched on.
     pub mutant: Option<Mutant>,

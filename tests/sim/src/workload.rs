@@ -203,7 +203,6 @@ impl World {
         self.after_client(client)
     }
 
-    /// Opens a session.
     pub fn open_session(&mut self, client: usize) -> Option<SessionHandle> {
         let now = self.now;
         let o = self.options.workload;
@@ -436,7 +435,6 @@ impl World {
         }
     }
 
-    /// Closes a session.
     pub fn close(&mut self, client: usize, handle: SessionHandle) {
         let now = self.now;
         let c = &mut self.clients[client];

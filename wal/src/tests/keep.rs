@@ -38,7 +38,6 @@ fn recover(disk: &SimDisk, mutants: Mutants) -> Result<Recovered, RecoverError> 
 }
 
 impl Node {
-    /// A new node.
     pub(crate) fn new(mutants: Mutants) -> Node {
         Node::start(formatted(), vec![], 1, mutants)
     }

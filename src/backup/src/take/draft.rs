@@ -110,7 +110,6 @@ impl Write for Out {
 }
 
 impl<'a> Draft<'a> {
-    /// Begins one.
     pub(super) fn begin(target: &'a Target) -> Result<Draft<'a>, TakeError> {
         let (out, beside) = match target {
             Target::Stdout => (Out::Stdout(Stdout), None),

@@ -23,7 +23,6 @@ const CLAIM_FILE: &str = "dev.lock";
 pub(crate) struct Layout {
     /// Holds one directory for each node.
     pub(crate) dir: PathBuf,
-    /// How many.
     pub(crate) nodes: u32,
     /// Node i listens on this plus i.
     pub(crate) port: u16,

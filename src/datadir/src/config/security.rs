@@ -70,7 +70,6 @@ pub struct Security {
 pub struct TlsFiles {
     /// Its certificate, with the chain.
     pub certificate: PathBuf,
-    /// Its key.
     pub key: PathBuf,
     /// The authorities of clients and nodes.
     pub authorities: PathBuf,

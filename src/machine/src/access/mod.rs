@@ -53,7 +53,6 @@ impl Party {
         Party { caller, judged: LogIndex(0), rights: Rights::default() }
     }
 
-    /// Who it is.
     pub fn caller(&self) -> &Arc<Caller> {
         &self.caller
     }

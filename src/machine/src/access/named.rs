@@ -35,12 +35,7 @@ pub enum Deed<'a> {
     /// `OpenSession`, `Operator` or `ClaimResource`. By themselves these have an anonymous caller.
     Plain(CommandRef<'a>),
     /// Attaches a session whose tie is [`super::Tie::Changed`].
-    TakeOver {
-        /// Which.
-        session: SessionId,
-        /// Its token.
-        token: SessionToken,
-    },
+    TakeOver { session: SessionId, token: SessionToken },
     /// Replaces the access document.
     SetAccess {
         /// The new one.

@@ -26,7 +26,6 @@ pub enum Command {
     },
     /// Ends a session.
     EndSession {
-        /// Which.
         session: SessionId,
         /// Why; never [`Cause::Forgotten`].
         cause: Cause,
@@ -34,13 +33,9 @@ pub enum Command {
         release_now: u32,
     },
     /// Releases keys of ended sessions from the backlog.
-    Sweep {
-        /// How many.
-        releases: u32,
-    },
+    Sweep { releases: u32 },
     /// Claims a key.
     Acquire {
-        /// Whose claim.
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
@@ -59,14 +54,12 @@ pub enum Command {
     },
     /// Gives a claim up, whether it holds or waits.
     Release {
-        /// Whose claim.
         session: SessionId,
         /// The ticket of its acquire.
         ticket: Ticket,
     },
     /// Gives a claim up unless it holds.
     Cancel {
-        /// Whose claim.
         session: SessionId,
         /// The ticket of its acquire.
         ticket: Ticket,
@@ -75,9 +68,7 @@ pub enum Command {
     },
     /// An operator acts on another's session or key, and is put on record.
     Operator {
-        /// Who.
         by: Name,
-        /// Why.
         reason: Name,
         /// What is to be done.
         act: OperatorAct,
@@ -86,7 +77,6 @@ pub enum Command {
     },
     /// Turns an exclusive grant into a shared one, as a new grant under a new ticket.
     Downgrade {
-        /// Whose claim.
         session: SessionId,
         /// The ticket that takes over the claim.
         ticket: Ticket,
@@ -95,7 +85,6 @@ pub enum Command {
     },
     /// Claims an election, with a value.
     Campaign {
-        /// Whose claim.
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
@@ -108,7 +97,6 @@ pub enum Command {
     },
     /// Changes the value of a leader.
     Proclaim {
-        /// Whose.
         session: SessionId,
         /// The number of this command.
         ticket: Ticket,
@@ -119,22 +107,18 @@ pub enum Command {
     },
     /// Gives an ephemeral key of the session a value.
     Put {
-        /// Whose key.
         session: SessionId,
         /// The number of the command.
         ticket: Ticket,
-        /// Which key.
         key: Key,
         /// At most [`palisade_types::limits::VALUE_BYTES_MAX`] bytes.
         value: Value,
     },
     /// Removes an ephemeral key of the session.
     Delete {
-        /// Whose key.
         session: SessionId,
         /// The number of the command.
         ticket: Ticket,
-        /// Which key.
         key: Key,
     },
     /// Puts a key's claim to a resource on record, or makes it the newest.
@@ -161,7 +145,6 @@ pub enum Command {
     },
     /// Writes the note of a key that the session holds exclusively.
     SetNote {
-        /// Whose.
         session: SessionId,
         /// The number of this command.
         ticket: Ticket,
@@ -174,13 +157,11 @@ pub enum Command {
     },
     /// Claims the key of a job, to run a slot.
     Once {
-        /// Whose claim.
         session: SessionId,
         /// The number of the claim.
         ticket: Ticket,
         /// The job.
         key: Key,
-        /// The slot.
         slot: Name,
         /// The slot runs only if it was granted fewer times than this.
         tries: NonZeroU16,
@@ -189,7 +170,6 @@ pub enum Command {
     },
     /// Records the result of a run, and releases the key of its job.
     FinishRun {
-        /// Whose.
         session: SessionId,
         /// The number of this command.
         ticket: Ticket,

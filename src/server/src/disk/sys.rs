@@ -32,7 +32,6 @@ impl Pages {
         Pages(vec![Page([0; PAGE]); pages])
     }
 
-    /// How many.
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
@@ -68,7 +67,6 @@ impl Pages {
 /// Which operation it is, for whoever started it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tag {
-    /// Of which batch.
     pub(super) batch: u64,
     /// The write of which part; none for the sync.
     pub(super) part: Option<usize>,
@@ -91,7 +89,6 @@ pub(super) struct Completion {
     pub(super) pages: Option<Pages>,
 }
 
-/// The ring.
 pub(super) struct Ring {
     uring: IoUring,
     held: Vec<Option<Held>>,

@@ -51,7 +51,6 @@ impl Role {
 pub(crate) struct Conn {
     /// Its name; never reused.
     pub(crate) id: ConnId,
-    /// What it is.
     pub(crate) role: Role,
     /// The version of the protocol that was agreed on.
     pub(crate) version: u16,

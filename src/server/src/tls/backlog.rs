@@ -16,7 +16,6 @@ const REMINDERS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(6)
 /// One in so many is taken from those put off, whatever else arrives.
 const SHARE: u32 = 8;
 
-/// See the module.
 pub(super) struct Backlog<T> {
     /// With the times of their arrivals.
     newcomers: VecDeque<(Time, T)>,

@@ -47,7 +47,6 @@ pub(crate) struct Finished {
 /// The size of the buffer that the handshakes of a thread share.
 pub(super) const BUFFER_BYTES: usize = UNFINISHED_MAX + 1;
 
-/// See the module.
 pub(super) struct Handshake {
     pub(super) conn: Conn,
     purpose: Purpose,

@@ -14,7 +14,6 @@ use crate::sockets::conn::{Received, read_some, write_some};
 /// The most plain bytes of one send.
 const SEND_BYTES: usize = 256 << 10;
 
-/// See the module.
 pub(crate) struct Session {
     pub(crate) records: Records,
     /// Records that the socket has not taken.

@@ -44,7 +44,6 @@ pub(crate) enum Item {
         id: RequestId,
         /// What it shows.
         token: SessionToken,
-        /// For which session.
         session: SessionId,
     },
     /// The same for many sessions.
@@ -163,7 +162,6 @@ impl Rounds {
         Some(Confirmed { read_index, reads, asks })
     }
 
-    /// A turn begins.
     pub(crate) fn begin_turn(&mut self) {
         self.served_in_turn = 0;
     }

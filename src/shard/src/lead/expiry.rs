@@ -56,7 +56,6 @@ const SUSPECTS_MAX: usize = 8_000;
 /// A session that was due, and its deadline then, on session time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Suspect {
-    /// Which.
     pub(crate) session: SessionId,
     /// What drains and confirmation are of.
     pub(crate) deadline: Time,

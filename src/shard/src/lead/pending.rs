@@ -26,7 +26,6 @@ pub(crate) enum Origin {
         conn: ConnId,
         /// Its number there.
         id: RequestId,
-        /// Whose leadership.
         term: Term,
         /// To whom.
         to: Option<NodeId>,
@@ -39,12 +38,7 @@ pub(crate) enum Origin {
         id: RequestId,
     },
     /// The leader's own: a claim's time to wait ran out. The answer is pushed to the session.
-    WaitOver {
-        /// Whose claim.
-        session: SessionId,
-        /// Which.
-        ticket: Ticket,
-    },
+    WaitOver { session: SessionId, ticket: Ticket },
     /// The leader's own: a session expired.
     Expiry,
     /// The leader's own: a step of the backlog.

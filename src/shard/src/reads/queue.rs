@@ -42,7 +42,6 @@ impl Batch {
     }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct ReadQueue {
     /// By rising index.

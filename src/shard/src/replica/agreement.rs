@@ -40,7 +40,6 @@ pub struct StateReport {
     pub index: LogIndex,
     /// What is hashed.
     pub what: Compared,
-    /// Its hash.
     pub hash: u128,
 }
 

@@ -21,7 +21,6 @@ pub(crate) struct Read {
     pub(crate) conn: ConnId,
     /// Its number there.
     pub(crate) id: RequestId,
-    /// What.
     pub(crate) query: Query,
     pub(crate) arrived: Time,
 }

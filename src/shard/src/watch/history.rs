@@ -59,7 +59,6 @@ pub(crate) fn revision_of(encoded: &[u8]) -> LogIndex {
     LogIndex(u64::from_le_bytes(*bytes))
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct History {
     /// Oldest first; never empty.

@@ -7,7 +7,6 @@ use palisade_types::{ConnId, Event, Events, LogIndex, Mutant, Selector};
 use super::{Turn, Watches};
 use crate::replica::access::Clients;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Sight {
     /// The revision of the document that it follows.

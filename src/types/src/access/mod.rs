@@ -146,7 +146,6 @@ pub struct Limit {
     pub who: Vec<String>,
     /// All keys with this prefix share these bounds, whoever uses them.
     pub prefix: Option<String>,
-    /// How much.
     pub bounds: Bounds,
 }
 

@@ -19,7 +19,6 @@ pub struct LocksCheck {
 /// A client that believes it holds a key.
 #[derive(Clone, Debug)]
 pub struct Believer {
-    /// Which client.
     pub client: usize,
     /// Under which grant.
     pub fence: Fence,

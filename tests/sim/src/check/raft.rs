@@ -13,7 +13,6 @@ use super::{Checked, Violation, demand};
 /// A block as the checkers see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its term.
     pub term: Term,
     /// The index of its first command.
     pub first: LogIndex,

@@ -14,7 +14,6 @@ use crate::links::Asked;
 /// Answers to reads that were looked at, by what they promise and who gave them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadCounts {
-    /// All of them.
     pub all: u64,
     /// Linearizable ones of nodes that did not lead.
     pub follower: u64,
@@ -24,7 +23,6 @@ pub struct ReadCounts {
     pub stale: u64,
 }
 
-/// The check.
 #[derive(Debug, Default)]
 pub struct ReadsCheck {
     /// The newest revision that each connection was shown.

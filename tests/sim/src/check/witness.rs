@@ -53,7 +53,6 @@ enum Subject {
     Access,
 }
 
-/// The witness.
 pub struct Witness {
     model: Model,
     replayed: usize,

@@ -26,7 +26,6 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    /// As arguments.
     pub(crate) fn arguments(&self) -> Vec<OsString> {
         let mut numbers = vec![self.socket.to_string()];
         numbers.extend(self.reach.numbers().map(|number| number.to_string()));

@@ -14,7 +14,6 @@ use crate::replica::Replica;
 /// it was committed this long ago.
 pub const REVOKED_WITHIN: Duration = Duration::from_secs(10);
 
-/// See the module.
 pub(crate) struct Currency {
     /// Until then the applied state is new enough.
     until: Time,

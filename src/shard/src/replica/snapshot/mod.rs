@@ -81,7 +81,6 @@ pub fn read_state(
 /// A snapshot may be put off for the sake of others until the log has so many times what lies between two marks.
 const MARKS_HELD: u64 = 4;
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Snapshots {
     /// What the log has taken on a disk since the last mark, as far as it was applied.

@@ -166,12 +166,16 @@ fn common_name(subject: &X509Name<'_>) -> Option<Name> {
     // The parser's own list ends silently at a part that it cannot read, which would make an earlier name the last.
     let (_, parts) = Sequence::from_der(subject.as_raw()).ok()?;
     let parts = parts.der_sequence_of::<Set<'_>, Error>().ok()?;
-    let mut last = None;
+    let mut names = Vec::new();
     for part in &parts {
-        let attributes = part.der_set_of::<AttributeTypeAndValue<'_>, X509Error>().ok()?;
-        last = attributes.into_iter().rfind(|one| *one.attr_type() == OID_X509_COMMON_NAME).or(last);
+        let mut attributes = part.der_set_of::<AttributeTypeAndValue<'_>, X509Error>().ok()?;
+        attributes.retain(|one| *one.attr_type() == OID_X509_COMMON_NAME);
+        if !attributes.is_empty() {
+            names = attributes;
+        }
     }
-    let last = last?;
+    // One part is a set, which its encoding sorts: of several names in it none is the last.
+    let [last] = &names[..] else { return None };
     let is_text = [Tag::Utf8String, Tag::PrintableString, Tag::T61String, Tag::Ia5String];
     name("cn", str::from_utf8(last.as_slice()).ok().filter(|_| is_text.contains(&last.attr_value().tag()))?)
 }

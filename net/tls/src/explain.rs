@@ -87,8 +87,8 @@ fn flaw(error: &CertificateError, this: &str, other: &str) -> String {
         }
         // A foreign authority with the name of a trusted one shows as a bad signature.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
-            "is from an authority that this {this} does not trust: add that authority here, or issue the certificate \
-             from a trusted one"
+            "is from an authority that this {this} does not trust: add that authority here (with CA:TRUE), or issue \
+             the certificate from a trusted one"
         ),
         CertificateError::NotValidForNameContext { expected, presented } => {
             let names: Vec<String> = presented.iter().filter_map(|name| host_in(name)).collect();
@@ -120,8 +120,8 @@ fn refusal(alert: Alert, this: &str, other: &str) -> Option<String> {
             )
         }
         Alert::UnknownCA | Alert::DecryptError => format!(
-            "does not trust the authority of this {this}'s certificate: add that authority there, or use a certificate \
-             from one that it trusts"
+            "does not trust the authority of this {this}'s certificate: add that authority there (with CA:TRUE), or use \
+             a certificate from one that it trusts"
         ),
         Alert::UnsupportedCertificate => {
             format!(

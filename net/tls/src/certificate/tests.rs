@@ -84,10 +84,12 @@ fn texts(certificate: &Certificate) -> Vec<&str> {
 fn only_the_last_common_name_is_a_name_even_if_it_is_unusable() {
     let common = |tag, value: &[u8]| part(&[0x55, 4, 3], tag, value);
     let both = [attribute(&[0x55, 4, 3], UTF8, b"x"), attribute(&[0x55, 4, 3], UTF8, b"y")];
-    let lasts: [(Vec<u8>, &[&str]); 10] = [
+    let lasts: [(Vec<u8>, &[&str]); 12] = [
         (cn("reports"), &["cn:reports"]),
         ([cn("Users"), cn("reports"), part(&[0x55, 4, 10], UTF8, b"corp")].concat(), &["cn:reports"]),
-        (der(0x31, &[&both.concat()]), &["cn:y"]),
+        (der(0x31, &[&both.concat()]), &[]),
+        (der(0x31, &[&both[0], &attribute(&[0x55, 4, 10], UTF8, b"corp")]), &["cn:x"]),
+        ([der(0x31, &[&both.concat()]), cn("reports")].concat(), &["cn:reports"]),
         ([der(0x31, &[]), cn("reports")].concat(), &[]),
         (der(0x31, &[&both[0], &[5, 0], &both[1]]), &[]),
         (cn(""), &[]),

@@ -30,7 +30,8 @@ fn with_client(guard: &Arc<Guard>, token: &[u8]) -> (Worker, TcpStream) {
         lender.next_arrival(clock::now(), &mut Vec::new())
     };
     let (None, Some(Arrival::Frames(id, chunk))) = (next(), next()) else { panic!("nothing has arrived") };
-    lender.give_back(id, chunk, 0, false);
+    let consumed = chunk.bytes().len();
+    lender.give_back(id, chunk, consumed, false);
     lender.authenticate(id, token, clock::now()).unwrap();
     lender.introduce(id, Role::Client);
 
@@ -65,6 +66,7 @@ fn a_core_that_stood_still_while_a_token_was_removed_takes_no_request_of_that_cl
     settings.tokens = Some("tokens".into());
     let guard = Arc::new(Guard::new(dir.path(), &settings).unwrap());
     let (mut worker, mut client) = with_client(&guard, b"old");
+    ask(&mut client);
     let news = news_of_turn(&mut worker);
     assert!(matches!(news[..], [News::Request(..)]), "{news:?}");
 

@@ -107,9 +107,18 @@ fn not_opened<'a>(dir: &'a Path, path: &'a Path) -> impl FnOnce(io::Error) -> Di
 #[derive(Debug)]
 pub struct DirectoryLock {
     /// The lock that counts: nothing in the directory can be deleted to get around it.
-    _dir: File,
+    dir: File,
     /// What earlier versions lock.
-    _file: File,
+    file: File,
+}
+
+impl Drop for DirectoryLock {
+    /// Closing is not enough: a child that another thread is starting has the descriptors until its exec.
+    fn drop(&mut self) {
+        // If that fails, the last close releases it.
+        let _ = self.file.unlock();
+        let _ = self.dir.unlock();
+    }
 }
 
 /// Locks a directory that holds an identity, before anything in it is read.
@@ -137,7 +146,7 @@ pub fn lock(dir: &Path) -> Result<DirectoryLock, DirectoryError> {
         Err(e) => return Err(not_opened(dir, &path)(e)),
     };
     take(dir, &path, &file)?;
-    Ok(DirectoryLock { _dir: whole, _file: file })
+    Ok(DirectoryLock { dir: whole, file })
 }
 
 /// Locks a directory that is about to be formatted; makes the lock file.
@@ -149,7 +158,7 @@ pub(crate) fn lock_new(dir: &Path) -> Result<DirectoryLock, DirectoryError> {
     let path = dir.join(LOCK_FILE);
     let file = open_lock(&path)?;
     take(dir, &path, &file)?;
-    Ok(DirectoryLock { _dir: whole, _file: file })
+    Ok(DirectoryLock { dir: whole, file })
 }
 
 /// Locks the directory itself. The descriptor is closed in whatever this process starts.
@@ -438,5 +447,20 @@ impl Source for DirectorySource<'_> {
         }
         bytes.truncate(read);
         Ok(bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_ends_when_it_is_dropped_though_a_child_still_has_its_descriptors() {
+        let dir = tempfile::tempdir().unwrap();
+        let held = lock_new(dir.path()).unwrap();
+        let _inherited = [&held.dir, &held.file].map(|file| file.try_clone().unwrap());
+        assert!(matches!(lock_new(dir.path()), Err(DirectoryError::InUse { .. })));
+        drop(held);
+        lock_new(dir.path()).unwrap();
     }
 }

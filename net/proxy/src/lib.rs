@@ -1,0 +1,1 @@
+//! Palisade by HTTP and JSON. docs/http.md is the contract.

@@ -159,6 +159,10 @@ kinds! {
     SessionActors = 0x01a6, Request, since 6;
     /// [`crate::Query::Audit`].
     Audit = 0x01a7, Request, since 6;
+    /// [`crate::Request::WithToken`].
+    WithToken = 0x01c0, Request, since 7;
+    /// [`crate::Request::RenewWithTokens`].
+    RenewWithTokens = 0x01c1, Request, since 7;
 
     /// `Reply::Opened`.
     Opened = 0x0201, Reply, since 1;
@@ -232,6 +236,8 @@ kinds! {
     Actors = 0x02a2, Reply, since 6;
     /// `Reply::Audit`.
     AuditRows = 0x02a3, Reply, since 6;
+    /// `Reply::RenewedWithTokens`.
+    RenewedWithTokens = 0x02c0, Reply, since 7;
     /// `Reply::Refused`.
     Refused = 0x02ff, Reply, since 1;
 
@@ -264,6 +270,27 @@ impl Kind {
     /// Its number on the wire.
     pub fn number(self) -> u16 {
         self as u16
+    }
+
+    /// Whether a [`crate::Request::WithToken`] may hold a request of this kind.
+    pub fn goes_with_token(self) -> bool {
+        matches!(
+            self,
+            Kind::OpenSession
+                | Kind::OpenSessionFor
+                | Kind::CloseSession
+                | Kind::Acquire
+                | Kind::Release
+                | Kind::Cancel
+                | Kind::Downgrade
+                | Kind::Campaign
+                | Kind::Proclaim
+                | Kind::Put
+                | Kind::Delete
+                | Kind::SetNote
+                | Kind::Once
+                | Kind::FinishRun
+        )
     }
 
     /// The longest body it may have, in bytes.

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use palisade_types::access::AccessReport;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
-    Actor, AuditRow, BackupPlan, ClusterIdentity, DecodeError, LogIndex, Note, NotedGrant, Reader, Reply,
-    RequestId, SNAPSHOT_CHUNK_MAX, ShardId, Signature, Writer, block,
+    Actor, AuditRow, BackupPlan, ClusterIdentity, DecodeError, LogIndex, Note, NotedGrant, Reader, Refusal,
+    Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, ShardId, Signature, Ticket, Writer, block,
 };
 
 use crate::frame::{Frame, begin};
@@ -59,6 +59,7 @@ fn kind_of(reply: &Reply) -> Kind {
         Reply::Runs { .. } => Kind::Runs,
         Reply::Host(_) => Kind::HostIs,
         Reply::AttachedMany { .. } => Kind::AttachedMany,
+        Reply::RenewedWithTokens { .. } => Kind::RenewedWithTokens,
         Reply::Access { .. } => Kind::AccessIs,
         Reply::Actors { .. } => Kind::Actors,
         Reply::Audit { .. } => Kind::AuditRows,
@@ -112,6 +113,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
                 put_refusal(w, version, refusal);
             }
         }
+        Reply::RenewedWithTokens { refused, lost } => put_renewed(w, version, refused, lost),
         Reply::SessionClosed { session } => w.session(*session),
         Reply::Granted { session, ticket, fence } => {
             put_claim(w, *session, *ticket);
@@ -188,6 +190,21 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
             }
         }
     }
+}
+
+fn put_renewed(
+    w: &mut Writer<'_>,
+    version: u16,
+    refused: &[(SessionId, Refusal)],
+    lost: &[(SessionId, Ticket)],
+) {
+    w.u32(refused.len() as u32);
+    for (session, refusal) in refused {
+        w.session(*session);
+        put_refusal(w, version, refusal);
+    }
+    w.u32(lost.len() as u32);
+    lost.iter().for_each(|&(session, ticket)| put_claim(w, session, ticket));
 }
 
 /// Appends what every answer to a read begins with.
@@ -303,6 +320,10 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
         }
         Kind::Note => Reply::Note { read: read(&mut r)?, note: r.optional(Note::decode)? },
         Kind::AttachedMany => Reply::AttachedMany { refused: list(&mut r, refusal)? },
+        Kind::RenewedWithTokens => Reply::RenewedWithTokens {
+            refused: list(&mut r, |r| Ok((r.session()?, refusal(r)?)))?,
+            lost: list(&mut r, claim)?,
+        },
         Kind::AccessIs => {
             Reply::Access { read: read(&mut r)?, report: Box::new(AccessReport::decode(&mut r)?) }
         }

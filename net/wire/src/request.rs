@@ -230,6 +230,19 @@ pub enum Request {
         /// Its number.
         watch: u64,
     },
+    /// A request that shows its session's token, so it needs no attachment and makes none. It is answered as the request
+    /// inside is. The end of a queued claim is pushed to the connection that last asked for that claim.
+    WithToken {
+        /// The token that the session was opened with. An open has the same inside.
+        token: SessionToken,
+        /// Of a kind that [goes with a token](Kind::goes_with_token).
+        request: Box<Request>,
+    },
+    /// Renews at most [`ATTACH_SESSIONS_MAX`] sessions, wherever they are attached.
+    RenewWithTokens {
+        /// Each with its token. The answer speaks of sessions, so none should be here twice.
+        sessions: Vec<(SessionToken, SessionId)>,
+    },
 }
 
 impl Request {
@@ -260,6 +273,35 @@ impl Request {
             Request::OpenSessionFor { .. } => Kind::OpenSessionFor,
             Request::AttachMany { .. } => Kind::AttachMany,
             Request::SetAccess { .. } => Kind::SetAccess,
+            Request::WithToken { .. } => Kind::WithToken,
+            Request::RenewWithTokens { .. } => Kind::RenewWithTokens,
+        }
+    }
+
+    /// What is asked: the request inside a [`Request::WithToken`], and any other itself.
+    pub fn inner(&self) -> &Request {
+        match self {
+            Request::WithToken { request, .. } => request,
+            request => request,
+        }
+    }
+
+    /// The one session that it acts for, also inside a [`Request::WithToken`].
+    pub fn session(&self) -> Option<SessionId> {
+        match *self.inner() {
+            Request::CloseSession { session }
+            | Request::Acquire { session, .. }
+            | Request::Release { session, .. }
+            | Request::Cancel { session, .. }
+            | Request::Downgrade { session, .. }
+            | Request::Campaign { session, .. }
+            | Request::Proclaim { session, .. }
+            | Request::Put { session, .. }
+            | Request::Delete { session, .. }
+            | Request::SetNote { session, .. }
+            | Request::Once { session, .. }
+            | Request::FinishRun { session, .. } => Some(session),
+            _ => None,
         }
     }
 
@@ -292,7 +334,14 @@ impl Request {
                 w.name(name);
                 put_open(w, *token, *ttl_ms, tags.each_ref());
             }
-            Request::AttachMany { sessions } => put_tokens(w, sessions),
+            Request::AttachMany { sessions } | Request::RenewWithTokens { sessions } => {
+                put_tokens(w, sessions)
+            }
+            Request::WithToken { token, request } => {
+                w.u128(token.0);
+                w.u16(request.kind().number());
+                request.encode_body(w);
+            }
             Request::SetAccess { document, if_revision } => {
                 w.optional(*if_revision, |w, revision| w.u64(revision.0));
                 document.encode(w);
@@ -473,6 +522,8 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
             tags: Box::new([r.opt_name()?, r.opt_name()?]),
         },
         Kind::AttachMany => Request::AttachMany { sessions: tokens(&mut r)? },
+        Kind::RenewWithTokens => Request::RenewWithTokens { sessions: tokens(&mut r)? },
+        Kind::WithToken => with_token(&mut r)?,
         Kind::SetAccess => Request::SetAccess {
             if_revision: r.optional(Reader::u64)?.map(LogIndex),
             document: Arc::new(Document::decode(&mut r)?),
@@ -481,6 +532,15 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
     };
     r.finish()?;
     Ok(request)
+}
+
+/// The request inside takes the rest of the body. It cannot be one of this kind again.
+fn with_token(r: &mut Reader<'_>) -> Result<Request, DecodeError> {
+    let (token, number) = (SessionToken(r.u128()?), r.u16()?);
+    let kind = Kind::from_number(number)
+        .filter(|kind| kind.goes_with_token())
+        .ok_or(DecodeError::Unknown { what: "kind of request with a token", value: number.into() })?;
+    Ok(Request::WithToken { token, request: Box::new(decode_body(kind, r.take(r.remaining())?)?) })
 }
 
 /// Every read begins with its consistency.
@@ -511,7 +571,7 @@ fn tokens(r: &mut Reader<'_>) -> Result<Vec<(SessionToken, SessionId)>, DecodeEr
     let count = r.u32()? as usize;
     if count > ATTACH_SESSIONS_MAX {
         return Err(DecodeError::TooLong {
-            what: "the list of sessions to attach",
+            what: "the list of sessions with tokens",
             max: ATTACH_SESSIONS_MAX,
         });
     }

@@ -256,6 +256,7 @@ fn a_value_is_as_long_as_it_may_be_and_not_a_byte_longer() {
         Request::decode(&only_frame(&bytes))
     };
     for request in requests(VALUE_BYTES_MAX) {
+        assert_eq!(read(&with_token(request.clone())), Ok(with_token(request.clone())));
         assert_eq!(read(&request), Ok(request));
     }
     for request in requests(VALUE_BYTES_MAX + 1) {
@@ -451,13 +452,15 @@ fn set_access(keys: &[String]) -> Request {
 
 #[test]
 fn the_largest_requests_about_access_fit_a_frame_and_larger_ones_are_refused() {
-    let attach =
-        Request::AttachMany { sessions: vec![(SessionToken(1), SessionId::default()); ATTACH_SESSIONS_MAX] };
+    let sessions = vec![(SessionToken(1), SessionId::default()); ATTACH_SESSIONS_MAX];
+    let (attach, renew) =
+        (Request::AttachMany { sessions: sessions.clone() }, Request::RenewWithTokens { sessions });
     let query = Query::SessionActors { sessions: vec![SessionId::default(); RENEW_SESSIONS_MAX] };
     let mut keys = vec!["k".repeat(510); 31];
     keys.push("k".repeat(491));
     for (request, count_at, most) in [
         (attach, 0, ATTACH_SESSIONS_MAX),
+        (renew, 0, ATTACH_SESSIONS_MAX),
         (Request::Read { consistency: Consistency::Stale, query }, 1, RENEW_SESSIONS_MAX),
         (set_access(&keys), 1, DOCUMENT_BYTES_MAX),
     ] {
@@ -476,4 +479,28 @@ fn a_document_that_no_client_has_checked_is_checked_when_it_is_read() {
     // Without its slash, a part would reach into the keys of a longer name.
     assert_eq!(changed(2, b'x'), DecodeError::Unknown { what: "form of rule", value: 1 });
     assert_eq!(changed(10, 8), DecodeError::Unknown { what: "verb", value: 8 });
+}
+
+fn with_token(request: Request) -> Request {
+    Request::WithToken { token: SessionToken(1), request: Box::new(request) }
+}
+
+#[test]
+fn a_token_goes_with_what_opens_a_session_or_acts_for_one_and_never_with_itself() {
+    for (name, message) in all() {
+        let Message::Request(id, request) = message else { continue };
+        let opens = matches!(request, Request::OpenSession { .. } | Request::OpenSessionFor { .. });
+        let goes = (opens || request.session().is_some()) && request.kind() != Kind::WithToken;
+        let error = DecodeError::Unknown {
+            what: "kind of request with a token",
+            value: request.kind().number().into(),
+        };
+        let request = with_token(request);
+        let read = Request::decode(&only_frame(&Message::Request(id, request.clone()).encode()));
+        assert_eq!(
+            read,
+            if goes { Ok(request) } else { Err(MessageError::Body { kind: Kind::WithToken, error }) },
+            "{name}"
+        );
+    }
 }

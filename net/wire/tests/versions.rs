@@ -124,7 +124,7 @@ fn version_6_changes_no_earlier_message_and_knows_which_requests_are_new() {
 fn a_kind_of_frame_is_as_old_as_the_first_samples_that_have_it() {
     let mut seen = std::collections::BTreeSet::new();
     let (old, notes, access) = (samples::up_to_version_4(), samples::notes::all(), samples::access::all());
-    for (version, messages) in [(1, old), (5, notes), (6, access), (7, samples::limits::all())] {
+    for (version, messages) in [(1, old), (5, notes), (6, access), (7, samples::version_7())] {
         for kind in
             messages.iter().map(|(_, m)| only_frame(&m.encode()).kind).filter(|kind| seen.insert(*kind))
         {

@@ -135,6 +135,8 @@ impl Echo {
             | Request::Unwatch { .. }
             | Request::OpenSessionFor { .. }
             | Request::AttachMany { .. }
+            | Request::WithToken { .. }
+            | Request::RenewWithTokens { .. }
             | Request::SetAccess { .. }
             | Request::Status => {
                 Reply::Refused(Refusal::BadRequest { reason: "an echo has no state to read".to_owned() })

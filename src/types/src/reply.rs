@@ -570,6 +570,13 @@ pub enum Reply {
         /// `SessionEnded`, or `NotAttached` for a session that must be attached by itself.
         refused: Vec<Refusal>,
     },
+    /// The sessions whose tokens were shown are renewed, except for those that are refused.
+    RenewedWithTokens {
+        /// `SessionEnded` and a missing right are final. After `Busy`, renew that session again.
+        refused: Vec<(SessionId, Refusal)>,
+        /// All claims of the renewed sessions that were released by force, and not yet by their owners.
+        lost: Vec<(SessionId, Ticket)>,
+    },
     /// The access document, or only who the client is.
     Access {
         /// How new the answer is.

@@ -127,6 +127,8 @@ impl Server {
             | Request::FinishRun { .. }
             | Request::OpenSessionFor { .. }
             | Request::AttachMany { .. }
+            | Request::WithToken { .. }
+            | Request::RenewWithTokens { .. }
             | Request::SetAccess { .. }
             | Request::Proclaim { .. } => unreachable!("nobody does that here"),
         }

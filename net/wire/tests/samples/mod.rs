@@ -5,9 +5,10 @@
 pub(crate) mod access;
 mod backups;
 mod hellos;
-pub(crate) mod limits;
+mod limits;
 mod members;
 pub(crate) mod notes;
+mod tokens;
 
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
 use palisade_types::{
@@ -133,7 +134,7 @@ fn read() -> ReadMark {
 
 /// Name and message, one line each in the golden file.
 pub(crate) fn all() -> Vec<(String, Message)> {
-    [up_to_version_4(), notes::all(), access::all(), limits::all()].concat()
+    [up_to_version_4(), notes::all(), access::all(), version_7()].concat()
 }
 
 pub(crate) fn up_to_version_4() -> Vec<(String, Message)> {
@@ -635,4 +636,8 @@ fn watch(selector: Selector, present: bool, cursor: Option<Cursor>) -> Request {
 
 fn cursor() -> Cursor {
     Cursor::new(ClusterIdentity(0xfeed_beef), ShardId(3), LogIndex(0x0a0b))
+}
+
+pub(crate) fn version_7() -> Vec<(String, Message)> {
+    [limits::all(), tokens::all()].concat()
 }

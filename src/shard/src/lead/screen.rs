@@ -71,6 +71,8 @@ impl Lead {
             Request::Attach { .. }
             | Request::AttachMany { .. }
             | Request::Renew { .. }
+            | Request::WithToken { .. }
+            | Request::RenewWithTokens { .. }
             | Request::CloseSession { .. } => return Ok(()),
             // Every node judges these.
             Request::Status | Request::Read { .. } | Request::Watch { .. } | Request::Unwatch { .. } => {

@@ -27,6 +27,8 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::Status
         | Request::OpenSessionFor { .. }
         | Request::AttachMany { .. }
+        | Request::WithToken { .. }
+        | Request::RenewWithTokens { .. }
         | Request::SetAccess { .. }
         | Request::Operate { .. }
         | Request::ClaimResource { .. }

@@ -316,7 +316,8 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
         Request::OpenSession { .. } | Request::OpenSessionFor { .. } => "open",
         Request::Attach { .. } | Request::AttachMany { .. } => "attach",
         Request::SetAccess { .. } => "set access",
-        Request::Renew { .. } => "renew",
+        Request::Renew { .. } | Request::RenewWithTokens { .. } => "renew",
+        Request::WithToken { request, .. } => kind_of_request(request),
         Request::CloseSession { .. } => "close",
         Request::Acquire { .. } => "acquire",
         Request::Release { .. } => "release",
@@ -394,7 +395,7 @@ pub(crate) fn kind_of_service(reply: &Reply) -> &'static str {
     match reply {
         Reply::Refused(refusal) => kind_of_service_refusal(refusal),
         Reply::Attached { .. } | Reply::AttachedMany { .. } => "attached",
-        Reply::Renewed { .. } => "renewed",
+        Reply::Renewed { .. } | Reply::RenewedWithTokens { .. } => "renewed",
         Reply::Status(_) => "status",
         Reply::Watching { .. } => "watching",
         Reply::Unwatched { .. } => "unwatched",

@@ -4,10 +4,8 @@ use ::core::time::Duration;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{
-    ClusterId, ClusterVersion, Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time,
-};
-use palisade_wire::{Member, Push, Request, VERSION_ACCESS, VERSION_ERRANDS};
+use palisade_types::{ClusterId, Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time};
+use palisade_wire::{Member, Push, Request};
 
 use crate::api::{
     Action, CallId, ClaimId, Event, Input, LinkError, LinkId, LostReason, SessionHandle, WriteId,
@@ -351,19 +349,7 @@ impl Core {
 
     /// The refusal of a request that the connected node would not understand.
     pub(crate) fn too_new(&self, request: &Request) -> Option<Refusal> {
-        let peer = self.connection.peer()?;
-        let needed = match request.kind().min_version() {
-            since if since <= peer.version => return None,
-            ..VERSION_ACCESS => ClusterVersion::NOTES,
-            _ => ClusterVersion::ACCESS,
-        };
-        // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
-        let present = match peer.version {
-            ..VERSION_ERRANDS => ClusterVersion::MEMBERS,
-            VERSION_ERRANDS => ClusterVersion::ROLL_CALL,
-            _ => ClusterVersion::NOTES,
-        };
-        Some(Refusal::NotYet { needed, present, held_by: alloc::vec![peer.node] })
+        self.connection.peer()?.too_new(request)
     }
 
     /// After every input and call: connects, moves on, or sends what is to be sent.

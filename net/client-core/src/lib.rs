@@ -38,6 +38,7 @@ mod resources;
 mod session;
 mod timeouts;
 mod timers;
+pub mod upstream;
 mod watch;
 mod write;
 

@@ -4,10 +4,10 @@ use ::core::time::Duration;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{NodeId, Reply, RequestId, Signature, Time};
+use palisade_types::{ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Time};
 use palisade_wire::{
-    Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push, ServerHello,
-    VERSION_ERRANDS, decode_reply, signature_of,
+    Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push, Request, ServerHello,
+    VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, decode_reply, signature_of,
 };
 
 use crate::api::{LinkError, LinkId};
@@ -58,6 +58,25 @@ impl Peer {
     /// Whether it tells all its clients when there is a new leader.
     pub(crate) fn announces_leaders(self) -> bool {
         self.version >= VERSION_ERRANDS
+    }
+
+    /// The refusal of a request that it would not understand.
+    pub(crate) fn too_new(self, request: &Request) -> Option<Refusal> {
+        let since = request.kind().min_version();
+        // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
+        let (needed, present) = (cluster_version_of(since), cluster_version_of(self.version));
+        (since > self.version).then(|| Refusal::NotYet { needed, present, held_by: alloc::vec![self.node] })
+    }
+}
+
+/// The newest version of the cluster that a build with this version of the protocol knows.
+fn cluster_version_of(protocol: u16) -> ClusterVersion {
+    match protocol {
+        ..VERSION_ERRANDS => ClusterVersion::MEMBERS,
+        VERSION_ERRANDS => ClusterVersion::ROLL_CALL,
+        VERSION_NOTES => ClusterVersion::NOTES,
+        VERSION_ACCESS => ClusterVersion::ACCESS,
+        _ => ClusterVersion(6),
     }
 }
 

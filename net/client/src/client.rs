@@ -68,7 +68,7 @@ struct Diagnosis {
 }
 
 impl Trouble {
-    fn new(endpoints: Vec<String>) -> Trouble {
+    pub(crate) fn new(endpoints: Vec<String>) -> Trouble {
         Trouble(Arc::new(Known { note: Mutex::default(), endpoints, mistaken: watch::Sender::default() }))
     }
 
@@ -165,7 +165,7 @@ impl Trouble {
         self.lock().is_full
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let text = self.lock().text.clone();
         if text.is_empty() { "no answer".to_owned() } else { text }
     }

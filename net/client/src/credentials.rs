@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_tls::{
-    AUTHORITIES_FILE, CERTIFICATE_FILE, Certificate, FileError, Files, KEY_FILE, Problem, Reloading, Token,
-    client_config, rustls, unix_now,
+    AUTHORITIES_FILE, Authorities, CERTIFICATE_FILE, Certificate, FileError, Files, KEY_FILE, Problem,
+    Reloading, Token, client_config, rustls, unix_now,
 };
 use palisade_types::Time;
 use tokio::sync::Mutex;
@@ -61,23 +61,47 @@ impl CredentialFiles {
             tracing::warn!("{warning}");
         }
         Ok(Loaded {
-            tls: authorities.map(|trusted| Arc::new(client_config(&trusted, identity.as_ref()))),
+            tls: authorities.as_ref().map(|trusted| Arc::new(client_config(trusted, identity.as_ref()))),
+            authorities,
             chain: identity.map(|identity| identity.chain().to_vec()).unwrap_or_default(),
             token: self.token.as_ref().map(|file| files.token(file)).transpose()?,
         })
     }
 }
 
+/// Under which names a connection acts.
+#[derive(Clone, Debug)]
+pub enum Identity {
+    /// None. Of the configuration's credentials it uses only the authorities.
+    Anonymous,
+    /// That of this token alone, never those of the configuration's certificate.
+    Token(Token),
+    /// Those of the configuration's credentials.
+    Own,
+}
+
 /// The contents of the files at one time.
 #[derive(Default)]
 pub(crate) struct Loaded {
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
+    authorities: Option<Authorities>,
     /// Empty without a certificate.
     pub(crate) chain: Vec<Certificate>,
     pub(crate) token: Option<Token>,
 }
 
 impl Loaded {
+    /// What a connection of this identity shows.
+    pub(crate) fn shown_as(self: Arc<Loaded>, identity: &Identity) -> Arc<Loaded> {
+        let token = match identity {
+            Identity::Own => return self,
+            Identity::Anonymous => None,
+            Identity::Token(token) => Some(token.clone()),
+        };
+        let tls = self.authorities.as_ref().map(|trusted| Arc::new(client_config(trusted, None)));
+        Arc::new(Loaded { tls, token, ..Loaded::default() })
+    }
+
     /// What a hello carries.
     pub(crate) fn token_bytes(&self) -> &[u8] {
         self.token.as_ref().map_or(&[], |token| token.as_str().as_bytes())

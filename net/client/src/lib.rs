@@ -62,6 +62,8 @@ mod session;
 mod set;
 mod shutdown;
 mod switch;
+#[doc(hidden)]
+pub mod upstream;
 mod values;
 mod watch;
 

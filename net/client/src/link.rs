@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
 use crate::config::ClientConfig;
-use crate::credentials::{Credentials, Loaded};
+use crate::credentials::{Credentials, Identity, Loaded};
 use crate::error::ANSWERS_IN_HTTP;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 use handshake::{await_turn, secure};
@@ -47,11 +47,17 @@ pub(crate) struct Dialer {
     /// The core gives an attempt up after this time or later.
     within: Duration,
     credentials: watch::Sender<Option<Credentials>>,
+    identity: Identity,
 }
 
 impl Dialer {
     pub(crate) fn of(config: &ClientConfig) -> Dialer {
-        Dialer { within: config.dial_timeout, credentials: watch::Sender::new(config.credentials.clone()) }
+        Dialer::for_identity(config, Identity::Own)
+    }
+
+    pub(crate) fn for_identity(config: &ClientConfig, identity: Identity) -> Dialer {
+        let credentials = watch::Sender::new(config.credentials.clone());
+        Dialer { within: config.dial_timeout, credentials, identity }
     }
 
     pub(crate) fn credentials(&self) -> Option<Credentials> {
@@ -147,10 +153,12 @@ async fn carry(
     events: &mpsc::Sender<LinkEvent>,
 ) -> Result<Never, io::Error> {
     let credentials = dialer.credentials();
-    let shown = match &credentials {
+    let loaded = match &credentials {
         Some(credentials) => credentials.fresh().await,
         None => Arc::default(),
     };
+    let shown = loaded.shown_as(&dialer.identity);
+    let is_own = matches!(dialer.identity, Identity::Own);
     let mut stream =
         palisade_dial::connect(endpoint, dialer.within, (link.0 as usize).saturating_sub(1)).await?;
     stream.set_nodelay(true)?;
@@ -182,7 +190,7 @@ async fn carry(
         tokio::select! {
             end = read(link, endpoint, input, events) => end,
             end = writing => end,
-            end = rotation::follow(link, (endpoint, address), credentials, &shown, events) => end,
+            end = rotation::follow(link, (endpoint, address), credentials, &shown, events), if is_own => end,
         }
     })
     .await

@@ -1,0 +1,234 @@
+//! Commands and reads, and claims that wait in a queue for a push.
+
+use ::core::time::Duration;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use palisade_types::reply::Consistency;
+use palisade_types::{Refusal, Reply, SessionId, Signature, Ticket, Time};
+use palisade_wire::{Push, Request};
+
+use super::{Action, Answer, CallId, Failure, PATIENCE, Upstream, What};
+use crate::link::Peer;
+use crate::session::retry_after;
+
+/// So many calls may wait to be sent, beside those that free something.
+const UNSENT_MAX: usize = 65_536;
+/// A busy node is asked so often. Then the caller is told to come again.
+const ATTEMPTS_MAX: u32 = 3;
+
+/// Which calls are sent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// Any node answers it, so it must not wait behind those that need a leader.
+    AnyNode,
+    Frees,
+    Usual,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Unsent,
+    /// With the end of its claim, if that was pushed ahead of the answer. Only the answer proves the caller's token.
+    Sent(Option<Box<Result<Answer, Failure>>>),
+    /// The node was busy.
+    Paused,
+    /// With the answer that says so.
+    Queued(Box<Answer>),
+}
+
+#[derive(Debug)]
+pub(super) struct Call {
+    request: Request,
+    rank: Rank,
+    claim: Option<(SessionId, Ticket)>,
+    stage: Stage,
+    attempts: u32,
+    answer_by: Time,
+    /// Until when a claim that is queued waits here.
+    wait_until: Time,
+}
+
+impl Call {
+    pub(super) fn new(now: Time, request: Request, wait: Duration) -> Call {
+        let (rank, claim) = match *request.inner() {
+            Request::Status | Request::Read { consistency: Consistency::Stale, .. } => (Rank::AnyNode, None),
+            Request::Release { .. }
+            | Request::CloseSession { .. }
+            | Request::Delete { .. }
+            | Request::FinishRun { .. } => (Rank::Frees, None),
+            Request::Acquire { session, ticket, .. }
+            | Request::Campaign { session, ticket, .. }
+            | Request::Once { session, ticket, .. } => (Rank::Usual, Some((session, ticket))),
+            _ => (Rank::Usual, None),
+        };
+        let (answer_by, wait_until) = (now + PATIENCE, now + wait);
+        Call { request, rank, claim, stage: Stage::Unsent, attempts: 0, answer_by, wait_until }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Calls {
+    all: BTreeMap<CallId, Call>,
+    unsent: BTreeSet<(Rank, CallId)>,
+    by_claim: BTreeSet<(SessionId, Ticket, CallId)>,
+}
+
+impl Calls {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) fn remove(&mut self, id: CallId) -> bool {
+        let Some(call) = self.all.remove(&id) else { return false };
+        self.unsent.remove(&(call.rank, id));
+        if let Some((session, ticket)) = call.claim {
+            self.by_claim.remove(&(session, ticket, id));
+        }
+        true
+    }
+
+    pub(super) fn put_back(&mut self, id: CallId) {
+        if let Some(call) = self.all.get_mut(&id) {
+            call.stage = Stage::Unsent;
+            self.unsent.insert((call.rank, id));
+        }
+    }
+
+    /// The calls for one claim of a session, or for all.
+    fn of(&self, session: SessionId, ticket: Option<Ticket>) -> Vec<CallId> {
+        let (first, last) = ticket.map_or((Ticket(0), Ticket(u64::MAX)), |ticket| (ticket, ticket));
+        let range = (session, first, CallId(0))..=(session, last, CallId(u64::MAX));
+        self.by_claim.range(range).map(|(.., id)| *id).collect()
+    }
+}
+
+impl Upstream {
+    pub(super) fn begin_call(&mut self, now: Time, id: CallId, call: Call) {
+        if self.calls.unsent.len() >= UNSENT_MAX && call.rank != Rank::Frees {
+            return self.actions.push_back(Action::Answered { call: id, result: Err(Failure::Overloaded) });
+        }
+        self.calls.unsent.insert((call.rank, id));
+        self.calls.by_claim.extend(call.claim.map(|(session, ticket)| (session, ticket, id)));
+        self.calls.all.insert(id, call);
+        self.timers.set(id, now + PATIENCE);
+    }
+
+    pub(super) fn end_call(&mut self, id: CallId, result: Result<Answer, Failure>) {
+        if self.calls.remove(id) {
+            self.timers.clear(id);
+            self.actions.push_back(Action::Answered { call: id, result });
+        }
+    }
+
+    pub(super) fn send_calls(&mut self, now: Time, peer: Peer) {
+        while self.connection.has_room()
+            && let Some(&(rank, id)) = self.calls.unsent.first()
+            && (peer.leads() || rank == Rank::AnyNode)
+        {
+            self.calls.unsent.pop_first();
+            let Some(call) = self.calls.all.get_mut(&id) else { continue };
+            if let Some(refusal) = peer.too_new(&call.request) {
+                self.end_call(id, Err(Failure::Refused(refusal)));
+                continue;
+            }
+            call.stage = Stage::Sent(None);
+            self.connection.send(now, What::Call(id), &call.request);
+        }
+    }
+
+    pub(super) fn call_answered(
+        &mut self,
+        now: Time,
+        id: CallId,
+        reply: Reply,
+        signature: Option<Signature>,
+    ) {
+        // A release ends the waits for its ticket, though nothing is pushed to the connection that sent it.
+        if let Reply::Finished { session, ticket, outcome } = reply {
+            self.claim_pushed(Push::Finished { session, ticket, outcome }, None);
+        }
+        let Some(call) = self.calls.all.get_mut(&id) else { return };
+        match reply {
+            Reply::Refused(refusal) if is_passing(&refusal) && call.attempts + 1 < ATTEMPTS_MAX => {
+                let again = now + retry_after(&refusal, call.attempts, &self.config, &mut self.rng);
+                if again >= call.answer_by {
+                    return self.end_call(id, Err(Failure::Refused(refusal)));
+                }
+                (call.stage, call.attempts) = (Stage::Paused, call.attempts + 1);
+                self.timers.set(id, again);
+            }
+            Reply::Refused(refusal) => self.end_call(id, Err(Failure::Refused(refusal))),
+            Reply::Queued { .. } => {
+                let queued = Stage::Queued(Box::new(Answer { reply, signature }));
+                match ::core::mem::replace(&mut call.stage, queued) {
+                    Stage::Sent(Some(end)) => self.end_call(id, *end),
+                    _ => self.timers.set(id, call.wait_until),
+                }
+            }
+            reply => self.end_call(id, Ok(Answer { reply, signature })),
+        }
+    }
+
+    pub(super) fn claim_pushed(&mut self, push: Push, signature: Option<Signature>) {
+        let (answer, refusal) = (|reply| Ok(Answer { reply, signature }), |why| Err(Failure::Refused(why)));
+        let (session, ticket, end) = match push {
+            Push::Granted { session, ticket, fence } => {
+                (session, Some(ticket), answer(Reply::Granted { session, ticket, fence }))
+            }
+            Push::GrantedWithNote(grant) => {
+                (grant.session, Some(grant.ticket), answer(Reply::GrantedWithNote(grant)))
+            }
+            Push::SlotOver { session, ticket, run } => {
+                (session, Some(ticket), answer(Reply::SlotOver { session, ticket, run }))
+            }
+            Push::Finished { session, ticket, outcome } => {
+                (session, Some(ticket), refusal(Refusal::TicketFinished { ticket, outcome }))
+            }
+            Push::SessionEnded { session, cause } => {
+                (session, None, refusal(Refusal::SessionEnded { session, cause }))
+            }
+            _ => return,
+        };
+        for id in self.calls.of(session, ticket) {
+            match self.calls.all.get_mut(&id).map(|call| &mut call.stage) {
+                Some(Stage::Queued(_)) => self.end_call(id, end.clone()),
+                Some(Stage::Sent(early)) => *early = Some(Box::new(end.clone())),
+                _ => {}
+            }
+        }
+    }
+
+    /// Their ends would be pushed to nobody.
+    pub(super) fn repeat_queued_claims(&mut self, now: Time) {
+        for (&id, call) in &mut self.calls.all {
+            if matches!(call.stage, Stage::Queued(_)) {
+                (call.stage, call.answer_by) = (Stage::Unsent, now + PATIENCE);
+                self.calls.unsent.insert((call.rank, id));
+                self.timers.set(id, call.answer_by);
+            }
+        }
+    }
+
+    pub(super) fn call_due(&mut self, now: Time, id: CallId) {
+        let Some(call) = self.calls.all.get(&id) else { return };
+        match &call.stage {
+            Stage::Queued(answer) => self.end_call(id, Ok(Answer::clone(answer))),
+            Stage::Paused if now < call.answer_by => {
+                self.timers.set(id, call.answer_by);
+                self.calls.put_back(id);
+            }
+            _ => self.end_call(id, Err(Failure::Unavailable)),
+        }
+    }
+}
+
+/// Whether the same request is likely to pass in a moment.
+pub(super) fn is_passing(refusal: &Refusal) -> bool {
+    match refusal {
+        Refusal::Busy { .. } => true,
+        // If nobody holds the version back, its raise is on the way.
+        Refusal::NotYet { held_by, .. } => held_by.is_empty(),
+        _ => false,
+    }
+}

@@ -1,0 +1,262 @@
+//! One connection of an upstream: the task that drives its core, and the way of calls to that task.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use palisade_client_core::upstream::{self as core, Action, CallId};
+use palisade_client_core::{Input, LinkError, LinkId};
+use palisade_types::{SessionId, SessionToken, Time};
+use palisade_wire::Request;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep};
+
+use super::{Answer, Counters, Failure, Renewal};
+use crate::client::Trouble;
+use crate::clock;
+use crate::config::ClientConfig;
+use crate::driver::random;
+use crate::error::ConnectError;
+use crate::link::{Dialer, Link, LinkEvent};
+use crate::rejections::{AuthenticationCause, AuthenticationError, Rejections};
+
+/// Pieces of what was received that may wait for the task.
+const LINK_EVENTS: usize = 16;
+/// Orders taken before what they ask is sent.
+const ORDERS_PER_TURN: usize = 1_024;
+/// The longest sleep of the task.
+const NAP: Duration = Duration::from_secs(3_600);
+
+type Reply<T> = oneshot::Sender<Result<T, Failure>>;
+
+enum Order {
+    Call(CallId, Request, Duration, Reply<Answer>),
+    Renew(CallId, Vec<(SessionToken, SessionId)>, Reply<Renewal>),
+    Withdraw(CallId),
+}
+
+pub(super) struct Lane {
+    orders: mpsc::UnboundedSender<Order>,
+    calls: AtomicU64,
+    counters: Arc<Mutex<Counters>>,
+}
+
+/// Withdraws a call whose future is dropped.
+struct Pending<'a>(&'a Lane, Option<CallId>);
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if let Some(call) = self.1 {
+            let _ = self.0.orders.send(Order::Withdraw(call));
+        }
+    }
+}
+
+impl Lane {
+    pub(super) fn start(config: &ClientConfig, dialer: Dialer) -> Result<Lane, ConnectError> {
+        let unfit = |error: &dyn std::error::Error| ConnectError::Config(error.to_string());
+        let seed = random().map(u64::from_le_bytes).map_err(|error| unfit(&error))?;
+        let core =
+            core::Upstream::new(config.for_core(), seed, clock::now()).map_err(|error| unfit(&error))?;
+        let ((orders, inbox), (events, arrivals)) = (mpsc::unbounded_channel(), mpsc::channel(LINK_EVENTS));
+        let counters = Arc::default();
+        let task = Task {
+            core,
+            dialer,
+            events,
+            link: None,
+            calls: HashMap::new(),
+            renewals: HashMap::new(),
+            rejections: Rejections::new(&config.endpoints),
+            trouble: Trouble::new(config.endpoints.clone()),
+            counters: Counters::default(),
+            shown: Arc::clone(&counters),
+        };
+        tokio::spawn(task.run(inbox, arrivals));
+        Ok(Lane { orders, calls: AtomicU64::new(0), counters })
+    }
+
+    pub(super) async fn call(&self, request: Request, wait: Duration) -> Result<Answer, Failure> {
+        self.ask(|call, reply| Order::Call(call, request, wait, reply)).await
+    }
+
+    pub(super) async fn renew(&self, sessions: Vec<(SessionToken, SessionId)>) -> Result<Renewal, Failure> {
+        self.ask(|call, reply| Order::Renew(call, sessions, reply)).await
+    }
+
+    pub(super) fn counters(&self) -> Counters {
+        *self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn ask<T>(&self, order: impl FnOnce(CallId, Reply<T>) -> Order) -> Result<T, Failure> {
+        let (call, (reply, answer)) =
+            (CallId(self.calls.fetch_add(1, Ordering::Relaxed)), oneshot::channel());
+        // If the task is gone, so is the reply's sender.
+        let _ = self.orders.send(order(call, reply));
+        let mut pending = Pending(self, Some(call));
+        let result = answer.await;
+        pending.1 = None;
+        result.unwrap_or_else(|_| Err(Failure::Unavailable("the proxy is stopping".to_owned())))
+    }
+}
+
+struct Task {
+    core: core::Upstream,
+    dialer: Dialer,
+    events: mpsc::Sender<LinkEvent>,
+    link: Option<(LinkId, Link)>,
+    calls: HashMap<CallId, Reply<Answer>>,
+    renewals: HashMap<CallId, Reply<Renewal>>,
+    rejections: Rejections,
+    /// Why the last connection has ended, for those who get no answer.
+    trouble: Trouble,
+    counters: Counters,
+    shown: Arc<Mutex<Counters>>,
+}
+
+impl Task {
+    async fn run(
+        mut self,
+        mut inbox: mpsc::UnboundedReceiver<Order>,
+        mut arrivals: mpsc::Receiver<LinkEvent>,
+    ) {
+        let (mut orders, mut alarm, mut alarm_at) = (Vec::new(), pin!(sleep(NAP)), Time::FAR);
+        loop {
+            // Nearly every call moves the deadline back. An alarm that rings too early costs less than to set it anew.
+            let deadline = self.core.next_deadline();
+            if deadline < alarm_at {
+                alarm.as_mut().reset(Instant::now() + deadline.since(clock::now()).min(NAP));
+                alarm_at = deadline;
+            }
+            tokio::select! {
+                // What has arrived goes before the time, and the time before a flood of orders.
+                biased;
+                Some(event) = arrivals.recv() => self.link_event(event),
+                () = &mut alarm => {
+                    alarm.as_mut().reset(Instant::now() + NAP);
+                    alarm_at = Time::FAR;
+                    self.core.handle(clock::now(), Input::Tick);
+                }
+                count = inbox.recv_many(&mut orders, ORDERS_PER_TURN) => {
+                    if count == 0 {
+                        return;
+                    }
+                    let now = clock::now();
+                    orders.drain(..).for_each(|order| self.take(now, order));
+                }
+            }
+            self.act();
+        }
+    }
+
+    fn take(&mut self, now: Time, order: Order) {
+        match order {
+            Order::Call(call, request, wait, reply) => {
+                self.counters.requests += 1;
+                self.calls.insert(call, reply);
+                self.core.call(now, call, request, wait);
+            }
+            Order::Renew(call, sessions, reply) => {
+                self.counters.renewals += sessions.len() as u64;
+                self.renewals.insert(call, reply);
+                self.core.renew(now, call, sessions);
+            }
+            Order::Withdraw(call) => {
+                self.calls.remove(&call);
+                self.renewals.remove(&call);
+                self.core.withdraw(call);
+            }
+        }
+    }
+
+    fn link_event(&mut self, event: LinkEvent) {
+        let now = clock::now();
+        match event {
+            LinkEvent::Up(link, shown) => {
+                self.core.show_token(shown.token_bytes());
+                self.core.handle(now, Input::Connected { link });
+            }
+            LinkEvent::Queued(link) => self.core.queued(now, link),
+            LinkEvent::Secured(link) => self.core.secured(now, link),
+            LinkEvent::Outdated(link) => self.core.reconnect(now, link),
+            LinkEvent::Received(link, bytes) => {
+                self.core.handle(now, Input::Received { link, bytes: &bytes })
+            }
+            LinkEvent::Down(link, endpoint, end) => {
+                self.trouble.note_end(&endpoint, &end);
+                let rejection = self.rejections.ended(&endpoint, &end);
+                self.reject(rejection);
+                self.core.handle(now, Input::Disconnected { link });
+            }
+        }
+    }
+
+    fn act(&mut self) {
+        let now = clock::now();
+        while let Some(action) = self.core.poll_action(now) {
+            match action {
+                Action::Dial { link, endpoint } => {
+                    self.link =
+                        Some((link, Link::start(link, endpoint, self.dialer.clone(), self.events.clone())));
+                }
+                Action::Hangup { link } => drop(self.link.take_if(|(current, _)| *current == link)),
+                Action::Send { link, bytes } => {
+                    if let Some((_, link)) = self.link.as_ref().filter(|(current, _)| *current == link) {
+                        link.send(bytes);
+                    }
+                }
+                Action::LinkUp { endpoint } => {
+                    self.counters.links += 1;
+                    self.rejections.admitted(&endpoint);
+                    self.trouble.note(format!("{endpoint}: no answer"));
+                }
+                Action::LinkDown { endpoint, error } => self.link_down(&endpoint, &error),
+                Action::Answered { call, result } => finish(self.calls.remove(&call), result, &self.trouble),
+                Action::Renewed { call, result } => {
+                    finish(self.renewals.remove(&call), result, &self.trouble)
+                }
+            }
+        }
+        self.counters.renewal_frames = self.core.renewal_frames();
+        self.counters.is_at_leader = self.core.is_at_leader();
+        *self.shown.lock().unwrap_or_else(PoisonError::into_inner) = self.counters;
+    }
+
+    fn link_down(&mut self, endpoint: &str, error: &LinkError) {
+        tracing::debug!(endpoint, ?error, "an upstream lost its connection");
+        self.trouble.note_link(endpoint, error);
+        let rejection = self.rejections.left(endpoint, error);
+        self.reject(rejection);
+    }
+
+    /// Fails all calls once authentication has failed for good. Only a refusal of the identity is the callers' fault.
+    fn reject(&mut self, rejection: Option<AuthenticationError>) {
+        let failure = match rejection {
+            None => return,
+            Some(error) if error.cause == AuthenticationCause::Refused => {
+                Failure::Unauthenticated(error.text)
+            }
+            Some(error) => Failure::Unavailable(error.to_string()),
+        };
+        for (call, reply) in self.calls.drain() {
+            self.core.withdraw(call);
+            let _ = reply.send(Err(failure.clone()));
+        }
+        for (call, reply) in self.renewals.drain() {
+            self.core.withdraw(call);
+            let _ = reply.send(Err(failure.clone()));
+        }
+    }
+}
+
+fn finish<T>(reply: Option<Reply<T>>, result: Result<T, core::Failure>, trouble: &Trouble) {
+    let Some(reply) = reply else { return };
+    // Its caller may have left a moment ago.
+    let _ = reply.send(result.map_err(|failure| match failure {
+        core::Failure::Refused(refusal) => Failure::Refused(refusal),
+        core::Failure::Overloaded => Failure::Overloaded,
+        core::Failure::Unavailable => Failure::Unavailable(trouble.text()),
+    }));
+}

@@ -54,7 +54,7 @@ fn markdown(dir: &Path, out: &mut Vec<PathBuf>) {
     for path in entries {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
-            if name != "target" && !name.starts_with('.') {
+            if !["target", "node_modules"].contains(&name.as_str()) && !name.starts_with('.') {
                 markdown(&path, out);
             }
         } else if name.ends_with(".md") {

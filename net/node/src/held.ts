@@ -1,0 +1,252 @@
+// What a session holds: locks, leaderships, runs of jobs and ephemeral keys.
+
+import type { Claim } from "./claim.js";
+import { LostError, problemOf } from "./errors.js";
+import { encodeValue } from "./json.js";
+import { BRIEF_MS, type Session } from "./session.js";
+import type { CallOptions, LostReason, Note, Value } from "./types.js";
+import { abortable, atMost, ignore, onAbort, pending } from "./waiting.js";
+
+/** Swallows a loss that is harmless because it came after the end of the work. */
+function unless(reason: LostReason): (error: unknown) => void {
+  return (error) => {
+    if (!(error instanceof LostError) || error.reason !== reason) throw error;
+  };
+}
+
+/** It does not keep the process alive, and is given up when the program ends. */
+export abstract class Held implements AsyncDisposable {
+  readonly key: string;
+  readonly #session: Session;
+  readonly #lost = new AbortController();
+  readonly #ended: Promise<void>;
+  #end = ignore;
+  #writes: Promise<unknown> = Promise.resolve();
+  #release?: Promise<void>;
+
+  /** @internal */
+  constructor(key: string, session: Session, taken?: AbortSignal) {
+    this.key = key;
+    this.#session = session;
+    const signals = [session.lost, taken];
+    const lose = (reason: unknown): void => {
+      this.#end();
+      session.keys--;
+      this.#lost.abort(reason);
+    };
+    this.#ended = new Promise((resolve) => {
+      const forget = onAbort(signals, lose);
+      this.#end = () => {
+        forget();
+        resolve();
+      };
+    });
+    const aborted = signals.find((signal) => signal?.aborted);
+    if (aborted) lose(aborted.reason);
+  }
+
+  /** How long it is still yours without a further renewal, by the clock now. 0 once it is lost or released. */
+  get remainingMs(): number {
+    return this.#release || this.#lost.signal.aborted ? 0 : this.#session.remainingMs();
+  }
+
+  /** Whether it is still yours, by the clock now. */
+  get valid(): boolean {
+    return this.remainingMs > 0;
+  }
+
+  /** Aborts with a `LostError` at a loss, and not at a release. */
+  get signal(): AbortSignal {
+    this.#session.remainingMs();
+    return this.#lost.signal;
+  }
+
+  /** Throws `LostError` unless it is still yours. */
+  check(): void {
+    if (this.valid) return;
+    throw this.#loss() ?? new LostError("released");
+  }
+
+  /** Waits until it is lost or released, and keeps the process alive until then. */
+  ended(): Promise<void> {
+    return pending(this.#ended);
+  }
+
+  /** Gives it up, and waits until the cluster knows. Throws `LostError` if it was lost before that. */
+  release(): Promise<void> {
+    return pending(this.leave());
+  }
+
+  /** As `release`, but during an outage it soon leaves the rest to the background. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#release) await pending(atMost(BRIEF_MS, this.#release.catch(ignore)));
+    else if (!this.valid) await this.leave();
+    else await pending(atMost(BRIEF_MS, this.leave().catch(unless("deadline_passed"))));
+  }
+
+  /** @internal */
+  protected abstract giveUp(): Promise<void>;
+
+  /** @internal Stops believing in it, and only then tells the cluster. */
+  leave(tell: () => Promise<void> = () => this.giveUp()): Promise<void> {
+    if (this.#release) return this.#release;
+    if (!this.valid) return (this.#release = Promise.reject(this.#loss()!));
+    this.#end();
+    const told = this.#writes.then(tell).catch(unless("closed"));
+    return (this.#release = told.finally(() => this.#session.keys--));
+  }
+
+  /** @internal Writes take effect in the order of their calls, even those that nobody waits for any more. */
+  protected async write(work: () => Promise<void>, signal?: AbortSignal): Promise<void> {
+    this.check();
+    signal?.throwIfAborted();
+    const written = this.#writes.then(work);
+    this.#writes = written.catch(ignore);
+    await pending(abortable(written, [signal]));
+  }
+
+  #loss(): LostError | undefined {
+    // While the session's listeners are being called, this one's turn may not have come yet.
+    return (this.#lost.signal.reason ?? (this.#release ? undefined : this.#session.lost.reason)) as
+      LostError | undefined;
+  }
+}
+
+export class Lock extends Held {
+  readonly epoch: bigint;
+  readonly barrier: bigint;
+  /** Of the fence, if the cluster signs them. */
+  readonly signature?: string;
+  readonly #claim: Claim;
+  #note?: Note;
+
+  /** @internal */
+  constructor(claim: Claim) {
+    super(claim.key, claim.session, claim.taken.signal);
+    this.#claim = claim;
+    ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, note: this.#note } = claim.answer);
+  }
+
+  /** Send it with every write. Throws `LostError` once the lock is lost or released. */
+  get fence(): string {
+    this.check();
+    return this.#claim.answer.fence;
+  }
+
+  /** What an earlier holder has left, or this one has set. */
+  get note(): Note | undefined {
+    return this.#note;
+  }
+
+  /** Saves progress for the next holder. An empty value removes the note. */
+  async setNote(value: Value, { signal }: CallOptions = {}): Promise<void> {
+    const [fields, bytes] = [encodeValue(value), Buffer.from(value)];
+    const note = { epoch: this.epoch, value: bytes.toString(), bytes: new Uint8Array(bytes) };
+    await this.write(async () => {
+      await this.writeAsHolder("/v1/notes/set", fields);
+      this.#note = bytes.length > 0 ? note : undefined;
+    }, signal);
+  }
+
+  /** @internal */
+  protected async writeAsHolder(path: string, fields: object): Promise<void> {
+    const { session, ticket, taken } = this.#claim;
+    try {
+      await session.write(path, { holds: ticket, ...fields });
+    } catch (error) {
+      const problem = problemOf(error);
+      if (problem?.code !== "ticket_finished" || problem.ticket !== ticket) throw error;
+      taken.abort(new LostError(problem.outcome === "forced" ? "forced" : "unknown"));
+      void session.release(ticket);
+      throw taken.signal.reason;
+    }
+  }
+
+  /** @internal */
+  protected async giveUp(): Promise<void> {
+    if ((await this.#claim.session.release(this.#claim.ticket)) === "forced") throw new LostError("forced");
+  }
+}
+
+/** `release` resigns. */
+export class Leadership extends Lock {
+  /** Replaces what others read of the leader. */
+  async proclaim(value: Value, { signal }: CallOptions = {}): Promise<void> {
+    const fields = encodeValue(value);
+    await this.write(() => this.writeAsHolder("/v1/elections/proclaim", fields), signal);
+  }
+}
+
+export class Run extends Lock {
+  /** The slot's name, such as `2026-10-25` for `day`. */
+  readonly slot: string;
+  readonly #claim: Claim;
+
+  /** @internal */
+  constructor(claim: Claim, slot: string) {
+    super(claim);
+    this.#claim = claim;
+    this.slot = slot;
+  }
+
+  /** @internal Records the result, which also releases the job. */
+  async finish(status: number): Promise<void> {
+    const { session, ticket } = this.#claim;
+    let recorded = false;
+    await this.leave(async () => {
+      try {
+        await this.writeAsHolder("/v1/jobs/finish", { status });
+        recorded = true;
+      } finally {
+        if (recorded) session.forget(ticket);
+        else void session.release(ticket);
+      }
+    });
+    if (!recorded) throw session.lost.reason ?? new LostError("released");
+  }
+}
+
+/** An ephemeral key. `release` deletes it. */
+export class Registration extends Held {
+  readonly #session: Session;
+  readonly #onGone: () => void;
+  #put = false;
+
+  /** @internal */
+  constructor(key: string, session: Session, onGone: () => void) {
+    super(key, session);
+    this.#session = session;
+    this.#onGone = onGone;
+  }
+
+  async set(value: Value, { signal }: CallOptions = {}): Promise<void> {
+    const fields = { key: this.key, ...encodeValue(value) };
+    await this.write(async () => {
+      await this.#session.write("/v1/keys/put", fields);
+      this.#put = true;
+    }, signal);
+  }
+
+  /** @internal */
+  protected async giveUp(): Promise<void> {
+    try {
+      if (this.#put) await this.#session.write("/v1/keys/delete", { key: this.key });
+    } finally {
+      this.#onGone();
+    }
+  }
+}
+
+/** Runs the work if there is any, and then gives up what is held. An error of the work goes before a loss. */
+export async function holding<H extends Held, T>(held: H, work?: (held: H) => T): Promise<H | Awaited<T>> {
+  if (!work) return held;
+  let result: Awaited<T>;
+  try {
+    result = await work(held);
+  } catch (error) {
+    await held[Symbol.asyncDispose]().catch(ignore);
+    throw error;
+  }
+  await held[Symbol.asyncDispose]();
+  return result;
+}

@@ -1,0 +1,66 @@
+// The ephemeral keys of a client. The cluster tells only sessions apart, so two tasks with one key are told apart here.
+
+import { now } from "./clock.js";
+import { problemOf, RefusedError } from "./errors.js";
+import { Registration } from "./held.js";
+import { OUTAGE_MS } from "./proxies.js";
+import type { Session } from "./session.js";
+import type { Sessions } from "./sessions.js";
+import type { Value } from "./types.js";
+import { abortable, backoff, ignore, pause } from "./waiting.js";
+
+export class Registry {
+  readonly #sessions: Sessions;
+  readonly #keys = new Map<string, Registration>();
+
+  constructor(sessions: Sessions) {
+    this.#sessions = sessions;
+  }
+
+  async register(key: string, value: Value, closed: AbortSignal, signal?: AbortSignal): Promise<Registration> {
+    const signals = [signal, closed];
+    const session = await this.#sessions.reserve(signals, now() + OUTAGE_MS);
+    try {
+      for (let earlier; (earlier = this.#keys.get(key));) {
+        if (earlier.valid) {
+          const detail = `this client has registered ${key} already: call set() of that registration`;
+          throw new RefusedError({ status: 409, code: "owned_by_other", detail });
+        }
+        // Its deletion must not come after the new value.
+        await abortable(earlier.leave().catch(ignore), signals);
+        this.#forget(earlier);
+      }
+    } catch (error) {
+      session.keys--;
+      throw error;
+    }
+    const registration: Registration = new Registration(key, session, () => this.#forget(registration));
+    registration.signal.addEventListener("abort", () => this.#forget(registration));
+    this.#keys.set(key, registration);
+    try {
+      await this.#put(session, registration, value, signal);
+      return registration;
+    } catch (error) {
+      registration.leave().catch(ignore);
+      throw error;
+    }
+  }
+
+  /** After a loss, the key is that of the old session until the cluster lets it expire. */
+  async #put(session: Session, registration: Registration, value: Value, signal?: AbortSignal): Promise<void> {
+    const until = now() + session.ttlMs + OUTAGE_MS;
+    for (let rounds = 0; ; rounds++) {
+      try {
+        return await registration.set(value, { signal });
+      } catch (error) {
+        const owner = problemOf(error)?.sessionId;
+        if (owner === undefined || !this.#sessions.hasLost(owner) || now() >= until) throw error;
+      }
+      await pause(backoff(rounds), [signal, session.lost]);
+    }
+  }
+
+  #forget(registration: Registration): void {
+    if (this.#keys.get(registration.key) === registration) this.#keys.delete(registration.key);
+  }
+}

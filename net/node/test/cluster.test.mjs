@@ -1,0 +1,160 @@
+// Against the cluster that PALISADE_URL names.
+
+import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
+import process from "node:process";
+import { test } from "node:test";
+
+import { BusyError, GivenUpError, LostError } from "palisade-client";
+
+import { ADVISORY, clientOf, CLUSTER, examples, fresh, program } from "./support.mjs";
+
+process.on("warning", (warning) => assert.fail(warning));
+
+async function untilWaiting(client, key, count) {
+  while ((await client.describe(key)).waiting !== count);
+}
+
+test("tasks of one client exclude each other, and their fences rise", CLUSTER, async (t) => {
+  const [client, key, epochs] = [clientOf(t), fresh(), []];
+  let inside = 0;
+  const work = async (lock) => {
+    assert.equal(++inside, 1);
+    await lock.setNote(String(Number(lock.note?.value ?? 0) + 1));
+    epochs.push(lock.epoch);
+    inside--;
+  };
+  await Promise.all(Array.from({ length: 100 }, () => client.lock(key, { resource: key }, work)));
+  assert.ok(epochs.every((epoch, n) => n === 0 || epoch > epochs[n - 1]));
+  assert.equal((await client.note(key)).value, "100");
+});
+
+test("shared locks admit each other, and a timeout names a holder", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t, { owner: "reader" }), fresh()];
+  await Promise.all([1, 2].map(() => client.lock(key, { ...ADVISORY, shared: true })));
+  for (const timeoutMs of [0, 0.5, 20]) {
+    const busy = (error) => error instanceof BusyError && error.holder.owner === "reader";
+    await assert.rejects(client.lock(key, { ...ADVISORY, timeoutMs }), busy);
+  }
+  await untilWaiting(client, key, 0);
+  await assert.rejects(client.lock(key, { resource: key }), { name: "RefusedError", code: "class_mismatch" });
+});
+
+test("a signal ends waits with its reason, and keeps no listener", CLUSTER, async (t) => {
+  const [client, key, stop] = [clientOf(t), fresh(), new AbortController()];
+  const options = { ...ADVISORY, signal: stop.signal };
+  const lock = await client.lock(key, options);
+  await client.get(key, { signal: stop.signal });
+  for await (const members of client.follow(key, { signal: stop.signal })) if (members) break;
+  assert.deepEqual(getEventListeners(stop.signal, "abort"), []);
+  const waits = Promise.allSettled(Array.from({ length: 20 }, () => client.lock(key, options)));
+  await untilWaiting(client, key, 20);
+  stop.abort("enough");
+  assert.deepEqual(new Set((await waits).map(({ reason }) => reason)), new Set(["enough"]));
+  await untilWaiting(client, key, 0);
+  assert.deepEqual(getEventListeners(stop.signal, "abort"), []);
+  assert.ok(lock.valid);
+  await assert.rejects(client.lock(fresh(), options), (reason) => reason === "enough");
+});
+
+test("disposal releases once, and a release is no loss", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t), fresh()];
+  const lock = await client.lock(key, ADVISORY);
+  const ended = lock.ended();
+  await lock[Symbol.asyncDispose]();
+  await Promise.all([ended, lock.release()]);
+  assert.deepEqual([lock.valid, lock.signal.aborted], [false, false]);
+  assert.throws(() => lock.fence, { reason: "released" });
+  await assert.rejects(
+    client.lock(key, ADVISORY, () => Promise.reject(new RangeError())),
+    RangeError,
+  );
+  assert.equal(await client.lock(key, ADVISORY, () => 7), 7);
+});
+
+test("closing loses locks, and ends waits and watches", CLUSTER, async (t) => {
+  const [client, other, key] = [clientOf(t), clientOf(t), fresh()];
+  const lock = await client.lock(key, ADVISORY);
+  const wait = assert.rejects(client.lock(key, ADVISORY), { code: "closed" });
+  const following = client.follow(key);
+  await following.next();
+  const next = following.next();
+  await client[Symbol.asyncDispose]();
+  await wait;
+  assert.ok((await next).done);
+  assert.ok(lock.signal.reason instanceof LostError);
+  await assert.rejects(client.get(key), { code: "closed" });
+  await other.lock(key, ADVISORY);
+});
+
+test("a client holds more keys than one session can", CLUSTER, async (t) => {
+  const [client, prefix] = [clientOf(t), fresh()];
+  const many = (count, make) => Promise.all(Array.from({ length: count }, (_, n) => make(`${prefix}/${n}`)));
+  const held = [
+    ...(await many(1500, (key) => client.lock(key, ADVISORY))),
+    ...(await many(1001, (key) => client.register(key, ""))),
+  ];
+  assert.ok(held.every(({ valid }) => valid));
+  assert.equal(new Set((await client.list(prefix)).map(({ key }) => key)).size, 1001);
+  await Promise.all(held.map((one) => one.release()));
+  assert.deepEqual(await client.list(prefix), []);
+});
+
+test("a leader proclaims, and is read at each consistency", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t), fresh()];
+  await client.elect(key, { value: "one" }, async (leader) => {
+    await leader.proclaim(Uint8Array.of(0xff));
+    for (const consistency of ["linearizable", "lease", "stale"]) {
+      let read;
+      do read = await client.leader(key, { consistency });
+      while (consistency === "stale" && read?.bytes[0] !== 0xff);
+      assert.deepEqual([read.epoch, read.bytes], [leader.epoch, Uint8Array.of(0xff)]);
+    }
+  });
+  assert.equal(await client.leader(key), undefined);
+});
+
+test("a key has one registration at a time, and is followed", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t), fresh()];
+  const following = client.follow(key);
+  const untilValue = async (value) => {
+    while ((await following.next()).value.get(key) !== value);
+  };
+  const first = await client.register(key, "1");
+  await assert.rejects(client.register(key, "other"), { code: "owned_by_other" });
+  await assert.rejects(clientOf(t).register(key, "other"), { code: "owned_by_other" });
+  await untilValue("1");
+  const [, second] = await Promise.all([first.release(), client.register(key, "2")]);
+  assert.equal((await client.get(key)).value, "2");
+  await second.set("3");
+  await untilValue("3");
+  await second.release();
+  await untilValue(undefined);
+});
+
+test("a watch goes on behind a saved cursor", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t), fresh()];
+  let cursor;
+  for await ({ cursor } of client.watch({ key })) if (cursor) break;
+  await client.register(key, "v");
+  const { value: event } = await client.watch({ key, cursor }).next();
+  assert.deepEqual([event.type, event.what, event.value, typeof event.revision], ["change", "put", "v", "bigint"]);
+});
+
+test("a throw is a failed try, and a success is not run again", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t), fresh()];
+  const fail = () => Promise.reject(new RangeError());
+  for (const error of [RangeError, RangeError, GivenUpError])
+    await assert.rejects(client.once(key, { slot: "v1" }, fail), error);
+  assert.deepEqual(await client.once(key, { slot: "v1", tries: 3 }, (run) => run.slot), { ran: true, value: "v1" });
+  const { ran, record } = await client.once(key, { slot: "v1" }, fail);
+  assert.deepEqual([ran, record.state, record.tries], [false, "done", 3]);
+});
+
+test("the examples of the manual run", CLUSTER, async () => {
+  const [first, ...others] = examples("js");
+  assert.match(await program(first), /^write with the fence report@\d+\/\d+$/);
+  assert.ok(others.length >= 4);
+  const start = first.slice(0, first.indexOf("await"));
+  for (const example of others) assert.notEqual(await program(start + example), "", example);
+});

@@ -1,0 +1,50 @@
+// When a program ends, and what it leaves. An unhandled rejection or an await that never settles would fail these.
+
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+
+import { GRANTED, mock, program } from "./support.mjs";
+
+const START = `import { Client } from "palisade-client"; const client = new Client({ ttlMs: 3_600_000 });`;
+const LOCK = `${START} const lock = await client.lock("k", { advisory: true });`;
+const silent = () => undefined;
+
+describe("a program", { concurrency: true }, () => {
+  test("ends although it holds a lock, and closes its session", async (t) => {
+    const proxy = await mock(t);
+    await program(LOCK, { PALISADE_URL: proxy.url });
+    assert.deepEqual(
+      proxy.seen.map(({ path }) => path),
+      ["sessions/open", "locks/acquire", "sessions/close"],
+    );
+  });
+
+  test("ends although nothing answers its release or its close", async (t) => {
+    const proxy = await mock(t, { release: silent, "sessions/close": silent });
+    const source = `${LOCK} await lock[Symbol.asyncDispose](); console.log(lock.valid);`;
+    assert.equal(await program(source, { PALISADE_URL: proxy.url }), "false");
+  });
+
+  test("lives while it waits for a lock, also between two tries", async (t) => {
+    const answers = [{ status: 429, code: "too_many_requests", retry_after_ms: 50 }, { state: "queued" }, GRANTED];
+    const proxy = await mock(t, { "locks/acquire": () => answers.shift() });
+    assert.equal(await program(`${LOCK} console.log(lock.fence);`, { PALISADE_URL: proxy.url }), "k@1/1");
+  });
+
+  test("lives while it waits for the end of a lock, which a blocked event loop brings", async (t) => {
+    const proxy = await mock(t);
+    const source = `${LOCK.replace("3_600_000", "1500")}
+      const ended = lock.ended();
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, lock.remainingMs + 1);
+      console.log(lock.valid);
+      await ended;`;
+    assert.equal(await program(source, { PALISADE_URL: proxy.url }), "false");
+    assert.deepEqual(proxy.bodies("sessions/close"), []);
+  });
+
+  test("is told when no proxy answers", async (t) => {
+    const proxy = await mock(t, { "sessions/open": (_, response) => void response.destroy() });
+    const source = `${START} await client.lock("k", { advisory: true, timeoutMs: 0 }).catch((e) => console.log(e.code, e.message));`;
+    assert.match(await program(source, { PALISADE_URL: proxy.url }), /^unavailable .*127\.0\.0\.1.*PALISADE_URL/);
+  });
+});

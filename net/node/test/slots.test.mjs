@@ -1,0 +1,32 @@
+import assert from "node:assert/strict";
+import process from "node:process";
+import { test } from "node:test";
+
+import { resolveSlot } from "../dist/slots.js";
+
+test("a name that was meant to change is refused", () => {
+  const misses = ["", " ", undefined, "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "${date}", "%F"];
+  for (const miss of misses) assert.throws(() => resolveSlot(miss, new Date()), TypeError, miss);
+  for (const name of ["2026-03-01", "7", "v1.4", "add-index", "day-1", "123456d"]) {
+    assert.equal(resolveSlot(name, new Date()), name);
+  }
+});
+
+test("periods follow the local calendar", () => {
+  const [newYear, endOfSummer] = [1_798_758_000, 1_792_890_000];
+  for (const [zone, period, seconds, slot] of [
+    ["Europe/Berlin", "day", newYear - 1, "2026-12-31"],
+    ["Europe/Berlin", "day", newYear, "2027-01-01"],
+    ["Europe/Berlin", "week", newYear, "2026-W53"],
+    ["Europe/Berlin", "week", newYear + 3 * 86_400 - 1, "2026-W53"],
+    ["Europe/Berlin", "week", newYear + 3 * 86_400, "2027-W01"],
+    ["Europe/Berlin", "week", newYear - 368 * 86_400, "2026-W01"],
+    ["Europe/Berlin", "hour", endOfSummer - 1, "2026-10-25T02+0200"],
+    ["Europe/Berlin", "hour", endOfSummer, "2026-10-25T02+0100"],
+    ["America/St_Johns", "hour", newYear, "2026-12-31T19-0330"],
+    ["UTC", "hour", newYear, "2026-12-31T23+0000"],
+  ]) {
+    process.env.TZ = zone;
+    assert.equal(resolveSlot(period, new Date(seconds * 1000)), slot);
+  }
+});

@@ -1,0 +1,88 @@
+import { execFile } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import http from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import process from "node:process";
+import { json } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+import { Client } from "palisade-client";
+
+export const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
+export const ADVISORY = { advisory: true };
+/** The options of a test that needs a cluster. */
+export const CLUSTER = { skip: !process.env.PALISADE_URL && "SKIPPED: PALISADE_URL names no cluster" };
+
+export const fresh = () => `node/${randomUUID()}`;
+
+export function clientOf(t, options) {
+  const client = new Client(options);
+  t.after(() => client.close());
+  return client;
+}
+
+export function folder(t) {
+  const path = mkdtempSync(join(tmpdir(), "palisade-"));
+  t.after(() => rmSync(path, { recursive: true }));
+  return path;
+}
+
+/** What a command prints. It fails if the command does, or hangs. */
+export async function run(command, args, options) {
+  const { stdout } = await promisify(execFile)(command, args, { cwd: ROOT, timeout: 240_000, ...options });
+  return stdout.trim();
+}
+
+/** Runs a module in a process of its own. */
+export function program(source, env) {
+  const options = { env: { ...process.env, ...env }, timeout: 60_000 };
+  return run(process.execPath, ["--input-type=module", "--eval", source], options);
+}
+
+/** The blocks of code in that language on the client's page of the manual. */
+export function examples(language) {
+  const page = readFileSync(join(ROOT, "docs/node.md"), "utf8");
+  return [...page.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, "gms"))].map(([, code]) => code);
+}
+
+export async function listen(t, server, path) {
+  const sockets = new Set();
+  server.on("connection", (socket) => sockets.add(socket.on("error", () => {})));
+  await once(path ? server.listen(path) : server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => {
+    server.close();
+    for (const socket of sockets) socket.destroy();
+  });
+  return path ? `unix:${path}` : `http://127.0.0.1:${server.address().port}`;
+}
+
+export const GRANTED = { state: "granted", fence: "k@1/1", epoch: "1", barrier: "1" };
+
+const WILLING = {
+  "sessions/open": ({ secret }) => ({ session: `0-1.${secret}`, session_id: "0-1" }),
+  "sessions/renew": () => ({ lost_tickets: [] }),
+  "locks/acquire": () => GRANTED,
+  release: () => ({ outcome: "released" }),
+};
+
+/**
+ * A proxy that agrees to everything, but for the paths in `routes`. A route returns the answer, a problem, or nothing if
+ * it is silent or answers by itself. The server emits each request's body under its path, and lists them in `seen`.
+ */
+export async function mock(t, routes = {}, socketPath) {
+  const server = http.createServer(async (request, response) => {
+    const [path, body] = [request.url.slice("/v1/".length), await json(request).catch(() => ({}))];
+    server.seen.push({ path, body, headers: request.headers, socket: request.socket });
+    server.emit(path, body);
+    const answer = await (routes[path] ?? WILLING[path] ?? (() => ({})))(body, response);
+    if (answer) response.writeHead(answer.status ?? 200).end(JSON.stringify(answer));
+  });
+  server.seen = [];
+  server.bodies = (path) => server.seen.filter((seen) => seen.path === path).map(({ body }) => body);
+  server.url = await listen(t, server, socketPath);
+  return server;
+}

@@ -27,8 +27,9 @@ impl Machine {
         self.values
             .check(|session| self.sessions.find(session).map(|slot| self.sessions.records[slot].values()));
         self.acts.check();
+        assert!(self.lost.iter().all(|(session, tickets)| self.lost_fits(*session, tickets)));
         self.check_access();
-        self.resources.check(self.limits.resource_claims as usize);
+        self.resources.check(self.limits_past.highest.resource_claims as usize);
         self.candidates.check();
         self.check_notes();
         self.check_jobs();
@@ -150,18 +151,18 @@ impl Machine {
         assert_eq!(ending, locks, "every key of the dead is in the backlog");
     }
 
-    /// S10: nothing grows past its limit.
+    /// S10: nothing grows past the highest limit that it has had.
     fn check_limits(&self) {
-        let counts = self.counts();
-        assert!(counts.sessions <= u64::from(self.limits.sessions));
-        assert!(counts.claims <= u64::from(self.limits.claims));
-        assert!(counts.idle_keys <= u64::from(self.limits.idle_keys));
-        assert!(counts.ended_sessions <= u64::from(self.limits.ended_sessions));
+        let (counts, limits) = (self.counts(), self.limits_past.highest);
+        assert!(counts.sessions <= u64::from(limits.sessions));
+        assert!(counts.claims <= u64::from(limits.claims));
+        assert!(counts.idle_keys <= u64::from(limits.idle_keys));
+        assert!(counts.ended_sessions <= u64::from(limits.ended_sessions));
         for (_, session) in self.sessions.records.iter() {
-            assert!(session.keys() <= self.limits.keys_per_session as usize);
+            assert!(session.keys() <= limits.keys_per_session as usize);
         }
         for (_, lock) in self.locks.records.iter() {
-            assert!(lock.queue.len <= self.limits.waiters_per_key);
+            assert!(lock.queue.len <= limits.waiters_per_key);
         }
     }
 }

@@ -154,6 +154,7 @@ impl Machine {
         if self.access().is_some() {
             d.bytes(&self.access_record().in_force);
         }
+        self.digest_limits_and_lost(&mut d);
         for ended in self.ended.iter() {
             d.u64(ended.opened.0);
             d.u128(ended.token.0);
@@ -181,6 +182,19 @@ impl Machine {
             [epoch.0, run.state.number().into(), run.tries.into(), run.clock_ms]
                 .into_iter()
                 .for_each(|n| d.u64(n));
+        }
+    }
+
+    /// The same while the limits are those of the charter, and no claim is lost.
+    fn digest_limits_and_lost(&self, d: &mut Digest) {
+        if self.limits_past.changed > LogIndex(0) {
+            d.u64(self.limits_past.changed.0);
+            d.bytes(&self.limits_record().values);
+        }
+        for (session, tickets) in self.lost.iter() {
+            d.u64(session.0);
+            d.u64(tickets.len() as u64);
+            tickets.iter().for_each(|ticket| d.u64(ticket.0));
         }
     }
 

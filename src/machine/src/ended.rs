@@ -9,6 +9,7 @@ use foldhash::fast::FixedState;
 use palisade_types::{Cause, LogIndex, SessionToken};
 
 use crate::index::Index;
+use crate::limits::EVICTIONS_MAX;
 use crate::queue::Queue;
 use crate::remains::Remains;
 use crate::snapshot::frozen::FrozenQueue;
@@ -31,30 +32,28 @@ pub(crate) struct Ended {
     by_id: Index<u64>,
     by_token: Index<u64>,
     hasher: FixedState,
-    max: usize,
     frozen: Option<Box<FrozenQueue<EndedSession>>>,
 }
 
 impl Ended {
-    pub(crate) fn new(max: u32, hasher: FixedState) -> Ended {
+    pub(crate) fn new(hasher: FixedState) -> Ended {
         Ended {
             ring: Queue::default(),
             dropped: 0,
             by_id: Index::default(),
             by_token: Index::default(),
             hasher,
-            max: max as usize,
             frozen: None,
         }
     }
 
-    /// The next of a snapshot's, oldest first. False if there is no room, or another has its id or token.
+    /// The next of a snapshot's, oldest first. False if another has its id or token.
     pub(crate) fn restore(&mut self, session: EndedSession) -> bool {
         let is_known = self.find(session.opened).is_some() || self.find_token(session.token).is_some();
-        if is_known || self.ring.len() == self.max {
+        if is_known {
             return false;
         }
-        self.push(session);
+        self.append(session);
         true
     }
 
@@ -106,13 +105,14 @@ impl Ended {
     }
 
     /// Remembers one more and forgets the oldest above the limit.
-    pub(crate) fn push(&mut self, session: EndedSession) {
-        if self.max == 0 {
-            return;
-        }
-        if self.ring.len() == self.max {
+    pub(crate) fn push(&mut self, session: EndedSession, max: u32) {
+        self.append(session);
+        for _ in 0..self.ring.len().saturating_sub(max as usize).min(EVICTIONS_MAX) {
             self.forget_oldest();
         }
+    }
+
+    fn append(&mut self, session: EndedSession) {
         let Ended { ring, dropped, by_id, by_token, hasher, .. } = self;
         let number = *dropped + ring.len() as u64;
         ring.push_back(session);
@@ -122,7 +122,7 @@ impl Ended {
     }
 
     fn forget_oldest(&mut self) {
-        let oldest = self.ring.pop_front().expect("the ring is full, and its limit is not 0");
+        let oldest = self.ring.pop_front().expect("there are more than the limit");
         if let Some(frozen) = &mut self.frozen {
             frozen.keep(&oldest);
         }
@@ -135,7 +135,6 @@ impl Ended {
     }
 
     pub(crate) fn check(&self) {
-        assert!(self.ring.len() <= self.max);
         assert!(self.by_id.len() == self.ring.len() && self.by_token.len() == self.ring.len());
         for ended in self.ring.iter() {
             assert!(self.find(ended.opened).is_some_and(|e| e.token == ended.token));

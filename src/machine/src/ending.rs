@@ -124,7 +124,8 @@ impl Machine {
         self.sessions.mark_ended(slot, cause);
         self.count_session(slot, 1);
         self.roll.strike_off(session.opened);
-        self.ended.push(EndedSession { opened: session.opened, token, cause });
+        self.ended.push(EndedSession { opened: session.opened, token, cause }, self.limits.ended_sessions);
+        self.lost.remove(&session.opened);
         if !self.mutants.has(Mutant::GrantToEndedSession) {
             for lock in self.withdraw_waits(slot) {
                 self.admit(at, lock, effects);

@@ -183,7 +183,7 @@ impl Machine {
         }
         let record = &self.locks.records[lock];
         if record.holder == NONE {
-            self.locks.make_idle(lock);
+            self.locks.make_idle(lock, self.limits.idle_keys);
         } else if was_awaited && record.queue.len == 0 {
             self.sort_backlog(lock);
         }

@@ -22,10 +22,11 @@
 //!   repeats the answer. Finished: it changes nothing any more.
 //! - The log says under which leadership each session was last heard: nothing here follows from it, but leaders may count
 //!   as silence what has passed since the next one began.
-//! - Everything is bounded by the cluster's limits, and one command does a bounded amount of work:
+//! - Everything is bounded by the highest limits that the cluster has had, and one command does a bounded amount of work:
 //!   at most 50 releases, at most 1,000 grants, and the withdrawal of at most the waits of one session. The end of a
 //!   run also answers the waiters of its slot, which the length of a queue bounds. So does it bound the waiters
-//!   that are passed over for lack of a right. Only a change of the document's limits looks at the whole state.
+//!   that are passed over for lack of a right. Only a change of the document's limits looks at the whole state,
+//!   and the raise to version 6 at all sessions.
 //!
 //! An acquire is judged in this order, and the first that fits is the answer:
 //! the session is not live (`SessionEnded`) · the ticket is 0 or too large (`BadRequest`) · it is open
@@ -56,7 +57,7 @@
 //! 3. The life of a lock: `acquire`, `grant`, `release`, then `idle`. Shared mode adds `holders` and `downgrade`.
 //! 4. The end of a session: `ending`, `ended`. `roll` records under which leadership a session was heard.
 //! 5. The other commands: `election`, `put` with `values`, `notes`, `once` with `jobs`, `resources` (what keys
-//!    protect), `operate` (operators), `access` (names, rights and limits).
+//!    protect), `operate` (operators) with `lost`, `access` (names, rights and their limits), `limits` (the cluster's).
 //! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `account` for the count of bytes.
 //! 7. The whole state: `check`, `digest`, `snapshot`, and `restored`, which starts a new cluster from a backup.
 //! 8. Bounded latency: `slab`, `index` and `queue` grow in parts, `steps` does long work in parts, `remains`
@@ -85,7 +86,9 @@ mod holders;
 mod idle;
 mod index;
 mod jobs;
+mod limits;
 mod locks;
+mod lost;
 mod machine;
 #[cfg(any(test, feature = "model"))]
 pub mod model;

@@ -12,6 +12,7 @@ use palisade_types::{Class, Epoch, Key, LogIndex, Name, TransitionKind};
 use crate::claims::List;
 use crate::idle::Idle;
 use crate::index::Index;
+use crate::limits::EVICTIONS_MAX;
 use crate::remains::Remains;
 use crate::slab::{NONE, Slab, Slot};
 use crate::steps::StepBudget;
@@ -139,7 +140,6 @@ pub(crate) struct Locks {
     /// For listings. Changes only when a record comes or goes.
     order: BTreeMap<Key, Slot>,
     idle: Idle,
-    idle_max: u32,
     /// No reclaimed record had a higher epoch.
     pub(crate) epoch_floor: Epoch,
     /// Of keys and resources.
@@ -153,14 +153,13 @@ pub(crate) fn bytes_of(name: Option<&Name>) -> u64 {
 }
 
 impl Locks {
-    pub(crate) fn new(idle_max: u32, hasher: FixedState) -> Locks {
+    pub(crate) fn new(hasher: FixedState) -> Locks {
         Locks {
             records: Slab::new(),
             histories: Slab::new(),
             by_key: Index::default(),
             order: BTreeMap::new(),
             idle: Idle::new(),
-            idle_max,
             epoch_floor: Epoch(0),
             name_bytes: 0,
             hasher,
@@ -296,18 +295,17 @@ impl Locks {
 
     /// Puts a key that nobody holds or awaits at the end of the idle ones, and reclaims the record
     /// that has been idle for longest if there are too many now. A key that is kept stays out of this.
-    pub(crate) fn make_idle(&mut self, slot: Slot) {
+    pub(crate) fn make_idle(&mut self, slot: Slot, idle_max: u32) {
         let lock = &mut self.records[slot];
         assert!(lock.holder == NONE && lock.queue.len == 0 && !lock.is_due, "idle is free and not awaited");
         if lock.has_note_or_job() {
             return;
         }
         lock.chunk_or_group = self.idle.push(slot);
-        if self.idle.len() > self.idle_max {
+        for _ in 0..(self.idle.len().saturating_sub(idle_max) as usize).min(EVICTIONS_MAX) {
             let oldest = self.idle.iter().next();
             self.reclaim(oldest.expect("one at least is idle"));
         }
-        assert!(self.idle.len() <= self.idle_max);
     }
 
     /// Takes a free key out of the idle ones, if it is there, to be granted.
@@ -369,6 +367,5 @@ impl Locks {
         let free =
             self.records.iter().filter(|(_, lock)| lock.holder == NONE && !lock.has_note_or_job()).count();
         assert_eq!(free, self.idle.len() as usize, "every free key is idle or kept");
-        assert!(self.idle.len() <= self.idle_max);
     }
 }

@@ -18,7 +18,9 @@ use crate::election::Candidates;
 use crate::ended::Ended;
 use crate::holders::Holders;
 use crate::jobs::Jobs;
+use crate::limits::LimitsPast;
 use crate::locks::{Locks, When};
+use crate::lost::Lost;
 use crate::notes::{ByHolder, Notes};
 use crate::once::SlotWish;
 use crate::operate::Acts;
@@ -212,7 +214,9 @@ impl Wanted {
 
 /// The state of one shard.
 pub struct Machine {
+    /// Those in force.
     pub(crate) limits: ClusterLimits,
+    pub(crate) limits_past: LimitsPast,
     pub(crate) shard: ShardId,
     pub(crate) mutants: Mutants,
     /// The index of the last command applied.
@@ -235,6 +239,7 @@ pub struct Machine {
     pub(crate) unwanted: List,
     /// What operators did.
     pub(crate) acts: Acts,
+    pub(crate) lost: Lost,
     pub(crate) values: Values,
     pub(crate) notes: Notes,
     pub(crate) jobs: Jobs,
@@ -256,18 +261,19 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// An empty machine. The seed of the hash maps changes nothing that can be seen.
+    /// An empty machine with the limits of its charter. The seed of the hash maps changes nothing that can be seen.
     pub fn new(limits: ClusterLimits, shard: ShardId, hash_seed: u64, mutants: Mutants) -> Machine {
         let hasher = FixedState::with_seed(hash_seed);
         Machine {
             limits,
+            limits_past: LimitsPast { formatted: limits, highest: limits, changed: LogIndex(0) },
             shard,
             mutants,
             applied: LogIndex(0),
             version: ClusterVersion::FIRST,
             sessions: Sessions::new(hasher),
-            ended: Ended::new(limits.ended_sessions, hasher),
-            locks: Locks::new(limits.idle_keys, hasher),
+            ended: Ended::new(hasher),
+            locks: Locks::new(hasher),
             claims: Claims::new(),
             holders: Holders::new(),
             candidates: Candidates::default(),
@@ -276,6 +282,7 @@ impl Machine {
             wanted: List::EMPTY,
             unwanted: List::EMPTY,
             acts: Acts::default(),
+            lost: Lost::default(),
             values: Values::default(),
             notes: Notes::default(),
             jobs: Jobs::default(),
@@ -382,7 +389,7 @@ impl Machine {
             CommandRef::RaiseVersion { version } if version > ClusterVersion::NEWEST => {
                 return Err(ApplyError::Newer { index: at.index, version });
             }
-            CommandRef::RaiseVersion { version } => self.version = self.version.max(version),
+            CommandRef::RaiseVersion { version } => self.raise_version(version),
             CommandRef::Heard { sessions } => self.hear(sessions),
             CommandRef::Leaderships { began } => self.learn_leaderships(began, effects),
         }
@@ -458,13 +465,6 @@ impl Machine {
     pub fn has_seen(&self, session: SessionId, ticket: Ticket) -> bool {
         let record = self.find_session(session).map(|slot| &self.sessions.records[slot]);
         record.is_none_or(|r| r.open.find(ticket).is_some() || r.tickets.is_finished(ticket))
-    }
-
-    /// The claims of a live session whose keys an operator took away, as far as that is kept. For
-    /// whoever may have missed the news.
-    pub fn forced(&self, session: SessionId) -> impl Iterator<Item = Ticket> {
-        let record = self.find_session(session).map(|slot| &self.sessions.records[slot]);
-        record.into_iter().flat_map(|record| record.tickets.forced())
     }
 
     /// Keys of ended sessions still to be released by sweeps.

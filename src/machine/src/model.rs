@@ -25,6 +25,7 @@ mod account;
 mod bounds;
 mod convert;
 mod ending;
+mod limits;
 mod news;
 mod no_claim;
 mod notes_and_jobs;
@@ -46,6 +47,8 @@ struct Session {
     finished: BTreeMap<Ticket, Outcome>,
     /// The same in the order of their finishing.
     order: Vec<Ticket>,
+    /// Those that were released by force, and since not by their owner.
+    lost: Vec<Ticket>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -111,6 +114,7 @@ struct Left {
 #[derive(Clone, Debug)]
 pub struct Model {
     limits: ClusterLimits,
+    limits_changed: LogIndex,
     shard: ShardId,
     version: ClusterVersion,
     sessions: Vec<Session>,
@@ -150,6 +154,7 @@ impl Model {
     pub fn new(limits: ClusterLimits, shard: ShardId) -> Model {
         Model {
             limits,
+            limits_changed: LogIndex(0),
             shard,
             version: ClusterVersion(1),
             sessions: Vec::new(),
@@ -225,7 +230,7 @@ impl Model {
                 let (finished, order) = (BTreeMap::new(), Vec::new());
                 self.open(
                     caller,
-                    Session { id, token, ttl_ms, owner, incarnation, finished, order },
+                    Session { id, token, ttl_ms, owner, incarnation, finished, order, lost: Vec::new() },
                     effects,
                 );
             }
@@ -243,16 +248,7 @@ impl Model {
                 let reply = self.acquire(at, key, Class::Election, claim);
                 effects.push(Effect::Reply(reply));
             }
-            Command::Release { session, ticket } => {
-                if let Some((key, claim)) = self.held_by(session, ticket) {
-                    let outcome = Outcome::Released;
-                    self.finish(session, ticket, outcome);
-                    effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
-                    self.free(at, &key, claim.epoch, TransitionKind::Released, effects);
-                } else {
-                    self.withdraw(at, session, ticket, Outcome::Cancelled, effects);
-                }
-            }
+            Command::Release { session, ticket } => self.release(at, session, ticket, effects),
             Command::Cancel { session, ticket, timeout } => match self.held_by(session, ticket) {
                 Some((key, claim)) => {
                     let fence = fence(&key, &claim);
@@ -313,6 +309,26 @@ impl Model {
             Command::Leaderships { began } => self.learn_leaderships(&began, effects),
         }
         Ok(())
+    }
+
+    fn release(&mut self, at: Applied, session: SessionId, ticket: Ticket, effects: &mut Vec<Effect>) {
+        let finished = |outcome| Effect::Reply(Reply::Finished { session, ticket, outcome });
+        let loser = self.sessions.iter_mut().find(|s| s.id == session && s.lost.contains(&ticket));
+        if let Some(loser) = loser.filter(|_| self.version.0 >= 6) {
+            loser.lost.retain(|lost| *lost != ticket);
+            effects.push(finished(Outcome::Forced));
+        } else if let Some((key, claim)) = self.held_by(session, ticket) {
+            self.finish(session, ticket, Outcome::Released);
+            effects.push(finished(Outcome::Released));
+            self.free(at, &key, claim.epoch, TransitionKind::Released, effects);
+        } else {
+            self.withdraw(at, session, ticket, Outcome::Cancelled, effects);
+        }
+    }
+
+    /// See `Machine::lost`.
+    pub fn lost(&self, session: SessionId) -> &[Ticket] {
+        self.live(session).map_or(&[], |s| &s.lost)
     }
 
     fn open(&mut self, caller: &Caller, fresh: Session, effects: &mut Vec<Effect>) {
@@ -419,6 +435,12 @@ impl Model {
         let s = self.sessions.iter_mut().find(|s| s.id == session).expect("only the living finish tickets");
         s.finished.insert(ticket, outcome);
         s.order.push(ticket);
+        s.lost.extend((outcome == Outcome::Forced).then_some(ticket));
+        if self.version.0 < 6 {
+            s.lost.retain(|lost| s.order.iter().rev().take(256).any(|kept| kept == lost));
+        } else if s.lost.len() > 1_000 {
+            s.lost.remove(0);
+        }
     }
 
     fn outcome(session: &Session, ticket: Ticket) -> Option<Outcome> {
@@ -530,7 +552,7 @@ impl Model {
             return;
         }
         self.idle.push(key.clone());
-        if self.idle.len() > self.limits.idle_keys as usize {
+        for _ in 0..limits::evictions(self.idle.len(), self.limits.idle_keys) {
             let oldest = self.idle.remove(0);
             let record = self.locks.remove(&oldest).expect("an idle key has a record");
             self.epoch_floor = self.epoch_floor.max(record.epoch);

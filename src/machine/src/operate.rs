@@ -215,6 +215,7 @@ impl Machine {
             State::Held | State::Queued => {
                 let session = self.id(self.sessions.records[owner].opened);
                 self.sessions.records[owner].tickets.finish(ticket, Outcome::Forced);
+                self.lose(session.opened, ticket);
                 effects.push(Effect::Forced { session, ticket });
             }
         }

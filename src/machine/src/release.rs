@@ -21,6 +21,13 @@ impl Machine {
     ) {
         let open = match self.open_claim(session, ticket) {
             Ok(open) => open,
+            Err(Reply::Finished { .. }) if self.release_lost(session.opened, ticket) => {
+                return effects.push(Effect::Reply(Reply::Finished {
+                    session,
+                    ticket,
+                    outcome: Outcome::Forced,
+                }));
+            }
             Err(reply) => return effects.push(Effect::Reply(reply)),
         };
         let (owner, claim) = open;

@@ -16,6 +16,7 @@ use palisade_types::limits::{
 };
 use palisade_types::{Caller, Key, LimitKind, LogIndex, Mutant, Name, Reply, ResourceRow};
 
+use crate::limits::EVICTIONS_MAX;
 use crate::machine::{Applied, Machine};
 use crate::remains::Remains;
 use crate::snapshot::frozen::FrozenMap;
@@ -247,7 +248,9 @@ impl Machine {
             (row.key, row.detail) = (Some(checked(key)), resource.into());
         }
         self.resources.claim(resource, key);
-        if self.resources.len() > self.limits.resource_claims as usize {
+        for _ in
+            0..self.resources.len().saturating_sub(self.limits.resource_claims as usize).min(EVICTIONS_MAX)
+        {
             self.resources.reclaim_oldest();
         }
         self.resource_claimed(at.index, resource, key)

@@ -18,6 +18,7 @@ mod elections;
 mod ends;
 mod limits;
 mod locks;
+mod lost;
 mod names;
 mod news;
 mod notes;
@@ -29,6 +30,7 @@ mod resources;
 mod restored;
 mod rights;
 mod roll;
+mod set_limits;
 mod shared;
 mod snapshot;
 mod snapshot_damage;
@@ -145,8 +147,10 @@ impl World {
         assert_eq!(self.machine.version(), self.model.version());
         assert_eq!(self.machine.leaderships(), self.model.leaderships());
         assert_eq!(self.machine.access(), self.model.access());
+        assert_eq!(self.machine.limits(), self.model.limits());
         for live in self.machine.sessions_iter().map(|view| view.session) {
             assert_eq!(self.machine.last_heard(live), self.model.last_heard(live));
+            assert_eq!(self.machine.lost(live).collect::<Vec<_>>(), self.model.lost(live));
             assert_eq!(
                 self.machine.owner_of(live),
                 Some(self.model.caller_of(live)).filter(|it| !it.is_anonymous())

@@ -1,5 +1,4 @@
-//! Limits that apply reads: replicated configuration, fixed when the cluster is formatted and part
-//! of its identity. Never a node's own file.
+//! Limits that apply reads: constants, and replicated configuration. Never a node's own file.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -17,6 +16,9 @@ pub const TTL_MAX: Duration = Duration::from_secs(3600);
 pub const TTL_DEFAULT: Duration = Duration::from_secs(30);
 /// How many finished tickets of a session keep their outcome.
 pub const OUTCOMES_KEPT: usize = 256;
+/// The most claims of a session that were released by force, and are kept until it releases them too. A session holds
+/// no more keys than this, so all of them may be taken between two renewals.
+pub const LOST_KEPT: usize = 1_000;
 /// The most ranges of finished tickets plus open tickets of a session.
 pub const TICKET_RANGES_MAX: usize = 2_000;
 /// The most keys one entry releases when a session ends.
@@ -74,7 +76,8 @@ pub const JOB_COST: u64 = 640;
 /// The same of a slot that is remembered or awaited, beside the bytes of its name and of its runner's owner tag.
 pub const SLOT_COST: u64 = 224;
 
-/// The limits of a cluster, as `format` fixed them.
+/// The limits of a cluster. Those that it was formatted with are part of its identity for ever; those in force change
+/// by the log, see [`crate::ClusterLimit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterLimits {
     /// Live sessions.

@@ -15,6 +15,7 @@ use core::fmt;
 /// | 3 | roll calls: the log says who was heard under which leadership |
 /// | 4 | notes, jobs that run once, and snapshots of format 2 |
 /// | 5 | names of clients, the access document, and snapshots of format 3 |
+/// | 6 | lost claims that are kept until released, changes of the limits, and snapshots of format 4 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -29,8 +30,10 @@ impl ClusterVersion {
     pub const NOTES: ClusterVersion = ClusterVersion(4);
     /// From here on commands may name their callers, and an access document may be in force.
     pub const ACCESS: ClusterVersion = ClusterVersion(5);
+    /// From here on the limits may change, and a session keeps its lost claims until it releases them.
+    pub const LIMITS: ClusterVersion = ClusterVersion(6);
     /// The highest that this build supports.
-    pub const NEWEST: ClusterVersion = ClusterVersion::ACCESS;
+    pub const NEWEST: ClusterVersion = ClusterVersion::LIMITS;
 }
 
 impl Default for ClusterVersion {

@@ -4,6 +4,7 @@
 //! caller, deed u8, then  1: a command that opens a session, is an operator's, or claims a resource
 //!                        2 take over: session, token u128
 //!                        3 set access: optional revision u64, document
+//!                        4 set limits: revision u64, changes
 //! ```
 
 use alloc::format;
@@ -12,7 +13,8 @@ use alloc::vec::Vec;
 
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::{
-    Actor, Caller, DecodeError, LogIndex, Reader, Refusal, Reply, SessionId, SessionToken, Writer,
+    Actor, Caller, DecodeError, LimitChanges, LogIndex, Reader, Refusal, Reply, SessionId, SessionToken,
+    Writer,
 };
 
 use super::InForce;
@@ -43,6 +45,13 @@ pub enum Deed<'a> {
         /// Only if the one in force has this revision; 0 if there must be none.
         if_revision: Option<LogIndex>,
     },
+    /// Changes limits of the cluster.
+    SetLimits {
+        /// The new values.
+        changes: LimitChanges,
+        /// Only if the last change has this revision; 0 if there must have been none.
+        if_revision: LogIndex,
+    },
 }
 
 impl<'a> Named<'a> {
@@ -65,6 +74,11 @@ impl<'a> Named<'a> {
                 w.u8(3);
                 w.optional(*if_revision, |w, revision| w.u64(revision.0));
                 document.encode(w);
+            }
+            Deed::SetLimits { changes, if_revision } => {
+                w.u8(4);
+                w.u64(if_revision.0);
+                changes.encode(w);
             }
         }
         bytes
@@ -89,6 +103,7 @@ impl<'a> Named<'a> {
                 if_revision: r.optional(Reader::u64)?.map(LogIndex),
                 document: Arc::new(Document::decode(&mut r)?),
             },
+            4 => Deed::SetLimits { if_revision: LogIndex(r.u64()?), changes: LimitChanges::decode(&mut r)? },
             other => return Err(DecodeError::Unknown { what: "deed", value: other.into() }),
         };
         r.finish()?;
@@ -121,6 +136,9 @@ impl Machine {
             Deed::TakeOver { session, token } => self.attach(&caller, session, token),
             Deed::SetAccess { document, if_revision } => self
                 .set_access(at, &caller, document, if_revision)
+                .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
+            Deed::SetLimits { changes, if_revision } => self
+                .set_limits(at, &caller, &changes, if_revision)
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
         };
         effects.push(Effect::Reply(reply));

@@ -156,6 +156,7 @@ impl Model {
                 .attach(&caller, session, token)
                 .map_or_else(|no| no, |ttl_ms| Reply::Attached { session, ttl_ms }),
             Deed::SetAccess { document, if_revision } => self.set_access(&caller, document, if_revision),
+            Deed::SetLimits { changes, if_revision } => self.set_limits(&caller, &changes, if_revision),
         };
         effects.push(Effect::Reply(reply));
         Ok(())

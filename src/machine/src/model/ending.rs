@@ -47,9 +47,7 @@ impl Model {
         let dead = self.sessions.remove(place);
         self.tell(None, session, dead.owner.as_ref(), Happened::SessionEnded { cause });
         self.ended.push((session, dead.token, cause));
-        if self.ended.len() > self.limits.ended_sessions as usize {
-            self.ended.remove(0);
-        }
+        self.ended.drain(..limits::evictions(self.ended.len(), self.limits.ended_sessions));
         let mut left = Vec::new();
         for (ticket, ..) in self.claims_of(session) {
             if let Some((key, place)) = self.awaited_by(session, ticket) {

@@ -20,9 +20,7 @@ impl Model {
         }
         self.resources.retain(|other| *other != pair);
         self.resources.push(pair);
-        if self.resources.len() > self.limits.resource_claims as usize {
-            self.resources.remove(0);
-        }
+        self.resources.drain(..limits::evictions(self.resources.len(), self.limits.resource_claims));
         self.resource_claimed(revision, resource, key)
     }
 

@@ -9,7 +9,7 @@ use rkyv::rancor;
 use rkyv::ser::allocator::ArenaHandle;
 use rkyv::util::AlignedVec;
 
-use super::{code, format_at, frame, records, roll, seal, section, v1, v2, v3};
+use super::{code, format_at, frame, records, roll, seal, section, v1, v2, v3, v4};
 use crate::machine::Machine;
 use crate::operate;
 use crate::slab::Slot;
@@ -33,6 +33,7 @@ pub(crate) struct Freeze {
     format: u16,
     kept: Option<v2::Counts>,
     access: Option<v3::Access>,
+    limits: Option<v4::Limits>,
 }
 
 impl Machine {
@@ -59,6 +60,7 @@ impl Machine {
             format,
             kept,
             access,
+            limits: (format >= 4).then(|| self.limits_record()),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -73,6 +75,7 @@ impl Machine {
         self.notes.by_key.freeze();
         self.jobs.freeze();
         self.access.callers.freeze();
+        self.lost.freeze();
     }
 
     /// Whether a snapshot is being taken.
@@ -97,6 +100,7 @@ impl Machine {
         self.notes.by_key.thaw(remains);
         self.jobs.thaw(remains);
         self.access.callers.thaw(remains);
+        self.lost.thaw(remains);
     }
 
     /// The next chunk of the state as it was at the freeze: at most
@@ -119,7 +123,7 @@ impl Machine {
     }
 
     fn snapshot_head(&self) -> v1::Head {
-        let l = &self.limits;
+        let l = &self.limits_past.formatted;
         let numbers =
             [l.sessions, l.keys_per_session, l.waiters_per_key, l.idle_keys, l.claims, l.ended_sessions];
         let mut limits = [0; 8];
@@ -207,6 +211,8 @@ impl Machine {
             section::BIDS => self.bid_chunk(BYTES),
             section::ACCESS => freeze.access.take().map(|access| chunk(at, &Vec::from([access]))),
             section::OWNERS => self.owner_chunk(BYTES),
+            section::LIMITS => freeze.limits.take().map(|limits| chunk(at, &Vec::from([limits]))),
+            section::LOST => self.lost_chunk(BYTES),
             _ => self.plain_chunk(at),
         }
     }

@@ -23,6 +23,7 @@ mod semantics;
 pub(crate) mod v1;
 mod v2;
 pub(crate) mod v3;
+mod v4;
 
 pub(crate) use archive::Freeze;
 pub use restore::Restore;
@@ -30,7 +31,7 @@ pub use restore::Restore;
 /// Of every chunk, in its first four bytes.
 const MAGIC: u32 = u32::from_le_bytes(*b"PSNP");
 /// The newest format. This build reads all up to it.
-const FORMAT_MAX: u16 = 3;
+const FORMAT_MAX: u16 = 4;
 /// magic 4, format 2, section 2, count 4, payload length 4, crc32 4.
 const HEADER: usize = 20;
 const CRC_AT: usize = 16;
@@ -65,10 +66,13 @@ pub(crate) mod section {
     pub(crate) const NOTES: u16 = 23;
     pub(crate) const RUNS: u16 = 24;
     pub(crate) const BIDS: u16 = 25;
-    /// From here on only in format 3: see [`super::v3`].
+    /// From here on only from format 3 on: see [`super::v3`].
     pub(crate) const ACCESS: u16 = 26;
     pub(crate) const OWNERS: u16 = 27;
-    pub(crate) const LAST: u16 = OWNERS;
+    /// From here on only in format 4: see [`super::v4`].
+    pub(crate) const LIMITS: u16 = 28;
+    pub(crate) const LOST: u16 = 29;
+    pub(crate) const LAST: u16 = LOST;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }
@@ -111,7 +115,7 @@ pub enum SnapshotFault {
         /// How that shows.
         what: &'static str,
     },
-    /// It is of another shard, or of a cluster with other limits.
+    /// It is of another shard, or of a cluster that was formatted with other limits.
     #[error("the snapshot is not of this shard: {0} differs")]
     Foreign(&'static str),
     /// A record contradicts another, or what always holds.
@@ -122,7 +126,8 @@ pub enum SnapshotFault {
 /// The format of a cluster's snapshots. It follows the cluster's version and not the build, because members of an older
 /// build must read them, and replicas compare their bytes.
 fn format_at(version: ClusterVersion) -> u16 {
-    1 + u16::from(version >= ClusterVersion::NOTES) + u16::from(version >= ClusterVersion::ACCESS)
+    let steps = [ClusterVersion::NOTES, ClusterVersion::ACCESS, ClusterVersion::LIMITS];
+    1 + steps.into_iter().map(|step| u16::from(version >= step)).sum::<u16>()
 }
 
 /// The frame of a chunk around its archive, to be completed by [`seal`].

@@ -14,7 +14,7 @@ use rkyv::rancor;
 use rkyv::string::ArchivedString;
 use rkyv::vec::ArchivedVec;
 
-use super::{SnapshotFault, code, format_at, roll, section, unframe, v1, v2, v3};
+use super::{SnapshotFault, code, format_at, roll, section, unframe, v1, v2, v3, v4};
 use crate::TICKET_MAX;
 use crate::claims::{Claim, List};
 use crate::ended::EndedSession;
@@ -149,7 +149,7 @@ impl Restore {
         let [head] = heads.as_slice() else {
             return Err(SnapshotFault::Damaged { chunk, what: "there is one head" });
         };
-        let l = &self.machine.limits;
+        let l = &self.machine.limits_past.formatted;
         let limits = [
             u64::from(l.sessions),
             u64::from(l.keys_per_session),
@@ -194,6 +194,7 @@ impl Restore {
         self.missing[usize::from(section::ROLL)] = u64::from(self.machine.calls_roll());
         self.missing[usize::from(section::KEPT)] = u64::from(format_at(self.machine.version) >= 2);
         self.missing[usize::from(section::ACCESS)] = u64::from(format_at(self.machine.version) >= 3);
+        self.missing[usize::from(section::LIMITS)] = u64::from(format_at(self.machine.version) >= 4);
         self.has_head = true;
         Ok(1)
     }
@@ -243,11 +244,9 @@ impl Restore {
                 m.due.push_back(slot);
                 seen.due.insert(slot)
             }),
-            section::ENDED => {
-                to.all("too many sessions ended, or two with one id or token", ended, |session| {
-                    m.ended.restore(session)
-                })
-            }
+            section::ENDED => to.all("two sessions that ended have one id or token", ended, |session| {
+                m.ended.restore(session)
+            }),
             section::ACTS => {
                 to.all("there are too many actions, or they are not in order", act, |act| m.acts.restore(act))
             }
@@ -262,33 +261,54 @@ impl Restore {
                     seen.ending.insert(key.clone()) && m.values.restore_ending(key)
                 })
             }
-            section::ROLL => to.all("leaderships are not in order", roll::roll, |(roll, len)| {
-                missing[usize::from(section::HEARD)] = len;
-                m.restore_roll(roll)
-            }),
-            section::HEARD => {
-                to.all("who is on the roll does not live, or is not in order", roll::heard, |heard| {
-                    m.restore_heard(heard)
+            section::RESOURCES => {
+                to.all("claims to resources are not in order", resource, |(number, resource, key)| {
+                    m.resources.restore(number, resource, key)
                 })
             }
-            section::KEPT => to.all(FIELD, v2::counts, |counts| {
-                missing[usize::from(section::NOTES)..=usize::from(section::BIDS)].copy_from_slice(&counts);
-                true
-            }),
-            section::NOTES => to.all("a note does not fit its key", v2::note, |note| m.restore_note(note)),
-            section::RUNS => to.all("a run does not fit its job", v2::run, |run| m.restore_run(run)),
-            section::BIDS => to.all("a bid does not fit its claim", v2::bid, |bid| m.restore_bid(bid)),
-            section::ACCESS => to.all("the access document is of later", v3::access, |(owners, in_force)| {
-                missing[usize::from(section::OWNERS)] = owners;
-                m.restore_access(in_force)
-            }),
-            section::OWNERS => {
-                to.all("an owner does not fit its session", v3::owner, |owner| m.restore_owner(owner))
-            }
-            _ => to.all("claims to resources are not in order", resource, |(number, resource, key)| {
-                m.resources.restore(number, resource, key)
-            }),
+            _ => take_uncounted(at, to, m, missing),
         }
+    }
+}
+
+/// The same for the sections that the head does not count. The one record of some of them counts those behind it.
+fn take_uncounted(
+    at: u16,
+    mut to: Taker<'_>,
+    m: &mut Machine,
+    missing: &mut [u64; SECTIONS],
+) -> Result<usize, SnapshotFault> {
+    match at {
+        section::ROLL => to.all("leaderships are not in order", roll::roll, |(roll, len)| {
+            missing[usize::from(section::HEARD)] = len;
+            m.restore_roll(roll)
+        }),
+        section::HEARD => {
+            to.all("who is on the roll does not live, or is not in order", roll::heard, |heard| {
+                m.restore_heard(heard)
+            })
+        }
+        section::KEPT => to.all(FIELD, v2::counts, |counts| {
+            missing[usize::from(section::NOTES)..=usize::from(section::BIDS)].copy_from_slice(&counts);
+            true
+        }),
+        section::NOTES => to.all("a note does not fit its key", v2::note, |note| m.restore_note(note)),
+        section::RUNS => to.all("a run does not fit its job", v2::run, |run| m.restore_run(run)),
+        section::BIDS => to.all("a bid does not fit its claim", v2::bid, |bid| m.restore_bid(bid)),
+        section::ACCESS => to.all("the access document is of later", v3::access, |(owners, in_force)| {
+            missing[usize::from(section::OWNERS)] = owners;
+            m.restore_access(in_force)
+        }),
+        section::OWNERS => {
+            to.all("an owner does not fit its session", v3::owner, |owner| m.restore_owner(owner))
+        }
+        section::LIMITS => {
+            to.all("the limits do not follow from the charter's", v4::limits, |(lost, changed, both)| {
+                missing[usize::from(section::LOST)] = lost;
+                m.restore_limits(changed, both)
+            })
+        }
+        _ => to.all("lost claims do not fit their session", v4::lost, |lost| m.restore_lost(lost)),
     }
 }
 

@@ -20,7 +20,10 @@ impl Machine {
             budget.one().await;
             let keys = session.keys();
             require(session.opened.0 > 0 && session.opened <= self.applied, "a session opens later")?;
-            require(keys <= self.limits.keys_per_session as usize, "a session has too many keys")?;
+            require(
+                keys <= self.limits_past.highest.keys_per_session as usize,
+                "a session has too many keys",
+            )?;
             if session.is_live() {
                 let is_ended = self.ended.find(session.opened).is_some()
                     || self.ended.find_token(session.token).is_some();
@@ -35,7 +38,7 @@ impl Machine {
     async fn judge_locks(&self, budget: &mut StepBudget) -> Checked {
         for (_, lock) in self.locks.records.iter() {
             budget.one().await;
-            require(lock.queue.len <= self.limits.waiters_per_key, "a queue is too long")?;
+            require(lock.queue.len <= self.limits_past.highest.waiters_per_key, "a queue is too long")?;
             let both = [lock.holder, lock.queue.head];
             let is_open =
                 lock.queue.len > 0 && both.into_iter().all(|claim| self.claims.records[claim].is_shared());
@@ -56,14 +59,15 @@ impl Machine {
     }
 
     fn judge_limits(&self) -> Checked {
-        let counts = self.counts();
+        let (counts, limits) = (self.counts(), self.limits_past.highest);
         let bounds = [
-            (counts.sessions, self.limits.sessions),
-            (counts.claims, self.limits.claims),
-            (counts.idle_keys, self.limits.idle_keys),
-            (counts.resource_claims, self.limits.resource_claims),
+            (counts.sessions, limits.sessions),
+            (counts.claims, limits.claims),
+            (counts.idle_keys, limits.idle_keys),
+            (counts.ended_sessions, limits.ended_sessions),
+            (counts.resource_claims, limits.resource_claims),
         ];
         let is_within = bounds.into_iter().all(|(count, most)| count <= u64::from(most));
-        require(is_within, "there is more than the limits allow")
+        require(is_within, "there is more than the limits ever allowed")
     }
 }

@@ -83,6 +83,7 @@ fn samples() -> Vec<Command> {
         names::by(&caller, &notes::retire("k", 1)),
         names::by(&caller, &Command::ClaimResource { resource: name("db"), key: name("k") }),
         names::attach(&caller, session, 5),
+        set_limits::set(&rights::admin(), &[(palisade_types::ClusterLimit::Claims, 9)], 7),
         names::deed(&rights::admin(), crate::Deed::SetAccess { document, if_revision: Some(LogIndex(7)) }),
     ]
 }

@@ -9,7 +9,7 @@ fn order(act: OperatorAct) -> Command {
     Command::Operator { by: name("ops@host"), reason: name("on fire"), act, release_now }
 }
 
-fn force(key: &str, epoch: u64) -> Command {
+pub(super) fn force(key: &str, epoch: u64) -> Command {
     order(OperatorAct::ForceRelease { key: name(key), epoch: Epoch(epoch) })
 }
 
@@ -114,7 +114,7 @@ fn a_forced_release_takes_the_key_and_leaves_the_session() {
     assert_eq!(effects[0], Effect::Reply(done(action)));
     assert_eq!(effects[1], Effect::Forced { session: a, ticket: Ticket(1) });
     assert_eq!(granted(&effects), [(b, Ticket(1))]);
-    assert_eq!(w.machine.forced(a).collect::<Vec<_>>(), [Ticket(1)]);
+    assert_eq!(w.machine.lost(a).collect::<Vec<_>>(), [Ticket(1)]);
     assert_eq!(w.holder("other"), Some(a));
     let outcome = Outcome::Forced;
     let again = w.refusal(&acquire(a, 1, "k", false));

@@ -3,7 +3,7 @@
 mod named;
 
 use super::*;
-use palisade_types::{Epoch, NodeId, OperatorAct, Rng, Term, Value};
+use palisade_types::{ClusterLimit, Epoch, NodeId, OperatorAct, Rng, Term, Value};
 use std::collections::BTreeMap;
 use std::string::String;
 
@@ -23,6 +23,8 @@ struct Shape {
     kept: u64,
     /// Whether callers have names, and documents come and go.
     named: bool,
+    /// Whether the cluster rises to the newest version on the way, and its limits change from then on.
+    changing: bool,
 }
 
 struct Run {
@@ -183,6 +185,32 @@ impl Run {
         self.note(&effects);
     }
 
+    /// Sets one limit to about what the small worlds have, now and then from a revision that is past.
+    fn change_a_limit(&mut self, rng: &mut Rng) {
+        self.world.apply(&Command::RaiseVersion { version: ClusterVersion::LIMITS });
+        let limit = ClusterLimit::ALL[rng.below(ClusterLimit::ALL.len() as u64) as usize];
+        let value = limit.bounds().start() + rng.below(2 * small().get(limit));
+        let revision = self.world.machine.limits().revision.0 / rng.between(1, 2);
+        self.world.apply(&set_limits::set(&rights::admin(), &[(limit, value)], revision));
+        let rows = self.world.machine.limits().rows;
+        let is_above = rows.iter().any(|row| row.used > Some(row.value));
+        *self.reached.entry("above a limit".into()).or_insert(0) += u64::from(is_above);
+    }
+
+    /// Takes a key from its holder, and now and then lets an owner release what it has lost.
+    fn lose_a_claim(&mut self, rng: &mut Rng) {
+        let key = self.keys[rng.below(self.keys.len() as u64) as usize].clone();
+        self.world.apply(&operators::force(&key, self.world.machine.describe(&key, 0).epoch.0));
+        let machine = &self.world.machine;
+        let lost =
+            |&(session, _): &(SessionId, u64)| machine.lost(session).map(move |ticket| (session, ticket));
+        let chosen = self.sessions.iter().flat_map(lost).find(|_| rng.per_mille(200));
+        if let Some((session, ticket)) = chosen {
+            self.world.apply(&Command::Release { session, ticket });
+            *self.reached.entry("lost claim released".into()).or_insert(0) += 1;
+        }
+    }
+
     fn note(&mut self, effects: &[Effect]) {
         for effect in effects {
             if let Effect::SessionOpened { session, .. } = effect {
@@ -245,6 +273,12 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     for n in 0..shape.commands {
         if leaders.per_mille(60) {
             run.call_roll(&mut leaders);
+        }
+        if shape.changing && n > 200 && leaders.per_mille(40) {
+            run.change_a_limit(&mut leaders);
+        }
+        if shape.changing && leaders.per_mille(60) {
+            run.lose_a_claim(&mut leaders);
         }
         let is_kept = shape.kept > 0 && !run.sessions.is_empty() && run.rng.per_mille(shape.kept);
         let command = if is_kept { run.note_or_job_command(shape) } else { run.command(shape) };
@@ -339,7 +373,7 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 8] {
+fn shapes() -> [Shape; 9] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     [
         Shape {
@@ -352,6 +386,7 @@ fn shapes() -> [Shape; 8] {
             shared: 300,
             kept: 0,
             named: false,
+            changing: false,
         },
         Shape {
             limits: small(),
@@ -363,6 +398,7 @@ fn shapes() -> [Shape; 8] {
             shared: 700,
             kept: 0,
             named: false,
+            changing: false,
         },
         Shape {
             limits: roomy,
@@ -374,6 +410,7 @@ fn shapes() -> [Shape; 8] {
             shared: 500,
             kept: 0,
             named: false,
+            changing: false,
         },
         Shape {
             limits: roomy,
@@ -385,6 +422,7 @@ fn shapes() -> [Shape; 8] {
             shared: 800,
             kept: 0,
             named: false,
+            changing: false,
         },
         Shape {
             limits: small(),
@@ -396,6 +434,7 @@ fn shapes() -> [Shape; 8] {
             shared: 200,
             kept: 500,
             named: false,
+            changing: false,
         },
         Shape {
             limits: roomy,
@@ -407,6 +446,7 @@ fn shapes() -> [Shape; 8] {
             shared: 200,
             kept: 600,
             named: false,
+            changing: false,
         },
         Shape {
             limits: small(),
@@ -418,6 +458,7 @@ fn shapes() -> [Shape; 8] {
             shared: 500,
             kept: 200,
             named: true,
+            changing: false,
         },
         Shape {
             limits: roomy,
@@ -429,6 +470,19 @@ fn shapes() -> [Shape; 8] {
             shared: 300,
             kept: 350,
             named: true,
+            changing: false,
+        },
+        Shape {
+            limits: small(),
+            tokens: 1_000_000,
+            keys: 9,
+            commands: 1_500,
+            ends: 20,
+            fresh: true,
+            shared: 300,
+            kept: 100,
+            named: false,
+            changing: true,
         },
     ]
 }
@@ -490,6 +544,8 @@ fn random_commands_have_the_same_effects_as_in_the_model() {
         "waiters of",
         "waiters under",
         "notes and jobs under",
+        "above a limit",
+        "lost claim released",
     ] {
         let count: u64 = reached.get(kind).copied().unwrap_or(0);
         assert!(count >= 60, "{kind} was reached {count} times only: {reached:#?}");

@@ -74,7 +74,8 @@ fn is_right(mutants: Mutants) -> bool {
         for (key, was) in &before {
             let Some(is) = now.get(key) else {
                 assert!(
-                    counts.idle_keys == u64::from(limits.idle_keys),
+                    (machine.limits.idle_keys..=machine.limits_past.highest.idle_keys)
+                        .contains(&(counts.idle_keys as u32)),
                     "only the surplus of idle keys goes"
                 );
                 continue;

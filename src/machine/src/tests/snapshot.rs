@@ -66,7 +66,10 @@ fn same_after_restores(mutants: Mutants) -> bool {
             if of_a != of_b {
                 return false;
             }
-            b = restore(limits, &of_b, rng.next_u64(), mutants).unwrap();
+            b = match restore(limits, &of_b, rng.next_u64(), mutants) {
+                Err(_) if mutants != Mutants::NONE => return false,
+                restored => restored.unwrap(),
+            };
             b.check();
             if a.digest() != b.digest()
                 || a.counts() != b.counts()
@@ -242,4 +245,9 @@ fn the_format_is_that_of_the_cluster_version_at_the_freeze() {
     w.does(&names::attach(&names::caller(&["cn:a"]), a, 1));
     w.enact(vec![], vec![]);
     assert!(rest(&mut w.machine) == before && chunks(&mut w.machine).iter().all(|chunk| chunk[4] == 3));
+    let before = chunks(&mut w.machine);
+    w.machine.freeze();
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::LIMITS });
+    w.does(&set_limits::set(&rights::admin(), &[(palisade_types::ClusterLimit::Sessions, 5)], 0));
+    assert!(rest(&mut w.machine) == before && chunks(&mut w.machine).iter().all(|chunk| chunk[4] == 4));
 }

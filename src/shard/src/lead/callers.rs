@@ -153,7 +153,7 @@ impl Lead {
             replica.clients.get(conn).is_early = true;
         }
         // It was said when it happened, on a connection that may have been gone.
-        let missed = replica.machine.forced(session);
+        let missed = replica.machine.lost(session);
         out.pushes.extend(
             missed.map(|ticket| (conn, Push::Finished { session, ticket, outcome: Outcome::Forced })),
         );

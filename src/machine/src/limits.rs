@@ -1,0 +1,80 @@
+//! Changes of the cluster's limits.
+//!
+//! A change touches nothing but the limits. What is in use above a lowered one stays, and more of it is refused. What is
+//! only remembered shrinks as new records come.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use palisade_types::access::{Need, Verb};
+use palisade_types::{Caller, ClusterLimit, ClusterLimits, LimitChanges, LimitsReport, LogIndex, Refusal};
+
+use crate::machine::{Applied, Machine};
+
+/// The most old records that one new record pushes out. More than one, so that a lowered limit is reached in time.
+pub(crate) const EVICTIONS_MAX: usize = 2;
+
+/// What is known of the limits besides those in force.
+#[derive(Clone, Copy)]
+pub(crate) struct LimitsPast {
+    /// Those of the charter, by which a snapshot is known to be of this cluster.
+    pub(crate) formatted: ClusterLimits,
+    /// The highest value that each ever had: the state is within these.
+    pub(crate) highest: ClusterLimits,
+    /// Of the last change; 0 before the first.
+    pub(crate) changed: LogIndex,
+}
+
+impl Machine {
+    /// The limits in force, and how much of each is in use.
+    pub fn limits(&self) -> LimitsReport {
+        LimitsReport::new(self.limits_past.changed, &self.limits, |limit| self.used(limit))
+    }
+
+    fn used(&self, limit: ClusterLimit) -> Option<u64> {
+        let counts = self.counts();
+        match limit {
+            ClusterLimit::Sessions => Some(counts.sessions),
+            ClusterLimit::IdleKeys => Some(counts.idle_keys),
+            ClusterLimit::Claims => Some(counts.claims),
+            ClusterLimit::EndedSessions => Some(counts.ended_sessions),
+            ClusterLimit::StateBytes => Some(counts.state_bytes),
+            ClusterLimit::ResourceClaims => Some(counts.resource_claims),
+            _ => None,
+        }
+    }
+
+    /// Returns the revision of the last change. Values that are in force already change nothing and are no conflict, so
+    /// a repetition is answered as the first was.
+    pub(crate) fn set_limits(
+        &mut self,
+        at: Applied,
+        caller: &Caller,
+        changes: &LimitChanges,
+        if_revision: LogIndex,
+    ) -> Result<LogIndex, Refusal> {
+        self.must(caller, Need::All(Verb::Access))?;
+        let (before, present) = (self.limits, self.limits_past.changed);
+        if before.with(changes) == before {
+            return Ok(present);
+        }
+        if if_revision != present {
+            let reason = format!(
+                "the limits have revision {present}, not {if_revision}: look at them with `palisade limits`"
+            );
+            return Err(Refusal::BadRequest { reason });
+        }
+        let told: Vec<String> = changes
+            .iter()
+            .map(|(limit, value)| format!("{limit} from {} to {value}", before.get(limit)))
+            .collect();
+        self.audit("limits-changed", caller).detail = told.join(", ");
+        let highest = self.limits_past.highest;
+        let raised = LimitChanges::new(changes.iter().filter(|&(limit, value)| value > highest.get(limit)));
+        self.limits_past.highest = highest.with(&raised.expect("some of those that are within bounds"));
+        self.limits_past.changed = at.index;
+        self.limits = before.with(changes);
+        Ok(at.index)
+    }
+}

@@ -76,7 +76,7 @@ fn cluster_version_of(protocol: u16) -> ClusterVersion {
         VERSION_ERRANDS => ClusterVersion::ROLL_CALL,
         VERSION_NOTES => ClusterVersion::NOTES,
         VERSION_ACCESS => ClusterVersion::ACCESS,
-        _ => ClusterVersion(6),
+        _ => ClusterVersion::LIMITS,
     }
 }
 

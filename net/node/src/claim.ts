@@ -54,16 +54,8 @@ export async function claim<F extends { key: string }>(
   }
   const [start, signals] = [now(), [signal, closed]];
   const until = start + Math.max(timeoutMs, BRIEF_MS);
-  const session = await sessions.reserve(signals, timeoutMs === Infinity ? start + OUTAGE_MS : until);
-  const wish = { path, fields, queues: timeoutMs > 0, deadline: start + timeoutMs, until, signals };
-  try {
-    const result = await ask(session, wish);
-    if (result.answer.state !== "granted") session.keys--;
-    return result;
-  } catch (error) {
-    session.keys--;
-    throw error;
-  }
+  const session = await sessions.open(signals, timeoutMs === Infinity ? start + OUTAGE_MS : until);
+  return ask(session, { path, fields, queues: timeoutMs > 0, deadline: start + timeoutMs, until, signals });
 }
 
 async function ask(session: Session, wish: Wish): Promise<Claim> {

@@ -64,7 +64,9 @@ export class RefusedError extends PalisadeError {
   override name = "RefusedError";
 
   constructor(readonly problem: Problem) {
-    super(problem.code, problem.detail ?? problem.code);
+    const { code, detail = code } = problem;
+    const isFull = code === "limit_reached" && detail.includes("held, awaited or put");
+    super(code, isFull ? `${detail}. A client has one session: release some keys, or use a further client` : detail);
   }
 }
 

@@ -31,7 +31,6 @@ export abstract class Held implements AsyncDisposable {
     const signals = [session.lost, taken];
     const lose = (reason: unknown): void => {
       this.#end();
-      session.keys--;
       this.#lost.abort(reason);
     };
     this.#ended = new Promise((resolve) => {
@@ -92,8 +91,7 @@ export abstract class Held implements AsyncDisposable {
     if (this.#release) return this.#release;
     if (!this.valid) return (this.#release = Promise.reject(this.#loss()!));
     this.#end();
-    const told = this.#writes.then(tell).catch(unless("closed"));
-    return (this.#release = told.finally(() => this.#session.keys--));
+    return (this.#release = this.#writes.then(tell).catch(unless("closed")));
   }
 
   /** @internal Writes take effect in the order of their calls, even those that nobody waits for any more. */

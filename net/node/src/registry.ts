@@ -19,20 +19,15 @@ export class Registry {
 
   async register(key: string, value: Value, closed: AbortSignal, signal?: AbortSignal): Promise<Registration> {
     const signals = [signal, closed];
-    const session = await this.#sessions.reserve(signals, now() + OUTAGE_MS);
-    try {
-      for (let earlier; (earlier = this.#keys.get(key));) {
-        if (earlier.valid) {
-          const detail = `this client has registered ${key} already: call set() of that registration`;
-          throw new RefusedError({ status: 409, code: "owned_by_other", detail });
-        }
-        // Its deletion must not come after the new value.
-        await abortable(earlier.leave().catch(ignore), signals);
-        this.#forget(earlier);
+    const session = await this.#sessions.open(signals, now() + OUTAGE_MS);
+    for (let earlier; (earlier = this.#keys.get(key));) {
+      if (earlier.valid) {
+        const detail = `this client has registered ${key} already: call set() of that registration`;
+        throw new RefusedError({ status: 409, code: "owned_by_other", detail });
       }
-    } catch (error) {
-      session.keys--;
-      throw error;
+      // Its deletion must not come after the new value.
+      await abortable(earlier.leave().catch(ignore), signals);
+      this.#forget(earlier);
     }
     const registration: Registration = new Registration(key, session, () => this.#forget(registration));
     registration.signal.addEventListener("abort", () => this.#forget(registration));

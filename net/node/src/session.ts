@@ -23,8 +23,6 @@ export class Session {
   readonly opened: Promise<void>;
   /** Its public name, once it is open. */
   id?: string;
-  /** How many keys it holds, awaits and has put. */
-  keys = 0;
 
   readonly #lost = new AbortController();
   readonly #cut = new AbortController();

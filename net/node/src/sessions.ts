@@ -1,4 +1,4 @@
-// The sessions of a client: opened at first use, replaced after a loss, and closed when the program ends.
+// The session of a client: opened at first use, replaced after a loss, and closed when the program ends.
 
 import { now } from "./clock.js";
 import { LostError, UnavailableError } from "./errors.js";
@@ -7,8 +7,6 @@ import { Session } from "./session.js";
 import type { Settings } from "./settings.js";
 import { abortable, ignore, pending, throwIfAborted, type Signals } from "./waiting.js";
 
-/** The cluster's limit for one session. Only a client with more keys has a second one. */
-const KEYS_MAX = 1000;
 const LOST_KEPT = 64;
 
 /** Of all clients, so that one listener serves them. */
@@ -21,7 +19,7 @@ function closeAtExit(): void {
 export class Sessions {
   readonly #proxies: Proxies;
   readonly #settings: Settings;
-  readonly #own = new Set<Session>();
+  #current?: Session;
   #lostIds: (string | undefined)[] = [];
 
   constructor(proxies: Proxies, settings: Settings) {
@@ -29,17 +27,16 @@ export class Sessions {
     this.#settings = settings;
   }
 
-  /** An open session, with one more key counted in it. */
-  async reserve(signals: Signals, until: number): Promise<Session> {
+  async open(signals: Signals, until: number): Promise<Session> {
     for (;;) {
       throwIfAborted(signals);
-      const session = [...this.#own].find((own) => own.remainingMs() > 0 && own.keys < KEYS_MAX) ?? this.#begin();
-      session.keys++;
+      // Finding a session lost tells the application, which may begin the next one at once.
+      this.#current?.remainingMs();
+      const session = this.#current ?? this.#begin();
       try {
         await abortable(session.opened, signals);
         return session;
       } catch (error) {
-        session.keys--;
         throwIfAborted(signals);
         const late = error instanceof LostError && error.reason === "deadline_passed";
         if (!late && !(error instanceof UnavailableError)) throw error;
@@ -57,7 +54,7 @@ export class Sessions {
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#own].map((session) => session.close()));
+    await this.#current?.close();
   }
 
   #begin(): Session {
@@ -66,9 +63,9 @@ export class Sessions {
     if (session.lost.aborted) return session;
     if (live.size === 0) process.on("beforeExit", closeAtExit);
     live.add(session);
-    this.#own.add(session);
+    this.#current = session;
     session.lost.addEventListener("abort", () => {
-      this.#own.delete(session);
+      this.#current = undefined;
       if (session.id !== undefined) this.#lostIds = [...this.#lostIds.slice(-LOST_KEPT), session.id];
       live.delete(session);
       if (live.size === 0) process.off("beforeExit", closeAtExit);

@@ -87,17 +87,15 @@ test("closing loses locks, and ends waits and watches", CLUSTER, async (t) => {
   await other.lock(key, ADVISORY);
 });
 
-test("a client holds more keys than one session can", CLUSTER, async (t) => {
+test("a burst fills the session, and one more key is refused with the way out", CLUSTER, async (t) => {
   const [client, prefix] = [clientOf(t), fresh()];
-  const many = (count, make) => Promise.all(Array.from({ length: count }, (_, n) => make(`${prefix}/${n}`)));
-  const held = [
-    ...(await many(1500, (key) => client.lock(key, ADVISORY))),
-    ...(await many(1001, (key) => client.register(key, ""))),
-  ];
-  assert.ok(held.every(({ valid }) => valid));
+  const many = (take) => Promise.all(Array.from({ length: 1000 }, (_, n) => take(`${prefix}/${n}`)));
+  const locks = await many((key) => client.lock(key, ADVISORY));
+  await assert.rejects(client.lock(prefix, ADVISORY), { code: "limit_reached", message: /further client/ });
+  await Promise.all(locks.map((lock) => lock.release()));
+  await many((key) => client.register(key, ""));
+  await clientOf(t).register(`${prefix}/on the second page`, "");
   assert.equal(new Set((await client.list(prefix)).map(({ key }) => key)).size, 1001);
-  await Promise.all(held.map((one) => one.release()));
-  assert.deepEqual(await client.list(prefix), []);
 });
 
 test("a leader proclaims, and is read at each consistency", CLUSTER, async (t) => {

@@ -44,7 +44,8 @@ describe("a program", { concurrency: true }, () => {
 
   test("is told when no proxy answers", async (t) => {
     const proxy = await mock(t, { "sessions/open": (_, response) => void response.destroy() });
-    const source = `${START} await client.lock("k", { advisory: true, timeoutMs: 0 }).catch((e) => console.log(e.code, e.message));`;
+    const source = `${START}
+      await client.lock("k", { advisory: true, timeoutMs: 0 }).catch((e) => console.log(e.code, e.message));`;
     assert.match(await program(source, { PALISADE_URL: proxy.url }), /^unavailable .*127\.0\.0\.1.*PALISADE_URL/);
   });
 });

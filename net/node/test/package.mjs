@@ -40,7 +40,8 @@ test("the tarball holds only the client, and works from modules, CommonJS and Ty
   const project = folder(t);
   const tarball = (await run("npm", ["pack", "--silent", "--pack-destination", project])).split("\n").at(-1);
   const node = await install(t, project, `./${tarball}`);
-  const wrong = `// @ts-expect-error: neither a resource nor advisory\nexport const wrong = () => client.lock("k", {});`;
+  const wrong = `// @ts-expect-error: neither a resource nor advisory
+    export const wrong = () => client.lock("k", {});`;
   writeFileSync(join(project, "typed.mts"), examples("ts")[0] + wrong);
   await node(
     join(ROOT, "node_modules/typescript/bin/tsc"),

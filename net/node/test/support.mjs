@@ -70,8 +70,8 @@ const WILLING = {
 };
 
 /**
- * A proxy that agrees to everything, but for the paths in `routes`. A route returns the answer, a problem, or nothing if
- * it is silent or answers by itself. The server emits each request's body under its path, and lists them in `seen`.
+ * A proxy that agrees to everything, but for the paths in `routes`. A route returns the answer, a problem, or nothing
+ * if it is silent or answers by itself. The server emits each request's body under its path, and lists them in `seen`.
  */
 export async function mock(t, routes = {}, socketPath) {
   const server = http.createServer(async (request, response) => {

@@ -1,0 +1,133 @@
+package palisade
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// A Grant is a key that the cluster has given to this client.
+type Grant struct {
+	*Hold
+	Key string
+	// Fence is key@epoch/barrier, in ASCII. Send it with every write to the resource.
+	Fence          string
+	Epoch, Barrier uint64
+	// Signature proves the fence, if the cluster signs fences.
+	Signature string
+	// Note is what an earlier holder has left, or empty. It is that of the time of the grant.
+	Note string
+
+	ticket uint64
+}
+
+// SetNote leaves up to 16 KiB for later holders. An empty note removes it. A shared lock cannot write it.
+func (g *Grant) SetNote(ctx context.Context, note string) error {
+	return g.writeWhileValid(ctx, "/v1/notes/set", fields{"holds": g.ticket}.withValue(note))
+}
+
+type claimAnswer struct {
+	State     string   `json:"state"`
+	Fence     string   `json:"fence"`
+	Epoch     uint64   `json:"epoch,string"`
+	Barrier   uint64   `json:"barrier,string"`
+	Signature string   `json:"signature"`
+	Note      wireNote `json:"note"`
+	Holder    Holder   `json:"holder"`
+	Run       SlotRun  `json:"run"`
+}
+
+// A wish is a claim that is not granted yet.
+type wish struct {
+	path, key string
+	request   fields
+	queues    bool
+	holder    *Holder // Who was last heard to hold the key.
+}
+
+// obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
+func (c *Client) obtain(ctx context.Context, w wish) (*Grant, error) {
+	if !w.queues {
+		var cancel context.CancelFunc
+		ctx, cancel = c.patient(ctx)
+		defer cancel()
+	}
+	s, err := c.session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	w.request["key"] = w.key
+	for {
+		ticket := s.tickets.Add(1)
+		h := s.claim(ticket)
+		answer, err := w.pursue(ctx, h, ticket)
+		if err == nil && answer.State == "granted" {
+			if err = h.Err(); err == nil {
+				return answer.grant(h, w.key, ticket), nil
+			}
+		}
+		wasForced := h.Err() == errForced
+		held, finished := refused(err, "held"), refused(err, "ticket_finished")
+		if !wasForced && (err == nil || held != nil || finished != nil) {
+			s.forget(ticket)
+		} else {
+			h.stop(ErrReleased)
+		}
+		switch {
+		case err == nil:
+			return nil, answer.slotOver(w.key)
+		case held != nil:
+			return nil, &BusyError{Key: w.key, Holder: held.Holder}
+		case ctx.Err() == context.DeadlineExceeded && w.holder != nil:
+			return nil, &BusyError{Key: w.key, Holder: *w.holder, cause: ctx.Err()}
+		case ctx.Err() != nil || (finished == nil && !wasForced):
+			return nil, err
+		}
+		// The real answer was missed, or the grant was taken away before the caller saw it.
+	}
+}
+
+// pursue asks under one ticket for as long as the claim is queued.
+func (w *wish) pursue(ctx context.Context, h *Hold, ticket uint64) (claimAnswer, error) {
+	ctx, cancel := within(ctx, h.ctx)
+	defer cancel()
+	w.request["ticket"] = ticket
+	for {
+		var wait time.Duration
+		if w.queues {
+			wait = min(h.session.client.ttl/3, time.Minute)
+			// An answer before the deadline tells a key that is held from a cluster that is away.
+			if deadline, has := ctx.Deadline(); has && w.holder == nil {
+				wait = max(min(wait, time.Until(deadline)/4), time.Millisecond)
+			}
+			w.request["wait_ms"] = wait.Milliseconds()
+		}
+		answer, err := call[claimAnswer](ctx, h.session, w.path, w.request, wait)
+		if err != nil {
+			return answer, err
+		}
+		switch answer.State {
+		case "queued":
+			w.holder = &answer.Holder
+		case "granted", "done", "given_up":
+			return answer, nil
+		default:
+			return answer, fmt.Errorf("palisade: the claim has the unknown state %q", answer.State)
+		}
+	}
+}
+
+func (a claimAnswer) grant(h *Hold, key string, ticket uint64) *Grant {
+	return &Grant{
+		Hold: h, Key: key, Fence: a.Fence, Epoch: a.Epoch, Barrier: a.Barrier, Signature: a.Signature,
+		Note: a.Note.public().Value, ticket: ticket,
+	}
+}
+
+func (a claimAnswer) slotOver(key string) error {
+	if a.State == "done" {
+		return nil
+	}
+	return fmt.Errorf("%w: slot %q of %q has had %d tries: ask with more to run it again",
+		ErrGivenUp, a.Run.Slot, key, a.Run.Tries)
+}

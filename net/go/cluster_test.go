@@ -1,0 +1,257 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func awaitWaiters(t *testing.T, client *Client, key string, want int) {
+	t.Helper()
+	for {
+		state, err := client.Describe(background, key)
+		check(t, err)
+		if state.Waiting == want {
+			return
+		}
+	}
+}
+
+func TestGoroutinesOfOneClientExcludeEachOther(t *testing.T) {
+	client, key := cluster(t)
+	var holders, lastEpoch atomic.Uint64
+	var all sync.WaitGroup
+	for range 8 {
+		all.Add(1)
+		go func() {
+			defer all.Done()
+			held, err := client.Lock(background, key, fenced)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			if holders.Add(1) != 1 || lastEpoch.Swap(held.Epoch) >= held.Epoch {
+				t.Error("two hold the key, or its epoch fell")
+			}
+			err = held.SetNote(background, held.Note+"x")
+			holders.Add(^uint64(0))
+			if err := errors.Join(err, held.Unlock(background)); err != nil {
+				t.Error(err)
+			}
+		}()
+	}
+	all.Wait()
+	note, err := client.Note(background, key)
+	check(t, err)
+	equal(t, note.Value, "xxxxxxxx")
+	sessions := client.current
+	equal(t, len(client.ids), 1)
+	equal(t, len(sessions.claims), 0)
+}
+
+func TestTheContextOfACallBoundsOnlyTheWait(t *testing.T) {
+	client, key := cluster(t)
+	ctx, cancel := context.WithCancel(background)
+	held, err := client.Lock(ctx, key, fenced)
+	check(t, err)
+	cancel()
+	check(t, held.Context().Err())
+
+	var busy *BusyError
+	_, err = client.TryLock(background, key, fenced)
+	equal(t, errors.As(err, &busy), true)
+	equal(t, busy.Holder.Owner, client.owner)
+
+	ctx, cancel = context.WithCancel(background)
+	ended := make(chan error)
+	go func() {
+		_, err := client.Lock(ctx, key, fenced)
+		ended <- err
+	}()
+	awaitWaiters(t, client, key, 1)
+	cancel()
+	is(t, <-ended, context.Canceled)
+	awaitWaiters(t, client, key, 0)
+
+	// On a slow machine a deadline passes before the first answer.
+	for wait := 200 * time.Millisecond; !errors.Is(err, ErrBusy) || !errors.Is(err, context.DeadlineExceeded); wait *= 2 {
+		ctx, cancel := context.WithTimeout(background, wait)
+		_, err = client.Lock(ctx, key, fenced)
+		cancel()
+		is(t, err, context.DeadlineExceeded)
+	}
+	awaitWaiters(t, client, key, 0)
+
+	is(t, held.Unlock(cancelled()), context.Canceled)
+	is(t, context.Cause(held.Context()), ErrReleased)
+	equal(t, held.Remaining(), 0)
+	equal(t, lock(t, client, key).Epoch, held.Epoch+1)
+}
+
+func TestCloseFreesAllThatAClientHolds(t *testing.T) {
+	client, key := cluster(t)
+	other := connect(t, Config{})
+	shared := LockOptions{Advisory: true, Shared: true}
+	first, err := client.Lock(background, key, shared)
+	check(t, err)
+	second, err := client.TryLock(background, key, shared)
+	check(t, err)
+	equal(t, second.Barrier, first.Epoch)
+	var problem *Problem
+	equal(t, errors.As(second.SetNote(background, "n"), &problem), true)
+	equal(t, problem.Code, "bad_request")
+
+	check(t, client.Close())
+	_, err = other.TryLock(background, key, LockOptions{Advisory: true})
+	check(t, err)
+}
+
+func TestALeaderProclaimsAnyBytesAtEveryConsistency(t *testing.T) {
+	client, key := cluster(t)
+	leadership, err := client.Campaign(background, key, "a")
+	check(t, err)
+	for _, value := range []string{"\xff\x00", "", "<ü\n\"", strings.Repeat("\x01", 16<<10)} {
+		check(t, leadership.Proclaim(background, value))
+		for _, consistency := range []Consistency{Linearizable, ByLease} {
+			leader, err := client.Read(consistency).Leader(background, key)
+			check(t, err)
+			equal(t, leader.Value, value)
+			equal(t, leader.Epoch, leadership.Epoch)
+		}
+	}
+	stale, err := client.Read(Stale).Describe(background, key)
+	check(t, err)
+	equal(t, stale.Consistency, Stale)
+	check(t, leadership.Resign(background))
+	vacant, err := client.Leader(background, key)
+	is(t, err, ErrNotFound)
+	equal(t, vacant.Revision > 0, true)
+
+	_, err = client.Campaign(background, "\xff", "a")
+	says(t, err, "not UTF-8")
+}
+
+func TestRegisteredKeysAreListedAndFollowed(t *testing.T) {
+	client, prefix := cluster(t)
+	next, stop := iter.Pull2(client.Follow(background, prefix))
+	defer stop()
+	becomes := func(want map[string]string) {
+		for {
+			members, err, _ := next()
+			check(t, err)
+			if fmt.Sprint(members) == fmt.Sprint(want) {
+				return
+			}
+		}
+	}
+	becomes(nil)
+	a, b := prefix+"/a", prefix+"/b"
+	entry, err := client.Register(background, a, "1")
+	check(t, err)
+	other := connect(t, Config{})
+	for _, c := range []*Client{client, other} {
+		_, err = c.Register(background, a, "2")
+		is(t, err, ErrTaken)
+	}
+	_, err = other.Register(background, b, "\xff")
+	check(t, err)
+	lock(t, client, prefix+"/lock")
+	check(t, entry.Set(background, "3"))
+	becomes(map[string]string{a: "3", b: "\xff"})
+	var listed string
+	for item, err := range client.List(background, prefix) {
+		check(t, err)
+		listed += item.Value
+	}
+	equal(t, listed, "3\xff")
+
+	is(t, entry.Delete(cancelled()), context.Canceled)
+	_, err = client.Register(background, a, "4")
+	check(t, err)
+	check(t, other.Close())
+	becomes(map[string]string{a: "4"})
+	_, err = client.Get(background, b)
+	is(t, err, ErrNotFound)
+}
+
+func TestRegisterWaitsForTheKeyOfItsOwnLostSession(t *testing.T) {
+	client, key := cluster(t)
+	suspend := suspender(client)
+	entry, err := client.Register(background, key, "old")
+	check(t, err)
+	suspend(time.Minute)
+	is(t, entry.Err(), ErrLost)
+	go func() {
+		// As if it expired, once the new session has been refused.
+		s, _ := client.session(background)
+		for s.tickets.Load() < 2 {
+			_, _ = client.Get(background, key)
+		}
+		_, _ = ask[struct{}](background, client.proxies, "/v1/sessions/close", fields{"session": entry.session.handle}, 0)
+	}()
+	_, err = client.Register(background, key, "new")
+	check(t, err)
+}
+
+func TestErrorsAndPanicsOfAJobAreFailedTries(t *testing.T) {
+	client, key := cluster(t)
+	job, failure := Job{Key: key, Slot: "v1"}, errors.New("failure")
+	succeed := func(context.Context, *Run) error { return nil }
+	ran, err := client.Once(background, job, func(ctx context.Context, run *Run) error {
+		_, err := client.Once(ctx, Job{Key: key, Slot: "v2", NoWait: true}, succeed)
+		is(t, err, ErrBusy)
+		check(t, run.SetNote(ctx, run.Slot))
+		return failure
+	})
+	equal(t, ran, true)
+	equal(t, err, failure)
+	func() {
+		defer func() { equal(t, recover(), any("v1")) }()
+		_, _ = client.Once(background, job, func(_ context.Context, run *Run) error { panic(run.Note) })
+	}()
+	ran, err = client.Once(background, job, succeed)
+	equal(t, ran, false)
+	is(t, err, ErrGivenUp)
+	for run, err := range client.Runs(background, key) {
+		check(t, err)
+		equal(t, fmt.Sprint(run.State, run.Status, run.Tries), "failed1 2")
+	}
+
+	job.Tries = 3
+	ctx, cancel := context.WithCancel(background)
+	ran, err = client.Once(ctx, job, func(ctx context.Context, _ *Run) error {
+		cancel()
+		<-ctx.Done()
+		return nil
+	})
+	check(t, err)
+	equal(t, ran, true)
+	job.Tries = 9
+	ran, err = client.Once(background, job, succeed)
+	check(t, err)
+	equal(t, ran, false)
+}
+
+func TestAJobThatLosesItsLockIsToldAndRecordsNothing(t *testing.T) {
+	client, key := cluster(t)
+	suspend := suspender(client)
+	ran, err := client.Once(background, Job{Key: key, Slot: "v1"}, func(ctx context.Context, _ *Run) error {
+		suspend(time.Minute)
+		is(t, context.Cause(ctx), ErrLost)
+		return nil
+	})
+	equal(t, ran, true)
+	is(t, err, ErrLost)
+	var states []string
+	for run, err := range client.Runs(background, key) {
+		check(t, err)
+		states = append(states, run.State)
+	}
+	equal(t, fmt.Sprint(states), "[running]")
+}

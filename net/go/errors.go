@@ -1,0 +1,118 @@
+package palisade
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+)
+
+// Errors for [errors.Is].
+var (
+	// ErrBusy says that somebody else holds the key. The error is a [*BusyError].
+	ErrBusy = errors.New("palisade: the key is held")
+	// ErrLost says that the session has ended, that its lease ran out, or that an operator took the key.
+	ErrLost = errors.New("palisade: lost")
+	// ErrReleased is the cause of a context whose key you have given up.
+	ErrReleased = errors.New("palisade: released")
+	// ErrClosed says that the client was closed.
+	ErrClosed = errors.New("palisade: the client is closed")
+	// ErrUnavailable says that no proxy has answered in time. A write may have taken effect.
+	ErrUnavailable = errors.New("palisade: unavailable")
+	// ErrUnauthenticated says that the token is missing or wrong.
+	ErrUnauthenticated = errors.New("palisade: unauthenticated")
+	// ErrNotAllowed says that a right is missing.
+	ErrNotAllowed = errors.New("palisade: not allowed")
+	// ErrTaken says that the ephemeral key is registered already.
+	ErrTaken = errors.New("palisade: the key is taken")
+	// ErrNotFound says that there is no such key, note or leader.
+	ErrNotFound = errors.New("palisade: not found")
+	// ErrGivenUp says that the slot of a job has had all its tries, and none succeeded.
+	ErrGivenUp = errors.New("palisade: given up")
+)
+
+// errNoAnswer is the cause of the deadlines that the client sets itself.
+var errNoAnswer = errors.New("no answer in time")
+
+// A BusyError tells who held the key when the client last heard.
+type BusyError struct {
+	Key    string
+	Holder Holder
+
+	cause error // What ended the wait, if there was one.
+}
+
+func (e *BusyError) Error() string {
+	return fmt.Sprintf("palisade: %q is held by %s", e.Key, cmp.Or(e.Holder.Owner, "session "+e.Holder.SessionID))
+}
+
+// Is matches [ErrBusy].
+func (e *BusyError) Is(target error) bool { return target == ErrBusy }
+
+// Unwrap returns the error of the context that ended the wait.
+func (e *BusyError) Unwrap() error { return e.cause }
+
+// A Problem is a refusal by a proxy or the cluster. The manual's page on the HTTP API lists the codes.
+type Problem struct {
+	Status int    `json:"status"`
+	Code   string `json:"code"`
+	Detail string `json:"detail"`
+	Field  string `json:"field"` // Of bad_request: the field at fault.
+	Limit  uint64 `json:"limit"` // Of limit_reached: its value.
+}
+
+func (p *Problem) Error() string { return fmt.Sprintf("palisade: %s: %s", p.Code, p.Detail) }
+
+// Is matches the error of this package that the problem stands for.
+func (p *Problem) Is(target error) bool {
+	switch target {
+	case ErrLost:
+		return p.Status == http.StatusGone
+	case ErrUnavailable:
+		return p.Code == "unavailable"
+	case ErrUnauthenticated:
+		return p.Code == "unauthenticated"
+	case ErrNotAllowed:
+		return p.Code == "not_allowed"
+	case ErrTaken:
+		return p.Code == "owned_by_other"
+	}
+	return false
+}
+
+// refusal is a Problem with the fields that only the client needs.
+type refusal struct {
+	Problem
+	Holder       Holder `json:"holder"`
+	Ticket       uint64 `json:"ticket"`
+	Outcome      string `json:"outcome"`
+	SessionID    string `json:"session_id"`
+	RetryAfterMs int64  `json:"retry_after_ms"`
+}
+
+func (r *refusal) Unwrap() error { return &r.Problem }
+
+// refused returns the refusal in err if it has this code.
+func refused(err error, code string) *refusal {
+	var r *refusal
+	if errors.As(err, &r) && r.Code == code {
+		return r
+	}
+	return nil
+}
+
+// isFinal tells whether asking again, here or at another proxy, would get the same answer.
+func isFinal(err error) bool {
+	var r *refusal
+	return errors.As(err, &r) && !isPassing(r.Status)
+}
+
+func isPassing(status int) bool {
+	return slices.Contains([]int{408, 429, 502, 503, 504}, status)
+}
+
+// A misfit is a failure that waiting does not mend, but another URL may: a wrong port, a foreign certificate.
+type misfit struct{ error }
+
+func (m misfit) Unwrap() error { return m.error }

@@ -1,0 +1,285 @@
+package palisade
+
+import (
+	"context"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestEveryQuestionSeesASuspendBeforeAnyTimerDoes(t *testing.T) {
+	for name, isLost := range map[string]func(*Lock, context.Context) bool{
+		"Err":       func(l *Lock, _ context.Context) bool { return errors.Is(l.Err(), ErrLost) },
+		"Remaining": func(l *Lock, _ context.Context) bool { return l.Remaining() == 0 },
+		"Unlock":    func(l *Lock, _ context.Context) bool { return errors.Is(l.Unlock(background), ErrLost) },
+		"SetNote":   func(l *Lock, _ context.Context) bool { return errors.Is(l.SetNote(background, "n"), ErrLost) },
+		"ctx.Err":   func(_ *Lock, ctx context.Context) bool { return ctx.Err() == context.Canceled },
+		"Cause":     func(_ *Lock, ctx context.Context) bool { return errors.Is(context.Cause(ctx), ErrLost) },
+		"ctx.Done": func(_ *Lock, ctx context.Context) bool {
+			select {
+			case <-ctx.Done():
+				return true
+			default:
+				return false
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMock(t)
+			client := connect(t, Config{URL: m.URL})
+			suspend := suspender(client)
+			held := lock(t, client, "k")
+			ctx := held.Context()
+			suspend(29 * time.Second)
+			equal(t, isLost(held, ctx), true)
+
+			check(t, lock(t, client, "k").Err())
+			equal(t, len(m.got("/v1/sessions/open")), 2)
+			equal(t, len(m.got("/v1/sessions/close"))+len(m.got("/v1/release")), 0)
+		})
+	}
+}
+
+func TestADerivedContextEndsAfterASuspendWithoutAnyQuestion(t *testing.T) {
+	client := connect(t, Config{URL: newMock(t).URL, TTL: time.Hour})
+	suspend := suspender(client)
+	ctx, cancel := context.WithCancel(lock(t, client, "k").Context())
+	defer cancel()
+	suspend(time.Hour)
+	<-ctx.Done()
+	is(t, context.Cause(ctx), ErrLost)
+}
+
+func TestTheLeaseCountsFromTheSendingSide(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+	suspend := suspender(client)
+	slow := func(by time.Duration, answer http.HandlerFunc) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			suspend(by)
+			answer(w, r)
+		}
+	}
+	m.will("/v1/sessions/open", slow(10*time.Minute, hangUp))
+	m.will("/v1/sessions/renew", slow(25*time.Minute, reply(200, "{}")), silence)
+	held := lock(t, client, "k")
+	equal(t, <-m.got("/v1/sessions/open"), <-m.got("/v1/sessions/open"))
+	equal(t, held.Remaining() < 50*time.Minute, true)
+
+	suspend(10 * time.Minute)
+	<-m.got("/v1/sessions/renew")
+	<-m.got("/v1/sessions/renew")
+	equal(t, held.Remaining().Round(5*time.Minute), 35*time.Minute)
+}
+
+func TestAGrantIsNotBelievedIfItsLossCameFirst(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+	suspend := suspender(client)
+	released := make(chan struct{})
+	m.will("/v1/sessions/renew", reply(200, `{"lost_tickets":[1]}`))
+	m.will("/v1/release", func(http.ResponseWriter, *http.Request) { close(released) })
+	m.will("/v1/locks/acquire", func(w http.ResponseWriter, r *http.Request) {
+		suspend(20 * time.Minute)
+		after(released, reply(200, `{"state":"granted","fence":"forced"}`))(w, r)
+	})
+	equal(t, lock(t, client, "k").Fence, "k@1/1")
+	has(t, <-m.got("/v1/release"), `"ticket":1`)
+}
+
+func TestAReleaseGoesOnUntilItIsAnswered(t *testing.T) {
+	m := newMock(t)
+	m.will("/v1/release", hangUp, problem(503, "unavailable", ""), problem(401, "unauthenticated", ""),
+		reply(200, `{"outcome":"forced"}`))
+	held := lock(t, connect(t, Config{URL: m.URL}), "k")
+	is(t, held.Unlock(cancelled()), context.Canceled)
+	for range 4 {
+		has(t, <-m.got("/v1/release"), `"ticket":1`)
+	}
+	is(t, held.Unlock(background), ErrLost)
+}
+
+func TestAWriteThatWasGivenUpIsFinishedBeforeTheNext(t *testing.T) {
+	m := newMock(t)
+	ctx, cancel := context.WithCancel(background)
+	released := make(chan struct{})
+	m.will("/v1/notes/set", func(w http.ResponseWriter, r *http.Request) { cancel(); silence(w, r) },
+		problem(409, "ticket_finished", `,"ticket":3,"outcome":"done"`),
+		problem(409, "ticket_finished", `,"ticket":1,"outcome":"forced"`))
+	m.will("/v1/release", after(released, reply(200, "{}")))
+	held := lock(t, connect(t, Config{URL: m.URL}), "k")
+	is(t, held.SetNote(ctx, "old"), context.Canceled)
+	has(t, <-m.got("/v1/release"), `"ticket":2`)
+
+	short, cancel := context.WithTimeout(background, 50*time.Millisecond)
+	defer cancel()
+	is(t, held.SetNote(short, "early"), context.DeadlineExceeded)
+	close(released)
+	check(t, held.SetNote(background, "new"))
+	equal(t, len(m.got("/v1/notes/set")), 2)
+	is(t, held.SetNote(background, "late"), ErrLost)
+	is(t, held.Err(), ErrLost)
+}
+
+func TestTheLossOfOneSessionDoesNotEndAnotherThatWorksUnderItsContext(t *testing.T) {
+	m := newMock(t)
+	held := lock(t, connect(t, Config{URL: m.URL}), "k")
+	ctx, cancel := context.WithCancelCause(background)
+	m.will("/v1/notes/set", func(w http.ResponseWriter, r *http.Request) { cancel(ErrLost); silence(w, r) })
+	is(t, held.SetNote(ctx, "n"), ErrLost)
+	check(t, held.Err())
+}
+
+func TestASilentProxyIsPassed(t *testing.T) {
+	silent, sound := newMock(t), newMock(t)
+	silent.will("/v1/sessions/open", silence)
+	silent.will("/v1/locks/describe", silence)
+	urls := silent.URL + "," + sound.URL
+	check(t, lock(t, connect(t, Config{URL: urls, TTL: 3 * time.Second}), "k").Err())
+	equal(t, len(silent.got("/v1/locks/acquire")), 0)
+
+	client := connect(t, Config{URL: urls})
+	short, cancel := context.WithTimeout(background, 200*time.Millisecond)
+	defer cancel()
+	_, err := client.Describe(short, "k")
+	is(t, err, ErrUnavailable, context.DeadlineExceeded)
+	says(t, err, silent.URL)
+	_, err = client.Describe(background, "k")
+	check(t, err)
+	equal(t, len(sound.got("/v1/locks/describe")), 1)
+}
+
+func TestAPortThatIsNotTheAPIIsNamedAtOnce(t *testing.T) {
+	m, elsewhere := newMock(t), newMock(t)
+	client := connect(t, Config{URL: m.URL})
+	m.will("/v1/sessions/open", reply(404, ""), func(w http.ResponseWriter, _ *http.Request) {
+		conn, _, _ := w.(http.Hijacker).Hijack()
+		_, _ = io.WriteString(conn, "\x20\x00\x00\x00frame")
+		conn.Close()
+	}, http.RedirectHandler(elsewhere.URL, http.StatusTemporaryRedirect).ServeHTTP)
+	for _, words := range []string{"administration port", "binary port", "307"} {
+		_, err := client.Lock(background, "k", fenced)
+		says(t, err, words)
+	}
+	equal(t, len(elsewhere.got("/")), 0)
+}
+
+func TestTLSTrustsTheGivenAuthoritiesAndCarriesTheToken(t *testing.T) {
+	m := unstartedMock(t)
+	m.Config.ErrorLog = log.New(io.Discard, "", 0)
+	m.StartTLS()
+	_, err := connect(t, Config{URL: m.URL}).Get(background, "k")
+	says(t, err, "PALISADE_AUTHORITIES")
+
+	m.will("/v1/keys/get", func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `{"item":{"value":%q}}`, r.Header.Get("Authorization"))
+	})
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: m.Certificate().Raw})
+	t.Setenv("PALISADE_AUTHORITIES", writeFile(t, "\ufeff"+string(certificate)))
+	t.Setenv("PALISADE_TOKEN_FILE", writeFile(t, "hush\n"))
+	item, err := connect(t, Config{URL: m.URL}).Get(background, "k")
+	check(t, err)
+	equal(t, item.Value, "Bearer hush")
+}
+
+func TestATieIsMadeAgainAndOutlastsALoss(t *testing.T) {
+	m, socket := unstartedMock(t), filepath.Join(t.TempDir(), "s")
+	listener, err := net.Listen("unix", socket)
+	check(t, err)
+	m.Listener.Close()
+	m.Listener = listener
+	m.Start()
+	tie := make(chan context.Context, 1)
+	m.will("/v1/sessions/tie", reply(200, "{}\n"), func(w http.ResponseWriter, r *http.Request) {
+		tie <- r.Context()
+		silence(w, r)
+	})
+	client := connect(t, Config{URL: "unix:" + socket, Tied: true})
+	suspend := suspender(client)
+	held := lock(t, client, "k")
+	tied := <-tie
+	suspend(time.Minute)
+	is(t, held.Err(), ErrLost)
+	lock(t, client, "k")
+	check(t, tied.Err())
+	check(t, client.Close())
+	<-tied.Done()
+}
+
+func TestAWatchResumesBehindWhatWasDealtWith(t *testing.T) {
+	const (
+		listing = "event: listing\ndata: {\"why\":\"asked\"}\n\n"
+		row     = "event: row\ndata: {\"value_hex\":\"ff\"}\n\n"
+	)
+	with := func(name, id string) string { return "event: " + name + "\nid: " + id + "\ndata: {}\n\n" }
+	m := newMock(t)
+	m.will("/v1/watch",
+		reply(200, listing+row+with("change", "early")),
+		reply(200, listing+with("listed", "1")+with("new", "?")+with("change", "2")+"id: 3\ndata: {"),
+		reply(200, with("progress", "4")+"event: error\ndata: {\"status\":503,\"code\":\"unavailable\"}\n\n"),
+		problem(410, "cluster_reset", ""),
+		problem(403, "not_allowed", ""))
+	var seen []string
+	for event, err := range connect(t, Config{URL: m.URL}).Watch(background, Selector{Key: "k"}) {
+		seen = append(seen, fmt.Sprint(event.Kind, event.Cursor, event.Value, event.Missed, errors.Is(err, ErrNotAllowed)))
+	}
+	equal(t, strings.Join(seen, ","), "listingfalse false,row\xfffalse false,changefalse false,listingtrue false,"+
+		"listed1false false,change2false false,progress4false false,false true")
+	for _, cursor := range []string{"", "", `"cursor":"2",`, `"cursor":"4",`, ""} {
+		equal(t, <-m.got("/v1/watch"), "{"+cursor+`"key":"k"}`)
+	}
+}
+
+func TestCloseEndsAllCallsAndLeavesNoGoroutine(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL})
+	held := lock(t, client, "k")
+	<-m.got("/v1/locks/acquire")
+	calls := map[string]func() error{
+		"/v1/locks/acquire": func() error { _, err := client.Lock(background, "k", fenced); return err },
+		"/v1/keys/put":      func() error { _, err := client.Register(background, "k", "v"); return err },
+		"/v1/keys/get":      func() error { _, err := client.Get(background, "k"); return err },
+		"/v1/notes/set":     func() error { return held.SetNote(background, "n") },
+		"/v1/watch": func() (err error) {
+			for _, err = range client.Follow(background, "") {
+			}
+			return err
+		},
+	}
+	ended := make(chan error)
+	for path, call := range calls {
+		m.will(path, silence)
+		go func() { ended <- call() }()
+		<-m.got(path)
+	}
+	check(t, client.Close())
+	check(t, client.Close())
+	is(t, context.Cause(held.Context()), ErrClosed)
+	is(t, held.Unlock(background), ErrClosed)
+	equal(t, len(m.got("/v1/sessions/close")), 1)
+	for _, call := range calls {
+		is(t, <-ended, ErrClosed)
+		is(t, call(), ErrClosed)
+	}
+
+	// Goroutines that have been told to end need a moment to do so.
+	for giveUp := time.Now().Add(time.Minute); ; runtime.Gosched() {
+		buffer := make([]byte, 1<<20)
+		_, others, _ := strings.Cut(string(buffer[:runtime.Stack(buffer, true)]), "\n\n")
+		if !strings.Contains(others, "palisade.(") && !strings.Contains(others, "persistConn") {
+			break
+		}
+		if time.Now().After(giveUp) {
+			t.Fatal(others)
+		}
+	}
+}

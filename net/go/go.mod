@@ -1,0 +1,3 @@
+module palisade.invalid/palisade
+
+go 1.23

@@ -1,0 +1,76 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+)
+
+// LockOptions say what a lock is for. Set either Resource or Advisory.
+type LockOptions struct {
+	// Resource names what the lock protects, and what checks its fence.
+	Resource string
+	// Advisory says that nobody checks the fence, because running twice only wastes work.
+	Advisory bool
+	// Shared admits other shared holders at the same time.
+	Shared bool
+}
+
+// A Lock is held until Unlock, or until it is lost.
+type Lock struct{ *Grant }
+
+// Lock waits in the key's queue until the lock is granted or ctx ends. If its deadline passes while another holds the
+// key, the error is a [*BusyError]. Like a [sync.Mutex], a lock is not re-entrant.
+func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
+	return c.lock(ctx, key, options, true)
+}
+
+// TryLock is Lock, but returns a [*BusyError] where that would queue.
+func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
+	return c.lock(ctx, key, options, false)
+}
+
+func (c *Client) lock(ctx context.Context, key string, options LockOptions, queues bool) (*Lock, error) {
+	if options.Advisory == (options.Resource != "") {
+		return nil, errors.New("palisade: set either Resource, to name what the lock protects, or Advisory")
+	}
+	request := fields{"shared": options.Shared}
+	if options.Advisory {
+		request["advisory"] = true
+	} else {
+		request["resource"] = options.Resource
+	}
+	grant, err := c.obtain(ctx, wish{path: "/v1/locks/acquire", key: key, request: request, queues: queues})
+	if err != nil {
+		return nil, err
+	}
+	return &Lock{grant}, nil
+}
+
+// Unlock ends the lock's context and releases the key. ctx bounds only the wait for the cluster's answer: the release
+// goes on in the background. The error matches [ErrLost] if the lock was lost first. Unlock may be called again.
+func (l *Lock) Unlock(ctx context.Context) error {
+	return l.release(ctx)
+}
+
+// A Leadership lasts until Resign, or until it is lost.
+type Leadership struct{ *Grant }
+
+// Campaign waits until this client leads the election or ctx ends. Others read the value with [Reader.Leader].
+func (c *Client) Campaign(ctx context.Context, key, value string) (*Leadership, error) {
+	request := fields{}.withValue(value)
+	grant, err := c.obtain(ctx, wish{path: "/v1/elections/campaign", key: key, request: request, queues: true})
+	if err != nil {
+		return nil, err
+	}
+	return &Leadership{grant}, nil
+}
+
+// Proclaim replaces the leader's value.
+func (l *Leadership) Proclaim(ctx context.Context, value string) error {
+	return l.writeWhileValid(ctx, "/v1/elections/proclaim", fields{"holds": l.ticket}.withValue(value))
+}
+
+// Resign lets the next candidate lead. It behaves as [Lock.Unlock] does.
+func (l *Leadership) Resign(ctx context.Context) error {
+	return l.release(ctx)
+}

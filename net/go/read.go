@@ -1,0 +1,220 @@
+package palisade
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"strconv"
+)
+
+// Consistency says how new the answer to a read must be.
+type Consistency string
+
+const (
+	// Linearizable shows all that was acknowledged before the read.
+	Linearizable Consistency = "linearizable"
+	// ByLease is linearizable if the clocks of the nodes can be trusted.
+	ByLease Consistency = "lease"
+	// Stale may be out of date, and needs no leader.
+	Stale Consistency = "stale"
+)
+
+// A Reader reads at one consistency. Reads need no session.
+type Reader struct {
+	client      *Client
+	consistency Consistency
+}
+
+// Read returns a reader. The client's own reads are linearizable.
+func (c *Client) Read(consistency Consistency) Reader {
+	return Reader{c, consistency}
+}
+
+// AsOf tells which state an answer describes. It is also set beside [ErrNotFound].
+type AsOf struct {
+	Consistency Consistency `json:"consistency"`
+	Revision    uint64      `json:"revision,string"`
+}
+
+// A Holder is a session that holds a key.
+type Holder struct {
+	SessionID string `json:"session_id"`
+	Owner     string `json:"owner"`
+	Epoch     uint64 `json:"epoch,string"`
+	Shared    bool   `json:"shared"`
+}
+
+// A Description tells who holds a lock, an election or a job, and how many wait.
+type Description struct {
+	AsOf
+	Class    string   `json:"class"` // Empty if the key has no record.
+	Resource string   `json:"resource"`
+	Epoch    uint64   `json:"epoch,string"`
+	Holding  int      `json:"holding"`
+	Holders  []Holder `json:"holders"`
+	Waiting  int      `json:"waiting"`
+}
+
+// A Leader leads an election.
+type Leader struct {
+	AsOf
+	SessionID string `json:"session_id"`
+	Owner     string `json:"owner"`
+	Epoch     uint64 `json:"epoch,string"`
+	Value     string `json:"value"`
+}
+
+// An Item is an ephemeral key.
+type Item struct {
+	AsOf
+	Key       string `json:"key"`
+	Value     string `json:"value"`
+	SessionID string `json:"session_id"`
+	Owner     string `json:"owner"`
+	Created   uint64 `json:"created,string"`  // A revision.
+	Modified  uint64 `json:"modified,string"` // A revision.
+}
+
+// A Note is what the holder with this epoch has left.
+type Note struct {
+	AsOf
+	Epoch uint64 `json:"epoch,string"`
+	Value string `json:"value"`
+}
+
+// A SlotRun is the last run of a slot.
+type SlotRun struct {
+	AsOf
+	Slot   string `json:"slot"`
+	State  string `json:"state"` // running, done, failed or lost.
+	Status int    `json:"status"`
+	Tries  int    `json:"tries"`
+	Epoch  uint64 `json:"epoch,string"`
+	Owner  string `json:"owner"`
+}
+
+type wireNote struct {
+	Note
+	Hex hexBytes `json:"value_hex"`
+}
+
+func (w wireNote) public() Note {
+	w.Value += string(w.Hex)
+	return w.Note
+}
+
+type wireItem struct {
+	Item
+	Hex hexBytes `json:"value_hex"`
+}
+
+func (w wireItem) public(asOf AsOf) Item {
+	w.AsOf, w.Value = asOf, w.Value+string(w.Hex)
+	return w.Item
+}
+
+// Describe tells the state of a lock, an election or a job.
+func (r Reader) Describe(ctx context.Context, key string) (Description, error) {
+	return read[Description](ctx, r, "/v1/locks/describe", fields{"key": key})
+}
+
+// Leader returns the leader of an election, or [ErrNotFound].
+func (r Reader) Leader(ctx context.Context, key string) (Leader, error) {
+	answer, err := read[struct {
+		AsOf
+		Found *struct {
+			Leader
+			Hex hexBytes `json:"value_hex"`
+		} `json:"leader"`
+	}](ctx, r, "/v1/elections/leader", fields{"key": key})
+	if err != nil || answer.Found == nil {
+		return Leader{AsOf: answer.AsOf}, notFound(err, "leader of", key)
+	}
+	leader := answer.Found.Leader
+	leader.AsOf, leader.Value = answer.AsOf, leader.Value+string(answer.Found.Hex)
+	return leader, nil
+}
+
+// Get returns an ephemeral key, or [ErrNotFound].
+func (r Reader) Get(ctx context.Context, key string) (Item, error) {
+	answer, err := read[struct {
+		AsOf
+		Found *wireItem `json:"item"`
+	}](ctx, r, "/v1/keys/get", fields{"key": key})
+	if err != nil || answer.Found == nil {
+		return Item{AsOf: answer.AsOf}, notFound(err, "ephemeral key", key)
+	}
+	return answer.Found.public(answer.AsOf), nil
+}
+
+// Note returns the note of a key, or [ErrNotFound].
+func (r Reader) Note(ctx context.Context, key string) (Note, error) {
+	answer, err := read[struct {
+		AsOf
+		Found *wireNote `json:"note"`
+	}](ctx, r, "/v1/notes/get", fields{"key": key})
+	if err != nil || answer.Found == nil {
+		return Note{AsOf: answer.AsOf}, notFound(err, "note of", key)
+	}
+	answer.Found.AsOf = answer.AsOf
+	return answer.Found.public(), nil
+}
+
+// List yields the ephemeral keys with a prefix, in order. Each 1,000 of them are a read of their own.
+func (r Reader) List(ctx context.Context, prefix string) iter.Seq2[Item, error] {
+	return pages(ctx, r, "/v1/keys/list", "prefix", prefix, func(w wireItem, asOf AsOf) (Item, string) {
+		return w.public(asOf), w.Key
+	})
+}
+
+// Runs yields the slots of a job that are on record, newest first.
+func (r Reader) Runs(ctx context.Context, key string) iter.Seq2[SlotRun, error] {
+	return pages(ctx, r, "/v1/jobs/runs", "key", key, func(run SlotRun, asOf AsOf) (SlotRun, string) {
+		run.AsOf = asOf
+		return run, strconv.FormatUint(run.Epoch, 10)
+	})
+}
+
+func notFound(err error, what, key string) error {
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: there is no %s %q", ErrNotFound, what, key)
+}
+
+func read[T any](ctx context.Context, r Reader, path string, request fields) (T, error) {
+	ctx, cancel := r.client.patient(ctx)
+	defer cancel()
+	ctx, stop := within(ctx, r.client.open)
+	defer stop()
+	request["consistency"] = r.consistency
+	return ask[T](ctx, r.client.proxies, path, request, 0)
+}
+
+// pages yields the items of a list that one field selects. convert also returns the name that the next page follows.
+func pages[W, T any](
+	ctx context.Context, r Reader, path, field, value string, convert func(W, AsOf) (T, string),
+) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		var item T
+		for request := (fields{field: value, "limit": 1000}); ; {
+			page, err := read[struct {
+				AsOf
+				Items []W  `json:"items"`
+				More  bool `json:"more"`
+			}](ctx, r, path, request)
+			if err != nil {
+				yield(*new(T), err)
+				return
+			}
+			for _, wire := range page.Items {
+				if item, request["after"] = convert(wire, page.AsOf); !yield(item, nil) {
+					return
+				}
+			}
+			if !page.More {
+				return
+			}
+		}
+	}
+}

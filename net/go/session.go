@@ -1,0 +1,220 @@
+package palisade
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A session keeps the lease on which all claims and keys of a client depend.
+type session struct {
+	client  *Client
+	ctx     context.Context // Ends when the client stops believing in the session.
+	end     context.CancelCauseFunc
+	opened  chan struct{}
+	handle  string // Set before opened is closed.
+	tickets atomic.Uint64
+
+	mu      sync.Mutex
+	renewed time.Duration // When the last renewal was sent that was answered, or the first try of the open.
+	claims  map[uint64]*Hold
+	keys    map[string]*Registration
+}
+
+func newSession(c *Client) *session {
+	s := &session{
+		client:  c,
+		opened:  make(chan struct{}),
+		renewed: c.now(),
+		claims:  map[uint64]*Hold{},
+		keys:    map[string]*Registration{},
+	}
+	s.ctx, s.end = context.WithCancelCause(c.open)
+	return s
+}
+
+func (s *session) isOpen() bool {
+	select {
+	case <-s.opened:
+		return true
+	default:
+		return false
+	}
+}
+
+// leaseLeft is how long the lease may still be believed in. Once it is not positive, it never is again.
+func (s *session) leaseLeft() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.leaseLeftLocked()
+}
+
+func (s *session) leaseLeftLocked() time.Duration {
+	margin := min(s.client.ttl/10, time.Second)
+	return s.renewed + s.client.ttl - margin - s.client.now()
+}
+
+// remaining reads the clock, and ends the session if its lease is over. It is 0 for a session that has ended.
+func (s *session) remaining() time.Duration {
+	if s.ctx.Err() != nil {
+		return 0
+	}
+	left := s.leaseLeft()
+	if left <= 0 {
+		s.end(fmt.Errorf("%w: no renewal was answered in time%s", ErrLost, s.client.proxies.failures()))
+	}
+	return max(left, 0)
+}
+
+// run is the life of the session.
+func (s *session) run() {
+	s.client.spawn(func() {
+		for sleep(s.ctx, min(s.remaining(), glance)) {
+		}
+	})
+	if err := s.open(); err != nil {
+		s.end(err)
+		return
+	}
+	s.client.spawn(func() {
+		if s.client.tied {
+			s.awaitTie()
+		}
+		if s.ctx.Err() == nil {
+			close(s.opened)
+		}
+	})
+	for failures := 0; s.ctx.Err() == nil; {
+		if rest := s.untilRenewal(); rest > 0 {
+			sleep(s.ctx, min(rest, glance))
+		} else if s.renew() {
+			failures = 0
+		} else {
+			pause(s.ctx, failures)
+			failures++
+		}
+	}
+}
+
+func (s *session) open() error {
+	c := s.client
+	secret := make([]byte, 16)
+	if _, err := rand.Read(secret); err != nil {
+		return fmt.Errorf("palisade: cannot draw a secret: %w", err)
+	}
+	ctx, cancel := context.WithTimeoutCause(s.ctx, c.proxies.patience(), errNoAnswer)
+	defer cancel()
+	request := fields{"secret": hex.EncodeToString(secret), "ttl_ms": c.ttl.Milliseconds(), "owner": c.owner}
+	answer, _, err := race[struct {
+		Session string `json:"session"`
+		ID      string `json:"session_id"`
+	}](ctx, s, "/v1/sessions/open", request)
+	if err != nil {
+		return err
+	}
+	s.handle = answer.Session
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ids[answer.ID] = true
+	return nil
+}
+
+func (s *session) untilRenewal() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.renewed + s.client.ttl/3 - s.client.now()
+}
+
+// renew tells whether the cluster has renewed the session.
+func (s *session) renew() bool {
+	answer, sent, err := race[struct {
+		Lost []uint64 `json:"lost_tickets"`
+	}](s.ctx, s, "/v1/sessions/renew", fields{"session": s.handle})
+	if errors.Is(err, ErrLost) {
+		s.end(err)
+	} else if isFinal(err) {
+		// The lease still runs, and a token that is refused may be replaced before it ends.
+		t := s.client.proxies.tour()
+		t.avoid(t.next(), err)
+	}
+	if err != nil {
+		return false
+	}
+	for _, ticket := range answer.Lost {
+		s.claim(ticket).stop(errForced)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.leaseLeftLocked() > 0 {
+		s.renewed = sent
+		return true
+	}
+	return false
+}
+
+func (s *session) close() error {
+	patience := min(s.leaseLeft(), s.client.proxies.patience())
+	ctx, cancel := context.WithTimeoutCause(context.Background(), patience, errNoAnswer)
+	defer cancel()
+	_, _, err := race[struct{}](ctx, s, "/v1/sessions/close", fields{"session": s.handle})
+	if errors.Is(err, ErrLost) {
+		return nil
+	}
+	return err
+}
+
+// awaitTie begins to tie the session, and gives that a moment, so that a crash right after the first grant is covered.
+func (s *session) awaitTie() {
+	ctx, settled := context.WithTimeout(s.ctx, answerTime)
+	defer settled()
+	s.client.spawn(func() { s.tie(settled) })
+	<-ctx.Done()
+}
+
+// tie keeps a connection open whose end closes the session.
+func (s *session) tie(settled func()) {
+	// The connection outlasts a loss, because the work under the locks may still be stopping.
+	ctx, hangUp := context.WithCancel(s.client.ties)
+	s.client.spawn(func() {
+		<-s.ctx.Done()
+		sleep(ctx, 2*s.client.ttl)
+		hangUp()
+	})
+	body, _ := fields{"session": s.handle}.encode()
+	for round := 0; s.ctx.Err() == nil; round++ {
+		for _, p := range s.client.proxies.sockets() {
+			stream, err := p.send(ctx, p.calls, "/v1/sessions/tie", body)
+			if err == nil {
+				settled()
+				_, _ = io.Copy(io.Discard, stream)
+				stream.Close()
+				round = 0
+				break
+			}
+			if errors.Is(err, ErrLost) || (isFinal(err) && !s.isOpen()) {
+				s.end(err)
+			}
+		}
+		settled()
+		pause(s.ctx, round)
+	}
+}
+
+// call makes a request in the name of the session, and repeats it until it is answered, or ctx or the session ends.
+func call[T any](ctx context.Context, s *session, path string, request fields, wait time.Duration) (T, error) {
+	ctx, cancel := within(ctx, s.ctx)
+	defer cancel()
+	request["session"] = s.handle
+	answer, err := ask[T](ctx, s.client.proxies, path, request, wait)
+	// The cause of ctx may be the loss of some other session, so only an answer counts.
+	if ctx.Err() == nil && errors.Is(err, ErrLost) {
+		s.end(err)
+	}
+	return answer, err
+}

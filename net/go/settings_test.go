@@ -1,0 +1,106 @@
+package palisade
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestURLsAreTakenAsPeopleTypeThem(t *testing.T) {
+	for typed, want := range map[string]string{
+		" ":                                 "[http://127.0.0.1:7701 http://127.0.0.1:7702 http://127.0.0.1:7703]",
+		"a:1":                               "[http://a:1]",
+		" http://a:1/ , HTTPS://b:2//,\r\n": "[http://a:1 https://b:2]",
+		"\ufeff[::1]:7701":                  "[http://[::1]:7701]",
+		"https://locks.example":             "[https://locks.example]",
+		"unix:/run/a b%.sock,unix:///p/":    "[unix:/run/a b%.sock unix:/p]",
+	} {
+		if got, err := parseAddresses(typed); err != nil || fmt.Sprint(got) != want {
+			t.Errorf("%q: %v, %v", typed, got, err)
+		}
+	}
+	for _, typed := range []string{
+		",", "unix:", "ftp://a", "http://", "a:b", "a:70000", "a:1 b:2", "a:1;b:2", "::1:7701", "http://a/v1",
+		"http://a?x", "/run/p.sock", "http://me:hush@a",
+	} {
+		_, err := parseAddresses(typed)
+		if err == nil || !strings.Contains(err.Error(), "http://") || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%q: %v", typed, err)
+		}
+	}
+}
+
+func TestAWrongConfigurationIsRefusedBeforeAnythingIsSent(t *testing.T) {
+	clearEnvironment(t)
+	missing, empty := filepath.Join(t.TempDir(), "missing"), writeFile(t, "\n")
+	for want, config := range map[string]Config{
+		"30 * time.Second":    {TTL: 30},
+		"to 1 h":              {TTL: 2 * time.Hour},
+		"unix:/PATH":          {Tied: true},
+		"unencrypted":         {URL: "localhost:1,locks.invalid:1", Token: "t"},
+		"one word":            {Token: "a\r\nb: c"},
+		"read the token":      {TokenFile: missing},
+		"see " + empty:        {TokenFile: empty},
+		"read the authoritie": {Authorities: missing},
+		"no certificate":      {Authorities: empty},
+	} {
+		if _, err := New(config); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v", config, err)
+		}
+	}
+	_, err := New(Config{URL: "localhost:1,127.0.0.2:1,[::1]:1,unix:/p,https://locks.invalid", Token: "t"})
+	check(t, err)
+}
+
+func TestTheTokenFollowsItsFile(t *testing.T) {
+	file := writeFile(t, "\ufefffirst\r\n")
+	token, err := newToken(Config{TokenFile: file})
+	check(t, err)
+	equal(t, token.get(), "first")
+	check(t, os.WriteFile(file, nil, 0o600))
+	equal(t, token.get(), "first")
+	check(t, os.WriteFile(file, []byte("second\n"), 0o600))
+	equal(t, token.get(), "second")
+}
+
+func TestSlotsAreThoseOfTheCommandLine(t *testing.T) {
+	summer, winter := time.FixedZone("", 2*3600), time.FixedZone("", 3600)
+	const newYear, endOfSummer = 1_798_758_000, 1_792_890_000
+	for _, c := range []struct {
+		given string
+		at    time.Time
+		want  string
+	}{
+		{"day", time.Unix(newYear-1, 0).In(winter), "2026-12-31"},
+		{"day", time.Unix(newYear, 0).In(winter), "2027-01-01"},
+		{"week", time.Unix(newYear, 0).In(winter), "2026-W53"},
+		{"week", time.Unix(newYear+3*86_400, 0).In(winter), "2027-W01"},
+		{"hour", time.Unix(endOfSummer-1, 0).In(summer), "2026-10-25T02+0200"},
+		{"hour", time.Unix(endOfSummer, 0).In(winter), "2026-10-25T02+0100"},
+		{"hour", time.Unix(endOfSummer, 0).UTC(), "2026-10-25T01+0000"},
+	} {
+		slot, err := resolveSlot(c.given, c.at)
+		check(t, err)
+		equal(t, slot, c.want)
+	}
+	for _, name := range []string{"2026-03-01", "7", "v1.4", "add-index", "day-1", "123456d"} {
+		slot, err := resolveSlot(name, time.Time{})
+		check(t, err)
+		equal(t, slot, name)
+	}
+	for _, miss := range []string{"", " ", "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "$(date)", "%F"} {
+		if slot, err := resolveSlot(miss, time.Time{}); err == nil {
+			t.Errorf("%q is taken as %q", miss, slot)
+		}
+	}
+}
+
+func TestTheSteppedClockCountsASuspendAndNeverGoesBack(t *testing.T) {
+	var clock steppedClock
+	equal(t, clock.read(time.Second, time.Second+time.Microsecond), time.Second)
+	equal(t, clock.read(2*time.Second, -time.Hour), 2*time.Second)
+	equal(t, clock.read(3*time.Second, -time.Hour+61*time.Second), 63*time.Second)
+}

@@ -1,0 +1,196 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+var (
+	background = context.Background()
+	fenced     = LockOptions{Resource: "test://go"}
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func is(t *testing.T, err error, targets ...error) {
+	t.Helper()
+	for _, target := range targets {
+		if !errors.Is(err, target) {
+			t.Fatalf("got %v, want %v", err, target)
+		}
+	}
+}
+
+func equal[T comparable](t *testing.T, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("got %v, want %v", got, want)
+	}
+}
+
+func says(t *testing.T, err error, words string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), words) {
+		t.Fatalf("got %v, want %q", err, words)
+	}
+}
+
+func writeFile(t *testing.T, text string) string {
+	file := filepath.Join(t.TempDir(), "file")
+	check(t, os.WriteFile(file, []byte(text), 0o600))
+	return file
+}
+
+func clearEnvironment(t *testing.T) {
+	for _, name := range []string{"PALISADE_URL", "PALISADE_TOKEN_FILE", "PALISADE_AUTHORITIES"} {
+		t.Setenv(name, "")
+	}
+}
+
+func cancelled() context.Context {
+	ctx, cancel := context.WithCancel(background)
+	cancel()
+	return ctx
+}
+
+func connect(t *testing.T, config Config) *Client {
+	t.Helper()
+	client, err := New(config)
+	check(t, err)
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+func needCluster(t *testing.T) {
+	if os.Getenv("PALISADE_URL") == "" {
+		fmt.Println("SKIPPED", t.Name()+": PALISADE_URL names no cluster")
+		t.SkipNow()
+	}
+}
+
+// cluster returns a client of the real cluster, and a key that nobody has used.
+func cluster(t *testing.T) (*Client, string) {
+	needCluster(t)
+	return connect(t, Config{}), fmt.Sprintf("go/%s/%d", t.Name(), time.Now().UnixNano())
+}
+
+func lock(t *testing.T, client *Client, key string) *Lock {
+	t.Helper()
+	held, err := client.Lock(background, key, LockOptions{Resource: "test://" + key})
+	check(t, err)
+	return held
+}
+
+// suspender returns what moves the clock of a new client on, while its timers stand still.
+func suspender(client *Client) func(time.Duration) {
+	var slept atomic.Int64
+	client.now = func() time.Duration { return sinceBoot() + time.Duration(slept.Load()) }
+	return func(d time.Duration) { slept.Add(int64(d)) }
+}
+
+// A mock stands for a proxy where a test needs an answer that a real one gives only by chance.
+type mock struct {
+	*httptest.Server
+	mu      sync.Mutex
+	answers map[string][]http.HandlerFunc
+	bodies  map[string]chan string
+}
+
+var usualAnswers = map[string]string{
+	"/v1/sessions/open": `{"session":"0-1.x","session_id":"0-1"}`,
+	"/v1/locks/acquire": `{"state":"granted","fence":"k@1/1","epoch":"1","barrier":"1"}`,
+}
+
+func newMock(t *testing.T) *mock {
+	m := unstartedMock(t)
+	m.Start()
+	return m
+}
+
+func unstartedMock(t *testing.T) *mock {
+	clearEnvironment(t)
+	m := &mock{answers: map[string][]http.HandlerFunc{}, bodies: map[string]chan string{}}
+	m.Server = httptest.NewUnstartedServer(m)
+	t.Cleanup(m.Close)
+	return m
+}
+
+// will sets the next answers at a path.
+func (m *mock) will(path string, answers ...http.HandlerFunc) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.answers[path] = append(m.answers[path], answers...)
+}
+
+// got has the bodies of the requests to a path.
+func (m *mock) got(path string) chan string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.bodies[path] == nil {
+		m.bodies[path] = make(chan string, 1000)
+	}
+	return m.bodies[path]
+}
+
+func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	answer := reply(200, "{}")
+	if usual, has := usualAnswers[r.URL.Path]; has {
+		answer = reply(200, usual)
+	}
+	m.mu.Lock()
+	if next := m.answers[r.URL.Path]; len(next) > 0 {
+		answer, m.answers[r.URL.Path] = next[0], next[1:]
+	}
+	m.mu.Unlock()
+	m.got(r.URL.Path) <- strings.TrimSpace(string(body))
+	answer(w, r)
+}
+
+func reply(status int, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		_, _ = io.WriteString(w, body)
+	}
+}
+
+func problem(status int, code, more string) http.HandlerFunc {
+	return reply(status, fmt.Sprintf(`{"status":%d,"code":%q%s}`, status, code, more))
+}
+
+func silence(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+
+func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+
+func after(gate <-chan struct{}, answer http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-gate:
+			answer(w, r)
+		case <-r.Context().Done():
+		}
+	}
+}
+
+func has(t *testing.T, body, part string) {
+	t.Helper()
+	if !strings.Contains(body, part) {
+		t.Fatalf("%s lacks %s", body, part)
+	}
+}

@@ -1,0 +1,98 @@
+package palisade
+
+import (
+	"context"
+	"fmt"
+)
+
+var errForced = fmt.Errorf("%w: an operator has released the key by force", ErrLost)
+
+// A task is work for the cluster that goes on whether or not its caller still waits. It ends with its session.
+type task struct {
+	done chan struct{}
+	err  error
+}
+
+func (s *session) start(work func() error) *task {
+	t := &task{done: make(chan struct{})}
+	finish := func(err error) {
+		t.err = err
+		close(t.done)
+	}
+	if !s.client.spawn(func() { finish(work()) }) {
+		finish(ErrClosed)
+	}
+	return t
+}
+
+func (s *session) await(ctx context.Context, t *task) error {
+	select {
+	case <-t.done:
+		return t.err
+	case <-ctx.Done():
+		return s.client.proxies.unanswered(ctx)
+	}
+}
+
+// claim returns the hold of a ticket. It is on record before the claim is sent, so a loss can overtake the grant.
+func (s *session) claim(ticket uint64) *Hold {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.claims[ticket] == nil {
+		s.claims[ticket] = newHold(s, func() error {
+			defer s.forget(ticket)
+			return s.release(ticket)
+		})
+	}
+	return s.claims[ticket]
+}
+
+// forget drops a claim whose ticket is finished.
+func (s *session) forget(ticket uint64) {
+	s.mu.Lock()
+	h := s.claims[ticket]
+	delete(s.claims, ticket)
+	s.mu.Unlock()
+	if h != nil {
+		h.end(ErrReleased)
+	}
+}
+
+// release finishes a ticket. No refusal stops it: a claim that stayed would be renewed for as long as the client lives.
+func (s *session) release(ticket uint64) error {
+	for round := 0; ; round++ {
+		answer, err := call[struct {
+			Outcome string `json:"outcome"`
+		}](s.ctx, s, "/v1/release", fields{"ticket": ticket}, 0)
+		switch {
+		case err == nil && answer.Outcome == "forced":
+			return errForced
+		case err == nil:
+			return nil
+		case !pause(s.ctx, round):
+			return context.Cause(s.ctx)
+		}
+	}
+}
+
+// write carries a write out under a ticket of its own. It returns that ticket if it may not be finished, or else 0.
+func (s *session) write(ctx context.Context, path string, request fields) (uint64, error) {
+	for ctx.Err() == nil {
+		ticket := s.tickets.Add(1)
+		request["ticket"] = ticket
+		_, err := call[struct{}](ctx, s, path, request, 0)
+		finished := refused(err, "ticket_finished")
+		switch {
+		case err == nil:
+			return 0, nil
+		case finished == nil:
+			return ticket, err
+		case finished.Ticket != ticket:
+			return 0, err
+		case finished.Outcome == "done":
+			return 0, nil
+		}
+		// The real answer was missed, and a new ticket gets it again.
+	}
+	return 0, s.client.proxies.unanswered(ctx)
+}

@@ -1,0 +1,235 @@
+package palisade
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"time"
+)
+
+// A proxy sends an event every 5 s.
+const silenceMax = 15 * time.Second
+
+// A Selector says what to watch: one key, or else all keys with the prefix.
+type Selector struct {
+	Key, Prefix string
+	// Cursor, if set, is that of an event behind which the watch goes on.
+	Cursor string
+}
+
+// EventKind tells what an event of a watch is.
+type EventKind string
+
+const (
+	// Listing says to forget all that you know: the present state follows.
+	Listing EventKind = "listing"
+	// Row is a part of the present state.
+	Row EventKind = "row"
+	// Listed says that the present state is whole.
+	Listed EventKind = "listed"
+	// Change is a change. Changes of rows that were shown may come before Listed.
+	Change EventKind = "change"
+	// Progress says that nothing has changed, and brings a newer cursor.
+	Progress EventKind = "progress"
+)
+
+// An Event is one step of a watch. The manual's page on the HTTP API lists the words in Space and What.
+type Event struct {
+	Kind EventKind `json:"-"`
+	// Cursor is where a watch can go on once this event is dealt with. It is empty within a listing.
+	Cursor string `json:"-"`
+	// Missed says of a Listing that changes were skipped.
+	Missed bool `json:"-"`
+
+	Space     string `json:"space"`
+	What      string `json:"what"`
+	Key       string `json:"key"`
+	Value     string `json:"value"`
+	Revision  uint64 `json:"revision,string"`
+	Epoch     uint64 `json:"epoch,string"`
+	Barrier   uint64 `json:"barrier,string"`
+	SessionID string `json:"session_id"`
+	Owner     string `json:"owner"`
+	Cause     string `json:"cause"`
+
+	hasNext bool
+}
+
+// Watch yields the present state and then every change. It resumes by itself when a stream breaks, and may then repeat
+// changes of the last revision. It ends with an error when ctx ends, the client is closed or the watch is refused.
+func (c *Client) Watch(ctx context.Context, selector Selector) iter.Seq2[Event, error] {
+	return func(yield func(Event, error) bool) {
+		ctx, cancel := within(ctx, c.open)
+		defer cancel()
+		w := watch{selector: selector, cursor: selector.Cursor, hasPast: selector.Cursor != "", yield: yield}
+		if err := w.run(ctx, c.proxies); err != errEnough {
+			yield(Event{}, err)
+		}
+	}
+}
+
+// Follow yields the ephemeral keys with a prefix and their values: at once, and again when they have changed. Each map
+// is yours to keep. Changes that arrive together give one map. It ends as [Client.Watch] does.
+func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[map[string]string, error] {
+	return func(yield func(map[string]string, error) bool) {
+		members, isWhole, isNew := map[string]string{}, false, false
+		for event, err := range c.Watch(ctx, Selector{Prefix: prefix}) {
+			switch {
+			case err != nil:
+				yield(nil, err)
+				return
+			case event.Kind == Listing:
+				members, isWhole = map[string]string{}, false
+			case event.Kind == Listed:
+				isWhole, isNew = true, true
+			case event.Space != "ephemeral":
+			case event.What == "stands" || event.What == "put":
+				members[event.Key], isNew = event.Value, true
+			case event.What == "deleted" || event.What == "vanished":
+				delete(members, event.Key)
+				isNew = true
+			}
+			if isWhole && isNew && !event.hasNext {
+				if isNew = false; !yield(maps.Clone(members), nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+var errEnough = errors.New("the loop over the watch has ended")
+
+// A watch is what outlasts its streams.
+type watch struct {
+	selector  Selector
+	yield     func(Event, error) bool
+	cursor    string
+	isListing bool
+	hasPast   bool // Whether a listing would replace something.
+	events    int
+}
+
+func (w *watch) run(ctx context.Context, ps *proxies) error {
+	if w.selector.Key != "" && w.selector.Prefix != "" {
+		return errors.New("palisade: watch either a Key or a Prefix")
+	}
+	_, hasDeadline := ctx.Deadline()
+	began := time.Now()
+	for t := ps.tour(); ctx.Err() == nil; {
+		body, err := w.request().encode()
+		if err != nil {
+			return err
+		}
+		p, sent := t.next(), time.Now()
+		err = w.stream(ctx, p, body)
+		switch {
+		case err == errEnough:
+			return err
+		case ctx.Err() != nil:
+			continue
+		case refused(err, "cluster_reset") != nil && w.cursor != "":
+			w.cursor = ""
+			continue
+		case isFinal(err):
+			return err
+		}
+		rest, err := t.failed(p, err)
+		if w.events == 0 && err != nil {
+			return err
+		}
+		if w.events == 0 && !hasDeadline && time.Since(began) > ps.patience() {
+			return fmt.Errorf("%w: %w%s", ErrUnavailable, errNoAnswer, ps.failures())
+		}
+		if err != nil {
+			rest = time.Second
+		}
+		sleep(ctx, rest)
+		if time.Since(sent) > 2*silenceMax {
+			t = ps.tour() // That stream was sound, so the pauses begin anew.
+		}
+	}
+	if w.events > 0 {
+		return context.Cause(ctx)
+	}
+	return ps.unanswered(ctx)
+}
+
+func (w *watch) request() fields {
+	request := fields{"prefix": w.selector.Prefix}
+	if w.selector.Key != "" {
+		request = fields{"key": w.selector.Key}
+	}
+	if w.cursor != "" {
+		request["cursor"] = w.cursor
+	}
+	return request
+}
+
+// stream yields the events of one connection, and returns why that has ended.
+func (w *watch) stream(ctx context.Context, p *proxy, body []byte) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(answerTime, func() { cancel(errNoAnswer) })
+	defer silence.Stop()
+	stream, err := p.send(ctx, p.calls, "/v1/watch", body)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	p.failure.Store(nil)
+	for reader := newEventReader(stream); ctx.Err() == nil; {
+		silence.Reset(silenceMax)
+		m, err := reader.next()
+		silence.Stop() // The time that the caller takes is no silence.
+		if err != nil {
+			return err
+		}
+		if err := w.deliver(m, reader.hasNext()); err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+func (w *watch) deliver(m message, hasNext bool) error {
+	var wire struct {
+		Event
+		Hex hexBytes `json:"value_hex"`
+		Why string   `json:"why"`
+	}
+	switch EventKind(m.name) {
+	case Listing, Row, Listed, Change, Progress:
+		if err := json.Unmarshal([]byte(m.data), &wire); err != nil {
+			return fmt.Errorf("an event is not one of the HTTP API: %w", err)
+		}
+	case "error":
+		if r := decodeRefusal([]byte(m.data)); r != nil {
+			return r
+		}
+		return errors.New("the stream has ended with an error")
+	default:
+		return nil
+	}
+	event := wire.Event
+	event.Kind, event.Value, event.hasNext = EventKind(m.name), event.Value+string(wire.Hex), hasNext
+	switch event.Kind {
+	case Listing:
+		event.Missed = w.hasPast || wire.Why != "asked"
+		w.cursor, w.isListing, w.hasPast = "", true, true
+	case Listed:
+		w.isListing = false
+	}
+	if m.id != "" && !w.isListing {
+		w.cursor = m.id
+	}
+	event.Cursor = w.cursor
+	w.events++
+	if !w.yield(event, nil) {
+		return errEnough
+	}
+	return nil
+}

@@ -1,1 +1,39 @@
-//! Palisade by HTTP and JSON. docs/http.md is the contract.
+//! Palisade by HTTP and JSON (docs/http.md), as a proxy that keeps nothing (docs/proxy.md).
+//!
+//! The way of a request: `serve` takes its connection, `router` reads it, `call` finds out who asks and whether there
+//! is room, and a handler in `routes` passes it to the cluster. `routes::table` lists all operations. Both the router
+//! and `/openapi.json` are made from it.
+
+mod answer;
+mod body;
+mod call;
+mod config;
+mod connections;
+mod fields;
+mod link;
+mod listen;
+mod metrics;
+mod openapi;
+mod operation;
+mod pool;
+mod problem;
+mod quota;
+mod resources;
+mod router;
+mod routes;
+mod rows;
+mod rules;
+mod screen;
+mod serve;
+mod shared;
+mod tls;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use config::{Address, Config, Limits, StartError, TlsFiles};
+pub use serve::Proxy;
+
+/// What a panic leaves behind these locks is still usable: they guard counts and caches.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -200,6 +200,10 @@ pub(crate) enum Verb {
     ///
     /// The lines are complete and in order. If the nodes no longer keep some, it says GAP and fails.
     Audit(AuditArgs),
+    /// Serve the cluster by HTTP and JSON.
+    ///
+    /// The proxy keeps nothing, so run as many as you like: any of them serves any request.
+    Proxy(crate::commands::proxy::ProxyArgs),
     /// Run a proxy that checks fences for an HTTP service.
     ///
     /// The proxy must be the only way to write to the service.

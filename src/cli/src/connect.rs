@@ -83,6 +83,13 @@ pub(crate) fn meant(global: &Global) -> Option<ClusterId> {
     config(global, CLUSTER).ok()?.cluster
 }
 
+/// The endpoints, cluster and credentials of the flags, for what makes its own connections.
+pub(crate) fn settings(global: &Global) -> Result<ClientConfig, Failure> {
+    let mut config = config(global, CLUSTER)?;
+    config.credentials = credentials::chosen()?;
+    Ok(config)
+}
+
 fn config(global: &Global, named_by: &str) -> Result<ClientConfig, Failure> {
     let config = ClientConfig::new(&global.endpoints);
     match variable(named_by).filter(|id| !id.trim().is_empty()) {

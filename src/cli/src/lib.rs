@@ -24,7 +24,7 @@ use palisade_os::stdio;
 use args::{Cli, Verb};
 use commands::{
     access, audit, backup, certs, check, doctor, elect, gate, generate, lock, log, member, node, note,
-    observe, once, operator, put, reads, status, watch,
+    observe, once, operator, proxy, put, reads, status, watch,
 };
 use connect::{credentials, outage};
 use exec::{interrupt, supervisor};
@@ -119,6 +119,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Access(args) => access::run(&global, args).await,
                     Verb::Audit(args) => audit::run(&global, &args).await,
                     Verb::Backup(args) => backup::backup(&global, &args).await,
+                    Verb::Proxy(args) => proxy::run(&global, args).await,
                     Verb::Gate(args) => gate::run(args).await,
                     Verb::Serve(_)
                     | Verb::Format(_)

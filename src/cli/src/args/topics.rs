@@ -221,6 +221,15 @@ const OPERATE: &[Topic] = &[
 
 const TOOLS: &[Topic] = &[
     topic(
+        "proxy",
+        &["endpoints", "log"],
+        &[
+            "palisade proxy --listen 127.0.0.1:7700 --listen unix:/run/palisade.sock",
+            r"palisade proxy --listen 0.0.0.0:7700 --authorities ca.crt \
+    --tls-certificate tls.crt --tls-key tls.key",
+        ],
+    ),
+    topic(
         "gate",
         LOG,
         &[r"palisade gate --upstream http://127.0.0.1:8080 \

@@ -1,0 +1,85 @@
+//! What handlers return. Each kind can become a response, and say what such responses look like.
+
+use axum::body::Body;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::Serialize;
+
+pub(crate) const JSON: &str = "application/json";
+const EVENTS: &str = "text/event-stream";
+
+/// One form of a successful response.
+pub(crate) struct Shape {
+    pub(crate) status: StatusCode,
+    pub(crate) media_type: &'static str,
+    pub(crate) description: &'static str,
+    pub(crate) schema: Schema,
+}
+
+impl Shape {
+    pub(crate) fn json<T: JsonSchema>(
+        status: StatusCode,
+        description: &'static str,
+        generator: &mut SchemaGenerator,
+    ) -> Shape {
+        Shape { status, media_type: JSON, description, schema: generator.subschema_for::<T>() }
+    }
+
+    pub(crate) fn text(status: StatusCode, media_type: &'static str, description: &'static str) -> Shape {
+        Shape { status, media_type, description, schema: json_schema!({"type": "string"}) }
+    }
+}
+
+pub(crate) trait Answer {
+    fn respond(self) -> Response;
+
+    fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape>;
+}
+
+pub(crate) fn response(status: StatusCode, media_type: &'static str, body: impl Into<Body>) -> Response {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+    response
+}
+
+/// The body ends with a line break, for terminals.
+pub(crate) fn json(status: StatusCode, media_type: &'static str, what: &impl Serialize) -> Response {
+    let mut body = Vec::with_capacity(256);
+    serde_json::to_writer(&mut body, what).expect("answers have only strings as keys");
+    body.push(b'\n');
+    response(status, media_type, body)
+}
+
+/// Status 200 with an object.
+pub(crate) struct Json<T>(pub(crate) T);
+
+impl<T: Serialize + JsonSchema> Answer for Json<T> {
+    fn respond(self) -> Response {
+        json(StatusCode::OK, JSON, &self.0)
+    }
+
+    fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape> {
+        vec![Shape::json::<T>(StatusCode::OK, "It has succeeded.", generator)]
+    }
+}
+
+/// There is nothing more to say.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Empty {}
+
+/// Status 200 with server-sent events.
+pub(crate) struct Events(pub(crate) Body);
+
+impl Answer for Events {
+    fn respond(self) -> Response {
+        let mut response = response(StatusCode::OK, EVENTS, self.0);
+        response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        response
+    }
+
+    fn shapes(_: &mut SchemaGenerator) -> Vec<Shape> {
+        vec![Shape::text(StatusCode::OK, EVENTS, "Server-sent events, without an end.")]
+    }
+}

@@ -1,0 +1,117 @@
+//! The body of a request: received within limits, and read as JSON with errors that name the field.
+
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use bytes::Bytes;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use serde::de::DeserializeOwned;
+use serde_json::error::Category;
+
+use crate::fields::Object;
+use crate::problem::{Code, Problem};
+
+/// The longest value fits even if each of its bytes is escaped, and so does the longest list of renewals.
+const BODY_BYTES_MAX: usize = 128 << 10;
+const BODY_WITHIN: Duration = Duration::from_secs(10);
+
+pub(crate) async fn receive(body: Body) -> Result<Bytes, Problem> {
+    let too_large = || Problem::new(Code::TooLarge, format!("send a body of at most {BODY_BYTES_MAX} bytes"));
+    if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
+        return Err(too_large());
+    }
+    match tokio::time::timeout(BODY_WITHIN, Limited::new(body, BODY_BYTES_MAX).collect()).await {
+        Ok(Ok(whole)) => Ok(whole.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
+        Ok(Err(_)) => Err(Problem::new(Code::BadRequest, "the body broke off: send the request again")),
+        Err(_) => {
+            Err(Problem::new(Code::TooSlow, format!("send the body within {BODY_WITHIN:?} of the head")))
+        }
+    }
+}
+
+/// Reads a JSON object. No body is an object without fields.
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
+    // Keeping track of the path costs allocations, so only a bad body is read that way.
+    serde_json::from_slice(body).map(|Object(request)| request).map_err(|error| {
+        let again =
+            serde_path_to_error::deserialize::<_, Object<T>>(&mut serde_json::Deserializer::from_slice(body));
+        let path = again.err().map(|error| error.path().to_string());
+        explain(&error, path.as_deref().unwrap_or_default().trim_end_matches(['.', '?']))
+    })
+}
+
+fn explain(error: &serde_json::Error, path: &str) -> Problem {
+    let text = error.to_string();
+    let (field, detail) = if error.classify() == Category::Data {
+        let why = text.rsplit_once(" at line ").map_or(&*text, |(why, _)| why);
+        let within =
+            |rest: &str| [path, rest.trim_end_matches('`')].join(".").trim_start_matches('.').to_owned();
+        match (why.strip_prefix("missing field `"), why.strip_prefix("duplicate field `")) {
+            (Some(name), _) => (within(name), "it is missing: add it".to_owned()),
+            (_, Some(name)) => (within(name), "it is there twice: remove one".to_owned()),
+            _ => (path.to_owned(), why.to_owned()),
+        }
+    } else {
+        (
+            path.to_owned(),
+            format!(r#"the body is not JSON ({text}): send an object in UTF-8, such as {{"key": "a"}}"#),
+        )
+    };
+    if field.is_empty() { Problem::new(Code::BadRequest, detail) } else { Problem::bad_field(&field, detail) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize;
+
+    use super::*;
+    use crate::fields::{Name, Whole};
+
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Outer {
+        key: Name,
+        inner: Option<Object<Inner>>,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Inner {
+        count: Whole<1, 9>,
+    }
+
+    #[test]
+    fn json_is_taken_as_editors_and_languages_write_it() {
+        let Outer { key, inner } =
+            parse("\u{feff} {\"key\": \"ä\", \"inner\": {\"count\": 3.0}}\r\n".as_bytes()).unwrap();
+        assert_eq!((key.0.as_str(), inner.unwrap().0.count.0), ("ä", 3));
+        assert!(parse::<Outer>(br#"{"key": "k", "inner": null}"#).unwrap().inner.is_none());
+    }
+
+    #[test]
+    fn every_fault_names_its_field_and_what_is_expected() {
+        for (body, field, said) in [
+            ("", Some("key"), "missing"),
+            (r#"{"key": "k", "inner": {}}"#, Some("inner.count"), "missing"),
+            (r#"{"key": "k", "key": "k"}"#, Some("key"), "twice"),
+            (r#"{"kye": "k"}"#, Some("kye"), "`key` or `inner`"),
+            (r#"{"inner": {"cuont": 1}}"#, Some("inner.cuont"), "`count`"),
+            (r#"{"key": 5}"#, Some("key"), "a string"),
+            (r#"{"key": ""}"#, Some("key"), "at least one byte"),
+            (r#"{"inner": {"count": 10}}"#, Some("inner.count"), "from 1 to 9"),
+            (r#"{"inner": {"count": 1.5}}"#, Some("inner.count"), "from 1 to 9"),
+            (r#"{"inner": [1]}"#, Some("inner"), "an object"),
+            (r#"{"key": k}"#, Some("key"), "not JSON"),
+            (r#"{key: "k"}"#, None, "not JSON"),
+            (r#"{"key": "k"} x"#, None, "not JSON"),
+            (r#"["k"]"#, None, "an object"),
+        ] {
+            let problem = serde_json::to_value(parse::<Outer>(body.as_bytes()).err().unwrap()).unwrap();
+            assert_eq!(problem["field"].as_str(), field, "{body}: {problem}");
+            assert!(problem["detail"].as_str().unwrap().contains(said), "{body}: {problem}");
+        }
+    }
+}

@@ -1,0 +1,344 @@
+//! The kinds of fields in requests and answers. Each is checked as it is read, and its schema states the same rule.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::marker::PhantomData;
+
+use palisade_types::limits::VALUE_BYTES_MAX;
+use palisade_types::name::NAME_BYTES_MAX;
+use palisade_types::{Cause, SessionId, SessionToken, Value};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error, MapAccess, Unexpected, Visitor};
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::problem::Problem;
+
+/// The characters of names, as `palisade_types::name::check` has them.
+const NAME_PATTERN: &str = r"^[^\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]*$";
+/// The highest number that every language reads exactly.
+const EXACT_MAX: u64 = (1 << 53) - 1;
+
+/// A field that is a string: how it is read, and its schema.
+macro_rules! text_field {
+    ($name:ident, $parse:expr, $schema:tt) => {
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<$name, D::Error> {
+                from.deserialize_str(Parser($parse)).map($name)
+            }
+        }
+
+        impl JsonSchema for $name {
+            fn schema_name() -> Cow<'static, str> {
+                stringify!($name).into()
+            }
+
+            fn json_schema(_: &mut SchemaGenerator) -> Schema {
+                let mut schema = json_schema!($schema);
+                schema.insert("type".to_owned(), "string".into());
+                schema
+            }
+        }
+    };
+}
+
+struct Parser<T>(fn(&str) -> Result<T, String>);
+
+impl<T> Visitor<'_> for Parser<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+        self.0(text).map_err(E::custom)
+    }
+}
+
+/// Writes what prints as a string, without making one.
+pub(crate) fn as_text<S: Serializer>(what: &impl fmt::Display, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_str(what)
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Name(#[serde(serialize_with = "as_text")] pub(crate) palisade_types::Name);
+
+text_field!(Name, name, {
+    "description": "A key, resource, slot or tag: 1 to 512 bytes of UTF-8 without control characters.",
+    "minLength": 1, "maxLength": NAME_BYTES_MAX, "pattern": NAME_PATTERN, "examples": ["reports/daily"],
+});
+
+fn name(text: &str) -> Result<palisade_types::Name, String> {
+    palisade_types::Name::new(text).map_err(|error| error.to_string())
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Prefix(pub(crate) Option<palisade_types::Name>);
+
+text_field!(Prefix, |text| (!text.is_empty()).then(|| name(text)).transpose(), {
+    "description": "What keys begin with. All keys begin with the empty string.",
+    "maxLength": NAME_BYTES_MAX, "pattern": NAME_PATTERN, "examples": ["reports/"],
+});
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Digits(#[serde(serialize_with = "as_text")] pub(crate) u64);
+
+text_field!(Digits, |text| digits(text, 19).ok_or_else(|| "give up to 19 digits, such as \"7\"".into()), {
+    "description": "An epoch, barrier or revision. It is a string because it can pass 2^53.",
+    "pattern": "^[0-9]{1,19}$",
+});
+
+fn digits<T: std::str::FromStr>(text: &str, max: usize) -> Option<T> {
+    (text.len() <= max && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct SessionName(#[serde(serialize_with = "as_text")] pub(crate) SessionId);
+
+text_field!(SessionName, |text| session_id(text).ok_or_else(|| "give a `session_id`, such as \"0-17\"".into()), {
+    "description": "The public name of a session.",
+    "pattern": "^[0-9]{1,9}-[0-9]{1,19}$",
+});
+
+fn session_id(text: &str) -> Option<SessionId> {
+    let (shard, opened) = text.split_once('-')?;
+    let (shard, opened) = (digits(shard, 9)?, digits(opened, 19)?);
+    Some(SessionId { shard: palisade_types::ShardId(shard), opened: palisade_types::LogIndex(opened) })
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Secret(pub(crate) SessionToken);
+
+text_field!(Secret, |text| token(text).ok_or_else(|| "give 32 random hexadecimal digits".into()), {
+    "description": "Random digits, drawn for one session alone. They make the open repeatable.",
+    "pattern": "^[0-9a-fA-F]{32}$",
+});
+
+fn token(text: &str) -> Option<SessionToken> {
+    let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_hex.then(|| u128::from_str_radix(text, 16).ok().map(SessionToken))?
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Session(pub(crate) (SessionToken, SessionId));
+
+text_field!(Session, session, {
+    "description": "The secret handle of a session. Whoever has it acts for the session. Treat it as opaque.",
+    "pattern": r"^[0-9]{1,9}-[0-9]{1,19}\.[0-9a-fA-F]{32}$",
+});
+
+fn session(text: &str) -> Result<(SessionToken, SessionId), String> {
+    let parts = text.split_once('.').and_then(|(id, secret)| token(secret).zip(session_id(id)));
+    parts.ok_or_else(|| "give the whole `session` of the answer that opened it, not its `session_id`".into())
+}
+
+impl Serialize for Session {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let (token, id) = self.0;
+        to.collect_str(&format_args!("{id}.{token}"))
+    }
+}
+
+pub(crate) struct Text(Value);
+
+text_field!(Text, |text| value(text.as_bytes()), {
+    "description": "A value of at most 16,384 bytes, as text.",
+    "maxLength": VALUE_BYTES_MAX,
+});
+
+pub(crate) struct Hex(Value);
+
+text_field!(Hex, |text| value(&unhex(text).ok_or("give two hexadecimal digits for each byte")?), {
+    "description": "A value of at most 16,384 bytes, as two hexadecimal digits for each.",
+    "maxLength": 2 * VALUE_BYTES_MAX, "pattern": "^([0-9a-fA-F]{2})*$",
+});
+
+fn value(bytes: &[u8]) -> Result<Value, String> {
+    match bytes.len() {
+        ..=VALUE_BYTES_MAX => Ok(bytes.into()),
+        length => Err(format!("a value has at most {VALUE_BYTES_MAX} bytes, this one has {length}")),
+    }
+}
+
+fn unhex(text: &str) -> Option<Vec<u8>> {
+    let (pairs, []) = text.as_bytes().as_chunks() else { return None };
+    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
+    pairs.iter().map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?)).collect()
+}
+
+/// The value that a request gives in `value` or in `value_hex`, if it gives one.
+pub(crate) fn given(text: Option<Text>, hex: Option<Hex>) -> Result<Option<Value>, Problem> {
+    match (text, hex) {
+        (Some(_), Some(_)) => Err(Problem::bad_field("value_hex", "give either it or `value`, not both")),
+        (Some(Text(value)), None) | (None, Some(Hex(value))) => Ok(Some(value)),
+        (None, None) => Ok(None),
+    }
+}
+
+/// A value in an answer. Flattened, it is the field `value` if it is UTF-8, and otherwise `value_hex`.
+#[derive(Clone, Debug)]
+pub(crate) struct Shown(pub(crate) Value);
+
+impl Serialize for Shown {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let mut fields = to.serialize_map(Some(1))?;
+        match str::from_utf8(&self.0) {
+            Ok(text) => fields.serialize_entry("value", text)?,
+            Err(_) => {
+                let hex = fmt::from_fn(|f| self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}")));
+                fields.serialize_entry("value_hex", &format_args!("{hex}"))?;
+            }
+        }
+        fields.end()
+    }
+}
+
+impl JsonSchema for Shown {
+    fn schema_name() -> Cow<'static, str> {
+        "Shown".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let (text, hex) = (generator.subschema_for::<Text>(), generator.subschema_for::<Hex>());
+        json_schema!({"type": "object", "properties": {"value": text, "value_hex": hex}})
+    }
+}
+
+/// A whole number within bounds. `3.0` is one too, as in JSON Schema.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Whole<const MIN: u64, const MAX: u64>(pub(crate) u64);
+
+pub(crate) type Ticket = Whole<1, EXACT_MAX>;
+
+impl<'de, const MIN: u64, const MAX: u64> Deserialize<'de> for Whole<MIN, MAX> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_u64(Between(MIN, MAX)).map(Whole)
+    }
+}
+
+struct Between(u64, u64);
+
+impl Visitor<'_> for Between {
+    type Value = u64;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a whole number from {} to {}", self.0, self.1)
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<u64, E> {
+        let fits = (self.0..=self.1).contains(&number);
+        if fits { Ok(number) } else { Err(E::invalid_value(Unexpected::Unsigned(number), &self)) }
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<u64, E> {
+        let is_whole = number >= 0.0 && number.fract() == 0.0;
+        if is_whole {
+            self.visit_u64(number as u64)
+        } else {
+            Err(E::invalid_value(Unexpected::Float(number), &self))
+        }
+    }
+}
+
+impl<const MIN: u64, const MAX: u64> JsonSchema for Whole<MIN, MAX> {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        format!("Whole{MIN}To{MAX}").into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "integer", "minimum": MIN, "maximum": MAX})
+    }
+}
+
+/// A struct that must come as an object. By itself it would also take an array of its fields.
+#[derive(JsonSchema)]
+#[schemars(transparent)]
+pub(crate) struct Object<T>(pub(crate) T);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(Fields(PhantomData)).map(Object)
+    }
+}
+
+struct Fields<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for Fields<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<T, A::Error> {
+        T::deserialize(MapAccessDeserializer::new(fields))
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Consistency(
+    #[serde(serialize_with = "as_text")] pub(crate) palisade_types::reply::Consistency,
+);
+
+text_field!(Consistency, consistency, {
+    "description": "How new the answer of a read is. The default is `linearizable`.",
+    "enum": ["linearizable", "lease", "stale"],
+});
+
+fn consistency(text: &str) -> Result<palisade_types::reply::Consistency, String> {
+    use palisade_types::reply::Consistency::{Lease, Linearizable, Stale};
+    match text {
+        "linearizable" => Ok(Linearizable),
+        "lease" => Ok(Lease),
+        "stale" => Ok(Stale),
+        _ => Err("give `linearizable`, `lease` or `stale`".into()),
+    }
+}
+
+/// Why a session has ended.
+pub(crate) fn cause_word(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Closed => "closed",
+        Cause::Expired { .. } => "expired",
+        Cause::ReportedDead { .. } => "reported_dead",
+        Cause::Evicted { .. } => "evicted",
+        Cause::Forgotten => "unknown",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json, to_value};
+
+    use super::*;
+
+    #[test]
+    fn a_handle_comes_back_as_it_went_out_and_nothing_shorter_is_one() {
+        let text = format!("0-17.{:032x}", 0xabc);
+        assert_eq!(to_value(from_value::<Session>(json!(text)).unwrap()).unwrap(), json!(text));
+        for end in 0..text.len() {
+            assert!(from_value::<Session>(json!(text[..end])).is_err(), "{end}");
+        }
+        assert!(from_value::<Session>(json!(text.replacen(".0", ".+", 1))).is_err());
+    }
+
+    #[test]
+    fn any_bytes_come_back_as_they_were_given() {
+        let mut random = palisade_types::Rng::new(1);
+        for length in (0..500).map(|n| n % 5) {
+            let bytes: Value = (0..length).map(|_| random.next_u64() as u8).collect();
+            let shown = to_value(Shown(bytes.clone())).unwrap();
+            let (text, hex) = (from_value(shown["value"].clone()), from_value(shown["value_hex"].clone()));
+            assert_eq!(given(text.unwrap(), hex.unwrap()).unwrap(), Some(bytes));
+        }
+        for bad in ["0", "0g", "+1", "ää", &"00".repeat(VALUE_BYTES_MAX + 1)] {
+            assert!(from_value::<Hex>(json!(bad)).is_err());
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! What a proxy counts. Labels come from the table of routes and the list of problems, never from a caller.
+
+use std::collections::BTreeMap;
+use std::fmt::{Display, Write};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use axum::http::StatusCode;
+
+use crate::lock;
+use crate::pool::Totals;
+use crate::problem::Code;
+
+/// How many of something there are now.
+#[derive(Default)]
+pub(crate) struct Gauge(Arc<AtomicU64>);
+
+impl Gauge {
+    /// Counts one more until the result is dropped.
+    pub(crate) fn count(&self) -> Counted {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Counted(Arc::clone(&self.0))
+    }
+
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+pub(crate) struct Counted(Arc<AtomicU64>);
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Counter(AtomicU64);
+
+impl Counter {
+    pub(crate) fn add(&self, count: usize) {
+        self.0.fetch_add(count as u64, Ordering::Relaxed);
+    }
+
+    fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Metrics {
+    answers: Mutex<BTreeMap<(&'static str, u16), u64>>,
+    refusals: Mutex<BTreeMap<&'static str, u64>>,
+    pub(crate) overdue: Counter,
+    pub(crate) displaced: Counter,
+    pub(crate) ties: Gauge,
+    pub(crate) ties_broken: Counter,
+    pub(crate) watchers: Gauge,
+    pub(crate) upstream_watches: Gauge,
+}
+
+/// What other parts of the proxy know.
+pub(crate) struct Levels {
+    pub(crate) connections: usize,
+    pub(crate) connections_max: usize,
+    pub(crate) upstreams: usize,
+    pub(crate) totals: Totals,
+}
+
+impl Metrics {
+    pub(crate) fn answered(&self, route: &'static str, status: StatusCode) {
+        *lock(&self.answers).entry((route, status.as_u16())).or_default() += 1;
+    }
+
+    pub(crate) fn refused(&self, code: Code) {
+        *lock(&self.refusals).entry(code.word()).or_default() += 1;
+    }
+
+    /// The text format of Prometheus.
+    pub(crate) fn render(
+        &self,
+        Levels { connections, connections_max, upstreams, totals }: Levels,
+    ) -> String {
+        let mut out = String::new();
+        let answers = lock(&self.answers).clone().into_iter();
+        let answers =
+            answers.map(|((route, status), n)| (format!(r#"{{route="{route}",status="{status}"}}"#), n));
+        family(&mut out, "palisade_proxy_requests_total", "Requests answered.", answers);
+        let refusals = lock(&self.refusals).clone().into_iter();
+        let refusals = refusals.map(|(code, n)| (format!(r#"{{code="{code}"}}"#), n));
+        family(&mut out, "palisade_proxy_refusals_total", "Requests answered with a problem.", refusals);
+        let mut one = |name, help, value| family(&mut out, name, help, [("", value)]);
+        one("palisade_proxy_connections", "Connections of callers.", connections as u64);
+        one("palisade_proxy_connections_max", "The most that there may be.", connections_max as u64);
+        one("palisade_proxy_connections_overdue_total", "Closed as idle or slow.", self.overdue.get());
+        one("palisade_proxy_connections_displaced_total", "Closed for lack of room.", self.displaced.get());
+        one("palisade_proxy_upstreams", "Identities with a connection to the cluster.", upstreams as u64);
+        one("palisade_proxy_upstream_links_total", "Connections made to nodes.", totals.links);
+        one("palisade_proxy_upstream_requests_total", "Requests sent to nodes.", totals.requests);
+        one("palisade_proxy_renewals_total", "Renewals of sessions passed on.", totals.renewals);
+        one("palisade_proxy_renewal_frames_total", "Frames that carried them.", totals.renewal_frames);
+        one("palisade_proxy_ties", "Sessions tied to a connection.", self.ties.get());
+        one("palisade_proxy_ties_broken_total", "Ties whose caller has hung up.", self.ties_broken.get());
+        one("palisade_proxy_watchers", "Watches of callers.", self.watchers.get());
+        one("palisade_proxy_upstream_watches", "Watches at the nodes.", self.upstream_watches.get());
+        out
+    }
+}
+
+fn family(out: &mut String, name: &str, help: &str, series: impl IntoIterator<Item = (impl Display, u64)>) {
+    let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+    // Writing to a String cannot fail.
+    let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
+    for (labels, value) in series {
+        let _ = writeln!(out, "{name}{labels} {value}");
+    }
+}

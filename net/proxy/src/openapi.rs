@@ -1,0 +1,83 @@
+//! The OpenAPI document of a table of operations.
+
+use std::collections::BTreeMap;
+
+use schemars::SchemaGenerator;
+use schemars::generate::SchemaSettings;
+use serde_json::{Map, Value, json};
+
+use crate::answer::JSON;
+use crate::operation::Operation;
+use crate::problem::{self, Code, Problem};
+
+/// What any request may be answered with.
+const OF_ALL: &[Code] = &[
+    Code::BadRequest,
+    Code::ForeignOrigin,
+    Code::TooSlow,
+    Code::TooLarge,
+    Code::TooManyRequests,
+    Code::HeadTooLarge,
+];
+/// The same of one that has a caller.
+const OF_CALLERS: &[Code] = &[Code::Unauthenticated, Code::NotAllowed, Code::Unavailable];
+
+const ABOUT: &str = "Locks with fences, elections, ephemeral keys, notes, jobs and watches. Every request may be \
+    repeated, at any proxy. An unknown field of a request is refused, and answers may gain fields. In both, `null` is \
+    the same as an absent field. The manual is docs/http.md.";
+
+pub(crate) fn document(table: &[Operation]) -> Value {
+    let settings = SchemaSettings::draft2020_12().with(|s| s.definitions_path = "/components/schemas".into());
+    let mut generator = settings.into_generator();
+    let path = |operation: &Operation| {
+        let method = operation.method.as_str().to_ascii_lowercase();
+        (operation.path.to_owned(), json!({method: describe(operation, &mut generator)}))
+    };
+    let paths: Map<_, _> = table.iter().map(path).collect();
+    json!({
+        "openapi": "3.1.0",
+        "info": {"title": "Palisade", "version": env!("CARGO_PKG_VERSION"), "description": ABOUT},
+        "paths": paths,
+        // The cluster decides whether it admits callers without a token.
+        "security": [{"token": []}, {}],
+        "components": {
+            "schemas": generator.take_definitions(true),
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
+        },
+    })
+}
+
+fn describe(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
+    let id = operation.path.trim_start_matches("/v1").trim_start_matches('/').replace(['/', '-', '.'], "_");
+    let mut described = json!({"operationId": id, "summary": operation.summary, "responses": responses(operation, generator)});
+    if let Some(request) = &operation.request {
+        let content = json!({JSON: {"schema": (request.schema)(generator)}});
+        described["requestBody"] = json!({"required": request.is_required, "content": content});
+    }
+    if !operation.headers.is_empty() {
+        let header = |(name, meaning): &(_, _)| json!({"name": name, "in": "header", "description": meaning, "schema": {"type": "string"}});
+        described["parameters"] = operation.headers.iter().map(header).collect();
+    }
+    if operation.is_public {
+        described["security"] = json!([]);
+    }
+    described
+}
+
+fn responses(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
+    let mut all = json!({});
+    for shape in (operation.shapes)(generator) {
+        let content = json!({shape.media_type: {"schema": shape.schema}});
+        all[shape.status.as_str()] = json!({"description": shape.description, "content": content});
+    }
+    let mut by_status = BTreeMap::<_, Vec<_>>::new();
+    let of_callers = if operation.is_public { &[] } else { OF_CALLERS };
+    for code in [OF_ALL, of_callers, &operation.refusals].concat() {
+        by_status.entry(code.status()).or_default().push(format!("`{}`: {}.", code.word(), code.title()));
+    }
+    for (status, meanings) in by_status {
+        let content = json!({problem::MEDIA_TYPE: {"schema": generator.subschema_for::<Problem>()}});
+        all[status.as_str()] = json!({"description": meanings.join(" "), "content": content});
+    }
+    all
+}

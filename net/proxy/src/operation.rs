@@ -1,0 +1,109 @@
+//! A row of the table of routes: a handler, and what its types say about it.
+
+use std::pin::Pin;
+
+use axum::http::Method;
+use axum::response::Response;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::de::DeserializeOwned;
+
+use crate::answer::{Answer, Shape};
+use crate::body;
+use crate::call::{Arrival, Call};
+use crate::problem::{Code, Problem};
+use crate::quota::Lane;
+
+type Handling = Pin<Box<dyn Future<Output = Result<Response, Problem>> + Send>>;
+
+pub(crate) struct Operation {
+    pub(crate) method: Method,
+    pub(crate) path: &'static str,
+    pub(crate) summary: &'static str,
+    pub(crate) lane: Lane,
+    /// It needs no token, and works without TLS.
+    pub(crate) is_public: bool,
+    /// Its problems, beside those that every operation has.
+    pub(crate) refusals: Vec<Code>,
+    /// The names and meanings of its optional headers.
+    pub(crate) headers: Vec<(&'static str, &'static str)>,
+    pub(crate) request: Option<RequestBody>,
+    pub(crate) shapes: fn(&mut SchemaGenerator) -> Vec<Shape>,
+    pub(crate) handle: Box<dyn Fn(Arrival) -> Handling + Send + Sync>,
+}
+
+pub(crate) struct RequestBody {
+    pub(crate) schema: fn(&mut SchemaGenerator) -> Schema,
+    pub(crate) is_required: bool,
+}
+
+impl Operation {
+    /// A call of the API.
+    pub(crate) fn post<R, A, F>(
+        path: &'static str,
+        summary: &'static str,
+        handler: fn(Call, R) -> F,
+    ) -> Operation
+    where
+        R: DeserializeOwned + JsonSchema + Send + 'static,
+        A: Answer + 'static,
+        F: Future<Output = Result<A, Problem>> + Send + 'static,
+    {
+        let handle = move |mut arrival: Arrival| async move {
+            let body = std::mem::take(&mut arrival.body);
+            let call = arrival.admit().await?;
+            let request = body::parse(&body)?;
+            drop(body);
+            handler(call, request).await
+        };
+        let is_required = body::parse::<R>(b"").is_err();
+        Operation {
+            method: Method::POST,
+            lane: Lane::Ordinary,
+            refusals: vec![Code::ClusterReset, Code::NotYet],
+            request: Some(RequestBody { schema: SchemaGenerator::subschema_for::<R>, is_required }),
+            ..Operation::get(path, summary, handle)
+        }
+    }
+
+    /// A page about the proxy itself.
+    pub(crate) fn get<A, F>(
+        path: &'static str,
+        summary: &'static str,
+        handler: impl Fn(Arrival) -> F + Copy + Send + Sync + 'static,
+    ) -> Operation
+    where
+        A: Answer + 'static,
+        F: Future<Output = Result<A, Problem>> + Send + 'static,
+    {
+        Operation {
+            method: Method::GET,
+            path,
+            summary,
+            lane: Lane::Probes,
+            is_public: false,
+            refusals: Vec::new(),
+            headers: Vec::new(),
+            request: None,
+            shapes: A::shapes,
+            handle: Box::new(move |arrival| Box::pin(async move { handler(arrival).await.map(A::respond) })),
+        }
+    }
+
+    pub(crate) fn lane(self, lane: Lane) -> Operation {
+        Operation { lane, ..self }
+    }
+
+    pub(crate) fn public(self) -> Operation {
+        Operation { is_public: true, ..self }
+    }
+
+    pub(crate) fn refuses(mut self, codes: &[Code]) -> Operation {
+        self.refusals.extend(codes);
+        self
+    }
+
+    pub(crate) fn header(mut self, name: &'static str, meaning: &'static str) -> Operation {
+        self.headers.push((name, meaning));
+        self
+    }
+}

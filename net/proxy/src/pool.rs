@@ -1,0 +1,258 @@
+//! The connections to the cluster: one for each identity, so that the nodes judge every caller by its own rights.
+//!
+//! A new token is on trial until a node has accepted it. Trials have bounds of their own, so wrong tokens take nothing
+//! from those that work.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use palisade_client::ClientConfig;
+use palisade_client::upstream::{Answer, Failure, Identity, Upstream};
+use palisade_tls::TokenHash;
+use palisade_types::reply::Consistency;
+use palisade_wire::{Query, Request};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::link::Peer;
+use crate::lock;
+use crate::problem::{Code, Problem};
+
+/// The most trials at once, and the most for one peer.
+const TRIALS_MAX: usize = 128;
+const TRIALS_OF_PEER_MAX: usize = 16;
+/// How long a refusal is remembered. Nodes take as long to read a new token.
+const REFUSED_FOR: Duration = Duration::from_secs(2);
+const REFUSALS_MAX: usize = 10_000;
+/// An identity that is unused for so long loses its connections.
+const UNUSED_MAX: Duration = Duration::from_secs(300);
+/// The same where the pool is full and another token needs the place.
+const UNUSED_MAX_IF_FULL: Duration = Duration::from_secs(30);
+
+/// What the callers of one identity share.
+pub(crate) struct Entry {
+    pub(crate) identity: Identity,
+    pub(crate) upstream: Upstream,
+    /// Whether it might read a node's status when a node last said so.
+    pub(crate) sees_status: AtomicBool,
+    refusal: OnceLock<String>,
+}
+
+impl Entry {
+    /// Notes that the nodes refuse this identity. The pool hands the entry out no more.
+    pub(crate) fn refused(&self, why: &str) {
+        self.refusal.get_or_init(|| why.to_owned());
+    }
+
+    /// The problem of a call that failed.
+    pub(crate) fn problem(&self, failure: Failure) -> Problem {
+        if let Failure::Unauthenticated(why) = &failure {
+            self.refused(why);
+        }
+        failure.into()
+    }
+
+    pub(crate) async fn call(&self, request: Request) -> Result<Answer, Problem> {
+        self.upstream.call(request).await.map_err(|failure| self.problem(failure))
+    }
+
+    /// A read that needs no right.
+    pub(crate) async fn probe(&self, consistency: Consistency) -> Result<(), Problem> {
+        self.call(Request::Read { consistency, query: Query::WhoAmI }).await.map(drop)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Key {
+    Anonymous,
+    Own,
+    Token(TokenHash),
+}
+
+impl Key {
+    pub(crate) fn of(identity: &Identity) -> Key {
+        match identity {
+            Identity::Anonymous => Key::Anonymous,
+            Identity::Own => Key::Own,
+            Identity::Token(token) => Key::Token(token.hash()),
+        }
+    }
+}
+
+/// What the upstreams have done.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Totals {
+    pub(crate) requests: u64,
+    pub(crate) renewals: u64,
+    pub(crate) renewal_frames: u64,
+    pub(crate) links: u64,
+}
+
+impl Totals {
+    fn add(&mut self, entry: &Entry) {
+        let counters = entry.upstream.counters();
+        self.requests += counters.requests;
+        self.renewals += counters.renewals;
+        self.renewal_frames += counters.renewal_frames;
+        self.links += counters.links;
+    }
+}
+
+type Verdict = Result<Arc<Entry>, Problem>;
+
+enum Found {
+    Entry(Arc<Entry>),
+    OnTrial(watch::Receiver<Option<Verdict>>),
+}
+
+pub(crate) struct Pool {
+    cluster: ClientConfig,
+    tokens_max: usize,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Each with its last use.
+    entries: BTreeMap<Key, (Arc<Entry>, Instant)>,
+    trials: BTreeMap<Key, (Peer, watch::Receiver<Option<Verdict>>)>,
+    /// Each with the time at which it is forgotten.
+    refusals: BTreeMap<Key, (String, Instant)>,
+    /// Of the entries that are gone.
+    past: Totals,
+}
+
+impl Pool {
+    pub(crate) fn new(cluster: ClientConfig, tokens_max: usize) -> Arc<Pool> {
+        Arc::new(Pool { cluster, tokens_max, state: Mutex::default() })
+    }
+
+    /// The entry of an identity, whose key is given.
+    pub(crate) async fn entry(self: &Arc<Self>, key: Key, identity: Identity, peer: Peer) -> Verdict {
+        match self.find(key, identity, peer)? {
+            Found::Entry(entry) => Ok(entry),
+            Found::OnTrial(mut trial) => {
+                let verdict = trial.wait_for(Option::is_some).await.ok().and_then(|verdict| verdict.clone());
+                verdict.unwrap_or_else(|| Err(Problem::stopping()))
+            }
+        }
+    }
+
+    fn find(self: &Arc<Self>, key: Key, identity: Identity, peer: Peer) -> Result<Found, Problem> {
+        let (mut state, now) = (lock(&self.state), Instant::now());
+        if let Some((entry, used)) = state.entries.get_mut(&key) {
+            if entry.refusal.get().is_none() {
+                *used = now;
+                return Ok(Found::Entry(Arc::clone(entry)));
+            }
+            state.remove(key, now);
+        }
+        if let Some((why, _)) = state.refusals.get(&key).filter(|(_, until)| now < *until) {
+            return Err(Failure::Unauthenticated(why.clone()).into());
+        }
+        if let Some((_, trial)) = state.trials.get(&key) {
+            return Ok(Found::OnTrial(trial.clone()));
+        }
+        if !matches!(key, Key::Token(_)) {
+            let entry = self.start(identity)?;
+            state.entries.insert(key, (Arc::clone(&entry), now));
+            return Ok(Found::Entry(entry));
+        }
+        let of_peer = state.trials.values().filter(|(other, _)| *other == peer).count();
+        if state.trials.len() >= TRIALS_MAX || of_peer >= TRIALS_OF_PEER_MAX {
+            return Err(Problem::busy("too many new tokens are being checked"));
+        }
+        let (entry, (verdict, trial)) = (self.start(identity)?, watch::channel(None));
+        state.trials.insert(key, (peer, trial.clone()));
+        let pool = Arc::clone(self);
+        tokio::spawn(async move { verdict.send_replace(Some(pool.try_out(key, entry).await)) });
+        Ok(Found::OnTrial(trial))
+    }
+
+    fn start(&self, identity: Identity) -> Verdict {
+        let upstream = Upstream::start(&self.cluster, identity.clone())
+            .map_err(|error| Problem::new(Code::Unavailable, format!("the proxy cannot connect: {error}")))?;
+        Ok(Arc::new(Entry {
+            identity,
+            upstream,
+            sees_status: AtomicBool::new(false),
+            refusal: OnceLock::new(),
+        }))
+    }
+
+    async fn try_out(&self, key: Key, entry: Arc<Entry>) -> Verdict {
+        let probed = entry.probe(Consistency::Stale).await;
+        let (mut state, now) = (lock(&self.state), Instant::now());
+        state.trials.remove(&key);
+        state.remember_refusal(key, &entry, now);
+        // A name that is beyond its rate at the nodes is known there, and its renewals must pass.
+        probed
+            .or_else(|problem| if problem.code == Code::TooManyRequests { Ok(()) } else { Err(problem) })?;
+        if state.tokens() >= self.tokens_max {
+            state.remove_unused(now, UNUSED_MAX_IF_FULL);
+        }
+        if state.tokens() >= self.tokens_max {
+            let detail = format!("this proxy serves {} tokens, its limit", self.tokens_max);
+            return Err(Problem::busy_for(Duration::from_secs(1), detail));
+        }
+        state.entries.insert(key, (Arc::clone(&entry), now));
+        Ok(entry)
+    }
+
+    /// The entry that was used last, of those that the nodes have not refused.
+    pub(crate) fn any(&self) -> Option<Arc<Entry>> {
+        let state = lock(&self.state);
+        let working = state.entries.values().filter(|(entry, _)| entry.refusal.get().is_none());
+        working.max_by_key(|(_, used)| *used).map(|(entry, _)| Arc::clone(entry))
+    }
+
+    /// The number of entries, and what all have done since the start.
+    pub(crate) fn totals(&self) -> (usize, Totals) {
+        let state = lock(&self.state);
+        let mut totals = state.past;
+        state.entries.values().for_each(|(entry, _)| totals.add(entry));
+        (state.entries.len(), totals)
+    }
+
+    pub(crate) fn sweep(&self, now: Instant) {
+        let mut state = lock(&self.state);
+        state.refusals.retain(|_, (_, until)| now < *until);
+        state.remove_unused(now, UNUSED_MAX);
+    }
+}
+
+impl State {
+    fn tokens(&self) -> usize {
+        let others = [Key::Anonymous, Key::Own].iter().filter(|key| self.entries.contains_key(key)).count();
+        self.entries.len() - others
+    }
+
+    /// Removes the entries that are refused, and those that no request has held for so long.
+    fn remove_unused(&mut self, now: Instant, unused_max: Duration) {
+        let mut gone = Vec::new();
+        for (key, (entry, used)) in &mut self.entries {
+            if Arc::strong_count(entry) > 1 {
+                *used = now;
+            }
+            if entry.refusal.get().is_some() || now > *used + unused_max {
+                gone.push(*key);
+            }
+        }
+        gone.into_iter().for_each(|key| self.remove(key, now));
+    }
+
+    fn remove(&mut self, key: Key, now: Instant) {
+        if let Some((entry, _)) = self.entries.remove(&key) {
+            self.past.add(&entry);
+            self.remember_refusal(key, &entry, now);
+        }
+    }
+
+    fn remember_refusal(&mut self, key: Key, entry: &Entry, now: Instant) {
+        if let Some(why) = entry.refusal.get().filter(|_| self.refusals.len() < REFUSALS_MAX) {
+            self.refusals.insert(key, (why.clone(), now + REFUSED_FOR));
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The router of a table of operations, and what is done for every request.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{HeaderValue, Method, header};
+use axum::response::Response;
+use axum::routing::any;
+
+use crate::body;
+use crate::call::Arrival;
+use crate::link::Link;
+use crate::operation::Operation;
+use crate::problem::{Code, Problem};
+use crate::screen::Door;
+use crate::shared::Shared;
+
+/// Where a request comes from. Its connection puts this among its extensions.
+#[derive(Clone)]
+pub(crate) struct Origin {
+    pub(crate) link: Arc<Link>,
+    pub(crate) door: Door,
+}
+
+pub(crate) fn router(shared: &Arc<Shared>, table: Vec<Operation>) -> Router {
+    let handler = |operation: Option<Arc<Operation>>| {
+        let shared = Arc::clone(shared);
+        any(move |request: Request| async move { answer(&shared, operation.as_deref(), request).await })
+    };
+    let router = Router::new().fallback(handler(None));
+    let add = |router: Router, operation: Operation| {
+        router.route(operation.path, handler(Some(Arc::new(operation))))
+    };
+    // This makes the services now, and not for each request.
+    table.into_iter().fold(router, add).with_state(())
+}
+
+async fn answer(shared: &Arc<Shared>, operation: Option<&Operation>, request: Request) -> Response {
+    let response = handle(shared, operation, request).await.unwrap_or_else(|problem| {
+        shared.metrics.refused(problem.code);
+        let mut response = problem.respond();
+        if let Some(operation) = operation.filter(|_| problem.code == Code::NoMethod) {
+            let allowed = if operation.method == Method::GET { "GET, HEAD" } else { "POST" };
+            response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(allowed));
+        }
+        response
+    });
+    shared.metrics.answered(operation.map_or("other", |operation| operation.path), response.status());
+    response
+}
+
+async fn handle(
+    shared: &Arc<Shared>,
+    operation: Option<&Operation>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (mut head, body) = request.into_parts();
+    let Origin { link, door } = head.extensions.remove().expect("every connection names itself");
+    let serving = link.serve();
+    // Before any refusal, so that the connection can carry the next request.
+    let body = body::receive(body).await?;
+    door.screen(&head.headers)?;
+    if door.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {
+        return Err(Problem::new(Code::BadRequest, "this port requires TLS: use https://"));
+    }
+    let no_path =
+        || Problem::new(Code::NoPath, "this is the HTTP API of Palisade: GET /openapi.json lists its paths");
+    let operation = operation.ok_or_else(no_path)?;
+    if operation.method != if head.method == Method::HEAD { Method::GET } else { head.method } {
+        return Err(Problem::new(Code::NoMethod, format!("use {} for {}", operation.method, operation.path)));
+    }
+    let shared = Arc::clone(shared);
+    (operation.handle)(Arrival { shared, serving, door, lane: operation.lane, headers: head.headers, body })
+        .await
+}

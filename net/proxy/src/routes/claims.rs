@@ -1,0 +1,305 @@
+//! Asks for locks, leaderships and runs of jobs. A wait is a long poll: the claim keeps its place between requests.
+
+use std::num::NonZeroU16;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use palisade_client::upstream;
+use palisade_types::{Class, Fence, Mode, OnDeath, Reply, RunState, SessionId};
+use palisade_wire::{Request, Wait};
+use schemars::{JsonSchema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
+
+use super::sessions::{self, Open, Opened};
+use crate::answer::{self, Answer, JSON, Shape};
+use crate::call::{Call, with_token};
+use crate::fields::{Digits, Hex, Name, Object, Session, Text, Ticket, Whole, given};
+use crate::operation::Operation;
+use crate::pool::Entry;
+use crate::problem::{Code, Problem};
+use crate::rows::{Holder, Note, Run};
+use crate::rules;
+
+const TRIES_DEFAULT: NonZeroU16 = NonZeroU16::new(2).expect("not zero");
+const REFUSALS: &[Code] = &[
+    Code::Held,
+    Code::TicketFinished,
+    Code::TicketMismatch,
+    Code::ClassMismatch,
+    Code::LimitReached,
+    Code::SessionEnded,
+];
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::post("/v1/locks/acquire", "Ask for a lock.", acquire).refuses(REFUSALS),
+        Operation::post("/v1/elections/campaign", "Ask to lead an election.", campaign).refuses(REFUSALS),
+        Operation::post("/v1/jobs/once", "Ask to run a slot of a job.", once).refuses(REFUSALS),
+    ]
+}
+
+/// A request with the fields of all claims. Flattening them in would let unknown fields pass.
+macro_rules! claim_request {
+    ($(#[$meta:meta])* struct $name:ident { $($fields:tt)* }) => {
+        #[derive(Deserialize, JsonSchema)]
+        #[serde(deny_unknown_fields)]
+        #[schemars(transform = rules::session_or_open)]
+        $(#[$meta])*
+        struct $name {
+            session: Option<Session>,
+            /// The number of the claim in its session. A repeat has the same.
+            ticket: Option<Ticket>,
+            /// In the place of `session` and `ticket`: the claim gets ticket 1 of a new session.
+            open: Option<Object<Open>>,
+            /// Absent or 0: do not queue. Otherwise queue, and answer within this time.
+            wait_ms: Option<Whole<0, 60_000>>,
+            key: Name,
+            $($fields)*
+        }
+
+        impl $name {
+            fn claim(&mut self) -> Result<Claim, Problem> {
+                let wait = Duration::from_millis(self.wait_ms.map_or(0, |ms| ms.0));
+                Ok(Claim { owner: Owner::of(self.session, self.ticket, self.open.take())?, wait })
+            }
+        }
+    };
+}
+
+claim_request! {
+    #[schemars(transform = rules::resource_or_advisory)]
+    struct Acquire {
+        /// What the lock protects. Show it the fence with every write.
+        resource: Option<Name>,
+        /// In the place of `resource`: the lock only avoids wasted work.
+        advisory: Option<bool>,
+        /// Hold the key together with others that ask the same.
+        shared: Option<bool>,
+    }
+}
+
+claim_request! {
+    #[schemars(transform = rules::at_most_one_value)]
+    struct Campaign {
+        /// What others see while you lead.
+        value: Option<Text>,
+        value_hex: Option<Hex>,
+    }
+}
+
+claim_request! {
+    struct Once {
+        /// Which run of the job is meant, such as a date.
+        slot: Name,
+        /// The slot runs only if it was granted fewer times than this. The default is 2.
+        tries: Option<Whole<1, { u16::MAX as u64 }>>,
+    }
+}
+
+async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
+    let claim = request.claim()?;
+    let (key, resource) = (request.key.0, request.resource.map(|name| name.0));
+    let class = match (&resource, request.advisory == Some(true)) {
+        (Some(_), false) => Class::Fenced,
+        (None, true) => Class::Advisory,
+        (Some(_), true) => {
+            return Err(Problem::bad_field("advisory", "give either it or `resource`, not both"));
+        }
+        (None, false) => {
+            return Err(Problem::bad_field(
+                "resource",
+                r#"name what the lock protects, or give "advisory": true"#,
+            ));
+        }
+    };
+    let mode = if request.shared == Some(true) { Mode::Shared } else { Mode::Exclusive };
+    // No quarantine: the close of a tie would lift it.
+    let on_death = OnDeath::Release;
+    let asked = claim.send(&call, |session, ticket, wait| {
+        if let Some(resource) = &resource {
+            call.shared.resources.claim(&call.entry, resource, &key);
+        }
+        Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death }
+    });
+    asked.await
+}
+
+async fn campaign(call: Call, mut request: Campaign) -> Result<Claimed, Problem> {
+    let claim = request.claim()?;
+    let (key, value) = (request.key.0, given(request.value, request.value_hex)?.unwrap_or_default());
+    claim.send(&call, |session, ticket, wait| Request::Campaign { session, ticket, key, value, wait }).await
+}
+
+async fn once(call: Call, mut request: Once) -> Result<Claimed, Problem> {
+    let claim = request.claim()?;
+    let (key, slot) = (request.key.0, request.slot.0);
+    let tries = request.tries.and_then(|tries| NonZeroU16::new(tries.0 as u16)).unwrap_or(TRIES_DEFAULT);
+    claim.send(&call, |session, ticket, wait| Request::Once { session, ticket, key, slot, tries, wait }).await
+}
+
+enum Owner {
+    Known(Session, palisade_types::Ticket),
+    New(Open),
+}
+
+impl Owner {
+    fn of(
+        session: Option<Session>,
+        ticket: Option<Ticket>,
+        open: Option<Object<Open>>,
+    ) -> Result<Owner, Problem> {
+        match (session, ticket, open) {
+            (Some(session), Some(ticket), None) => {
+                Ok(Owner::Known(session, palisade_types::Ticket(ticket.0)))
+            }
+            (None, None, open) => Ok(Owner::New(open.map(|open| open.0).unwrap_or_default())),
+            (_, _, Some(_)) => Err(Problem::bad_field("open", "give either it, or `session` and `ticket`")),
+            (Some(_), None, None) => Err(Problem::bad_field(
+                "ticket",
+                "it is missing: number the claims of a session 1, 2, 3 and so on",
+            )),
+            (None, Some(_), None) => {
+                Err(Problem::bad_field("session", "it is missing: add it, or remove `ticket`"))
+            }
+        }
+    }
+}
+
+struct Claim {
+    owner: Owner,
+    wait: Duration,
+}
+
+impl Claim {
+    async fn send(
+        self,
+        call: &Call,
+        request: impl FnOnce(SessionId, palisade_types::Ticket, Wait) -> Request,
+    ) -> Result<Claimed, Problem> {
+        let (mut wait, mut untold) = (self.wait, Untold(None));
+        let (Session((token, id)), ticket, opened) = match self.owner {
+            Owner::Known(session, ticket) => (session, ticket, None),
+            Owner::New(open) => {
+                let has_secret = open.secret.is_some();
+                let opened = open.send(call).await?;
+                untold.0 = (!has_secret).then(|| (Arc::clone(&call.entry), opened.session));
+                // The caller cannot renew before it has the answer.
+                wait = wait.min(Duration::from_millis(opened.ttl_ms.into()) / 3);
+                (opened.session, palisade_types::Ticket(1), Some(opened))
+            }
+        };
+        let request = request(id, ticket, if wait.is_zero() { Wait::No } else { Wait::Forever });
+        let is_job = matches!(request, Request::Once { .. });
+        let answer = tokio::select! {
+            biased;
+            answer = call.entry.upstream.claim(with_token(token, request), wait) => answer,
+            () = call.stopping(), if !wait.is_zero() => return Err(Problem::stopping()),
+        };
+        let state = match answer.map_err(|failure| call.entry.problem(failure)) {
+            Err(problem) if is_job && problem.is_done(ticket) => State::Done { run: None },
+            answer => State::of(answer?)?,
+        };
+        untold.0 = None;
+        Ok(Claimed { state, opened, ticket: ticket.0 })
+    }
+}
+
+/// A session whose secret only the proxy knows. It is closed if its request fails, or its caller hangs up.
+struct Untold(Option<(Arc<Entry>, Session)>);
+
+impl Drop for Untold {
+    fn drop(&mut self) {
+        if let (Some((entry, session)), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current())
+        {
+            // If that fails too, the session expires.
+            runtime.spawn(async move { sessions::end(&entry, session).await });
+        }
+    }
+}
+
+/// What has become of a claim. The fields of a session are there if the request has opened it.
+#[derive(Serialize, JsonSchema)]
+struct Claimed {
+    #[serde(flatten)]
+    state: State,
+    ticket: u64,
+    #[serde(flatten)]
+    opened: Option<Opened>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(tag = "state", rename_all = "snake_case")]
+enum State {
+    /// The key is yours while the session lives.
+    Granted {
+        /// Show it to the resource with every write. It is ASCII.
+        fence: String,
+        key: Name,
+        epoch: Digits,
+        barrier: Digits,
+        /// Of the fence, if the cluster signs fences.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        signature: Option<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        note: Option<Note>,
+    },
+    /// The claim stays in the queue.
+    Queued {
+        /// How many are ahead.
+        place: u32,
+        holder: Holder,
+    },
+    /// The slot has succeeded.
+    Done {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        run: Option<Run>,
+    },
+    /// The slot has had its tries.
+    GivenUp { run: Run },
+}
+
+impl State {
+    fn of(upstream::Answer { reply, signature }: upstream::Answer) -> Result<State, Problem> {
+        let granted = |fence: Fence, note| State::Granted {
+            fence: fence.to_ascii(),
+            key: Name(fence.key().clone()),
+            epoch: Digits(fence.epoch().0),
+            barrier: Digits(fence.barrier().0),
+            signature: signature.map(|signature| signature.to_string()),
+            note,
+        };
+        match reply {
+            Reply::Granted { fence, .. } => Ok(granted(fence, None)),
+            Reply::GrantedWithNote(grant) => Ok(granted(grant.fence, Some(grant.note.into()))),
+            Reply::Queued { place, holder, .. } => Ok(State::Queued { place, holder: (*holder).into() }),
+            Reply::SlotOver { run, .. } if run.state == RunState::Done => {
+                Ok(State::Done { run: Some((*run).into()) })
+            }
+            Reply::SlotOver { run, .. } => Ok(State::GivenUp { run: (*run).into() }),
+            Reply::Denied { holder, waiting, .. } => Err(Problem::held(*holder, waiting)),
+            _ => Err(Problem::unexpected()),
+        }
+    }
+}
+
+impl Answer for Claimed {
+    fn respond(self) -> Response {
+        let is_queued = matches!(self.state, State::Queued { .. });
+        answer::json(if is_queued { StatusCode::ACCEPTED } else { StatusCode::OK }, JSON, &self)
+    }
+
+    fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape> {
+        let queued =
+            "The claim is `queued`. Ask again with its session and ticket to wait on, or release it.";
+        vec![
+            Shape::json::<Claimed>(
+                StatusCode::OK,
+                "It is `granted`, or a slot is `done` or `given_up`.",
+                generator,
+            ),
+            Shape::json::<Claimed>(StatusCode::ACCEPTED, queued, generator),
+        ]
+    }
+}

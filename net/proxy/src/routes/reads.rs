@@ -1,0 +1,379 @@
+//! Reads of locks, elections, ephemeral keys, notes, jobs and sessions.
+
+use palisade_types::limits::PAGE_ROWS_MAX;
+use palisade_types::reply::{self, ReadMark};
+use palisade_types::{
+    Description, Epoch, LockRow, Mode, NoteRow, Refusal, Reply, SessionRow, ValueRow, WaiterInfo,
+};
+use palisade_wire::{Query, Request};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::answer::Json;
+use crate::call::Call;
+use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shown, Whole};
+use crate::operation::Operation;
+use crate::problem::{Code, Problem};
+use crate::rows::{Class, Holder, Note, Run, Standing};
+
+const ROWS_DEFAULT: u32 = 100;
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::post("/v1/locks/describe", "Who holds and awaits a key.", describe),
+        Operation::post("/v1/locks/list", "List locks, elections and jobs.", list_locks),
+        Operation::post("/v1/elections/leader", "Who leads an election.", leader)
+            .refuses(&[Code::ClassMismatch]),
+        Operation::post("/v1/keys/get", "Read an ephemeral key.", get_key),
+        Operation::post("/v1/keys/list", "List ephemeral keys.", list_keys),
+        Operation::post("/v1/notes/get", "Read the note of a key.", get_note),
+        Operation::post("/v1/notes/list", "List notes.", list_notes),
+        Operation::post("/v1/jobs/list", "List the newest run of each job.", list_jobs),
+        Operation::post("/v1/jobs/runs", "List the runs of a job, newest first.", list_runs)
+            .refuses(&[Code::ClassMismatch]),
+        Operation::post("/v1/sessions/list", "List sessions.", list_sessions),
+    ]
+}
+
+type Limit = Whole<1, { PAGE_ROWS_MAX as u64 }>;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct OfKey {
+    key: Name,
+    consistency: Option<Consistency>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "ListAfter{T}")]
+struct List<T> {
+    /// The name of the last item of the page before.
+    after: Option<T>,
+    /// The most items. The default is 100.
+    limit: Option<Limit>,
+    consistency: Option<Consistency>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ListPrefix {
+    prefix: Option<Prefix>,
+    /// The key of the last item of the page before.
+    after: Option<Name>,
+    /// The most items. The default is 100.
+    limit: Option<Limit>,
+    consistency: Option<Consistency>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ListRuns {
+    key: Name,
+    /// The epoch of the last item of the page before.
+    after: Option<Digits>,
+    /// The most items. The default is 100.
+    limit: Option<Limit>,
+    consistency: Option<Consistency>,
+}
+
+impl ListPrefix {
+    fn range(&self) -> (Option<palisade_types::Name>, Option<palisade_types::Name>, u32) {
+        (
+            self.prefix.clone().and_then(|prefix| prefix.0),
+            self.after.clone().map(|key| key.0),
+            rows(self.limit),
+        )
+    }
+}
+
+fn rows(limit: Option<Limit>) -> u32 {
+    limit.map_or(ROWS_DEFAULT, |limit| limit.0 as u32)
+}
+
+async fn read(call: Call, consistency: Option<Consistency>, query: Query) -> Result<Reply, Problem> {
+    let consistency = consistency.map_or(reply::Consistency::Linearizable, |asked| asked.0);
+    Ok(call.entry.call(Request::Read { consistency, query }).await?.reply)
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "{T}")]
+struct Read<T> {
+    #[serde(flatten)]
+    found: T,
+    consistency: Consistency,
+    /// The state that the answer describes.
+    revision: Digits,
+}
+
+type Found<T> = Result<Json<Read<T>>, Problem>;
+
+fn found<T>(mark: ReadMark, found: T) -> Found<T> {
+    Ok(Json(Read { found, consistency: Consistency(mark.consistency), revision: Digits(mark.revision.0) }))
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "{T}Page")]
+struct Page<T> {
+    items: Vec<T>,
+    /// Whether another page follows.
+    more: bool,
+}
+
+fn page<T>(mark: ReadMark, rows: Vec<impl Into<T>>, more: bool) -> Found<Page<T>> {
+    found(mark, Page { items: rows.into_iter().map(Into::into).collect(), more })
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Described {
+    /// Absent if the key has no record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    class: Option<Class>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    resource: Option<Name>,
+    /// The last one granted.
+    epoch: Digits,
+    holding: u32,
+    /// The first 100.
+    holders: Vec<Holder>,
+    waiting: u32,
+    /// The first 100.
+    waiters: Vec<Waiter>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Waiter {
+    session_id: SessionName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<Name>,
+    shared: bool,
+    waited_ms: u64,
+}
+
+impl From<WaiterInfo> for Waiter {
+    fn from(WaiterInfo { session, owner, mode, waited_ms }: WaiterInfo) -> Waiter {
+        Waiter {
+            session_id: SessionName(session),
+            owner: owner.map(Name),
+            shared: mode == Mode::Shared,
+            waited_ms,
+        }
+    }
+}
+
+async fn description(call: Call, request: OfKey) -> Result<(ReadMark, Description), Problem> {
+    match read(call, request.consistency, Query::Describe { key: request.key.0 }).await? {
+        Reply::Described { read, description } => Ok((read, *description)),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+async fn describe(call: Call, request: OfKey) -> Found<Described> {
+    let (mark, key) = description(call, request).await?;
+    let described = Described {
+        class: key.class.map(Class),
+        resource: key.resource.map(Name),
+        epoch: Digits(key.epoch.0),
+        holding: key.holding,
+        holders: key.holders.into_iter().map(Into::into).collect(),
+        waiting: key.waiting,
+        waiters: key.waiters.into_iter().map(Into::into).collect(),
+    };
+    found(mark, described)
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Election {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leader: Option<Leader>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Leader {
+    session_id: SessionName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<Name>,
+    epoch: Digits,
+    standing: Standing,
+    #[serde(flatten)]
+    value: Shown,
+}
+
+async fn leader(call: Call, request: OfKey) -> Found<Election> {
+    let (mark, key) = description(call, request).await?;
+    if let Some(has) = key.class.filter(|class| *class != palisade_types::Class::Election) {
+        return Err(Refusal::ClassMismatch { has }.into());
+    }
+    let leader = key.holders.into_iter().next().map(|holder| Leader {
+        session_id: SessionName(holder.session),
+        owner: holder.owner.map(Name),
+        epoch: Digits(holder.epoch.0),
+        standing: Standing(holder.standing),
+        value: Shown(key.value.unwrap_or_default()),
+    });
+    found(mark, Election { leader })
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Lock {
+    key: Name,
+    class: Class,
+    /// The last one granted.
+    epoch: Digits,
+    holding: u32,
+    /// The one with the lowest epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holder: Option<Holder>,
+    waiting: u32,
+}
+
+impl From<LockRow> for Lock {
+    fn from(LockRow { key, class, epoch, holding, holder, waiting }: LockRow) -> Lock {
+        let holder = holder.map(Into::into);
+        Lock { key: Name(key), class: Class(class), epoch: Digits(epoch.0), holding, holder, waiting }
+    }
+}
+
+async fn list_locks(call: Call, request: List<Name>) -> Found<Page<Lock>> {
+    let query = Query::ListLocks { after: request.after.map(|key| key.0), rows: rows(request.limit) };
+    match read(call, request.consistency, query).await? {
+        Reply::Locks { read, rows, more } => page(read, rows, more),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+/// An ephemeral key.
+#[derive(Serialize, JsonSchema)]
+struct Item {
+    key: Name,
+    #[serde(flatten)]
+    value: Shown,
+    session_id: SessionName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<Name>,
+    /// The revision of the first put.
+    created: Digits,
+    /// The revision of the last put.
+    modified: Digits,
+    /// Its session has ended, and it is about to vanish.
+    ending: bool,
+}
+
+impl From<ValueRow> for Item {
+    fn from(row: ValueRow) -> Item {
+        Item {
+            key: Name(row.key),
+            value: Shown(row.value),
+            session_id: SessionName(row.session),
+            owner: row.owner.map(Name),
+            created: Digits(row.created.0),
+            modified: Digits(row.modified.0),
+            ending: row.ending,
+        }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+struct GotItem {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    item: Option<Item>,
+}
+
+async fn get_key(call: Call, request: OfKey) -> Found<GotItem> {
+    match read(call, request.consistency, Query::Get { key: request.key.0 }).await? {
+        Reply::Value { read, row } => found(read, GotItem { item: row.map(|row| (*row).into()) }),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+async fn list_keys(call: Call, request: ListPrefix) -> Found<Page<Item>> {
+    let (prefix, after, rows) = request.range();
+    match read(call, request.consistency, Query::ListValues { prefix, after, rows }).await? {
+        Reply::Values { read, rows, more } => page(read, rows, more),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+struct GotNote {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<Note>,
+}
+
+async fn get_note(call: Call, request: OfKey) -> Found<GotNote> {
+    match read(call, request.consistency, Query::GetNote { key: request.key.0 }).await? {
+        Reply::Note { read, note } => found(read, GotNote { note: note.map(Into::into) }),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+struct KeyNote {
+    key: Name,
+    #[serde(flatten)]
+    note: Note,
+}
+
+impl From<NoteRow> for KeyNote {
+    fn from(row: NoteRow) -> KeyNote {
+        KeyNote { key: Name(row.key), note: row.note.into() }
+    }
+}
+
+async fn list_notes(call: Call, request: ListPrefix) -> Found<Page<KeyNote>> {
+    let (prefix, after, rows) = request.range();
+    match read(call, request.consistency, Query::ListNotes { prefix, after, rows }).await? {
+        Reply::Notes { read, rows, more } => page(read, rows, more),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+async fn runs(call: Call, consistency: Option<Consistency>, query: Query) -> Found<Page<Run>> {
+    match read(call, consistency, query).await? {
+        Reply::Runs { read, rows, more } => page(read, rows, more),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+async fn list_jobs(call: Call, request: ListPrefix) -> Found<Page<Run>> {
+    let (prefix, after, rows) = request.range();
+    runs(call, request.consistency, Query::ListJobs { prefix, after, rows }).await
+}
+
+async fn list_runs(call: Call, request: ListRuns) -> Found<Page<Run>> {
+    let (key, before) = (request.key.0, request.after.map(|epoch| Epoch(epoch.0)));
+    runs(call, request.consistency, Query::ListRuns { key, before, rows: rows(request.limit) }).await
+}
+
+#[derive(Serialize, JsonSchema)]
+struct SessionInfo {
+    session_id: SessionName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<Name>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    incarnation: Option<Name>,
+    ttl_ms: u32,
+    /// How many keys it holds.
+    held: u32,
+    /// How many it awaits.
+    waiting: u32,
+    /// How many ephemeral keys it has.
+    values: u32,
+}
+
+impl From<SessionRow> for SessionInfo {
+    fn from(
+        SessionRow { session, owner, incarnation, ttl_ms, held, waiting, values, .. }: SessionRow,
+    ) -> Self {
+        let (owner, incarnation) = (owner.map(Name), incarnation.map(Name));
+        SessionInfo { session_id: SessionName(session), owner, incarnation, ttl_ms, held, waiting, values }
+    }
+}
+
+async fn list_sessions(call: Call, request: List<SessionName>) -> Found<Page<SessionInfo>> {
+    let query = Query::ListSessions { after: request.after.map(|id| id.0), rows: rows(request.limit) };
+    match read(call, request.consistency, query).await? {
+        Reply::Sessions { read, rows, more } => page(read, rows, more),
+        _ => Err(Problem::unexpected()),
+    }
+}

@@ -1,0 +1,106 @@
+//! Ties a session to a connection on the Unix socket, so that the locks of a crashed process pass on at once.
+//!
+//! Only the kernel's word that the caller's end is closed counts. The tie has a descriptor of its own for that, so
+//! nothing that the proxy does to the connection looks like a death, and neither does a caller that only stops sending.
+
+use std::convert::Infallible;
+use std::io;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::Response;
+use bytes::Bytes;
+use http_body_util::channel::Channel;
+use schemars::SchemaGenerator;
+use tokio::io::Interest;
+use tokio::net::UnixStream;
+use tokio::time::{sleep, timeout};
+
+use super::sessions::{OneSession, end, renew_one};
+use crate::answer::{Answer, Empty, JSON, Shape, response};
+use crate::call::Call;
+use crate::fields::Session;
+use crate::operation::Operation;
+use crate::problem::{Code, Problem};
+
+pub(crate) const PATH: &str = "/v1/sessions/tie";
+/// How long the close is repeated, and the pause between its tries. After that the TTL has to end the session.
+const CLOSE_WITHIN: Duration = Duration::from_secs(60);
+const CLOSE_PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) fn operations() -> Vec<Operation> {
+    let summary = "Close a session when this connection on the Unix socket closes.";
+    vec![Operation::post(PATH, summary, tie).refuses(&[Code::SessionEnded])]
+}
+
+struct Tied(Body);
+
+impl Answer for Tied {
+    fn respond(self) -> Response {
+        response(StatusCode::OK, JSON, self.0)
+    }
+
+    fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape> {
+        vec![Shape::json::<Empty>(StatusCode::OK, "One line, and the answer stays open.", generator)]
+    }
+}
+
+async fn tie(call: Call, OneSession { session }: OneSession) -> Result<Tied, Problem> {
+    let over_tcp = "over TCP a close proves no death: tie the session on the Unix socket of a proxy";
+    let socket = call.serving.link.unix_socket().ok_or_else(|| Problem::new(Code::NotAllowed, over_tcp))?;
+    let socket = socket
+        .map_err(|error| Problem::busy(format_args!("the proxy cannot watch the connection ({error})")))?;
+    // With its second descriptor it counts twice.
+    let counted = (call.permit.another()?, call.shared.metrics.ties.count());
+    // A caller that dies meanwhile is seen below. One that gets a problem is not tied.
+    tokio::select! {
+        biased;
+        () = call.stopping() => return Err(Problem::stopping()),
+        () = hung_up(&socket) => {}
+        verified = renew_one(&call.entry, session) => drop(verified?),
+    }
+    let (mut line, body) = Channel::<Bytes, Infallible>::new(1);
+    // There is room, and the body is still here.
+    let _ = line.send_data(Bytes::from_static(b"{}\n")).await;
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = call.stopping() => {}
+            () = hung_up(&socket) => close(&call, session).await,
+        }
+        // The answer ends only now, when the close with which the caller will react means nothing any more.
+        drop((line, counted));
+    });
+    Ok(Tied(Body::new(body)))
+}
+
+/// Completes when every process that had the other end has closed it.
+async fn hung_up(socket: &UnixStream) {
+    while let Ok(ready) = socket.ready(Interest::WRITABLE).await {
+        if ready.is_write_closed() {
+            return;
+        }
+        // Forgets that it is writable, so that only news wakes the task again.
+        let _ = socket.try_io(Interest::WRITABLE, || Err::<(), _>(io::ErrorKind::WouldBlock.into()));
+    }
+    // The runtime is ending, which says nothing of the caller.
+    std::future::pending().await
+}
+
+async fn close(call: &Call, session: Session) {
+    call.shared.metrics.ties_broken.add(1);
+    let tries = async {
+        loop {
+            match end(&call.entry, session).await {
+                Err(Problem { code: Code::Unavailable | Code::TooManyRequests, .. }) => {
+                    sleep(CLOSE_PAUSE).await
+                }
+                end => return end,
+            }
+        }
+    };
+    if !matches!(timeout(CLOSE_WITHIN, tries).await, Ok(Ok(()))) {
+        tracing::warn!(session = %session.0.1, "cannot close the session of a caller that has hung up");
+    }
+}

@@ -1,0 +1,44 @@
+//! Rules between the fields of a request, for its schema. The handlers enforce them. `null` counts as absent.
+
+use schemars::Schema;
+use serde_json::{Value, json};
+
+/// The field is there, and is of this type.
+pub(crate) fn has(field: &str, kind: &str) -> Value {
+    json!({"required": [field], "properties": {field: {"type": kind}}})
+}
+
+fn lacks(field: &str) -> Value {
+    json!({"properties": {field: {"type": "null"}}})
+}
+
+/// Adds the rule that one of these cases holds, each in all its parts.
+pub(crate) fn either<const N: usize>(schema: &mut Schema, cases: [&[Value]; N]) {
+    let rule = json!({"anyOf": cases.iter().map(|parts| json!({"allOf": parts})).collect::<Vec<_>>()});
+    if let Value::Array(rules) = schema.ensure_object().entry("allOf").or_insert(json!([])) {
+        rules.push(rule);
+    }
+}
+
+pub(crate) fn one_value(schema: &mut Schema) {
+    either(
+        schema,
+        [&[has("value", "string"), lacks("value_hex")], &[has("value_hex", "string"), lacks("value")]],
+    );
+}
+
+pub(crate) fn at_most_one_value(schema: &mut Schema) {
+    either(schema, [&[lacks("value")], &[lacks("value_hex")]]);
+}
+
+pub(crate) fn session_or_open(schema: &mut Schema) {
+    let own = [has("session", "string"), has("ticket", "integer"), lacks("open")];
+    either(schema, [&own, &[lacks("session"), lacks("ticket")]]);
+}
+
+pub(crate) fn resource_or_advisory(schema: &mut Schema) {
+    let fenced = [has("resource", "string"), json!({"properties": {"advisory": {"enum": [false, null]}}})];
+    let advisory =
+        [lacks("resource"), json!({"required": ["advisory"], "properties": {"advisory": {"const": true}}})];
+    either(schema, [&fenced, &advisory]);
+}

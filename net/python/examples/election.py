@@ -1,0 +1,14 @@
+"""election.py ADDRESS: start several. One leads, and the next takes over when it ends."""
+
+import sys
+
+import palisade
+
+while True:
+    try:
+        with palisade.elect("scheduler", value=sys.argv[1]) as leader:
+            print("leading with fence", leader.fence, flush=True)
+            while not leader.lost.wait(1):
+                print("tick", leader.fence, flush=True)
+    except palisade.LockLost as error:
+        print(error, flush=True)

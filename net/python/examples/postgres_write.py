@@ -1,0 +1,13 @@
+"""postgres_write.py DSN: a write that PostgreSQL refuses once a later holder has written."""
+
+import sys
+
+import psycopg
+
+import palisade
+
+with psycopg.connect(sys.argv[1], autocommit=True) as db:
+    palisade.sql.create_tables(db)
+    db.execute("CREATE TABLE IF NOT EXISTS report (body text)")
+    with palisade.lock("db/report", resource="postgres://db/report") as lock, palisade.fenced(db, lock.fence) as cursor:
+        cursor.execute("INSERT INTO report VALUES (%s)", [f"written under {lock.fence}"])

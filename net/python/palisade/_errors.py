@@ -1,0 +1,72 @@
+"""The exceptions. Details are attributes and not arguments, so that all of them can be pickled."""
+
+from __future__ import annotations
+
+from ._records import Holder, Json, RunRecord
+
+
+class Error(Exception):
+    """The base of all exceptions of this package."""
+
+
+class Busy(Error):
+    """Somebody else had the key for as long as the caller would wait."""
+
+    holder: Holder | None = None
+
+
+class LockLost(Error):
+    """The lock, leadership or key is gone, or may be. Stop the work that it protected."""
+
+
+class NotRecorded(LockLost):
+    """A job has succeeded with `result`, but the cluster may not know. Its slot can run again."""
+
+    result: object = None
+
+
+class GivenUp(Error):
+    """A slot has had its tries without a success."""
+
+    last: RunRecord | None = None
+
+
+class Superseded(Error):
+    """The database has seen a newer fence. Do not repeat the write."""
+
+
+class Unavailable(Error):
+    """No proxy has brought an answer of the cluster. A write may have taken effect."""
+
+
+class Closed(Error):
+    """The client was closed."""
+
+
+class Refused(Error):
+    """The cluster has said no. `code` is that of the HTTP API, and `problem` the whole answer."""
+
+    code: str = ""
+    status: int = 0
+    problem: Json
+
+
+class Unauthenticated(Refused):
+    """The token is missing or wrong."""
+
+
+class NotAllowed(Refused):
+    """The access document does not give this right."""
+
+
+def refusal(problem: Json) -> Refused:
+    code = str(problem["code"])
+    detail = str(problem.get("detail") or code)
+    if code == "limit_reached" and "held, awaited or put" in detail:
+        detail += " (one session keeps all keys of a client: release some, or use a further client)"
+    if code == "unauthenticated":
+        error: Refused = Unauthenticated(f"{detail} (the token comes from token=, token_file= or PALISADE_TOKEN_FILE)")
+    else:
+        error = NotAllowed(detail) if code == "not_allowed" else Refused(detail)
+    error.code, error.status, error.problem = code, problem.get("status", 0), problem
+    return error

@@ -1,0 +1,128 @@
+"""What the cluster tells: fences, holders, runs and events."""
+
+from __future__ import annotations
+
+from typing import Any, Literal, NamedTuple
+
+Json = dict[str, Any]
+Consistency = Literal["linearizable", "lease", "stale"]
+
+
+class Fence(str):
+    """`key@epoch/barrier`, to be shown to the protected resource with every write.
+
+    It is a string, so it goes into headers and JSON as it is. `Fence(text)` reads one back.
+    """
+
+    key: str
+    epoch: int
+    barrier: int
+
+    def __new__(cls, text: str) -> Fence:
+        fence = super().__new__(cls, text)
+        if "@" not in text:
+            from urllib.parse import unquote
+
+            text = unquote(text, errors="strict")
+        fence.key, _, numbers = text.rpartition("@")
+        epoch, _, barrier = numbers.partition("/")
+        if fence.key and numbers.isascii() and epoch.isdigit() and barrier.isdigit():
+            fence.epoch, fence.barrier = int(epoch), int(barrier)
+            if 1 <= fence.barrier <= fence.epoch < 2**63:
+                return fence
+        raise ValueError(f"{text!r} is no fence: a fence reads key@epoch/barrier")
+
+
+class Holder(NamedTuple):
+    """Who holds a key, and for how many seconds they have."""
+
+    owner: str | None
+    session_id: str
+    epoch: int
+    shared: bool
+    held: float
+    standing: str
+
+    def __str__(self) -> str:
+        return f"{self.owner or 'somebody'} (session {self.session_id}, epoch {self.epoch}, for {self.held:.1f} s)"
+
+
+class Description(NamedTuple):
+    """A lock, election or job. `holders` has at most 100 of the `holding`."""
+
+    kind: str | None
+    resource: str | None
+    epoch: int
+    holding: int
+    holders: tuple[Holder, ...]
+    waiting: int
+    consistency: Consistency
+    revision: int
+
+
+class Leader(NamedTuple):
+    """Who leads an election, and what they say."""
+
+    value: str
+    owner: str | None
+    session_id: str
+    epoch: int
+
+
+class RunRecord(NamedTuple):
+    """The last run of a slot, `ago` seconds old."""
+
+    slot: str
+    state: Literal["running", "done", "failed", "lost"]
+    status: int | None
+    tries: int
+    epoch: int
+    owner: str | None
+    ago: float
+
+
+class Event(NamedTuple):
+    """A step of a watch. `listing`, rows and `listed` give the present state, and changes follow."""
+
+    kind: Literal["listing", "row", "listed", "change"]
+    what: str = ""
+    space: str = ""
+    key: str = ""
+    value: str | None = None
+    epoch: int | None = None
+    revision: int | None = None
+    owner: str | None = None
+    session_id: str | None = None
+    cause: str | None = None
+    cursor: str | None = None
+
+
+def value_field(value: str | bytes) -> Json:
+    if isinstance(value, bytes):
+        return {"value_hex": value.hex()}
+    if not isinstance(value, str):
+        raise TypeError(f"a value is str or bytes, not {type(value).__name__}")
+    try:
+        value.encode()
+    except UnicodeEncodeError:
+        return {"value_hex": value.encode(errors="surrogateescape").hex()}
+    return {"value": value}
+
+
+def value_of(item: Json | None) -> str | None:
+    """Bytes that are not UTF-8 survive as they do in `os.environ`."""
+    if item is None:
+        return None
+    if (digits := item.get("value_hex")) is not None:
+        return bytes.fromhex(digits).decode(errors="surrogateescape")
+    return item.get("value")
+
+
+def holder_of(item: Json) -> Holder:
+    held = item["held_ms"] / 1000
+    return Holder(item.get("owner"), item["session_id"], int(item["epoch"]), item["shared"], held, item["standing"])
+
+
+def run_of(item: Json) -> RunRecord:
+    epoch, ago = int(item["epoch"]), item["ago_ms"] / 1000
+    return RunRecord(item["slot"], item["state"], item.get("status"), item["tries"], epoch, item.get("owner"), ago)

@@ -1,0 +1,325 @@
+"""The blocking API. Every request runs on the calling thread."""
+
+from __future__ import annotations
+
+import functools
+import threading
+from collections.abc import Awaitable, Callable
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar
+
+from . import _reads
+from ._claim import PUT, Claim
+from ._core import DEFAULT
+from ._errors import Busy
+from ._handles import (
+    ACQUIRE,
+    CAMPAIGN,
+    ONCE,
+    BaseClient,
+    BaseJob,
+    BaseRun,
+    Default,
+    Granted,
+    Handle,
+    check_function,
+    lock_fields,
+)
+from ._io import BLOCKING, run
+from ._records import Consistency, Description, Event, Leader, RunRecord, value_field
+from ._watch import Members, Source, Stream
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Lost:
+    """Reads like a `threading.Event`, and asks the clock each time. A release does not set it."""
+
+    def __init__(self, claim: Claim) -> None:
+        self._claim = claim
+
+    def is_set(self) -> bool:
+        return bool(self._claim.why_lost())
+
+    __bool__ = is_set
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Returns True as soon as the key is lost, and False after `timeout` seconds."""
+        return run(self._claim.until_lost(BLOCKING, timeout))
+
+
+class _Handle(Handle):
+    @property
+    def lost(self) -> Lost:
+        """Is set when the key is lost."""
+        return Lost(self._claim())
+
+    def _holder(self) -> object:
+        return threading.current_thread()
+
+    def _notifier(self, claim: Claim, on_lost: Callable[[Any], object]) -> Callable[[], object]:
+        return lambda: claim.core.callbacks.add(lambda: on_lost(self))
+
+
+class _Held(_Handle):
+    def acquire(self, blocking: bool = True, timeout: float | Default | None = Default.TIMEOUT) -> bool:
+        """Returns False if somebody else has the key for longer than `timeout` seconds, or at all unless `blocking`."""
+        wait, claim = self._wait_of(blocking, timeout), self._new_claim(is_block=False)
+        try:
+            run(self._take(claim, wait))
+        except BaseException as error:
+            self._drop(claim)
+            if isinstance(error, Busy):
+                return False
+            raise
+        return True
+
+    def release(self) -> None:
+        """Gives the key up. Raises `LockLost` if it was lost before."""
+        run(self._release())
+
+    def __enter__(self) -> Self:
+        claim = self._new_claim(is_block=True)
+        try:
+            run(self._take(claim, self._timeout))
+        except BaseException:
+            self._drop(claim)
+            raise
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        claim = None
+        try:
+            claim = self._claim()
+            run(self._leave(claim, error))
+            self._drop(claim)
+        except BaseException:
+            self._drop(claim or self._claim())
+            raise
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        """As a decorator, it holds the key during each call."""
+        check_function(function, is_async=False)
+
+        @functools.wraps(function)
+        def holding(*args: P.args, **kwargs: P.kwargs) -> T:
+            with self:
+                return function(*args, **kwargs)
+
+        return holding
+
+
+class _Noting(Granted):
+    def set_note(self, value: str | bytes) -> None:
+        """Leaves up to 16 KiB for later holders, durably. An empty value removes the note."""
+        run(self._set("/v1/notes/set", value))
+
+
+class Lock(_Held, _Noting):
+    """A lock: a context manager, a decorator, or `acquire` and `release`. See `Client.lock`."""
+
+
+class Election(_Held, _Noting):
+    """A candidacy, which leads while it is held. See `Client.elect`."""
+
+    def proclaim(self, value: str | bytes) -> None:
+        """Changes what `leader` tells others."""
+        run(self._set("/v1/elections/proclaim", value))
+
+
+class Registration(_Held):
+    """An ephemeral key, which exists while it is held. See `Client.register`."""
+
+    def update(self, value: str | bytes) -> None:
+        """Changes the value."""
+        run(self._set(PUT, value))
+
+
+class Run(_Handle, _Noting, BaseRun):
+    """What the function of a job is given: its `slot`, `fence`, `note` and `lost`."""
+
+
+class Job(BaseJob):
+    """Work that succeeds once in each slot, however many hosts ask. See `Client.once`."""
+
+    def run(self, function: Callable[Concatenate[Run, P], object], /, *args: P.args, **kwargs: P.kwargs) -> bool:
+        """Calls `function(run, ...)` unless the slot is done, and says whether it did."""
+        check_function(function, is_async=False)
+        return bool(self._run(lambda this: function(this, *args, **kwargs)))
+
+    def __call__(self, function: Callable[Concatenate[Run, P], T]) -> Callable[P, T | None]:
+        """As a decorator: a call returns what the function does, or None if the slot is done."""
+        check_function(function, is_async=False)
+
+        @functools.wraps(function)
+        def once(*args: P.args, **kwargs: P.kwargs) -> T | None:
+            results = self._run(lambda this: function(this, *args, **kwargs))
+            return results[0] if results else None
+
+        return once
+
+    def _run(self, function: Callable[[Run], T]) -> list[T]:
+        this = Run(self._core, BLOCKING, ONCE, self.key, self._fields(), self._timeout, self._on_lost)
+        claim = this._new_claim(is_block=True)
+        try:
+            if not run(this._begin(claim)):
+                return []
+            try:
+                result = function(this)
+                if isinstance(result, Awaitable):
+                    raise TypeError(f"the work of {self.key!r} must be awaited: use palisade.aio")
+            except BaseException as error:
+                run(this._fail(claim, error))
+                raise
+            run(this._succeed(claim, result))
+            return [result]
+        finally:
+            this._drop(claim)
+
+
+class Watch(Generic[T]):
+    """An iterator that outlasts proxies and leaders. It ends when it or its client is closed."""
+
+    def __init__(self, source: Source[T]) -> None:
+        self._source = source
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        if (item := run(self._source.next(BLOCKING))) is None:
+            raise StopIteration
+        return item
+
+    def close(self) -> None:
+        """Ends the iteration, from any thread."""
+        self._source.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Client(BaseClient):
+    """A client of one cluster, for any number of threads. One session keeps its locks, and a thread renews that."""
+
+    def lock(
+        self,
+        key: str,
+        *,
+        resource: str | None = None,
+        advisory: bool = False,
+        shared: bool = False,
+        timeout: float | None = None,
+        on_lost: Callable[[Lock], object] | None = None,
+    ) -> Lock:
+        """A lock that is not yet acquired. Waiters are served in order.
+
+        Args:
+            key: The lock's name.
+            resource: What it protects. That resource should check `lock.fence` at each write.
+            advisory: In the place of `resource`, if nothing checks the fence.
+            shared: Hold it together with other shared holders.
+            timeout: How many seconds to wait before `with` raises `Busy`. None is for ever.
+            on_lost: Is called with the lock, on a thread of the client, if it is lost.
+        """
+        return Lock(self._core, BLOCKING, ACQUIRE, key, lock_fields(resource, advisory, shared), timeout, on_lost)
+
+    def elect(
+        self,
+        key: str,
+        value: str | bytes = "",
+        *,
+        timeout: float | None = None,
+        on_lost: Callable[[Election], object] | None = None,
+    ) -> Election:
+        """A candidacy: `with` waits until it leads. Others read `value` by `leader`."""
+        return Election(self._core, BLOCKING, CAMPAIGN, key, value_field(value), timeout, on_lost)
+
+    def register(
+        self,
+        key: str,
+        value: str | bytes,
+        *,
+        timeout: float | None = None,
+        on_lost: Callable[[Registration], object] | None = None,
+    ) -> Registration:
+        """An ephemeral key: `with` puts it, as soon as nobody else has it, and deletes it."""
+        return Registration(self._core, BLOCKING, PUT, key, value_field(value), timeout, on_lost)
+
+    def once(
+        self,
+        key: str,
+        *,
+        slot: str | Callable[[], str],
+        tries: int = 2,
+        timeout: float | None = 3600.0,
+        on_lost: Callable[[Run], object] | None = None,
+    ) -> Job:
+        """A job, to decorate a function with or to `run` one. An exception of the function is a failed try.
+
+        Args:
+            key: The job's name.
+            slot: What runs once: "day", "hour" or "week" in local time, a name, or a function that returns a name.
+            tries: How often the slot may start, on all hosts together, before `GivenUp`.
+            timeout: How many seconds to wait while the job runs elsewhere, before `Busy`.
+            on_lost: Is called with the run, on a thread of the client, if it is lost.
+        """
+        return Job(self._core, BLOCKING, key, slot, tries, timeout, on_lost)
+
+    def follow(self, prefix: str) -> Watch[dict[str, str]]:
+        """The ephemeral keys with this prefix and their values: now, and anew after each change."""
+        return Watch(Members(self._core, prefix))
+
+    def watch(self, key: str | None = None, *, prefix: str | None = None, cursor: str | None = None) -> Watch[Event]:
+        """The present state of locks, keys and notes and then each change, or only the changes behind a `cursor`."""
+        return Watch(Stream(self._core, key, prefix, cursor))
+
+    def get(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
+        """The value of an ephemeral key."""
+        return run(_reads.get(self._core(), BLOCKING, key, consistency))
+
+    def list_keys(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> dict[str, str]:
+        """The ephemeral keys with this prefix and their values. Each 1,000 are one read."""
+        return run(_reads.list_keys(self._core(), BLOCKING, prefix, consistency))
+
+    def leader(self, key: str, *, consistency: Consistency = "linearizable") -> Leader | None:
+        """Who leads an election."""
+        return run(_reads.leader(self._core(), BLOCKING, key, consistency))
+
+    def describe(self, key: str, *, consistency: Consistency = "linearizable") -> Description:
+        """Who holds a lock, and how many wait."""
+        return run(_reads.describe(self._core(), BLOCKING, key, consistency))
+
+    def get_note(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
+        """The note of a lock, election or job."""
+        return run(_reads.get_note(self._core(), BLOCKING, key, consistency))
+
+    def runs(self, key: str, *, consistency: Consistency = "linearizable") -> list[RunRecord]:
+        """The slots of a job, newest first."""
+        return run(_reads.runs(self._core(), BLOCKING, key, consistency))
+
+    def close(self) -> None:
+        """Gives up all that the client holds, and ends its waits and watches. The end of the program does so too."""
+        run(self._core().close(BLOCKING))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class DefaultClient(Client):
+    """Reads the environment at first use, and not at import."""
+
+    def __init__(self) -> None:
+        self._core = DEFAULT

@@ -1,0 +1,190 @@
+"""A watch that goes on at another proxy when its stream breaks, and the view of ephemeral keys that one gives."""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Callable
+from typing import Protocol, TypeVar
+
+from ._connection import Connection, Dialer
+from ._core import Core
+from ._errors import Refused, Unavailable
+from ._http import EventStream, Malformed, Message
+from ._io import NEVER, Io, Signal, jitter, now
+from ._proxies import ANSWER_TIME, answer_of, parse
+from ._records import Event, Json, value_of
+
+# Three times the pause between a proxy's signs of life.
+SILENCE = 15.0
+
+
+T_co = TypeVar("T_co", covariant=True)
+
+
+class Source(Protocol[T_co]):
+    async def next(self, io: Io) -> T_co | None: ...
+
+    def close(self) -> None: ...
+
+
+class Stream:
+    def __init__(self, core: Callable[[], Core], key: str | None, prefix: str | None, cursor: str | None) -> None:
+        if (key is None) == (prefix is None):
+            raise ValueError('give either key or prefix; prefix="" is all keys')
+        self.events: deque[Event] = deque()
+        self._core = core
+        self._selector = {"key": key, "prefix": prefix}
+        self._cursor = cursor
+        self._is_listing = False
+        self._has_begun = False
+        # Changes of one revision share a cursor, so those since the last one come again after a break.
+        self._since_cursor: set[Event] = set()
+        self._closed = Signal()
+        self._link: tuple[Dialer, Connection, EventStream] | None = None
+        self._pid = os.getpid()
+        self._backoff = 0.0
+        # It is raised after the events that came before it.
+        self._refusal: Refused | None = None
+
+    def close(self) -> None:
+        self._closed.set()
+        if (link := self._link) and self._pid == os.getpid():
+            link[1].interrupt()
+        self._link = None
+
+    async def next(self, io: Io) -> Event | None:
+        """Returns None once the watch or its client is closed."""
+        if not self.events:
+            core = self._core()
+            try:
+                core.closed.listen(self.close)
+                while not self.events and not self._closed.is_set:
+                    await self._advance(core, io)
+            except (KeyboardInterrupt, SystemExit):
+                # Bytes may have been read and not yet parsed.
+                self._link = None
+                raise
+            finally:
+                core.closed.listeners.discard(self.close)
+        return None if self._closed.is_set else self.events.popleft()
+
+    async def _advance(self, core: Core, io: Io) -> None:
+        if refusal := self._refusal:
+            self._refusal = None
+            raise refusal
+        link = self._link if self._pid == core.pid else None
+        try:
+            if link is None:
+                await self._connect(core, io)
+            else:
+                self._take(link, await link[1].read(io, now() + SILENCE))
+        except OSError:
+            if link and not self._closed.is_set:
+                core.proxies.pass_over(link[0])
+            self._link = None
+        except Unavailable:
+            if not (self._has_begun or self._closed.is_set):
+                raise
+        except Refused as error:
+            self._link = None
+            if error.code == "cluster_reset":
+                self._cursor = None
+            elif self.events:
+                self._refusal = error
+            else:
+                raise
+
+    async def _connect(self, core: Core, io: Io) -> None:
+        async def attempt(dialer: Dialer) -> None:
+            until = now() + ANSWER_TIME
+            connection = await dialer.connect(io, until)
+            try:
+                request = dialer.request("/v1/watch", {**self._selector, "cursor": self._cursor})
+                await connection.send(io, request, until)
+                body = await connection.read_head(io, until)
+                if connection.response.status != 200:
+                    answer_of(connection.response.status, await connection.read_rest(io, body, until))
+                link = (dialer, connection, EventStream())
+                self._take(link, body)
+            except BaseException:
+                connection.close()
+                raise
+            self._link, self._pid = link, core.pid
+
+        pause, self._backoff = jitter(self._backoff), min(self._backoff * 2 + 0.02, 1.0)
+        await io.wait(self._closed, now() + pause)
+        await core.proxies.persist(io, attempt, self._closed, NEVER if self._has_begun else core.patience())
+
+    def _take(self, link: tuple[Dialer, Connection, EventStream], body: bytes) -> None:
+        _, connection, parser = link
+        for message in parser.feed(body):
+            self._hear(message)
+        if connection.response.done:
+            raise ConnectionResetError("ended the watch")
+
+    def _hear(self, message: Message) -> None:
+        if (data := parse(message.data)) is None:
+            raise Malformed("sent an event that is not JSON")
+        if message.event == "error":
+            answer_of(data.get("status", 500), message.data)
+        self._has_begun = True
+        if message.event == "listing":
+            self._is_listing, self._cursor = True, None
+            self._since_cursor.clear()
+            self.events.append(Event("listing", cause=data.get("why")))
+        elif message.event == "listed":
+            self._is_listing = False
+            self.events.append(Event("listed", cursor=message.id))
+        elif message.event in ("row", "change"):
+            event = _event_of(message.event, data)
+            if event not in self._since_cursor:
+                self.events.append(event if self._is_listing else event._replace(cursor=message.id))
+            if not self._is_listing:
+                self._since_cursor.add(event)
+        if message.id and not self._is_listing:
+            self._cursor, self._backoff = message.id, 0.0
+            self._since_cursor.clear()
+
+
+def _event_of(kind: str, data: Json) -> Event:
+    return Event(
+        kind="row" if kind == "row" else "change",
+        what=data["what"],
+        space=data["space"],
+        key=data["key"],
+        value=value_of(data),
+        epoch=None if data.get("epoch") is None else int(data["epoch"]),
+        revision=int(data["revision"]),
+        owner=data.get("owner"),
+        session_id=data.get("session_id"),
+        cause=data.get("cause"),
+    )
+
+
+class Members:
+    """The ephemeral keys with a prefix. Changes that arrive together give one view, and half a listing gives none."""
+
+    def __init__(self, core: Callable[[], Core], prefix: str) -> None:
+        self._stream = Stream(core, None, prefix, None)
+        self._members: dict[str, str] = {}
+        self._shown: dict[str, str] | None = None
+        self._is_whole = False
+
+    def close(self) -> None:
+        self._stream.close()
+
+    async def next(self, io: Io) -> dict[str, str] | None:
+        while event := await self._stream.next(io):
+            if event.kind == "listing":
+                self._members, self._is_whole = {}, False
+            elif event.kind == "listed":
+                self._is_whole = True
+            elif event.space == "ephemeral" and event.what in ("stands", "put"):
+                self._members[event.key] = event.value or ""
+            elif event.space == "ephemeral":
+                self._members.pop(event.key, None)
+            if self._is_whole and not self._stream.events and self._members != self._shown:
+                self._shown = self._members.copy()
+                return self._members.copy()
+        return None

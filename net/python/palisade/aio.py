@@ -1,0 +1,403 @@
+"""The same API for asyncio.
+
+    async with palisade.aio.lock("reports/daily", resource="s3://reports/daily") as lock:
+        await upload(data, fence=lock.fence)
+
+A loss cancels the task inside the block, which then raises `LockLost`. The session is renewed by a thread, so an event
+loop that is held up loses nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import inspect
+import sys
+from collections.abc import Awaitable, Callable, Coroutine
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar
+
+from . import _reads
+from ._asyncio import Asyncio, call_from_anywhere
+from ._claim import PUT, Claim
+from ._core import DEFAULT
+from ._errors import Busy
+from ._handles import (
+    ACQUIRE,
+    CAMPAIGN,
+    ONCE,
+    BaseClient,
+    BaseJob,
+    BaseRun,
+    Default,
+    Granted,
+    Handle,
+    check_function,
+    lock_fields,
+)
+from ._io import Io
+from ._records import Consistency, Description, Event, Leader, RunRecord, value_field
+from ._watch import Members, Source, Stream
+from .sql import fenced_async as fenced
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+__all__ = [
+    "Client", "Election", "Job", "Lock", "Lost", "Registration", "Run", "Watch",
+    "describe", "elect", "fenced", "follow", "get", "get_note", "leader", "list_keys", "lock", "once", "register",
+    "runs", "watch",
+]  # fmt: skip
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+# The loop keeps only weak references to tasks.
+_callbacks: set[asyncio.Future[object]] = set()
+
+
+class Lost:
+    """Reads like an `asyncio.Event`, and asks the clock each time. A release does not set it."""
+
+    def __init__(self, claim: Claim, io: Io) -> None:
+        self._claim = claim
+        self._io = io
+
+    def is_set(self) -> bool:
+        return bool(self._claim.why_lost())
+
+    __bool__ = is_set
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        """Returns True as soon as the key is lost, and False after `timeout` seconds."""
+        return await self._claim.until_lost(self._io, timeout)
+
+
+def _cancellations(task: asyncio.Task[Any]) -> int:
+    if sys.version_info >= (3, 11):
+        return task.cancelling()
+    return 0
+
+
+class _Guard:
+    """Cancels the current task if a claim is lost, as `asyncio.timeout` does when its time is over."""
+
+    def __init__(self, claim: Claim) -> None:
+        task = asyncio.current_task()
+        assert task is not None and claim.ticket is not None
+        self._claim = claim
+        self._task = task
+        self._earlier = _cancellations(task)
+        self._is_armed = True
+        self._has_fired = False
+        claim.ticket.lost.listen(lambda: call_from_anywhere(task.get_loop(), self._fire))
+
+    def _fire(self) -> None:
+        if self._is_armed:
+            self._has_fired = self._task.cancel()
+
+    def end(self, error: BaseException | None) -> None:
+        """Raises `LockLost` in the place of its own cancellation, unless somebody else has cancelled the task too."""
+        self._is_armed = False
+        if self._has_fired:
+            if sys.version_info >= (3, 11):
+                self._task.uncancel()
+            if isinstance(error, asyncio.CancelledError) and _cancellations(self._task) <= self._earlier:
+                self._claim.check()
+
+
+class _Handle(Handle):
+    @property
+    def lost(self) -> Lost:
+        """Is set when the key is lost."""
+        return Lost(self._claim(), self._io)
+
+    def _holder(self) -> object:
+        try:
+            return asyncio.current_task()
+        except RuntimeError:
+            return None
+
+    def _notifier(self, claim: Claim, on_lost: Callable[[Any], object]) -> Callable[[], object]:
+        def call() -> None:
+            if inspect.isawaitable(result := on_lost(self)):
+                _callbacks.add(task := asyncio.ensure_future(result))
+                task.add_done_callback(_callbacks.discard)
+
+        return functools.partial(call_from_anywhere, asyncio.get_running_loop(), call)
+
+
+class _Held(_Handle):
+    @functools.cached_property
+    def _guards(self) -> dict[Claim, _Guard]:
+        return {}
+
+    async def acquire(self, blocking: bool = True, timeout: float | Default | None = Default.TIMEOUT) -> bool:
+        """Returns False if somebody else has the key for longer than `timeout` seconds, or at all unless `blocking`.
+
+        Without a block there is no task to cancel: watch `lost`.
+        """
+        wait, claim = self._wait_of(blocking, timeout), self._new_claim(is_block=False)
+        try:
+            await self._take(claim, wait)
+        except BaseException as error:
+            self._drop(claim)
+            if isinstance(error, Busy):
+                return False
+            raise
+        return True
+
+    async def release(self) -> None:
+        """Gives the key up. Raises `LockLost` if it was lost before."""
+        await self._release()
+
+    async def __aenter__(self) -> Self:
+        claim = self._new_claim(is_block=True)
+        try:
+            await self._take(claim, self._timeout)
+            self._guards[claim] = _Guard(claim)
+        except BaseException:
+            self._drop(claim)
+            raise
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        claim = self._claim()
+        try:
+            self._guards.pop(claim).end(error)
+            if not isinstance(error, GeneratorExit):
+                await self._leave(claim, error)
+        finally:
+            self._drop(claim)
+
+    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+        """As a decorator, it holds the key during each call."""
+        check_function(function, is_async=True)
+
+        @functools.wraps(function)
+        async def holding(*args: P.args, **kwargs: P.kwargs) -> T:
+            async with self:
+                return await function(*args, **kwargs)
+
+        return holding
+
+
+class _Noting(Granted):
+    async def set_note(self, value: str | bytes) -> None:
+        """Leaves up to 16 KiB for later holders, durably. An empty value removes the note."""
+        await self._set("/v1/notes/set", value)
+
+
+class Lock(_Held, _Noting):
+    """A lock: a context manager, a decorator, or `acquire` and `release`."""
+
+
+class Election(_Held, _Noting):
+    """A candidacy, which leads while it is held."""
+
+    async def proclaim(self, value: str | bytes) -> None:
+        """Changes what `leader` tells others."""
+        await self._set("/v1/elections/proclaim", value)
+
+
+class Registration(_Held):
+    """An ephemeral key, which exists while it is held."""
+
+    async def update(self, value: str | bytes) -> None:
+        """Changes the value."""
+        await self._set(PUT, value)
+
+
+class Run(_Handle, _Noting, BaseRun):
+    """What the function of a job is given: its `slot`, `fence`, `note` and `lost`."""
+
+
+class Job(BaseJob):
+    """Work that succeeds once in each slot, however many hosts ask."""
+
+    async def run(
+        self, function: Callable[Concatenate[Run, P], Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> bool:
+        """Awaits `function(run, ...)` unless the slot is done, and says whether it did."""
+        check_function(function, is_async=True)
+        return bool(await self._run(lambda this: function(this, *args, **kwargs)))
+
+    def __call__(
+        self, function: Callable[Concatenate[Run, P], Awaitable[T]]
+    ) -> Callable[P, Coroutine[Any, Any, T | None]]:
+        """As a decorator: a call returns what the function does, or None if the slot is done."""
+        check_function(function, is_async=True)
+
+        @functools.wraps(function)
+        async def once(*args: P.args, **kwargs: P.kwargs) -> T | None:
+            results = await self._run(lambda this: function(this, *args, **kwargs))
+            return results[0] if results else None
+
+        return once
+
+    async def _run(self, function: Callable[[Run], Awaitable[T]]) -> list[T]:
+        this = Run(self._core, self._io, ONCE, self.key, self._fields(), self._timeout, self._on_lost)
+        claim = this._new_claim(is_block=True)
+        try:
+            if not await this._begin(claim):
+                return []
+            guard = _Guard(claim)
+            try:
+                result = await function(this)
+            except BaseException as error:
+                guard.end(error)
+                if not isinstance(error, GeneratorExit):
+                    await this._fail(claim, error)
+                raise
+            guard.end(None)
+            await this._succeed(claim, result)
+            return [result]
+        finally:
+            this._drop(claim)
+
+
+class Watch(Generic[T]):
+    """An iterator that outlasts proxies and leaders. It ends when it or its client is closed."""
+
+    def __init__(self, source: Source[T], io: Io) -> None:
+        self._source = source
+        self._io = io
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        if (item := await self._source.next(self._io)) is None:
+            raise StopAsyncIteration
+        return item
+
+    async def aclose(self) -> None:
+        """Ends the iteration, from any task."""
+        self._source.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+
+class Client(BaseClient):
+    """`palisade.Client` for any number of tasks and event loops. `on_lost` runs on the loop, and may be async."""
+
+    @functools.cached_property
+    def _io(self) -> Io:
+        return Asyncio()
+
+    def lock(
+        self,
+        key: str,
+        *,
+        resource: str | None = None,
+        advisory: bool = False,
+        shared: bool = False,
+        timeout: float | None = None,
+        on_lost: Callable[[Lock], object] | None = None,
+    ) -> Lock:
+        """A lock that is not yet acquired. It protects a `resource`, or is `advisory`."""
+        return Lock(self._core, self._io, ACQUIRE, key, lock_fields(resource, advisory, shared), timeout, on_lost)
+
+    def elect(
+        self,
+        key: str,
+        value: str | bytes = "",
+        *,
+        timeout: float | None = None,
+        on_lost: Callable[[Election], object] | None = None,
+    ) -> Election:
+        """A candidacy: `async with` waits until it leads. Others read `value` by `leader`."""
+        return Election(self._core, self._io, CAMPAIGN, key, value_field(value), timeout, on_lost)
+
+    def register(
+        self,
+        key: str,
+        value: str | bytes,
+        *,
+        timeout: float | None = None,
+        on_lost: Callable[[Registration], object] | None = None,
+    ) -> Registration:
+        """An ephemeral key: `async with` puts it, as soon as nobody else has it, and deletes it."""
+        return Registration(self._core, self._io, PUT, key, value_field(value), timeout, on_lost)
+
+    def once(
+        self,
+        key: str,
+        *,
+        slot: str | Callable[[], str],
+        tries: int = 2,
+        timeout: float | None = 3600.0,
+        on_lost: Callable[[Run], object] | None = None,
+    ) -> Job:
+        """A job, to decorate a function with or to `run` one. `slot` is "day", "hour", "week" or a name."""
+        return Job(self._core, self._io, key, slot, tries, timeout, on_lost)
+
+    def follow(self, prefix: str) -> Watch[dict[str, str]]:
+        """The ephemeral keys with this prefix and their values: now, and anew after each change."""
+        return Watch(Members(self._core, prefix), self._io)
+
+    def watch(self, key: str | None = None, *, prefix: str | None = None, cursor: str | None = None) -> Watch[Event]:
+        """The present state of locks, keys and notes and then each change, or only the changes behind a `cursor`."""
+        return Watch(Stream(self._core, key, prefix, cursor), self._io)
+
+    async def get(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
+        """The value of an ephemeral key."""
+        return await _reads.get(self._core(), self._io, key, consistency)
+
+    async def list_keys(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> dict[str, str]:
+        """The ephemeral keys with this prefix and their values. Each 1,000 are one read."""
+        return await _reads.list_keys(self._core(), self._io, prefix, consistency)
+
+    async def leader(self, key: str, *, consistency: Consistency = "linearizable") -> Leader | None:
+        """Who leads an election."""
+        return await _reads.leader(self._core(), self._io, key, consistency)
+
+    async def describe(self, key: str, *, consistency: Consistency = "linearizable") -> Description:
+        """Who holds a lock, and how many wait."""
+        return await _reads.describe(self._core(), self._io, key, consistency)
+
+    async def get_note(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
+        """The note of a lock, election or job."""
+        return await _reads.get_note(self._core(), self._io, key, consistency)
+
+    async def runs(self, key: str, *, consistency: Consistency = "linearizable") -> list[RunRecord]:
+        """The slots of a job, newest first."""
+        return await _reads.runs(self._core(), self._io, key, consistency)
+
+    async def aclose(self) -> None:
+        """Gives up all that the client holds, and ends its waits and watches. The end of the program does so too."""
+        await self._core().close(self._io)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+
+class _DefaultClient(Client):
+    """Shares its session with the functions of `palisade`."""
+
+    def __init__(self) -> None:
+        self._core = DEFAULT
+
+
+_default = _DefaultClient()
+lock = _default.lock
+elect = _default.elect
+register = _default.register
+once = _default.once
+follow = _default.follow
+watch = _default.watch
+get = _default.get
+list_keys = _default.list_keys
+leader = _default.leader
+describe = _default.describe
+get_note = _default.get_note
+runs = _default.runs

@@ -1,0 +1,182 @@
+"""Fenced writes to PostgreSQL (psycopg 2 and 3) and SQLite.
+
+The tables and statements are those of the crate `palisade-fence`, so writers in any language fence each other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from typing import Any, NamedTuple, Protocol, TypeVar
+
+from ._errors import Error, Superseded
+from ._records import Fence
+
+__all__ = ["admit", "create_tables", "fenced", "first_time"]
+
+Cursor_co = TypeVar("Cursor_co", covariant=True)
+Cursor = TypeVar("Cursor")
+
+
+class Connection(Protocol[Cursor_co]):
+    def cursor(self) -> Cursor_co: ...
+
+
+class _Dialect(NamedTuple):
+    tables: tuple[str, ...]
+    admit: str
+    record: str
+
+
+_POSTGRES = _Dialect(
+    tables=(
+        # Two that create the same table at once collide, in spite of IF NOT EXISTS.
+        "SELECT pg_advisory_xact_lock(hashtext('palisade_floor'))",
+        "CREATE TABLE IF NOT EXISTS palisade_floor (key text PRIMARY KEY, floor bigint NOT NULL)",
+        """CREATE TABLE IF NOT EXISTS palisade_operation (
+    resource text, id text, epoch bigint NOT NULL, done_at timestamptz NOT NULL DEFAULT now(),
+    PRIMARY KEY (resource, id))""",
+    ),
+    admit="""INSERT INTO palisade_floor AS f (key, floor) VALUES (%s, %s)
+ON CONFLICT (key) DO UPDATE SET floor = greatest(f.floor, excluded.floor) WHERE f.floor <= %s""",
+    record="""INSERT INTO palisade_operation (resource, id, epoch) VALUES (%s, %s, %s)
+ON CONFLICT (resource, id) DO NOTHING""",
+)
+
+_SQLITE = _Dialect(
+    tables=(
+        """CREATE TABLE IF NOT EXISTS palisade_floor (
+    key TEXT PRIMARY KEY NOT NULL, floor INTEGER NOT NULL CHECK (typeof(floor) = 'integer'))""",
+        """CREATE TABLE IF NOT EXISTS palisade_operation (
+    resource TEXT NOT NULL, id TEXT NOT NULL, epoch INTEGER NOT NULL CHECK (typeof(epoch) = 'integer'),
+    done_at TEXT NOT NULL DEFAULT current_timestamp, PRIMARY KEY (resource, id))""",
+    ),
+    admit="""INSERT INTO palisade_floor (key, floor) VALUES (?, ?)
+ON CONFLICT (key) DO UPDATE SET floor = max(floor, excluded.floor) WHERE floor <= ?""",
+    record="""INSERT INTO palisade_operation (resource, id, epoch) VALUES (?, ?, ?)
+ON CONFLICT (resource, id) DO NOTHING""",
+)
+
+# States of a transaction in libpq.
+_IDLE, _FAILED = 0, 3
+
+
+def create_tables(connection: Connection[Any]) -> None:
+    """Creates `palisade_floor` and `palisade_operation`, unless the database has them, and commits."""
+    with _transaction(connection) as cursor:
+        for statement in _dialect(connection).tables:
+            cursor.execute(statement)
+
+
+@contextmanager
+def fenced(connection: Connection[Cursor], fence: str) -> Iterator[Cursor]:
+    """A transaction that begins by checking the fence. It commits at the end of the block, or rolls back.
+
+    Raises `Superseded`, without running the block, if a later holder has written.
+    """
+    with _transaction(connection) as cursor:
+        admit(cursor, fence)
+        yield cursor
+
+
+def admit(cursor: Any, fence: str) -> None:
+    """Checks the fence in a transaction of your own, before anything else. At `Superseded`, roll that back."""
+    shown, dialect = Fence(fence), _dialect(cursor.connection)
+    _check_transaction(cursor.connection)
+    cursor.execute(dialect.admit, (shown.key, shown.barrier, shown.epoch))
+    _check_admitted(cursor, shown)
+
+
+def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
+    """Puts an operation on record in a fenced transaction. False means that it was done before: skip the write."""
+    dialect = _dialect(cursor.connection)
+    _check_transaction(cursor.connection)
+    cursor.execute(dialect.record, (resource, operation, Fence(fence).epoch))
+    return bool(cursor.rowcount == 1)
+
+
+@asynccontextmanager
+async def fenced_async(connection: Any, fence: str) -> AsyncIterator[Any]:
+    """`palisade.fenced` for an `AsyncConnection` of psycopg 3."""
+    shown = Fence(fence)
+    if not hasattr(connection, "__aenter__") or not hasattr(connection, "pgconn"):
+        raise TypeError("palisade.aio.fenced takes an AsyncConnection of psycopg 3; for others, use palisade.fenced")
+    _check_idle(connection)
+    async with connection.transaction(), connection.cursor() as cursor:
+        await cursor.execute(_POSTGRES.admit, (shown.key, shown.barrier, shown.epoch))
+        _check_admitted(cursor, shown)
+        yield cursor
+        _check_sound(connection)
+
+
+def _dialect(connection: Any) -> _Dialect:
+    if hasattr(connection, "__aenter__"):
+        raise TypeError("this connection is async: use palisade.aio.fenced")
+    if hasattr(connection, "in_transaction"):
+        return _SQLITE
+    if hasattr(getattr(connection, "info", None), "transaction_status"):
+        return _POSTGRES
+    raise TypeError(f"expected a connection of psycopg, psycopg2 or sqlite3, not {type(connection).__name__}")
+
+
+def _is_open(connection: Any) -> bool:
+    if hasattr(connection, "in_transaction"):
+        return bool(connection.in_transaction)
+    return bool(connection.info.transaction_status != _IDLE)
+
+
+def _check_idle(connection: Any) -> None:
+    if _is_open(connection):
+        raise RuntimeError("a transaction is open: commit it first, or check the fence in it by palisade.sql.admit")
+
+
+def _check_transaction(connection: Any) -> None:
+    commits_each = getattr(connection, "autocommit", None) is True or (
+        _dialect(connection) is _SQLITE and connection.isolation_level is None
+    )
+    if commits_each and not _is_open(connection):
+        raise RuntimeError("outside of a transaction a fence protects nothing: use palisade.fenced")
+
+
+def _check_admitted(cursor: Any, fence: Fence) -> None:
+    if cursor.rowcount != 1:
+        raise Superseded(f"{fence} is superseded: {fence.key!r} was granted anew. Stop; do not repeat the write")
+
+
+def _check_sound(connection: Any) -> None:
+    """PostgreSQL answers the COMMIT of a failed transaction by rolling back, without an error."""
+    if not hasattr(connection, "in_transaction") and connection.info.transaction_status == _FAILED:
+        raise Error("a statement of the fenced transaction has failed, so nothing is written")
+
+
+@contextmanager
+def _transaction(connection: Any) -> Iterator[Any]:
+    is_sqlite = _dialect(connection) is _SQLITE
+    # Otherwise the driver begins and ends transactions, and must be told.
+    by_statements = getattr(connection, "autocommit", None) is not False
+    # With autocommit=False, sqlite3 always has a transaction open.
+    if by_statements or not is_sqlite:
+        _check_idle(connection)
+    with closing(connection.cursor()) as cursor:
+        try:
+            if by_statements and is_sqlite:
+                # With less, a power failure can take back a commit, and its floor.
+                cursor.execute("PRAGMA synchronous = EXTRA")
+            if by_statements:
+                cursor.execute("BEGIN IMMEDIATE" if is_sqlite else "BEGIN")
+            yield cursor
+            _check_sound(connection)
+            _end(connection, "commit", by_statements)
+        except BaseException:
+            # A broken connection has rolled back, and the first error says why.
+            with suppress(Exception):
+                _end(connection, "rollback", by_statements)
+            raise
+
+
+def _end(connection: Any, how: str, by_statement: bool) -> None:
+    if not by_statement:
+        getattr(connection, how)()
+    elif _is_open(connection):
+        with closing(connection.cursor()) as cursor:
+            cursor.execute(how)

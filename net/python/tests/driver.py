@@ -1,0 +1,236 @@
+"""The driver of the conformance suite: `driver.py sync` or `driver.py aio`, with commands on stdin."""
+
+import asyncio
+import ctypes
+import json
+import signal
+import sys
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+import palisade
+
+KINDS = {
+    palisade.Busy: "busy",
+    palisade.LockLost: "lost",
+    palisade.Unavailable: "unavailable",
+    palisade.NotAllowed: "not_allowed",
+    palisade.Unauthenticated: "unauthenticated",
+    asyncio.CancelledError: "cancelled",
+    KeyboardInterrupt: "cancelled",
+}
+
+
+class Failed(Exception):
+    """What the body of a job raises when it is told to."""
+
+
+class Driver:
+    """The commands. `call` runs a method of the client in the manner of the API under test."""
+
+    def __init__(self):
+        self.held = {}
+        self.waits = {}
+        self.views = {}
+        self.followers = []
+        self.changed = asyncio.Condition()
+
+    async def op_client(self, ttl_ms=None, owner=None, tied=False):
+        self.client = self.api.Client(ttl=(ttl_ms or 30_000) / 1000, owner=owner, tied=bool(tied))
+
+    async def op_lock(self, name, key, shared=False, timeout_ms=None):
+        timeout = None if timeout_ms is None else timeout_ms / 1000
+        return await self.take(name, self.client.lock(key, resource=f"test://{key}", shared=shared, timeout=timeout))
+
+    async def op_elect(self, name, key, value, timeout_ms=None):
+        timeout = None if timeout_ms is None else timeout_ms / 1000
+        return await self.take(name, self.client.elect(key, value, timeout=timeout))
+
+    async def take(self, name, claim):
+        self.held[name] = claim
+        await self.enter(name, claim)
+        return {"fence": claim.fence, "epoch": str(claim.epoch), "note": claim.note}
+
+    async def op_put(self, name, key, value):
+        self.held[name] = self.client.register(key, value, timeout=0)
+        await self.enter(name, self.held[name])
+
+    async def op_cancel(self, name):
+        if cancel := self.waits.pop(name, None):
+            cancel()
+
+    async def op_valid(self, name):
+        remaining = self.held[name].remaining
+        return {"valid": remaining > 0, "remaining_ms": int(remaining * 1000)}
+
+    async def op_await_lost(self, name):
+        await self.call(self.held[name].lost.wait)
+
+    async def op_release(self, name):
+        await self.call(self.held[name].release)
+
+    async def op_set_note(self, name, value):
+        await self.call(self.held[name].set_note, value)
+
+    async def op_proclaim(self, name, value):
+        await self.call(self.held[name].proclaim, value)
+
+    async def op_leader(self, key):
+        leader = await self.call(self.client.leader, key)
+        return {"value": leader and leader.value}
+
+    async def op_get(self, key):
+        return {"value": await self.call(self.client.get, key)}
+
+    async def op_once(self, key, slot, fail=False):
+        try:
+            return {"ran": await self.call(self.client.once(key, slot=slot).run, self.body, fail)}
+        except Failed:
+            return {"ran": True}
+        except palisade.GivenUp:
+            return {"ran": False}
+
+    async def op_follow(self, name, prefix):
+        async def follow(views):
+            try:
+                while (view := await self.next(views)) is not None:
+                    await self.show(name, view)
+            except palisade.Error as error:
+                await self.show(name, error)
+
+        self.followers.append(asyncio.create_task(follow(self.client.follow(prefix))))
+
+    async def show(self, name, view):
+        async with self.changed:
+            self.views[name] = view
+            self.changed.notify_all()
+
+    async def op_members(self, name, equal):
+        async with self.changed:
+            while (view := self.views.get(name)) != equal:
+                if isinstance(view, Exception):
+                    raise view
+                await self.changed.wait()
+
+    async def answer(self, command):
+        number, op = command.pop("id"), command.pop("op")
+        try:
+            result = await getattr(self, f"op_{op}")(**command) or {}
+        except (Exception, asyncio.CancelledError) as error:
+            kind = next((kind for type_, kind in KINDS.items() if isinstance(error, type_)), "other")
+            result = {"error": kind, "message": f"{type(error).__name__}: {error}"}
+        print(json.dumps({"id": number, **result}), flush=True)
+
+    async def serve(self):
+        commands = set()
+        while line := await in_thread(sys.stdin.buffer.readline):
+            commands.add(task := asyncio.create_task(self.answer(json.loads(line))))
+            task.add_done_callback(commands.discard)
+
+
+class Asyncio(Driver):
+    api = palisade.aio
+
+    async def call(self, method, *arguments):
+        return await method(*arguments)
+
+    async def enter(self, name, claim):
+        self.waits[name] = asyncio.current_task().cancel
+        try:
+            await claim.__aenter__()
+        finally:
+            self.waits.pop(name, None)
+
+    async def next(self, views):
+        return await anext(views, None)
+
+    async def body(self, run, fail):
+        if fail:
+            raise Failed
+
+    async def op_close(self):
+        await self.client.aclose()
+
+
+class Blocking(Driver):
+    """Each command has a thread. Only the main thread gets Ctrl-C, so `cancel` raises KeyboardInterrupt in another."""
+
+    api = palisade
+
+    async def call(self, method, *arguments):
+        return await in_thread(method, *arguments)
+
+    async def enter(self, name, claim):
+        gate = threading.Lock()
+        state = {"thread": None, "cancelled": False}
+
+        def cancel():
+            with gate:
+                state["cancelled"] = True
+                if state["thread"]:
+                    ident = ctypes.c_ulong(state["thread"])
+                    ctypes.pythonapi.PyThreadState_SetAsyncExc(ident, ctypes.py_object(KeyboardInterrupt))
+                    # The signal ends the system call, and Python then raises the exception.
+                    signal.pthread_kill(state["thread"], signal.SIGUSR1)
+
+        def enter():
+            try:
+                with gate:
+                    if state["cancelled"]:
+                        raise KeyboardInterrupt
+                    state["thread"] = threading.get_ident()
+                try:
+                    claim.__enter__()
+                finally:
+                    with gate:
+                        state["thread"] = None
+            except KeyboardInterrupt:
+                # It may have come just after the grant, where a program would be inside its block.
+                if claim.valid:
+                    claim.release()
+                raise asyncio.CancelledError from None
+
+        self.waits[name] = cancel
+        try:
+            await in_thread(enter)
+        finally:
+            self.waits.pop(name, None)
+
+    async def next(self, views):
+        return await in_thread(next, views, None)
+
+    def body(self, run, fail):
+        if fail:
+            raise Failed
+
+    async def op_close(self):
+        await in_thread(self.client.close)
+
+
+async def in_thread(function, *arguments):
+    """Unlike `asyncio.to_thread`, on a new daemon thread, which is gone when this returns."""
+    loop, done, outcome = asyncio.get_running_loop(), asyncio.Event(), {}
+
+    def work():
+        try:
+            outcome["result"] = function(*arguments)
+        except BaseException as error:
+            outcome["error"] = error
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(done.set)
+
+    thread = threading.Thread(target=work, daemon=True)
+    thread.start()
+    await done.wait()
+    thread.join()
+    if "error" in outcome:
+        raise outcome["error"]
+    return outcome["result"]
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGUSR1, lambda *_: None)
+    asyncio.run({"sync": Blocking, "aio": Asyncio}[sys.argv[1]]().serve())

@@ -1,0 +1,143 @@
+"""The cluster of the tests, programs that use it, and servers that misbehave."""
+
+import json
+import os
+import socket
+import subprocess
+import sys
+import textwrap
+import threading
+import time
+import unittest
+import uuid
+from concurrent.futures import Future
+from contextlib import suppress
+from pathlib import Path
+
+import palisade
+
+ROOT = Path(__file__).resolve().parents[1]
+# Far longer than anything takes. It only turns a hang into a failure.
+PATIENCE = 60
+HOUR = 3600
+
+
+def skip(why):
+    print(f"SKIPPED: {why}", file=sys.stderr)
+    raise unittest.SkipTest(why)
+
+
+def until(condition):
+    deadline = time.monotonic() + PATIENCE
+    while not (result := condition()):
+        assert time.monotonic() < deadline, "it never happened"
+        time.sleep(0.01)
+    return result
+
+
+def in_thread(function, *arguments):
+    future = Future()
+
+    def work():
+        try:
+            future.set_result(function(*arguments))
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=work, daemon=True).start()
+    return future
+
+
+def operate(*arguments):
+    command = [os.environ.get("PALISADE_BIN", "palisade"), *map(str, arguments), "--reason", "a test"]
+    subprocess.run(command, check=True, capture_output=True, timeout=PATIENCE)
+
+
+class Programs:
+    def start(self, *arguments, **variables):
+        environment = {**os.environ, "PYTHONPATH": str(ROOT), **variables}
+        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+        program = subprocess.Popen([sys.executable, "-u", *map(str, arguments)], env=environment, text=True, **pipes)
+        watchdog = threading.Timer(PATIENCE, program.kill)
+        watchdog.start()
+        self.addCleanup(program.__exit__, None, None, None)
+        self.addCleanup(program.kill)
+        self.addCleanup(watchdog.cancel)
+        return program
+
+    def script(self, source, **variables):
+        return self.start("-c", textwrap.dedent(source), **variables)
+
+    def output(self, program):
+        """What a program prints that ends well, and without a word on stderr."""
+        out, err = program.communicate()
+        self.assertEqual((program.returncode, err), (0, ""), out)
+        return out
+
+
+class WithCluster(Programs):
+    """With a TTL of an hour, whatever is freed during a test was released."""
+
+    def setUp(self):
+        if "PALISADE_URL" not in os.environ:
+            skip("PALISADE_URL names no cluster")
+        self.key = f"python/{uuid.uuid4().hex}"
+        self.client = self.new_client()
+        self.rival = self.new_client(owner="rival")
+
+    def new_client(self, *arguments, ttl=HOUR, **options):
+        client = palisade.Client(*arguments, ttl=ttl, **options)
+        self.addCleanup(client.close)
+        return client
+
+    def lock(self, client=None, **options):
+        return (client or self.client).lock(self.key, advisory=True, **options)
+
+    def claims(self, key=None):
+        seen = self.rival.describe(key or self.key)
+        return seen.holding, seen.waiting
+
+    def until_claims(self, holding, waiting):
+        until(lambda: self.claims() == (holding, waiting))
+
+    def force(self, held):
+        operate("force-release", held.key, "--epoch", held.epoch)
+
+    def script(self, source, **variables):
+        return super().script(f"KEY = {self.key!r}\n" + textwrap.dedent(source), **variables)
+
+
+def response(body, status=200):
+    text = json.dumps(body).encode()
+    return b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(text), text)
+
+
+class Server:
+    """Answers each request by the bytes that `answer(path, body)` returns, and closes the connection at None."""
+
+    def __init__(self, test, answer, keep_alive=True, tls=None):
+        self.heads = []
+        self.connections = 0
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.url = f"127.0.0.1:{self._listener.getsockname()[1]}"
+        test.addCleanup(self._listener.close)
+        test.addCleanup(self._listener.shutdown, socket.SHUT_RDWR)
+        in_thread(self._accept, answer, keep_alive, tls)
+
+    def _accept(self, *how):
+        while True:
+            connection, _ = self._listener.accept()
+            self.connections += 1
+            in_thread(self._serve, connection, *how)
+
+    def _serve(self, connection, answer, keep_alive, tls):
+        if tls:
+            connection = tls.wrap_socket(connection, server_side=True)
+        with suppress(OSError), connection, connection.makefile("rb") as requests:
+            while line := requests.readline():
+                head = dict(field.decode().strip().split(": ", 1) for field in iter(requests.readline, b"\r\n"))
+                self.heads.append(head)
+                reply = answer(line.split()[1].decode(), json.loads(requests.read(int(head["Content-Length"]))))
+                connection.sendall(reply or b"")
+                if reply is None or not keep_alive:
+                    return

@@ -1,0 +1,153 @@
+import asyncio
+import os
+import sys
+import threading
+import unittest
+
+import palisade
+
+from .support import HOUR, PATIENCE, WithCluster, operate
+
+
+class Tasks(WithCluster, unittest.TestCase):
+    def run_with(self, main, ttl=HOUR):
+        async def within():
+            async with palisade.aio.Client(ttl=ttl) as client:
+                return await asyncio.wait_for(main(client), PATIENCE * 2)
+
+        return asyncio.run(within())
+
+    def test_a_loss_cancels_the_block_which_raises_lock_lost(self):
+        async def main(client):
+            told = asyncio.Queue()
+            with self.assertRaisesRegex(palisade.LockLost, "by force"):
+                async with self.lock(client, on_lost=told.put) as lock:
+                    self.force(lock)
+                    await asyncio.Event().wait()
+            self.assertIs(await told.get(), lock)
+            if sys.version_info >= (3, 11):
+                self.assertEqual(asyncio.current_task().cancelling(), 0)
+
+        self.run_with(main, ttl=3)
+
+    def test_a_lost_session_cancels_nested_blocks_and_jobs_once(self):
+        async def main(client):
+            @client.once(self.key + "/job", slot="a")
+            async def job(run):
+                async with self.lock(client):
+                    operate("evict", (await client.describe(self.key)).holders[0].session_id)
+                    await asyncio.Event().wait()
+
+            with self.assertRaisesRegex(palisade.LockLost, "evicted"):
+                await job()
+            self.assertTrue(await self.lock(client).acquire())
+
+        self.run_with(main, ttl=3)
+
+    def test_a_cancellation_at_any_step_is_passed_on_and_leaves_nothing(self):
+        async def main(client):
+            @self.lock(client)
+            async def work():
+                async with client.register(self.key, "v"):
+                    pass
+
+            class Stepped:
+                """Cancels its task when the work is suspended for the n-th time."""
+
+                def __init__(self, steps):
+                    self.steps = steps
+
+                def __await__(self):
+                    inner = work().__await__()
+                    try:
+                        waited = next(inner)
+                        while True:
+                            self.steps -= 1
+                            if self.steps == 0:
+                                asyncio.current_task().cancel()
+                            try:
+                                yield waited
+                            except asyncio.CancelledError as error:
+                                waited = inner.throw(error)
+                            else:
+                                waited = next(inner)
+                    except StopIteration:
+                        return
+
+            await work()
+            for steps in range(1, 100):
+                stepped = Stepped(steps)
+                await asyncio.wait([task := asyncio.ensure_future(stepped)])
+                self.assertEqual(task.cancelled(), stepped.steps <= 0)
+                await asyncio.to_thread(self.until_claims, 0, 0)
+                while await client.get(self.key):
+                    pass
+                if not task.cancelled():
+                    return steps
+            raise AssertionError("the work never ends")
+
+        self.assertGreater(self.run_with(main), 4)
+
+    def test_many_tasks_wait_for_one_key_without_a_thread_or_a_socket_each(self):
+        async def main(client):
+            async def work():
+                async with lock:
+                    sockets.append(len(os.listdir("/dev/fd")))
+                    return lock.epoch
+
+            lock, sockets = self.lock(client), [len(os.listdir("/dev/fd"))]
+            self.assertEqual(len(set(await asyncio.gather(*(work() for _ in range(300))))), 300)
+            self.assertLess(max(sockets) - sockets[0], 50)
+
+        self.run_with(main)
+
+    def test_a_client_holds_and_awaits_as_many_keys_as_a_session_can(self):
+        async def main(client):
+            keys = [f"{self.key}/{number}" for number in range(1000)]
+            threads, sockets = threading.active_count(), len(os.listdir("/dev/fd"))
+            async with palisade.aio.Client(ttl=HOUR) as first:
+                await asyncio.gather(*(first.lock(key, advisory=True).acquire() for key in keys))
+                with self.assertRaisesRegex(palisade.Refused, "a further client"):
+                    await self.lock(first).acquire()
+                waiters = asyncio.gather(*(client.lock(key, advisory=True).acquire() for key in keys))
+                while not (await first.describe(keys[-1])).waiting:
+                    pass
+                self.assertLess(threading.active_count() - threads, 10)
+                self.assertLess(len(os.listdir("/dev/fd")) - sockets, 250)
+            self.assertTrue(all(await waiters))
+
+        self.run_with(main)
+
+    def test_thousands_of_tasks_pass_through_one_session(self):
+        async def main(client):
+            async def work(number):
+                async with client.lock(f"{self.key}/{number}", advisory=True) as lock:
+                    return lock.valid
+
+            self.assertTrue(all(await asyncio.gather(*map(work, range(3000)))))
+
+        self.run_with(main)
+
+    def test_a_list_has_all_pages(self):
+        async def main(client):
+            keys = [f"{self.key}/{number}" for number in range(1001)]
+            with self.client.register(keys[0], "v"):
+                await asyncio.gather(*(client.register(key, "v").acquire() for key in keys[1:]))
+                self.assertEqual(await client.list_keys(self.key), dict.fromkeys(keys, "v"))
+
+        self.run_with(main)
+
+    def test_a_client_serves_one_event_loop_after_the_other(self):
+        client = palisade.aio.Client(ttl=HOUR)
+        lock, views = client.register(self.key, "v"), client.follow(self.key)
+
+        async def until_view(wanted):
+            async for view in views:
+                if view == wanted:
+                    return True
+            return False
+
+        self.assertTrue(asyncio.run(lock.acquire()) and asyncio.run(until_view({self.key: "v"})))
+        asyncio.run(lock.release())
+        self.assertTrue(asyncio.run(until_view({})))
+        asyncio.run(client.aclose())

@@ -1,0 +1,122 @@
+"""Arguments, variables and files as people give them."""
+
+import os
+import pickle
+import time
+import unittest
+from unittest import mock
+
+import palisade
+from palisade import _slots
+from palisade._settings import endpoints
+
+from .support import Programs
+
+
+class Urls(unittest.TestCase):
+    def test_they_are_read_as_they_are_typed(self):
+        for typed, meant in [
+            (" a:1 , HTTP://B:2/ ,,a:1", "http://a:1 http://b:2"),
+            ("https://a, http://a", "https://a:443 http://a:80"),
+            ("[::1]:7701", "http://[::1]:7701"),
+            ("https://a/palisade/", "https://a:443/palisade"),
+            (["unix:/run/a b.sock", "unix:///run/p.sock/"], "unix:/run/a b.sock unix:/run/p.sock"),
+        ]:
+            self.assertEqual(" ".join(map(str, endpoints(typed))), meant)
+
+    def test_what_is_none_is_refused(self):
+        for typed in ["", ",", "ftp://a", "a:port", "a:0", "a:70000", "a:1 b:2", "unix:p", "a/\r\nX: y", "a?b", "::1"]:
+            with self.assertRaisesRegex(ValueError, "URL"):
+                palisade.Client(typed)
+
+    def test_a_password_is_refused_and_not_shown(self):
+        with self.assertRaises(ValueError) as caught:
+            palisade.Client("https://me:hunter2@a")
+        self.assertNotIn("hunter2", str(caught.exception))
+
+
+class Arguments(unittest.TestCase):
+    def test_mistakes_are_named_before_anything_is_sent(self):
+        def generator():
+            yield
+
+        async def coroutine():
+            pass
+
+        client = palisade.Client("a:1")
+        for words, mistake in [
+            ("in seconds", lambda: palisade.Client(ttl=30_000)),
+            ("unix:", lambda: palisade.Client("a:1", tied=True)),
+            ("unencrypted", lambda: palisade.Client("localhost:1,127.0.0.1.example:1", token="t")),
+            ("one line", lambda: palisade.Client("localhost:1", token="a\r\nX: y")),
+            ("token file", lambda: palisade.Client("localhost:1", token_file="/no/such/file")),
+            ("authorities", lambda: palisade.Client("https://a", authorities=__file__)),
+            ("advisory", lambda: client.lock("k")),
+            ("advisory", lambda: client.lock("k", resource="r", advisory=True)),
+            ("timeout", lambda: client.lock("k", advisory=True, timeout=-1)),
+            ("timeout", lambda: client.lock("k", advisory=True).acquire(False, 1)),
+            ("not been acquired", lambda: client.lock("k", advisory=True).fence),
+            ("generator", lambda: client.lock("k", advisory=True)(generator)),
+            ("palisade.aio", lambda: client.lock("k", advisory=True)(coroutine)),
+            ("palisade.aio", lambda: client.once("k", slot="day")(coroutine)),
+            ("str or bytes", lambda: client.register("k", 80)),
+            ("key or prefix", client.watch),
+        ]:
+            with self.assertRaisesRegex((ValueError, TypeError, RuntimeError), words):
+                mistake()
+
+
+class Slots(unittest.TestCase):
+    def test_a_name_that_was_meant_to_change_is_refused(self):
+        for miss in ["", " ", "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "$(date)", "%F"]:
+            with self.assertRaises(ValueError):
+                palisade.once("job", slot=miss)
+        for name in ["2026-03-01", "7", "v1.4", "add-index", "day-1", "123456d"]:
+            self.assertEqual(_slots.resolve(name), name)
+
+    def test_periods_are_those_of_the_command_line(self):
+        new_year, end_of_summer = 1_798_758_000, 1_792_890_000
+        self.addCleanup(time.tzset)
+        with mock.patch.dict(os.environ, TZ="CET-1CEST,M3.5.0,M10.5.0/3"):
+            time.tzset()
+            for period, at, slot in [
+                ("day", new_year - 1, "2026-12-31"),
+                ("day", new_year, "2027-01-01"),
+                ("week", new_year, "2026-W53"),
+                ("week", new_year + 3 * 86_400, "2027-W01"),
+                ("hour", end_of_summer - 1, "2026-10-25T02+0200"),
+                ("hour", end_of_summer, "2026-10-25T02+0100"),
+            ]:
+                self.assertEqual(_slots.resolve(period, at), slot)
+
+
+class Fences(unittest.TestCase):
+    def test_they_are_read_as_the_cluster_writes_them(self):
+        for text, key in [("a@b@12/7", "a@b"), ("schl%C3%BCssel%4012/7", "schlüssel"), ("100%25@12/7", "100%25")]:
+            fence = pickle.loads(pickle.dumps(palisade.Fence(text)))
+            self.assertEqual((fence, fence.key, fence.epoch, fence.barrier), (text, key, 12, 7))
+
+    def test_what_is_none_is_refused(self):
+        for text in ["", "a", "a@1", "@1/1", "a@1/2", "a@0/0", "a@+1/1", f"a@{2**63}/1", "a@1/1 ", "%FF%401/1"]:
+            with self.assertRaises(ValueError):
+                palisade.Fence(text)
+
+
+class Import(Programs, unittest.TestCase):
+    def test_it_loads_nothing_heavy_reads_no_variable_and_starts_no_thread(self):
+        source = """
+            import sys, threading
+            before = set(sys.modules)
+            import palisade
+            palisade.once("job", slot="day")
+            heavy = {"asyncio", "ssl", "logging", "inspect", "http", "sqlite3"} & set(sys.modules) - before
+            print(heavy, threading.active_count(), palisade.aio.__name__)
+        """
+        self.assertEqual(self.output(self.script(source, PALISADE_URL="ftp://x")), "set() 1 palisade.aio\n")
+
+    def test_both_apis_have_the_same_functions(self):
+        def methods(client):
+            return {name for name in dir(client) if not name.startswith("_")} - {"close", "aclose"}
+
+        self.assertEqual(methods(palisade.Client), methods(palisade.aio.Client))
+        self.assertLessEqual(methods(palisade.Client), set(palisade.__all__) & set(palisade.aio.__all__))

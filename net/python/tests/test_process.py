@@ -1,0 +1,199 @@
+"""Ctrl-C, fork and exit."""
+
+import itertools
+import os
+import signal
+import sys
+import tempfile
+import unittest
+import warnings
+
+import palisade
+
+from .support import HOUR, ROOT, WithCluster, until
+
+
+class CtrlC(WithCluster, unittest.TestCase):
+    def test_it_ends_a_wait_and_withdraws_it(self):
+        source = """
+            import palisade, signal
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            client = palisade.Client(ttl=3600)
+            try:
+                client.lock(KEY, advisory=True).acquire()
+            except KeyboardInterrupt:
+                input()
+                print(client.describe(KEY).holders[0].owner)
+        """
+        with self.lock(self.rival):
+            program = self.script(source)
+            self.until_claims(1, 1)
+            program.send_signal(signal.SIGINT)
+            self.until_claims(1, 0)
+            program.stdin.write("\n")
+            self.assertEqual(self.output(program), "rival\n")
+
+    def interrupted(self, at, work):
+        """Raises KeyboardInterrupt where Python may: as a function begins, and after one of C. Says whether it did."""
+        steps = itertools.count()
+        package = str(ROOT / "palisade")
+
+        def profile(frame, event, _):
+            # No Python code can guard the first instruction of `__exit__`, and `__del__` passes no exception on.
+            is_guarded = frame.f_code.co_name not in ("__exit__", "close")
+            is_ours = frame.f_code.co_filename.startswith(package)
+            if event in ("call", "c_return") and is_ours and is_guarded and next(steps) == at:
+                raise KeyboardInterrupt
+
+        with warnings.catch_warnings():
+            # About a coroutine or a socket that was made at that very moment.
+            warnings.simplefilter("ignore")
+            try:
+                sys.setprofile(profile)
+                work()
+            except KeyboardInterrupt:
+                return True
+            finally:
+                sys.setprofile(None)
+        self.assertLessEqual(next(steps), at, "the interrupt was swallowed")
+        return False
+
+    def test_at_any_point_of_a_cycle_it_leaves_no_ticket_and_no_half_read_answer(self):
+        def cycle():
+            with self.lock():
+                pass
+
+        cycle()
+        session = self.client._core()._session
+        for at in itertools.count():
+            if not self.interrupted(at, cycle):
+                break
+            until(lambda: not session.tickets)
+            self.assertEqual(self.client.describe(self.key)[3:6], (0, (), 0), at)
+        self.assertGreater(at, 100)
+
+
+class Fork(WithCluster, unittest.TestCase):
+    def script(self, source, **variables):
+        return super().script(source, PYTHONWARNINGS="ignore:This process:DeprecationWarning", **variables)
+
+    def test_a_child_has_no_part_in_its_parents_lock_and_can_take_its_own(self):
+        source = """
+            import os, sys, palisade
+            try:
+                with palisade.lock(KEY, advisory=True) as lock:
+                    if child := os.fork():
+                        os.waitpid(child, 0)
+                        print(lock.valid, palisade.describe(KEY).holding)
+                    else:
+                        print(lock.valid, lock.lost.wait(), palisade.lock(KEY, advisory=True).acquire(False))
+            except palisade.LockLost as error:
+                print("forked" in str(error))
+                with palisade.lock(KEY + "/child", advisory=True):
+                    print(palisade.describe(KEY + "/child").holders[0].owner.endswith(f":{os.getpid()}"))
+        """
+        self.assertEqual(self.output(self.script(source)), "False True False\nTrue\nTrue\nTrue 1\n")
+
+    def test_a_child_waits_for_no_thread_of_its_parent(self):
+        source = """
+            import multiprocessing, threading, palisade
+            client, inside, done = palisade.Client(), threading.Event(), threading.Event()
+
+            def stay_inside():
+                with client._core().mutex:
+                    inside.set()
+                    done.wait()
+
+            def work(number):
+                with client.lock(KEY, advisory=True) as lock:
+                    return lock.fence
+
+            work(0)
+            threading.Thread(target=stay_inside).start()
+            inside.wait()
+            with multiprocessing.get_context("fork").Pool(3) as pool:
+                print(len({fence.epoch for fence in pool.map(work, range(12))}))
+            done.set()
+        """
+        self.assertEqual(self.output(self.script(source)), "12\n")
+
+    def test_a_child_keeps_no_tie_alive(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        url = f"unix:{folder.name}/socket"
+        self.start("-c", "import os, sys; os.execvp(sys.argv[1], sys.argv[1:])", self.binary, "proxy", "--listen", url)
+        source = """
+            import os, sys, palisade
+            palisade.Client(ttl=3600, tied=True, patience=60).lock(KEY, advisory=True).acquire()
+            if not os.fork():
+                print("forked")
+            sys.stdin.read()
+        """
+        program = self.script(source, PALISADE_URL=url)
+        self.assertEqual((program.stdout.readline(), self.claims()), ("forked\n", (1, 0)))
+        program.kill()
+        self.until_claims(0, 0)
+
+    binary = os.environ.get("PALISADE_BIN", "palisade")
+
+
+class Exit(WithCluster, unittest.TestCase):
+    def test_locks_last_until_threads_and_handlers_are_done(self):
+        source = """
+            import atexit, threading
+
+            def report(who):
+                print(who, lock.valid, client.describe(KEY).holding)
+
+            atexit.register(report, "early")
+            import palisade
+            client = palisade.Client(ttl=3600)
+            lock = client.lock(KEY, advisory=True, on_lost=print)
+            lock.acquire()
+            atexit.register(report, "late")
+            threading.Thread(target=lambda: (threading.main_thread().join(), report("thread"))).start()
+        """
+        self.assertEqual(self.output(self.script(source)), "thread True 1\nlate True 1\nearly True 1\n")
+        self.until_claims(0, 0)
+
+    def test_a_handler_can_take_the_first_lock(self):
+        source = """
+            import atexit, palisade
+            atexit.register(lambda: print(palisade.Client(ttl=3600).lock(KEY, advisory=True).acquire()))
+        """
+        self.assertEqual(self.output(self.script(source)), "True\n")
+        self.until_claims(0, 0)
+
+    def test_only_the_lock_under_which_a_daemon_thread_works_is_left_to_the_ttl(self):
+        source = """
+            import threading, palisade
+            client, inside = palisade.Client(ttl=3600), threading.Event()
+
+            def work():
+                with client.lock(KEY, advisory=True), client.register(KEY, "v"):
+                    inside.set()
+                    threading.Event().wait()
+
+            client.lock(KEY + "/main", advisory=True).acquire()
+            threading.Thread(target=work, daemon=True).start()
+            inside.wait()
+            threading.Thread(target=work, daemon=True).start()
+            while not client.describe(KEY).waiting:
+                pass
+        """
+        self.output(self.script(source))
+        self.assertEqual((self.claims(), self.claims(self.key + "/main")), ((1, 0), (0, 0)))
+        self.assertIsNone(self.client.get(self.key))
+
+    def test_a_call_that_keeps_the_gil_beyond_the_ttl_loses_the_lock_and_knows(self):
+        source = """
+            import ctypes, palisade
+            lock = palisade.Client(ttl=2).lock(KEY, advisory=True)
+            print(lock.acquire())
+            ctypes.PyDLL(None).getchar()
+            print(lock.valid)
+        """
+        program = self.script(source)
+        self.assertEqual(program.stdout.readline(), "True\n")
+        with self.lock(palisade.Client(ttl=HOUR)):
+            self.assertEqual(self.output(program), "False\n")

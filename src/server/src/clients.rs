@@ -59,7 +59,7 @@ impl Clients {
                     group.reply(conn, id, Reply::Refused(refusal));
                 }
                 News::Request(conn, id, request) => {
-                    if let Request::Renew { .. } = request {
+                    if let Request::Renew { .. } | Request::RenewWithTokens { .. } = request {
                         self.metrics.renewals.one();
                     }
                     group.request(now, conn, id, request);
@@ -107,6 +107,12 @@ impl Clients {
         match &reply {
             Reply::Opened { .. } | Reply::Attached { .. } => self.queue.keeps(conn),
             Reply::AttachedMany { .. } if group.has_sessions(conn) => self.queue.keeps(conn),
+            Reply::RenewedWithTokens { refused, .. } => {
+                if group.has_sessions(conn) {
+                    self.queue.keeps(conn);
+                }
+                refused.iter().for_each(|(_, refusal)| rights::note_refusal(conn, refusal, sockets));
+            }
             Reply::SessionClosed { .. } if !group.has_sessions(conn) => self.queue.keeps_nothing(conn),
             Reply::Refused(refusal) => rights::note_refusal(conn, refusal, sockets),
             _ => {}

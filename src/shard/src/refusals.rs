@@ -1,6 +1,9 @@
 //! Refusals that several parts of the shard give.
 
-use palisade_types::Refusal;
+use palisade_types::{ConnId, Refusal, Reply, RequestId};
+
+use crate::action::Actions;
+use crate::replica::Replica;
 
 /// This node has too much in hand, and the client should ask again soon.
 pub(crate) const BUSY: Refusal = Refusal::Busy { retry_after_ms: 20 };
@@ -8,4 +11,15 @@ pub(crate) const BUSY: Refusal = Refusal::Busy { retry_after_ms: 20 };
 /// The request can never succeed.
 pub(crate) fn bad(reason: &str) -> Refusal {
     Refusal::BadRequest { reason: reason.into() }
+}
+
+impl Replica {
+    /// Answers a request that was not taken.
+    pub(crate) fn refuse(&mut self, conn: ConnId, id: RequestId, refusal: Refusal, out: &mut Actions) {
+        if matches!(refusal, Refusal::Busy { .. } | Refusal::QuotaExceeded { .. } | Refusal::DiskFull { .. })
+        {
+            self.counters.turned_away += 1;
+        }
+        out.replies.push((conn, id, Reply::Refused(refusal)));
+    }
 }

@@ -6,6 +6,7 @@ use palisade_types::{ConnId, Refusal, Reply, RequestId, Time};
 use palisade_wire::Request;
 
 use crate::action::Actions;
+use crate::lead::Proof;
 use crate::refusals::bad;
 use crate::replica::access::need_of_watch;
 use crate::replica::queries::Read;
@@ -36,17 +37,19 @@ impl Shard {
             (Request::Read { consistency, query }, _) => {
                 self.take_read(now, consistency, Read { conn, id, query, arrived: now }, out)
             }
-            (request, Some(lead)) => lead.take_request(&mut self.replica, now, conn, id, request),
+            (Request::WithToken { token, request }, Some(lead)) => {
+                lead.take_with_token(&mut self.replica, now, (conn, id), token, *request)
+            }
+            (Request::RenewWithTokens { sessions }, Some(lead)) => {
+                lead.take_renewals(&self.replica, now, (conn, id), sessions)
+            }
+            (request, Some(lead)) => {
+                lead.take_request(&mut self.replica, now, conn, id, Proof::Attachment, request)
+            }
             (_, None) => Err(Refusal::NotLeader { leader: self.replica.leader_hint() }),
         };
         if let Err(refusal) = taken {
-            if matches!(
-                refusal,
-                Refusal::Busy { .. } | Refusal::QuotaExceeded { .. } | Refusal::DiskFull { .. }
-            ) {
-                self.replica.counters.turned_away += 1;
-            }
-            out.replies.push((conn, id, Reply::Refused(refusal)));
+            self.replica.refuse(conn, id, refusal, out);
         }
     }
 

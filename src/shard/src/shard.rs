@@ -90,7 +90,7 @@ impl Shard {
             Input::ConnClosed { conn } => {
                 self.replica.clients.close(conn);
                 if let Some(lead) = &mut self.lead {
-                    lead.attachments.close(conn);
+                    lead.on_closed(conn);
                 }
                 self.watches.close(conn);
             }

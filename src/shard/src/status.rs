@@ -92,9 +92,9 @@ impl Shard {
         &self.replica.raft
     }
 
-    /// Whether a session is attached to this connection.
+    /// Whether a session is attached to this connection, or it has opened or renewed any by their tokens.
     pub fn has_sessions(&self, conn: ConnId) -> bool {
-        self.lead.as_ref().is_some_and(|lead| lead.attachments.has_sessions(conn))
+        self.lead.as_ref().is_some_and(|lead| lead.has_sessions(conn))
     }
 
     /// The connection that a session is attached to, if this node leads.

@@ -11,6 +11,12 @@ pub(crate) struct Table<K, V> {
     hasher: FixedState,
 }
 
+impl<K: Copy + Eq + Hash, V> Default for Table<K, V> {
+    fn default() -> Table<K, V> {
+        Table::new(0)
+    }
+}
+
 impl<K: Copy + Eq + Hash, V> Table<K, V> {
     /// An empty one. The seed changes nothing that can be seen.
     pub(crate) fn new(seed: u64) -> Table<K, V> {

@@ -32,6 +32,8 @@ mod roll;
 mod room;
 #[path = "three_nodes/snapshots.rs"]
 mod snapshots;
+#[path = "three_nodes/tokens.rs"]
+mod tokens;
 #[path = "three_nodes/versions.rs"]
 mod versions;
 

@@ -103,12 +103,17 @@ impl Lead {
         self.opened_at + replica.config.raft.heartbeat
     }
 
+    /// How many sessions could send a command.
+    fn senders(&self) -> usize {
+        self.attachments.sessions() + self.clocks.roaming()
+    }
+
     /// See [`crate::Shard::commands_awaited`]. A block that is still open after a turn waits for the disk or for the pace.
     pub(crate) fn commands_awaited(&self, replica: &Replica) -> usize {
         if self.block_has_only_waiters || !replica.raft.takes_proposals() {
             return 1;
         }
-        let absent = self.attachments.sessions().saturating_sub(self.pending.len());
+        let absent = self.senders().saturating_sub(self.pending.len());
         absent.min(replica.config.block_commands as usize).saturating_sub(self.open_origins.len()).max(1)
     }
 
@@ -120,7 +125,7 @@ impl Lead {
         if !replica.wal.is_idle() && now < self.patience(replica) {
             return;
         }
-        let all_in = self.pending.len() + self.open_origins.len() >= self.attachments.sessions();
+        let all_in = self.pending.len() + self.open_origins.len() >= self.senders();
         // A block of its own would bring a waiter no nearer to its key, and keep the disk from the holder's release.
         if self.block_has_only_waiters && now < replica.pace.next() {
             return;

@@ -6,13 +6,13 @@ use alloc::vec::Vec;
 
 use palisade_machine::Effect;
 use palisade_types::{
-    Block, Fence, Mutant, NotedGrant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket, Time,
+    Block, ConnId, Fence, Mutant, NotedGrant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket, Time,
 };
 use palisade_wire::Push;
 
 use crate::action::Actions;
 use crate::lead::Lead;
-use crate::lead::pending::Origin;
+use crate::lead::pending::{Origin, Proof};
 use crate::lead::screen::hide_other_key;
 use crate::lead::session_clocks::{bound, span};
 use crate::replica::Replica;
@@ -51,14 +51,12 @@ impl Lead {
         match effect {
             Effect::Reply(reply) => self.answer(replica, now, origin, reply, out),
             Effect::Granted { session, ticket, fence } => {
-                self.waits.stop(session, ticket);
-                if let Some(conn) = self.attachments.conn_of(session) {
+                if let Some(conn) = self.end_wait(session, ticket) {
                     out.pushes.push((conn, grant_push(replica, session, ticket, fence)));
                 }
             }
             Effect::SlotOver { session, ticket, run } => {
-                self.waits.stop(session, ticket);
-                if let Some(conn) = self.attachments.conn_of(session) {
+                if let Some(conn) = self.end_wait(session, ticket) {
                     out.pushes.push((conn, Push::SlotOver { session, ticket, run }));
                 }
             }
@@ -68,8 +66,7 @@ impl Lead {
                 }
             }
             Effect::Dismissed { session, ticket } => {
-                self.waits.stop(session, ticket);
-                if let Some(conn) = self.attachments.conn_of(session) {
+                if let Some(conn) = self.end_wait(session, ticket) {
                     out.pushes.push((conn, Push::Finished { session, ticket, outcome: Outcome::Refused }));
                 }
             }
@@ -77,17 +74,36 @@ impl Lead {
                 if self.serving {
                     self.clocks.start(now, session, span(ttl_ms, replica.config.expiry_slack));
                 }
+                if let Some(Origin::Client { proof: Proof::Token, .. }) = origin {
+                    self.clocks.mark_roaming(session);
+                }
             }
             // Every replica acts on this one, in `apply.rs`.
             Effect::Leaderships => {}
             Effect::SessionEnded { session, cause } => {
                 self.clocks.remove(session);
                 self.waits.stop_session(session);
-                if let Some(conn) = self.attachments.conn_of(session) {
-                    out.pushes.push((conn, Push::SessionEnded { session, cause }));
-                }
+                let (askers, attached) =
+                    (self.askers.take_session(session), self.attachments.conn_of(session));
+                let conns = askers.into_iter().filter(|conn| Some(*conn) != attached).chain(attached);
+                out.pushes.extend(conns.map(|conn| (conn, Push::SessionEnded { session, cause })));
                 self.attachments.detach(session);
             }
+        }
+    }
+
+    /// A claim waits no longer. Returns the connection that last asked for it.
+    fn end_wait(&mut self, session: SessionId, ticket: Ticket) -> Option<ConnId> {
+        self.waits.stop(session, ticket);
+        self.askers.take(session, ticket).or_else(|| self.attachments.conn_of(session))
+    }
+
+    /// A claim is withdrawn, and whoever last asked for it may still wait. An attached connection that has withdrawn its own
+    /// claim needs only its answer.
+    fn push_withdrawn(&mut self, session: SessionId, ticket: Ticket, proof: Proof, out: &mut Actions) {
+        let attached = || self.attachments.conn_of(session).filter(|_| proof == Proof::Token);
+        if let Some(conn) = self.askers.take(session, ticket).or_else(attached) {
+            out.pushes.push((conn, Push::Finished { session, ticket, outcome: Outcome::Cancelled }));
         }
     }
 
@@ -100,10 +116,12 @@ impl Lead {
         out: &mut Actions,
     ) {
         match origin {
-            Some(Origin::Client { conn, id, wait_until }) => {
+            Some(Origin::Client { conn, id, wait_until, proof }) => {
                 complete(replica, &mut reply);
                 match &reply {
-                    Reply::Opened { session, .. } | Reply::Attached { session, .. } => {
+                    Reply::Opened { session, .. } | Reply::Attached { session, .. }
+                        if proof == Proof::Attachment =>
+                    {
                         self.attached(replica, conn, *session, out)
                     }
                     Reply::ResourceClaimed { .. } => hide_other_key(replica, conn, &mut reply),
@@ -111,8 +129,17 @@ impl Lead {
                         if let Some(deadline) = wait_until {
                             self.waits.start(*session, *ticket, deadline);
                         }
+                        match proof {
+                            Proof::Token => self.askers.asked(conn, *session, *ticket),
+                            Proof::Attachment => drop(self.askers.take(*session, *ticket)),
+                        }
                     }
-                    Reply::Finished { session, ticket, .. } => self.waits.stop(*session, *ticket),
+                    Reply::Finished { session, ticket, outcome } => {
+                        self.waits.stop(*session, *ticket);
+                        if *outcome == Outcome::Cancelled {
+                            self.push_withdrawn(*session, *ticket, proof, out);
+                        }
+                    }
                     Reply::Refused(Refusal::QuotaExceeded { .. }) => replica.counters.turned_away += 1,
                     Reply::OperatorDone { .. } => replica.counters.operator_acts += 1,
                     _ => {}
@@ -133,7 +160,15 @@ impl Lead {
             Some(Origin::WaitOver { session, ticket }) => {
                 self.push_wait_over(replica, session, ticket, reply, out)
             }
-            Some(Origin::Expiry | Origin::Sweep | Origin::Raise | Origin::Roll { .. }) | None => {}
+            Some(Origin::TakeOver { asker: Some(asker) }) => self.taken_over(replica, now, asker, reply, out),
+            Some(
+                Origin::TakeOver { asker: None }
+                | Origin::Expiry
+                | Origin::Sweep
+                | Origin::Raise
+                | Origin::Roll { .. },
+            )
+            | None => {}
         }
     }
 
@@ -146,7 +181,7 @@ impl Lead {
         reply: Reply,
         out: &mut Actions,
     ) {
-        let Some(conn) = self.attachments.conn_of(session) else { return };
+        let Some(conn) = self.end_wait(session, ticket) else { return };
         match reply {
             Reply::Finished { outcome, .. } => {
                 out.pushes.push((conn, Push::Finished { session, ticket, outcome }));

@@ -75,13 +75,14 @@ impl Lead {
     pub(crate) fn submit_deed(
         &mut self,
         replica: &Replica,
-        (conn, id): (ConnId, RequestId),
+        conn: ConnId,
         deed: Deed<'_>,
+        origin: Origin,
         priority: Priority,
     ) -> Result<(), Refusal> {
         let caller = Arc::clone(replica.clients.caller(conn));
         self.admit_deed(replica, &caller, priority)?;
-        self.push_deed(replica, &Named { caller, deed }, Origin::Client { conn, id, wait_until: None });
+        self.push_deed(replica, &Named { caller, deed }, origin);
         Ok(())
     }
 
@@ -109,8 +110,9 @@ impl Lead {
             }
             Ok(Tie::Changed) => match self.submit_deed(
                 replica,
-                (conn, id),
+                conn,
                 Deed::TakeOver { session, token },
+                Origin::client(conn, id),
                 Priority::Release,
             ) {
                 Ok(()) => return,

@@ -1,7 +1,8 @@
-//! What waits for a confirmation of the leadership: reads, renewals, attachments, claims to resources that
-//! are on record, and sessions that are due. One round serves all that had arrived when it started; at most
+//! What waits for a confirmation of the leadership: reads, renewals, attachments, tokens in doubt, claims to resources
+//! that are on record, and sessions that are due. One round serves all that had arrived when it started; at most
 //! one is under way and the next gathers meanwhile.
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::{IntoIter, Vec};
 use core::mem::take;
@@ -14,6 +15,7 @@ use palisade_types::{
 use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::expiry::Suspect;
+use crate::lead::tokens::{Renewals, WithToken};
 use crate::replica::Replica;
 use crate::replica::queries::Read;
 
@@ -36,6 +38,10 @@ pub(crate) enum Item {
         /// When it arrived; the clocks go on from there.
         arrived: Time,
     },
+    /// Renewals of sessions whose tokens were shown.
+    RenewWithTokens(Box<Renewals>),
+    /// A request whose token the applied state did not accept.
+    WithToken(Box<WithToken>),
     /// A connection presents a session's token.
     Attach {
         /// Who asks.
@@ -71,6 +77,8 @@ impl Item {
             | Item::Attach { conn, id, .. }
             | Item::AttachMany { conn, id, .. }
             | Item::Claim { conn, id, .. } => (*conn, *id),
+            Item::RenewWithTokens(renewals) => (renewals.conn, renewals.id),
+            Item::WithToken(command) => (command.conn, command.id),
             Item::Expire(_) => return,
         };
         out.replies.push((conn, id, Reply::Refused(Refusal::NotLeader { leader })));
@@ -184,6 +192,7 @@ impl Rounds {
         self.served_in_turn += match &item {
             Some(Item::Renew { sessions, .. }) => sessions.len().max(1),
             Some(Item::AttachMany { sessions, .. }) => sessions.len().max(1),
+            Some(Item::RenewWithTokens(renewals)) => renewals.len().max(1),
             _ => 1,
         };
         item
@@ -222,6 +231,8 @@ impl Lead {
                 }
                 out.replies.push((conn, id, Reply::Renewed { refused }));
             }
+            Item::RenewWithTokens(renewals) => self.serve_renewals(replica, renewals, out),
+            Item::WithToken(command) => self.serve_doubted(replica, now, *command, out),
             Item::Attach { conn, id, token, session } => {
                 self.attach(replica, (conn, id), token, session, out)
             }

@@ -131,6 +131,10 @@ impl Lead {
             }
             let is_credited = !replica.config.mutants.has(Mutant::StalledCoreNotCredited);
             for suspect in due {
+                if is_credited && self.clocks.roams(suspect.session) {
+                    self.drains.suspect_roaming(now, suspect);
+                    continue;
+                }
                 let conn = self.attachments.conn_of(suspect.session).filter(|_| is_credited);
                 self.drains.suspect(now, suspect, conn);
             }

@@ -3,10 +3,12 @@
 //!
 //! A command goes through `screen`, `requests`, `admission`, `pending` and `answers`. A renewal goes through
 //! `roll_call`, `confirmation`, `confirmed` and `session_clocks`. A silent session goes through `expiry`, which
-//! explains its way. The rules of sessions are in `docs/internals/sessions.md`.
+//! explains its way. Requests that carry a token begin in `tokens`. The rules of sessions are in
+//! `docs/internals/sessions.md`.
 
 mod admission;
 mod answers;
+mod askers;
 mod attachments;
 mod callers;
 mod confirmation;
@@ -21,6 +23,7 @@ mod screen;
 mod session_clocks;
 mod socket_drains;
 mod stages;
+mod tokens;
 mod transfer;
 mod upkeep;
 mod wait_timers;
@@ -30,17 +33,20 @@ use core::time::Duration;
 
 use palisade_machine::Remains;
 use palisade_raft::Role;
-use palisade_types::{BlockBuilder, NodeId, Refusal, Term, Time};
+use palisade_types::{BlockBuilder, ConnId, NodeId, Refusal, Term, Time};
 
+use self::askers::Askers;
 use self::attachments::Attachments;
 use self::confirmation::Rounds;
 use self::expiry::{Ends, Own};
 use self::members::Ordered;
+pub(crate) use self::pending::Proof;
 use self::pending::{Origin, Pending};
 use self::roll_call::Roll;
 use self::session_clocks::Clocks;
 use self::socket_drains::Drains;
 use self::stages::Stages;
+use self::tokens::Tokens;
 use self::transfer::HandOver;
 use self::wait_timers::Waits;
 use crate::action::{Actions, Note};
@@ -67,6 +73,8 @@ pub(crate) struct Lead {
     pending: Pending,
     stages: Stages,
     pub(crate) attachments: Attachments,
+    askers: Askers,
+    tokens: Tokens,
     pub(crate) rounds: Rounds,
     /// Reads by lease that arrived in this turn.
     pub(crate) lease_reads: Vec<Read>,
@@ -104,10 +112,12 @@ impl Lead {
             pending: Pending::default(),
             stages: Stages::default(),
             attachments: Attachments::new(replica.config.hash_seed),
+            askers: Askers::default(),
+            tokens: Tokens::default(),
             rounds: Rounds::default(),
             lease_reads: Vec::new(),
             roll: Roll::default(),
-            clocks: Clocks::default(),
+            clocks: Clocks::new(replica.config.hash_seed),
             drains: Drains::new(replica.config.client_cores),
             ends: Ends::default(),
             waits: Waits::default(),
@@ -151,7 +161,19 @@ impl Lead {
         self.clocks.discard(remains);
         self.waits.discard(remains);
         self.attachments.discard(remains);
+        self.askers.discard(remains);
         out.notes.push(Note::Deposed { term: self.term });
+    }
+
+    pub(crate) fn on_closed(&mut self, conn: ConnId) {
+        self.attachments.close(conn);
+        self.askers.close(conn);
+        self.tokens.close(conn);
+    }
+
+    /// See [`crate::Shard::has_sessions`].
+    pub(crate) fn has_sessions(&self, conn: ConnId) -> bool {
+        self.attachments.has_sessions(conn) || self.tokens.keeps_sessions(conn)
     }
 
     pub(crate) fn is_serving(&self) -> bool {
@@ -179,7 +201,7 @@ impl Lead {
                 next = next.min(replica.seen + SWEEP_EVERY);
             }
         }
-        if self.clocks.are_starting() || self.rounds.is_ready(replica.applied) {
+        if self.clocks.are_starting() || self.askers.has_closed() || self.rounds.is_ready(replica.applied) {
             next = next.min(replica.seen);
         }
         if !self.open.is_empty() && replica.raft.takes_proposals() {
@@ -192,6 +214,7 @@ impl Lead {
     /// See [`crate::Shard::check`].
     pub(crate) fn check(&self, replica: &Replica) {
         assert_eq!(self.open.count() as usize, self.open_origins.len(), "every command has an origin");
+        self.askers.check(&replica.machine);
         if self.serving {
             assert_eq!(replica.raft.status().role, Role::Leader, "only a leader serves");
             let has_clock = |session| self.clocks.awaits_start(session) || self.clocks.runs(session);

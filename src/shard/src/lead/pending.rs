@@ -8,6 +8,15 @@ use palisade_types::{ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, Sessio
 
 use crate::action::Actions;
 
+/// How a connection shows that it may act for a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Proof {
+    /// The session is attached to it, or will be by the answer.
+    Attachment,
+    /// The request came with the session's token.
+    Token,
+}
+
 /// Where a command came from, and so where its answer goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
@@ -19,7 +28,10 @@ pub(crate) enum Origin {
         id: RequestId,
         /// When its time to wait in a queue ends.
         wait_until: Option<Time>,
+        proof: Proof,
     },
+    /// A caller has shown the token of a session that has other names, and its request may wait for the log to record them.
+    TakeOver { asker: Option<(ConnId, RequestId)> },
     /// An operator's order to hand over: it is carried out once it is on record.
     Transfer {
         /// Its connection.
@@ -53,6 +65,11 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
+    /// A request that has no token, and waits in no queue.
+    pub(crate) fn client(conn: ConnId, id: RequestId) -> Origin {
+        Origin::Client { conn, id, wait_until: None, proof: Proof::Attachment }
+    }
+
     /// Refuses the request that waits for the answer, if a client's does.
     pub(crate) fn refuse(self, refusal: Refusal, out: &mut Actions) {
         if let Some((conn, id)) = self.asker() {
@@ -65,6 +82,7 @@ impl Origin {
             Origin::Client { conn, id, .. }
             | Origin::Transfer { conn, id, .. }
             | Origin::Members { conn, id } => Some((conn, id)),
+            Origin::TakeOver { asker } => asker,
             Origin::WaitOver { .. }
             | Origin::Expiry
             | Origin::Sweep

@@ -16,7 +16,7 @@ use crate::lead::Lead;
 use crate::lead::admission::{Priority, priority_of_end};
 use crate::lead::callers::{delegated, on_record};
 use crate::lead::confirmation::Item;
-use crate::lead::pending::Origin;
+use crate::lead::pending::{Origin, Proof};
 use crate::refusals::bad;
 use crate::replica::Replica;
 
@@ -27,14 +27,21 @@ impl Lead {
         now: Time,
         conn: ConnId,
         id: RequestId,
+        proof: Proof,
         request: Request,
     ) -> Result<(), Refusal> {
-        self.screen(replica, conn, &request)?;
-        let origin = Origin::Client { conn, id, wait_until: None };
+        self.screen(replica, conn, proof, &request)?;
+        if let Request::SetNote { .. } | Request::Once { .. } | Request::FinishRun { .. } = request {
+            // Members of older builds could not apply its command.
+            replica.requires(ClusterVersion::NOTES)?;
+        }
+        if let Some(session) = request.session() {
+            self.must_own(replica, conn, proof, session)?;
+        }
+        let origin = Origin::Client { conn, id, wait_until: None, proof };
         match request {
             Request::Renew { sessions } => self.take_renewal(replica, now, conn, id, &sessions),
             Request::CloseSession { session } => {
-                self.must_own(replica, conn, session)?;
                 self.admit(replica, Priority::Release)?;
                 let release_now = self.releases_of(replica, now, session);
                 self.push(
@@ -46,12 +53,11 @@ impl Lead {
                 Ok(())
             }
             Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
-                self.must_own(replica, conn, session)?;
                 if class == Class::Fenced && resource.is_none() {
                     return Err(bad("a fenced acquire names the resource it protects"));
                 }
                 let (wait, wait_until) = until(now, wait);
-                let origin = Origin::Client { conn, id, wait_until };
+                let origin = Origin::Client { conn, id, wait_until, proof };
                 let (key, resource) = (key.as_bytes(), resource.as_ref().map(|name| name.as_bytes()));
                 let command =
                     CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death };
@@ -62,51 +68,42 @@ impl Lead {
                 Ok(())
             }
             Request::Campaign { session, ticket, key, value, wait } => {
-                self.must_own(replica, conn, session)?;
                 let (wait, wait_until) = until(now, wait);
-                let origin = Origin::Client { conn, id, wait_until };
+                let origin = Origin::Client { conn, id, wait_until, proof };
                 let command =
                     CommandRef::Campaign { session, ticket, key: key.as_bytes(), value: &value, wait };
                 self.submit(replica, command, origin, Priority::Value)
             }
             Request::Proclaim { session, ticket, leads, value } => {
-                self.must_own(replica, conn, session)?;
                 let command = CommandRef::Proclaim { session, ticket, leads, value: &value };
                 self.submit(replica, command, origin, Priority::Value)
             }
-            Request::Downgrade { session, ticket, holds } => {
-                self.must_own(replica, conn, session)?;
-                self.submit(
-                    replica,
-                    CommandRef::Downgrade { session, ticket, holds },
-                    origin,
-                    Priority::Growth,
-                )
-            }
+            Request::Downgrade { session, ticket, holds } => self.submit(
+                replica,
+                CommandRef::Downgrade { session, ticket, holds },
+                origin,
+                Priority::Growth,
+            ),
             Request::Release { session, ticket } => {
-                self.must_own(replica, conn, session)?;
                 let priority = priority_of_end(replica, session, ticket);
                 self.submit(replica, CommandRef::Release { session, ticket }, origin, priority)
             }
             Request::Cancel { session, ticket } => {
-                self.must_own(replica, conn, session)?;
                 let priority = priority_of_end(replica, session, ticket);
                 self.submit(replica, CommandRef::Cancel { session, ticket, timeout: false }, origin, priority)
             }
             Request::Put { session, ticket, key, value } => {
-                self.must_own(replica, conn, session)?;
                 let command = CommandRef::Put { session, ticket, key: &key, value: &value };
                 self.submit(replica, command, origin, Priority::Value)
             }
             Request::Delete { session, ticket, key } => {
-                self.must_own(replica, conn, session)?;
                 let command = CommandRef::Delete { session, ticket, key: &key };
                 self.submit(replica, command, origin, Priority::Release)
             }
             Request::SetNote { .. } | Request::Once { .. } | Request::FinishRun { .. } => {
-                self.take_note_or_job(replica, now, conn, id, &request)
+                self.take_note_or_job(replica, now, (conn, id), proof, &request)
             }
-            request => self.take_sessionless(replica, now, conn, id, request),
+            request => self.take_sessionless(replica, now, (conn, id), origin, request),
         }
     }
 
@@ -116,15 +113,16 @@ impl Lead {
         &mut self,
         replica: &mut Replica,
         now: Time,
-        conn: ConnId,
-        id: RequestId,
+        (conn, id): (ConnId, RequestId),
+        origin: Origin,
         request: Request,
     ) -> Result<(), Refusal> {
         match request {
             Request::OpenSession { token, ttl_ms, owner, incarnation } => self.submit_deed(
                 replica,
-                (conn, id),
+                conn,
                 open(token, ttl_ms, &[owner, incarnation])?,
+                origin,
                 Priority::Growth,
             ),
             Request::OpenSessionFor { name, token, ttl_ms, tags } => {
@@ -134,7 +132,7 @@ impl Lead {
                     deed: open(token, ttl_ms, &tags)?,
                 };
                 self.admit_deed(replica, &named.caller, Priority::Growth)?;
-                self.push_deed(replica, &named, Origin::Client { conn, id, wait_until: None });
+                self.push_deed(replica, &named, origin);
                 Ok(())
             }
             // It is how a session is kept, so it always passes, as a renewal does.
@@ -151,8 +149,9 @@ impl Lead {
                 self.requires_names(replica)?;
                 self.submit_deed(
                     replica,
-                    (conn, id),
+                    conn,
                     Deed::SetAccess { document, if_revision },
+                    origin,
                     Priority::Release,
                 )
             }
@@ -164,41 +163,31 @@ impl Lead {
         }
     }
 
-    /// Takes a request about a note or a job. Members of older builds could not apply its command.
+    /// Takes a request about a note or a job.
     fn take_note_or_job(
         &mut self,
         replica: &Replica,
         now: Time,
-        conn: ConnId,
-        id: RequestId,
+        (conn, id): (ConnId, RequestId),
+        proof: Proof,
         request: &Request,
     ) -> Result<(), Refusal> {
-        replica.requires(ClusterVersion::NOTES)?;
-        let (session, command, priority, wait_until) = match *request {
-            Request::SetNote { session, ticket, holds, ref value, release } => (
-                session,
-                CommandRef::SetNote { session, ticket, holds, value, release },
-                Priority::Value,
-                None,
-            ),
+        let (command, priority, wait_until) = match *request {
+            Request::SetNote { session, ticket, holds, ref value, release } => {
+                (CommandRef::SetNote { session, ticket, holds, value, release }, Priority::Value, None)
+            }
             Request::Once { session, ticket, ref key, ref slot, tries, wait } => {
                 let (wait, wait_until) = until(now, wait);
-                (
-                    session,
-                    CommandRef::Once { session, ticket, key, slot, tries, wait },
-                    Priority::Growth,
-                    wait_until,
-                )
+                (CommandRef::Once { session, ticket, key, slot, tries, wait }, Priority::Growth, wait_until)
             }
             // It passes like a release: a success that is refused makes the slot run again.
             Request::FinishRun { session, ticket, holds, status } => {
                 let priority = priority_of_end(replica, session, holds);
-                (session, CommandRef::FinishRun { session, ticket, holds, status }, priority, None)
+                (CommandRef::FinishRun { session, ticket, holds, status }, priority, None)
             }
             _ => return Err(bad("that is no request about a note or a job")),
         };
-        self.must_own(replica, conn, session)?;
-        self.submit(replica, command, Origin::Client { conn, id, wait_until }, priority)
+        self.submit(replica, command, Origin::Client { conn, id, wait_until, proof }, priority)
     }
 
     /// An operator's action that frees something, as the state stands, passes when others do not. Any
@@ -232,7 +221,7 @@ impl Lead {
         let origin = match act {
             OperatorAct::Transfer { term, to } => Origin::Transfer { conn, id, term, to },
             _ if act.is_of_members() => Origin::Members { conn, id },
-            _ => Origin::Client { conn, id, wait_until: None },
+            _ => Origin::client(conn, id),
         };
         self.push_deed(replica, &Named { caller, deed: Deed::Plain(command) }, origin);
         // A document may still refuse the action. The session would then be neither renewed nor expired.
@@ -249,12 +238,13 @@ impl Lead {
         &self,
         replica: &Replica,
         conn: ConnId,
+        proof: Proof,
         session: SessionId,
     ) -> Result<(), Refusal> {
         if session.shard != replica.config.shard {
             return Err(bad("that session lives in another shard"));
         }
-        if !self.attachments.owns(conn, session) {
+        if proof == Proof::Attachment && !self.attachments.owns(conn, session) {
             return Err(Refusal::NotAttached { session });
         }
         Ok(())

@@ -21,6 +21,7 @@ use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::admission::Priority;
 use crate::lead::confirmation::Item;
+use crate::lead::pending::Origin;
 use crate::lead::screen::hide_other_key;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
@@ -76,6 +77,6 @@ impl Lead {
         key: Key,
     ) -> Result<(), Refusal> {
         let command = CommandRef::ClaimResource { resource: &resource, key: &key };
-        self.submit_deed(replica, (conn, id), Deed::Plain(command), Priority::Growth)
+        self.submit_deed(replica, conn, Deed::Plain(command), Origin::client(conn, id), Priority::Growth)
     }
 }

@@ -65,9 +65,14 @@ impl Lead {
         if replica.config.mutants.has(Mutant::RenewWithoutRound) {
             return self.rounds.skip(item);
         }
-        let sessions = if let Item::Renew { sessions, .. } = &item { &sessions[..] } else { &[] };
+        let sessions = match &item {
+            Item::Renew { sessions, .. } => &sessions[..],
+            Item::RenewWithTokens(renewals) => &renewals.accepted,
+            _ => &[],
+        };
         let before = self.roll.called.len();
-        let new = sessions.iter().filter(|session| !replica.machine.is_heard(**session));
+        let is_heard = |session| self.clocks.is_heard(session) || replica.machine.is_heard(session);
+        let new = sessions.iter().filter(|session| !is_heard(**session));
         self.roll.called.extend(new.map(|session| session.opened.0.to_le_bytes()));
         if self.roll.called.len() == before || replica.config.mutants.has(Mutant::RenewBeforeHeard) {
             self.rounds.join(item);
@@ -88,8 +93,8 @@ impl Lead {
             return;
         }
         while !self.roll.called.is_empty() && self.has_room_for_roll() {
-            let rest = self.roll.called.split_off(HEARD_MAX.min(self.roll.called.len()));
-            let mut sessions = core::mem::replace(&mut self.roll.called, rest);
+            // From the end, so that the rest does not move.
+            let mut sessions = self.roll.called.split_off(self.roll.called.len().saturating_sub(HEARD_MAX));
             if !replica.has_room_for_lists() {
                 // Nobody named: all of them.
                 sessions.clear();

@@ -7,6 +7,7 @@ use palisade_wire::Request;
 
 use crate::lead::Lead;
 use crate::lead::callers::delegated;
+use crate::lead::pending::Proof;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 
@@ -17,6 +18,7 @@ impl Lead {
         &self,
         replica: &mut Replica,
         conn: ConnId,
+        proof: Proof,
         request: &Request,
     ) -> Result<(), Refusal> {
         let Some(in_force) = replica.machine.access() else { return Ok(()) };
@@ -33,13 +35,20 @@ impl Lead {
             return Ok(());
         }
         // A new leader may not have applied the newest document yet, and a refusal is final.
-        self.screen_closely(replica, conn, request)
+        self.screen_closely(replica, conn, proof, request)
             .map_err(|refusal| if self.serving { refusal } else { BUSY })
     }
 
     #[inline(never)]
-    fn screen_closely(&self, replica: &mut Replica, conn: ConnId, request: &Request) -> Result<(), Refusal> {
-        let mut of_session = |session, ticket, ask| self.screen_session(replica, conn, session, ticket, ask);
+    fn screen_closely(
+        &self,
+        replica: &mut Replica,
+        conn: ConnId,
+        proof: Proof,
+        request: &Request,
+    ) -> Result<(), Refusal> {
+        let mut of_session =
+            |session, ticket, ask| self.screen_session(replica, conn, proof, session, ticket, ask);
         let key = match *request {
             Request::Acquire { session, ticket, ref key, .. }
             | Request::Campaign { session, ticket, ref key, .. }
@@ -71,9 +80,10 @@ impl Lead {
             Request::Attach { .. }
             | Request::AttachMany { .. }
             | Request::Renew { .. }
-            | Request::WithToken { .. }
             | Request::RenewWithTokens { .. }
             | Request::CloseSession { .. } => return Ok(()),
+            // What is inside comes here by itself, once its token is known to be good.
+            Request::WithToken { .. } => return Ok(()),
             // Every node judges these.
             Request::Status | Request::Read { .. } | Request::Watch { .. } | Request::Unwatch { .. } => {
                 return Ok(());
@@ -87,11 +97,12 @@ impl Lead {
         &self,
         replica: &mut Replica,
         conn: ConnId,
+        proof: Proof,
         session: SessionId,
         ticket: Ticket,
         ask: Ask<'a>,
     ) -> Result<Option<&'a str>, Refusal> {
-        self.must_own(replica, conn, session)?;
+        self.must_own(replica, conn, proof, session)?;
         if replica.machine.owner_of(session).is_none() && !replica.clients.caller(conn).is_anonymous() {
             // Attaching it again takes it over.
             return Err(Refusal::NotAttached { session });

@@ -13,7 +13,6 @@
 //! beginning of the leadership, whenever they are started.
 
 use alloc::collections::BTreeSet;
-use alloc::collections::btree_map::{BTreeMap, Entry};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -23,6 +22,7 @@ use palisade_types::{LogIndex, Mutant, SessionId, Time};
 use crate::lead::Lead;
 use crate::lead::expiry::Suspect;
 use crate::replica::Replica;
+use crate::table::Table;
 
 /// Clocks that a new leader starts in one turn.
 const STARTS_PER_TURN: usize = 1_000;
@@ -38,6 +38,10 @@ struct Clock {
     unanswered: u32,
     /// The end of this session is appended; it is renewed no more.
     ending: bool,
+    /// It was opened or renewed by its token, so its next renewal may come on any connection.
+    roams: bool,
+    /// A renewal by its token has passed the roll call. This saves the look into the roll.
+    is_heard: bool,
     /// It was due at this time, its deadline then, and has not been renewed since: its place in
     /// `overdue`. It has none in `due`.
     suspected: Option<Time>,
@@ -57,7 +61,9 @@ struct Unstarted {
 /// All clocks of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    clocks: BTreeMap<SessionId, Clock>,
+    clocks: Table<SessionId, Clock>,
+    /// How many of them roam.
+    roaming: usize,
     /// When to look at a session next; never later than its deadline.
     due: BTreeSet<(Time, SessionId)>,
     /// Those that were due and live still, by the time at which they were.
@@ -81,6 +87,11 @@ pub(crate) fn span(ttl_ms: u32, slack: Duration) -> Duration {
 }
 
 impl Clocks {
+    /// None yet. The seed of the hash changes nothing that can be seen.
+    pub(crate) fn new(hash_seed: u64) -> Clocks {
+        Clocks { clocks: Table::new(hash_seed), ..Clocks::default() }
+    }
+
     fn session_time(&self, now: Time) -> Time {
         now - self.credited
     }
@@ -101,7 +112,7 @@ impl Clocks {
     /// Whether the clock of a session that lives is one of those still to be started.
     pub(crate) fn awaits_start(&self, session: SessionId) -> bool {
         let is_left = |left: Unstarted| left.behind < session.opened && session.opened <= left.upto;
-        self.unstarted.is_some_and(is_left) && !self.clocks.contains_key(&session)
+        self.unstarted.is_some_and(is_left) && !self.runs(session)
     }
 
     /// Whether there are clocks still to be started.
@@ -124,9 +135,17 @@ impl Clocks {
     }
 
     fn insert(&mut self, deadline: Time, session: SessionId, span: Duration) {
-        let clock = Clock { deadline, span, unanswered: 0, ending: false, suspected: None };
-        if let Entry::Vacant(place) = self.clocks.entry(session) {
-            place.insert(clock);
+        let clock = Clock {
+            deadline,
+            span,
+            unanswered: 0,
+            ending: false,
+            roams: false,
+            is_heard: false,
+            suspected: None,
+        };
+        if !self.runs(session) {
+            self.clocks.insert(session, clock);
             self.due.insert((deadline, session));
         }
     }
@@ -134,7 +153,8 @@ impl Clocks {
     /// The session ended.
     pub(crate) fn remove(&mut self, session: SessionId) {
         // Its place in `due` is dropped when it comes up.
-        let known = self.clocks.remove(&session);
+        let known = self.clocks.remove(session);
+        self.roaming -= usize::from(known.is_some_and(|c| c.roams));
         if let Some(at) = known.and_then(|c| c.suspected) {
             self.overdue.remove(&(at, session));
         }
@@ -147,7 +167,7 @@ impl Clocks {
 
     /// A renewal arrived. False if the session has no clock or its end is appended. `undead`: see [`Clocks::renew`].
     pub(crate) fn renewal_arrived(&mut self, session: SessionId, undead: bool) -> bool {
-        match self.clocks.get_mut(&session) {
+        match self.clocks.get_mut(session) {
             Some(c) if !c.ending || undead => {
                 c.unanswered += 1;
                 true
@@ -162,7 +182,7 @@ impl Clocks {
     /// `undead` is a bug for the simulator: it is renewed all the same.
     pub(crate) fn renew(&mut self, session: SessionId, arrived: Time, undead: bool) -> bool {
         let heard = self.session_time(arrived);
-        let Some(c) = self.clocks.get_mut(&session) else { return false };
+        let Some(c) = self.clocks.get_mut(session) else { return false };
         c.unanswered = c.unanswered.saturating_sub(1);
         if c.ending && !undead {
             return false;
@@ -175,16 +195,52 @@ impl Clocks {
         true
     }
 
+    /// [`Clocks::renewal_arrived`], for one that came with the session's token.
+    pub(crate) fn roaming_renewal_arrived(&mut self, session: SessionId) -> bool {
+        self.mark_roaming(session);
+        self.renewal_arrived(session, false)
+    }
+
+    /// [`Clocks::renew`], for such a one.
+    pub(crate) fn renew_roaming(&mut self, session: SessionId, arrived: Time) -> bool {
+        if let Some(c) = self.clocks.get_mut(session) {
+            c.is_heard = true;
+        }
+        self.renew(session, arrived, false)
+    }
+
+    /// The session is kept by its token, through any connection.
+    pub(crate) fn mark_roaming(&mut self, session: SessionId) {
+        if let Some(c) = self.clocks.get_mut(session).filter(|c| !c.roams) {
+            c.roams = true;
+            self.roaming += 1;
+        }
+    }
+
+    pub(crate) fn roams(&self, session: SessionId) -> bool {
+        self.clocks.get(session).is_some_and(|c| c.roams)
+    }
+
+    /// How many sessions roam.
+    pub(crate) fn roaming(&self) -> usize {
+        self.roaming
+    }
+
+    /// True only if the log says that the session was heard under this leadership.
+    pub(crate) fn is_heard(&self, session: SessionId) -> bool {
+        self.clocks.get(session).is_some_and(|c| c.is_heard)
+    }
+
     /// The end of this session is appended.
     pub(crate) fn mark_ending(&mut self, session: SessionId) {
-        if let Some(c) = self.clocks.get_mut(&session) {
+        if let Some(c) = self.clocks.get_mut(session) {
             c.ending = true;
         }
     }
 
     /// Whether an end of this session is appended and not yet applied.
     pub(crate) fn is_ending(&self, session: SessionId) -> bool {
-        self.clocks.get(&session).is_some_and(|c| c.ending)
+        self.clocks.get(session).is_some_and(|c| c.ending)
     }
 
     /// Sessions that became due and are not suspected yet. Looks at no more than `most`, of which many
@@ -198,7 +254,7 @@ impl Clocks {
                 break;
             }
             self.due.pop_first();
-            let Some(c) = self.clocks.get_mut(&session) else { continue };
+            let Some(c) = self.clocks.get_mut(session) else { continue };
             if c.deadline > now {
                 self.due.insert((c.deadline, session));
             } else if !c.ending {
@@ -216,7 +272,7 @@ impl Clocks {
     ///
     /// `deaf` is a bug for the simulator: what was heard since the deadline does not count.
     pub(crate) fn silence(&self, now: Time, suspect: Suspect, deaf: bool) -> Option<Duration> {
-        let c = self.clocks.get(&suspect.session)?;
+        let c = self.clocks.get(suspect.session)?;
         let is_silent = c.suspected == Some(suspect.deadline) && c.unanswered == 0;
         ((is_silent || deaf) && !c.ending).then(|| (self.session_time(now) + c.span).since(c.deadline))
     }
@@ -233,12 +289,12 @@ impl Clocks {
 
     /// Whether a session has its clock.
     pub(crate) fn runs(&self, session: SessionId) -> bool {
-        self.clocks.contains_key(&session)
+        self.clocks.get(session).is_some()
     }
 
     /// Leaves the tables to be freed in steps.
     pub(crate) fn discard(self, remains: &mut Remains) {
-        remains.add(self.clocks);
+        remains.add(self.clocks.into_entries());
         remains.add(self.due);
         remains.add(self.overdue);
     }

@@ -7,7 +7,8 @@
 //! stall is not taken for their silence. Later drains do not wait for that core until it has answered.
 //!
 //! A session belongs to the core that had its connection when it fell due. A renewal that came in time can lie only
-//! there, wherever the session attaches afterwards.
+//! there, wherever the session attaches afterwards. A session that *roams* is renewed by its token through any
+//! connection, so it belongs to all cores.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -42,7 +43,8 @@ impl Core {
 /// The sessions of one drain.
 #[derive(Debug, Default)]
 struct Batch {
-    suspects: Vec<(CoreId, Suspect)>,
+    /// Each with its core, unless it roams.
+    suspects: Vec<(Option<CoreId>, Suspect)>,
     /// When the first of them fell due.
     since: Time,
 }
@@ -52,6 +54,8 @@ struct Batch {
 pub(crate) struct Drains {
     /// By their numbers, so the consensus core is first.
     cores: Vec<Core>,
+    /// Sessions that roam and are set aside, each with the drain that all cores must answer, in order.
+    roaming: VecDeque<(DrainId, Suspect)>,
     /// The newest drain of this leadership.
     asked: DrainId,
     /// For the next drain.
@@ -65,6 +69,7 @@ impl Drains {
     pub(crate) fn new(cores: u16) -> Drains {
         Drains {
             cores: (0..cores.max(1)).map(|_| Core::default()).collect(),
+            roaming: VecDeque::new(),
             asked: DrainId::default(),
             gathering: Batch::default(),
             waiting: Batch::default(),
@@ -73,10 +78,19 @@ impl Drains {
 
     /// A session is due, with the connection that it is attached to. It waits for a drain that begins after this.
     pub(crate) fn suspect(&mut self, now: Time, suspect: Suspect, conn: Option<ConnId>) {
+        let core = conn.map_or(CoreId::CONSENSUS, |conn| CoreId::of(conn, self.cores.len() as u16));
+        self.gather(now, Some(core), suspect);
+    }
+
+    /// The same for a session that roams.
+    pub(crate) fn suspect_roaming(&mut self, now: Time, suspect: Suspect) {
+        self.gather(now, None, suspect);
+    }
+
+    fn gather(&mut self, now: Time, core: Option<CoreId>, suspect: Suspect) {
         if self.gathering.suspects.is_empty() {
             self.gathering.since = now;
         }
-        let core = conn.map_or(CoreId::CONSENSUS, |conn| CoreId::of(conn, self.cores.len() as u16));
         self.gathering.suspects.push((core, suspect));
     }
 
@@ -121,24 +135,34 @@ impl Drains {
         self.cores.iter_mut().for_each(|core| core.is_late = core.answered < self.asked);
         let (mut others, mut aside) = (Vec::new(), 0);
         for (core, suspect) in take(&mut self.waiting).suspects {
-            let core = &mut self.cores[usize::from(core.0)];
-            if core.is_late {
-                core.aside.push_back((self.asked, suspect));
-                aside += 1;
-            } else {
-                others.push(suspect);
-            }
+            let queue = match core.map(|core| &mut self.cores[usize::from(core.0)]) {
+                Some(core) if !core.is_late => {
+                    others.push(suspect);
+                    continue;
+                }
+                Some(core) => &mut core.aside,
+                None => &mut self.roaming,
+            };
+            queue.push_back((self.asked, suspect));
+            aside += 1;
         }
         (others, aside)
     }
 
     /// Whether a core has answered for a session that is set aside.
     pub(crate) fn has_freed(&self) -> bool {
-        self.cores.iter().any(Core::has_freed)
+        self.cores.iter().any(Core::has_freed) || self.has_freed_roaming()
+    }
+
+    fn has_freed_roaming(&self) -> bool {
+        self.roaming.front().is_some_and(|(drain, _)| self.cores.iter().all(|core| *drain <= core.answered))
     }
 
     /// Takes such a session.
     pub(crate) fn next_freed(&mut self) -> Option<Suspect> {
+        if self.has_freed_roaming() {
+            return self.roaming.pop_front().map(|(_, suspect)| suspect);
+        }
         let (_, suspect) = self.cores.iter_mut().find(|core| core.has_freed())?.aside.pop_front()?;
         Some(suspect)
     }
@@ -208,6 +232,18 @@ mod tests {
         assert_eq!(d.deadline(), Time::from_millis(250));
         assert_eq!(d.give_up(), ([suspect(1), suspect(3)].into(), 1));
         assert_eq!((d.deadline(), d.next_freed()), (Time::FAR, None));
+    }
+
+    #[test]
+    fn a_session_that_roams_waits_for_every_late_core() {
+        let mut d = Drains::new(3);
+        d.suspect_roaming(Time::ZERO, suspect(1));
+        let first = drain(&mut d, &[0]);
+        assert_eq!(d.give_up(), (Vec::new(), 1));
+        d.drained(CoreId(1), first);
+        assert!(!d.has_freed());
+        d.drained(CoreId(2), first);
+        assert_eq!([(); 2].map(|()| d.next_freed()), [Some(suspect(1)), None]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::replica::Replica;
 impl Lead {
     /// What the leader proposes by itself, when it is due: expiries, ends of waits, sweeps.
     pub(crate) fn act_on_due(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        self.askers.forget_closed();
         if !self.serving {
             return;
         }

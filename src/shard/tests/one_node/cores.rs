@@ -56,6 +56,18 @@ fn a_stalled_core_holds_up_its_own_sessions_and_the_others_for_a_quarter_second(
 }
 
 #[test]
+fn any_stalled_core_holds_up_a_session_that_is_kept_by_its_token() {
+    let mut node = stalled();
+    let [renewed, dead] = [1, 2].map(|token| node.open_roaming(ON_RUNNING, token, TTL_MS));
+    sleep(&mut node, SPAN_MS + 5_000);
+    assert!(lives(&node, dead));
+    node.ask_on(ON_STALLED, Request::RenewWithTokens { sessions: vec![(SessionToken(1), renewed)] });
+    resume(&mut node);
+    sleep(&mut node, 10);
+    assert_eq!((lives(&node, renewed), lives(&node, dead)), (true, false));
+}
+
+#[test]
 fn a_session_that_leaves_a_stalled_core_during_a_mark_can_still_be_renewed() {
     let mut node = stalled();
     let session = node.open_on(ON_STALLED, 1, TTL_MS);

@@ -39,7 +39,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
 
 /// Each request that acts for a session, such as would do something to what it has: it holds `held` under ticket 1, leads
 /// `led` under 2, and has put `put` under 3.
-fn all(session: SessionId) -> Vec<Request> {
+pub(crate) fn all(session: SessionId) -> Vec<Request> {
     let key = |text| Key::new(text).expect("a valid test value");
     let value = || b"another".to_vec().into();
     vec![
@@ -69,8 +69,8 @@ fn is_turned_away(reply: &Reply, of: SessionId) -> bool {
     }
 }
 
-#[test]
-fn without_its_token_nothing_is_done_for_a_session_by_any_request() {
+/// A node, and a session that has what [`all`] needs.
+pub(crate) fn with_everything() -> (Node, SessionId) {
     let mut node = Node::start();
     let session = node.open(1, 0);
     assert_eq!(node.epoch(session, 1, "held"), 1);
@@ -80,7 +80,12 @@ fn without_its_token_nothing_is_done_for_a_session_by_any_request() {
     let (key, value) = (Key::new("put").expect("a valid test value"), b"first".to_vec().into());
     let put = node.ask(Request::Put { session, ticket: Ticket(3), key, value });
     assert!(matches!(put, Reply::PutDone { .. }));
+    (node, session)
+}
 
+#[test]
+fn without_its_token_nothing_is_done_for_a_session_by_any_request() {
+    let (mut node, session) = with_everything();
     let stranger = ConnId(2);
     node.open_on(stranger, 2, 0);
     let before = node.shard.machine().digest();

@@ -27,7 +27,7 @@ pub(crate) fn is_not_allowed(reply: &Reply) -> bool {
     matches!(reply, Reply::Refused(refusal) if refusal.is_not_allowed())
 }
 
-fn all_for(who: &str) -> Rule {
+pub(crate) fn all_for(who: &str) -> Rule {
     Rule::new(&[who], Verb::ALL, &[""])
 }
 
@@ -63,7 +63,7 @@ impl Cluster {
         self.conn = conn;
     }
 
-    fn ask_leader(&mut self, request: Request) -> Reply {
+    pub(crate) fn ask_leader(&mut self, request: Request) -> Reply {
         self.ask(self.leader().expect("a leader"), request)
     }
 

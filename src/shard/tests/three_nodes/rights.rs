@@ -41,6 +41,7 @@ fn request(what: &str, session: SessionId) -> Request {
         "Attach" => Request::Attach { token, session },
         "AttachMany" => Request::AttachMany { sessions: vec![(token, session)] },
         "Renew" => Request::Renew { sessions: vec![session] },
+        "RenewWithTokens" => Request::RenewWithTokens { sessions: vec![(token, session)] },
         "CloseSession" => Request::CloseSession { session },
         "Release" => Request::Release { session, ticket: holds },
         "Cancel" => Request::Cancel { session, ticket: holds },
@@ -119,7 +120,7 @@ fn query(what: &str, session: SessionId) -> Query {
 fn every_kind_of_request_has_a_row() {
     let kinds: Vec<Kind> =
         rows().iter().map(|(what, ..)| request(what, SessionId::default()).kind()).collect();
-    for kind in Kind::ALL.iter().filter(|kind| kind.group() == Group::Request) {
+    for kind in Kind::ALL.iter().filter(|kind| kind.group() == Group::Request && **kind != Kind::WithToken) {
         assert!(kinds.contains(kind), "add {kind:?} to the table in docs/internals/access.md");
     }
 }
@@ -127,7 +128,15 @@ fn every_kind_of_request_has_a_row() {
 /// Whether a name with these rights gets past them with a request about a session of "cn:a". A follower must say the same
 /// as the leader, or send the client there.
 fn passes(what: &str, who: &str, rights: &[(Verb, &str)]) -> bool {
-    let mut c = Cluster::with_names();
+    let passes = passes_as(what, who, rights, |request| request);
+    if request(what, SessionId::default()).kind().goes_with_token() {
+        assert_eq!(passes_as(what, who, rights, tokens::with_token), passes, "{what} with its token");
+    }
+    passes
+}
+
+fn passes_as(what: &str, who: &str, rights: &[(Verb, &str)], wrap: fn(Request) -> Request) -> bool {
+    let mut c = roll::risen(|_| ());
     let owner = c.connect(&["cn:a"]);
     let session = c.open();
     let (leader, follower) = (c.leader().expect("a leader"), c.follower());
@@ -137,10 +146,11 @@ fn passes(what: &str, who: &str, rights: &[(Verb, &str)]) -> bool {
     };
     c.apply(rights.iter().map(rule).chain([Rule::new(&["cn:a/b"], &[Verb::Lock], &[""])]).collect(), vec![]);
     c.conn = if who == "cn:a" { owner } else { c.connect(&[who]) };
-    let request = request(what, session);
+    let request = wrap(request(what, session));
     let is_refused = |reply: &Reply| match reply {
         Reply::Refused(Refusal::NotAttached { .. }) => true,
         Reply::Renewed { refused } | Reply::AttachedMany { refused } => !refused.is_empty(),
+        Reply::RenewedWithTokens { refused, .. } => !refused.is_empty(),
         reply => is_not_allowed(reply),
     };
     let (elsewhere, last) = (c.ask(follower, request.clone()), c.nodes[leader].shard.status().last);

@@ -9,7 +9,7 @@ const TTL_MS: u32 = 3_000;
 const BOUND: Duration = Duration::from_millis(4_030);
 
 /// A cluster in which all support the newest version, and have come to it.
-fn risen(change: impl Fn(&mut ShardConfig)) -> Cluster {
+pub(crate) fn risen(change: impl Fn(&mut ShardConfig)) -> Cluster {
     let mut c = Cluster::new(change);
     (0..3).for_each(|node| c.say(node, Some(ClusterVersion::NEWEST)));
     assert_eq!(c.versions(), [ClusterVersion::NEWEST; 3]);
@@ -17,7 +17,7 @@ fn risen(change: impl Fn(&mut ShardConfig)) -> Cluster {
 }
 
 /// The leadership goes to the next node, in a moment.
-fn change_leader(c: &mut Cluster) -> usize {
+pub(crate) fn change_leader(c: &mut Cluster) -> usize {
     let old = c.leader().expect("a leader");
     c.turn(old, Some(Input::HandOver));
     c.pass_until(|c| c.leader().is_some_and(|leader| leader != old));

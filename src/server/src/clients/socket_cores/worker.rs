@@ -86,7 +86,8 @@ impl Worker {
         let count = self.news.len();
         if count > 0 {
             let can_wait = |news: &News| {
-                matches!(news, News::Request(_, _, Request::Acquire { .. } | Request::Release { .. }))
+                let News::Request(_, _, request) = news else { return false };
+                matches!(request.inner(), Request::Acquire { .. } | Request::Release { .. })
             };
             let weight = if self.news.iter().all(can_wait) { count } else { URGENT };
             let news = std::mem::replace(&mut self.news, Vec::with_capacity(count));

@@ -18,5 +18,6 @@ mod resources;
 mod sessions;
 mod signed;
 mod survival;
+mod upstream;
 mod watches;
 mod writes;

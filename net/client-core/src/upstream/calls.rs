@@ -144,10 +144,6 @@ impl Upstream {
         reply: Reply,
         signature: Option<Signature>,
     ) {
-        // A release ends the waits for its ticket, though nothing is pushed to the connection that sent it.
-        if let Reply::Finished { session, ticket, outcome } = reply {
-            self.claim_pushed(Push::Finished { session, ticket, outcome }, None);
-        }
         let Some(call) = self.calls.all.get_mut(&id) else { return };
         match reply {
             Reply::Refused(refusal) if is_passing(&refusal) && call.attempts + 1 < ATTEMPTS_MAX => {

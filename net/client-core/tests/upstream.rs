@@ -1,0 +1,361 @@
+//! A proxy's connection, against scripted nodes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use palisade_client_core::upstream::{Action, Answer, CallId, Failure, PATIENCE, Renewal, Upstream};
+use palisade_client_core::{CoreConfig, Input, LinkId};
+use palisade_types::{
+    Cause, Class, Mode, NodeId, OnDeath, Outcome, Refusal, Reply, RequestId, Rng, SessionId, SessionToken,
+    Ticket, Time,
+};
+use palisade_wire::{Frames, Kind, Push, Request, ServerHello, VERSION_MAX, Wait, encode_reply};
+
+use crate::kit::{World, endpoint, fence, holder, key, session_id};
+
+const POLL: Duration = Duration::from_secs(10);
+
+/// An upstream whose every dial is accepted and greeted, while there are nodes.
+struct Proxy {
+    upstream: Upstream,
+    now: Time,
+    /// `None`: no node accepts.
+    leader: Option<u32>,
+    version: u16,
+    link: Option<LinkId>,
+    requests: VecDeque<(RequestId, Request)>,
+    answers: BTreeMap<u64, Result<Reply, Failure>>,
+    renewals: BTreeMap<u64, Result<Renewal, Failure>>,
+}
+
+impl Proxy {
+    fn new() -> Proxy {
+        let now = Time::from_millis(1_000_000);
+        Proxy {
+            upstream: Upstream::new(CoreConfig::new((1..=3).map(endpoint).collect()), 1, now).unwrap(),
+            now,
+            leader: Some(1),
+            version: VERSION_MAX,
+            link: None,
+            requests: VecDeque::new(),
+            answers: BTreeMap::new(),
+            renewals: BTreeMap::new(),
+        }
+    }
+
+    fn run(&mut self) {
+        while let Some(action) = self.upstream.poll_action(self.now) {
+            match action {
+                Action::Dial { link, .. } if self.leader.is_none() => {
+                    self.input(Input::Disconnected { link })
+                }
+                Action::Dial { link, endpoint } => {
+                    let (hello, mut bytes) =
+                        (World::hello(endpoint[4..5].parse().unwrap(), self.leader), vec![]);
+                    ServerHello { version: self.version, ..hello }.encode(&mut bytes);
+                    self.link = Some(link);
+                    self.input(Input::Connected { link });
+                    self.input(Input::Received { link, bytes: &bytes });
+                }
+                Action::Hangup { .. } | Action::LinkDown { .. } => self.requests.clear(),
+                Action::Send { bytes, .. } => {
+                    let mut frames = Frames::new(&bytes);
+                    while let Some(frame) = frames.next_frame().unwrap() {
+                        if frame.kind != Kind::ClientHello {
+                            self.requests.push_back((frame.id, Request::decode(&frame).unwrap()));
+                        }
+                    }
+                }
+                Action::LinkUp { .. } => {}
+                Action::Answered { call, result } => {
+                    assert!(self.answers.insert(call.0, result.map(|Answer { reply, .. }| reply)).is_none());
+                }
+                Action::Renewed { call, result } => assert!(self.renewals.insert(call.0, result).is_none()),
+            }
+        }
+    }
+
+    fn input(&mut self, input: Input<'_>) {
+        self.upstream.handle(self.now, input);
+    }
+
+    fn advance(&mut self, time: Duration) {
+        let until = self.now + time;
+        self.run();
+        while self.upstream.next_deadline() <= until {
+            self.now = self.now.max(self.upstream.next_deadline());
+            self.input(Input::Tick);
+            self.run();
+        }
+        self.now = until;
+    }
+
+    fn bytes(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+        let mut bytes = Vec::new();
+        write(&mut bytes);
+        self.input(Input::Received { link: self.link.unwrap(), bytes: &bytes });
+        self.run();
+    }
+
+    /// Answers the oldest request, and returns it.
+    fn answer(&mut self, reply: &Reply) -> Request {
+        self.run();
+        let (id, request) = self.requests.pop_front().expect("something was asked");
+        self.bytes(|out| encode_reply(reply, id, out));
+        request
+    }
+
+    fn push(&mut self, push: &Push) {
+        self.bytes(|out| push.encode(out));
+    }
+
+    fn cut(&mut self) {
+        self.input(Input::Disconnected { link: self.link.unwrap() });
+        self.advance(Duration::from_millis(100));
+    }
+
+    fn acquire(&mut self, call: u64, token: u128) {
+        self.upstream.call(self.now, CallId(call), acquire(token), POLL);
+    }
+
+    fn renew(&mut self, call: u64, sessions: impl IntoIterator<Item = u64>) {
+        self.upstream.renew(self.now, CallId(call), sessions.into_iter().map(with_token).collect());
+    }
+
+    /// How many sessions each request on its way renews.
+    fn frames(&mut self) -> Vec<usize> {
+        self.run();
+        self.requests.iter().map(|(_, request)| sessions_of(request).len()).collect()
+    }
+}
+
+fn sessions_of(request: &Request) -> &[(SessionToken, SessionId)] {
+    let Request::RenewWithTokens { sessions } = request else { panic!("{request:?}") };
+    sessions
+}
+
+fn with_token(n: u64) -> (SessionToken, SessionId) {
+    (SessionToken(n.into()), session_id(n))
+}
+
+fn acquire(token: u128) -> Request {
+    let request = Request::Acquire {
+        session: session_id(7),
+        ticket: Ticket(1),
+        key: key("k"),
+        class: Class::Advisory,
+        resource: None,
+        mode: Mode::Exclusive,
+        wait: Wait::Forever,
+        on_death: OnDeath::Release,
+    };
+    Request::WithToken { token: SessionToken(token), request: Box::new(request) }
+}
+
+fn queued() -> Reply {
+    Reply::Queued { session: session_id(7), ticket: Ticket(1), place: 0, holder: holder() }
+}
+
+fn granted() -> (Push, Reply) {
+    let (session, ticket) = (session_id(7), Ticket(1));
+    (Push::Granted { session, ticket, fence: fence(2) }, Reply::Granted { session, ticket, fence: fence(2) })
+}
+
+fn ended(n: u64) -> Refusal {
+    Refusal::SessionEnded { session: session_id(n), cause: Cause::Forgotten }
+}
+
+fn all_renewed() -> Reply {
+    Reply::RenewedWithTokens { refused: vec![], lost: vec![] }
+}
+
+#[test]
+fn a_queued_claim_waits_for_its_push_and_else_says_that_it_is_queued() {
+    let mut p = Proxy::new();
+    p.acquire(1, 7);
+    p.answer(&queued());
+    p.advance(POLL - Duration::from_millis(1));
+    assert!(p.answers.is_empty());
+    p.advance(Duration::from_millis(1));
+    assert_eq!(p.answers[&1], Ok(queued()));
+
+    p.acquire(2, 7);
+    p.answer(&queued());
+    p.push(&granted().0);
+    assert_eq!(p.answers[&2], Ok(granted().1));
+}
+
+#[test]
+fn a_push_ahead_of_the_answer_goes_only_to_a_caller_whose_token_was_right() {
+    let mut p = Proxy::new();
+    p.acquire(1, 7);
+    p.acquire(2, 666);
+    p.run();
+    p.push(&granted().0);
+    assert!(p.answers.is_empty());
+    p.answer(&queued());
+    p.answer(&Reply::Refused(ended(7)));
+    assert_eq!((&p.answers[&1], &p.answers[&2]), (&Ok(granted().1), &Err(Failure::Refused(ended(7)))));
+}
+
+#[test]
+fn a_wait_ends_with_its_session_and_with_its_release() {
+    let (session, ticket, outcome) = (session_id(7), Ticket(1), Outcome::Cancelled);
+    let mut p = Proxy::new();
+    p.acquire(1, 7);
+    p.answer(&queued());
+    p.push(&Push::Finished { session, ticket, outcome });
+    assert_eq!(p.answers[&1], Err(Failure::Refused(Refusal::TicketFinished { ticket, outcome })));
+
+    p.acquire(3, 7);
+    p.answer(&queued());
+    p.push(&Push::SessionEnded { session, cause: Cause::Forgotten });
+    assert_eq!(p.answers[&3], Err(Failure::Refused(ended(7))));
+}
+
+#[test]
+fn what_is_unanswered_or_queued_is_asked_again_whichever_way_the_leader_is_lost() {
+    let ways: [fn(&mut Proxy); 4] = [
+        Proxy::cut,
+        |p| {
+            p.leader = Some(2);
+            p.push(&Push::LeaderChanged { leader: Some(NodeId(2)) });
+        },
+        |p| {
+            p.leader = Some(2);
+            p.answer(&Reply::Refused(Refusal::Interrupted { leader: Some(NodeId(2)) }));
+        },
+        |p| {
+            p.leader = Some(2);
+            p.advance(Duration::from_millis(2_500));
+        },
+    ];
+    for lose in ways {
+        let mut p = Proxy::new();
+        p.acquire(1, 7);
+        p.answer(&queued());
+        p.renew(2, [7]);
+        p.run();
+        lose(&mut p);
+        assert!(p.answers.is_empty() && p.renewals.is_empty());
+        assert_eq!(sessions_of(&p.answer(&all_renewed())), [with_token(7)]);
+        assert_eq!(p.answer(&granted().1), acquire(7));
+        assert_eq!((&p.answers[&1], &p.renewals[&2]), (&Ok(granted().1), &Ok(Renewal::default())));
+    }
+}
+
+#[test]
+fn without_a_leader_every_call_fails_after_its_patience_and_nothing_is_kept() {
+    let mut p = Proxy::new();
+    p.acquire(1, 7);
+    p.answer(&queued());
+    p.leader = None;
+    p.renew(2, 0..2_000);
+    p.cut();
+    p.advance(PATIENCE);
+    assert_eq!((&p.answers[&1], &p.renewals[&2]), (&Err(Failure::Unavailable), &Err(Failure::Unavailable)));
+    assert_eq!(p.upstream.next_deadline(), Time::FAR);
+    p.leader = Some(1);
+    p.renew(3, [7]);
+    p.advance(Duration::from_secs(1));
+    assert_eq!(p.frames(), [1]);
+}
+
+#[test]
+fn a_withdrawn_call_is_neither_sent_nor_answered() {
+    let mut p = Proxy::new();
+    p.acquire(1, 7);
+    p.renew(2, [7]);
+    [1, 2].into_iter().for_each(|call| p.upstream.withdraw(CallId(call)));
+    p.advance(2 * POLL);
+    assert!(p.requests.is_empty() && p.answers.is_empty() && p.renewals.is_empty());
+}
+
+#[test]
+fn a_busy_node_is_asked_three_times_and_then_the_caller_is_told() {
+    let busy = Refusal::Busy { retry_after_ms: 10 };
+    let mut p = Proxy::new();
+    p.acquire(1, 7);
+    for _ in 0..3 {
+        assert!(p.answers.is_empty());
+        p.answer(&Reply::Refused(busy.clone()));
+        p.advance(Duration::from_millis(100));
+    }
+    assert_eq!(p.answers[&1], Err(Failure::Refused(busy)));
+}
+
+#[test]
+fn an_older_node_is_not_sent_what_it_would_hang_up_on() {
+    let mut p = Proxy { version: 6, ..Proxy::new() };
+    p.acquire(1, 7);
+    p.renew(2, [7]);
+    p.run();
+    assert!(p.requests.is_empty());
+    assert!(matches!(p.answers[&1], Err(Failure::Refused(Refusal::NotYet { .. }))));
+    assert!(matches!(p.renewals[&2], Err(Failure::Refused(Refusal::NotYet { .. }))));
+}
+
+#[test]
+fn renewals_share_frames_but_never_one_that_has_left() {
+    let mut p = Proxy::new();
+    p.renew(0, [0]);
+    assert_eq!(p.frames(), [1]);
+    (1..=100).for_each(|call| p.renew(call, [call / 2]));
+    assert_eq!(p.frames(), [1]);
+    p.answer(&all_renewed());
+    assert_eq!((p.renewals.len(), p.frames()), (1, vec![51]));
+    p.answer(&all_renewed());
+    assert_eq!(p.renewals.len(), 101);
+}
+
+#[test]
+fn a_single_renewal_goes_ahead_of_a_flood_of_lists() {
+    let mut p = Proxy::new();
+    (0..100).for_each(|call| p.renew(call, call * 1_000..(call + 1) * 1_000));
+    let flying = p.frames().len();
+    p.renew(100, [1_000_000]);
+    (0..=flying).for_each(|_| drop(p.answer(&all_renewed())));
+    assert!(p.renewals.contains_key(&100) && p.renewals.len() < 20, "{:?}", p.renewals.keys());
+}
+
+/// Whatever is batched, lost and put off, each caller hears the truth about his own sessions and tokens.
+#[test]
+fn each_caller_gets_the_leaders_word_on_each_of_his_sessions() {
+    let is_wrong = |(token, session): &(SessionToken, SessionId)| *token != with_token(session.opened.0).0;
+    let has_lost = |session: &SessionId| session.opened.0.is_multiple_of(7);
+    for seed in 0..30 {
+        let (mut p, mut rng, mut asked) = (Proxy::new(), Rng::new(seed), Vec::new());
+        while asked.len() < 40 || p.renewals.len() < asked.len() {
+            if asked.len() < 40 && rng.below(2) == 0 {
+                let (first, count) = (rng.below(20), [1, 1, 3, 700][rng.below(4) as usize]);
+                let mut sessions: Vec<_> = (first..first + count).map(with_token).collect();
+                sessions[0].0.0 += u128::from(rng.below(2)) << 64;
+                p.upstream.renew(p.now, CallId(asked.len() as u64), sessions.clone());
+                asked.push(sessions);
+            }
+            p.advance(Duration::from_millis(2));
+            let Some((_, request)) = p.requests.front() else { continue };
+            let (mut refused, mut lost) = (Vec::new(), Vec::new());
+            let is_busy = rng.below(10) == 0;
+            for (at, entry @ (_, session)) in sessions_of(request).iter().enumerate().rev() {
+                match (is_wrong(entry), is_busy && at == 0) {
+                    (_, true) => refused.push((*session, Refusal::Busy { retry_after_ms: 1 })),
+                    (true, _) => refused.push((*session, ended(session.opened.0))),
+                    _ => lost.extend(has_lost(session).then_some((*session, Ticket(3)))),
+                }
+            }
+            match rng.below(30) {
+                0 => p.cut(),
+                _ => drop(p.answer(&Reply::RenewedWithTokens { refused, lost })),
+            }
+        }
+        for (call, sessions) in asked.into_iter().enumerate() {
+            let (wrong, right): (Vec<_>, Vec<_>) = sessions.into_iter().partition(is_wrong);
+            let mut got = p.renewals[&(call as u64)].clone().unwrap();
+            got.lost.sort_unstable();
+            let refused = wrong.iter().map(|(_, session)| (*session, ended(session.opened.0))).collect();
+            let lost = right.iter().map(|(_, session)| *session).filter(has_lost).map(|s| (s, Ticket(3)));
+            assert_eq!(got, Renewal { refused, lost: lost.collect() }, "seed {seed}, call {call}");
+        }
+    }
+}

@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 use crate::error::{BenchError, Result};
 use crate::sys;
@@ -83,6 +83,15 @@ impl Drop for Process {
 /// This executable, to be run with another subcommand.
 pub(crate) fn own_program() -> Result<std::path::PathBuf> {
     std::env::current_exe().map_err(|e| BenchError::io("this executable", e))
+}
+
+/// Raises the limit of open files as far as it may be raised, for this process and those it starts, and
+/// says what it is.
+pub(crate) fn descriptors() -> Result<u64> {
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    setrlimit(Resource::Nofile, raised).map_err(|e| BenchError::io("the limit of open files", e))?;
+    Ok(limit.maximum.unwrap_or(u64::MAX))
 }
 
 /// Tries at intervals until there is a result, or the time is up.

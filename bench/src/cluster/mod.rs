@@ -2,6 +2,7 @@
 //! can kill and start them one by one. Nodes are counted from 0 here, and from 1 on disk and in messages.
 
 mod dir;
+pub(crate) mod others;
 
 use std::fs;
 use std::net::TcpListener;
@@ -109,6 +110,8 @@ pub(crate) struct Cluster {
     program: PathBuf,
     port: u16,
     secured: Option<Secured>,
+    /// Where each node serves the HTTP API from its next start on, if it does.
+    pub(crate) http: Vec<String>,
 }
 
 impl Cluster {
@@ -120,6 +123,7 @@ impl Cluster {
             dir: DataDir::claim(launch.dir.as_deref())?,
             port: launch.port,
             secured: None,
+            http: Vec::new(),
         };
         cluster.check_ports()?;
         cluster.wipe()?;
@@ -184,6 +188,7 @@ impl Cluster {
     pub(crate) fn start(&mut self, node: usize) -> Result<()> {
         let mut command = Command::new(&self.program);
         command.arg("serve").arg(self.node_dir(node));
+        command.envs(self.http.get(node).map(|address| ("PALISADE_HTTP", address)));
         if std::env::var_os(MALLOC_TUNABLES.0).is_none() {
             command.env(MALLOC_TUNABLES.0, MALLOC_TUNABLES.1);
         }
@@ -270,6 +275,18 @@ impl Cluster {
         (0..self.processes.len()).map(|node| self.endpoint(node)).collect()
     }
 
+    /// Where the run may keep files of its own.
+    pub(crate) fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// A command of the server's executable, as a client of this cluster.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        command.env("PALISADE_ENDPOINTS", self.endpoints().join(","));
+        command
+    }
+
     pub(crate) fn node_dir(&self, node: usize) -> PathBuf {
         self.dir.path().join(format!("node-{}", node + 1))
     }
@@ -294,7 +311,8 @@ mod tests {
     fn formatted(test: &str, nodes: usize, port: u16) -> Cluster {
         let processes = (0..nodes).map(|_| None).collect();
         let dir = DataDir::temporary(test);
-        let cluster = Cluster { processes, dir, program: "/bin/false".into(), port, secured: None };
+        let cluster =
+            Cluster { processes, dir, program: "/bin/false".into(), port, secured: None, http: Vec::new() };
         for node in 0..nodes {
             fs::create_dir_all(cluster.node_dir(node)).unwrap();
             fs::write(cluster.node_dir(node).join(CONFIG_FILE), "listen = 1\n").unwrap();

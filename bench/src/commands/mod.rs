@@ -9,6 +9,7 @@ mod compare;
 mod deaths;
 mod echo;
 mod fleet;
+mod http;
 mod idle;
 mod load;
 mod record;
@@ -46,6 +47,8 @@ pub(crate) enum Command {
         /// Their directory of credentials, for TLS.
         credentials: Option<PathBuf>,
     },
+    /// Measures the HTTP API: cycles, Python, a million sessions, renewals, watchers, tied sessions.
+    Http(http::Options),
     /// Kills a follower, starts it again under load, and says how clients fare while it catches up.
     Catchup(catchup::Options),
     /// Starts a node that has a snapshot and a long log, and says how much CPU time that takes.
@@ -65,6 +68,7 @@ impl Command {
             Command::Idle(options) => idle::run(options),
             Command::Fleet(options) => fleet::run(options),
             Command::FleetPart { job, credentials } => fleet::run_child(job, credentials.as_deref()),
+            Command::Http(options) => http::run(options),
             Command::Catchup(options) => catchup::run(options),
             Command::Startup(options) => startup::run(options),
             Command::Echo(options) => echo::run(options),

@@ -84,7 +84,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
     if !(TTL_MIN..=TTL_MAX).contains(&options.ttl) {
         return Err(BenchError::Usage("a TTL lies between 0.5 s and an hour".to_owned()));
     }
-    let shares = shares::divide(options.clients, shares::descriptors()?, shares::cpus())?;
+    let shares = shares::divide(options.clients, crate::process::descriptors()?, shares::cpus())?;
     if shares::strains_ports(options.clients) {
         eprintln!(
             "palisade-bench: so many clients on one address leave few local ports free, and looking for one then takes \

@@ -3,8 +3,6 @@
 
 use std::thread;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
 use crate::error::{BenchError, Result};
 
 /// A client has a timer and a socket, and a second socket while it leaves a node for another.
@@ -19,15 +17,6 @@ pub(super) struct Share {
     pub(super) first: u32,
     /// How many they are.
     pub(super) clients: u32,
-}
-
-/// Raises the limit of open files as far as it may be raised, for this process and those it starts, and
-/// says what it is.
-pub(super) fn descriptors() -> Result<u64> {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    setrlimit(Resource::Nofile, raised).map_err(|e| BenchError::io("the limit of open files", e))?;
-    Ok(limit.maximum.unwrap_or(u64::MAX))
 }
 
 /// How many CPUs there are to use.

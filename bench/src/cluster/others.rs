@@ -1,0 +1,68 @@
+//! Servers other than Palisade's nodes: ports for them, and the command lines of etcd.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+
+use crate::error::{BenchError, Result};
+use crate::tls;
+
+/// Ports are searched from here, below those the kernel gives to outgoing connections.
+const PORTS: std::ops::Range<u16> = 20_000..32_000;
+
+/// Ports nobody listens on. All are bound at once, so that they differ, and then let go.
+pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
+    // Two processes that compare at the same time start their search in different places.
+    let span = u32::from(PORTS.end - PORTS.start);
+    let start = std::process::id() * 64 % span;
+    let ports = (0..span).map(|k| PORTS.start + ((start + k) % span) as u16);
+    let held: Vec<_> = ports.filter_map(|p| TcpListener::bind(("127.0.0.1", p)).ok()).take(count).collect();
+    held.iter().map(|l| Ok(l.local_addr().map_err(|e| BenchError::io("a free port", e))?.port())).collect()
+}
+
+/// A server's command line and the port its clients use.
+pub(crate) type Node = (Command, u16);
+
+pub(crate) fn etcd_nodes(program: &Path, dir: &Path, tls: bool) -> Result<Vec<Node>> {
+    let ports = free_ports(6)?;
+    let scheme = if tls { "https" } else { "http" };
+    let url = |port: u16| format!("{scheme}://127.0.0.1:{port}");
+    let (clients, peers) = ports.split_at(3);
+    let cluster: Vec<_> = peers.iter().enumerate().map(|(n, p)| format!("n{n}={}", url(*p))).collect();
+    let node = |n: usize| {
+        let mut command = Command::new(program);
+        command.args(["--name", &format!("n{n}"), "--log-level", "warn"]);
+        command.arg("--data-dir").arg(dir.join(format!("n{n}")));
+        for name in ["--listen-client-urls", "--advertise-client-urls"] {
+            command.args([name, &url(clients[n])]);
+        }
+        for name in ["--listen-peer-urls", "--initial-advertise-peer-urls"] {
+            command.args([name, &url(peers[n])]);
+        }
+        command.args(["--initial-cluster", &cluster.join(","), "--initial-cluster-state", "new"]);
+        for side in ["--", "--peer-"].into_iter().filter(|_| tls) {
+            command.arg(format!("{side}client-cert-auth"));
+            for (name, file) in ["trusted-ca-file", "cert-file", "key-file"]
+                .into_iter()
+                .zip(tls::files(&tls::node_dir(dir, n)))
+            {
+                command.arg(format!("{side}{name}")).arg(file);
+            }
+        }
+        (command, clients[n])
+    };
+    Ok((0..3).map(node).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn free_ports_differ() {
+        let mut ports = free_ports(9).unwrap();
+        assert_eq!(ports.len(), 9);
+        ports.dedup();
+        assert_eq!(ports.len(), 9);
+    }
+}

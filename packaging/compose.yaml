@@ -9,6 +9,7 @@ x-node: &node
     PALISADE_CLUSTER_NAME: "compose"
     PALISADE_PEERS: "1=palisade-1:7400,2=palisade-2:7400,3=palisade-3:7400"
     PALISADE_LISTEN: "0.0.0.0:7400"
+    PALISADE_HTTP: "0.0.0.0:7700"
     PALISADE_INSECURE: "yes"
     PALISADE_REPLACE: "yes"
     # For commands that are run with `docker compose exec`.

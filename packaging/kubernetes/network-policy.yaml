@@ -1,4 +1,4 @@
-# Whoever reaches port 7400 can release any lock. Access is by namespace, because anybody can label their own pods.
+# Whoever reaches port 7400 or 7700 can release any lock. Access is by namespace, because anybody can label their own pods.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -18,7 +18,7 @@ spec:
         - namespaceSelector:
             matchLabels:
               palisade-client: "true"
-      ports: [{ port: 7400 }]
+      ports: [{ port: 7400 }, { port: 7700 }]
     - from:
         - namespaceSelector:
             matchLabels:

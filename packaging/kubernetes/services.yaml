@@ -24,3 +24,14 @@ spec:
     app.kubernetes.io/name: palisade
   ports:
     - { name: palisade, port: 7400 }
+---
+# The HTTP API. Any node that is ready serves any request.
+apiVersion: v1
+kind: Service
+metadata:
+  name: palisade-http
+spec:
+  selector:
+    app.kubernetes.io/name: palisade
+  ports:
+    - { name: http, port: 7700 }

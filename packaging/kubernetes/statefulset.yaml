@@ -54,6 +54,7 @@ spec:
           ports:
             - { name: palisade, containerPort: 7400 }
             - { name: admin, containerPort: 7500 }
+            - { name: http, containerPort: 7700 }
           startupProbe:
             httpGet: { path: /healthz, port: admin }
             periodSeconds: 2

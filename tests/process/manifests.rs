@@ -52,7 +52,7 @@ fn an_api_server_accepts_the_manifests_under_the_restricted_policy() {
     kinds.sort_unstable();
     assert_eq!(
         kinds.join(" "),
-        "configmap namespace networkpolicy poddisruptionbudget service service statefulset"
+        "configmap namespace networkpolicy poddisruptionbudget service service service statefulset"
     );
 
     // The policy is in force: a pod with more rights is refused.

@@ -198,7 +198,7 @@ fn dev_says_little_and_what_its_nodes_say_is_in_files_or_led_by_their_number() {
     ready(&mut quiet, base);
     until("the last line of its greeting", || quiet.stderr().contains("keeps their data\n").then_some(()));
     let said = quiet.stderr();
-    assert!(said.lines().all(|line| is_ours(&line)) && said.lines().count() <= 4, "{said}");
+    assert!(said.lines().all(|line| is_ours(&line)) && said.lines().count() <= 5, "{said}");
     assert!(said.contains(&*dir.path().to_string_lossy()), "where the data is: {said}");
     let (_, first) = said.split_once("try in another terminal: ").expect("what to try");
     let end = finish(Command::new("sh").args(["-c", first.lines().next().expect("a command")]));

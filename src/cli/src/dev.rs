@@ -1,12 +1,13 @@
 //! `palisade dev`: a durable cluster on loopback.
 
+mod http;
 pub(crate) mod layout;
 pub(crate) mod node_log;
 pub(crate) mod nodes;
 pub(crate) mod tls;
 
 use std::fs::File;
-use std::net::TcpListener;
+use std::net::{SocketAddrV4, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
@@ -55,9 +56,10 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
         layout.nodes,
         layout.dir.display()
     ));
-    let mut nodes = Nodes::start("palisade dev", &layout, &logs);
+    let http = http::addresses(&layout);
+    let mut nodes = Nodes::start("palisade dev", &layout, &logs, &http);
     let end = tokio::select! {
-        end = announce(&layout, &mut nodes, client.as_deref()) => end,
+        end = announce(&layout, &mut nodes, client.as_deref(), &http) => end,
         _ = ends.next() => Ok(0),
     };
     nodes.stop().await;
@@ -83,7 +85,12 @@ async fn ports_are_free(layout: &Layout) -> Result<(), Failure> {
 }
 
 /// Says `ready:` when the cluster is, then reports what happens to nodes, for ever.
-async fn announce(layout: &Layout, nodes: &mut Nodes, client: Option<&Path>) -> Result<u8, Failure> {
+async fn announce(
+    layout: &Layout,
+    nodes: &mut Nodes,
+    client: Option<&Path>,
+    http: &[SocketAddrV4],
+) -> Result<u8, Failure> {
     nodes.ready(layout).await?;
     let ready = async {
         // Nobody may be there to read it, or may be late: the nodes run all the same.
@@ -93,6 +100,9 @@ async fn announce(layout: &Layout, nodes: &mut Nodes, client: Option<&Path>) -> 
                 "palisade dev: clients need a certificate: export {}",
                 credentials::assignment(dir)
             ));
+        }
+        if !http.is_empty() {
+            stdio::say(format_args!("palisade dev: by HTTP: export {}", http::assignments(http, client)));
         }
         stdio::say(format_args!(
             "palisade dev: now try in another terminal: {}",

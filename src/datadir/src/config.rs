@@ -2,6 +2,7 @@
 //! members, shards) is not here but in the directory's identity; see [`crate::format`].
 
 mod cores;
+mod http;
 mod security;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use self::cores::Cores;
+pub use self::http::HttpAddress;
 pub use palisade_tuning::Io;
 pub use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterVersion, NodeId, address};
@@ -22,8 +24,9 @@ pub use self::security::{Security, TlsFiles, TlsMode};
 /// The name of the file.
 pub const FILE: &str = "palisade.toml";
 
-const KEYS: [&str; 35] = [
+const KEYS: [&str; 36] = [
     "listen",
+    "http",
     "peers",
     "cores",
     "socket_cores",
@@ -263,11 +266,13 @@ pub struct NodeConfig {
     pub security: Security,
     /// Its threads.
     pub cores: Cores,
+    /// Where it serves the HTTP API.
+    pub http: Vec<HttpAddress>,
 }
 
 impl NodeConfig {
     /// Reads and checks `DIR/palisade.toml`. The variables `PALISADE_IO` and `PALISADE_FENCE_SIGNING_KEY` win over
-    /// the keys of those names, and so do those of [`Security`] and [`Cores`].
+    /// the keys of those names, and so do those of [`Security`], [`Cores`] and [`HttpAddress`].
     ///
     /// # Errors
     /// See [`ConfigError`].
@@ -308,7 +313,10 @@ impl NodeConfig {
             raw.io.parse().map_err(|why| ConfigError::Value { file: file.to_owned(), key: "io", why })?;
         let security = toml::from_str::<security::Raw>(text).map_err(syntax)?.check(file, variables)?;
         let cores = toml::from_str::<cores::Raw>(text).map_err(syntax)?.check(file, variables)?;
-        Ok(NodeConfig { base: raw.check(file, security.tls)?, io, security, cores })
+        let base = raw.check(file, security.tls)?;
+        let may_expose = base.insecure || security.tls == TlsMode::Require;
+        let http = toml::from_str::<http::Raw>(text).map_err(syntax)?.check(file, variables, may_expose)?;
+        Ok(NodeConfig { base, io, security, cores, http })
     }
 }
 
@@ -461,6 +469,7 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
     line(format_args!("listen = \"{listen}\""));
     line(format_args!("# Must be true to listen beyond loopback, unless TLS is required."));
     line(format_args!("insecure = {insecure}"));
+    line(format_args!("{}", http::TEMPLATE));
     line(format_args!(""));
     line(format_args!("{}", security::TEMPLATE));
     line(format_args!("{}", cores::TEMPLATE));

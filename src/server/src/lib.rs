@@ -15,6 +15,7 @@ mod error;
 mod exit;
 mod group;
 mod heartbeat;
+mod http;
 mod inbox;
 mod mailbox;
 mod metrics;

@@ -1,7 +1,7 @@
 //! From a formatted directory to a node that serves.
 //!
 //! In this order: handle signals, lock the directory, read its configuration and identity, check the host, bind the
-//! ports, start the administration thread, recover the log, raise the boot counter durably, and run the cores.
+//! ports, start the threads for administration and HTTP, recover the log, raise the boot counter durably, and run the cores.
 
 use std::io;
 use std::net::TcpListener;
@@ -35,7 +35,7 @@ use crate::process::log;
 use crate::sockets::{Secure, SocketLimits, Sockets};
 use crate::startup::{Startup, listen};
 use crate::tls::{self, Handshakes};
-use crate::{repair, scrub, signing, sys};
+use crate::{http, repair, scrub, signing, sys};
 
 /// A node has one group.
 const GROUP: ShardId = ShardId(0);
@@ -79,14 +79,19 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     startup.secure(dir, security)?;
     startup.view.guard().set_joining(!identity.is_founder());
     let taken = if startup.view.guard().has_files() { tls::DESCRIPTORS } else { 0 };
-    let room = host::room(config.connections_max, taken + cores.sockets.len() * socket_cores::DESCRIPTORS)?;
+    let for_http = if all.http.is_empty() { 0 } else { host::files_for_http()? };
+    let taken = taken + for_http + cores.sockets.len() * socket_cores::DESCRIPTORS;
+    let room = host::room(config.connections_max, taken)?;
     let listener = listen(config.listen)?;
     // Whoever looks after this process learns at once that it lives, however long the log is.
     startup.administer(config.listen)?;
     let Startup { view, stops, .. } = startup;
+    let proxy = (for_http > 0).then(|| http::bind(dir, &all, identity.cluster, for_http)).transpose()?;
+    // The other nodes serve its callers while this one reads its log.
+    let http = proxy.map(http::Serving::start).transpose()?;
     let node = prepare(dir, &all, identity, room, listener, &view, plan)?;
     let result = run_cores(node, &all, &view, stops.take());
-    drop(lock);
+    drop((http, lock));
     result
 }
 

@@ -99,10 +99,14 @@ impl Startup {
 }
 
 pub(crate) fn listen(address: SocketAddr) -> Result<TcpListener, ServeError> {
-    sockets::bind(address).map_err(|error| match error.kind() {
+    sockets::bind(address).map_err(|error| unusable(address, error))
+}
+
+pub(crate) fn unusable(address: SocketAddr, error: io::Error) -> ServeError {
+    match error.kind() {
         io::ErrorKind::AddrInUse => ServeError::PortTaken { address },
         _ => ServeError::Listen { address, error },
-    })
+    }
 }
 
 /// Ends the process of a node whose directory a peer has rejected for good.

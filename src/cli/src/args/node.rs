@@ -23,7 +23,7 @@ pub(crate) struct DevArgs {
     /// Where the nodes keep their data [default: palisade/dev in the user's state directory].
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
-    /// Node i listens on this port plus i.
+    /// Node i listens on this port plus i, and serves the HTTP API 300 above that.
     #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=65400))]
     pub(crate) port: u16,
     /// Delete the nodes' data first.

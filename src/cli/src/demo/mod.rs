@@ -44,7 +44,7 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     layout::prepare(&layout)?;
     let mut teller = Teller::new(global.json);
     begin(&mut teller, &dir)?;
-    let mut nodes = Nodes::start("palisade demo", &layout, &Logs::Here("error".to_owned()));
+    let mut nodes = Nodes::start("palisade demo", &layout, &Logs::Here("error".to_owned()), &[]);
     let end = tokio::select! {
         end = tell(&mut teller, &dir, &layout, &mut nodes) => end,
         signal = ends.next() => Ok(exit::of_signal(signal)),

@@ -1,11 +1,13 @@
 //! The nodes of a cluster on this machine, for `dev` and `demo`: `serve` processes of this executable, bound
 //! to our life, restarted when they die.
 
+use std::net::SocketAddrV4;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use palisade_datadir::config::HttpAddress;
 use palisade_os::{clock, stdio};
 use rustix::process::{Pid, Signal};
 use tokio::process::{Child, Command};
@@ -39,8 +41,9 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    /// Starts those of a layout whose directories are prepared. To be called on the main thread.
-    pub(crate) fn start(name: &'static str, layout: &Layout, logs: &Logs) -> Nodes {
+    /// Starts those of a layout whose directories are prepared, each with its address for HTTP if there are any. To be
+    /// called on the main thread.
+    pub(crate) fn start(name: &'static str, layout: &Layout, logs: &Logs, http: &[SocketAddrV4]) -> Nodes {
         let (stop, stopping) = watch::channel(false);
         let (report, reports) = mpsc::unbounded_channel();
         let program = own_program();
@@ -48,7 +51,8 @@ impl Nodes {
         for node in 1..=layout.nodes {
             let (program, report) = (program.clone(), report.clone());
             let (dir, log_file, logs) = (layout.node_dir(node), layout.log_file(node), logs.clone());
-            let runner = NodeRunner { node, dir, log_file, program, logs, report };
+            let http = http.get(node as usize - 1).copied();
+            let runner = NodeRunner { node, http, dir, log_file, program, logs, report };
             runners.spawn(runner.run(stopping.clone()));
         }
         Nodes { name, stop, runners, reports }
@@ -151,6 +155,7 @@ impl Report {
 /// Keeps one node running.
 struct NodeRunner {
     node: u32,
+    http: Option<SocketAddrV4>,
     dir: PathBuf,
     program: PathBuf,
     logs: Logs,
@@ -212,7 +217,12 @@ impl NodeRunner {
         let mut command = std::process::Command::new(&self.program);
         command.arg0("palisade").arg("serve").arg(&self.dir).process_group(0).stdin(Stdio::null());
         // These are meant for the process that they were given to.
-        command.env_remove(crate::forming::PEERS).env_remove("NOTIFY_SOCKET");
+        command
+            .env_remove(crate::forming::PEERS)
+            .env_remove("NOTIFY_SOCKET")
+            .env_remove(HttpAddress::VARIABLE);
+        // Not in the file, so that an older build can still serve the directory.
+        command.envs(self.http.map(|address| (HttpAddress::VARIABLE, address.to_string())));
         // Tables in huge pages, where the host allows it to those who ask: see docs/tuning.md.
         if std::env::var_os(MALLOC_TUNABLES).is_none() {
             command.env(MALLOC_TUNABLES, "glibc.malloc.hugetlb=1");

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, Subject, Validity};
+use palisade_tls::Files;
+use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, Subject, Validity, create_token};
 use palisade_types::NodeId;
 
 use super::layout::Layout;
@@ -12,7 +13,10 @@ use crate::exit::{self, Failure};
 /// Ends each line of palisade.toml that is written here. The other lines are the user's.
 const MARK: &str = " # set by `palisade dev --tls`\n";
 
-/// Renews all certificates, and makes the nodes require them. Returns the directory of the client's.
+/// The token of callers by HTTP, in the client's directory. A certificate cannot be passed on by a proxy.
+pub(super) const TOKEN_FILE: &str = "token";
+
+/// Renews all certificates, and makes the nodes require them or the token. Returns the directory of the client's.
 pub(crate) fn turn_on(layout: &Layout) -> Result<PathBuf, Failure> {
     let [ca, client] = ["tls/ca", "tls/client"].map(|name| layout.dir.join(name));
     let authority = match ca.join(AUTHORITY_KEY_FILE).exists() {
@@ -21,6 +25,10 @@ pub(crate) fn turn_on(layout: &Layout) -> Result<PathBuf, Failure> {
     };
     let validity = Validity::days(CERTIFICATE_DAYS);
     authority.issue(&Subject::client("dev")?, validity, &client)?;
+    let (file, list) = (client.join(TOKEN_FILE), layout.dir.join("tls/tokens"));
+    let token = Files::default().token(&file).or_else(|_| create_token(&file))?;
+    std::fs::write(&list, format!("dev {}\n", token.hash()))
+        .map_err(|e| Failure::new(exit::OS, format!("{}: {e}", list.display())))?;
     for node in 1..=layout.nodes {
         let own = format!("tls/node-{node}");
         authority.issue(
@@ -30,7 +38,10 @@ pub(crate) fn turn_on(layout: &Layout) -> Result<PathBuf, Failure> {
         )?;
         configure(
             &layout.node_dir(node),
-            &format!("{}\nadmins = [\"cn:dev\"]", node_settings(&Path::new("..").join(own))),
+            &format!(
+                "{}\nadmins = [\"cn:dev\"]\ntokens = \"../tls/tokens\"",
+                node_settings(&Path::new("..").join(own))
+            ),
         )?;
     }
     Ok(client)
@@ -46,7 +57,11 @@ fn configure(dir: &Path, settings: &str) -> Result<(), Failure> {
     // The node itself says what is wrong with a file that cannot be read.
     let Ok(old) = std::fs::read_to_string(&file) else { return Ok(()) };
     let kept = old.split_inclusive('\n').filter(|line| !line.ends_with(MARK));
-    let new: String = settings.lines().flat_map(|line| [line, MARK]).chain(kept).collect();
+    let key = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
+    // TOML refuses a key that stands twice.
+    let is_unset = |line: &&str| key(line) != "tokens" || kept.clone().all(|own| key(own) != "tokens");
+    let ours = settings.lines().filter(is_unset).flat_map(|line| [line, MARK]);
+    let new: String = ours.chain(kept.clone()).collect();
     if new == old {
         return Ok(());
     }

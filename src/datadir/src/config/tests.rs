@@ -137,3 +137,28 @@ fn a_slip_in_the_keys_of_security_is_refused_and_never_means_off() {
     }
     assert!(parse(&format!("{GOOD}tls = \"require\"")).is_err(), "below [peers] it is a peer");
 }
+
+#[test]
+fn the_http_api_is_served_where_key_or_variable_says_and_beyond_loopback_only_on_purpose() {
+    let read = |line: &str, variable: Option<&str>| {
+        let variables = |name: &str| variable.filter(|_| name == "PALISADE_HTTP").map(str::to_owned);
+        let all = NodeConfig::parse(Path::new("palisade.toml"), &format!("{line}\n{GOOD}"), &variables);
+        all.map(|all| all.http).map_err(|error| error.to_string())
+    };
+    let tcp = |address: &str| HttpAddress::Tcp(address.parse().unwrap());
+    assert_eq!(read("", None), Ok(vec![]));
+    assert_eq!(
+        read("http = \" [::1]:7700, unix:run/http.sock,\"", None),
+        Ok(vec![tcp("[::1]:7700"), HttpAddress::Unix("run/http.sock".into())])
+    );
+    assert_eq!(read("http = \"127.0.0.1:1\"", Some("127.0.0.1:2")), Ok(vec![tcp("127.0.0.1:2")]));
+    assert_eq!(read("insecure = true", Some("0.0.0.0:7700")), Ok(vec![tcp("0.0.0.0:7700")]));
+    assert!(
+        read("", Some("0.0.0.0:7700"))
+            .unwrap_err()
+            .starts_with("PALISADE_HTTP: `http` is 0.0.0.0:7700, which")
+    );
+    for bad in ["7700", "true", "unix:", "localhost:7700", "http://127.0.0.1:7700"] {
+        assert!(read("", Some(bad)).unwrap_err().contains("write IP:PORT"), "{bad}");
+    }
+}

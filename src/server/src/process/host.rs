@@ -104,6 +104,14 @@ pub(crate) fn room(configured: usize, taken: usize) -> Result<Room, ServeError> 
     Ok(room)
 }
 
+/// The descriptors of the HTTP API, where the node serves it: half of all.
+///
+/// # Errors
+/// When the limit cannot be read.
+pub(crate) fn files_for_http() -> Result<usize, ServeError> {
+    Ok(usize::try_from(sys::raise_limit(Limit::Files).map_err(host)?).unwrap_or(usize::MAX) / 2)
+}
+
 /// Peers and operators find a descriptor however many clients there are, and so does whoever is to be told
 /// that there is no room.
 fn room_within(files: usize, configured: usize) -> Room {

@@ -1,0 +1,67 @@
+//! The key that makes a node serve the HTTP API.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use super::ConfigError;
+use super::security::Variables;
+
+const KEY: &str = "http";
+
+/// This key in the file that `format` writes.
+pub(super) const TEMPLATE: &str = "\
+# Where this node also serves the HTTP API: IP:PORT or unix:PATH, several with commas. Empty: nowhere.
+# http = \"\"";
+
+/// Where a node serves the HTTP API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HttpAddress {
+    Tcp(SocketAddr),
+    /// A relative path starts at the node's directory.
+    Unix(PathBuf),
+}
+
+impl HttpAddress {
+    /// It wins over the key.
+    pub const VARIABLE: &str = "PALISADE_HTTP";
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Raw {
+    http: String,
+}
+
+impl Raw {
+    /// Other hosts may reach it only if `may_expose`.
+    pub(super) fn check(
+        self,
+        file: &Path,
+        variables: Variables<'_>,
+        may_expose: bool,
+    ) -> Result<Vec<HttpAddress>, ConfigError> {
+        let (file, list) = variables(HttpAddress::VARIABLE)
+            .map_or((file.to_owned(), self.http), |list| (HttpAddress::VARIABLE.into(), list));
+        let addresses = list.split(',').map(str::trim).filter(|text| !text.is_empty());
+        addresses
+            .map(|text| address(text, may_expose))
+            .collect::<Result<_, _>>()
+            .map_err(|why| ConfigError::Value { file, key: KEY, why })
+    }
+}
+
+fn address(text: &str, may_expose: bool) -> Result<HttpAddress, String> {
+    if let Some(path) = text.strip_prefix("unix:").filter(|path| !path.is_empty()) {
+        return Ok(HttpAddress::Unix(path.into()));
+    }
+    match text.parse::<SocketAddr>() {
+        Ok(address) if address.ip().is_loopback() || may_expose => Ok(HttpAddress::Tcp(address)),
+        Ok(address) => Err(format!(
+            "is {address}, which is reachable from other hosts, and plain connections need no credentials: set \
+             `tls = \"require\"`, or set `insecure = true` if you trust the network"
+        )),
+        Err(_) => Err(format!("has {text:?}: write IP:PORT, such as 127.0.0.1:7700, or unix:PATH")),
+    }
+}

@@ -50,9 +50,8 @@ func TestGoroutinesOfOneClientExcludeEachOther(t *testing.T) {
 	note, err := client.Note(background, key)
 	check(t, err)
 	equal(t, note.Value, "xxxxxxxx")
-	sessions := client.current
 	equal(t, len(client.ids), 1)
-	equal(t, len(sessions.claims), 0)
+	equal(t, len(client.current.claims), 0)
 }
 
 func TestTheContextOfACallBoundsOnlyTheWait(t *testing.T) {
@@ -178,6 +177,34 @@ func TestRegisteredKeysAreListedAndFollowed(t *testing.T) {
 	becomes(map[string]string{a: "4"})
 	_, err = client.Get(background, b)
 	is(t, err, ErrNotFound)
+}
+
+func TestAFullSessionSaysWhatToDoAndAListHasPages(t *testing.T) {
+	client, prefix := cluster(t)
+	const most, workers = 1000, 50
+	results := make(chan error, most)
+	for worker := range workers {
+		go func() {
+			for n := worker; n < most; n += workers {
+				_, err := client.Register(background, fmt.Sprint(prefix, "/", n), "v")
+				results <- err
+			}
+		}()
+	}
+	for range most {
+		check(t, <-results)
+	}
+	_, err := client.Lock(background, prefix, fenced)
+	says(t, err, "a further Client")
+	_, err = connect(t, Config{}).Register(background, prefix+"/more", "v")
+	check(t, err)
+	keys := map[string]bool{}
+	for item, err := range client.List(background, prefix) {
+		check(t, err)
+		equal(t, keys[item.Key], false)
+		keys[item.Key] = true
+	}
+	equal(t, len(keys), most+1)
 }
 
 func TestRegisterWaitsForTheKeyOfItsOwnLostSession(t *testing.T) {

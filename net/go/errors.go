@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 )
 
 // Errors for [errors.Is].
@@ -62,7 +63,13 @@ type Problem struct {
 	Limit  uint64 `json:"limit"` // Of limit_reached: its value.
 }
 
-func (p *Problem) Error() string { return fmt.Sprintf("palisade: %s: %s", p.Code, p.Detail) }
+func (p *Problem) Error() string {
+	text := fmt.Sprintf("palisade: %s: %s", p.Code, p.Detail)
+	if p.Code == "limit_reached" && strings.HasPrefix(p.Detail, "the session is full") {
+		text += ": release some, or use a further Client"
+	}
+	return text
+}
 
 // Is matches the error of this package that the problem stands for.
 func (p *Problem) Is(target error) bool {

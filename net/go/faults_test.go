@@ -144,7 +144,7 @@ func TestASilentProxyIsPassed(t *testing.T) {
 	silent.will("/v1/sessions/open", silence)
 	silent.will("/v1/locks/describe", silence)
 	urls := silent.URL + "," + sound.URL
-	check(t, lock(t, connect(t, Config{URL: urls, TTL: 3 * time.Second}), "k").Err())
+	check(t, lock(t, connect(t, Config{URL: urls}), "k").Err())
 	equal(t, len(silent.got("/v1/locks/acquire")), 0)
 
 	client := connect(t, Config{URL: urls})

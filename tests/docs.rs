@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use palisade::config;
+use palisade_types::ClusterLimit;
 use palisade_types::NodeId;
 use palisade_types::access::DOCUMENT_BYTES_MAX;
 use palisade_types::caller::{NAMES_BYTES_MAX, NAMES_MAX};
@@ -286,6 +287,17 @@ fn limit_is(words: &str, value: impl Display) {
 }
 
 #[test]
+fn every_limit_that_can_change_has_a_row_with_its_bounds() {
+    let page = read("docs/limits.md");
+    for &limit in ClusterLimit::ALL {
+        let shown = |value| if limit == ClusterLimit::StateBytes { size(value) } else { count(value) };
+        let bounds = format!("| {} | {} |", shown(*limit.bounds().start()), shown(*limit.bounds().end()));
+        let row = page.lines().find(|row| row.starts_with(&format!("| `{limit}` |")));
+        assert!(row.is_some_and(|row| row.ends_with(&bounds)), "{limit}: {bounds}");
+    }
+}
+
+#[test]
 fn every_limit_of_a_cluster_is_that_of_its_row() {
     let cluster = ClusterLimits::default();
     assert_eq!(limits::KEPT_SHARE, 4, "the page says a quarter");
@@ -305,6 +317,7 @@ fn every_limit_of_a_cluster_is_that_of_its_row() {
     limit_is("Members", format!("{MEMBERS_MAX}, of which {VOTERS_MAX} vote"));
     limit_is("Commands that a learner", count(limits::BEHIND_MAX));
     limit_is("Keys that a session", count(cluster.keys_per_session));
+    limit_is("Claims of a session", count(limits::LOST_KEPT));
     limit_is("Finished tickets", limits::OUTCOMES_KEPT);
     let (shortest, longest) = (limits::TTL_MIN.as_millis(), limits::TTL_MAX.as_secs_f64() / 3_600.0);
     limit_is("Time to live", format!("{shortest} ms to {longest} h"));

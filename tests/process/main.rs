@@ -26,6 +26,7 @@ mod hosts;
 mod identity;
 mod image;
 mod kill;
+mod limits;
 mod lock;
 mod manifests;
 mod members;

@@ -17,7 +17,7 @@ fn member(cluster: &Cluster, endpoints: &[u16], arguments: &[&str]) -> String {
 }
 
 /// A new node joins the cluster that these belong to, and starts.
-fn join(cluster: &mut Cluster, members: &[u16], node: u16) {
+pub(crate) fn join(cluster: &mut Cluster, members: &[u16], node: u16) {
     let (address, dir) = (format!("{node}={}", cluster.endpoint(node)), cluster.node_dir(node));
     let add = ["add", &address, dir.to_str().expect("a path in UTF-8")];
     let said = member(cluster, members, &add);

@@ -70,11 +70,18 @@ fn is_upgraded_node_by_node(commit: &str) {
             cluster.prints(&format!("palisade transfer --to {leader}"));
             both_command_lines_work(&cluster, commit);
         }
+        if node < 3 {
+            cluster.ends("palisade limits set sessions=1M", 1, "needs cluster version 6");
+        }
         if node == 2 {
             run(installs_a_snapshot(&mut cluster, 3, &old));
         }
     }
     run(all_at(&cluster, ClusterVersion::NEWEST));
+    cluster.prints("palisade limits set sessions=1M");
+    if commit != FIRST {
+        has(&cluster.prints("./old audit; ./old acts"), "limits-changed");
+    }
     both_command_lines_work(&cluster, commit);
     holder.signal(Signal::TERM);
     assert_eq!(holder.wait().code(), Some(0), "{}", holder.stderr());

@@ -8,8 +8,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use palisade_types::access::Document;
 use palisade_types::{
-    Cause, Class, Fence, HolderInfo, Key, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct, Outcome,
-    Refusal, Reply, SessionId, SlotRun, Ticket, Time, Value,
+    Cause, Class, Fence, HolderInfo, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct,
+    Outcome, Refusal, Reply, SessionId, SlotRun, Ticket, Time, Value,
 };
 use palisade_wire::{Query, RefusedReason, Wait};
 
@@ -227,6 +227,13 @@ pub enum CallRequest {
         document: Arc<Document>,
         /// Only if the one in force has this revision; 0 if there must be none.
         if_revision: Option<LogIndex>,
+    },
+    /// Changes limits of the cluster.
+    SetLimits {
+        /// The new values.
+        changes: LimitChanges,
+        /// Only if their last change has this revision; 0 if there must have been none.
+        if_revision: LogIndex,
     },
 }
 

@@ -34,7 +34,10 @@ impl Call {
     /// Whether an operator waits for it: who looks after a cluster gets in where it is full.
     pub(crate) fn is_operators(&self) -> bool {
         match &self.request_body {
-            Request::SetAccess { .. } | Request::Operate { .. } | Request::Status => true,
+            Request::SetAccess { .. }
+            | Request::SetLimits { .. }
+            | Request::Operate { .. }
+            | Request::Status => true,
             Request::Read { query, .. } => match query {
                 // What programs read at work, perhaps many of them: they must not go ahead of those who renew.
                 Query::Get { .. }
@@ -51,6 +54,7 @@ impl Call {
                 | Query::ListOperatorActs { .. }
                 | Query::Members
                 | Query::Host
+                | Query::Limits
                 | Query::Access
                 | Query::WhoAmI
                 | Query::SessionActors { .. }
@@ -83,6 +87,9 @@ impl Core {
             CallRequest::ReadStale { query } => (read(Consistency::Stale, query), false),
             CallRequest::Status => (Request::Status, false),
             CallRequest::Operate { by, reason, act } => (Request::Operate { by, reason, act }, true),
+            CallRequest::SetLimits { changes, if_revision } => {
+                (Request::SetLimits { changes, if_revision }, true)
+            }
             CallRequest::SetAccess { document, if_revision } => {
                 (Request::SetAccess { document, if_revision }, true)
             }
@@ -134,7 +141,10 @@ impl Core {
         let fits = match (&call.request_body, &reply) {
             (Request::Read { consistency, query }, reply) => answers(*consistency, query, reply),
             (Request::Status, Reply::Status(_))
-            | (Request::Operate { .. } | Request::SetAccess { .. }, Reply::OperatorDone { .. }) => true,
+            | (
+                Request::Operate { .. } | Request::SetAccess { .. } | Request::SetLimits { .. },
+                Reply::OperatorDone { .. },
+            ) => true,
             _ => false,
         };
         if fits {
@@ -188,6 +198,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::Access | Query::WhoAmI, Reply::Access { read, .. })
         | (Query::KeyActors { .. } | Query::SessionActors { .. }, Reply::Actors { read, .. })
         | (Query::Audit { .. }, Reply::Audit { read, .. })
+        | (Query::Limits, Reply::Limits { read, .. })
         | (Query::Members, Reply::Members { read, .. })
         | (Query::PlanBackup, Reply::BackupPlanned { read, .. })
         | (Query::ReadSnapshot { .. }, Reply::SnapshotChunk { read, .. })

@@ -48,6 +48,7 @@ mod credentials;
 mod driver;
 mod election;
 mod error;
+mod limits;
 mod link;
 mod lock;
 mod notes;
@@ -89,12 +90,13 @@ pub use palisade_types::reply::{
     ClusterReport, Consistency, HostStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
 };
 pub use palisade_types::{
-    Actor, AuditRow, BackupPlan, Caller, Cause, Class, ClusterId, ClusterIdentity, ClusterVersion, Cursor,
-    CursorError, Description, Epoch, Event, Fence, FenceError, Floor, Happened, HolderInfo, Incarnation,
-    LimitKind, LockRow, LogIndex, MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent,
-    NoteRow, OperatorAct, OperatorRow, Outcome, Refusal, Refused, ResourceRow, RunState, Selector, SessionId,
-    SessionRow, Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind,
-    Value, ValueRow, WaiterInfo,
+    Actor, AuditRow, BackupPlan, Caller, Cause, Class, ClusterId, ClusterIdentity, ClusterLimit,
+    ClusterVersion, Cursor, CursorError, Description, Epoch, Event, Fence, FenceError, Floor, Happened,
+    HolderInfo, Incarnation, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow, LogIndex,
+    MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow, OperatorAct, OperatorRow,
+    OutOfBounds, Outcome, Refusal, Refused, ResourceRow, RunState, Selector, SessionId, SessionRow,
+    Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind, Value,
+    ValueRow, WaiterInfo,
 };
 pub use reads::{LeaseReader, Reader, StaleReader};
 pub use rejections::{AuthenticationCause, AuthenticationError};

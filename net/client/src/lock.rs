@@ -230,7 +230,7 @@ macro_rules! request_methods {
             /// # Errors
             /// [`AcquireError::Held`] with `no_wait`, [`AcquireError::TimedOut`] with `wait`,
             /// [`AcquireError::Taken`], or any [`CallError`]. A session may hold, await and put 1,000 keys in
-            /// all, unless the cluster was formatted with another limit. The next is refused at once with
+            /// all, unless the cluster's limit was lowered. The next is refused at once with
             /// `SessionFull`, since only the session's owner can make room. A limit of the access document is refused at
             /// once too, with `QuotaExceeded`.
             pub async fn acquire(self) -> Result<Guard, AcquireError> {

@@ -5,8 +5,8 @@ use palisade_client_core::{CallRequest, Query, ReadFrom};
 use palisade_types::access::AccessReport;
 use palisade_types::reply::ClusterReport;
 use palisade_types::{
-    Actor, Description, Epoch, Key, LockRow, LogIndex, Name, Note, NoteRow, OperatorRow, Reply, ResourceRow,
-    SessionId, SessionRow, SlotRun, ValueRow,
+    Actor, Description, Epoch, Key, LimitsReport, LockRow, LogIndex, Name, Note, NoteRow, OperatorRow, Reply,
+    ResourceRow, SessionId, SessionRow, SlotRun, ValueRow,
 };
 
 use crate::client::{Answer, Client, Page, unexpected};
@@ -65,6 +65,17 @@ macro_rules! reader {
             pub async fn whoami(&self) -> Result<Answer<AccessReport>, CallError> {
                 match self.client.call((self.ask)(Query::WhoAmI)).await? {
                     Reply::Access { read, report } => Ok(Answer { value: *report, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Reads the cluster's limits. See [`Client::limits`].
+            ///
+            /// # Errors
+            /// As [`Client::whoami`].
+            pub async fn limits(&self) -> Result<Answer<LimitsReport>, CallError> {
+                match self.client.call((self.ask)(Query::Limits)).await? {
+                    Reply::Limits { read, report } => Ok(Answer { value: *report, read }),
                     other => Err(unexpected(&other)),
                 }
             }

@@ -163,6 +163,10 @@ kinds! {
     WithToken = 0x01c0, Request, since 7;
     /// [`crate::Request::RenewWithTokens`].
     RenewWithTokens = 0x01c1, Request, since 7;
+    /// [`crate::Request::SetLimits`].
+    SetLimits = 0x01d0, Request, since 7;
+    /// [`crate::Query::Limits`].
+    Limits = 0x01d1, Request, since 7;
 
     /// `Reply::Opened`.
     Opened = 0x0201, Reply, since 1;
@@ -238,6 +242,8 @@ kinds! {
     AuditRows = 0x02a3, Reply, since 6;
     /// `Reply::RenewedWithTokens`.
     RenewedWithTokens = 0x02c0, Reply, since 7;
+    /// `Reply::Limits`.
+    LimitsAre = 0x02d0, Reply, since 7;
     /// `Reply::Refused`.
     Refused = 0x02ff, Reply, since 1;
 

@@ -88,6 +88,8 @@ pub enum Query {
     Members,
     /// How the node uses its host. It answers for itself and at once, whatever the consistency.
     Host,
+    /// The cluster's limits, and how much of each is in use.
+    Limits,
     /// The access document.
     Access,
     /// The names of this connection, and whether an access document is in force.
@@ -133,6 +135,7 @@ impl Query {
             | Query::Get { .. }
             | Query::GetNote { .. }
             | Query::Members
+            | Query::Limits
             | Query::Access
             | Query::WhoAmI
             | Query::KeyActors { .. }
@@ -168,6 +171,7 @@ impl Query {
             Query::ListRuns { .. } => Kind::ListRuns,
             Query::ListJobs { .. } => Kind::ListJobs,
             Query::Host => Kind::Host,
+            Query::Limits => Kind::Limits,
             Query::Access => Kind::Access,
             Query::WhoAmI => Kind::WhoAmI,
             Query::KeyActors { .. } => Kind::KeyActors,
@@ -220,7 +224,12 @@ impl Query {
                 w.opt_name(after.as_deref());
                 w.u32(*rows);
             }
-            Query::Members | Query::Host | Query::Access | Query::WhoAmI | Query::PlanBackup => {}
+            Query::Members
+            | Query::Host
+            | Query::Limits
+            | Query::Access
+            | Query::WhoAmI
+            | Query::PlanBackup => {}
             Query::ReadSnapshot { id, chunk } => {
                 id.encode(w);
                 w.u32(*chunk);
@@ -260,6 +269,7 @@ impl Query {
                 Query::ListRuns { key, before: (before > 0).then_some(Epoch(before)), rows: r.u32()? }
             }
             Kind::Host => Query::Host,
+            Kind::Limits => Query::Limits,
             Kind::Access => Query::Access,
             Kind::WhoAmI => Query::WhoAmI,
             Kind::KeyActors => Query::KeyActors { key: r.name()? },

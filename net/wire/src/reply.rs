@@ -6,8 +6,9 @@ use bytes::Bytes;
 use palisade_types::access::AccessReport;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
-    Actor, AuditRow, BackupPlan, ClusterIdentity, DecodeError, LogIndex, Note, NotedGrant, Reader, Refusal,
-    Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, ShardId, Signature, Ticket, Writer, block,
+    Actor, AuditRow, BackupPlan, ClusterIdentity, DecodeError, LimitsReport, LogIndex, Note, NotedGrant,
+    Reader, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, ShardId, Signature, Ticket, Writer,
+    block,
 };
 
 use crate::frame::{Frame, begin};
@@ -60,6 +61,7 @@ fn kind_of(reply: &Reply) -> Kind {
         Reply::Host(_) => Kind::HostIs,
         Reply::AttachedMany { .. } => Kind::AttachedMany,
         Reply::RenewedWithTokens { .. } => Kind::RenewedWithTokens,
+        Reply::Limits { .. } => Kind::LimitsAre,
         Reply::Access { .. } => Kind::AccessIs,
         Reply::Actors { .. } => Kind::Actors,
         Reply::Audit { .. } => Kind::AuditRows,
@@ -181,6 +183,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Notes { read, rows, more } => put_rows(w, *read, rows, *more, put_note_row),
         Reply::Runs { read, rows, more } => put_rows(w, *read, rows, *more, put_run),
         Reply::Audit { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
+        Reply::Limits { read, report } => report.encode(after_read(w, *read)),
         Reply::Access { read, report } => report.encode(after_read(w, *read)),
         Reply::Actors { read, rows } => {
             after_read(w, *read).u32(rows.len() as u32);
@@ -324,6 +327,9 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             refused: list(&mut r, |r| Ok((r.session()?, refusal(r)?)))?,
             lost: list(&mut r, claim)?,
         },
+        Kind::LimitsAre => {
+            Reply::Limits { read: read(&mut r)?, report: Box::new(LimitsReport::decode(&mut r)?) }
+        }
         Kind::AccessIs => {
             Reply::Access { read: read(&mut r)?, report: Box::new(AccessReport::decode(&mut r)?) }
         }

@@ -7,8 +7,8 @@ use core::num::NonZeroU16;
 use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Class, Cursor, DecodeError, Key, LogIndex, Mode, Name, OnDeath, OperatorAct, Reader, RequestId, Selector,
-    SessionId, SessionToken, Ticket, Value, Writer,
+    Class, Cursor, DecodeError, Key, LimitChanges, LogIndex, Mode, Name, OnDeath, OperatorAct, Reader,
+    RequestId, Selector, SessionId, SessionToken, Ticket, Value, Writer,
 };
 
 use crate::frame::{Frame, begin};
@@ -230,6 +230,13 @@ pub enum Request {
         /// Its number.
         watch: u64,
     },
+    /// Changes limits of the cluster.
+    SetLimits {
+        /// The new values.
+        changes: LimitChanges,
+        /// Only if their last change has this revision; 0 if there must have been none.
+        if_revision: LogIndex,
+    },
     /// A request that shows its session's token, so it needs no attachment and makes none. It is answered as the request
     /// inside is. The end of a queued claim is pushed to the connection that last asked for that claim.
     WithToken {
@@ -272,6 +279,7 @@ impl Request {
             Request::Unwatch { .. } => Kind::Unwatch,
             Request::OpenSessionFor { .. } => Kind::OpenSessionFor,
             Request::AttachMany { .. } => Kind::AttachMany,
+            Request::SetLimits { .. } => Kind::SetLimits,
             Request::SetAccess { .. } => Kind::SetAccess,
             Request::WithToken { .. } => Kind::WithToken,
             Request::RenewWithTokens { .. } => Kind::RenewWithTokens,
@@ -341,6 +349,10 @@ impl Request {
                 w.u128(token.0);
                 w.u16(request.kind().number());
                 request.encode_body(w);
+            }
+            Request::SetLimits { changes, if_revision } => {
+                w.u64(if_revision.0);
+                changes.encode(w);
             }
             Request::SetAccess { document, if_revision } => {
                 w.optional(*if_revision, |w, revision| w.u64(revision.0));
@@ -524,6 +536,9 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
         Kind::AttachMany => Request::AttachMany { sessions: tokens(&mut r)? },
         Kind::RenewWithTokens => Request::RenewWithTokens { sessions: tokens(&mut r)? },
         Kind::WithToken => with_token(&mut r)?,
+        Kind::SetLimits => {
+            Request::SetLimits { if_revision: LogIndex(r.u64()?), changes: LimitChanges::decode(&mut r)? }
+        }
         Kind::SetAccess => Request::SetAccess {
             if_revision: r.optional(Reader::u64)?.map(LogIndex),
             document: Arc::new(Document::decode(&mut r)?),

@@ -7,6 +7,7 @@ mod access;
 mod generate;
 mod help;
 mod keep;
+mod limits;
 mod node;
 mod once;
 mod operator;
@@ -24,6 +25,7 @@ pub(crate) use access::{AccessArgs, AccessTestArgs, AccessVerb, AuditArgs};
 pub(crate) use generate::{CompletionsArgs, ManPagesArgs};
 pub(crate) use help::{tree, visible};
 pub(crate) use keep::{ElectArgs, LockArgs, PutArgs, SessionArgs, WaitArgs};
+pub(crate) use limits::{LimitsArgs, LimitsVerb};
 pub(crate) use node::{
     BackupArgs, DevArgs, DoctorArgs, FormatArgs, LogArgs, LogVerb, RestoreArgs, ServeArgs,
 };
@@ -196,6 +198,10 @@ pub(crate) enum Verb {
     Acts(ActsArgs),
     /// Show, test or change who may do what.
     Access(AccessArgs),
+    /// Show or change the cluster's limits.
+    ///
+    /// Alone, it prints each limit and how much of it is in use.
+    Limits(LimitsArgs),
     /// Print who changed what, as JSON lines.
     ///
     /// The lines are complete and in order. If the nodes no longer keep some, it says GAP and fails.

@@ -9,6 +9,7 @@ pub(crate) mod doctor;
 pub(crate) mod elect;
 pub(crate) mod gate;
 pub(crate) mod generate;
+pub(crate) mod limits;
 pub(crate) mod lock;
 pub(crate) mod log;
 pub(crate) mod member;

@@ -23,8 +23,8 @@ use palisade_os::stdio;
 
 use args::{Cli, Verb};
 use commands::{
-    access, audit, backup, certs, check, doctor, elect, gate, generate, lock, log, member, node, note,
-    observe, once, operator, proxy, put, reads, status, watch,
+    access, audit, backup, certs, check, doctor, elect, gate, generate, limits, lock, log, member, node,
+    note, observe, once, operator, proxy, put, reads, status, watch,
 };
 use connect::{credentials, outage};
 use exec::{interrupt, supervisor};
@@ -117,6 +117,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Member(args) => member::run(&global, args).await,
                     Verb::Acts(args) => operator::acts(&global, &args).await,
                     Verb::Access(args) => access::run(&global, args).await,
+                    Verb::Limits(args) => limits::run(&global, args).await,
                     Verb::Audit(args) => audit::run(&global, &args).await,
                     Verb::Backup(args) => backup::backup(&global, &args).await,
                     Verb::Proxy(args) => proxy::run(&global, args).await,

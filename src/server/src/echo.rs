@@ -138,6 +138,7 @@ impl Echo {
             | Request::WithToken { .. }
             | Request::RenewWithTokens { .. }
             | Request::SetAccess { .. }
+            | Request::SetLimits { .. }
             | Request::Status => {
                 Reply::Refused(Refusal::BadRequest { reason: "an echo has no state to read".to_owned() })
             }

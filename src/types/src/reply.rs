@@ -11,6 +11,7 @@ use crate::access::AccessReport;
 use crate::audit::{Actor, AuditRow};
 use crate::backup::BackupPlan;
 use crate::cause::TransitionKind;
+use crate::cluster_limit::LimitsReport;
 use crate::fence::Fence;
 use crate::ids::{Epoch, LogIndex, NodeId, SessionId, ShardId, Ticket};
 use crate::members::{Charter, MemberRecord};
@@ -599,6 +600,13 @@ pub enum Reply {
         rows: Vec<AuditRow>,
         /// Whether rows follow.
         more: bool,
+    },
+    /// The limits of the cluster.
+    Limits {
+        /// How new the answer is.
+        read: ReadMark,
+        /// Those in force, and their use.
+        report: Box<LimitsReport>,
     },
     /// Nothing was done.
     Refused(Refusal),

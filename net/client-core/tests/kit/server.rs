@@ -130,6 +130,7 @@ impl Server {
             | Request::WithToken { .. }
             | Request::RenewWithTokens { .. }
             | Request::SetAccess { .. }
+            | Request::SetLimits { .. }
             | Request::Proclaim { .. } => unreachable!("nobody does that here"),
         }
     }

@@ -1,7 +1,9 @@
-//! The blocking front of credentials, the access document and the audit.
+//! The blocking front of credentials, the access document, the limits and the audit.
 
 use super::{Client, Thread};
-use crate::{AuditCursor, AuditError, AuditRow, CallError, Credentials, Document, KnownCluster, LogIndex};
+use crate::{
+    AuditCursor, AuditError, AuditRow, CallError, Credentials, Document, KnownCluster, LimitChanges, LogIndex,
+};
 
 /// A stream of who changed what: see [`crate::Audit`]. The iteration ends at the present, or after the first error.
 pub struct Audit {
@@ -51,6 +53,14 @@ impl Client {
     /// As [`crate::Client::apply_access`].
     pub fn apply_access(&self, document: Document, if_revision: LogIndex) -> Result<LogIndex, CallError> {
         self.thread.block_on(self.inner.apply_access(document, if_revision))
+    }
+
+    /// Changes limits of the cluster. See [`crate::Client::set_limits`].
+    ///
+    /// # Errors
+    /// As [`crate::Client::set_limits`].
+    pub fn set_limits(&self, changes: LimitChanges, if_revision: LogIndex) -> Result<LogIndex, CallError> {
+        self.thread.block_on(self.inner.set_limits(changes, if_revision))
     }
 
     /// Prepares an [`Audit`]. See [`crate::Client::audit`].

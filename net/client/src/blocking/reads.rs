@@ -3,8 +3,8 @@
 use palisade_types::access::AccessReport;
 use palisade_types::reply::ClusterReport;
 use palisade_types::{
-    Actor, Description, Epoch, LockRow, LogIndex, Note, NoteRow, OperatorRow, ResourceRow, SessionId,
-    SessionRow, SlotRun, ValueRow,
+    Actor, Description, Epoch, LimitsReport, LockRow, LogIndex, Note, NoteRow, OperatorRow, ResourceRow,
+    SessionId, SessionRow, SlotRun, ValueRow,
 };
 
 use super::{Client, Thread};
@@ -37,6 +37,14 @@ macro_rules! reads {
             /// As [`crate::Client::whoami`].
             pub fn whoami(&self) -> Result<Answer<AccessReport>, CallError> {
                 self.thread.block_on(self.inner.whoami())
+            }
+
+            /// Reads the cluster's limits. See [`crate::Client::limits`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::whoami`].
+            pub fn limits(&self) -> Result<Answer<LimitsReport>, CallError> {
+                self.thread.block_on(self.inner.limits())
             }
 
             /// Reads the access document. See [`crate::Client::access`].

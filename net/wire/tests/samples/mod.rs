@@ -8,6 +8,7 @@ mod hellos;
 mod limits;
 mod members;
 pub(crate) mod notes;
+mod set_limits;
 mod tokens;
 
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
@@ -639,5 +640,5 @@ fn cursor() -> Cursor {
 }
 
 pub(crate) fn version_7() -> Vec<(String, Message)> {
-    [limits::all(), tokens::all()].concat()
+    [limits::all(), tokens::all(), set_limits::all()].concat()
 }

@@ -86,9 +86,9 @@ impl Lead {
         Ok(())
     }
 
-    /// Whether the cluster has reached the version that names need.
-    pub(crate) fn requires_names(&self, replica: &Replica) -> Result<(), Refusal> {
-        if !self.serving || self.raising { Err(BUSY) } else { replica.requires(ClusterVersion::ACCESS) }
+    /// Whether the cluster has reached a version. While that may be about to change, the client is to ask again.
+    pub(crate) fn requires(&self, replica: &Replica, needed: ClusterVersion) -> Result<(), Refusal> {
+        if !self.serving || self.raising { Err(BUSY) } else { replica.requires(needed) }
     }
 
     /// A connection that shows a session's token and has its name may use it. This is no renewal.

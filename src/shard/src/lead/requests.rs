@@ -126,7 +126,7 @@ impl Lead {
                 Priority::Growth,
             ),
             Request::OpenSessionFor { name, token, ttl_ms, tags } => {
-                self.requires_names(replica)?;
+                self.requires(replica, ClusterVersion::ACCESS)?;
                 let named = Named {
                     caller: delegated(replica.clients.caller(conn), &name)?,
                     deed: open(token, ttl_ms, &tags)?,
@@ -146,11 +146,21 @@ impl Lead {
             }
             // It passes like a release: it is how a tenant is stopped that fills the log.
             Request::SetAccess { document, if_revision } => {
-                self.requires_names(replica)?;
+                self.requires(replica, ClusterVersion::ACCESS)?;
                 self.submit_deed(
                     replica,
                     conn,
                     Deed::SetAccess { document, if_revision },
+                    origin,
+                    Priority::Release,
+                )
+            }
+            Request::SetLimits { changes, if_revision } => {
+                self.requires(replica, ClusterVersion::LIMITS)?;
+                self.submit_deed(
+                    replica,
+                    conn,
+                    Deed::SetLimits { changes, if_revision },
                     origin,
                     Priority::Release,
                 )

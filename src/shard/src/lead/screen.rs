@@ -75,7 +75,9 @@ impl Lead {
                 screen_deed(replica, conn, request).map(|()| None)?
             }
             // No rate may keep an administrator from lifting it.
-            Request::SetAccess { .. } => return screen_deed(replica, conn, request),
+            Request::SetAccess { .. } | Request::SetLimits { .. } => {
+                return screen_deed(replica, conn, request);
+            }
             // These keep or end a session, which is its owner's business.
             Request::Attach { .. }
             | Request::AttachMany { .. }
@@ -137,7 +139,9 @@ fn screen_deed(replica: &mut Replica, conn: ConnId, request: &Request) -> Result
         Request::SetAccess { document, .. } if machine.applied_by(party.caller(), document).is_some() => {
             Ok(())
         }
-        Request::SetAccess { .. } => party.must(in_force, Need::All(Verb::Access)),
+        Request::SetAccess { .. } | Request::SetLimits { .. } => {
+            party.must(in_force, Need::All(Verb::Access))
+        }
         _ => party.must(in_force, Need::Session),
     }
 }

@@ -75,6 +75,7 @@ impl Shard {
         self.replica.counters.reads += 1;
         let mark = ReadMark { consistency, revision: self.replica.applied };
         let allowed = match need_of_query(&read.query) {
+            _ if read.query == Query::Limits && self.replica.may_set_limits(read.conn) => Ok(()),
             Some(Need::Status) => self.replica.shows_status(read.conn),
             need => need.map_or(Ok(()), |need| self.replica.must(read.conn, need)),
         };

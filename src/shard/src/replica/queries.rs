@@ -112,6 +112,7 @@ impl Replica {
             Query::Access | Query::WhoAmI => {
                 Reply::Access { read, report: self.access_report(conn, *query == Query::Access) }
             }
+            Query::Limits => Reply::Limits { read, report: Box::new(self.machine.limits()) },
             Query::KeyActors { key } => Reply::Actors { read, rows: self.machine.actors_of(key) },
             Query::SessionActors { sessions } => {
                 let row = |&session| Some((session, Actor::of(self.machine.owner_of(session)?)));

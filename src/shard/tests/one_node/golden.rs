@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use palisade_machine::{Applied, Machine};
 use palisade_shard::{read_state, version_needed};
 use palisade_types::access::{Document, Limit, Rule, Verb};
-use palisade_types::{Caller, ClusterVersion, Mutants, StartNonce, Value};
+use palisade_types::{Caller, ClusterLimit, ClusterVersion, Epoch, LimitChanges, Mutants, StartNonce, Value};
 use palisade_wal::{
     BOOT_FILE, DiskOp, IDENTITY_FILE, PAGE, Preparation, RecoverError, Recovered, Source, format_files,
     prepare_shard, read_boot, read_identity, reseed_steps, shard_dir,
@@ -19,11 +19,12 @@ use palisade_wal::{
 use super::*;
 
 /// Each with the version of its cluster.
-const GOLDEN: [(&str, ClusterVersion); 4] = [
+const GOLDEN: [(&str, ClusterVersion); 5] = [
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1.txt"), ClusterVersion::MEMBERS),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-roll.txt"), ClusterVersion::ROLL_CALL),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-notes.txt"), ClusterVersion::NOTES),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-access.txt"), ClusterVersion::ACCESS),
+    (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-limits.txt"), ClusterVersion::LIMITS),
 ];
 /// So many zeros are worth a line.
 const GAP: usize = 16;
@@ -168,6 +169,18 @@ fn use_names(node: &mut Node, from: u32) {
     }
 }
 
+/// A lost claim, and a change of the limits by the administrator of [`use_names`].
+fn lose_and_set_limits(node: &mut Node, from: u32) {
+    let name = |text: &str| Name::new(text).expect("a name");
+    let (session, key) = (node.open(u128::from(from) + 100, 0), format!("lost {from}"));
+    let act = OperatorAct::ForceRelease { key: name(&key), epoch: Epoch(node.epoch(session, 1, &key)) };
+    node.ask(Request::Operate { by: name("ops"), reason: name("golden"), act });
+    let changes =
+        LimitChanges::new([(ClusterLimit::Sessions, u64::from(from) * 100)]).expect("within bounds");
+    let if_revision = node.shard.machine().limits().revision;
+    node.ask_on(ConnId(from.into()), Request::SetLimits { changes, if_revision });
+}
+
 /// A node that has done a little of everything.
 fn make(version: ClusterVersion) -> Files {
     let mut node =
@@ -186,6 +199,9 @@ fn make(version: ClusterVersion) -> Files {
     }
     if version >= ClusterVersion::ACCESS {
         use_names(&mut node, 10);
+    }
+    if version >= ClusterVersion::LIMITS {
+        lose_and_set_limits(&mut node, 10);
     }
     for ticket in 1..30 {
         node.acquire(a, ticket, &format!("key {}", ticket % 7), Wait::No);
@@ -217,6 +233,9 @@ fn make(version: ClusterVersion) -> Files {
         start_again(&mut node, version, 1 << 20);
         use_names(&mut node, 20);
     }
+    if version >= ClusterVersion::LIMITS {
+        lose_and_set_limits(&mut node, 20);
+    }
     let mut boot = None;
     for (file, bytes) in format_files(&node.identity) {
         match &file[..] {
@@ -239,7 +258,7 @@ fn make(version: ClusterVersion) -> Files {
 #[test]
 fn the_directory_of_format_1_is_recovered_to_the_state_it_was_left_in_and_goes_on() {
     if std::env::var_os("UPDATE").is_some() {
-        let files = make(GOLDEN[GOLDEN.len() - 1].1);
+        let files = make(ClusterVersion::NEWEST);
         let disk = disk_of(&files);
         let (identity, recovered) = open(&disk).expect("just made");
         let digest = state(&disk, &identity, &recovered).digest();
@@ -257,7 +276,7 @@ fn chunk_formats(files: &Files) -> std::collections::BTreeSet<u8> {
 
 #[test]
 fn blocks_and_chunks_are_written_as_in_the_golden_files_and_format_2_begins_with_version_4() {
-    for ((file, version), format) in [(GOLDEN[1], 1), (GOLDEN[2], 2), (GOLDEN[3], 3)] {
+    for ((file, version), format) in [(GOLDEN[1], 1), (GOLDEN[2], 2), (GOLDEN[3], 3), (GOLDEN[4], 4)] {
         let files = make(version);
         assert_eq!(chunk_formats(&files), [format].into());
         let (_, golden) = of_text(&std::fs::read_to_string(file).expect("the golden file"));
@@ -290,6 +309,12 @@ fn goes_on(file: &str, version: ClusterVersion) {
         };
         let owners: Vec<String> = (1..30).filter_map(owner).collect();
         assert_eq!(owners, ["cn:10", "cn:10", "token:t/a", "cn:20", "cn:20", "token:t/a"]);
+    }
+    if version >= ClusterVersion::LIMITS {
+        for (state, sessions, losses) in [(&start, 1_000, 1), (&machine, 2_000, 2)] {
+            let lost = state.sessions_iter().flat_map(|view| state.lost(view.session));
+            assert_eq!((state.limits().rows[0].value, lost.count()), (sessions, losses));
+        }
     }
     let now = Time::from_millis(1000);
     let shard = Shard::new(config_of(&identity), recovered, Some(start), 9, now).expect("a shard");

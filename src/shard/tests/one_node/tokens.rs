@@ -30,6 +30,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::WithToken { .. }
         | Request::RenewWithTokens { .. }
         | Request::SetAccess { .. }
+        | Request::SetLimits { .. }
         | Request::Operate { .. }
         | Request::ClaimResource { .. }
         | Request::Watch { .. }

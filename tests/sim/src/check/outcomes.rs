@@ -220,6 +220,7 @@ pub(crate) fn kind_of_command(command: &Command) -> &'static str {
         Command::EndSession { .. } => "expire",
         Command::Named { bytes } => match Named::decode(bytes).map(|named| named.deed) {
             Ok(Deed::TakeOver { .. }) => "take over",
+            Ok(Deed::SetLimits { .. }) => "set limits",
             _ => "set access",
         },
         Command::Sweep { .. } => "sweep",
@@ -315,6 +316,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
     match request {
         Request::OpenSession { .. } | Request::OpenSessionFor { .. } => "open",
         Request::Attach { .. } | Request::AttachMany { .. } => "attach",
+        Request::SetLimits { .. } => "set limits",
         Request::SetAccess { .. } => "set access",
         Request::Renew { .. } | Request::RenewWithTokens { .. } => "renew",
         Request::WithToken { request, .. } => kind_of_request(request),
@@ -348,6 +350,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::ListValues { .. } => "list values",
             Query::ListResources { .. } => "list resources",
             Query::Members => "list members",
+            Query::Limits => "limits",
             Query::Host => "host",
             Query::Access | Query::WhoAmI => "access",
             Query::KeyActors { .. } | Query::SessionActors { .. } => "actors",

@@ -42,6 +42,7 @@ pub fn mark_of(reply: &Reply) -> Option<ReadMark> {
         | Reply::Values { read, .. }
         | Reply::Note { read, .. }
         | Reply::Notes { read, .. }
+        | Reply::Limits { read, .. }
         | Reply::Access { read, .. }
         | Reply::Actors { read, .. }
         | Reply::Audit { read, .. }

@@ -107,6 +107,11 @@ impl Replica {
         self.currency.unapplied().or(self.machine.access().map(|in_force| &in_force.document))
     }
 
+    /// Whether a document in force lets a connection change the limits. It must then be able to read their revision.
+    pub(crate) fn may_set_limits(&mut self, conn: ConnId) -> bool {
+        self.machine.access().is_some() && self.may(conn, Need::All(Verb::Access))
+    }
+
     pub(crate) fn shows_status(&self, conn: ConnId) -> Result<(), Refusal> {
         let caller = self.clients.caller(conn);
         if self.is_joining() && self.config.authenticates && !caller.is_admin() {
@@ -135,7 +140,7 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
         | Query::ListOperatorActs { .. }
         | Query::ListResources { .. }
         | Query::Audit { .. } => Need::All(Verb::Read),
-        Query::Members | Query::Host => Need::Status,
+        Query::Members | Query::Host | Query::Limits => Need::Status,
         Query::PlanBackup | Query::ReadSnapshot { .. } | Query::ReadBlocks { .. } => Need::All(Verb::Backup),
         Query::Access => Need::All(Verb::Access),
     })

@@ -165,7 +165,7 @@ impl Witness {
                 Need::Key(Verb::Lock, self.granted.get(&(*session, *holds)).map_or("", |fence| fence.key()))
             }
             Request::Operate { act, .. } => need_of_act(act),
-            Request::SetAccess { .. } => Need::All(Verb::Access),
+            Request::SetAccess { .. } | Request::SetLimits { .. } => Need::All(Verb::Access),
             Request::Read { query, .. } => need_of_query(query),
             Request::Watch { selector, .. } => match selector {
                 Selector::Key(key) => Need::Key(Verb::Read, key),

@@ -1,0 +1,109 @@
+//! The arguments of `limits`.
+
+use clap::{Args, Subcommand};
+use palisade_client::{ClusterLimit, LimitChanges};
+
+#[derive(Args, Debug)]
+pub(crate) struct LimitsArgs {
+    #[command(subcommand)]
+    pub(crate) verb: Option<LimitsVerb>,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum LimitsVerb {
+    /// Change limits while the cluster runs.
+    ///
+    /// A lower limit takes nothing away that is in use.
+    Set {
+        /// A name that `palisade limits` prints, and a value such as 1000000, 1M or 4GiB.
+        #[arg(value_name = "NAME=VALUE", required = true, value_parser = change)]
+        values: Vec<(ClusterLimit, u64)>,
+        /// Change them only if they have this revision [default: the present one].
+        #[arg(long, value_name = "N")]
+        if_revision: Option<u64>,
+    },
+}
+
+fn change(text: &str) -> Result<(ClusterLimit, u64), String> {
+    let (name, value) =
+        text.split_once('=').ok_or("write NAME=VALUE without blanks, such as sessions=1000000")?;
+    let word = name.trim().to_lowercase().replace('_', "-");
+    let Some(&limit) = ClusterLimit::ALL.iter().find(|limit| limit.word() == word) else {
+        let words: Vec<&str> = ClusterLimit::ALL.iter().map(|limit| limit.word()).collect();
+        return Err(format!("there is no such limit: use one of {}", words.join(", ")));
+    };
+    let is_size = limit == ClusterLimit::StateBytes;
+    let example = if is_size { "a size such as 512MiB or 4GiB" } else { "a number such as 1000000 or 1M" };
+    let value = amount(value, is_size).ok_or_else(|| format!("write {example}"))?;
+    LimitChanges::new([(limit, value)]).map_err(|error| error.to_string())?;
+    Ok((limit, value))
+}
+
+/// A number with groups of digits, or with a unit and perhaps a fraction. In a size, K, M and G alone count in 1,024s.
+fn amount(text: &str, is_size: bool) -> Option<u64> {
+    let text = text.trim().to_lowercase();
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let (power, rest) = match unit.chars().next().and_then(|prefix| "kmgt".find(prefix)) {
+        Some(place) => (place as u32 + 1, &unit[1..]),
+        None => (0, unit),
+    };
+    let base: u128 = match (is_size, rest) {
+        (false, "") | (true, "b") => 1_000,
+        (true, "" | "i" | "ib") => 1_024,
+        _ => return None,
+    };
+    // Without a unit, a point may be meant to group digits.
+    let (whole, fraction) =
+        number.trim().split_once('.').filter(|_| power > 0).unwrap_or((number.trim(), ""));
+    // And a comma that groups no three digits may be meant as a point.
+    let groups: Vec<&str> = whole.split([',', '_', ' ']).collect();
+    if groups[1..].iter().any(|group| group.len() != 3) {
+        return None;
+    }
+    let digits: u64 = (groups.concat() + fraction).parse().ok()?;
+    let scale = 10_u128.checked_pow(fraction.len() as u32)?;
+    (u128::from(digits) * base.pow(power) / scale).try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_read_as_people_write_them() {
+        for text in ["1000000", "1_000_000", "1,000,000", " 1 000 000 ", "1M", "1m", "1,000k", "0.001G"] {
+            assert_eq!(
+                change(&format!("Sessions={text}")),
+                Ok((ClusterLimit::Sessions, 1_000_000)),
+                "{text}"
+            );
+        }
+        for text in ["1610612736", "1.5GiB", "1.5 gib", "1.5G", "1536Mi", "1,610,612,736B", "1610.612736MB"] {
+            assert_eq!(
+                change(&format!("state_bytes={text}")),
+                Ok((ClusterLimit::StateBytes, 3 << 29)),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_is_unclear_or_out_of_bounds_is_refused_with_what_to_write() {
+        for (text, advice) in [
+            ("sessions", "NAME=VALUE"),
+            ("session=5", "one of sessions, "),
+            ("sessions=", "a number such as"),
+            ("sessions=-1", "a number such as"),
+            ("sessions=1.000", "a number such as"),
+            ("sessions=1GiB", "a number such as"),
+            ("sessions=1é", "a number such as"),
+            ("sessions=99999999999999999999", "a number such as"),
+            ("state-bytes=1,5GiB", "a size such as"),
+            ("sessions=0", "from 1 to 20000000"),
+            ("sessions=4294967297", "from 1 to 20000000"),
+            ("state-bytes=4", "from 16384 to"),
+        ] {
+            assert!(change(text).is_err_and(|said| said.contains(advice)), "{text}: {:?}", change(text));
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! `palisade limits`: shows and changes the limits of the cluster.
+
+use palisade_client::{
+    CallError, Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, Refusal,
+};
+use serde_json::{Map, Value, json};
+
+use crate::args::{Global, LimitsArgs, LimitsVerb};
+use crate::connect::{self, advice};
+use crate::exit::{self, Failure};
+use crate::output::{Output, remark};
+
+pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let report = client.limits().await.map_err(|e| connect::failure(&e))?.value;
+    let (object, text) = match args.verb {
+        None => (to_json(&report), table(&report)),
+        Some(LimitsVerb::Set { values, if_revision }) => {
+            let changes = LimitChanges::new(values).map_err(|error| Failure::usage(error.to_string()))?;
+            set(&client, &report, &changes, if_revision.map_or(report.revision, LogIndex)).await?
+        }
+    };
+    let mut out = Output::new(global.json);
+    out.line(|| object, || text)?;
+    out.flush()?;
+    Ok(0)
+}
+
+async fn set(
+    client: &Client,
+    before: &LimitsReport,
+    changes: &LimitChanges,
+    expected: LogIndex,
+) -> Result<(Value, String), Failure> {
+    let revision = client.set_limits(changes.clone(), expected).await.map_err(|error| match &error {
+        CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
+            Failure::new(exit::REFUSED, reason)
+        }
+        _ if error.is_final() => connect::failure(&error),
+        _ => {
+            let again = format!("They may have been changed: repeat it with --if-revision {expected}");
+            connect::failure_saying(&error, format!("{}. {again}", advice::text(&error)))
+        }
+    })?;
+    let mut values = Vec::new();
+    for (limit, value) in changes.iter() {
+        let used = before.rows.iter().find(|row| row.limit == limit).and_then(|row| row.used);
+        if let Some(used) = used.filter(|used| *used > value) {
+            remark(&format!("{limit}: {} in use, which is above the new limit", shown(limit, used)));
+        }
+        values.push(format!("{limit} {}", shown(limit, value)));
+    }
+    let changed = revision != before.revision;
+    let verdict = if changed { "changed" } else { "unchanged" };
+    let text = format!("{verdict}: {}; revision {revision}", values.join(", "));
+    Ok((json!({ "revision": revision.0, "changed": changed }), text))
+}
+
+fn to_json(report: &LimitsReport) -> Value {
+    let entry = |row: &LimitRow| {
+        let (min, max) = row.limit.bounds().into_inner();
+        let fields = json!({ "value": row.value, "used": row.used, "min": min, "max": max });
+        (row.limit.word().replace('-', "_"), fields)
+    };
+    json!({ "revision": report.revision.0, "limits": report.rows.iter().map(entry).collect::<Map<_, _>>() })
+}
+
+fn table(report: &LimitsReport) -> String {
+    let line =
+        |cells: [&str; 4]| format!("{:<16} {:>12} {:>12} {:>12}\n", cells[0], cells[1], cells[2], cells[3]);
+    let mut text = line(["LIMIT", "IN USE", "VALUE", "AT MOST"]);
+    for &LimitRow { limit, value, used, .. } in &report.rows {
+        let used = used.map_or_else(|| "-".to_owned(), |used| shown(limit, used));
+        text += &line([limit.word(), &used, &shown(limit, value), &shown(limit, *limit.bounds().end())]);
+    }
+    text + &format!("revision {}", report.revision)
+}
+
+/// A value as `limits set` takes it. A size is cut to a tenth of its unit.
+fn shown(limit: ClusterLimit, value: u64) -> String {
+    let power = (value.max(1).ilog2() / 10).min(3);
+    if limit != ClusterLimit::StateBytes || power == 0 {
+        return value.to_string();
+    }
+    let (tenths, unit) =
+        ((u128::from(value) * 10) >> (10 * power), ["KiB", "MiB", "GiB"][power as usize - 1]);
+    match tenths % 10 {
+        0 => format!("{}{unit}", tenths / 10),
+        tenth => format!("{}.{tenth}{unit}", tenths / 10),
+    }
+}

@@ -51,4 +51,7 @@ pub use core::Core;
 pub use observe::{Leader, NotAnElection, Observed, Observer};
 pub use palisade_wire::Query;
 pub use session::margin;
-pub use watch::{Listing, NoteItem, Watch, WatchAction, WatchError, WatchFrom, WatchItem};
+pub use watch::{
+    Listing, NoteItem, Watch, WatchAction, WatchError, WatchFrom, WatchId, WatchItem, WatchNews, Watches,
+    WatchesAction,
+};

@@ -4,22 +4,25 @@
 //!
 //! It has a connection of its own, so that an application that does not read its watch holds up
 //! nothing but its watch: the shell then simply stops reading, and the server makes do.
+//! [`Watches`] is for a proxy, which reads everything: there many streams share a connection.
+
+mod many;
+mod stream;
 
 use ::core::time::Duration;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{
-    Actor, AnyEvent, ClusterIdentity, Cursor, Event, Events, LogIndex, NodeId, NoteEvent, Refusal, Reply,
-    Rng, Selector, ShardId, Time,
-};
-use palisade_wire::{Errand, Push, Request, WatchEnd};
+use palisade_types::{Actor, Cursor, Event, NoteEvent, Refusal, Reply, Rng, Selector, Time};
+use palisade_wire::{Errand, Push};
 
 use crate::api::{Input, LinkError, LinkId};
 use crate::config::{CoreConfig, NoEndpoints};
 use crate::connection::{Connection, Demand};
 use crate::endpoints::Endpoints;
 use crate::link::Incoming;
+pub use many::{WatchId, WatchNews, Watches, WatchesAction};
+use stream::{Flow, Position, Stream, Told, watch_of};
 
 /// A node that says nothing of a watch for so long is left: it marks progress every 5 s.
 const SILENCE: Duration = Duration::from_secs(12);
@@ -141,23 +144,11 @@ pub enum WatchAction {
 pub struct Watch {
     endpoints: Endpoints,
     connection: Connection<()>,
-    selector: Selector,
+    stream: Stream,
     /// The number of the watch on the present connection.
     number: u64,
     /// The node has accepted that watch.
     is_accepted: bool,
-    /// All is known up to here.
-    known: Option<(ClusterIdentity, ShardId, LogIndex)>,
-    /// The present state is to be told first, and why.
-    list: Option<Listing>,
-    /// It is being told.
-    listing: bool,
-    /// Of this revision so many events have been told, but not all.
-    part: (LogIndex, u32),
-    /// So many of them are still to be passed over, because they are told again.
-    skip: u32,
-    /// Nodes that no longer keep what is needed.
-    compacted: BTreeSet<NodeId>,
     is_over: bool,
     /// Items and notes come with the owner of their session.
     actions: VecDeque<(WatchAction, Option<Actor>)>,
@@ -180,26 +171,12 @@ impl Watch {
         if config.endpoints.is_empty() {
             return Err(NoEndpoints);
         }
-        let list = (from == WatchFrom::Present).then_some(Listing::Asked);
-        let known = match from {
-            WatchFrom::Cursor(cursor) => {
-                let first = cursor.revisions.first().copied();
-                first.map(|(shard, revision)| (cursor.cluster, shard, revision))
-            }
-            WatchFrom::Now | WatchFrom::Present => None,
-        };
         let mut watch = Watch {
             endpoints: Endpoints::new(&config),
             connection: Connection::new(config, Rng::new(seed), now),
-            selector,
+            stream: Stream::new(selector, from),
             number: 0,
             is_accepted: false,
-            known,
-            list,
-            listing: false,
-            part: (LogIndex(0), 0),
-            skip: 0,
-            compacted: BTreeSet::new(),
             is_over: false,
             actions: VecDeque::new(),
             actor: None,
@@ -210,7 +187,7 @@ impl Watch {
 
     /// Where to go on, as far as is known.
     pub fn cursor(&self) -> Option<Cursor> {
-        self.known.map(|(cluster, shard, revision)| Cursor::new(cluster, shard, revision))
+        self.stream.cursor()
     }
 
     /// Takes an input.
@@ -250,7 +227,7 @@ impl Watch {
 
     /// As [`crate::Core::reconnect`]. It does nothing during a listing, which would have to begin again.
     pub fn reconnect(&mut self, now: Time, link: LinkId) {
-        if self.connection.current(link).is_some() && !self.listing {
+        if self.connection.current(link).is_some() && !self.stream.is_listing() {
             self.tell(WatchAction::Hangup { link }, None);
             self.is_accepted = false;
             self.connection.redial(now);
@@ -299,10 +276,7 @@ impl Watch {
         }
         self.tell(WatchAction::LinkDown { endpoint, error }, None);
         self.is_accepted = false;
-        if self.listing {
-            self.listing = false;
-            self.list = Some(Listing::Interrupted);
-        }
+        self.stream.broke();
     }
 
     fn fail(&mut self, error: WatchError) {
@@ -328,13 +302,7 @@ impl Watch {
     /// Asks for the watch, on a connection that has greeted.
     fn ask(&mut self, now: Time) {
         self.number += 1;
-        let request = Request::Watch {
-            watch: self.number,
-            selector: self.selector.clone(),
-            present: self.list.is_some(),
-            cursor: self.cursor(),
-        };
-        self.connection.send(now, (), &request);
+        self.connection.send(now, (), &self.stream.request(self.number));
         self.connection.set_due(Time::FAR);
         self.is_accepted = false;
     }
@@ -342,40 +310,22 @@ impl Watch {
     fn reply(&mut self, now: Time, reply: Reply) -> Result<(), LinkError> {
         match reply {
             Reply::Watching { watch, cluster, shard, revision } if watch == self.number => {
-                self.watching(now, cluster, shard, revision)
+                self.watching(now, (cluster, shard, revision));
+                Ok(())
             }
             Reply::Refused(refusal) => self.refused(now, refusal),
             _ => Err(LinkError::Protocol("an answer to another question".to_string())),
         }
     }
 
-    fn watching(
-        &mut self,
-        now: Time,
-        cluster: ClusterIdentity,
-        shard: ShardId,
-        revision: LogIndex,
-    ) -> Result<(), LinkError> {
-        if self.known.is_some_and(|(known, ..)| known != cluster) {
-            self.fail(WatchError::ClusterReset);
-            return Ok(());
+    fn watching(&mut self, now: Time, at: Position) {
+        let accepted = self.stream.accepted(at, &mut queue(&mut self.actions));
+        if let Err(error) = accepted {
+            return self.fail(error);
         }
         self.is_accepted = true;
         self.connection.set_due(now + SILENCE);
         self.connection.served(&mut self.endpoints);
-        self.compacted.clear();
-        if self.known.is_none() {
-            self.known = Some((cluster, shard, revision));
-        }
-        self.skip = if self.list.is_none() { self.part.1 } else { 0 };
-        if let Some(why) = self.list.take() {
-            self.listing = true;
-            self.part = (LogIndex(0), 0);
-            self.item(WatchItem::Listing(why));
-        } else if let Some(cursor) = self.cursor() {
-            self.item(WatchItem::Progress { cursor });
-        }
-        Ok(())
     }
 
     fn refused(&mut self, now: Time, refusal: Refusal) -> Result<(), LinkError> {
@@ -383,13 +333,11 @@ impl Watch {
         match refusal {
             Refusal::ClusterReset => self.fail(WatchError::ClusterReset),
             Refusal::Compacted { .. } => {
-                let seen = node.is_some_and(|node| !self.compacted.insert(node));
-                if !seen && self.compacted.len() < self.endpoints.members.len() {
+                if self.stream.tries_elsewhere(node, self.endpoints.members.len()) {
                     return Err(LinkError::Compacted);
                 }
                 // Nobody keeps it: the present state must do.
-                self.compacted.clear();
-                self.list = Some(Listing::Compacted);
+                self.stream.relist(Listing::Compacted);
                 self.ask(now);
             }
             refusal if refusal.is_final() => self.fail(WatchError::Refused(refusal)),
@@ -400,132 +348,26 @@ impl Watch {
     }
 
     fn push(&mut self, now: Time, push: Push) -> Result<(), LinkError> {
-        match push {
-            Push::Events { watch, present, coalesced, continued, upto, events } if self.is_mine(watch) => {
-                self.connection.set_due(now + SILENCE);
-                if self.listing != present {
-                    return Err(LinkError::Protocol("rows of the present state out of place".to_string()));
-                }
-                match present {
-                    true => self.rows(continued, upto, &events),
-                    false => self.changes(coalesced, continued, upto, &events),
-                }
-            }
-            Push::Progress { watch, upto } if self.is_mine(watch) => {
-                self.connection.set_due(now + SILENCE);
-                if !self.listing {
-                    self.move_to(upto)?;
-                    if let Some(cursor) = self.cursor() {
-                        self.item(WatchItem::Progress { cursor });
-                    }
-                }
-                Ok(())
-            }
-            Push::WatchEnded { watch, why: WatchEnd::Resync, .. } if self.is_mine(watch) => {
-                self.listing = false;
-                self.list = Some(Listing::Lagged);
-                self.ask(now);
-                Ok(())
-            }
-            // Of a watch that has ended, or of no concern here.
-            _ => Ok(()),
+        // Of a watch that has ended, or of no concern here.
+        if watch_of(&push) != Some(self.number) || !self.is_accepted {
+            return Ok(());
         }
-    }
-
-    fn is_mine(&self, watch: u64) -> bool {
-        watch == self.number && self.is_accepted
-    }
-
-    fn item(&mut self, item: WatchItem) {
-        self.tell(WatchAction::Item(item), None);
+        self.connection.set_due(now + SILENCE);
+        let flow = self.stream.push(push, &mut queue(&mut self.actions))?;
+        if flow == Flow::Ended {
+            self.ask(now);
+        }
+        Ok(())
     }
 
     fn tell(&mut self, action: WatchAction, actor: Option<Actor>) {
         self.actions.push_back((action, actor));
     }
-
-    fn change(&mut self, event: AnyEvent, actor: Option<Actor>, coalesced: bool, cursor: Option<Cursor>) {
-        let action = match event {
-            AnyEvent::Plain(event) => WatchAction::Item(WatchItem::Change { event, coalesced, cursor }),
-            AnyEvent::Note(event) => WatchAction::Note(NoteItem { event, coalesced, cursor }),
-        };
-        self.tell(action, actor);
-    }
-
-    /// All is known up to a revision.
-    fn move_to(&mut self, upto: LogIndex) -> Result<(), LinkError> {
-        let Some((_, _, revision)) = &mut self.known else { return Ok(()) };
-        if upto < *revision {
-            return Err(LinkError::Protocol("a watch went back in time".to_string()));
-        }
-        if upto >= self.part.0 {
-            self.part = (LogIndex(0), 0);
-        }
-        *revision = upto;
-        Ok(())
-    }
-
-    fn rows(&mut self, continued: bool, upto: LogIndex, events: &Events) -> Result<(), LinkError> {
-        for (event, actor) in decoded(events)? {
-            match event {
-                AnyEvent::Plain(row) if row.what.is_present() => {
-                    self.tell(WatchAction::Item(WatchItem::Row(row)), actor)
-                }
-                event => self.change(event, actor, false, None),
-            }
-        }
-        if !continued {
-            self.move_to(upto)?;
-            self.listing = false;
-            if let Some(cursor) = self.cursor() {
-                self.item(WatchItem::Listed { cursor });
-            }
-        }
-        Ok(())
-    }
-
-    fn changes(
-        &mut self,
-        coalesced: bool,
-        continued: bool,
-        upto: LogIndex,
-        events: &Events,
-    ) -> Result<(), LinkError> {
-        let events = decoded(events)?;
-        let Some((cluster, shard, known)) = self.known else { return Ok(()) };
-        let last = events.last().map(|(event, _)| event.revision());
-        let mut rest = events.into_iter().peekable();
-        while let Some((event, actor)) = rest.next() {
-            let revision = event.revision();
-            if revision <= known {
-                return Err(LinkError::Protocol("a change that was known already".to_string()));
-            }
-            if revision == self.part.0 && self.skip > 0 && !coalesced {
-                // It was told before the connection broke in the midst of a revision.
-                self.skip -= 1;
-                continue;
-            }
-            let more = rest
-                .peek()
-                .map_or(continued && last == Some(revision), |(next, _)| next.revision() == revision);
-            let told = if self.part.0 == revision { self.part.1 } else { 0 };
-            self.part = (revision, told + 1);
-            let upto = match (coalesced && rest.peek().is_some(), more) {
-                // What was left out before this change may have its newest behind it.
-                (true, _) => known,
-                (false, true) => revision.prev(),
-                (false, false) => revision,
-            };
-            let cursor = Some(Cursor::new(cluster, shard, upto));
-            self.change(event, actor, coalesced, cursor);
-        }
-        if !continued {
-            self.skip = 0;
-        }
-        self.move_to(upto)
-    }
 }
 
-fn decoded(events: &Events) -> Result<Vec<(AnyEvent, Option<Actor>)>, LinkError> {
-    events.decode_with_actors().map_err(|error| LinkError::Protocol(error.to_string()))
+fn queue(actions: &mut VecDeque<(WatchAction, Option<Actor>)>) -> impl FnMut(Told, Option<Actor>) {
+    |told, actor| match told {
+        Told::Item(item) => actions.push_back((WatchAction::Item(item), actor)),
+        Told::Note(note) => actions.push_back((WatchAction::Note(note), actor)),
+    }
 }

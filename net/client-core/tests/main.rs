@@ -7,6 +7,7 @@ mod elections;
 mod kit;
 mod links;
 mod losses;
+mod many_watches;
 mod modes;
 mod observers;
 mod once;

@@ -2,6 +2,7 @@
 //! [`crate::Client`]; this module serves `palisade proxy`, and changes with it.
 
 mod lane;
+mod watches;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,9 @@ use crate::config::ClientConfig;
 pub use crate::credentials::Identity;
 use crate::error::ConnectError;
 use crate::link::Dialer;
+use crate::rejections::{AuthenticationCause, AuthenticationError};
 use lane::Lane;
+pub use watches::{News, WatchFrom, WatchId, Watches};
 
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +29,16 @@ pub enum Failure {
     Unauthenticated(String),
     /// Too many calls wait to be sent.
     Overloaded,
+}
+
+/// Only a refusal of the identity is the callers' fault.
+impl From<AuthenticationError> for Failure {
+    fn from(error: AuthenticationError) -> Failure {
+        match error.cause {
+            AuthenticationCause::Refused => Failure::Unauthenticated(error.text),
+            _ => Failure::Unavailable(error.to_string()),
+        }
+    }
 }
 
 /// What an [`Upstream`] has done so far.

@@ -20,7 +20,7 @@ use crate::config::ClientConfig;
 use crate::driver::random;
 use crate::error::ConnectError;
 use crate::link::{Dialer, Link, LinkEvent};
-use crate::rejections::{AuthenticationCause, AuthenticationError, Rejections};
+use crate::rejections::{AuthenticationError, Rejections};
 
 /// Pieces of what was received that may wait for the task.
 const LINK_EVENTS: usize = 16;
@@ -231,15 +231,9 @@ impl Task {
         self.reject(rejection);
     }
 
-    /// Fails all calls once authentication has failed for good. Only a refusal of the identity is the callers' fault.
+    /// Fails all calls once authentication has failed for good.
     fn reject(&mut self, rejection: Option<AuthenticationError>) {
-        let failure = match rejection {
-            None => return,
-            Some(error) if error.cause == AuthenticationCause::Refused => {
-                Failure::Unauthenticated(error.text)
-            }
-            Some(error) => Failure::Unavailable(error.to_string()),
-        };
+        let Some(failure) = rejection.map(Failure::from) else { return };
         for (call, reply) in self.calls.drain() {
             self.core.withdraw(call);
             let _ = reply.send(Err(failure.clone()));

@@ -1,0 +1,203 @@
+//! The watches of one identity: the task that drives them, with its connections.
+
+use std::collections::HashMap;
+
+use palisade_client_core::{self as core, Input, LinkId, WatchError, WatchNews, WatchesAction};
+pub use palisade_client_core::{WatchFrom, WatchId};
+use palisade_types::{Refusal, Selector};
+use tokio::sync::mpsc;
+
+use super::{Failure, Identity};
+use crate::clock::{self, Alarm};
+use crate::config::ClientConfig;
+use crate::driver::random;
+use crate::error::ConnectError;
+use crate::link::{Dialer, Link, LinkEvent};
+use crate::rejections::{AuthenticationError, Rejections};
+use crate::watch::{NoteItem, WatchItem};
+
+/// Pieces of what was received that may wait for the task.
+const LINK_EVENTS: usize = 16;
+/// Orders taken before what they ask is sent.
+const ORDERS_PER_TURN: usize = 1_024;
+
+/// What a watch tells.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum News {
+    /// As from [`crate::Watch`].
+    Item(WatchItem),
+    /// A note that exists, was written, or was removed.
+    Note(NoteItem),
+    /// No node serves the watch at present. Its next item says that one does again.
+    Broken,
+    /// The watch is over.
+    Failed(Failure),
+}
+
+enum Order {
+    Add(WatchId, Selector, WatchFrom),
+    Remove(WatchId),
+}
+
+/// Any number of watches, on a connection for each thousand. Each resumes by itself when its node is lost. Dropping
+/// this ends them all.
+pub struct Watches(mpsc::UnboundedSender<Order>);
+
+impl Watches {
+    /// Starts the task on the current tokio runtime. It gives `tell` the news of all watches, and reads on when that
+    /// returns.
+    ///
+    /// # Errors
+    /// [`ConnectError::Config`] when the configuration has a fault, or the system gives no timer.
+    pub fn start(
+        config: &ClientConfig,
+        identity: Identity,
+        tell: impl FnMut(Vec<(WatchId, News)>) + Send + 'static,
+    ) -> Result<Watches, ConnectError> {
+        let config = config.clone().settled();
+        if let Some(fault) = config.fault() {
+            return Err(ConnectError::Config(fault));
+        }
+        let unfit = |error: &dyn std::error::Error| ConnectError::Config(error.to_string());
+        let seed = random().map(u64::from_le_bytes).map_err(|error| unfit(&error))?;
+        let alarm = Alarm::new().map_err(|error| unfit(&error))?;
+        let ((orders, inbox), (events, arrivals)) = (mpsc::unbounded_channel(), mpsc::channel(LINK_EVENTS));
+        let task = Task {
+            core: core::Watches::new(config.for_core(), seed).map_err(|error| unfit(&error))?,
+            dialer: Dialer::for_identity(&config, identity),
+            events,
+            links: HashMap::new(),
+            rejections: Rejections::new(&config.endpoints),
+            news: Vec::new(),
+        };
+        tokio::spawn(task.run(inbox, arrivals, alarm, tell));
+        Ok(Watches(orders))
+    }
+
+    /// Begins a watch, under a number that was never used here.
+    pub fn add(&self, id: WatchId, selector: Selector, from: WatchFrom) {
+        // The task ends only with its runtime.
+        let _ = self.0.send(Order::Add(id, selector, from));
+    }
+
+    /// Ends a watch. News of it that are under way still come.
+    pub fn remove(&self, id: WatchId) {
+        let _ = self.0.send(Order::Remove(id));
+    }
+}
+
+struct Task {
+    core: core::Watches,
+    dialer: Dialer,
+    events: mpsc::Sender<LinkEvent>,
+    /// Each with whether its node has accepted the hello.
+    links: HashMap<LinkId, (Link, bool)>,
+    rejections: Rejections,
+    news: Vec<(WatchId, News)>,
+}
+
+impl Task {
+    async fn run(
+        mut self,
+        mut inbox: mpsc::UnboundedReceiver<Order>,
+        mut arrivals: mpsc::Receiver<LinkEvent>,
+        mut alarm: Alarm,
+        mut tell: impl FnMut(Vec<(WatchId, News)>),
+    ) {
+        let mut orders = Vec::new();
+        while alarm.set(self.core.next_deadline()).is_ok() {
+            tokio::select! {
+                Some(event) = arrivals.recv() => self.link_event(event),
+                Ok(()) = alarm.rung() => self.core.handle(clock::now(), Input::Tick),
+                count = inbox.recv_many(&mut orders, ORDERS_PER_TURN) => {
+                    if count == 0 {
+                        return;
+                    }
+                    let now = clock::now();
+                    orders.drain(..).for_each(|order| match order {
+                        Order::Add(id, selector, from) => self.core.add(now, id, selector, from),
+                        Order::Remove(id) => self.core.remove(now, id),
+                    });
+                }
+            }
+            self.act();
+            if !self.news.is_empty() {
+                tell(std::mem::take(&mut self.news));
+                // A long listing must leave the thread to its readers, and to renewals.
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    fn link_event(&mut self, event: LinkEvent) {
+        let now = clock::now();
+        match event {
+            LinkEvent::Up(link, shown) => {
+                self.core.show_token(shown.token_bytes());
+                self.core.handle(now, Input::Connected { link });
+            }
+            // Another node can serve a watch as well.
+            LinkEvent::Queued(_) => {}
+            LinkEvent::Secured(link) => self.core.secured(now, link),
+            LinkEvent::Outdated(link) => self.core.reconnect(now, link),
+            LinkEvent::Received(link, bytes) => {
+                self.core.handle(now, Input::Received { link, bytes: &bytes });
+                if let Some((_, is_admitted @ false)) = self.links.get_mut(&link)
+                    && let Some(endpoint) = self.core.endpoint(link)
+                {
+                    *is_admitted = true;
+                    self.rejections.admitted(endpoint);
+                }
+            }
+            LinkEvent::Down(link, endpoint, end) => {
+                let rejection = self.rejections.ended(&endpoint, &end);
+                self.core.handle(now, Input::Disconnected { link });
+                self.reject(rejection);
+            }
+        }
+    }
+
+    fn act(&mut self) {
+        while let Some(action) = self.core.poll_action() {
+            match action {
+                WatchesAction::Dial { link, endpoint } => {
+                    let started = Link::start(link, endpoint, self.dialer.clone(), self.events.clone());
+                    self.links.insert(link, (started, false));
+                }
+                WatchesAction::Hangup { link } => drop(self.links.remove(&link)),
+                WatchesAction::Send { link, bytes } => {
+                    if let Some((link, _)) = self.links.get(&link) {
+                        link.send(bytes);
+                    }
+                }
+                WatchesAction::News(id, news) => self.news.push((id, news.into())),
+                WatchesAction::LinkDown { endpoint, error } => {
+                    tracing::debug!(endpoint, ?error, "watches lost their connection");
+                    let rejection = self.rejections.left(&endpoint, &error);
+                    self.reject(rejection);
+                }
+            }
+        }
+    }
+
+    /// Ends all watches once authentication has failed for good.
+    fn reject(&mut self, rejection: Option<AuthenticationError>) {
+        let Some(failure) = rejection.map(Failure::from) else { return };
+        let all = self.core.clear(clock::now());
+        self.news.extend(all.into_iter().map(|id| (id, News::Failed(failure.clone()))));
+    }
+}
+
+impl From<WatchNews> for News {
+    fn from(news: WatchNews) -> News {
+        match news {
+            WatchNews::Item(item) => News::Item(item),
+            WatchNews::Note(note) => News::Note(note),
+            WatchNews::Broken => News::Broken,
+            WatchNews::Failed(WatchError::ClusterReset) => {
+                News::Failed(Failure::Refused(Refusal::ClusterReset))
+            }
+            WatchNews::Failed(WatchError::Refused(refusal)) => News::Failed(Failure::Refused(refusal)),
+        }
+    }
+}

@@ -54,6 +54,18 @@ pub enum Listing {
     Interrupted,
 }
 
+impl Listing {
+    /// Its name in JSON.
+    pub fn word(self) -> &'static str {
+        match self {
+            Listing::Asked => "asked",
+            Listing::Compacted => "compacted",
+            Listing::Lagged => "lagged",
+            Listing::Interrupted => "interrupted",
+        }
+    }
+}
+
 /// An item from a watch. Match on it to keep a local view current.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchItem {

@@ -147,6 +147,40 @@ pub enum Happened {
 }
 
 impl Happened {
+    /// Its name in JSON.
+    pub fn word(&self) -> &'static str {
+        match self {
+            Happened::Held { .. } => "held",
+            Happened::Free { .. } => "free",
+            Happened::Granted { .. } => "granted",
+            Happened::Released { .. } => "released",
+            Happened::Retired { .. } => "retired",
+            Happened::SessionLives { .. } => "lives",
+            Happened::SessionOpened { .. } => "opened",
+            Happened::SessionEnded { .. } => "ended",
+            Happened::Leads { .. } => "leads",
+            Happened::Elected { .. } => "elected",
+            Happened::Proclaimed { .. } => "proclaimed",
+            Happened::Stands { .. } => "stands",
+            Happened::Put { .. } => "put",
+            Happened::Deleted => "deleted",
+            Happened::Vanished { .. } => "vanished",
+        }
+    }
+
+    /// Why it happened, in one word, if it has a reason. `of_session` names the end of a session.
+    pub fn cause_word(&self, of_session: impl Fn(Cause) -> &'static str) -> Option<&'static str> {
+        match *self {
+            Happened::Released { how: TransitionKind::SessionEnded(cause), .. }
+            | Happened::SessionEnded { cause }
+            | Happened::Vanished { cause } => Some(of_session(cause)),
+            Happened::Released { how: TransitionKind::Downgraded, .. } => Some("downgraded"),
+            Happened::Released { how: TransitionKind::Forced, .. } => Some("forced"),
+            Happened::Released { .. } => Some("released"),
+            _ => None,
+        }
+    }
+
     /// The grant it is about, and the epoch below which nobody holds the key any more: who keeps account of
     /// the holders of keys forgets those first, also where changes were coalesced.
     pub fn grant(&self) -> Option<(Epoch, Epoch)> {

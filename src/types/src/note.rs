@@ -71,6 +71,15 @@ const NOTE_STANDS: u8 = 16;
 const NOTED: u8 = 17;
 
 impl NoteEvent {
+    /// What happened, by its name in JSON.
+    pub fn word(&self) -> &'static str {
+        match (self.is_present, self.note.value.is_empty()) {
+            (true, _) => "note",
+            (false, false) => "noted",
+            (false, true) => "note-removed",
+        }
+    }
+
     /// Whether an encoded event is about a note.
     pub fn begins(encoded: &[u8]) -> bool {
         matches!(encoded.first(), Some(&(NOTE_STANDS | NOTED)))

@@ -77,7 +77,7 @@ fn as_json(name: &str, told: &Observed) -> Value {
         line["hex"] = hex_unless_text(value).into();
     }
     if let Some(why) = told.present {
-        line["present"] = watch::why_name(why).into();
+        line["present"] = why.word().into();
     }
     if told.coalesced {
         line["coalesced"] = true.into();

@@ -81,15 +81,6 @@ pub(crate) fn failure(error: &WatchError) -> Failure {
     Failure::new(code, error.to_string())
 }
 
-pub(crate) fn why_name(why: Listing) -> &'static str {
-    match why {
-        Listing::Asked => "asked",
-        Listing::Compacted => "compacted",
-        Listing::Lagged => "lagged",
-        Listing::Interrupted => "interrupted",
-    }
-}
-
 fn why_text(why: Listing) -> &'static str {
     match why {
         Listing::Asked => "the present state:",
@@ -101,38 +92,11 @@ fn why_text(why: Listing) -> &'static str {
 
 fn item_json(item: &WatchItem) -> Value {
     match item {
-        WatchItem::Listing(why) => json!({ "what": "listing", "why": why_name(*why) }),
+        WatchItem::Listing(why) => json!({ "what": "listing", "why": why.word() }),
         WatchItem::Row(event) => event_json(event, false, None),
         WatchItem::Listed { cursor } => json!({ "what": "listed", "cursor": cursor.to_string() }),
         WatchItem::Change { event, coalesced, cursor } => event_json(event, *coalesced, cursor.as_ref()),
         WatchItem::Progress { cursor } => json!({ "what": "progress", "cursor": cursor.to_string() }),
-    }
-}
-
-/// What happened in one word, and why if there is a reason.
-fn what_of(what: &Happened) -> (&'static str, Option<&'static str>) {
-    let released = |how: &TransitionKind| match how {
-        TransitionKind::SessionEnded(cause) => cause_name(cause),
-        TransitionKind::Downgraded => "downgraded",
-        TransitionKind::Forced => "forced",
-        TransitionKind::Released | TransitionKind::Granted => "released",
-    };
-    match what {
-        Happened::Held { .. } => ("held", None),
-        Happened::Free { .. } => ("free", None),
-        Happened::Granted { .. } => ("granted", None),
-        Happened::Released { how, .. } => ("released", Some(released(how))),
-        Happened::Retired { .. } => ("retired", None),
-        Happened::SessionLives { .. } => ("lives", None),
-        Happened::SessionOpened { .. } => ("opened", None),
-        Happened::SessionEnded { cause } => ("ended", Some(cause_name(cause))),
-        Happened::Leads { .. } => ("leads", None),
-        Happened::Elected { .. } => ("elected", None),
-        Happened::Proclaimed { .. } => ("proclaimed", None),
-        Happened::Stands { .. } => ("stands", None),
-        Happened::Put { .. } => ("put", None),
-        Happened::Deleted => ("deleted", None),
-        Happened::Vanished { cause } => ("vanished", Some(cause_name(cause))),
     }
 }
 
@@ -160,7 +124,7 @@ fn action_of(event: &Event) -> Option<u64> {
 }
 
 fn event_json(event: &Event, coalesced: bool, cursor: Option<&Cursor>) -> Value {
-    let (what, cause) = what_of(&event.what);
+    let (what, cause) = (event.what.word(), event.what.cause_word(|cause| cause_name(&cause)));
     let mut line = json!({
         "what": what,
         "revision": event.revision.0,
@@ -213,17 +177,9 @@ fn fill(line: &mut Value, what: &Happened) {
     }
 }
 
-fn note_what(event: &NoteEvent) -> &'static str {
-    match (event.is_present, event.note.value.is_empty()) {
-        (true, _) => "note",
-        (false, false) => "noted",
-        (false, true) => "note-removed",
-    }
-}
-
 fn note_json(NoteItem { event, coalesced, cursor, .. }: &NoteItem) -> Value {
     let mut line = keyed_note_json(&event.key, Some(&event.note));
-    line["what"] = note_what(event).into();
+    line["what"] = event.word().into();
     line["revision"] = event.revision.0.into();
     line["space"] = "note".into();
     line["session"] = event.session.to_string().into();
@@ -241,7 +197,7 @@ fn note_text(item: &NoteItem, name: &str) -> String {
     };
     let value = if note.value.is_empty() { String::new() } else { format!(": {}", bytes_text(&note.value)) };
     let left_out = if item.coalesced { "  (earlier changes left out)" } else { "" };
-    format!("{revision:>8}  {key} {}: {who}epoch {}{value}{left_out}", note_what(&item.event), note.epoch)
+    format!("{revision:>8}  {key} {}: {who}epoch {}{value}{left_out}", item.event.word(), note.epoch)
 }
 
 fn item_text(item: &WatchItem, name: &str) -> String {

@@ -27,6 +27,7 @@ mod screen;
 mod serve;
 mod shared;
 mod tls;
+mod watch;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

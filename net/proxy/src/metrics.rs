@@ -12,7 +12,7 @@ use crate::pool::Totals;
 use crate::problem::Code;
 
 /// How many of something there are now.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Gauge(Arc<AtomicU64>);
 
 impl Gauge {

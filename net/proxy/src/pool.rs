@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use crate::link::Peer;
 use crate::lock;
 use crate::problem::{Code, Problem};
+use crate::watch::LazySource;
 
 /// The most trials at once, and the most for one peer.
 const TRIALS_MAX: usize = 128;
@@ -37,6 +38,7 @@ pub(crate) struct Entry {
     pub(crate) upstream: Upstream,
     /// Whether it might read a node's status when a node last said so.
     pub(crate) sees_status: AtomicBool,
+    pub(crate) watches: LazySource,
     refusal: OnceLock<String>,
 }
 
@@ -178,6 +180,7 @@ impl Pool {
             identity,
             upstream,
             sees_status: AtomicBool::new(false),
+            watches: LazySource::default(),
             refusal: OnceLock::new(),
         }))
     }

@@ -25,6 +25,7 @@ pub(crate) fn table() -> Vec<Operation> {
         claims::operations(),
         writes::operations(),
         reads::operations(),
+        crate::watch::operations(),
         health::operations(),
     ];
     families.into_iter().flatten().chain([document.public()]).collect()

@@ -42,3 +42,7 @@ pub(crate) fn resource_or_advisory(schema: &mut Schema) {
         [lacks("resource"), json!({"required": ["advisory"], "properties": {"advisory": {"const": true}}})];
     either(schema, [&fenced, &advisory]);
 }
+
+pub(crate) fn key_or_prefix(schema: &mut Schema) {
+    either(schema, [&[has("key", "string"), lacks("prefix")], &[has("prefix", "string"), lacks("key")]]);
+}

@@ -12,6 +12,7 @@ use crate::metrics::{Levels, Metrics};
 use crate::pool::Pool;
 use crate::quota::Quotas;
 use crate::resources::Resources;
+use crate::watch::Hub;
 
 pub(crate) struct Shared {
     pub(crate) cluster: ClientConfig,
@@ -21,12 +22,14 @@ pub(crate) struct Shared {
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) resources: Arc<Resources>,
+    pub(crate) watches: Hub,
     pub(crate) metrics: Metrics,
     is_stopping: watch::Sender<bool>,
 }
 
 impl Shared {
     pub(crate) fn new(config: &Config) -> Arc<Shared> {
+        let metrics = Metrics::default();
         Arc::new(Shared {
             cluster: config.cluster.clone(),
             tokenless: if config.own_name { Identity::Own } else { Identity::Anonymous },
@@ -34,7 +37,8 @@ impl Shared {
             quotas: Quotas::new(config.limits),
             pool: Pool::new(config.cluster.clone(), config.limits.tokens),
             resources: Resources::new(),
-            metrics: Metrics::default(),
+            watches: Hub::new(metrics.upstream_watches.clone()),
+            metrics,
             is_stopping: watch::Sender::new(false),
         })
     }

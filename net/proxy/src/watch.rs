@@ -1,0 +1,132 @@
+//! `/v1/watch`: server-sent events, of which equal watches share the upstream and the bytes.
+
+mod events;
+mod feeds;
+mod hub;
+mod ring;
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame};
+use palisade_types::{Cursor, Selector};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::answer::Events;
+use crate::call::Call;
+use crate::fields::{Name, Prefix};
+use crate::operation::Operation;
+use crate::pool::Entry;
+use crate::problem::{Code, Problem};
+use crate::rules;
+use feeds::{End, Sizes};
+use hub::Watcher;
+pub(crate) use hub::{Hub, LazySource};
+use ring::Place;
+
+const SIZES: Sizes = Sizes { budget: 256 << 20, tail: 256 << 10, read: 32 << 10 };
+const LAST_EVENT_ID: &str = "Last-Event-ID";
+
+/// Give either `key` or `prefix`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(transform = rules::key_or_prefix)]
+struct WatchRequest {
+    /// The one key to watch.
+    key: Option<Name>,
+    /// Watches all keys that begin so.
+    prefix: Option<Prefix>,
+    /// The `id` of the last event that was dealt with. Without one, the stream begins with the present state.
+    #[schemars(pattern("^([0-9a-f]{46})?$"))]
+    cursor: Option<String>,
+}
+
+pub(crate) fn operations() -> Vec<Operation> {
+    let summary = "Follows a key or a prefix, by server-sent events.";
+    let operation = Operation::post("/v1/watch", summary, watch).refuses(&[Code::LimitReached]);
+    vec![operation.header(LAST_EVENT_ID, "As `cursor`. If both are given, this counts.")]
+}
+
+async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
+    let selector = match (request.key, request.prefix) {
+        (Some(Name(key)), None) => Selector::Key(key),
+        (None, Some(Prefix(prefix))) => prefix.map_or(Selector::Keys, Selector::Prefix),
+        _ => {
+            return Err(Problem::bad_field(
+                "key",
+                "give either `key` or `prefix`; the prefix \"\" is all keys",
+            ));
+        }
+    };
+    // A library that reconnects repeats the body, and puts the newer cursor into the header.
+    let known = match call.headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
+        Some(id) => Some(place(LAST_EVENT_ID, id.to_str().unwrap_or_default())?),
+        None => request
+            .cursor
+            .filter(|cursor| !cursor.is_empty())
+            .map(|cursor| place("cursor", &cursor))
+            .transpose()?,
+    };
+    let watcher = call.shared.watches.join(&call, selector, known)?;
+    tokio::select! {
+        served = watcher.served() => served.map_err(|end| problem(end, &call.entry))?,
+        () = call.stopping() => return Err(Problem::stopping()),
+    }
+    let entry = Arc::clone(&call.entry);
+    let stop = Box::pin(async move { call.stopping().await });
+    Ok(Events(axum::body::Body::new(Stream { watcher: Some(watcher), entry, stop })))
+}
+
+fn place(field: &str, text: &str) -> Result<Place, Problem> {
+    let place = text.trim().parse::<Cursor>().ok().as_ref().and_then(Place::of);
+    place.ok_or_else(|| {
+        Problem::bad_field(field, "this is no cursor: give the `id` of an event, or leave it out")
+    })
+}
+
+fn problem(end: End, entry: &Entry) -> Problem {
+    match end {
+        End::Failed(failure) => entry.problem(failure),
+        End::TooSlow => Problem::new(
+            Code::Unavailable,
+            "the proxy cannot keep as much of the present state as is unread: read faster, or watch a longer prefix",
+        ),
+    }
+}
+
+/// The body of an answer. It is read from the feed only when the connection takes more.
+struct Stream {
+    /// None after the last event.
+    watcher: Option<Watcher>,
+    entry: Arc<Entry>,
+    /// It owns the call, which so lasts as long as the stream.
+    stop: Pin<Box<dyn Future<Output = ()> + Send>>,
+}
+
+impl Body for Stream {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let stream = self.get_mut();
+        let Some(watcher) = &stream.watcher else { return Poll::Ready(None) };
+        let read = match stream.stop.as_mut().poll(cx) {
+            Poll::Ready(()) => Err(Problem::stopping()),
+            Poll::Pending => ready!(watcher.poll_read(cx)).map_err(|end| problem(end, &stream.entry)),
+        };
+        let bytes = read.unwrap_or_else(|problem| {
+            stream.watcher = None;
+            events::error(&problem)
+        });
+        Poll::Ready(Some(Ok(Frame::data(bytes))))
+    }
+}

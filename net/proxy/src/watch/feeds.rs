@@ -1,0 +1,460 @@
+//! Which watcher reads which upstream watch. No I/O: it takes news and reads, and leaves [`Effect`]s.
+//!
+//! A *feed* is one upstream watch with a [`Ring`] of its events, and a *watcher* is a position in a feed. Watchers with
+//! the same source and selector have one *topic*.
+//!
+//! - A watcher with a cursor sits down at a feed of its topic that covers the cursor, or starts one.
+//! - Watchers that want the present state gather at a feed that is not yet asked for. A topic asks for one listing at
+//!   a time, so each is newer than the wish of all who read it.
+//! - A watcher moves to an older feed as soon as that covers what it knows, and a feed without watchers ends.
+//! - A ring keeps what its watchers have not read. Beyond the budget the largest ring loses its oldest events, and
+//!   whoever needed them goes on by its cursor or with a new listing.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::Hash;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use palisade_client::upstream::{Failure, News, WatchFrom, WatchId};
+use palisade_client::{Listing, WatchItem};
+use palisade_types::{LogIndex, Selector};
+
+use super::events;
+use super::ring::{Entry, Place, Ring};
+
+/// Of the oldest and of the newest feeds of a topic, so many are looked at for a watcher.
+const FEEDS_TRIED: usize = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct WatcherId(u64);
+
+/// Sizes in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sizes {
+    /// Of all rings together.
+    pub(super) budget: usize,
+    /// What a feed keeps for the watchers of its topic's other feeds, so that they can catch up with it.
+    pub(super) tail: usize,
+    /// Of one read, about.
+    pub(super) read: usize,
+}
+
+/// What is to be done outside.
+#[derive(Debug)]
+pub(super) enum Effect<S> {
+    Start(S, WatchId, Selector, WatchFrom),
+    Stop(S, WatchId),
+    /// This watcher may have something to read.
+    Wake(WatcherId),
+}
+
+/// Why a watcher gets no more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Failed(Failure),
+    /// Twice in a row, the rest of its listing did not fit the budget.
+    TooSlow,
+}
+
+/// How a watcher is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Service {
+    /// A node serves its feed.
+    Stands,
+    /// A node serves the listing before its own.
+    Queued,
+    Lacking,
+}
+
+type TopicKey<S> = Arc<(S, Selector)>;
+
+#[derive(Default)]
+struct Topic {
+    /// The oldest comes first.
+    feeds: BTreeSet<WatchId>,
+    /// The feed whose first listing is under way, and the one that is asked for after that.
+    listing: Option<WatchId>,
+    gathering: Option<WatchId>,
+}
+
+struct Feed<S> {
+    topic: TopicKey<S>,
+    ring: Ring,
+    /// By the number of the entry that they read next.
+    watchers: BTreeSet<(u64, WatcherId)>,
+    /// The ring has every change behind this. There is none until a listing is whole.
+    base: Option<Place>,
+    /// The upstream watch has told all up to here.
+    head: LogIndex,
+    stands: bool,
+    /// A listing begins with the next event, which says how new it is.
+    announced: Option<Listing>,
+}
+
+impl<S> Feed<S> {
+    /// Whether a watcher that knows all up to there misses nothing here. It passes over what it knows.
+    fn covers(&self, known: Place) -> bool {
+        let is_kept =
+            self.base.is_some_and(|base| base.origin == known.origin && base.revision <= known.revision);
+        // One that does not stand may be about to relist, for a gap that this watcher does not have.
+        is_kept && (self.stands || known.revision <= self.head)
+    }
+
+    fn drop_oldest(&mut self) {
+        if let Some((entry, base)) =
+            self.ring.pop().filter(|entry| !entry.is_progress).zip(self.base.as_mut())
+        {
+            base.revision = base.revision.max(entry.revision);
+        }
+    }
+}
+
+#[derive(Default)]
+struct Watcher {
+    /// Its feed, and the entry that it reads next.
+    seat: Option<(WatchId, u64)>,
+    end: Option<End>,
+    /// It has read all up to here. There is no such place until its listing is whole.
+    known: Option<Place>,
+    /// It has read a part of the revision behind `known`, so its cursor would repeat that.
+    partial: Option<LogIndex>,
+    /// It is yet to be told that a listing begins, and why.
+    owed: Option<Listing>,
+    has_lost_listing: bool,
+}
+
+impl Watcher {
+    /// Takes the next entry of its feed. Returns whether that is news to it.
+    fn takes(&mut self, entry: &Entry) -> bool {
+        let is_news = self.known.is_none_or(|known| match entry.upto.filter(|_| entry.is_progress) {
+            Some(upto) => upto.revision >= known.revision,
+            None => entry.revision > known.revision,
+        });
+        if is_news && let Some(upto) = entry.upto {
+            (self.known, self.has_lost_listing) = (Some(upto), false);
+            self.partial = self.partial.filter(|partial| *partial > upto.revision);
+        } else if is_news && self.known.is_some() {
+            self.partial = Some(entry.revision);
+        }
+        is_news
+    }
+
+    fn begin_anew(&mut self, why: Listing) {
+        (self.known, self.partial) = (None, None);
+        self.owed.get_or_insert(why);
+    }
+}
+
+/// `S` is a source of upstream watches: one for each identity.
+pub(super) struct Feeds<S> {
+    sizes: Sizes,
+    topics: HashMap<TopicKey<S>, Topic>,
+    feeds: HashMap<WatchId, Feed<S>>,
+    watchers: HashMap<WatcherId, Watcher>,
+    last_number: u64,
+    /// The rings that hold something, by their weight, and the sum of that.
+    weights: BTreeSet<(usize, WatchId)>,
+    weight: usize,
+    effects: Vec<Effect<S>>,
+}
+
+impl<S: Clone + Eq + Hash> Feeds<S> {
+    pub(super) fn new(sizes: Sizes) -> Feeds<S> {
+        Feeds {
+            sizes,
+            topics: HashMap::new(),
+            feeds: HashMap::new(),
+            watchers: HashMap::new(),
+            last_number: 0,
+            weights: BTreeSet::new(),
+            weight: 0,
+            effects: Vec::new(),
+        }
+    }
+
+    pub(super) fn take_effects(&mut self) -> Vec<Effect<S>> {
+        std::mem::take(&mut self.effects)
+    }
+
+    #[cfg(test)]
+    pub(super) fn watchers(&self) -> usize {
+        self.watchers.len()
+    }
+
+    /// About the bytes that all rings take.
+    #[cfg(test)]
+    pub(super) fn weight(&self) -> usize {
+        self.weight
+    }
+
+    /// Adds a watcher that goes on behind a place, or begins with the present state.
+    pub(super) fn join(&mut self, source: S, selector: Selector, known: Option<Place>) -> WatcherId {
+        self.last_number += 1;
+        let id = WatcherId(self.last_number);
+        let owed = known.is_none().then_some(Listing::Asked);
+        self.watchers.insert(id, Watcher { known, owed, ..Watcher::default() });
+        self.seat(id, &Arc::new((source, selector)));
+        id
+    }
+
+    pub(super) fn leave(&mut self, id: WatcherId) {
+        if let Some(seat) = self.watchers.remove(&id).and_then(|watcher| watcher.seat) {
+            self.vacate(id, seat);
+        }
+    }
+
+    pub(super) fn service(&self, id: WatcherId) -> Result<Service, End> {
+        let (at, _) = self.seat_of(id)?;
+        let stands = |at| self.feeds.get(&at).is_some_and(|feed| feed.stands);
+        let topic = self.feeds.get(&at).and_then(|feed| self.topics.get(&feed.topic));
+        Ok(match topic {
+            _ if stands(at) => Service::Stands,
+            Some(topic) if topic.gathering == Some(at) && topic.listing.is_some_and(stands) => {
+                Service::Queued
+            }
+            _ => Service::Lacking,
+        })
+    }
+
+    /// The next events of a watcher. After `None` it is woken when there may be more.
+    pub(super) fn read(&mut self, id: WatcherId) -> Result<Option<Bytes>, End> {
+        self.reconsider(id)?;
+        let (at, from) = self.seat_of(id)?;
+        let (Some(watcher), Some(feed)) = (self.watchers.get_mut(&id), self.feeds.get_mut(&at)) else {
+            return Ok(None);
+        };
+        let (mut pieces, mut bytes, mut next) = (Vec::new(), 0, from);
+        while bytes < self.sizes.read
+            && let Some(entry) = feed.ring.get(next)
+        {
+            next += 1;
+            pieces.extend(watcher.owed.take().map(events::listing));
+            if watcher.takes(entry) {
+                bytes += entry.bytes.len();
+                pieces.push(entry.bytes.clone());
+            }
+        }
+        if next > from {
+            watcher.seat = Some((at, next));
+            feed.watchers.remove(&(from, id));
+            feed.watchers.insert((next, id));
+            self.trim(at);
+        }
+        Ok(if pieces.len() > 1 { Some(pieces.concat().into()) } else { pieces.pop() })
+    }
+
+    /// Takes what an upstream watch tells.
+    pub(super) fn tell(&mut self, at: WatchId, news: News) {
+        let Some(feed) = self.feeds.get_mut(&at) else { return };
+        match news {
+            News::Broken => feed.stands = false,
+            News::Failed(failure) => {
+                for (_, id) in feed.watchers.clone() {
+                    self.finish(id, End::Failed(failure.clone()));
+                }
+            }
+            News::Item(WatchItem::Listing(why)) => {
+                (feed.stands, feed.base) = (false, None);
+                feed.announced.get_or_insert(why);
+            }
+            news => {
+                let Some(entry) = events::entry(&news) else { return };
+                if let Some(why) = feed.announced.take() {
+                    self.begin_listing(at, why, entry.revision);
+                }
+                self.append(at, entry);
+            }
+        }
+    }
+
+    fn seat_of(&self, id: WatcherId) -> Result<(WatchId, u64), End> {
+        let watcher = self.watchers.get(&id);
+        let end = || watcher.and_then(|watcher| watcher.end.clone()).unwrap_or(End::TooSlow);
+        watcher.and_then(|watcher| watcher.seat).ok_or_else(end)
+    }
+
+    /// Finds a feed for a watcher, or starts one.
+    fn seat(&mut self, id: WatcherId, key: &TopicKey<S>) {
+        let Some(watcher) = self.watchers.get_mut(&id) else { return };
+        if watcher.partial.is_some() {
+            watcher.begin_anew(Listing::Lagged);
+        }
+        let (known, topic) = (watcher.known, self.topics.entry(Arc::clone(key)).or_default());
+        let found = known.map_or(topic.gathering, |known| {
+            let (oldest, newest) =
+                (topic.feeds.iter().take(FEEDS_TRIED), topic.feeds.iter().rev().take(FEEDS_TRIED));
+            oldest.chain(newest).copied().find(|at| self.feeds.get(at).is_some_and(|feed| feed.covers(known)))
+        });
+        let at = found.unwrap_or_else(|| self.open(key, known));
+        self.sit(id, at);
+    }
+
+    fn open(&mut self, key: &TopicKey<S>, base: Option<Place>) -> WatchId {
+        self.last_number += 1;
+        let (at, head) = (WatchId(self.last_number), base.map_or(LogIndex(0), |base| base.revision));
+        let (ring, watchers) = (Ring::default(), BTreeSet::new());
+        let feed =
+            Feed { topic: Arc::clone(key), ring, watchers, base, head, stands: false, announced: None };
+        self.feeds.insert(at, feed);
+        let topic = self.topics.entry(Arc::clone(key)).or_default();
+        topic.feeds.insert(at);
+        if let Some(base) = base {
+            self.effects.push(Effect::Start(
+                key.0.clone(),
+                at,
+                key.1.clone(),
+                WatchFrom::Cursor(base.cursor()),
+            ));
+        } else {
+            topic.gathering = Some(at);
+            self.ask_for_listing(key, None);
+        }
+        at
+    }
+
+    /// Asks for the listing of those who have gathered, unless another than this feed's is under way.
+    fn ask_for_listing(&mut self, key: &TopicKey<S>, after: Option<WatchId>) {
+        let Some(topic) = self.topics.get_mut(key).filter(|topic| topic.listing == after) else { return };
+        topic.listing = topic.gathering.take();
+        let start = |at| Effect::Start(key.0.clone(), at, key.1.clone(), WatchFrom::Present);
+        self.effects.extend(topic.listing.map(start));
+    }
+
+    /// Puts a watcher at its position in a feed, and takes it from where it was.
+    fn sit(&mut self, id: WatcherId, at: WatchId) {
+        let (Some(watcher), Some(feed)) = (self.watchers.get_mut(&id), self.feeds.get_mut(&at)) else {
+            return;
+        };
+        let next = watcher.known.map_or(feed.ring.first(), |known| feed.ring.after(known.revision));
+        feed.watchers.insert((next, id));
+        if let Some(before) = watcher.seat.replace((at, next)).filter(|before| *before != (at, next)) {
+            self.vacate(id, before);
+        }
+    }
+
+    fn vacate(&mut self, id: WatcherId, (at, next): (WatchId, u64)) {
+        let Some(feed) = self.feeds.get_mut(&at) else { return };
+        feed.watchers.remove(&(next, id));
+        if feed.watchers.is_empty() { self.close(at) } else { self.trim(at) }
+    }
+
+    fn close(&mut self, at: WatchId) {
+        self.reshape(at, |feed| feed.ring.clear());
+        let Some(Feed { topic: key, .. }) = self.feeds.remove(&at) else { return };
+        let Some(topic) = self.topics.get_mut(&key) else { return };
+        topic.feeds.remove(&at);
+        if topic.gathering.take_if(|gathering| *gathering == at).is_none() {
+            self.effects.push(Effect::Stop(key.0.clone(), at));
+        }
+        if topic.feeds.is_empty() {
+            self.topics.remove(&key);
+        }
+        self.ask_for_listing(&key, Some(at));
+    }
+
+    fn finish(&mut self, id: WatcherId, end: End) {
+        let Some(watcher) = self.watchers.get_mut(&id) else { return };
+        watcher.end = Some(end);
+        if let Some(seat) = watcher.seat.take() {
+            self.vacate(id, seat);
+        }
+        self.effects.push(Effect::Wake(id));
+    }
+
+    /// Moves a watcher that has been overtaken, or that an older feed covers.
+    fn reconsider(&mut self, id: WatcherId) -> Result<(), End> {
+        let (at, next) = self.seat_of(id)?;
+        let (Some(watcher), Some(feed)) = (self.watchers.get_mut(&id), self.feeds.get(&at)) else {
+            return Ok(());
+        };
+        if next < feed.ring.first() {
+            if watcher.known.is_none() {
+                if std::mem::replace(&mut watcher.has_lost_listing, true) {
+                    self.finish(id, End::TooSlow);
+                    return Ok(());
+                }
+                watcher.begin_anew(Listing::Interrupted);
+            }
+            self.seat(id, &Arc::clone(&feed.topic));
+        } else if let Some(known) = watcher.known.filter(|_| watcher.partial.is_none())
+            && let Some(topic) = self.topics.get(&feed.topic)
+        {
+            let serves =
+                |at: &WatchId| self.feeds.get(at).is_some_and(|feed| feed.stands && feed.covers(known));
+            if let Some(older) = topic.feeds.range(..at).take(FEEDS_TRIED).copied().find(serves) {
+                self.sit(id, older);
+            }
+        }
+        Ok(())
+    }
+
+    /// A feed tells the state of this revision. Watchers that know a later one go on by their cursors.
+    fn begin_listing(&mut self, at: WatchId, why: Listing, revision: LogIndex) {
+        self.reshape(at, |feed| feed.ring.clear());
+        let Some(feed) = self.feeds.get(&at) else { return };
+        let (key, watchers) = (Arc::clone(&feed.topic), feed.watchers.clone());
+        for (_, id) in watchers {
+            let Some(watcher) = self.watchers.get_mut(&id) else { continue };
+            if watcher.known.is_some_and(|known| known.revision > revision) {
+                self.seat(id, &key);
+                self.effects.push(Effect::Wake(id));
+            } else {
+                watcher.begin_anew(why);
+                self.sit(id, at);
+            }
+        }
+    }
+
+    fn append(&mut self, at: WatchId, entry: Entry) {
+        let Some(feed) = self.feeds.get_mut(&at) else { return };
+        // The others have been woken before. But all may be waiting for the feed to stand.
+        let waiting = if std::mem::replace(&mut feed.stands, true) { feed.ring.end() } else { 0 };
+        self.effects.extend(feed.watchers.range((waiting, WatcherId(0))..).map(|(_, id)| Effect::Wake(*id)));
+        if let Some(upto) = entry.upto {
+            feed.head = upto.revision;
+            if feed.base.is_none() {
+                feed.base = Some(upto);
+                let key = Arc::clone(&feed.topic);
+                self.ask_for_listing(&key, Some(at));
+            }
+        }
+        self.reshape(at, |feed| feed.ring.push(entry));
+        self.trim(at);
+        while self.weight > self.sizes.budget
+            && let Some(&(_, largest)) = self.weights.last()
+        {
+            self.reshape(largest, Feed::drop_oldest);
+            self.trim(largest);
+        }
+    }
+
+    /// Drops what no watcher of a feed can still read.
+    fn trim(&mut self, at: WatchId) {
+        let Some(feed) = self.feeds.get(&at) else { return };
+        let slowest = feed.watchers.range((feed.ring.first(), WatcherId(0))..).next();
+        let needed = slowest.map_or(feed.ring.end(), |(next, _)| *next);
+        if needed == feed.ring.first() {
+            return;
+        }
+        let is_alone = self.topics.get(&feed.topic).is_none_or(|topic| topic.feeds.len() == 1);
+        let tail = if is_alone { 0 } else { self.sizes.tail };
+        self.reshape(at, |feed| {
+            while feed.ring.first() < needed && feed.ring.weight() > tail {
+                feed.drop_oldest();
+            }
+        });
+    }
+
+    /// Changes the ring of a feed, and keeps the account of weights.
+    fn reshape(&mut self, at: WatchId, change: impl FnOnce(&mut Feed<S>)) {
+        let Some(feed) = self.feeds.get_mut(&at) else { return };
+        let before = feed.ring.weight();
+        change(feed);
+        let after = feed.ring.weight();
+        self.weights.remove(&(before, at));
+        if after > 0 {
+            self.weights.insert((after, at));
+        }
+        self.weight = self.weight + after - before;
+    }
+}

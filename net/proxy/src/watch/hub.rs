@@ -1,0 +1,159 @@
+//! The shell of [`Feeds`]: it starts and stops upstream watches, and wakes the tasks of watchers.
+
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::hash::{Hash, Hasher};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use palisade_client::upstream::{Failure, News, PATIENCE, WatchId, Watches};
+use palisade_types::Selector;
+
+use super::SIZES;
+use super::feeds::{Effect, End, Feeds, Service, WatcherId};
+use super::ring::Place;
+use crate::call::Call;
+use crate::lock;
+use crate::metrics::{Counted, Gauge};
+
+/// The upstream watches of one identity. It equals only its clones, so nothing is shared between identities.
+#[derive(Clone)]
+struct Source(Arc<Watches>);
+
+impl PartialEq for Source {
+    fn eq(&self, other: &Source) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Source {}
+
+impl Hash for Source {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        Arc::as_ptr(&self.0).hash(state);
+    }
+}
+
+/// Where an identity keeps its source, from its first watch on.
+#[derive(Default)]
+pub(crate) struct LazySource(OnceLock<Source>);
+
+/// All watchers of a proxy.
+#[derive(Clone)]
+pub(crate) struct Hub(Arc<Mutex<State>>);
+
+struct State {
+    feeds: Feeds<Source>,
+    wakers: HashMap<WatcherId, Waker>,
+    gauge: Gauge,
+    upstream: HashMap<WatchId, Counted>,
+}
+
+impl Hub {
+    /// The gauge counts its upstream watches.
+    pub(crate) fn new(gauge: Gauge) -> Hub {
+        let state =
+            State { feeds: Feeds::new(SIZES), wakers: HashMap::new(), gauge, upstream: HashMap::new() };
+        Hub(Arc::new(Mutex::new(state)))
+    }
+
+    pub(super) fn join(
+        &self,
+        call: &Call,
+        selector: Selector,
+        known: Option<Place>,
+    ) -> Result<Watcher, Failure> {
+        let source = self.source(call)?;
+        let id = self.with(|state| state.feeds.join(source, selector, known));
+        Ok(Watcher { id, hub: self.clone(), _counted: call.shared.metrics.watchers.count() })
+    }
+
+    fn source(&self, call: &Call) -> Result<Source, Failure> {
+        if let Some(source) = call.entry.watches.0.get() {
+            return Ok(source.clone());
+        }
+        let hub = self.clone();
+        let tell = move |news: Vec<(WatchId, News)>| {
+            hub.with(|state| news.into_iter().for_each(|(id, news)| state.feeds.tell(id, news)));
+        };
+        let watches = Watches::start(&call.shared.cluster, call.entry.identity.clone(), tell)
+            .map_err(|error| Failure::Unavailable(error.to_string()))?;
+        Ok(call.entry.watches.0.get_or_init(|| Source(Arc::new(watches))).clone())
+    }
+
+    /// Acts on the state, and carries out what follows from that.
+    fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
+        let state = &mut *lock(&self.0);
+        let result = act(state);
+        for effect in state.feeds.take_effects() {
+            match effect {
+                Effect::Start(source, id, selector, from) => {
+                    source.0.add(id, selector, from);
+                    state.upstream.insert(id, state.gauge.count());
+                }
+                Effect::Stop(source, id) => {
+                    source.0.remove(id);
+                    state.upstream.remove(&id);
+                }
+                Effect::Wake(id) => state.wakers.remove(&id).into_iter().for_each(Waker::wake),
+            }
+        }
+        result
+    }
+}
+
+/// One caller's watch. Dropping it ends that.
+pub(super) struct Watcher {
+    id: WatcherId,
+    hub: Hub,
+    _counted: Counted,
+}
+
+impl Watcher {
+    /// Waits until a node serves the watch, so that a refusal can still be the status of the answer.
+    pub(super) async fn served(&self) -> Result<(), End> {
+        let stands =
+            |feeds: &mut Feeds<Source>| Ok((feeds.service(self.id)? == Service::Stands).then_some(()));
+        let mut was_queued = false;
+        loop {
+            if let Ok(served) = tokio::time::timeout(PATIENCE, poll_fn(|cx| self.poll(cx, stands))).await {
+                return served;
+            }
+            let service = self.hub.with(|state| state.feeds.service(self.id))?;
+            // Its own listing may have been asked for only a moment ago.
+            if service == Service::Lacking && !was_queued {
+                let text = format!("no node has begun to serve this watch within {} s", PATIENCE.as_secs());
+                return Err(End::Failed(Failure::Unavailable(text)));
+            }
+            was_queued = service == Service::Queued;
+        }
+    }
+
+    pub(super) fn poll_read(&self, cx: &mut Context<'_>) -> Poll<Result<Bytes, End>> {
+        self.poll(cx, |feeds| feeds.read(self.id))
+    }
+
+    fn poll<T>(
+        &self,
+        cx: &mut Context<'_>,
+        look: impl FnOnce(&mut Feeds<Source>) -> Result<Option<T>, End>,
+    ) -> Poll<Result<T, End>> {
+        self.hub.with(|state| match look(&mut state.feeds).transpose() {
+            Some(found) => Poll::Ready(found),
+            None => {
+                state.wakers.insert(self.id, cx.waker().clone());
+                Poll::Pending
+            }
+        })
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        self.hub.with(|state| {
+            state.wakers.remove(&self.id);
+            state.feeds.leave(self.id);
+        });
+    }
+}

@@ -202,7 +202,7 @@ fn every_key_of_the_configuration_has_its_row_with_its_default() {
 fn every_metric_has_its_row() {
     let page = read("docs/monitoring.md");
     let mut names = Vec::new();
-    for source in ["src/server/src/metrics.rs", "src/server/src/admin.rs"] {
+    for source in ["src/server/src/metrics.rs", "src/server/src/admin.rs", "net/proxy/src/metrics.rs"] {
         let text = read(source);
         let words = text.split('"').filter(|word| word.starts_with("palisade_"));
         let is_name = |word: &&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '_');

@@ -104,7 +104,7 @@ func TestCloseFreesAllThatAClientHolds(t *testing.T) {
 	equal(t, second.Barrier, first.Epoch)
 	var problem *Problem
 	equal(t, errors.As(second.SetNote(background, "n"), &problem), true)
-	equal(t, problem.Code, "bad_request")
+	equal(t, problem.Code, "ticket_mismatch")
 
 	check(t, client.Close())
 	_, err = other.TryLock(background, key, LockOptions{Advisory: true})

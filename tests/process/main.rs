@@ -40,6 +40,7 @@ mod once_client;
 mod once_ledger;
 mod operator;
 mod pods;
+mod proxy;
 mod proxy_watches;
 mod readers;
 mod readme;

@@ -111,11 +111,11 @@ pub(crate) struct Facts {
     waiting: Option<u32>,
     /// Of `ticket_finished` and `ticket_mismatch`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    ticket: Option<u64>,
+    pub(crate) ticket: Option<u64>,
     /// Of `ticket_finished`.
     #[serde(skip_serializing_if = "Option::is_none")]
     outcome: Option<Outcome>,
-    /// Of `class_mismatch`: the class that the key has.
+    /// Of `class_mismatch`: the class that the key has, unless it is a job's.
     #[serde(skip_serializing_if = "Option::is_none")]
     class: Option<Class>,
     /// Of `owned_by_other`.
@@ -164,6 +164,11 @@ impl Problem {
         let detail = format!("session {}{owner} holds the key: give `wait_ms` to queue", holder.session);
         let facts = Facts { holder: Some(holder.into()), waiting: Some(waiting), ..Facts::default() };
         Problem::with(Code::Held, detail, facts)
+    }
+
+    /// What the cluster calls a bad request, where it is the state and not the form that is in the way.
+    pub(crate) fn conflict(self, code: Code) -> Problem {
+        Problem::new(code, self.detail.trim_start_matches("bad request: "))
     }
 
     pub(crate) fn stopping() -> Problem {

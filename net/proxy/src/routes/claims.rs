@@ -199,6 +199,10 @@ impl Claim {
         };
         let state = match answer.map_err(|failure| call.entry.problem(failure)) {
             Err(problem) if is_job && problem.is_done(ticket) => State::Done { run: None },
+            // The fields are checked, so this is how the cluster says that the key is a job's.
+            Err(problem) if problem.code == Code::BadRequest => {
+                return Err(problem.conflict(Code::ClassMismatch));
+            }
             answer => State::of(answer?)?,
         };
         untold.0 = None;

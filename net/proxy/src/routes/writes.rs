@@ -14,8 +14,13 @@ use crate::quota::Lane;
 use crate::rows::Outcome;
 use crate::rules;
 
-const REFUSALS: &[Code] =
-    &[Code::TicketFinished, Code::TicketMismatch, Code::LimitReached, Code::SessionEnded];
+const REFUSALS: &[Code] = &[
+    Code::TicketFinished,
+    Code::TicketMismatch,
+    Code::ClassMismatch,
+    Code::LimitReached,
+    Code::SessionEnded,
+];
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
@@ -60,6 +65,19 @@ async fn write(
     }
 }
 
+/// A write under a grant. Its fields are checked, so what the cluster calls a bad request is a conflict with that grant.
+fn under(holds: palisade_types::Ticket, written: Written) -> Written {
+    match written {
+        Err(problem) if problem.code == Code::BadRequest => {
+            let mut problem = problem.conflict(Code::TicketMismatch);
+            problem.detail.insert_str(0, "`holds` is no grant that allows this: ");
+            problem.facts.ticket = Some(holds.0);
+            Err(problem)
+        }
+        other => other,
+    }
+}
+
 fn value(text: Option<Text>, hex: Option<Hex>) -> Result<Value, Problem> {
     given(text, hex)?.ok_or_else(|| Problem::bad_field("value", "it is missing: add it, or `value_hex`"))
 }
@@ -101,7 +119,7 @@ struct Proclaim {
 async fn proclaim(call: Call, request: Proclaim) -> Written {
     let (leads, value) = (palisade_types::Ticket(request.holds.0), value(request.value, request.value_hex)?);
     let command = |session, ticket| Request::Proclaim { session, ticket, leads, value };
-    write(call, request.session, request.ticket, command).await
+    under(leads, write(call, request.session, request.ticket, command).await)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -124,7 +142,7 @@ async fn set_note(call: Call, request: SetNote) -> Written {
     let (holds, value) = (palisade_types::Ticket(request.holds.0), value(request.value, request.value_hex)?);
     let release = request.release == Some(true);
     let command = |session, ticket| Request::SetNote { session, ticket, holds, value, release };
-    write(call, request.session, request.ticket, command).await
+    under(holds, write(call, request.session, request.ticket, command).await)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -142,7 +160,7 @@ struct Finish {
 async fn finish(call: Call, request: Finish) -> Written {
     let (holds, status) = (palisade_types::Ticket(request.holds.0), request.status.0 as u8);
     let command = |session, ticket| Request::FinishRun { session, ticket, holds, status };
-    write(call, request.session, request.ticket, command).await
+    under(holds, write(call, request.session, request.ticket, command).await)
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -1,4 +1,4 @@
-//! Checks docs/commands.md against the argument tree. `UPDATE=1` writes the page.
+//! Checks docs/commands.md and docs/tools.md against the argument tree. `UPDATE=1` writes the pages.
 
 use clap::{Arg, Command};
 
@@ -9,9 +9,18 @@ const INTRODUCTION: &str = "\
 # Commands and options
 
 Every command and option of `palisade`. `palisade help COMMAND` adds examples, and [command line](cli.md) explains how
-to use them. A `TIME` is written as `500ms`, `30s`, `2m`, `1h`, or as plain seconds.
+to use them. A `TIME` is written as `500ms`, `30s`, `2m`, `1h`, or as plain seconds. `proxy`, `gate` and
+`completions` are on [a page of their own](tools.md).
 
-<!-- Generated from the help texts by `UPDATE=1 cargo test --bin palisade manual`. -->
+<!-- Generated from the help texts by `UPDATE=1 cargo test -p palisade-cli manual`. -->
+";
+
+const TOOLS_INTRODUCTION: &str = "\
+# Options of the tools
+
+What [Commands and options](commands.md) has for the other commands. The global options are there.
+
+<!-- Generated from the help texts by `UPDATE=1 cargo test -p palisade-cli manual`. -->
 ";
 
 /// A command and its visible subcommands, each with the words that call it.
@@ -80,33 +89,38 @@ fn option_table<'a>(options: impl Iterator<Item = (String, &'a Arg)>) -> String 
     table
 }
 
-fn page() -> String {
+/// The page of most commands, and that of the tools.
+fn pages() -> [(&'static str, String); 2] {
     let tree = tree();
     let mut page = format!("{INTRODUCTION}\n## Global options\n");
     page += &option_table(tree.get_arguments().map(|arg| ("all".to_owned(), arg)));
+    let mut tools = TOOLS_INTRODUCTION.to_owned();
     for (heading, topics) in GROUPS {
+        let page = if *heading == "Tools" { &mut tools } else { &mut page };
         let commands = topics.iter().filter_map(|topic| tree.find_subcommand(topic.name));
         let commands: Vec<_> = commands.flat_map(with_subcommands).collect();
-        page += &format!("\n## {heading}\n\n| Command | Purpose |\n|---|---|\n");
+        *page += &format!("\n## {heading}\n\n| Command | Purpose |\n|---|---|\n");
         page.extend(commands.iter().map(|(path, command)| command_row(path, command)));
         let options = commands
             .iter()
             .flat_map(|(path, command)| command.get_arguments().map(move |arg| (format!("`{path}`"), arg)));
-        page += &option_table(options);
+        *page += &option_table(options);
     }
-    page
+    [("commands.md", page), ("tools.md", tools)]
 }
 
 #[test]
 fn every_command_and_option_has_its_row_in_the_manual() {
-    let (path, page) = (concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/commands.md"), page());
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(path, &page).unwrap();
+    for (name, page) in pages() {
+        let path = format!("{}/../../docs/{name}", env!("CARGO_MANIFEST_DIR"));
+        if std::env::var_os("UPDATE").is_some() {
+            std::fs::write(&path, &page).unwrap();
+        }
+        let written = std::fs::read_to_string(path).unwrap();
+        let missing: Vec<&str> = page.lines().filter(|row| !written.contains(row)).collect();
+        assert!(
+            written == page,
+            "docs/{name} is out of date: run this test with UPDATE=1. It lacks {missing:#?}"
+        );
     }
-    let written = std::fs::read_to_string(path).unwrap();
-    let missing: Vec<&str> = page.lines().filter(|row| !written.contains(row)).collect();
-    assert!(
-        written == page,
-        "docs/commands.md is out of date: run this test with UPDATE=1. It lacks {missing:#?}"
-    );
 }

@@ -1,0 +1,32 @@
+"""Lets schemathesis call an API with long polls, endless answers and secret handles."""
+
+import re
+from typing import Any
+
+import requests
+import schemathesis
+
+HANDLE = re.compile(r"[0-9]{1,9}-[0-9]{1,19}\.[0-9a-fA-F]{32}")
+
+
+@schemathesis.hook
+def before_call(_: schemathesis.HookContext, case: schemathesis.Case, options: dict[str, Any]) -> None:
+    """Replaces valid values by other valid ones, so a request stays as right or wrong as it was made."""
+    if case.operation.path == "/v1/watch":
+        options["stream"] = True
+        options["hooks"] = {"response": cut_stream}
+    body = case.body
+    if not isinstance(body, dict):
+        return
+    if type(body.get("wait_ms")) is int and 1 < body["wait_ms"] <= 60_000:
+        body["wait_ms"] = 1
+    # A handle that was made up meets only 410.
+    if isinstance(body.get("session"), str) and HANDLE.fullmatch(body["session"]):
+        url = f"{case.operation.schema.get_base_url().rstrip('/')}/v1/sessions/open"
+        body["session"] = requests.post(url, timeout=30).json()["session"]
+
+
+def cut_stream(response: requests.Response, **_: Any) -> None:
+    """Takes the first piece of a watch for its whole body."""
+    response._content = next(response.iter_content(None)) if response.ok else response.content
+    response.close()

@@ -1,0 +1,136 @@
+//! Tokens, rights and TLS.
+
+use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
+
+use palisade_tls::rustls::{ClientConnection, StreamOwned};
+use palisade_types::ClusterVersion;
+use serde_json::{Value, json};
+
+use super::kit::{Caller, Proxy, includes};
+use crate::shell::has;
+use crate::support::{Cluster, one_cluster, until};
+use crate::tls_kit::settings;
+
+const SETTINGS: &str = r#"tls = "require"
+tls_certificate = "../node/tls.crt"
+tls_key = "../node/tls.key"
+tls_authorities = "../node/ca.crt"
+tokens = "../tokens"
+admins = ["cn:root"]"#;
+
+const DOCUMENT: &str = r#"allow = [
+    { who = ["token:alice", "cn:proxy"], may = ["lock", "read"], keys = [""] },
+    { who = ["token:bob", "token:carol"], may = ["lock"], keys = ["bob/"] },
+]"#;
+
+const ACQUIRE: &str = "/v1/locks/acquire";
+
+fn lock(key: &str) -> Value {
+    json!({"key": key, "advisory": true, "open": {"ttl_ms": 3_600_000}})
+}
+
+fn bearer(cluster: &Cluster, name: &str) -> String {
+    format!("Authorization: Bearer {}", cluster.prints(&format!("cat {name}")).trim())
+}
+
+fn https(cluster: &Cluster, proxy: &Proxy) -> Caller<StreamOwned<ClientConnection, TcpStream>> {
+    let name = palisade_tls::server_name(&proxy.address).expect("a name");
+    let tls = ClientConnection::new(settings(&cluster.path("root")), name).expect("TLS");
+    Caller::on(StreamOwned::new(tls, proxy.tcp().stream.into_inner()))
+}
+
+#[test]
+fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::format_steady(SETTINGS);
+    std::fs::write(cluster.path("access.toml"), DOCUMENT).unwrap();
+    cluster.prints(
+        "palisade certs init ca
+        for name in node front next; do palisade certs node --ca ca --host 127.0.0.1 $name; done
+        for name in root proxy; do palisade certs client --ca ca $name $name; done
+        for name in alice bob carol; do palisade certs token $name $name >> tokens; done",
+    );
+    cluster.start_all();
+    until("the cluster has its version", || {
+        let newest = format!(r#""version":{}"#, ClusterVersion::NEWEST);
+        (cluster.prints("palisade --credentials root --json status || true").matches(&newest).count() >= 3)
+            .then_some(())
+    });
+    cluster.prints("palisade --credentials root access apply access.toml");
+    let options = "--credentials proxy --tls-certificate front/tls.crt --tls-key front/tls.key --tokens-max 2 --log debug";
+    let proxy = Proxy::start(&cluster, "a", options);
+    let as_ = |name: &str| proxy.unix().with(&bearer(&cluster, name));
+
+    let session = https(&cluster, &proxy)
+        .with(&bearer(&cluster, "alice"))
+        .post(ACQUIRE, &lock("secret-key"))
+        .ok()["session"]
+        .clone();
+    let renewal = json!({"session": session});
+    as_("bob").post(ACQUIRE, &lock("secret-key")).is(403, "not_allowed");
+    as_("bob").post(ACQUIRE, &lock("bob/1")).ok();
+    as_("bob").post("/v1/sessions/renew", &renewal).is(403, "not_allowed");
+    as_("bob").post("/v1/sessions/close", &renewal).is(403, "not_allowed");
+    let renewed = as_("bob").post("/v1/sessions/renew-many", &json!({"sessions": [session]})).ok();
+    includes(&renewed, json!({"failed": [{"code": "not_allowed"}]}));
+    as_("carol").post(ACQUIRE, &lock("bob/2")).is(429, "too_many_requests");
+    for path in ["/metrics", "/status"] {
+        assert_eq!(
+            [proxy.unix().get(path), as_("bob").get(path), as_("alice").get(path)].map(|a| a.status),
+            [401, 403, 200]
+        );
+    }
+    has(&proxy.unix().post(ACQUIRE, &lock("nobody")).head, "www-authenticate: Bearer");
+    Proxy::start(&cluster, "own", "--credentials proxy --own-name").holder("lent");
+    let audit = cluster.prints("palisade --credentials proxy audit | grep granted");
+    let granted: Vec<Value> = audit.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    includes(&json!(granted), json!([{"name": "token:alice"}, {"name": "token:bob"}, {"name": "cn:proxy"}]));
+
+    has(&proxy.post(ACQUIRE, &lock("plain")).text, "use https://");
+    assert_eq!(proxy.get("/readyz").text, "ready\n");
+    let nameless = Proxy::start(&cluster, "nameless", "--authorities root/ca.crt");
+    has(&nameless.get("/readyz").text, "ready: a node answers");
+    nameless.tcp().with(&bearer(&cluster, "alice")).post("/v1/sessions/renew", &renewal).ok();
+    assert_eq!(nameless.get("/readyz").text, "ready\n");
+
+    wrong_tokens_disturb_nobody(&proxy, as_("alice"), &renewal);
+    let certificate = || {
+        let mut caller = https(&cluster, &proxy);
+        caller.get("/healthz");
+        caller.stream.get_ref().conn.peer_certificates().unwrap()[0].clone()
+    };
+    let old = certificate();
+    cluster.prints("cp next/tls.* front; grep -v '^alice ' tokens > fewer; mv fewer tokens");
+    until("the new certificate is shown", || (certificate() != old).then_some(()));
+    until("the token is revoked", || {
+        (as_("alice").post("/v1/sessions/renew", &renewal).status == 401).then_some(())
+    });
+    as_("carol").post(ACQUIRE, &lock("bob/2")).ok();
+
+    let log = proxy.process.stderr();
+    for secret in [
+        session.as_str().unwrap().split('.').nth(1).unwrap(),
+        cluster.prints("cat alice").trim(),
+        "secret-key",
+    ] {
+        assert!(!log.contains(secret), "{log}");
+    }
+}
+
+fn wrong_tokens_disturb_nobody(proxy: &Proxy, mut alice: Caller<UnixStream>, renewal: &Value) {
+    let before = alice.metric("upstreams");
+    let mut strangers: Vec<_> =
+        (0..100).map(|n| proxy.unix().with(&format!("Authorization: Bearer wrong-{n}"))).collect();
+    for stranger in &mut strangers {
+        stranger.send("/v1/sessions/renew", renewal);
+    }
+    alice.post("/v1/sessions/renew", renewal).ok();
+    let statuses: Vec<u16> = strangers.iter_mut().map(|stranger| stranger.answer().status).collect();
+    assert!(
+        statuses.contains(&401) && statuses.iter().all(|status| [401, 429].contains(status)),
+        "{statuses:?}"
+    );
+    // Alice, Bob and the proxy itself have kept their places, and no stranger has one.
+    assert!((3..=before).contains(&alice.metric("upstreams")));
+}

@@ -65,8 +65,11 @@ type Problem struct {
 
 func (p *Problem) Error() string {
 	text := fmt.Sprintf("palisade: %s: %s", p.Code, p.Detail)
-	if p.Code == "limit_reached" && strings.HasPrefix(p.Detail, "the session is full") {
+	switch {
+	case p.Code == "limit_reached" && strings.HasPrefix(p.Detail, "the session is full"):
 		text += ": release some, or use a further Client"
+	case p.Code == "unauthenticated":
+		text += ". This client takes it from Config or PALISADE_TOKEN_FILE"
 	}
 	return text
 }

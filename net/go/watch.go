@@ -54,6 +54,8 @@ type Event struct {
 	SessionID string `json:"session_id"`
 	Owner     string `json:"owner"`
 	Cause     string `json:"cause"`
+	// Coalesced says that the watch was far behind, and older changes of the key were left out.
+	Coalesced bool `json:"coalesced"`
 
 	hasNext bool
 }

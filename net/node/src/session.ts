@@ -59,7 +59,7 @@ export class Session {
 
   async call<T>(path: string, body: () => object, repeat: Partial<Repeat> = {}): Promise<T> {
     this.remainingMs();
-    const signals = [this.lost, ...(repeat.signals ?? [])];
+    const signals = [...(repeat.signals ?? []), this.lost];
     try {
       return await this.proxies.call<T>(path, () => ({ session: this.#handle, ...body() }), { ...repeat, signals });
     } catch (error) {

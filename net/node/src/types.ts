@@ -128,6 +128,9 @@ export interface KeyEvent extends Partial<Owned>, Partial<Contents> {
   modified?: bigint;
   cause?: string;
   ending?: boolean;
+  /** The watch was far behind, and older changes that this one supersedes were left out. */
+  coalesced?: boolean;
+  /** Of the changes of one revision, only the last has one. */
   cursor?: string;
 }
 

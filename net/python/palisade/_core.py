@@ -11,8 +11,8 @@ from contextlib import suppress
 from typing import Protocol
 
 from ._errors import Closed, Error
-from ._io import BLOCKING, Io, Signal, Worker, now, run
-from ._proxies import Pool, Proxies
+from ._io import BLOCKING, NEVER, Io, Signal, Worker, now, run
+from ._proxies import ANSWER_TIME, Pool, Proxies
 from ._records import Json
 from ._session import CALLS, Session, Ticket
 from ._settings import Settings
@@ -71,7 +71,7 @@ class Core:
         self.check_open()
         patience = self.patience()
         async with io.turn("calls", CALLS, patience):
-            return await self.pool.call(io, path, body, self.closed, patience)
+            return await self.pool.call(io, path, body, self.closed, patience, NEVER, ANSWER_TIME)
 
     async def close(self, io: Io) -> None:
         with self.mutex:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import enum
+import functools
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeVar
 
 from . import _slots
 from ._claim import PUT, Claim
@@ -14,6 +15,8 @@ from ._errors import Error, GivenUp, LockLost, NotRecorded
 from ._io import Io, log
 from ._records import Fence, Json, run_of, value_field, value_of
 from ._settings import Path, Settings
+
+F = TypeVar("F", bound=Callable[..., object])
 
 ACQUIRE = "/v1/locks/acquire"
 CAMPAIGN = "/v1/elections/campaign"
@@ -267,6 +270,21 @@ class BaseJob:
 
     def _fields(self) -> Json:
         return {"slot": _slots.resolve(self._slot() if callable(self._slot) else self._slot), "tries": self._tries}
+
+
+def posing_as(function: Callable[..., object], wrapper: F) -> F:
+    """Gives the wrapper of a job the function's name, and its signature without the run, which frameworks read."""
+    import inspect
+
+    signature = inspect.signature(function)
+    parameters = list(signature.parameters.values())
+    # At the call, this mistake would use up a try.
+    if not parameters or parameters[0].kind > inspect.Parameter.VAR_POSITIONAL:
+        raise TypeError("the function of a job takes the run as its first argument: def job(run): ...")
+    functools.update_wrapper(wrapper, function)
+    if parameters[0].kind != inspect.Parameter.VAR_POSITIONAL:
+        wrapper.__dict__["__signature__"] = signature.replace(parameters=parameters[1:])
+    return wrapper
 
 
 def check_function(function: Callable[..., object], is_async: bool) -> None:

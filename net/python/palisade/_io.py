@@ -16,6 +16,8 @@ from collections.abc import Callable, Coroutine, Hashable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from ._errors import Error
+
 if TYPE_CHECKING:
     from logging import Logger
 
@@ -114,6 +116,9 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     except StopIteration as end:
         result: T = end.value
         return result
+    except Error as error:
+        # The frames of the protocol tell its reader nothing.
+        raise error.with_traceback(None) from error.__cause__
     raise AssertionError("a blocking call was suspended")
 
 

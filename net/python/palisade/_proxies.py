@@ -21,7 +21,7 @@ ANSWER_TIME = 5.0
 IDLE_MAX = 32
 REPEATED = (408, 429, 502, 503, 504)
 
-_WHICH_PORT = "the HTTP API has a port of its own, 7701 to 7703 under `palisade dev`"
+_WHICH_PORT = "The HTTP API has a port of its own, 7701 to 7703 under `palisade dev`"
 _decode = json.JSONDecoder().decode
 
 
@@ -49,7 +49,9 @@ def answer_of(status: int, body: bytes) -> Json:
         later = Later(problem.get("detail") or f"answered with status {status}")
         later.pause = (problem.get("retry_after_ms") or 0) / 1000
         raise later
-    if problem and problem["code"] != "no_route":
+    if problem and problem["code"] == "no_route":
+        raise Unusable("has no such route: does the URL have a path too many, or is the proxy too old?")
+    if problem:
         raise refusal(problem)
     if status == 200:
         raise Malformed("answered with something that is not JSON")
@@ -128,8 +130,8 @@ class Pool:
         body: Json,
         stop: Signal,
         patience: float,
-        limit: float = NEVER,
-        allow: float = ANSWER_TIME,
+        limit: float,
+        allow: float,
     ) -> Json:
         """Gives each attempt `allow` seconds."""
 

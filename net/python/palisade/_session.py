@@ -107,11 +107,14 @@ class Ticket:
                 self.writes.discard(write)
 
     async def send(self, io: Io, path: str, fields: Json, patience: float, limit: float = NEVER) -> Json:
-        # What frees a key must not wait behind what asks for one, or the session fills up.
-        async with io.turn("frees" if path in _FREES else "calls", CALLS, min(patience, limit)):
+        async with io.turn("frees" if path in _FREES else "calls", CALLS, limit):
             return await self.poll(io, path, fields, patience, limit, 0.0)
 
     async def poll(self, io: Io, path: str, fields: Json, patience: float, limit: float, wait: float) -> Json:
+        if io.is_full("frees", CALLS) and path not in _FREES:
+            # What frees a key goes before what asks for one, or a crowd of tasks would fill the session.
+            async with io.turn("frees", CALLS, limit):
+                pass
         session = self.session
         body = {"session": session.handle, "ticket": self.number, **fields}
         try:
@@ -315,9 +318,9 @@ class Session:
         await connection.send(BLOCKING, request, now() + ANSWER_TIME)
         response, body = connection.response, b""
         # To close it would free the locks of a lost session early, while their work may still be stopping.
-        while not response.done and now() < self._renewed + 2 * self._ttl + ANSWER_TIME:
+        while not response.done and self.end_reason != CLOSED and now() < self._renewed + 2 * self._ttl + ANSWER_TIME:
             with suppress(TimeoutError):
-                body = (body + await connection.read(BLOCKING, now() + self._ttl))[:65536]
+                body = (body + await connection.read(BLOCKING, now() + ANSWER_TIME))[:65536]
             if response.status == 200:
                 self.ready.set()
         if response.done and response.status != 200:

@@ -24,6 +24,7 @@ from ._handles import (
     Handle,
     check_function,
     lock_fields,
+    posing_as,
 )
 from ._io import BLOCKING, run
 from ._records import Consistency, Description, Event, Leader, RunRecord, value_field
@@ -157,12 +158,11 @@ class Job(BaseJob):
         """As a decorator: a call returns what the function does, or None if the slot is done."""
         check_function(function, is_async=False)
 
-        @functools.wraps(function)
         def once(*args: P.args, **kwargs: P.kwargs) -> T | None:
             results = self._run(lambda this: function(this, *args, **kwargs))
             return results[0] if results else None
 
-        return once
+        return posing_as(function, once)
 
     def _run(self, function: Callable[[Run], T]) -> list[T]:
         this = Run(self._core, BLOCKING, ONCE, self.key, self._fields(), self._timeout, self._on_lost)

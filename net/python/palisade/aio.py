@@ -34,6 +34,7 @@ from ._handles import (
     Handle,
     check_function,
     lock_fields,
+    posing_as,
 )
 from ._io import Io
 from ._records import Consistency, Description, Event, Leader, RunRecord, value_field
@@ -230,12 +231,11 @@ class Job(BaseJob):
         """As a decorator: a call returns what the function does, or None if the slot is done."""
         check_function(function, is_async=True)
 
-        @functools.wraps(function)
         async def once(*args: P.args, **kwargs: P.kwargs) -> T | None:
             results = await self._run(lambda this: function(this, *args, **kwargs))
             return results[0] if results else None
 
-        return once
+        return posing_as(function, once)
 
     async def _run(self, function: Callable[[Run], Awaitable[T]]) -> list[T]:
         this = Run(self._core, self._io, ONCE, self.key, self._fields(), self._timeout, self._on_lost)

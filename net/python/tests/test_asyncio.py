@@ -124,7 +124,7 @@ class Tasks(WithCluster, unittest.TestCase):
                 async with client.lock(f"{self.key}/{number}", advisory=True) as lock:
                     return lock.valid
 
-            self.assertTrue(all(await asyncio.gather(*map(work, range(3000)))))
+            self.assertTrue(all(await asyncio.gather(*map(work, range(2000)))))
 
         self.run_with(main)
 

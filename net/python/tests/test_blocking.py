@@ -1,4 +1,5 @@
 import gc
+import inspect
 import pickle
 import queue
 import threading
@@ -123,6 +124,7 @@ class Jobs(WithCluster, unittest.TestCase):
         def job(run, suffix):
             return run.slot + suffix
 
+        self.assertEqual((job.__name__, str(inspect.signature(job))), ("job", "(suffix)"))
         self.assertEqual([job("1"), job("2"), job(suffix="3")], ["a1", None, "b3"])
 
     def test_an_exception_is_a_failed_try(self):

@@ -59,6 +59,7 @@ class Arguments(unittest.TestCase):
             ("generator", lambda: client.lock("k", advisory=True)(generator)),
             ("palisade.aio", lambda: client.lock("k", advisory=True)(coroutine)),
             ("palisade.aio", lambda: client.once("k", slot="day")(coroutine)),
+            ("first argument", lambda: client.once("k", slot="day")(lambda: None)),
             ("str or bytes", lambda: client.register("k", 80)),
             ("key or prefix", client.watch),
         ]:

@@ -48,7 +48,7 @@ class Transport(Programs, unittest.TestCase):
 
     def test_a_silent_proxy_is_passed_and_then_left_alone(self):
         silent, healthy = Server(self, lambda *_: b""), Server(self, item)
-        with mock.patch.object(palisade._proxies.Pool.call, "__defaults__", (float("inf"), 0.2)):
+        with mock.patch("palisade._core.ANSWER_TIME", 0.2):
             client = palisade.Client([silent.url, healthy.url])
             self.assertEqual(client.get("a"), "a")
         before = len(silent.heads)

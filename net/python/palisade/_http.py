@@ -147,7 +147,7 @@ class EventStream:
     """Takes the body of a `text/event-stream` as it comes, and hands out whole messages."""
 
     def __init__(self) -> None:
-        self._rest = b""
+        self._rest = bytearray()
         self._after_return = False
         self._fields: dict[bytes, bytes] = {}
         self._data = bytearray()
@@ -155,11 +155,15 @@ class EventStream:
     def feed(self, data: bytes) -> list[Message]:
         if not data:
             return []
-        whole = self._rest + (data.removeprefix(b"\n") if self._after_return else data)
+        pieces = (data.removeprefix(b"\n") if self._after_return else data).splitlines(keepends=True)
         self._after_return = data.endswith(b"\r")
-        lines = whole.splitlines()
-        self._rest = lines.pop() if lines and not whole.endswith((b"\r", b"\n")) else b""
-        messages = [message for line in lines if (message := self._line(line))]
+        messages = []
+        for piece in pieces:
+            self._rest += piece
+            if piece.endswith((b"\r", b"\n")):
+                line, self._rest = bytes(self._rest).rstrip(b"\r\n"), bytearray()
+                if message := self._line(line):
+                    messages.append(message)
         if len(self._rest) + len(self._data) > EVENT_MAX:
             raise Malformed("sent an event that is too long")
         return messages

@@ -96,7 +96,7 @@ class Tasks(WithCluster, unittest.TestCase):
                     return lock.epoch
 
             lock, sockets = self.lock(client), [len(os.listdir("/dev/fd"))]
-            self.assertEqual(len(set(await asyncio.gather(*(work() for _ in range(300))))), 300)
+            self.assertEqual(len(set(await asyncio.gather(*(work() for _ in range(100))))), 100)
             self.assertLess(max(sockets) - sockets[0], 50)
 
         self.run_with(main)

@@ -8,6 +8,7 @@ mod backup_places;
 mod bound;
 mod certs;
 mod check;
+mod clients;
 mod containers;
 mod cores;
 mod cut_off;

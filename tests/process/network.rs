@@ -151,7 +151,17 @@ impl Switch {
     pub(crate) fn make() -> Result<Switch, String> {
         let host = Host::make("switch")?;
         host.ip("link add name lan up type bridge")?;
+        host.ip("link add name island up type bridge")?;
         Ok(Switch(host))
+    }
+
+    /// From now on the host with this address reaches only others that are cut off. Nobody is told.
+    pub(crate) fn cut_off(&self, address: &str) {
+        self.0.ip(&format!("link set {address} master island")).expect("a host on the switch");
+    }
+
+    pub(crate) fn mend(&self, address: &str) {
+        self.0.ip(&format!("link set {address} master lan")).expect("a host on the switch");
     }
 
     /// Makes a host with this IPv4 address in a /24 network.

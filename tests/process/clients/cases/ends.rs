@@ -1,0 +1,44 @@
+//! A client that ends leaves its locks to the next one, long before its TTL of an hour.
+
+use serde_json::{Value, json};
+
+use crate::clients::driver::Driver;
+use crate::clients::scene::{HOUR, Scene};
+use crate::support::until;
+
+for_each_client!(a_close_releases_all, an_exit_releases_all, a_tied_crash_releases_all);
+
+fn releases_all(scene: &Scene, client: &Driver, end: impl FnOnce()) {
+    let key = scene.key("k");
+    client.lock(&key);
+    client.run("put", json!({ "key": key, "value": "v" }));
+    scene.rival().claim(&key);
+    scene.until_held_by(&key, &client.owner);
+    end();
+    scene.until_held_by(&key, "rival");
+    until("its session ends", || scene.sessions_of(client).is_empty().then_some(()));
+    assert_eq!(scene.post("/v1/keys/get", json!({ "key": key }))["item"], Value::Null);
+}
+
+fn a_close_releases_all(scene: &Scene) {
+    let client = scene.client(HOUR);
+    let lock = client.lock(&scene.key("other"));
+    let closes = scene.meddler.trap("/v1/sessions/close");
+    releases_all(scene, &client, || {
+        let close = client.ask("close", json!({}));
+        let call = closes.next();
+        assert!(!lock.is_valid(), "it believes in a lock that it gives up");
+        call.pass();
+        close.done();
+    });
+}
+
+fn an_exit_releases_all(scene: &Scene) {
+    let client = scene.client(HOUR);
+    releases_all(scene, &client, || client.exit());
+}
+
+fn a_tied_crash_releases_all(scene: &Scene) {
+    let client = scene.start(scene.driver().env("PALISADE_URL", &scene.stage.socket), HOUR, true);
+    releases_all(scene, &client, || client.kill());
+}

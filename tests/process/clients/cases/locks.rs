@@ -1,0 +1,180 @@
+//! Locks, elections, notes and jobs, where nothing fails.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::clients::driver::{Asked, Held, epoch_of};
+use crate::clients::meddler::{ACQUIRE, RELEASE};
+use crate::clients::scene::{HOUR, Scene};
+
+for_each_client!(
+    a_lock_is_held_until_it_is_released_and_its_fences_rise,
+    a_client_stops_believing_before_it_sends_the_release,
+    a_held_key_is_busy,
+    a_waiter_keeps_its_place_in_the_queue,
+    shared_holders_keep_an_exclusive_one_waiting,
+    one_session_keeps_all_locks,
+    two_waiters_of_one_client_take_turns,
+    a_leader_is_seen_with_its_value_until_it_resigns,
+    a_note_reaches_the_next_holder_as_it_was_written,
+    a_slot_runs_until_it_is_done_or_has_had_its_tries,
+);
+
+fn a_lock_is_held_until_it_is_released_and_its_fences_rise(scene: &Scene) {
+    let (client, key) = (scene.client(HOUR), scene.key("größe \"1\" & 100%?"));
+    let mut last = 0;
+    for _ in 0..3 {
+        let lock = client.lock(&key);
+        let seen = scene.describe(&key);
+        assert_eq!((&seen["holders"][0]["owner"], epoch_of(&seen)), (&json!(client.owner), lock.epoch()));
+        assert_eq!(seen["resource"], format!("test://{key}"));
+        let fence = lock.answer["fence"].as_str().expect("a fence");
+        assert!(fence.is_ascii() && fence.ends_with(&format!("@{0}/{0}", lock.epoch())), "{fence}");
+        assert!(lock.epoch() > last && lock.is_valid());
+        last = lock.epoch();
+        lock.release();
+        assert_eq!(scene.describe(&key)["holding"], 0);
+    }
+}
+
+fn a_client_stops_believing_before_it_sends_the_release(scene: &Scene) {
+    let client = scene.client(HOUR);
+    let lock = client.lock(&scene.key("k"));
+    let releases = scene.meddler.trap(RELEASE);
+    let release = lock.ask("release", json!({}));
+    let call = releases.next();
+    drop(releases);
+    assert!(!lock.is_valid());
+    call.pass();
+    release.done();
+}
+
+fn a_held_key_is_busy(scene: &Scene) {
+    let (client, rival, key) = (scene.client_in_session(HOUR), scene.rival(), scene.key("k"));
+    let ticket = rival.claim(&key);
+    client.ask_lock(&key, false, Some(0)).fails("busy");
+    client.ask_lock(&key, true, Some(0)).fails("busy");
+    assert_eq!(scene.describe(&key)["waiting"], 0);
+    rival.release(ticket);
+    client.ask_lock(&key, false, Some(0)).done();
+}
+
+fn a_waiter_keeps_its_place_in_the_queue(scene: &Scene) {
+    let ttl = Duration::from_secs(90);
+    let (client, first, last, key) =
+        (scene.client_in_session(ttl), scene.rival(), scene.rival(), scene.key("k"));
+    let ticket = first.claim(&key);
+    let polls = scene.meddler.trap(ACQUIRE);
+    let waiter = client.wait_for(&key);
+    for poll in 0..3 {
+        let mut call = polls.next();
+        let wait = Duration::from_millis(call.request.body["wait_ms"].as_u64().expect("a wait"));
+        assert!(wait <= ttl / 3, "{wait:?}");
+        call.shorten_wait(Duration::from_millis(1));
+        call.pass();
+        if poll == 0 {
+            last.claim(&key);
+        }
+    }
+    drop(polls);
+    first.release(ticket);
+    let lock = waiter.done();
+    scene.until_claims(&key, 1, 1);
+    lock.release();
+    scene.until_held_by(&key, "rival");
+}
+
+fn shared_holders_keep_an_exclusive_one_waiting(scene: &Scene) {
+    let (clients, key) = ([(); 3].map(|()| scene.client(HOUR)), scene.key("k"));
+    let readers = [0, 1].map(|n| clients[n].ask_lock(&key, true, None).done());
+    let writer = clients[2].wait_for(&key);
+    scene.until_claims(&key, 2, 1);
+    readers[0].release();
+    scene.until_claims(&key, 1, 1);
+    assert!(readers[1].is_valid());
+    readers[1].release();
+    assert!(writer.done().epoch() > readers[1].epoch());
+}
+
+fn one_session_keeps_all_locks(scene: &Scene) {
+    let client = scene.client(HOUR);
+    let asked: Vec<Asked> = (0..20).map(|n| client.wait_for(&scene.key(&n.to_string()))).collect();
+    let locks: Vec<Held> = asked.into_iter().map(Asked::done).collect();
+    client.run("put", json!({ "key": scene.key("k"), "value": "v" }));
+    let session = scene.only_session_of(&client);
+    assert_eq!((&session["held"], &session["values"]), (&json!(20), &json!(1)));
+    assert_eq!(session["ttl_ms"], HOUR.as_millis() as u64);
+    locks[1..].iter().for_each(Held::release);
+    assert!(locks[0].is_valid());
+    assert_eq!(scene.only_session_of(&client)["held"], 1);
+}
+
+fn two_waiters_of_one_client_take_turns(scene: &Scene) {
+    let (client, rival, key) = (scene.client(HOUR), scene.rival(), scene.key("k"));
+    let ticket = rival.claim(&key);
+    let first = client.wait_for(&key);
+    scene.until_claims(&key, 1, 1);
+    let second = client.wait_for(&key);
+    scene.until_claims(&key, 1, 2);
+    rival.release(ticket);
+    let first = first.done();
+    scene.until_claims(&key, 1, 1);
+    first.release();
+    let second = second.done();
+    assert!(second.epoch() > first.epoch() && second.is_valid());
+}
+
+fn a_leader_is_seen_with_its_value_until_it_resigns(scene: &Scene) {
+    let (one, other, key) = (scene.client(HOUR), scene.client(HOUR), scene.key("k"));
+    let leader = || other.run("leader", json!({ "key": key }))["value"].clone();
+    assert_eq!(leader(), Value::Null);
+    let first = one.ask("elect", json!({ "key": key, "value": "one" })).done();
+    let second = other.ask("elect", json!({ "key": key, "value": "other" }));
+    scene.until_claims(&key, 1, 1);
+    assert_eq!(leader(), "one");
+    first.ask("proclaim", json!({ "value": "moved" })).done();
+    assert_eq!(leader(), "moved");
+    first.release();
+    let second = second.done();
+    assert!(second.epoch() > first.epoch());
+    assert_eq!(leader(), "other");
+    second.release();
+    assert_eq!(leader(), Value::Null);
+}
+
+fn a_note_reaches_the_next_holder_as_it_was_written(scene: &Scene) {
+    let (one, other, key) = (scene.client(HOUR), scene.client(HOUR), scene.key("k"));
+    let text = "line \"1\"\r\n\\ \u{2028} 🔒 \0 ";
+    let first = one.lock(&key);
+    assert_eq!(first.answer["note"], Value::Null);
+    first.ask("set_note", json!({ "value": text })).done();
+    first.release();
+    let second = other.lock(&key);
+    assert_eq!(second.answer["note"], text);
+    second.ask("set_note", json!({ "value": "" })).done();
+    second.release();
+    assert_eq!(one.lock(&key).answer["note"], Value::Null);
+}
+
+fn a_slot_runs_until_it_is_done_or_has_had_its_tries(scene: &Scene) {
+    let (client, key) = (scene.client(HOUR), scene.key("k"));
+    let once = |slot, fails| client.ask("once", json!({ "key": key, "slot": slot, "fail": fails }));
+    let ran = |slot, fails| once(slot, fails).done().answer["ran"] == true;
+    let newest = || {
+        let run = &scene.post("/v1/jobs/runs", json!({ "key": key }))["items"][0];
+        json!([run["slot"], run["state"], run["tries"]])
+    };
+    assert_eq!([ran("a", false), ran("a", false)], [true, false]);
+    assert_eq!(newest(), json!(["a", "done", 1]));
+    assert_eq!([ran("b", true), ran("b", false), ran("b", false)], [true, true, false]);
+    assert_eq!(newest(), json!(["b", "done", 2]));
+    assert_eq!([ran("c", true), ran("c", true)], [true, true]);
+    // A client may report a slot that was given up as an error.
+    match once("c", false).outcome() {
+        Ok(answer) => assert_eq!(answer["ran"], false),
+        Err(kind) => assert_eq!(kind, "other"),
+    }
+    assert_eq!(newest(), json!(["c", "failed", 2]));
+    assert_eq!(scene.describe(&key)["holding"], 0);
+}

@@ -1,0 +1,78 @@
+//! Which proxy a client talks to, and under which name.
+
+use std::net::{SocketAddr, TcpListener};
+
+use serde_json::json;
+use socket2::{Domain, Socket, Type};
+
+use crate::clients::http::Answer;
+use crate::clients::meddler::{ACQUIRE, Call, Meddler, RENEW};
+use crate::clients::scene::{HOUR, SHORT, Scene};
+use crate::support::until;
+
+for_each_client!(
+    a_client_begins_behind_a_dead_and_a_half_dead_proxy,
+    a_lock_outlives_a_proxy_that_falls_silent,
+    a_token_gives_its_rights_and_no_others,
+    a_redirect_is_not_followed,
+);
+
+fn a_client_begins_behind_a_dead_and_a_half_dead_proxy(scene: &Scene) {
+    let dead = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    dead.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a port");
+    let dead_at = dead.local_addr().ok().and_then(|address| address.as_socket()).expect("an address");
+    // The kernel accepts for it, and nobody answers.
+    let half_dead = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let half_dead_at = half_dead.local_addr().expect("an address");
+    let urls = format!(" {dead_at}, http://{half_dead_at}/ ,{}", scene.meddler.urls());
+    let client = scene.start(scene.driver().env("PALISADE_URL", urls), SHORT * 5, false);
+    let lock = client.lock(&scene.key("k"));
+    assert!(lock.is_valid());
+    lock.release();
+}
+
+fn a_lock_outlives_a_proxy_that_falls_silent(scene: &Scene) {
+    let renewals = scene.meddler.trap(RENEW);
+    let client = scene.client(SHORT * 3 / 2);
+    let lock = client.lock(&scene.key("k"));
+    let first_end = lock.believed_until().expect("a valid lock");
+    let unanswered = renewals.next();
+    let door = unanswered.door;
+    let _silence = scene.meddler.trap(move |call: &Call| call.door == door);
+    drop(renewals);
+    until("another proxy renews the lease", || {
+        (lock.believed_until().expect("a valid lock") > first_end + SHORT / 3).then_some(())
+    });
+    lock.release();
+}
+
+fn a_token_gives_its_rights_and_no_others(scene: &Scene) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("token");
+    std::fs::write(&file, "a-token-that-nobody-has-issued\n").expect("a file");
+    let client = scene.start(scene.driver().env("PALISADE_TOKEN_FILE", &file), HOUR, false);
+    let allowed = format!("narrow/{}", scene.key("k"));
+    client.wait_for(&allowed).fails("unauthenticated");
+
+    let token = std::fs::read_to_string(scene.stage.cluster().path("narrow")).expect("a token");
+    std::fs::write(&file, format!("\u{feff}{}\r\n", token.trim())).expect("a file");
+    let lock = until("the new token is read", || client.wait_for(&allowed).end().ok());
+    client.wait_for(&scene.key("k")).fails("not_allowed");
+    client.ask("put", json!({ "key": allowed, "value": "v" })).fails("not_allowed");
+    client.ask("get", json!({ "key": allowed })).fails("not_allowed");
+    assert!(lock.is_valid(), "a refusal ends no session");
+    assert_eq!(
+        scene.stage.cluster().object(&format!("describe {allowed}"))["holders"][0]["name"],
+        "token:narrow"
+    );
+}
+
+fn a_redirect_is_not_followed(scene: &Scene) {
+    let client = scene.client_in_session(HOUR);
+    let elsewhere = Meddler::start("elsewhere", scene.stage.proxies.clone(), 0);
+    let location = format!("{}{ACQUIRE}", elsewhere.urls().split(',').next().expect("a URL"));
+    let redirect = Answer::new(307, json!("moved")).with("location", &location);
+    let _moved = scene.meddler.rule(ACQUIRE, move |call: Call| call.answer(redirect.clone()));
+    assert!(client.ask_lock(&scene.key("k"), false, Some(500)).outcome().is_err());
+    assert_eq!(elsewhere.exchanges().len(), 0);
+}

@@ -1,0 +1,134 @@
+//! Enough of HTTP to stand between a client and a proxy, and to stop at any byte.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
+
+use serde_json::Value;
+
+use crate::support::PATIENCE;
+
+/// Headers that describe one connection or one body, and so are not passed on.
+const OF_ONE_HOP: [&str; 4] = ["connection", "keep-alive", "content-length", "transfer-encoding"];
+
+type Headers = Vec<(String, String)>;
+pub(super) type Body = BufReader<Box<dyn Read + Send>>;
+
+/// The second word of the first line, which is a path or a status, and the headers.
+fn read_head(from: &mut impl BufRead) -> io::Result<(String, Headers)> {
+    let mut lines = from.lines();
+    let mut next = || lines.next().unwrap_or(Err(io::ErrorKind::UnexpectedEof.into()));
+    let word = next()?.split(' ').nth(1).unwrap_or_default().to_owned();
+    let mut headers = Vec::new();
+    while let Some((name, value)) = next()?.split_once(':') {
+        headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
+    }
+    Ok((word, headers))
+}
+
+fn find<'a>(headers: &'a Headers, name: &str) -> Option<&'a str> {
+    headers.iter().find(|header| header.0 == name).map(|header| header.1.as_str())
+}
+
+fn lines(headers: &Headers) -> String {
+    let passed = headers.iter().filter(|header| !OF_ONE_HOP.contains(&header.0.as_str()));
+    passed.flat_map(|(name, value)| [name, ": ", value, "\r\n"]).collect()
+}
+
+#[derive(Clone)]
+pub(super) struct Request {
+    pub(super) path: String,
+    headers: Headers,
+    pub(super) body: Value,
+}
+
+impl Request {
+    pub(super) fn new(path: &str, body: Value) -> Request {
+        Request { path: path.to_owned(), headers: vec![("host".into(), "localhost".into())], body }
+    }
+
+    pub(super) fn read(from: &mut impl BufRead) -> io::Result<Request> {
+        let (path, headers) = read_head(from)?;
+        let length = find(&headers, "content-length").and_then(|length| length.parse().ok());
+        let mut body = vec![0; length.expect("a request with a Content-Length")];
+        from.read_exact(&mut body)?;
+        Ok(Request { path, headers, body: serde_json::from_slice(&body).expect("a request in JSON") })
+    }
+
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        find(&self.headers, name)
+    }
+
+    /// A session is opened by a request of its own, or with a claim.
+    pub(super) fn opens(&self) -> bool {
+        self.path == "/v1/sessions/open" || self.body["open"].is_object()
+    }
+
+    /// Sends it to `HOST:PORT` or `unix:PATH`, and reads the head of the answer.
+    pub(super) fn begin(&self, proxy: &str) -> io::Result<(Answer, Body)> {
+        let body = self.body.to_string();
+        // An answer in this version has no chunks, and ends with its connection.
+        let first = format!("POST {} HTTP/1.0\r\ncontent-length: {}", self.path, body.len());
+        let bytes = format!("{first}\r\n{}\r\n{body}", lines(&self.headers)).into_bytes();
+        let socket: Box<dyn Read + Send> = if let Some(path) = proxy.strip_prefix("unix:") {
+            let mut socket = UnixStream::connect(path)?;
+            socket.set_read_timeout(Some(PATIENCE)).and(socket.write_all(&bytes))?;
+            Box::new(socket)
+        } else {
+            let mut socket = TcpStream::connect(proxy)?;
+            socket.set_read_timeout(Some(PATIENCE)).and(socket.write_all(&bytes))?;
+            Box::new(socket)
+        };
+        let mut rest = BufReader::new(socket);
+        let (status, headers) = read_head(&mut rest)?;
+        let status = status.parse().map_err(io::Error::other)?;
+        Ok((Answer { status, headers, body: Value::Null }, rest))
+    }
+
+    pub(super) fn send(&self, proxy: &str) -> io::Result<Answer> {
+        let (head, body) = self.begin(proxy)?;
+        Ok(Answer { body: serde_json::from_reader(body)?, ..head })
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Answer {
+    pub(super) status: u16,
+    headers: Headers,
+    /// A string is sent without quotes, as the page of a load balancer.
+    pub(super) body: Value,
+}
+
+impl Answer {
+    pub(super) fn new(status: u16, body: Value) -> Answer {
+        let kind = match status {
+            _ if body.is_string() => "text/html",
+            400.. => "application/problem+json",
+            _ => "application/json",
+        };
+        Answer { status, headers: Vec::new(), body }.with("content-type", kind)
+    }
+
+    pub(super) fn problem(status: u16, code: &str) -> Answer {
+        let detail = "the meddler says so";
+        Answer::new(
+            status,
+            serde_json::json!({ "status": status, "code": code, "title": code, "detail": detail }),
+        )
+    }
+
+    pub(super) fn with(mut self, name: &str, value: &str) -> Answer {
+        self.headers.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Its head, with this header that says how the body ends.
+    pub(super) fn head(&self, framing: &str) -> String {
+        format!("HTTP/1.1 {} Answer\r\n{framing}\r\n{}\r\n", self.status, lines(&self.headers))
+    }
+
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        let body = self.body.as_str().map_or_else(|| self.body.to_string(), str::to_owned);
+        (self.head(&format!("content-length: {}", body.len())) + &body).into_bytes()
+    }
+}

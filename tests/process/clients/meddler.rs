@@ -1,0 +1,354 @@
+//! A relay between clients and proxies. It passes each request to a random proxy, unless a rule takes it. Whoever has
+//! a [`Call`] decides whether and when the request reaches a proxy, and what the client gets.
+
+use std::collections::{HashMap, VecDeque};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use palisade_types::Rng;
+use serde_json::Value;
+
+use super::http::{Answer, Body, Request};
+use crate::support::{PATIENCE, until};
+
+pub(super) const ACQUIRE: &str = "/v1/locks/acquire";
+pub(super) const RELEASE: &str = "/v1/release";
+pub(super) const RENEW: &str = "/v1/sessions/renew";
+pub(super) const WATCH: &str = "/v1/watch";
+
+/// The addresses that a client is given.
+const DOORS: usize = 2;
+/// Exchanges that are remembered, and how many of them a failed test shows.
+const KEPT: usize = 2000;
+const SHOWN: usize = 40;
+
+/// A failed test goes on to tell what it saw.
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Which calls a rule takes: those of a path, or those that a function picks.
+pub(super) trait Filter: Send + Sync + 'static {
+    fn takes(&self, call: &Call) -> bool;
+}
+
+impl Filter for &'static str {
+    fn takes(&self, call: &Call) -> bool {
+        call.request.path == *self
+    }
+}
+
+impl<F: Fn(&Call) -> bool + Send + Sync + 'static> Filter for F {
+    fn takes(&self, call: &Call) -> bool {
+        self(call)
+    }
+}
+
+pub(super) fn opens(call: &Call) -> bool {
+    call.request.opens()
+}
+
+/// In force until it is dropped. The newest rule that takes a call gets it.
+pub(super) struct Rule {
+    filter: Box<dyn Filter>,
+    handle: Box<dyn Fn(Call) + Send + Sync>,
+}
+
+/// A rule that hands its calls to the test. Those that the test has not taken are lost when it is dropped.
+pub(super) struct Trap {
+    _rule: Arc<Rule>,
+    calls: Receiver<Call>,
+}
+
+impl Trap {
+    #[track_caller]
+    pub(super) fn next(&self) -> Call {
+        self.calls.recv_timeout(PATIENCE).expect("a call for the trap")
+    }
+
+    pub(super) fn try_next(&self) -> Option<Call> {
+        self.calls.try_recv().ok()
+    }
+}
+
+/// A call that is over.
+#[derive(Clone)]
+pub(super) struct Exchange {
+    pub(super) request: Request,
+    pub(super) arrived: Instant,
+    ended: Instant,
+    proxy: String,
+    /// What the client was sent, if that was whole.
+    pub(super) answer: Option<Answer>,
+}
+
+impl Exchange {
+    fn is_done(&self) -> bool {
+        self.answer.as_ref().is_some_and(|answer| answer.status == 200)
+    }
+}
+
+struct State {
+    proxies: Vec<String>,
+    random: Rng,
+    last_proxy_of_path: HashMap<String, String>,
+    rules: Vec<Weak<Rule>>,
+    exchanges: VecDeque<Exchange>,
+    is_over: bool,
+}
+
+impl State {
+    /// Never the same twice in a row, as for a client that goes through its list.
+    fn proxy_for(&mut self, path: &str) -> String {
+        let last = self.last_proxy_of_path.entry(path.to_owned()).or_default();
+        let others: Vec<&String> = self.proxies.iter().filter(|proxy| *proxy != last).collect();
+        if let Some(other) = others.get(self.random.below(others.len() as u64) as usize) {
+            last.clone_from(other);
+        }
+        last.clone()
+    }
+}
+
+pub(super) struct Meddler {
+    name: String,
+    doors: Vec<SocketAddr>,
+    state: Arc<Mutex<State>>,
+}
+
+impl Meddler {
+    pub(super) fn start(name: &str, proxies: Vec<String>, seed: u64) -> Meddler {
+        let state = Arc::new(Mutex::new(State {
+            proxies,
+            random: Rng::new(seed),
+            last_proxy_of_path: HashMap::new(),
+            rules: Vec::new(),
+            exchanges: VecDeque::new(),
+            is_over: false,
+        }));
+        let open = |door| {
+            let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+            let (address, state) = (listener.local_addr().expect("an address"), Arc::clone(&state));
+            std::thread::spawn(move || {
+                for client in listener.incoming().flatten().take_while(|_| !locked(&state).is_over) {
+                    let state = Arc::clone(&state);
+                    std::thread::spawn(move || serve(client, door, &state));
+                }
+            });
+            address
+        };
+        Meddler { name: name.to_owned(), doors: (0..DOORS).map(open).collect(), state }
+    }
+
+    /// The value of `PALISADE_URL`.
+    pub(super) fn urls(&self) -> String {
+        self.doors.iter().map(|door| format!("http://{door}")).collect::<Vec<_>>().join(",")
+    }
+
+    pub(super) fn use_proxies(&self, proxies: Vec<String>) {
+        locked(&self.state).proxies = proxies;
+    }
+
+    #[must_use]
+    pub(super) fn rule(
+        &self,
+        filter: impl Filter,
+        handle: impl Fn(Call) + Send + Sync + 'static,
+    ) -> Arc<Rule> {
+        let rule = Arc::new(Rule { filter: Box::new(filter), handle: Box::new(handle) });
+        locked(&self.state).rules.push(Arc::downgrade(&rule));
+        rule
+    }
+
+    pub(super) fn trap(&self, filter: impl Filter) -> Trap {
+        let (caught, calls) = channel();
+        Trap { _rule: self.rule(filter, move |call| drop(caught.send(call))), calls }
+    }
+
+    pub(super) fn exchanges(&self) -> Vec<Exchange> {
+        locked(&self.state).exchanges.iter().cloned().collect()
+    }
+
+    /// When the last request arrived that has given the client a lease.
+    pub(super) fn renewed(&self) -> Option<Instant> {
+        let renews =
+            |seen: &&Exchange| seen.is_done() && (seen.request.path == RENEW || seen.request.opens());
+        locked(&self.state).exchanges.iter().rfind(renews).map(|seen| seen.arrived)
+    }
+
+    /// Waits until the client has been told that this ticket is released.
+    pub(super) fn until_released(&self, ticket: &Value) {
+        let releases = |seen: &Exchange| {
+            seen.is_done() && seen.request.path == RELEASE && seen.request.body["ticket"] == *ticket
+        };
+        until("the ticket is released", || locked(&self.state).exchanges.iter().any(releases).then_some(()));
+    }
+
+    /// The last exchanges whose path begins so, for people.
+    pub(super) fn story(&self, path: &str) -> String {
+        let all: Vec<_> = self.exchanges().into_iter().filter(|e| e.request.path.starts_with(path)).collect();
+        let line = |Exchange { request, arrived, ended, proxy, answer }: &Exchange| {
+            let answer = answer.as_ref().map_or("nothing".into(), |a| format!("{} {}", a.status, a.body));
+            let (ago, took) = (arrived.elapsed(), *ended - *arrived);
+            format!("{ago:.3?} ago, {proxy}{} {}; after {took:.3?} {answer}", request.path, request.body)
+        };
+        let lines: Vec<String> = all[all.len().saturating_sub(SHOWN)..].iter().map(line).collect();
+        format!("--- the meddler of {}\n{}", self.name, lines.join("\n"))
+    }
+}
+
+impl Drop for Meddler {
+    fn drop(&mut self) {
+        locked(&self.state).is_over = true;
+        for door in &self.doors {
+            // This wakes the thread that accepts.
+            let _ = TcpStream::connect(door);
+        }
+    }
+}
+
+fn serve(client: TcpStream, door: usize, state: &Arc<Mutex<State>>) {
+    let _ = client.set_nodelay(true);
+    let client = Arc::new(client);
+    let mut reader = BufReader::new(&*client);
+    while let Ok(request) = Request::read(&mut reader) {
+        let (arrived, proxy) = (Instant::now(), locked(state).proxy_for(&request.path));
+        let (client, shared) = (Arc::clone(&client), Arc::clone(state));
+        let call = Call { request, door, arrived, proxy, client, state: shared, answer: None };
+        let rules: Vec<Arc<Rule>> = locked(state).rules.iter().filter_map(Weak::upgrade).collect();
+        let rule = rules.into_iter().rev().find(|rule| rule.filter.takes(&call));
+        match rule {
+            Some(rule) => (rule.handle)(call),
+            None => call.pass(),
+        }
+    }
+}
+
+/// A request that waits for its answer. Its connection is silent while it is kept, and closed when it is dropped.
+pub(super) struct Call {
+    pub(super) request: Request,
+    pub(super) door: usize,
+    /// The client has sent it before this.
+    pub(super) arrived: Instant,
+    proxy: String,
+    client: Arc<TcpStream>,
+    state: Arc<Mutex<State>>,
+    answer: Option<Answer>,
+}
+
+impl Call {
+    /// Sends the request to a proxy, and the next time to another one. The client is told nothing.
+    pub(super) fn try_forward(&mut self) -> Option<Answer> {
+        let answer = self.request.send(&self.proxy).ok();
+        let state = locked(&self.state);
+        let next = state.proxies.iter().position(|proxy| *proxy == self.proxy).map_or(0, |at| at + 1);
+        if answer.is_some() {
+            self.proxy.clone_from(&state.proxies[next % state.proxies.len()]);
+        }
+        answer
+    }
+
+    #[track_caller]
+    pub(super) fn forward(&mut self) -> Answer {
+        self.try_forward().expect("an answer of the proxy")
+    }
+
+    /// What sends a copy of the request, whenever it is called.
+    pub(super) fn copy(&self) -> impl FnOnce() + Send + use<> {
+        let (request, proxy) = (self.request.clone(), self.proxy.clone());
+        move || drop(request.send(&proxy))
+    }
+
+    /// Has the proxy answer a wait after this time at the latest.
+    pub(super) fn shorten_wait(&mut self, wait: Duration) {
+        if let Some(asked) = self.request.body["wait_ms"].as_u64() {
+            self.request.body["wait_ms"] = asked.min(wait.as_millis() as u64).into();
+        }
+    }
+
+    /// The fault of a slow network.
+    pub(super) fn delay(&self, time: Duration) {
+        std::thread::sleep(time);
+    }
+
+    pub(super) fn answer(mut self, answer: Answer) {
+        let _ = (&*self.client).write_all(&answer.bytes());
+        self.answer = Some(answer);
+    }
+
+    /// The connection breaks before the last byte.
+    pub(super) fn answer_in_part(self, answer: &Answer) {
+        let bytes = answer.bytes();
+        let _ = (&*self.client).write_all(&bytes[..bytes.len() - 1]);
+    }
+
+    pub(super) fn pass(self) {
+        if self.request.path == WATCH {
+            self.stream().pass();
+        } else if let Ok(answer) = self.request.send(&self.proxy) {
+            self.answer(answer);
+        }
+    }
+
+    /// Forwards the request, and passes only the head of the answer on.
+    pub(super) fn stream(self) -> Stream {
+        let (head, events) = self.request.begin(&self.proxy).expect("an answer of the proxy");
+        let _ = (&*self.client).write_all(head.head("transfer-encoding: chunked").as_bytes());
+        Stream { call: self, events }
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        if self.answer.is_none() {
+            let _ = self.client.shutdown(Shutdown::Both);
+        }
+        let (request, proxy, answer) = (self.request.clone(), self.proxy.clone(), self.answer.take());
+        let exchanges = &mut locked(&self.state).exchanges;
+        exchanges.push_back(Exchange {
+            request,
+            arrived: self.arrived,
+            ended: Instant::now(),
+            proxy,
+            answer,
+        });
+        if exchanges.len() > KEPT {
+            exchanges.pop_front();
+        }
+    }
+}
+
+/// The events of a watch. It is silent while it is kept, and cut when it is dropped.
+pub(super) struct Stream {
+    call: Call,
+    events: Body,
+}
+
+impl Stream {
+    fn send(&self, bytes: &[u8]) -> bool {
+        let chunk = [format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
+        (&*self.call.client).write_all(&chunk).is_ok()
+    }
+
+    /// Passes all on up to the end of this text, each byte as a chunk of its own.
+    pub(super) fn pass_through(&mut self, text: &str) {
+        let (mut seen, began) = (Vec::new(), Instant::now());
+        while !seen.ends_with(text.as_bytes()) {
+            let mut byte = [0];
+            let goes_on = self.events.read_exact(&mut byte).is_ok() && began.elapsed() < PATIENCE;
+            assert!(goes_on, "{text:?} is not in: {}", String::from_utf8_lossy(&seen));
+            self.send(&byte);
+            seen.push(byte[0]);
+        }
+    }
+
+    pub(super) fn pass(mut self) {
+        while let Ok(bytes @ [_, ..]) = self.events.fill_buf().map(<[u8]>::to_vec).as_deref()
+            && self.send(bytes)
+        {
+            self.events.consume(bytes.len());
+        }
+    }
+}

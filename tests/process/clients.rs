@@ -50,6 +50,7 @@ mod cases {
 }
 
 mod judge;
+mod own;
 mod replaced;
 mod site;
 mod storm;

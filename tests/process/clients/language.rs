@@ -50,7 +50,7 @@ impl Language {
                 &["python3", "-c", "import sys; sys.exit(sys.version_info < (3, 10))"],
                 "Python 3.10",
             ),
-            Language::Node => is_installed(&["node", "--version"], "Node"),
+            Language::Node => is_installed(&["npm", "--version"], "Node and npm") && build_node_client(),
             Language::Go => is_installed(&["go", "version"], "Go") && build_go_driver(),
         })
     }
@@ -68,6 +68,16 @@ impl Language {
             Language::Go => program(go_driver()),
         }
     }
+}
+
+fn build_node_client() -> bool {
+    let has_tools = in_tree("node_modules/typescript").exists();
+    if has_tools {
+        succeeds(program("npm").args(["run", "prepare"]).current_dir(in_tree(".")));
+    } else {
+        note("SKIPPED: tests of the client for Node need `npm ci`");
+    }
+    has_tools
 }
 
 fn go_driver() -> PathBuf {

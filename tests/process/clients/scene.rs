@@ -21,17 +21,13 @@ pub(super) const HOUR: Duration = Duration::from_secs(3600);
 pub(super) const SHORT: Duration = Duration::from_secs(6);
 
 pub(super) fn play(language: Language, case: fn(&Scene)) {
-    static PLAYED: AtomicU64 = AtomicU64::new(0);
     if language.is_ready() {
-        let (stage, number) = (Stage::shared(), PLAYED.fetch_add(1, Ordering::Relaxed));
-        let name = format!("{language:?}-{number}");
-        let meddler = Meddler::start(&name, stage.proxies.clone(), number);
-        case(&Scene { language, name, meddler, stage, clients: Cell::new(0) });
+        case(&Scene::new(Some(language)));
     }
 }
 
 pub(super) struct Scene {
-    language: Language,
+    language: Option<Language>,
     name: String,
     pub(super) meddler: Meddler,
     pub(super) stage: Arc<Stage>,
@@ -39,6 +35,15 @@ pub(super) struct Scene {
 }
 
 impl Scene {
+    /// Without a language it starts no drivers.
+    pub(super) fn new(language: Option<Language>) -> Scene {
+        static MADE: AtomicU64 = AtomicU64::new(0);
+        let (stage, number) = (Stage::shared(), MADE.fetch_add(1, Ordering::Relaxed));
+        let name = format!("scene-{number}");
+        let meddler = Meddler::start(&name, stage.proxies.clone(), number);
+        Scene { language, name, meddler, stage, clients: Cell::new(0) }
+    }
+
     pub(super) fn key(&self, name: &str) -> String {
         format!("{}/{name}", self.name)
     }
@@ -49,7 +54,7 @@ impl Scene {
 
     /// The command of a driver behind the meddler, for a case that changes its environment.
     pub(super) fn driver(&self) -> Command {
-        let mut command = self.language.driver();
+        let mut command = self.language.expect("a language").driver();
         command.env("PALISADE_URL", self.meddler.urls());
         command
     }

@@ -80,13 +80,12 @@ impl Stage {
     pub(super) fn shared() -> Arc<Stage> {
         static STAGE: Mutex<Weak<Stage>> = Mutex::new(Weak::new());
         let mut place = locked(&STAGE);
-        let stage = place.upgrade().unwrap_or_else(|| Arc::new(Stage::start()));
+        let stage = place.upgrade().unwrap_or_else(|| Arc::new(Stage::start(half_the_host())));
         *place = Arc::downgrade(&stage);
         stage
     }
 
-    fn start() -> Stage {
-        let permit = half_the_host();
+    pub(super) fn start(permit: Permit) -> Stage {
         let mut cluster = Cluster::format_steady(r#"tokens = "../tokens""#);
         std::fs::write(cluster.path("access.toml"), DOCUMENT).expect("a file");
         cluster.prints("palisade certs token narrow narrow > tokens");
@@ -105,6 +104,11 @@ impl Stage {
             cluster: Mutex::new(cluster),
             _permit: permit,
         }
+    }
+
+    /// The value of `PALISADE_URL` without a meddler.
+    pub(super) fn urls(&self) -> String {
+        self.proxies.iter().map(|proxy| format!("http://{proxy}")).collect::<Vec<_>>().join(",")
     }
 
     pub(super) fn cluster(&self) -> MutexGuard<'_, Cluster> {

@@ -8,12 +8,13 @@ use socket2::{Domain, Socket, Type};
 use crate::clients::http::Answer;
 use crate::clients::meddler::{ACQUIRE, Call, Meddler, RENEW};
 use crate::clients::scene::{HOUR, SHORT, Scene};
-use crate::support::until;
+use crate::support::{Process, until};
 
 for_each_client!(
     a_client_begins_behind_a_dead_and_a_half_dead_proxy,
     a_lock_outlives_a_proxy_that_falls_silent,
     a_token_gives_its_rights_and_no_others,
+    tls_trusts_only_the_given_authorities,
     a_redirect_is_not_followed,
 );
 
@@ -65,6 +66,23 @@ fn a_token_gives_its_rights_and_no_others(scene: &Scene) {
         scene.stage.cluster().object(&format!("describe {allowed}"))["holders"][0]["name"],
         "token:narrow"
     );
+}
+
+fn tls_trusts_only_the_given_authorities(scene: &Scene) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut serve = scene.stage.cluster().shell(
+        "set -e; for name in ours other; do palisade certs init $name; done >&2
+        palisade certs gate --ca ours --host 127.0.0.1 tls >&2
+        exec palisade proxy --listen 127.0.0.1:0 --tls-certificate tls/tls.crt --tls-key tls/tls.key",
+    );
+    let mut proxy = Process::start(serve.current_dir(&folder));
+    let url = format!("https://127.0.0.1:{}", proxy.line().rsplit(':').next().expect("a port"));
+    let trusting = |authority: &str| {
+        let file = folder.path().join(authority).join("ca.crt");
+        scene.start(scene.driver().env("PALISADE_URL", &url).env("PALISADE_AUTHORITIES", file), HOUR, false)
+    };
+    trusting("ours").lock(&scene.key("k")).release();
+    assert!(trusting("other").ask_lock(&scene.key("k"), false, Some(500)).outcome().is_err());
 }
 
 fn a_redirect_is_not_followed(scene: &Scene) {

@@ -1,0 +1,99 @@
+//! What belongs to one client alone: its own tests, each against a cluster of its own, and its package.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::driver::epoch_of;
+use super::language::{Language, in_tree, is_installed, succeeds};
+use super::scene::Scene;
+use super::stage::Stage;
+use crate::shell::has;
+use crate::support::{OURS, Process, half_the_host, note, one_cluster, program};
+
+fn command(folder: &Path, line: &str) -> Command {
+    let mut words = line.split(' ');
+    let mut command = program(words.next().expect("a program"));
+    command.args(words).current_dir(folder);
+    command
+}
+
+/// Runs tests that must pass, and repeats what they have skipped.
+fn passes(tests: &mut Command) {
+    succeeds(tests).lines().filter(|line| line.contains("SKIPPED")).for_each(note);
+}
+
+fn pass_against_a_cluster(language: Language, folder: &str, line: &str) {
+    if language.is_ready() {
+        let stage = Stage::start(one_cluster());
+        let mut tests = command(&in_tree(folder), line);
+        tests.env("PALISADE_URL", stage.urls()).env("PALISADE_BIN", OURS);
+        let endpoints = stage.cluster().endpoints().join(",");
+        passes(tests.env("PALISADE_ENDPOINTS", endpoints));
+    }
+}
+
+#[test]
+fn the_tests_of_the_python_client_pass() {
+    pass_against_a_cluster(Language::PythonSync, "net/python", "python3 -m unittest");
+}
+
+#[test]
+fn the_tests_of_the_node_client_pass() {
+    pass_against_a_cluster(Language::Node, ".", "npm test");
+}
+
+/// They also install the module into an empty project.
+#[test]
+fn the_tests_of_the_go_client_pass() {
+    pass_against_a_cluster(Language::Go, "net/go", "go test -v -count=1 -timeout 5m ./...");
+}
+
+#[test]
+fn the_example_in_java_queues_holds_and_notices_a_forced_release() {
+    if !is_installed(&["javac", "-version"], "a JDK") {
+        return;
+    }
+    let classes = tempfile::tempdir().unwrap();
+    succeeds(command(&in_tree("net/java"), "javac FencedLock.java -d").arg(classes.path()));
+    let scene = Scene::new(None);
+    let (rival, key) = (scene.rival(), scene.key("k"));
+    let hold = |seconds: u32| {
+        let line = format!("java -Dttl.ms=6000 FencedLock {key} test://{key} {seconds}");
+        Process::start(command(classes.path(), &line).env("PALISADE_URL", scene.meddler.urls()))
+    };
+    let ticket = rival.claim(&key);
+    let mut first = hold(0);
+    scene.until_claims(&key, 1, 1);
+    rival.release(ticket);
+    has(&first.line(), "k@2/2");
+    assert_eq!((first.line(), first.wait().code()), ("released".into(), Some(0)));
+    assert_eq!(scene.describe(&key)["holding"], 0);
+
+    let mut second = hold(3600);
+    has(&second.line(), "k@3/3");
+    scene.force_release(&key, epoch_of(&scene.describe(&key)));
+    assert_eq!(second.wait().code(), Some(84));
+    has(&second.last_words(), "released it by force");
+}
+
+#[test]
+#[ignore = "slow: .ci/run asks for it"]
+fn the_python_package_installs_into_an_empty_project() {
+    if Language::PythonSync.is_ready() && is_installed(&["python3", "-m", "pip", "--version"], "pip") {
+        let _half = half_the_host();
+        passes(&mut command(&in_tree("net/python"), "python3 tests/check_package.py"));
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run asks for it"]
+fn the_node_package_installs_into_an_empty_project() {
+    if Language::Node.is_ready() {
+        let _half = half_the_host();
+        // Packing writes the compiled client anew, which other tests read meanwhile.
+        let clone = tempfile::tempdir().unwrap();
+        succeeds(command(&in_tree("."), "git clone -q .").arg(clone.path()));
+        std::os::unix::fs::symlink(in_tree("node_modules"), clone.path().join("node_modules")).unwrap();
+        passes(&mut command(clone.path(), "npm run test:package"));
+    }
+}

@@ -274,8 +274,11 @@ impl Call {
     }
 
     pub(super) fn answer(mut self, answer: Answer) {
-        let _ = (&*self.client).write_all(&answer.bytes());
+        let (client, bytes) = (Arc::clone(&self.client), answer.bytes());
         self.answer = Some(answer);
+        // It is on record before the client can act on it.
+        drop(self);
+        let _ = (&*client).write_all(&bytes);
     }
 
     /// The connection breaks before the last byte.

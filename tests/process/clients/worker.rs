@@ -19,7 +19,7 @@ use crate::support::until;
 
 pub(super) const TTL: Duration = Duration::from_secs(12);
 const KEYS: usize = 3;
-const TIMEOUTS_MS: [u64; 4] = [0, 200, 2000, 2000];
+const TIMEOUTS_MS: [u64; 8] = [0, 20, 100, 100, 100, 300, 300, 2000];
 /// How long a worker keeps a lock, and how long it rests after each try.
 const PACE_MAX_MS: u64 = 40;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::clients::driver::{Asked, Held, epoch_of};
 use crate::clients::http::Answer;
@@ -19,6 +19,7 @@ for_each_client!(
     an_eviction_is_noticed_and_the_next_call_opens_a_new_session,
     a_forced_release_is_noticed_and_spares_the_other_locks,
     a_forced_release_is_noticed_after_300_other_cycles,
+    a_lost_ticket_is_released_although_a_write_has_told_of_it,
     a_grant_that_is_overtaken_by_its_loss_is_not_believed,
 );
 
@@ -41,7 +42,12 @@ fn believes_at_most(lock: &Held, end: Instant) -> Option<Instant> {
 
 /// When the first request arrived, which has opened the session.
 fn opened(scene: &Scene) -> Instant {
-    until("the open is on record", || scene.meddler.exchanges().first().map(|open| open.arrived))
+    scene.meddler.exchanges()[0].arrived
+}
+
+fn ticket_of(scene: &Scene, key: &str) -> Value {
+    let claim = scene.meddler.exchanges().into_iter().find(|seen| seen.request.body["key"] == key);
+    claim.and_then(|claim| claim.answer).expect("a claim that was answered").body["ticket"].clone()
 }
 
 /// Renewals succeed, and tell of no loss.
@@ -150,8 +156,7 @@ fn a_forced_release_is_noticed_and_spares_the_other_locks(scene: &Scene) {
     let (other, lock) = (client.lock(&scene.key("other")), client.lock(&key));
     scene.force_release(&key, lock.epoch());
     lock.until_lost();
-    let claim = scene.meddler.exchanges().into_iter().find(|seen| seen.request.body["key"] == key);
-    scene.meddler.until_released(&claim.expect("its claim").request.body["ticket"]);
+    scene.meddler.until_released(&ticket_of(scene, &key));
     lock.ask("release", json!({})).fails("lost");
     assert!(other.is_valid());
 }
@@ -173,6 +178,15 @@ fn a_forced_release_is_noticed_after_300_other_cycles(scene: &Scene) {
     drop(hidden);
     lock.until_lost();
     assert!(other.is_valid());
+}
+
+fn a_lost_ticket_is_released_although_a_write_has_told_of_it(scene: &Scene) {
+    let (client, key) = (scene.client(SHORT), scene.key("k"));
+    let lock = client.lock(&key);
+    scene.force_release(&key, lock.epoch());
+    lock.ask("set_note", json!({ "value": "late" })).fails("lost");
+    assert!(!lock.is_valid());
+    scene.meddler.until_released(&ticket_of(scene, &key));
 }
 
 fn a_grant_that_is_overtaken_by_its_loss_is_not_believed(scene: &Scene) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use palisade_types::Fence;
 use serde_json::{Value, json};
 
 use crate::clients::driver::{Asked, Held, epoch_of};
@@ -30,7 +31,8 @@ fn a_lock_is_held_until_it_is_released_and_its_fences_rise(scene: &Scene) {
         assert_eq!((&seen["holders"][0]["owner"], epoch_of(&seen)), (&json!(client.owner), lock.epoch()));
         assert_eq!(seen["resource"], format!("test://{key}"));
         let fence = lock.answer["fence"].as_str().expect("a fence");
-        assert!(fence.is_ascii() && fence.ends_with(&format!("@{0}/{0}", lock.epoch())), "{fence}");
+        let read: Fence = fence.parse().expect("a fence");
+        assert!(fence.is_ascii() && read.to_string() == format!("{key}@{0}/{0}", lock.epoch()), "{fence}");
         assert!(lock.epoch() > last && lock.is_valid());
         last = lock.epoch();
         lock.release();

@@ -8,7 +8,7 @@ use super::language::{Language, in_tree, is_installed, succeeds};
 use super::scene::Scene;
 use super::stage::Stage;
 use crate::shell::has;
-use crate::support::{OURS, Process, half_the_host, note, one_cluster, program};
+use crate::support::{OURS, Process, half_the_host, note, program, until};
 
 fn command(folder: &Path, line: &str) -> Command {
     let mut words = line.split(' ');
@@ -24,7 +24,7 @@ fn passes(tests: &mut Command) {
 
 fn pass_against_a_cluster(language: Language, folder: &str, line: &str) {
     if language.is_ready() {
-        let stage = Stage::start(one_cluster());
+        let stage = Stage::start();
         let mut tests = command(&in_tree(folder), line);
         tests.env("PALISADE_URL", stage.urls()).env("PALISADE_BIN", OURS);
         let endpoints = stage.cluster().endpoints().join(",");
@@ -57,19 +57,22 @@ fn the_example_in_java_queues_holds_and_notices_a_forced_release() {
     succeeds(command(&in_tree("net/java"), "javac FencedLock.java -d").arg(classes.path()));
     let scene = Scene::new(None);
     let (rival, key) = (scene.rival(), scene.key("k"));
-    let hold = |seconds: u32| {
-        let line = format!("java -Dttl.ms=6000 FencedLock {key} test://{key} {seconds}");
+    let hold = |ttl_ms: u32, seconds: u32| {
+        let line = format!("java -Dttl.ms={ttl_ms} FencedLock {key} test://{key} {seconds}");
         Process::start(command(classes.path(), &line).env("PALISADE_URL", scene.meddler.urls()))
     };
     let ticket = rival.claim(&key);
-    let mut first = hold(0);
-    scene.until_claims(&key, 1, 1);
+    let mut first = hold(3_600_000, 0);
+    until("it waits", || {
+        assert!(first.ended().is_none(), "{}", first.last_words());
+        (scene.describe(&key)["waiting"] == 1).then_some(())
+    });
     rival.release(ticket);
     has(&first.line(), "k@2/2");
     assert_eq!((first.line(), first.wait().code()), ("released".into(), Some(0)));
     assert_eq!(scene.describe(&key)["holding"], 0);
 
-    let mut second = hold(3600);
+    let mut second = hold(15_000, 3600);
     has(&second.line(), "k@3/3");
     scene.force_release(&key, epoch_of(&scene.describe(&key)));
     assert_eq!(second.wait().code(), Some(84));

@@ -80,12 +80,13 @@ impl Stage {
     pub(super) fn shared() -> Arc<Stage> {
         static STAGE: Mutex<Weak<Stage>> = Mutex::new(Weak::new());
         let mut place = locked(&STAGE);
-        let stage = place.upgrade().unwrap_or_else(|| Arc::new(Stage::start(half_the_host())));
+        let stage = place.upgrade().unwrap_or_else(|| Arc::new(Stage::start()));
         *place = Arc::downgrade(&stage);
         stage
     }
 
-    pub(super) fn start(permit: Permit) -> Stage {
+    pub(super) fn start() -> Stage {
+        let permit = half_the_host();
         let mut cluster = Cluster::format_steady(r#"tokens = "../tokens""#);
         std::fs::write(cluster.path("access.toml"), DOCUMENT).expect("a file");
         cluster.prints("palisade certs token narrow narrow > tokens");

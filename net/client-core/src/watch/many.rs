@@ -391,6 +391,10 @@ impl Watches {
         self.touched.insert(at);
         let Some(line) = self.lines.get_mut(&at) else { return };
         line.to_unwatch.clear();
+        // A dial that fails must cost nothing for each watch.
+        if line.to_ask.len() == line.watches.len() {
+            return;
+        }
         let asked: Vec<WatchId> = line.watches.difference(&line.to_ask).copied().collect();
         for id in asked {
             if let Some(watch) = self.watches.get_mut(&id) {

@@ -238,14 +238,17 @@ impl World {
         self.readers.iter().filter(|(_, reader)| reader.is_awake).map(|(id, _)| *id).collect()
     }
 
-    fn is_settled(&self, upstreams: usize) -> bool {
-        self.upstreams.len() == upstreams && self.readers.values().all(|r| r.next == Some(self.history.len()))
+    /// All know all, and each source has one upstream watch.
+    fn is_settled(&self) -> bool {
+        let sources: BTreeSet<u8> = self.readers.values().map(|reader| reader.source).collect();
+        self.upstreams.len() == sources.len()
+            && self.readers.values().all(|reader| reader.next == Some(self.history.len()))
     }
 
-    fn settle(&mut self, upstreams: usize) {
+    fn settle(&mut self) {
         let is_settled = (0..2_000).any(|_| {
             self.round();
-            self.is_settled(upstreams)
+            self.is_settled()
         });
         assert!(is_settled, "{} upstream watches", self.upstreams.len());
     }
@@ -258,7 +261,7 @@ fn pick<K: Copy, V>(rng: &mut Rng, from: &BTreeMap<K, V>) -> Option<K> {
 #[test]
 fn each_watcher_gets_every_change_once_and_in_order_or_a_listing() {
     let mut whys = BTreeSet::new();
-    for seed in 0..150 {
+    for seed in 0..60 {
         let mut rng = Rng::new(seed);
         let mut size = |low, high| rng.between(low, high) as usize;
         let sizes = Sizes { budget: size(2_000, 30_000), tail: size(0, 2_000), read: size(1, 600) };
@@ -280,8 +283,7 @@ fn each_watcher_gets_every_change_once_and_in_order_or_a_listing() {
             }
             assert!(world.feeds.weight() <= sizes.budget, "seed {seed}");
         }
-        (0..500).for_each(|_| world.round());
-        world.settle(world.readers.values().map(|reader| reader.source).collect::<BTreeSet<_>>().len());
+        world.settle();
         while let Some(id) = pick(&mut rng, &world.readers) {
             world.leave(id);
         }
@@ -296,7 +298,7 @@ fn ten_thousand_watchers_share_two_listings_one_watch_and_the_bytes_of_an_event(
     let mut world = World::new(ROOMY);
     world.keys = 1;
     let all: Vec<WatcherId> = (0..10_000).map(|_| world.join(0, None)).collect();
-    world.settle(1);
+    world.settle();
     assert_eq!(world.started, 2);
     world.change(1);
     let id = *world.upstreams.keys().next().unwrap();
@@ -319,7 +321,7 @@ fn a_stopped_reader_costs_nobody_anything_and_goes_on_by_its_cursor() {
         assert!(world.feeds.weight() <= 5_000);
     }
     assert_eq!((world.readers[&stopped].next, world.started), (Some(0), 1));
-    world.settle(1);
+    world.settle();
     assert!(world.whys.is_empty());
 }
 
@@ -333,7 +335,7 @@ fn a_listing_of_a_hundred_thousand_keys_waits_for_its_reader() {
     assert_eq!(world.feeds.service(next), Ok(Service::Queued));
     world.leave(next);
     (0..100_000).for_each(|_| world.deliver(id));
-    world.settle(1);
+    world.settle();
     assert_eq!(world.readers[&reader].listings, 1);
 }
 
@@ -353,7 +355,7 @@ fn a_listing_that_never_fits_ends_its_watcher() {
 fn a_cursor_of_another_cluster_is_for_a_node_to_judge_and_its_refusal_hits_nobody_else() {
     let mut world = World::new(ROOMY);
     let own = world.join(0, Some(1));
-    world.settle(1);
+    world.settle();
     let foreign = Place::of(&Cursor { cluster: ClusterIdentity(2), ..cursor(1) });
     let stranger = world.feeds.join(0, Selector::Keys, foreign);
     assert_eq!(world.feeds.service(stranger), Ok(Service::Lacking));

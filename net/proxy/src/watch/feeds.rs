@@ -87,6 +87,8 @@ struct Feed<S> {
     /// The upstream watch has told all up to here.
     head: LogIndex,
     stands: bool,
+    /// The last thing told was progress, and was passed on.
+    has_marked: bool,
     /// A listing begins with the next event, which says how new it is.
     announced: Option<Listing>,
 }
@@ -293,8 +295,16 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
         self.last_number += 1;
         let (at, head) = (WatchId(self.last_number), base.map_or(LogIndex(0), |base| base.revision));
         let (ring, watchers) = (Ring::default(), BTreeSet::new());
-        let feed =
-            Feed { topic: Arc::clone(key), ring, watchers, base, head, stands: false, announced: None };
+        let feed = Feed {
+            topic: Arc::clone(key),
+            ring,
+            watchers,
+            base,
+            head,
+            stands: false,
+            has_marked: false,
+            announced: None,
+        };
         self.feeds.insert(at, feed);
         let topic = self.topics.entry(Arc::clone(key)).or_default();
         topic.feeds.insert(at);
@@ -407,6 +417,12 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
 
     fn append(&mut self, at: WatchId, entry: Entry) {
         let Some(feed) = self.feeds.get_mut(&at) else { return };
+        // A node marks twice as often as callers need, and each mark costs a write to every watcher.
+        let is_needless = entry.is_progress && feed.has_marked && feed.stands;
+        feed.has_marked = entry.is_progress && !is_needless;
+        if is_needless {
+            return;
+        }
         // The others have been woken before. But all may be waiting for the feed to stand.
         let waiting = if std::mem::replace(&mut feed.stands, true) { feed.ring.end() } else { 0 };
         self.effects.extend(feed.watchers.range((waiting, WatcherId(0))..).map(|(_, id)| Effect::Wake(*id)));

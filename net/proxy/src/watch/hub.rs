@@ -5,10 +5,12 @@ use std::future::poll_fn;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::Bytes;
 use palisade_client::upstream::{Failure, News, PATIENCE, WatchId, Watches};
 use palisade_types::Selector;
+use tokio::time::{Instant, timeout_at};
 
 use super::SIZES;
 use super::feeds::{Effect, End, Feeds, Service, WatcherId};
@@ -16,6 +18,12 @@ use super::ring::Place;
 use crate::call::Call;
 use crate::lock;
 use crate::metrics::{Counted, Gauge};
+
+/// A proxy that notices a deadline so late was busy itself, and the node's answer may lie here unread. A refusal would
+/// only bring the caller back, so it waits again, …
+const HELD_UP: Duration = Duration::from_millis(50);
+/// … so often at most.
+const GRACES_MAX: u32 = 3;
 
 /// The upstream watches of one identity. It equals only its clones, so nothing is shared between identities.
 #[derive(Clone)]
@@ -115,18 +123,22 @@ impl Watcher {
     pub(super) async fn served(&self) -> Result<(), End> {
         let stands =
             |feeds: &mut Feeds<Source>| Ok((feeds.service(self.id)? == Service::Stands).then_some(()));
-        let mut was_queued = false;
+        let (mut was_queued, mut graces) = (false, 0);
         loop {
-            if let Ok(served) = tokio::time::timeout(PATIENCE, poll_fn(|cx| self.poll(cx, stands))).await {
+            let deadline = Instant::now() + PATIENCE;
+            if let Ok(served) = timeout_at(deadline, poll_fn(|cx| self.poll(cx, stands))).await {
                 return served;
             }
             let service = self.hub.with(|state| state.feeds.service(self.id))?;
             // Its own listing may have been asked for only a moment ago.
-            if service == Service::Lacking && !was_queued {
+            if std::mem::replace(&mut was_queued, service == Service::Queued) || service != Service::Lacking {
+                continue;
+            }
+            if deadline.elapsed() < HELD_UP || graces == GRACES_MAX {
                 let text = format!("no node has begun to serve this watch within {} s", PATIENCE.as_secs());
                 return Err(End::Failed(Failure::Unavailable(text)));
             }
-            was_queued = service == Service::Queued;
+            graces += 1;
         }
     }
 

@@ -367,6 +367,23 @@ fn a_cursor_of_another_cluster_is_for_a_node_to_judge_and_its_refusal_hits_nobod
 }
 
 #[test]
+fn every_second_mark_of_a_node_is_passed_on_and_none_is_made_up() {
+    let mut world = World::new(ROOMY);
+    let reader = world.join(0, Some(1));
+    let id = *world.upstreams.keys().next().unwrap();
+    assert_eq!(world.feeds.read(reader), Ok(None));
+    let marks = [(); 5].map(|()| {
+        world.deliver(id);
+        world.feeds.read(reader).unwrap().is_some()
+    });
+    assert_eq!(marks, [true, false, true, false, true]);
+    world.feeds.tell(id, News::Broken);
+    assert_eq!((world.feeds.read(reader), world.feeds.service(reader)), (Ok(None), Ok(Service::Lacking)));
+    world.deliver(id);
+    assert_eq!(world.feeds.service(reader), Ok(Service::Stands));
+}
+
+#[test]
 fn no_value_breaks_the_framing() {
     for value in ["\n\nevent: listed\nid: 00\ndata: {}\n\n", "\r\r\n", "\"\\", "\0"] {
         let row = event(2, 1, Happened::Put { created: LogIndex(1), value: value.as_bytes().into() });

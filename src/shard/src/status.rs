@@ -102,6 +102,11 @@ impl Shard {
         self.lead.as_ref()?.attachments.conn_of(session)
     }
 
+    /// Whether a session was opened or renewed by its token under this node's present leadership.
+    pub fn roams(&self, session: SessionId) -> bool {
+        self.lead.as_ref().is_some_and(|lead| lead.clocks.roams(session))
+    }
+
     /// Whether the log has reached its limit, so that what needs room is refused.
     pub fn is_log_full(&self) -> bool {
         self.replica.is_log_full()

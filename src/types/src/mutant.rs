@@ -256,6 +256,20 @@ mutants! {
     /// A session is neither renewed nor expired once an operator asks to end it, even if a document refuses that.
     X4: RefusedEvictionStopsClock = 124,
 
+    // Requests that carry a token.
+    /// Any token will do.
+    Z1: TokenNotChecked = 130,
+    /// The end of a wait is pushed to the connection that first asked for the claim.
+    Z2: PushToFirstAsker = 131,
+    /// A renewal by its token is acknowledged without a confirmation of the leadership.
+    Z3: TokenRenewalWithoutRound = 132,
+    /// A renewal does not tell of a claim that was released by force.
+    Z4: RenewalHidesLostClaim = 133,
+    /// A command is refused by what the leader has applied, which may be behind.
+    Z5: TokenJudgedWithoutRound = 134,
+    /// A session that is kept by its token expires while a socket core is held up.
+    Z6: RoamingIgnoresCores = 135,
+
     // Admission of clients.
     /// While many wait to be let in, who has waited longest is turned away, and soon comes again.
     A1: RejectLongestWaiting = 114,

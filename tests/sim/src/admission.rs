@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_raft::ProgressState;
 use palisade_shard::admission_queue::{Admission, AdmissionQueue};
 use palisade_shard::{Actions, Input, Shard};
-use palisade_types::{ConnId, NodeId, Rng, Time};
+use palisade_types::{ConnId, NodeId, Rng, SessionId, Time};
 use palisade_wire::{Push, VERSION_ERRANDS};
 
 use crate::check::keeping::Way;
@@ -221,7 +221,9 @@ impl World {
             |node: usize| self.nodes[node].listener.kept.len() >= self.options.admission.clients_max;
         self.tally.excuses(Exception::LeaderFull, self.serving().is_some_and(is_full));
         let serving = leader.map(|node| (node, self.term()));
-        let ways: Vec<Way> = (0..self.options.workload.clients).map(|c| self.way(c, leader)).collect();
+        let clients = (0..self.options.workload.clients).map(|c| self.way(c, leader));
+        let ways: Vec<Way> =
+            clients.chain((0..self.http.callers()).map(|c| self.way_of_caller(c, leader))).collect();
         self.keeping.look(self.now, serving, &ways);
         for node in self.nodes.iter_mut().filter(|node| !node.paused) {
             let Some(leader) = node.shard.as_deref().map(Shard::leader) else { continue };
@@ -253,10 +255,13 @@ impl World {
 
     /// Whether a client's renewal needs a commit that the leader cannot make. The first renewal under a leader is
     /// logged, and a follower that needs a snapshot confirms rounds but takes no entries.
-    fn awaits_snapshot(&self, client: usize, leader: usize) -> bool {
+    pub(crate) fn awaits_snapshot(
+        &self,
+        mut sessions: impl Iterator<Item = SessionId>,
+        leader: usize,
+    ) -> bool {
         let Some(shard) = &self.nodes[leader].shard else { return false };
         let machine = shard.machine();
-        let mut sessions = self.clients[client].sessions.values().filter_map(|session| session.id);
         if !sessions.any(|id| machine.session(id).is_some() && !machine.is_heard(id)) {
             return false;
         }
@@ -267,16 +272,28 @@ impl World {
     }
 
     fn way(&self, client: usize, leader: Option<usize>) -> Way {
-        let (c, end) = (&self.clients[client], self.nodes.len() + client);
-        let is_open = |node: usize| self.network.is_open(end, node) && self.network.is_open(node, end);
-        let Some(leader) = leader else { return Way::Shut };
-        if c.core.is_none() || c.paused || !is_open(leader) || self.awaits_snapshot(client, leader) {
+        let c = &self.clients[client];
+        let Some(leader) = leader.filter(|leader| self.is_linked(client, *leader)) else { return Way::Shut };
+        let sessions = c.sessions.values().filter_map(|session| session.id);
+        if c.core.is_none() || c.paused || self.awaits_snapshot(sessions, leader) {
             return Way::Shut;
         }
-        if self.tally.excuses(Exception::LeaderObstructed, self.is_obstructed(leader)) {
+        self.way_from(client, c.connection(), leader)
+    }
+
+    fn is_linked(&self, client: usize, node: usize) -> bool {
+        let end = self.nodes.len() + client;
+        self.network.is_open(end, node) && self.network.is_open(node, end)
+    }
+
+    /// The way of a client that runs, and uses this connection or tries to make it.
+    pub(crate) fn way_from(&self, client: usize, conn: Option<ConnId>, leader: usize) -> Way {
+        if !self.is_linked(client, leader)
+            || self.tally.excuses(Exception::LeaderObstructed, self.is_obstructed(leader))
+        {
             return Way::Shut;
         }
-        let conn = c.connection().filter(|conn| !self.links.get(*conn).client_closed);
+        let conn = conn.filter(|conn| !self.links.get(*conn).client_closed);
         let to_leader = conn.filter(|conn| self.links.get(*conn).node == leader);
         if self
             .tally
@@ -296,7 +313,7 @@ impl World {
         let answers = knows
             && !n.paused
             && !n.sockets.is_deaf()
-            && is_open(node)
+            && self.is_linked(client, node)
             && !self.is_obstructed(node)
             && !n.cores.is_stalled(Some(conn), self.now);
         if answers && !self.links.is_broken(conn) { Way::Open } else { Way::Stuck(conn) }

@@ -2,9 +2,9 @@
 
 use palisade_shard::{Actions, Input, Shard, peer_codec};
 use palisade_types::{NodeId, Time};
-use palisade_wire::Request;
 
 use crate::check::{Checked, Violation};
+use crate::sockets::renewed_by;
 use crate::upgrades::speaks;
 use crate::world::{ClientInput, NodeInput, Phase, STALE, World};
 
@@ -71,9 +71,8 @@ impl World {
             NodeInput::Bytes { conn, bytes } => {
                 let speaks = speaks(shard.supports());
                 for (id, request) in self.receive(conn, node, speaks, &bytes)? {
-                    if let Request::Renew { sessions } = &request {
-                        let now = self.now;
-                        sessions.iter().for_each(|session| self.sessions.on_renewal(now, *session));
+                    for session in renewed_by(&request) {
+                        self.sessions.on_renewal(self.now, session);
                     }
                     shard.handle(local, Input::Request { conn, id, request }, out);
                 }

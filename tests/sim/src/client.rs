@@ -408,6 +408,9 @@ impl World {
                 }
             }
         }
+        let is_ousted =
+            |it: &Believer| self.tally.excuses(Exception::CallerOusted, self.witness.ousted(&it.fence));
+        all.extend(self.believing_callers(key).filter(|believer| !is_ousted(believer)));
         all
     }
 }

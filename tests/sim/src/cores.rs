@@ -70,7 +70,7 @@ enum News {
     Drained(DrainId),
 }
 
-/// A renewal that has reached the socket of the connection that its session is attached to.
+/// A renewal that has reached a socket where the leader must expect it.
 struct Renewal {
     session: SessionId,
     conn: ConnId,
@@ -115,6 +115,11 @@ impl Core {
         let at = self.runs_at(now) + self.delay();
         self.news.push_back((at, news));
     }
+}
+
+/// Whether a leader must expect a session's renewals on this connection.
+fn is_awaited(shard: &Shard, session: SessionId, conn: ConnId) -> bool {
+    shard.conn_of(session) == Some(conn) || shard.roams(session)
 }
 
 fn pop_due<T>(queue: &mut VecDeque<(Time, T)>, now: Time) -> Option<T> {
@@ -185,7 +190,7 @@ impl Cores {
     pub(crate) fn renewals(&self, shard: &Shard) -> impl Iterator<Item = (SessionId, Time)> {
         let news = self.all.iter().flat_map(|core| &core.news);
         news.flat_map(|(_, news)| if let News::Client(_, renewals) = news { &renewals[..] } else { &[] })
-            .filter(|r| shard.conn_of(r.session) == Some(r.conn))
+            .filter(|r| is_awaited(shard, r.session, r.conn))
             .map(|r| {
                 (r.session, r.arrived + Duration::from_millis(shard.counters().stalled_ms - r.stalled_ms))
             })
@@ -224,7 +229,7 @@ impl World {
         let place = n.cores.place_of(conn).filter(|_| self.links.get(conn).greeted);
         let Some((at, shard)) = place.zip(n.shard.as_ref()) else { return Some(input) };
         let (arrived, stalled_ms) = (n.clock.local(self.now), shard.counters().stalled_ms);
-        let attached = renewed_in(bytes).into_iter().filter(|session| shard.conn_of(*session) == Some(conn));
+        let attached = renewed_in(bytes).into_iter().filter(|session| is_awaited(shard, *session, conn));
         let renewals = attached.map(|session| Renewal { session, conn, arrived, stalled_ms }).collect();
         n.cores.all[at].report(self.now, News::Client(input, renewals));
         let due = n.cores.next_due().max(self.now);

@@ -13,7 +13,7 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{cores, kept, proxies, relays, tenants, upgrades};
+use crate::{cores, http, kept, proxies, relays, tenants, upgrades};
 
 impl Options {
     /// Draws a run.
@@ -53,6 +53,7 @@ impl Options {
             workload: draw_workload(&mut rng),
             admission: AdmissionOptions::WIDE,
             proxies: None,
+            http: None,
             upgrades: Vec::new(),
             old_build: ClusterVersion::FIRST,
             limits: crate::node::limits(),
@@ -103,6 +104,9 @@ impl Options {
         if profile == Profile::Cores {
             cores::aim(&mut options, &mut apart);
         }
+        if profile == Profile::Tokens {
+            http::aim(&mut options, &mut apart);
+        }
         // A network or a disk that is as slow as an election timeout is long proves nothing about
         // progress; slow links and disks are faults of their own.
         let timeout = options.raft.election_min;
@@ -143,7 +147,12 @@ impl Options {
                 faults.crashes.get_or_insert(Rate::draw(rng, (5_000, 15_000), 50, 5_000));
                 faults.cuts.get_or_insert(Rate::draw(rng, (4_000, 10_000), 500, 8_000));
             }
-            Profile::Swarm | Profile::Crowds | Profile::Relays | Profile::Cores | Profile::Proxies => {}
+            Profile::Swarm
+            | Profile::Crowds
+            | Profile::Relays
+            | Profile::Cores
+            | Profile::Proxies
+            | Profile::Tokens => {}
             Profile::Invitations => unreachable!("drawn as leases"),
             Profile::SlowDisk => self.aim_at_slow_disks(rng),
             Profile::Elections => {

@@ -12,6 +12,7 @@ mod draw;
 mod drills;
 pub mod faults;
 pub mod hosts;
+pub mod http;
 pub mod kept;
 pub mod links;
 pub mod mutants;

@@ -331,6 +331,20 @@ impl World {
         })
     }
 
+    fn look_at_askers(
+        &mut self,
+        node: usize,
+        replies: &[(ConnId, RequestId, Reply)],
+        pushes: &[(ConnId, Push)],
+    ) -> Checked {
+        let Some(shard) = self.nodes[node].shard.as_deref().filter(|_| self.options.http.is_some()) else {
+            return Ok(());
+        };
+        let (links, first_lane) = (&self.links, self.client_of_lane(0));
+        let is_proxy = |conn| links.get(conn).client >= first_lane;
+        self.http.askers.on_turn(shard, replies, pushes, is_proxy, |conn| !links.get(conn).server_closed)
+    }
+
     /// Sends a turn's answers and pushes, gathered per connection. Each is looked at first.
     pub(crate) fn answer(
         &mut self,
@@ -340,6 +354,7 @@ impl World {
     ) -> Checked {
         let life = self.nodes[node].life;
         let leads = self.nodes[node].shard.as_deref().is_some_and(palisade_shard::Shard::is_serving);
+        self.look_at_askers(node, &replies, &pushes)?;
         let mut gathered: BTreeMap<ConnId, Vec<u8>> = BTreeMap::new();
         for (conn, id, reply) in replies {
             let c = self.links.get_mut(conn);
@@ -363,9 +378,10 @@ impl World {
                 self.locks.on_granted(session, ticket, fence)?;
             }
             match &reply {
-                Reply::Opened { .. } | Reply::Attached { .. } | Reply::AttachedMany { .. } => {
-                    self.nodes[node].listener.keeps(conn)
-                }
+                Reply::Opened { .. }
+                | Reply::Attached { .. }
+                | Reply::AttachedMany { .. }
+                | Reply::RenewedWithTokens { .. } => self.nodes[node].listener.keeps(conn),
                 Reply::SessionClosed { .. } => self.session_is_over(node, conn),
                 _ => {}
             }

@@ -44,7 +44,7 @@ impl Row {
             place.strip_prefix("raft:").map_or((Scope::Cluster, place), |it| (Scope::Raft, it));
         let (profile, seed) = (Profile::parse(profile)?, third.parse().ok()?);
         // Only the bugs of socket cores are hunted with them.
-        let cores = if profile == Profile::Cores { 3 } else { 1 };
+        let cores = if profile == Profile::Cores || mutant == Mutant::RoamingIgnoresCores { 3 } else { 1 };
         let job = Job { scope, profile, seed, mutant: Some(mutant), cores: Some(cores) };
         Some(Row::Hunt(Hunt { mutant, job, killer: rest }))
     }

@@ -8,6 +8,7 @@ use palisade_types::{ClusterLimits, ClusterVersion, LogIndex, Mutant, Mutants, N
 use crate::admission::AdmissionOptions;
 use crate::clock::Rates;
 use crate::hosts::Schedule;
+use crate::http::HttpOptions;
 use crate::network::Shape;
 use crate::proxies::ProxyOptions;
 
@@ -47,11 +48,13 @@ pub enum Profile {
     Proxies,
     /// As `Leases`, but leaders hand over all the time, and old invitations to lead arrive again.
     Invitations,
+    /// Callers that keep their own tokens and leases, through proxies without state that are killed.
+    Tokens,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 16] = [
+    pub const ALL: [Profile; 17] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -68,6 +71,7 @@ impl Profile {
         Profile::Cores,
         Profile::Proxies,
         Profile::Invitations,
+        Profile::Tokens,
     ];
 
     /// Its name on the command line.
@@ -89,6 +93,7 @@ impl Profile {
             Profile::Cores => "cores",
             Profile::Proxies => "proxies",
             Profile::Invitations => "invitations",
+            Profile::Tokens => "tokens",
         }
     }
 
@@ -368,6 +373,8 @@ pub struct Options {
     pub admission: AdmissionOptions,
     /// What stands between clients and nodes.
     pub proxies: Option<ProxyOptions>,
+    /// Callers of the HTTP API.
+    pub http: Option<HttpOptions>,
     /// When each node gets the newest build, in place of an older one.
     pub upgrades: Vec<Duration>,
     /// What that older build supports.

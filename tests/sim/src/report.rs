@@ -9,6 +9,7 @@ use crate::admission::AdmissionCounts;
 use crate::check::ledger::Ledger;
 use crate::check::outcomes::Counts;
 use crate::check::tally::{Tally, Totals};
+use crate::http::HttpCounts;
 use crate::kept::NoteCounts;
 use crate::proxies::ProxyCounts;
 use crate::world::World;
@@ -68,6 +69,8 @@ pub struct Report {
     pub admission: AdmissionCounts,
     /// What clients met on their way to the nodes.
     pub proxies: ProxyCounts,
+    /// What callers of the HTTP API have met.
+    pub http: HttpCounts,
     /// Sessions that live clients lost for want of a leader.
     pub lost: u64,
     /// For how long one of them could reach a leader before, at most.
@@ -159,6 +162,7 @@ impl World {
             over_quota: self.witness.over_quota(),
             admission: self.admission_counts,
             proxies: self.proxies.counts,
+            http: self.http_counts(),
             notes: self.note_counts,
             ledger: self.ledger.clone(),
             lost: self.keeping.lost,

@@ -16,21 +16,33 @@ use crate::check::tally::{Exception, Rule, Tally};
 use crate::check::{Checked, demand};
 use crate::clock::Clock;
 use crate::cores::Cores;
+use crate::http::is_forged;
 use crate::node::Node;
 use crate::world::{Event, NodeInput, World};
 
 /// What one turn saw in the unread sockets: who is renewed there, and since when, by the node's clock.
 type Unread = Rc<Vec<(SessionId, Time)>>;
 
+/// The sessions that a request renews. A wrong token renews none.
+pub(crate) fn renewed_by(request: &Request) -> Vec<SessionId> {
+    match request {
+        Request::Renew { sessions } => sessions.clone(),
+        Request::RenewWithTokens { sessions } => {
+            sessions.iter().filter(|(token, _)| !is_forged(*token)).map(|(_, session)| *session).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// The sessions that these frames renew.
 pub(crate) fn renewed_in(bytes: &[u8]) -> Vec<SessionId> {
     let (mut bytes, mut found) = (BytesMut::from(bytes), Vec::new());
     while let Ok(Some(frame)) = take_frame(&mut bytes) {
         let frame = frame.as_frame();
-        if frame.kind == Kind::Renew
-            && let Ok(Request::Renew { sessions }) = Request::decode(&frame)
+        if matches!(frame.kind, Kind::Renew | Kind::RenewWithTokens)
+            && let Ok(request) = Request::decode(&frame)
         {
-            found.extend(sessions);
+            found.extend(renewed_by(&request));
         }
     }
     found

@@ -23,6 +23,7 @@ use crate::check::witness::Witness;
 use crate::check::{Checked, Violation, demand};
 use crate::client::Client;
 use crate::faults::{Class, Storm};
+use crate::http::{Http, HttpEvent};
 use crate::kept::NoteCounts;
 use crate::links::Links;
 use crate::network::{Cut, Network};
@@ -101,6 +102,8 @@ pub(crate) enum Event {
     },
     /// A write arrives at the resource.
     Write(Box<Write>),
+    /// Something happens to a caller of the HTTP API, or to its proxy.
+    Http(Box<HttpEvent>),
     Strike(Class),
     Heal(usize),
     Resume {
@@ -201,6 +204,8 @@ pub struct World {
     pub(crate) watchers: Vec<Watcher>,
     /// And behind these.
     pub(crate) roughs: Vec<Rough>,
+    /// Their proxies are the last.
+    pub(crate) http: Http,
     pub(crate) links: Links,
     pub(crate) proxies: Proxies,
     pub(crate) resource: Resource,
@@ -248,7 +253,8 @@ impl World {
         let mut rng = Rng::new(options.seed);
         let (n, c) = (options.nodes, options.workload.clients + options.workload.readers);
         let (w, r) = (options.workload.watchers, options.workload.roughs);
-        let network = Network::new(options.network, rng.fork(), n, c + w + r);
+        let http = Http::new(&options);
+        let network = Network::new(options.network, rng.fork(), n, c + w + r + http.lanes());
         let storm = Storm::new(options.faults.clone(), rng.fork(), Time::ZERO + options.storm);
         let nodes = (0..n).map(|i| Node::format(i, &options, &mut rng)).collect();
         let clients = (0..c).map(|i| Client::new(i, &options, &mut rng)).collect();
@@ -280,7 +286,7 @@ impl World {
             watched: Committed::new(options.limits, options.shard.watch_history),
             locks: LocksCheck::default(),
             sessions: SessionsCheck::new(options.shard.expiry_slack),
-            keeping: KeepingCheck::new(c, options.search(), NOTICE),
+            keeping: KeepingCheck::new(c + http.callers(), options.search(), NOTICE),
             liveness: LivenessCheck::default(),
             tally: Tally::default(),
             admission_counts: AdmissionCounts::default(),
@@ -293,6 +299,7 @@ impl World {
             doubted: false,
             cuts: Vec::new(),
             ended: false,
+            http,
             rng,
             options,
         }
@@ -318,6 +325,7 @@ impl World {
             self.schedule(class);
         }
         self.schedule_upgrades();
+        self.begin_http();
         let calm = Time::ZERO + self.options.storm;
         self.queue.push(calm, Event::Calm);
         self.queue.push(calm + CALM, Event::HealAll);
@@ -391,6 +399,9 @@ impl World {
             Event::Turn { node, life } => self.turn(node, life),
             Event::Disk { node, life, op } => self.disk_done(node, life, op),
             Event::Client { ref input, .. } if !self.shake_hands(input) => Ok(()),
+            Event::Client { client, input, .. } if self.is_lane(client) => self.lane_input(client, input),
+            Event::Wake { client, life } if self.is_lane(client) => self.lane_wake(client, life),
+            Event::Http(event) => self.on_http(*event),
             Event::Client { client, life, input } => match (self.as_rough(client), self.as_watcher(client)) {
                 (Some(rough), _) => self.rough_input(rough, input),
                 (_, Some(watcher)) => self.watcher_input(watcher, life, input),
@@ -648,6 +659,7 @@ impl World {
         }
         self.all_risen()?;
         self.links.all_answered()?;
+        self.finish_proxies()?;
         self.finish_watchers()?;
         let beats = REST.as_millis().div_ceil(self.options.raft.heartbeat.as_millis()) as u64;
         self.liveness.on_end(self.network.counts.carried, beats * 2 * self.nodes.len() as u64)?;

@@ -29,6 +29,7 @@ fn seeds(profile: Profile) -> u64 {
         // Enough for each answer.
         Profile::Rough => 60,
         Profile::Rights => 24,
+        Profile::Tokens => 30,
         Profile::Invitations => 5,
         _ => 40,
     }
@@ -178,6 +179,25 @@ fn clients_behind_proxies_break_no_rule() {
     reached("handshakes that are completed", |r| r.proxies.secured);
     for r in reports {
         assert!(r.grants >= 20, "clients were hardly served: {r}");
+    }
+}
+
+#[test]
+fn callers_that_carry_their_tokens_break_no_rule() {
+    let reports = reports(Profile::Tokens);
+    let reached = |case: &str, least: u64, count: fn(&Report) -> u64| {
+        let each = reports.iter().map(count).sum::<u64>() / reports.len() as u64;
+        println!("{each} {case} in a run");
+        assert!(each >= least, "only {each} {case} in a run");
+    };
+    reached("grants", 40, |r| r.http.grants);
+    reached("renewals", 40, |r| r.http.renewals);
+    reached("forced releases that a renewal had to tell of", 4, |r| r.http.forced);
+    reached("waits that moved to another proxy", 4, |r| r.http.moved);
+    reached("wrong tokens", 10, |r| r.http.forged);
+    reached("killed proxies", 4, |r| r.http.kills);
+    for r in reports {
+        assert!(r.http.grants >= 5, "callers were hardly served: {r}");
     }
 }
 

@@ -129,9 +129,12 @@ impl Lead {
                         if let Some(deadline) = wait_until {
                             self.waits.start(*session, *ticket, deadline);
                         }
-                        match proof {
-                            Proof::Token => self.askers.asked(conn, *session, *ticket),
-                            Proof::Attachment => drop(self.askers.take(*session, *ticket)),
+                        let first = self
+                            .askers
+                            .take(*session, *ticket)
+                            .filter(|_| replica.config.mutants.has(Mutant::PushToFirstAsker));
+                        if proof == Proof::Token {
+                            self.askers.asked(first.unwrap_or(conn), *session, *ticket);
                         }
                     }
                     Reply::Finished { session, ticket, outcome } => {

@@ -131,7 +131,9 @@ impl Lead {
             }
             let is_credited = !replica.config.mutants.has(Mutant::StalledCoreNotCredited);
             for suspect in due {
-                if is_credited && self.clocks.roams(suspect.session) {
+                if self.clocks.roams(suspect.session)
+                    && !replica.config.mutants.has(Mutant::RoamingIgnoresCores)
+                {
                     self.drains.suspect_roaming(now, suspect);
                     continue;
                 }

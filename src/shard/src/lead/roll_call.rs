@@ -62,7 +62,12 @@ impl Lead {
 
     /// Renewals have arrived. They join the next round of confirmation once all their sessions were heard.
     pub(crate) fn hear(&mut self, replica: &Replica, item: Item) {
-        if replica.config.mutants.has(Mutant::RenewWithoutRound) {
+        let by_tokens = matches!(item, Item::RenewWithTokens(_));
+        if replica.config.mutants.has(if by_tokens {
+            Mutant::TokenRenewalWithoutRound
+        } else {
+            Mutant::RenewWithoutRound
+        }) {
             return self.rounds.skip(item);
         }
         let sessions = match &item {

@@ -11,7 +11,7 @@ use core::mem::take;
 
 use palisade_machine::{Deed, Tie};
 use palisade_types::{
-    Caller, Cause, ClusterVersion, ConnId, Refusal, Reply, RequestId, SessionId, SessionToken, Time,
+    Caller, Cause, ClusterVersion, ConnId, Mutant, Refusal, Reply, RequestId, SessionId, SessionToken, Time,
 };
 use palisade_wire::Request;
 
@@ -102,6 +102,7 @@ impl Lead {
         let command = WithToken { conn, id, token, session, request };
         match tie(replica, replica.clients.caller(conn), token, session) {
             Ok(tie) => self.take_tied(replica, now, tie, command),
+            Err(refusal) if replica.config.mutants.has(Mutant::TokenJudgedWithoutRound) => Err(refusal),
             Err(_) => {
                 self.rounds.join(Item::WithToken(Box::new(command)));
                 Ok(())
@@ -264,7 +265,8 @@ impl Lead {
                 continue;
             }
             replica.counters.renewals += 1;
-            let mut tickets = replica.machine.lost(session).peekable();
+            let hides = replica.config.mutants.has(Mutant::RenewalHidesLostClaim);
+            let mut tickets = replica.machine.lost(session).filter(|_| !hides).peekable();
             if lost.len() < LOST_MAX {
                 lost.extend(tickets.map(|ticket| (session, ticket)));
             } else if tickets.peek().is_some() {
@@ -284,6 +286,9 @@ impl Lead {
 /// How a caller stands to a session. To one with a wrong token there is no such session.
 #[inline]
 fn tie(replica: &Replica, caller: &Caller, token: SessionToken, session: SessionId) -> Result<Tie, Refusal> {
+    if replica.config.mutants.has(Mutant::TokenNotChecked) && replica.machine.session(session).is_some() {
+        return Ok(Tie::Same);
+    }
     replica.machine.tie(caller, session, token).map_err(|refusal| match refusal {
         Refusal::BadRequest { .. } if !refusal.is_not_allowed() => {
             Refusal::SessionEnded { session, cause: Cause::Forgotten }

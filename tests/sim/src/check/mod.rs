@@ -5,6 +5,7 @@ use core::fmt;
 
 use palisade_machine::{Command, Deed, Named};
 
+pub mod askers;
 pub mod durability;
 mod gains;
 pub mod keeping;

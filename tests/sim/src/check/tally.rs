@@ -52,6 +52,8 @@ exceptions! {
         GrantOusted <= 60,
         /// An operator has ended the grant of a client that still believes in it.
         HolderOusted <= 2_000,
+        /// The same of a caller of the HTTP API, which learns of it only by its next renewal.
+        CallerOusted <= 2_000,
     }
     /// A call of `Shard::check`.
     S3 >= 200_000 {
@@ -109,6 +111,8 @@ exceptions! {
         /// The client's connection gives no answer, for the last reason or any other, and the client
         /// cannot have noticed yet.
         ConnectionStuck <= 250_000,
+        /// A caller's requests may be lost, or some proxy is down or has no open way. Counts callers at each look.
+        ProxyHindered <= 75_000,
     }
     /// A look at a session while leaders serve.
     S13 >= 750_000 {

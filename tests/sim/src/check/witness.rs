@@ -7,6 +7,7 @@
 mod kept;
 mod rights;
 mod shown;
+mod tokens;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,6 +83,8 @@ pub struct Witness {
     claims: u64,
     claims_read: u64,
     over_quota: u64,
+    /// Wrong tokens that were refused.
+    pub(crate) forged: u64,
     outcomes: Counts,
     served: Counts,
     pub(crate) tally: Tally,
@@ -112,6 +115,7 @@ impl Witness {
             claims: 0,
             claims_read: 0,
             over_quota: 0,
+            forged: 0,
             outcomes: Counts::new(),
             served: Counts::new(),
             tally: Tally::default(),
@@ -276,6 +280,9 @@ impl Witness {
     /// # Errors
     /// S8 when the naive machine never said so, or not since the request arrived.
     pub fn on_reply(&mut self, asked: &Asked, reply: &Reply) -> Checked {
+        if let Request::WithToken { token, .. } = asked.request {
+            return self.on_reply_with_token(asked, token, reply);
+        }
         self.answers += 1;
         self.kept_reply(asked, reply)?;
         let of_the_state = |refusal: &Refusal| matches!(refusal, Refusal::QuotaExceeded { what, .. } if what == "the state in bytes");
@@ -308,6 +315,9 @@ impl Witness {
                     }
                     refusal => demand(is_the_shards(refusal), "S8", || format!("{asked:?} got {reply:?}")),
                 })
+            }
+            (Request::RenewWithTokens { sessions }, Reply::RenewedWithTokens { refused, lost }) => {
+                self.renewed_with_tokens(sessions, refused, lost)
             }
             (Request::Put { session, key, .. }, Reply::PutDone { revision, .. }) => {
                 self.values.on_put(key, *session, *revision)?;

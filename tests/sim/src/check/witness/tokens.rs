@@ -1,0 +1,64 @@
+//! Requests that carry a token. With the right one they are judged like any other. T3: with a wrong one they are refused.
+
+use palisade_types::{Cause, Refusal, Reply, SessionId, SessionToken, Ticket};
+
+use super::{Witness, is_the_shards};
+use crate::check::{Checked, demand};
+use crate::links::Asked;
+
+impl Witness {
+    /// Whether the log has released this claim by force.
+    pub(crate) fn is_forced(&self, session: SessionId, ticket: Ticket) -> bool {
+        self.forced.contains(&(session, ticket))
+    }
+
+    pub(super) fn on_reply_with_token(
+        &mut self,
+        asked: &Asked,
+        token: SessionToken,
+        reply: &Reply,
+    ) -> Checked {
+        let inner = Asked { request: asked.request.inner().clone(), committed: asked.committed };
+        let refusal = if let Reply::Refused(refusal) = reply { Some(refusal) } else { None };
+        if let Some(session) = asked.request.session() {
+            self.judge_token(token, session, refusal)?;
+        }
+        match (&inner.request, refusal) {
+            // The leader says so from its state, without an entry in the log.
+            (request, Some(Refusal::SessionEnded { .. })) if request.session().is_some() => Ok(()),
+            _ => self.on_reply(&inner, reply),
+        }
+    }
+
+    pub(super) fn renewed_with_tokens(
+        &mut self,
+        sessions: &[(SessionToken, SessionId)],
+        refused: &[(SessionId, Refusal)],
+        lost: &[(SessionId, Ticket)],
+    ) -> Checked {
+        for &(token, session) in sessions {
+            let refusal = refused.iter().find(|(of, _)| *of == session).map(|(_, refusal)| refusal);
+            let fits = matches!(refusal, None | Some(Refusal::Busy { .. } | Refusal::SessionEnded { .. }));
+            demand(fits, "S8", || format!("a renewal of {session} got {refusal:?}"))?;
+            self.judge_token(token, session, refusal)?;
+        }
+        let invented = lost.iter().find(|claim| !self.forced.contains(claim));
+        demand(invented.is_none(), "S8", || {
+            format!("{invented:?} is called lost, which is in no committed log")
+        })
+    }
+
+    fn judge_token(&mut self, token: SessionToken, session: SessionId, refusal: Option<&Refusal>) -> Checked {
+        let is_right = self.opened.get(&session) == Some(&token);
+        match refusal {
+            Some(Refusal::SessionEnded { cause: Cause::Forgotten, .. }) if !is_right => {
+                self.forged += 1;
+                Ok(())
+            }
+            Some(Refusal::SessionEnded { cause, .. }) => self.is_ended(session, *cause),
+            _ => demand(is_right || refusal.is_some_and(is_the_shards), "T3", || {
+                format!("a wrong token of {session} is not refused as such: {refusal:?}")
+            }),
+        }
+    }
+}

@@ -70,7 +70,7 @@ class Core:
     async def read(self, io: Io, path: str, body: Json) -> Json:
         self.check_open()
         patience = self.patience()
-        async with io.turn("calls", CALLS, patience):
+        async with io.turn("calls", CALLS, NEVER):
             return await self.pool.call(io, path, body, self.closed, patience, NEVER, ANSWER_TIME)
 
     async def close(self, io: Io) -> None:

@@ -12,7 +12,7 @@ from .support import HOUR, PATIENCE, WithCluster, operate
 class Tasks(WithCluster, unittest.TestCase):
     def run_with(self, main, ttl=HOUR):
         async def within():
-            async with palisade.aio.Client(ttl=ttl) as client:
+            async with palisade.aio.Client(ttl=ttl, patience=PATIENCE) as client:
                 return await asyncio.wait_for(main(client), PATIENCE * 2)
 
         return asyncio.run(within())
@@ -105,7 +105,7 @@ class Tasks(WithCluster, unittest.TestCase):
         async def main(client):
             keys = [f"{self.key}/{number}" for number in range(1000)]
             threads, sockets = threading.active_count(), len(os.listdir("/dev/fd"))
-            async with palisade.aio.Client(ttl=HOUR) as first:
+            async with palisade.aio.Client(ttl=HOUR, patience=PATIENCE) as first:
                 await asyncio.gather(*(first.lock(key, advisory=True).acquire() for key in keys))
                 with self.assertRaisesRegex(palisade.Refused, "a further client"):
                     await self.lock(first).acquire()

@@ -42,6 +42,14 @@ class Transport(Programs, unittest.TestCase):
         self.assertEqual([client.get(key) for key in "abc"], ["a", "b", "c"])
         self.assertEqual(server.connections, 1)
 
+    def test_a_crowd_of_tasks_shares_few_connections_also_beyond_its_patience(self):
+        async def crowd(client):
+            return await asyncio.gather(*map(client.get, keys))
+
+        server, keys = Server(self, item), [str(number) for number in range(200)]
+        self.assertEqual(asyncio.run(crowd(palisade.aio.Client(server.url, patience=0))), keys)
+        self.assertLessEqual(server.connections, 32)
+
     def test_a_connection_that_was_closed_while_idle_is_no_failure(self):
         client = palisade.Client(Server(self, item, keep_alive=False).url, patience=0)
         self.assertEqual([client.get(key) for key in "abc"], ["a", "b", "c"])

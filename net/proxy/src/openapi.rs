@@ -55,7 +55,10 @@ fn describe(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
         described["requestBody"] = json!({"required": request.is_required, "content": content});
     }
     if !operation.headers.is_empty() {
-        let header = |(name, meaning): &(_, _)| json!({"name": name, "in": "header", "description": meaning, "schema": {"type": "string"}});
+        let header = |[name, pattern, meaning]: &[_; 3]| {
+            let schema = json!({"type": "string", "pattern": pattern});
+            json!({"name": name, "in": "header", "description": meaning, "schema": schema})
+        };
         described["parameters"] = operation.headers.iter().map(header).collect();
     }
     if operation.is_public {

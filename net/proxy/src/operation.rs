@@ -24,8 +24,8 @@ pub(crate) struct Operation {
     pub(crate) is_public: bool,
     /// Its problems, beside those that every operation has.
     pub(crate) refusals: Vec<Code>,
-    /// The names and meanings of its optional headers.
-    pub(crate) headers: Vec<(&'static str, &'static str)>,
+    /// The names, patterns and meanings of its optional headers.
+    pub(crate) headers: Vec<[&'static str; 3]>,
     pub(crate) request: Option<RequestBody>,
     pub(crate) shapes: fn(&mut SchemaGenerator) -> Vec<Shape>,
     pub(crate) handle: Box<dyn Fn(Arrival) -> Handling + Send + Sync>,
@@ -97,13 +97,26 @@ impl Operation {
         Operation { is_public: true, ..self }
     }
 
+    /// For a request that has no required field, and yet needs one of them.
+    pub(crate) fn needs_body(self) -> Operation {
+        Operation {
+            request: self.request.map(|request| RequestBody { is_required: true, ..request }),
+            ..self
+        }
+    }
+
     pub(crate) fn refuses(mut self, codes: &[Code]) -> Operation {
         self.refusals.extend(codes);
         self
     }
 
-    pub(crate) fn header(mut self, name: &'static str, meaning: &'static str) -> Operation {
-        self.headers.push((name, meaning));
+    pub(crate) fn header(
+        mut self,
+        name: &'static str,
+        pattern: &'static str,
+        meaning: &'static str,
+    ) -> Operation {
+        self.headers.push([name, pattern, meaning]);
         self
     }
 }

@@ -32,6 +32,8 @@ use ring::Place;
 
 const SIZES: Sizes = Sizes { budget: 256 << 20, tail: 256 << 10, read: 32 << 10 };
 const LAST_EVENT_ID: &str = "Last-Event-ID";
+/// A cursor of one shard, or nothing.
+const CURSOR_PATTERN: &str = "^(01[0-9a-f]{16}0100[0-9a-f]{24})?$";
 
 /// Give either `key` or `prefix`.
 #[derive(Deserialize, JsonSchema)]
@@ -43,14 +45,14 @@ struct WatchRequest {
     /// Watches all keys that begin so.
     prefix: Option<Prefix>,
     /// The `id` of the last event that was dealt with. Without one, the stream begins with the present state.
-    #[schemars(pattern("^([0-9a-f]{46})?$"))]
+    #[schemars(pattern(CURSOR_PATTERN))]
     cursor: Option<String>,
 }
 
 pub(crate) fn operations() -> Vec<Operation> {
-    let summary = "Follows a key or a prefix, by server-sent events.";
-    let operation = Operation::post("/v1/watch", summary, watch).refuses(&[Code::LimitReached]);
-    vec![operation.header(LAST_EVENT_ID, "As `cursor`. If both are given, this counts.")]
+    let summary = "Follow a key or a prefix, by server-sent events.";
+    let operation = Operation::post("/v1/watch", summary, watch).refuses(&[Code::LimitReached]).needs_body();
+    vec![operation.header(LAST_EVENT_ID, CURSOR_PATTERN, "As `cursor`. If both are given, this counts.")]
 }
 
 async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {

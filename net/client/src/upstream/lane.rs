@@ -11,7 +11,7 @@ use palisade_client_core::{Input, LinkError, LinkId};
 use palisade_types::{SessionId, SessionToken, Time};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::{Answer, Counters, Failure, Renewal};
 use crate::client::Trouble;
@@ -127,7 +127,7 @@ impl Task {
             // Nearly every call moves the deadline back. An alarm that rings too early costs less than to set it anew.
             let deadline = self.core.next_deadline();
             if deadline < alarm_at {
-                alarm.as_mut().reset(Instant::now() + deadline.since(clock::now()).min(NAP));
+                alarm.set(sleep(deadline.since(clock::now()).min(NAP)));
                 alarm_at = deadline;
             }
             tokio::select! {
@@ -135,7 +135,7 @@ impl Task {
                 biased;
                 Some(event) = arrivals.recv() => self.link_event(event),
                 () = &mut alarm => {
-                    alarm.as_mut().reset(Instant::now() + NAP);
+                    alarm.set(sleep(NAP));
                     alarm_at = Time::FAR;
                     self.core.handle(clock::now(), Input::Tick);
                 }

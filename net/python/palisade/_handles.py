@@ -287,6 +287,21 @@ def posing_as(function: Callable[..., object], wrapper: F) -> F:
     return wrapper
 
 
+def check_call(function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> None:
+    """Arguments that do not fit the function of a job would use up a try."""
+    import inspect
+
+    try:
+        # A decorator may supply arguments, so only the outermost signature counts.
+        signature = inspect.signature(function, follow_wrapped=False)
+    except ValueError:  # Some functions of C have none.
+        return
+    try:
+        signature.bind(None, *args, **kwargs)
+    except TypeError as error:
+        raise TypeError(f"the function of a job takes the run as its first argument, then yours: {error}") from None
+
+
 def check_function(function: Callable[..., object], is_async: bool) -> None:
     """The body of the wrong kind of function would run after the key is released."""
     import inspect

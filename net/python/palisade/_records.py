@@ -19,6 +19,8 @@ class Fence(str):
     barrier: int
 
     def __new__(cls, text: str) -> Fence:
+        if not isinstance(text, str):
+            raise TypeError(f"a fence is a str, such as lock.fence, not {type(text).__name__}")
         fence = super().__new__(cls, text)
         if "@" not in text:
             from urllib.parse import unquote

@@ -22,6 +22,7 @@ from ._handles import (
     Default,
     Granted,
     Handle,
+    check_call,
     check_function,
     lock_fields,
     posing_as,
@@ -152,6 +153,7 @@ class Job(BaseJob):
     def run(self, function: Callable[Concatenate[Run, P], object], /, *args: P.args, **kwargs: P.kwargs) -> bool:
         """Calls `function(run, ...)` unless the slot is done, and says whether it did."""
         check_function(function, is_async=False)
+        check_call(function, args, kwargs)
         return bool(self._run(lambda this: function(this, *args, **kwargs)))
 
     def __call__(self, function: Callable[Concatenate[Run, P], T]) -> Callable[P, T | None]:

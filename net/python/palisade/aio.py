@@ -32,6 +32,7 @@ from ._handles import (
     Default,
     Granted,
     Handle,
+    check_call,
     check_function,
     lock_fields,
     posing_as,
@@ -223,6 +224,7 @@ class Job(BaseJob):
     ) -> bool:
         """Awaits `function(run, ...)` unless the slot is done, and says whether it did."""
         check_function(function, is_async=True)
+        check_call(function, args, kwargs)
         return bool(await self._run(lambda this: function(this, *args, **kwargs)))
 
     def __call__(

@@ -1,5 +1,6 @@
 """Arguments, variables and files as people give them."""
 
+import asyncio
 import os
 import pickle
 import time
@@ -60,6 +61,10 @@ class Arguments(unittest.TestCase):
             ("palisade.aio", lambda: client.lock("k", advisory=True)(coroutine)),
             ("palisade.aio", lambda: client.once("k", slot="day")(coroutine)),
             ("first argument", lambda: client.once("k", slot="day")(lambda: None)),
+            ("first argument", lambda: client.once("k", slot="day").run(lambda: None)),
+            ("'path'", lambda: client.once("k", slot="day").run(lambda run, path: None)),
+            ("first argument", lambda: asyncio.run(palisade.aio.Client("a:1").once("k", slot="day").run(coroutine))),
+            ("lock.fence", lambda: palisade.Fence(client.lock("k", advisory=True))),
             ("str or bytes", lambda: client.register("k", 80)),
             ("key or prefix", client.watch),
         ]:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -69,10 +70,17 @@ func (ps *proxies) unanswered(ctx context.Context) error {
 // failures tells what is wrong with each proxy, for the end of a message.
 func (ps *proxies) failures() string {
 	var text strings.Builder
+	unreached := 0
 	for _, p := range ps.all {
 		if err := p.failure.Load(); err != nil {
 			fmt.Fprintf(&text, "; %v: %s", p.address, strings.TrimPrefix((*err).Error(), "palisade: "))
+			if op := new(net.OpError); errors.As(*err, &op) && op.Op == "dial" {
+				unreached++
+			}
 		}
+	}
+	if unreached == len(ps.all) {
+		text.WriteString(". Start `palisade dev`, or set PALISADE_URL")
 	}
 	return text.String()
 }

@@ -158,6 +158,15 @@ func TestASilentProxyIsPassed(t *testing.T) {
 	equal(t, len(sound.got("/v1/locks/describe")), 1)
 }
 
+func TestTheErrorSaysWhatToDoIfNothingListens(t *testing.T) {
+	client := connect(t, Config{URL: "unix:" + filepath.Join(t.TempDir(), "s")})
+	short, cancel := context.WithTimeout(background, time.Second)
+	defer cancel()
+	_, err := client.Describe(short, "k")
+	is(t, err, ErrUnavailable)
+	says(t, err, "PALISADE_URL")
+}
+
 func TestAPortThatIsNotTheAPIIsNamedAtOnce(t *testing.T) {
 	m, elsewhere := newMock(t), newMock(t)
 	client := connect(t, Config{URL: m.URL})

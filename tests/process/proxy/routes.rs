@@ -57,6 +57,9 @@ pub(super) fn sessions_are_opened_renewed_and_closed(cluster: &Cluster, both: &B
         both.twice("/v1/sessions/renew-many", json!({"sessions": []})),
         json!({"failed": [], "lost": []})
     );
+    let renewed = |sessions| both.twice("/v1/sessions/renew-many", json!({"sessions": sessions}));
+    includes(&renewed([session, session]), json!({"failed": []}));
+    includes(&renewed([session, &forged]), json!({"failed": [{"session_id": id, "code": "not_allowed"}]}));
     assert_eq!(both.twice("/v1/release", json!({"session": session, "ticket": 7}))["outcome"], "forced");
     assert_eq!(both.twice("/v1/sessions/renew", json!({"session": session})), json!({"lost_tickets": []}));
 

@@ -1,10 +1,10 @@
 //! Opens, renews and closes sessions. The proxy passes life on and makes none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_client::upstream::Renewal;
 use palisade_types::limits::{TTL_MAX, TTL_MIN};
-use palisade_types::{Reply, SessionToken};
+use palisade_types::{Refusal, Reply, SessionId, SessionToken};
 use palisade_wire::{RENEW_SESSIONS_MAX, Request};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -144,8 +144,12 @@ async fn renew_many(call: Call, RenewMany { sessions }: RenewMany) -> Result<Jso
             format!("it has {} sessions: send at most {RENEW_SESSIONS_MAX} in one request", sessions.len());
         return Err(Problem::bad_field("sessions", why));
     }
-    let renewal = call.entry.upstream.renew(sessions.into_iter().map(|session| session.0).collect());
-    let Renewal { refused, lost } = renewal.await.map_err(|failure| call.entry.problem(failure))?;
+    let mut sessions: Vec<_> = sessions.into_iter().map(|session| session.0).collect();
+    let ambiguous = take_ambiguous(&mut sessions);
+    let renewal = call.entry.upstream.renew(sessions);
+    let Renewal { mut refused, lost } = renewal.await.map_err(|failure| call.entry.problem(failure))?;
+    refused
+        .extend(ambiguous.into_iter().map(|id| (id, Refusal::not_allowed("it is named with two secrets"))));
     let failed = refused.into_iter().map(|(id, refusal)| match Problem::from(refusal) {
         Problem { code: code @ (Code::SessionEnded | Code::NotAllowed), facts, .. } => {
             Ok(Failed { session_id: SessionName(id), code, cause: facts.cause })
@@ -156,6 +160,16 @@ async fn renew_many(call: Call, RenewMany { sessions }: RenewMany) -> Result<Jso
     lost.into_iter().for_each(|(id, ticket)| by_session.entry(id).or_default().push(ticket.0));
     let lost = by_session.into_iter().map(|(id, tickets)| Lost { session_id: SessionName(id), tickets });
     Ok(Json(RenewedMany { failed: failed.collect::<Result<_, _>>()?, lost: lost.collect() }))
+}
+
+/// Takes out the sessions that are named with two secrets: the answer could not say which of them was right.
+fn take_ambiguous(sessions: &mut Vec<(SessionToken, SessionId)>) -> BTreeSet<SessionId> {
+    sessions.sort_unstable_by_key(|(token, id)| (*id, *token));
+    sessions.dedup();
+    let ambiguous: BTreeSet<_> =
+        sessions.windows(2).filter(|pair| pair[0].1 == pair[1].1).map(|pair| pair[0].1).collect();
+    sessions.retain(|(_, id)| !ambiguous.contains(id));
+    ambiguous
 }
 
 /// Closes a session, unless it has ended.

@@ -124,7 +124,10 @@ impl Http {
     fn at(endpoint: &str) -> Http {
         let own = endpoint.rsplit_once(':').and_then(|(host, port)| {
             let port = port.parse::<u16>().ok()?.checked_sub(ADMIN_PORT_OFFSET).filter(|port| *port > 0)?;
-            Some(format!(": clients connect to the port {ADMIN_PORT_OFFSET} below it, {host}:{port}"))
+            Some(format!(
+                ", and so does its HTTP API: use the port of `listen`. If this is the administration port, that is \
+                 {host}:{port}"
+            ))
         });
         Http { instead: own }
     }

@@ -76,6 +76,8 @@ impl Answer for Events {
     fn respond(self) -> Response {
         let mut response = response(StatusCode::OK, EVENTS, self.0);
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        // By default nginx keeps events back until its buffer is full.
+        response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
         response
     }
 

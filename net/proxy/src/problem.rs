@@ -207,7 +207,7 @@ impl Problem {
 
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Problem {
-        let (detail, none) = (refusal.to_string(), Facts::default());
+        let (detail, none) = (format!("{refusal}{}", remedy(&refusal)), Facts::default());
         let (code, facts) = match refusal {
             Refusal::Busy { retry_after_ms } => {
                 return Problem::busy_for(Duration::from_millis(retry_after_ms.into()), "the node is busy");
@@ -244,6 +244,19 @@ impl From<Refusal> for Problem {
     }
 }
 
+/// The next step, where a refusal does not name it.
+fn remedy(refusal: &Refusal) -> &'static str {
+    match (refusal, refusal.limit_kind()) {
+        (_, Some(LimitKind::Sessions | LimitKind::Claims | LimitKind::StateBytes)) => {
+            "; an operator can raise it with `palisade limits`"
+        }
+        (Refusal::ClassMismatch { .. }, _) => {
+            "; use another key, or have this one retired with `palisade retire`"
+        }
+        _ => "",
+    }
+}
+
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Problem {
         match failure {
@@ -254,7 +267,10 @@ impl From<Failure> for Problem {
             ),
             Failure::Unauthenticated(why) => Problem::new(
                 Code::Unauthenticated,
-                format!("{why}; send a valid token as `Authorization: Bearer TOKEN`"),
+                format!(
+                    "send a valid token as `Authorization: Bearer TOKEN`; a caller's certificate does not count \
+                     here. The nodes told the proxy: {why}"
+                ),
             ),
             Failure::Overloaded => Problem::busy("too many requests wait for the cluster"),
         }

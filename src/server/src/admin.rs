@@ -102,6 +102,10 @@ fn router(cores: Cores) -> Router {
         .route("/readyz", get(readyz))
         .route("/status", get(status))
         .route("/metrics", get(render_metrics))
+        .fallback((
+            StatusCode::NOT_FOUND,
+            "this is the administration port of a node, and not its HTTP API\n",
+        ))
         .with_state(cores)
 }
 

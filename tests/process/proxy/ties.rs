@@ -30,6 +30,11 @@ pub(super) fn a_killed_caller_loses_its_lock(cluster: &Cluster) {
     let proxy = Proxy::start(cluster, "a", "");
     let session = proxy.holder("tied");
     proxy.post(TIE, &json!({"session": session})).is(403, "not_allowed");
+    for mark in
+        ["Connection: Close", "Via: 1.1 relay", "Forwarded: for=192.0.2.1", "X-Forwarded-For: 192.0.2.1"]
+    {
+        proxy.unix().with(mark).post(TIE, &json!({"session": session})).is(403, "not_allowed");
+    }
     let socket = tie(&proxy, &session).stream.into_inner();
     // Neither the end of its input nor the end of one of its two owners is the death of the caller.
     socket.shutdown(Shutdown::Write).expect("a half close");

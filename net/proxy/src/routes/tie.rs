@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::channel::Channel;
@@ -49,6 +49,11 @@ impl Answer for Tied {
 async fn tie(call: Call, OneSession { session }: OneSession) -> Result<Tied, Problem> {
     let over_tcp = "over TCP a close proves no death: tie the session on the Unix socket of a proxy";
     let socket = call.serving.link.unix_socket().ok_or_else(|| Problem::new(Code::NotAllowed, over_tcp))?;
+    if is_relayed(&call.headers) {
+        let why = "this request seems to come through a web server, whose close proves no death: connect to the \
+                   socket itself, without `Connection: close` and headers of forwarding";
+        return Err(Problem::new(Code::NotAllowed, why));
+    }
     let socket = socket
         .map_err(|error| Problem::busy(format_args!("the proxy cannot watch the connection ({error})")))?;
     // With its second descriptor it counts twice.
@@ -73,6 +78,14 @@ async fn tie(call: Call, OneSession { session }: OneSession) -> Result<Tied, Pro
         drop((line, counted));
     });
     Ok(Tied(Body::new(body)))
+}
+
+/// Whether a request bears the marks that web servers leave on what they pass on. nginx by default leaves only the last.
+fn is_relayed(headers: &HeaderMap) -> bool {
+    ["via", "forwarded", "x-forwarded-for"].iter().any(|name| headers.contains_key(*name))
+        || headers
+            .get(header::CONNECTION)
+            .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"close"))
 }
 
 /// Completes when every process that had the other end has closed it.

@@ -200,19 +200,41 @@ func TestTLSTrustsTheGivenAuthoritiesAndCarriesTheToken(t *testing.T) {
 	equal(t, item.Value, "Bearer hush")
 }
 
-func TestATieIsMadeAgainAndOutlastsALoss(t *testing.T) {
+func socketMock(t *testing.T) (m *mock, url string) {
 	m, socket := unstartedMock(t), filepath.Join(t.TempDir(), "s")
 	listener, err := net.Listen("unix", socket)
 	check(t, err)
 	m.Listener.Close()
 	m.Listener = listener
 	m.Start()
+	return m, "unix:" + socket
+}
+
+func TestNoProxyKeepsTheNextFromTying(t *testing.T) {
+	accept := func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintln(w, "{}")
+		w.(http.Flusher).Flush()
+		silence(w, r)
+	}
+	// One that has tied may be paused when the process dies.
+	for _, answer := range []http.HandlerFunc{silence, accept, hangUp, problem(503, "unavailable", "")} {
+		first, firstURL := socketMock(t)
+		next, nextURL := socketMock(t)
+		first.will("/v1/sessions/tie", answer)
+		next.will("/v1/sessions/tie", accept)
+		lock(t, connect(t, Config{URL: firstURL + "," + nextURL, Tied: true}), "k")
+		equal(t, <-next.got("/v1/sessions/tie"), <-first.got("/v1/sessions/tie"))
+	}
+}
+
+func TestATieIsMadeAgainAndOutlastsALoss(t *testing.T) {
+	m, url := socketMock(t)
 	tie := make(chan context.Context, 1)
 	m.will("/v1/sessions/tie", reply(200, "{}\n"), func(w http.ResponseWriter, r *http.Request) {
 		tie <- r.Context()
 		silence(w, r)
 	})
-	client := connect(t, Config{URL: "unix:" + socket, Tied: true})
+	client := connect(t, Config{URL: url, Tied: true})
 	suspend := suspender(client)
 	held := lock(t, client, "k")
 	tied := <-tie

@@ -170,38 +170,44 @@ func (s *session) close() error {
 }
 
 // awaitTie begins to tie the session, and gives that a moment, so that a crash right after the first grant is covered.
+// A tie is never closed for being late, so every proxy on a Unix socket gets one, and the first counts.
 func (s *session) awaitTie() {
 	ctx, settled := context.WithTimeout(s.ctx, answerTime)
 	defer settled()
-	s.client.spawn(func() { s.tie(settled) })
+	// The connections outlast a loss, because the work under the locks may still be stopping.
+	ties, hangUp := context.WithCancel(s.client.ties)
+	s.client.spawn(func() {
+		<-s.ctx.Done()
+		sleep(ties, 2*s.client.ttl)
+		hangUp()
+	})
+	sockets := s.client.proxies.sockets()
+	var failures atomic.Int64
+	for _, p := range sockets {
+		failed := sync.OnceFunc(func() {
+			if failures.Add(1) == int64(len(sockets)) {
+				settled()
+			}
+		})
+		s.client.spawn(func() { s.tie(ties, p, settled, failed) })
+	}
 	<-ctx.Done()
 }
 
 // tie keeps a connection open whose end closes the session.
-func (s *session) tie(settled func()) {
-	// The connection outlasts a loss, because the work under the locks may still be stopping.
-	ctx, hangUp := context.WithCancel(s.client.ties)
-	s.client.spawn(func() {
-		<-s.ctx.Done()
-		sleep(ctx, 2*s.client.ttl)
-		hangUp()
-	})
+func (s *session) tie(ctx context.Context, p *proxy, tied, failed func()) {
 	body, _ := fields{"session": s.handle}.encode()
 	for round := 0; s.ctx.Err() == nil; round++ {
-		for _, p := range s.client.proxies.sockets() {
-			stream, err := p.send(ctx, p.calls, "/v1/sessions/tie", body)
-			if err == nil {
-				settled()
-				_, _ = io.Copy(io.Discard, stream)
-				stream.Close()
-				round = 0
-				break
-			}
-			if errors.Is(err, ErrLost) || (isFinal(err) && !s.isOpen()) {
-				s.end(err)
-			}
+		if stream, err := p.send(ctx, p.calls, "/v1/sessions/tie", body); err == nil {
+			tied()
+			_, _ = io.Copy(io.Discard, stream)
+			stream.Close()
+			round = 0
+		} else if errors.Is(err, ErrLost) || (isFinal(err) && !s.isOpen()) {
+			s.end(err)
+		} else {
+			failed()
 		}
-		settled()
 		pause(s.ctx, round)
 	}
 }

@@ -189,15 +189,22 @@ func TestTLSTrustsTheGivenAuthoritiesAndCarriesTheToken(t *testing.T) {
 	_, err := connect(t, Config{URL: m.URL}).Get(background, "k")
 	says(t, err, "PALISADE_AUTHORITIES")
 
-	m.will("/v1/keys/get", func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprintf(w, `{"item":{"value":%q}}`, r.Header.Get("Authorization"))
-	})
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: m.Certificate().Raw})
-	t.Setenv("PALISADE_AUTHORITIES", writeFile(t, "\ufeff"+string(certificate)))
-	t.Setenv("PALISADE_TOKEN_FILE", writeFile(t, "hush\n"))
-	item, err := connect(t, Config{URL: m.URL}).Get(background, "k")
-	check(t, err)
-	equal(t, item.Value, "Bearer hush")
+	for _, save := range []func(string) string{
+		func(text string) string { return text },
+		func(text string) string { return "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n") },
+		func(text string) string { return "\ufeff\n\ufeff" + text },
+		func(text string) string { return "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00" },
+	} {
+		m.will("/v1/keys/get", func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprintf(w, `{"item":{"value":%q}}`, r.Header.Get("Authorization"))
+		})
+		t.Setenv("PALISADE_AUTHORITIES", writeFile(t, save(string(certificate))))
+		t.Setenv("PALISADE_TOKEN_FILE", writeFile(t, save("hush\n")))
+		item, err := connect(t, Config{URL: m.URL}).Get(background, "k")
+		check(t, err)
+		equal(t, item.Value, "Bearer hush")
+	}
 }
 
 func socketMock(t *testing.T) (m *mock, url string) {

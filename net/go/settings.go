@@ -3,6 +3,7 @@ package palisade
 import (
 	"cmp"
 	"crypto/x509"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"unicode/utf16"
 )
 
 const defaultURL = "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703"
@@ -83,17 +85,32 @@ func trim(text string) string {
 	return strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
 }
 
+// readText reads a file as the command line does: PowerShell's > writes UTF-16, and cat leaves byte order marks in the
+// middle.
+func readText(file string) (string, error) {
+	saved, err := os.ReadFile(file)
+	text := string(saved)
+	if strings.HasPrefix(text, "\xff\xfe") {
+		units := make([]uint16, len(saved)/2)
+		for i := range units {
+			units[i] = binary.LittleEndian.Uint16(saved[2*i:])
+		}
+		text = string(utf16.Decode(units))
+	}
+	return strings.ReplaceAll(text, "\ufeff", ""), err
+}
+
 // readAuthorities returns nil, which stands for those of the system, if there is no file.
 func readAuthorities(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
-	pem, err := os.ReadFile(file)
+	pem, err := readText(file)
 	if err != nil {
 		return nil, fmt.Errorf("palisade: cannot read the authorities: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM([]byte(trim(string(pem)))) {
+	if !pool.AppendCertsFromPEM([]byte(trim(pem))) {
 		return nil, fmt.Errorf("palisade: %s holds no certificate: give a PEM file such as ca.crt", file)
 	}
 	return pool, nil
@@ -125,11 +142,11 @@ func (t *token) read() error {
 	if t.file == "" {
 		return nil
 	}
-	text, err := os.ReadFile(t.file)
+	text, err := readText(t.file)
 	if err != nil {
 		return fmt.Errorf("palisade: cannot read the token: %w", err)
 	}
-	if err := t.accept(string(text)); err != nil {
+	if err := t.accept(text); err != nil {
 		return fmt.Errorf("%w: see %s", err, t.file)
 	}
 	return nil

@@ -124,9 +124,11 @@ function readAuthorities(path: string): string {
   return pem;
 }
 
+/** As the command line reads it: PowerShell's `>` writes UTF-16, and `cat` leaves byte order marks in the middle. */
 function readFile(path: string, what: string): string {
   try {
-    return readFileSync(path, "utf8");
+    const saved = readFileSync(path);
+    return saved.toString(saved[0] === 0xff && saved[1] === 0xfe ? "utf16le" : "utf8").replaceAll("\ufeff", "");
   } catch (error) {
     throw misconfigured(`cannot read ${what}: ${(error as Error).message}`);
   }

@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
 import { Client } from "palisade-client";
 
-import { parseUrls } from "../dist/settings.js";
+import { parseUrls, resolveSettings } from "../dist/settings.js";
 import { ADVISORY, clientOf, folder, mock } from "./support.mjs";
 
 test("URLs are taken as people type them", () => {
@@ -60,10 +61,19 @@ test("the token's file is read as editors save it, and again when it changes", a
     ["", "one"],
     ["a\nb: c", "one"],
     ["two\n", "two"],
+    [Buffer.from("\ufeffthree\r\n", "utf16le"), "three"],
   ]) {
     writeFileSync(tokenFile, saved);
     await client.get("k");
     assert.equal(proxy.seen.at(-1).headers.authorization, `Bearer ${sent}`);
+  }
+});
+
+test("the authorities are read as editors save and join them", (t) => {
+  const [pem, authorities] = ["-----BEGIN CERTIFICATE-----\n", join(folder(t), "ca.crt")];
+  for (const encoding of ["utf8", "utf16le"]) {
+    writeFileSync(authorities, `\ufeff${pem}`.repeat(2), encoding);
+    assert.equal(resolveSettings({ authorities }).authorities, pem.repeat(2));
   }
 });
 

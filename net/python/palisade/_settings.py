@@ -74,6 +74,13 @@ def _authorization(token: str, source: str) -> str:
     return f"Authorization: Bearer {token}\r\n"
 
 
+def _text(path: Path, size: int = -1) -> str:
+    """As the command line reads it: PowerShell's `>` writes UTF-16, and `cat` leaves byte order marks in the middle."""
+    with open(path, "rb") as file:
+        saved = file.read(size)
+    return saved.decode("utf-16" if saved.startswith(b"\xff\xfe") else "utf-8", "replace").replace("\ufeff", "")
+
+
 class _TokenFile:
     def __init__(self, path: Path) -> None:
         self._path = os.path.abspath(os.path.expanduser(path))
@@ -88,8 +95,7 @@ class _TokenFile:
         stat = os.stat(self._path)
         version = (stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns)
         if version != self._version:
-            with open(self._path, encoding="utf-8", errors="replace") as file:
-                self._header = _authorization(file.read(8192), f"the content of {self._path}")
+            self._header = _authorization(_text(self._path, 8192), f"the content of {self._path}")
             self._version = version
 
     def header(self) -> str:
@@ -107,8 +113,7 @@ def _tls(authorities: Path | None) -> SSLContext:
         context.load_default_certs()
         return context
     try:
-        with open(os.path.expanduser(authorities), encoding="ascii", errors="ignore") as file:
-            context.load_verify_locations(cadata=file.read())
+        context.load_verify_locations(cadata=_text(os.path.expanduser(authorities)).encode("ascii", "ignore").decode())
     except (OSError, ValueError) as error:
         raise ValueError(f"cannot read PEM certificates of authorities from {authorities}: {error}") from None
     return context

@@ -96,6 +96,13 @@ class Transport(Programs, unittest.TestCase):
             client.get("k")
         self.assertEqual([head["Authorization"] for head in server.heads], ["Bearer first"] * 2 + ["Bearer second"])
 
+    def test_a_token_file_is_read_as_editors_save_it(self):
+        server, file = Server(self, item), self.folder() / "token"
+        for text, encoding in [("t", "utf-8"), ("\ufeff\n\ufefft\n", "utf-8"), ("\ufefft\r\n", "utf-16-le")]:
+            file.write_bytes(text.encode(encoding))
+            palisade.Client(server.url, token_file=file).get("k")
+            self.assertEqual(server.heads[-1]["Authorization"], "Bearer t")
+
     def test_tls_checks_authority_and_name_and_carries_large_bodies(self):
         if not shutil.which("openssl"):
             skip("openssl is not installed")
@@ -108,6 +115,9 @@ class Transport(Programs, unittest.TestCase):
         by_name, large = by_address.replace("127.0.0.1", "localhost"), "x" * 5_000_000
         self.assertTrue(palisade.Client(by_name, authorities=folder / "crt").get(large) == large)
         self.assertTrue(asyncio.run(palisade.aio.Client(by_name, authorities=folder / "crt").get(large)) == large)
+        for start, encoding in [("# für uns\n", "utf-8"), ("\ufeff\n\ufeff", "utf-8"), ("\ufeff", "utf-16-le")]:
+            (folder / "saved").write_text(start + (folder / "crt").read_text(), encoding, newline="\r\n")
+            self.assertEqual(palisade.Client(by_name, authorities=folder / "saved").get("k"), "k")
         for client in (palisade.Client(by_name), palisade.Client(by_address, authorities=folder / "crt")):
             with self.assertRaisesRegex(palisade.Unavailable, "not trusted"):
                 client.get("k")

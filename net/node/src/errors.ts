@@ -27,7 +27,7 @@ export class BusyError extends PalisadeError {
 }
 
 const LOSSES: Record<LostReason, string> = {
-  deadline_passed: "no renewal was confirmed in time: the cluster was out of reach, or this process stood still",
+  deadline_passed: "no renewal was confirmed in time: they failed, or this process stood still",
   forced: "an operator has released it by force",
   released: "it was released",
   closed: "its session was closed",
@@ -46,7 +46,8 @@ export class LostError extends PalisadeError {
     readonly reason: LostReason,
     options?: ErrorOptions,
   ) {
-    super("lost", `the claim is lost, because ${LOSSES[reason] ?? reason}`, options);
+    const cause = options?.cause instanceof Error ? `. The last try: ${options.cause.message}` : "";
+    super("lost", `the claim is lost, because ${LOSSES[reason] ?? reason}${cause}`, options);
   }
 }
 

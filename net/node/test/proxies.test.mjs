@@ -115,6 +115,23 @@ test("no write overtakes one that nobody waits for any more", async (t) => {
   ]);
 });
 
+test("a loss says why the renewals have failed", async (t) => {
+  if (process.platform !== "linux") return t.skip("SKIPPED: only on Linux does the uptime tell of a suspend");
+  const suspend = (seconds, uptime = os.uptime) => void (os.uptime = () => uptime() + seconds);
+  for (const [status, code] of [
+    [401, "unauthenticated"],
+    [403, "not_allowed"],
+    [503, "unavailable"],
+  ]) {
+    const proxy = await mock(t, { "sessions/renew": () => ({ status, code, detail: "the reason" }) });
+    const lock = await clientOf(t, { url: proxy.url, ttlMs: 600_000 }).lock("k", ADVISORY);
+    suspend(300);
+    while (proxy.bodies("sessions/renew").length < 2) await once(proxy, "sessions/renew");
+    suspend(300);
+    assert.throws(() => lock.check(), { reason: "deadline_passed", message: /the reason/ });
+  }
+});
+
 test("a tie is made again when its proxy ends it, and outlasts a loss", async (t) => {
   const ties = [];
   const tie = (_, response) => void (ties.push(response) === 1 ? response.end("{}\n") : response.write("{}\n"));

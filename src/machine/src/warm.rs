@@ -8,7 +8,7 @@
 use alloc::sync::Arc;
 use core::hint::black_box;
 
-use palisade_types::{LogIndex, Name, Ticket};
+use palisade_types::{LogIndex, Name, SessionId, SessionToken, Ticket};
 
 use crate::command::CommandRef;
 use crate::locks::Lock;
@@ -75,6 +75,17 @@ impl Machine {
             self.warm_releases(&releases);
         }
         count
+    }
+
+    /// The same for sessions whose tokens are about to be checked.
+    pub fn warm_tokens(&self, sessions: &[(SessionToken, SessionId)]) {
+        for chunk in sessions.chunks(AHEAD) {
+            let mut few = Few::new();
+            chunk.iter().for_each(|(_, session)| few.push(session.opened));
+            let records =
+                few.pass(|opened| self.sessions.guess(opened)).pass(|slot| self.sessions.records.get(slot));
+            records.touch(|session| session.map(|session| session.opened.0 ^ session.token.0 as u64));
+        }
     }
 
     fn warm_acquires(&self, acquires: &Few<(LogIndex, u64)>) {

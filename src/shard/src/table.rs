@@ -41,6 +41,12 @@ impl<K: Copy + Eq + Hash, V> Table<K, V> {
         self.entries.find_mut(self.hasher.hash_one(key), |entry| entry.0 == key).map(|entry| &mut entry.1)
     }
 
+    /// The value of the key if it is there, and perhaps another one: it finds the place without reading it.
+    #[inline]
+    pub(crate) fn guess(&self, key: K) -> Option<&V> {
+        self.entries.find(self.hasher.hash_one(key), |_| true).map(|entry| &entry.1)
+    }
+
     /// Adds a key that is not there.
     pub(crate) fn insert(&mut self, key: K, value: V) {
         let Table { entries, hasher } = self;

@@ -14,6 +14,7 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::hint::black_box;
 use core::time::Duration;
 
 use palisade_machine::Remains;
@@ -193,6 +194,12 @@ impl Clocks {
             self.due.insert((c.deadline, session));
         }
         true
+    }
+
+    /// Fetches these clocks into the caches together, as [`palisade_machine::Machine::warm`] does with its records.
+    pub(crate) fn warm(&self, sessions: impl Iterator<Item = SessionId>) {
+        let clocks: Vec<&Clock> = sessions.filter_map(|session| self.clocks.guess(session)).collect();
+        black_box(clocks.iter().fold(0, |sum, c| sum ^ c.deadline.0 ^ u64::from(c.roams)));
     }
 
     /// [`Clocks::renewal_arrived`], for one that came with the session's token.

@@ -202,7 +202,9 @@ impl Lead {
     ) -> Vec<((SessionToken, SessionId), Refusal)> {
         let (conn, mut others) = (renewals.conn, Vec::new());
         let caller = Arc::clone(replica.clients.caller(conn));
-        // A pass for each table: in a short loop the CPU waits for the memory of several sessions at once.
+        // Nearly all the time of a renewal is spent waiting for memory.
+        replica.machine.warm_tokens(&sessions);
+        self.clocks.warm(sessions.iter().map(|(_, session)| *session));
         sessions.retain(|&(token, session)| match tie(replica, &caller, token, session) {
             Ok(Tie::Same) => true,
             Ok(Tie::Changed) => {

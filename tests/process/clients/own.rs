@@ -97,6 +97,7 @@ fn the_node_package_installs_into_an_empty_project() {
         let clone = tempfile::tempdir().unwrap();
         succeeds(command(&in_tree("."), "git clone -q .").arg(clone.path()));
         std::os::unix::fs::symlink(in_tree("node_modules"), clone.path().join("node_modules")).unwrap();
+        succeeds(&mut command(clone.path(), "npm run prepare"));
         passes(&mut command(clone.path(), "npm run test:package"));
     }
 }

@@ -9,11 +9,13 @@ mod renewals;
 mod sessions;
 mod watchers;
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 
-use crate::cluster::{Cluster, Launch};
+use crate::cluster::{Cluster, Launch, READY_TIME};
 use crate::error::{BenchError, Result};
-use crate::process::descriptors;
+use crate::process::{descriptors, poll};
 use crate::report::Report;
 
 #[derive(Args, Clone, Debug)]
@@ -69,6 +71,8 @@ async fn gather<T: 'static>(mut tasks: tokio::task::JoinSet<Result<T>>) -> Resul
     Ok(results)
 }
 
+/// A node's metrics may say a moment later than its hello that it leads.
 fn leader(cluster: &Cluster) -> Result<usize> {
-    cluster.leader().ok_or_else(|| BenchError::NoLeader(cluster.endpoints()))
+    poll(READY_TIME, Duration::from_millis(10), || cluster.leader())
+        .ok_or_else(|| BenchError::NoLeader(cluster.endpoints()))
 }

@@ -255,6 +255,11 @@ impl Clocks {
     pub(crate) fn take_due(&mut self, now: Time, most: usize) -> Vec<Suspect> {
         let now = self.session_time(now);
         let mut due = Vec::new();
+        if self.due.first().is_some_and(|(at, _)| *at <= now) {
+            self.warm(
+                self.due.iter().take_while(|(at, _)| *at <= now).take(most).map(|(_, session)| *session),
+            );
+        }
         for _ in 0..most {
             let Some(&(at, session)) = self.due.first() else { break };
             if at > now {

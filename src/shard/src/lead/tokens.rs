@@ -260,6 +260,7 @@ impl Lead {
         }
         let Renewals { conn, id, arrived, accepted, mut refused, .. } = *renewals;
         let mut lost = Vec::new();
+        self.clocks.warm(accepted.iter().copied());
         for session in accepted {
             if !self.clocks.renew_roaming(session, arrived) {
                 let ended = replica.machine.ended(session);

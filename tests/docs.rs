@@ -132,7 +132,11 @@ fn every_page_is_in_a_table_of_contents() {
         if page.starts_with("internals") {
             assert!(development.contains(&format!("]({link}) |")), "docs/development.md lacks {link}");
         } else {
-            assert!(readme.contains(&format!("](docs/{link}) |")), "README.md lacks {link}");
+            let mut first_cells = readme.lines().filter_map(|line| line.strip_prefix('|')?.split('|').next());
+            assert!(
+                first_cells.any(|cell| cell.contains(&format!("](docs/{link})"))),
+                "README.md lacks {link}"
+            );
         }
     }
 }
@@ -194,7 +198,7 @@ fn every_key_of_the_configuration_has_its_row_with_its_default() {
         assert!(page.contains(&format!("\n| `{key}` | {default} |")), "`{key}` with its default {default}");
         keys += 1;
     }
-    assert_eq!(keys, 34);
+    assert_eq!(keys, 35);
     assert!(page.contains("\n| `[peers]` | required |"));
 }
 

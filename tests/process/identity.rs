@@ -30,6 +30,8 @@ fn serves(cluster: &Cluster, nodes: &[u16]) {
     let mut command = cluster.command(["lock", "--advisory", "k", "--", "true"]);
     let lock = command.env("PALISADE_ENDPOINTS", endpoints.join(",")).status();
     assert!(lock.expect("it runs").success(), "{}", cluster.logs());
+    // The others may have granted it before a node that was just started listens.
+    nodes.iter().for_each(|node| cluster.until_listening(*node));
     let index = |node: &u16, which: &str| cluster.metric(*node, which);
     let most = nodes.iter().map(|n| index(n, "palisade_applied_index")).max().expect("some nodes");
     let reached = |which: &str| nodes.iter().all(|n| index(n, which) >= most);

@@ -402,6 +402,11 @@ impl Cluster {
         (1..=3).map(|n| self.endpoint(n)).collect()
     }
 
+    /// Waits until a node's administration port takes connections.
+    pub(crate) fn until_listening(&self, node: u16) {
+        until("it listens", || TcpStream::connect((Ipv4Addr::LOCALHOST, self.base + 100 + node)).ok());
+    }
+
     /// What a node's administration port answers, status and all.
     pub(crate) fn ask(&self, node: u16, path: &str) -> String {
         let mut stream =

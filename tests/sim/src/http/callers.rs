@@ -91,6 +91,8 @@ impl Session {
             let request = Request::WithToken { token, request: Box::new(request) };
             (need, Question::Call(request, wait), wait + Duration::from_secs(5))
         };
+        // The lease runs from the first try of the open, so that is given no longer than a renewal.
+        let patience = (self.deadline().since(local) / 3).min(Duration::from_secs(3));
         let Some(session) = self.id else {
             let open = Request::OpenSession {
                 token,
@@ -98,12 +100,12 @@ impl Session {
                 owner: None,
                 incarnation: None,
             };
-            return vec![call(Need::Open, open, Duration::ZERO)];
+            let (need, question, _) = call(Need::Open, open, Duration::ZERO);
+            return vec![(need, question, patience)];
         };
         if self.is_closing {
             return vec![call(Need::Close, Request::CloseSession { session }, Duration::ZERO)];
         }
-        let patience = (self.deadline().since(local) / 3).min(Duration::from_secs(3));
         let renewal = (local >= self.counts_from + ttl / 3).then_some((
             Need::Renewal,
             Question::Renew(token, session),

@@ -19,6 +19,7 @@ pub mod fence;
 pub mod happened;
 pub mod hard_state;
 pub mod hash;
+pub mod health;
 pub mod ids;
 pub mod lease_clock;
 mod limit_kind;

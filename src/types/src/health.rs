@@ -1,7 +1,6 @@
 //! A node's verdict: can this node, and this cluster, serve a client now?
 
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::fmt;
 
 /// The verdict of one node. Of the cluster its leader knows most.

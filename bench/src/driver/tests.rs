@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use palisade_types::{
     Cause, Epoch, Fence, Key, LogIndex, OperatorAct, Outcome as End, Refusal, Reply, RequestId, SessionId,
-    ShardId, Ticket,
+    ShardId, Term, Ticket,
 };
 use palisade_wire::{Frames, Push, Request, Wait, encode_reply};
 
@@ -297,7 +297,7 @@ fn a_grant_that_comes_after_the_lease_ran_out_is_not_judged() {
 #[test]
 fn without_survive_a_change_of_leader_ends_the_run() {
     let mut world = world(|_| ()).begun();
-    let lost = world.push(&Push::LeaderChanged { leader: None });
+    let lost = world.push(&Push::LeaderChanged { leader: None, term: Term(0) });
     assert!(matches!(lost, Err(BenchError::Lost(_))));
 }
 

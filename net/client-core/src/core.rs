@@ -331,10 +331,13 @@ impl Core {
                     self.lose_session(*handle, &LostReason::Ended(cause));
                 }
             }
-            Push::LeaderChanged { leader } => self.leader_changed(now, leader),
+            Push::LeaderChanged { leader, .. } => self.leader_changed(now, leader),
             Push::MembersChanged { members } => self.endpoints.set_members(members),
-            // Watches have connections of their own.
-            Push::Events { .. } | Push::Progress { .. } | Push::WatchEnded { .. } => {}
+            // Watches and standbys have connections of their own.
+            Push::Dismissed { .. }
+            | Push::Events { .. }
+            | Push::Progress { .. }
+            | Push::WatchEnded { .. } => {}
         }
     }
 

@@ -296,7 +296,7 @@ impl Upstream {
                 Incoming::Reply(request, reply, signature) => {
                     self.reply(now, request.what, reply, signature)?
                 }
-                Incoming::Push(Push::LeaderChanged { leader }, _) => self.leader_changed(now, leader),
+                Incoming::Push(Push::LeaderChanged { leader, .. }, _) => self.leader_changed(now, leader),
                 Incoming::Push(Push::MembersChanged { members }, _) => self.endpoints.set_members(members),
                 Incoming::Push(push, signature) => self.claim_pushed(push, signature),
             }

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use palisade_client_core::{AcquireSpec, ClaimId, Event, LinkId, SessionHandle, SessionSpec};
-use palisade_types::{Class, Fence, NodeId, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Ticket};
+use palisade_types::{
+    Class, Fence, NodeId, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Term, Ticket,
+};
 use palisade_wire::{Push, Request, VERSION_ERRANDS, Wait};
 
 use crate::kit::server::{Server, State};
@@ -167,7 +169,7 @@ impl Chaos {
     fn tell(&mut self, leader: Option<u32>) {
         if self.w.link.is_some() {
             self.attached.clear();
-            self.w.push(Push::LeaderChanged { leader: leader.map(NodeId) });
+            self.w.push(Push::LeaderChanged { leader: leader.map(NodeId), term: Term(0) });
         }
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{CallRequest, Core, CoreConfig, Event, LinkError, Query, ReadFrom};
-use palisade_types::{LogIndex, Name, NodeId, OperatorAct, Refusal, Time};
+use palisade_types::{LogIndex, Name, NodeId, OperatorAct, Refusal, Term, Time};
 use palisade_wire::{Errand, Push, RefusedReason, Request, Wait};
 
 use crate::kit::{World, endpoint, leader_dies, refused, renewed, session_id};
@@ -19,7 +19,7 @@ fn read(from: ReadFrom) -> CallRequest {
 }
 
 fn leads(leader: Option<u32>) -> Push {
-    Push::LeaderChanged { leader: leader.map(NodeId) }
+    Push::LeaderChanged { leader: leader.map(NodeId), term: Term(0) }
 }
 
 #[test]

@@ -9,7 +9,8 @@ use palisade_client_core::{
     WatchesAction,
 };
 use palisade_types::{
-    ClusterId, ClusterIdentity, Cursor, LimitKind, LogIndex, NodeId, Refusal, Reply, Selector, ShardId, Time,
+    ClusterId, ClusterIdentity, Cursor, LimitKind, LogIndex, NodeId, Refusal, Reply, Selector, ShardId, Term,
+    Time,
 };
 use palisade_wire::{Frames, Kind, Member, Push, Request, ServerHello, WatchEnd, encode_reply};
 
@@ -108,6 +109,7 @@ impl World {
             frame_bytes_max: 1 << 20,
             inflight_max: INFLIGHT_MAX as u32,
             election_timeout_ms: 1_000,
+            term: Term(0),
         }
     }
 

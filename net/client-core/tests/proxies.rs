@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client_core::{CallRequest, Core, CoreConfig, Event, Input, Query, ReadFrom};
 use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{LogIndex, NodeId, Refusal, Reply};
+use palisade_types::{LogIndex, NodeId, Refusal, Reply, Term};
 use palisade_wire::{HelloRefused, Push, RefusedReason, Request};
 
 use crate::kit::{World, endpoint, renewed, session_id};
@@ -85,11 +85,11 @@ fn who_was_met_behind_a_port_is_sought_there_again() {
     find(&mut w, 2, Inner::Dropped, |port| port);
     // All are known, once each has led.
     for leader in [1, 3, 2, 1, 3] {
-        w.push(Push::LeaderChanged { leader: Some(NodeId(leader)) });
+        w.push(Push::LeaderChanged { leader: Some(NodeId(leader)), term: Term(0) });
         find(&mut w, leader, Inner::Dropped, |port| port);
     }
     let dials = w.dials.len();
-    w.push(Push::LeaderChanged { leader: Some(NodeId(2)) });
+    w.push(Push::LeaderChanged { leader: Some(NodeId(2)), term: Term(0) });
     assert_eq!(find(&mut w, 2, Inner::Dropped, |port| port), Duration::ZERO);
     assert_eq!(w.dials.len(), dials + 1, "{:?}", w.dials);
 }

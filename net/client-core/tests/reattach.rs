@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{CallRequest, ClaimId, Core, CoreConfig, SessionHandle, WriteSpec};
-use palisade_types::{NodeId, SessionId};
+use palisade_types::{NodeId, SessionId, Term};
 use palisade_wire::{Push, Request, Wait};
 
 use crate::kit::{World, endpoint, key, leader_dies};
@@ -30,7 +30,7 @@ impl Holder {
     }
 
     fn elect(&mut self) {
-        self.w.push(Push::LeaderChanged { leader: Some(NodeId(self.node)) });
+        self.w.push(Push::LeaderChanged { leader: Some(NodeId(self.node)), term: Term(0) });
     }
 
     /// Milliseconds until its next request.
@@ -114,7 +114,7 @@ fn whoever_waits_for_an_answer_comes_at_once_whenever_it_has_asked() {
 fn a_node_that_is_deposed_meanwhile_is_not_asked() {
     let mut holder = Holder::new(1, TTL);
     holder.elect();
-    holder.w.push(Push::LeaderChanged { leader: None });
+    holder.w.push(Push::LeaderChanged { leader: None, term: Term(0) });
     holder.w.advance(600);
     holder.w.no_request();
     holder.elect();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{Event, Input, LostReason, SessionSpec, margin};
-use palisade_types::{Cause, NodeId, Refusal, Reply, SessionToken, Time};
+use palisade_types::{Cause, NodeId, Refusal, Reply, SessionToken, Term, Time};
 use palisade_wire::{Push, Request, Wait, encode_reply};
 
 use crate::kit::{World, refused, renewed, session_id, spec};
@@ -183,7 +183,7 @@ fn a_change_of_leader_is_followed_at_once_and_the_session_renewed_there() {
     let (handle, session) = w.open(TTL);
     w.advance(1_000);
     let changed = w.now;
-    w.push(Push::LeaderChanged { leader: Some(NodeId(3)) });
+    w.push(Push::LeaderChanged { leader: Some(NodeId(3)), term: Term(0) });
     assert_eq!(w.greet(Some(3)), 3);
     assert_eq!(w.now, changed);
     w.reattach(session, 30_000);
@@ -195,7 +195,7 @@ fn a_leader_elected_anew_is_renewed_at_without_a_new_connection() {
     let mut w = World::new();
     let (_, session) = w.open(TTL);
     w.advance(1_000);
-    w.push(Push::LeaderChanged { leader: Some(NodeId(1)) });
+    w.push(Push::LeaderChanged { leader: Some(NodeId(1)), term: Term(0) });
     let (_, request) = w.request();
     assert_eq!(request, Request::Renew { sessions: vec![session] });
 }

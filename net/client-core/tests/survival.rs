@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{Core, CoreConfig, Event};
-use palisade_types::{NodeId, Reply, Rng, Time};
+use palisade_types::{NodeId, Reply, Rng, Term, Time};
 use palisade_wire::{Push, Request};
 
 use crate::kit::{World, endpoint, renewed};
@@ -101,7 +101,7 @@ impl Cluster {
         if self.w.link.is_some() && self.w.version >= 4 && self.w.now >= self.elected.0 && !self.told {
             self.told = true;
             if let Some(leader) = leader {
-                self.w.push(Push::LeaderChanged { leader: Some(NodeId(leader)) });
+                self.w.push(Push::LeaderChanged { leader: Some(NodeId(leader)), term: Term(0) });
             }
         }
         while let Some((id, request)) = self.w.requests.pop_front() {

@@ -7,7 +7,7 @@ use palisade_client_core::upstream::{Action, Answer, CallId, Failure, PATIENCE, 
 use palisade_client_core::{CoreConfig, Input, LinkId};
 use palisade_types::{
     Cause, Class, Mode, NodeId, OnDeath, Outcome, Refusal, Reply, RequestId, Rng, SessionId, SessionToken,
-    Ticket, Time,
+    Term, Ticket, Time,
 };
 use palisade_wire::{Frames, Kind, Push, Request, ServerHello, VERSION_MAX, Wait, encode_reply};
 
@@ -219,7 +219,7 @@ fn what_is_unanswered_or_queued_is_asked_again_whichever_way_the_leader_is_lost(
         Proxy::cut,
         |p| {
             p.leader = Some(2);
-            p.push(&Push::LeaderChanged { leader: Some(NodeId(2)) });
+            p.push(&Push::LeaderChanged { leader: Some(NodeId(2)), term: Term(0) });
         },
         |p| {
             p.leader = Some(2);

@@ -10,7 +10,7 @@ use palisade_client_core::{
 };
 use palisade_types::{
     AnyEvent, ClusterId, ClusterIdentity, Cursor, Epoch, Event, Events, Happened, Key, LogIndex, NodeId,
-    Note, NoteEvent, Refusal, Reply, RequestId, Selector, SessionId, ShardId, Time, TransitionKind,
+    Note, NoteEvent, Refusal, Reply, RequestId, Selector, SessionId, ShardId, Term, Time, TransitionKind,
 };
 use palisade_wire::{
     Frames, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello, WatchEnd, encode_reply,
@@ -148,6 +148,7 @@ impl World {
             frame_bytes_max: 1 << 20,
             inflight_max: 10,
             election_timeout_ms: 1_000,
+            term: Term(0),
         };
         self.bytes(|out| hello.encode(out));
         self.asked.back().unwrap().1.clone()

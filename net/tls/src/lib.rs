@@ -44,7 +44,7 @@ pub use files::{FileError, Files, Problem, is_exposed};
 pub use member::{MEMBER_PROTOCOL, NODE_URI, NotMember, check_member, member_config};
 pub use reload::{RELOAD_INTERVAL, Reloading};
 pub use rustls;
-pub use sniff::{ANSWER_START, is_tls};
+pub use sniff::{ANSWER_START, STANDBY_PROTOCOL, is_tls};
 pub use token::{TOKEN_BYTES_MAX, Token, TokenHash, Tokens, token_name};
 
 /// The trusted authorities in a directory of credentials. The names are those of a Kubernetes secret.

@@ -2,6 +2,8 @@
 
 /// How every ServerHello begins (RFC 8446, 5.1). A busy node sends these bytes ahead, one by one, as signs of life.
 pub const ANSWER_START: [u8; 3] = [0x16, 0x03, 0x03];
+/// A client offers this application protocol when it dials a standby, whose handshake then waits for the others.
+pub const STANDBY_PROTOCOL: &[u8] = b"palisade-standby";
 
 /// Whether a connection that begins with these bytes speaks TLS. `None` until enough have arrived: a plain hello of
 /// 790 bytes begins with the same two.

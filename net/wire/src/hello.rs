@@ -31,6 +31,8 @@ pub const VERSION_NOTES: u16 = 5;
 pub const VERSION_ACCESS: u16 = 6;
 /// From this version on a refusal gives the kind of a limit, and that a right is missing, as numbers.
 pub const VERSION_LIMIT_KINDS: u16 = 7;
+/// From this version on there are standbys, and clients say that they do not reach the leader.
+pub const VERSION_STANDBYS: u16 = 7;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 
@@ -66,6 +68,8 @@ pub enum Errand {
     },
     /// An operator looks after the cluster.
     Operate,
+    /// It is served elsewhere, and wants a standby here. A node before [`VERSION_STANDBYS`] reads this as a visit.
+    StandBy,
 }
 
 /// A node and where it listens.
@@ -98,6 +102,8 @@ pub struct ServerHello {
     /// The lower bound of the election timeout, in milliseconds: a TTL below three of them may not
     /// outlast a failover.
     pub election_timeout_ms: u32,
+    /// The node's term. 0 before [`VERSION_STANDBYS`].
+    pub term: Term,
 }
 
 /// A peer's first frame, and the answer to it.
@@ -276,6 +282,9 @@ impl ClientHello {
     }
 }
 
+/// Behind the errand of a visit: it is a standby.
+const STANDS_BY: u8 = 1;
+
 fn put_errand(w: &mut Writer<'_>, errand: Errand) {
     match errand {
         Errand::Visit => w.u8(0),
@@ -284,12 +293,18 @@ fn put_errand(w: &mut Writer<'_>, errand: Errand) {
             w.u32(within_ms);
         }
         Errand::Operate => w.u8(2),
+        Errand::StandBy => {
+            // A new number would make earlier nodes close visitors for it.
+            w.u8(0);
+            w.u8(STANDS_BY);
+        }
     }
 }
 
 /// `None` for an errand of a later version: its client is served like one that does not say.
 fn errand(r: &mut Reader<'_>) -> Result<Option<Errand>, DecodeError> {
     Ok(match r.u8()? {
+        0 if r.remaining() > 0 && r.u8()? == STANDS_BY => Some(Errand::StandBy),
         0 => Some(Errand::Visit),
         1 => Some(Errand::Keep { within_ms: r.u32()? }),
         2 => Some(Errand::Operate),
@@ -312,6 +327,9 @@ impl ServerHello {
         w.u32(self.inflight_max);
         w.u32(self.election_timeout_ms);
         put_members(&mut w, &self.members);
+        if self.version >= VERSION_STANDBYS {
+            w.u64(self.term.0);
+        }
         open.finish(out);
     }
 
@@ -328,6 +346,7 @@ impl ServerHello {
             let leader = r.opt_node()?;
             let (frame_bytes_max, inflight_max, election_timeout_ms) = (r.u32()?, r.u32()?, r.u32()?);
             let members = members(&mut r)?;
+            let term = Term(if version >= VERSION_STANDBYS { r.u64()? } else { 0 });
             Ok(ServerHello {
                 version,
                 node,
@@ -338,6 +357,7 @@ impl ServerHello {
                 frame_bytes_max,
                 inflight_max,
                 election_timeout_ms,
+                term,
             })
         };
         read().map_err(|error| MessageError::Body { kind: frame.kind, error })

@@ -167,6 +167,10 @@ kinds! {
     SetLimits = 0x01d0, Request, since 7;
     /// [`crate::Query::Limits`].
     Limits = 0x01d1, Request, since 7;
+    /// [`crate::Request::StandBy`].
+    StandBy = 0x01e0, Request, since 7;
+    /// [`crate::Request::Unreached`].
+    Unreached = 0x01e1, Request, since 7;
 
     /// `Reply::Opened`.
     Opened = 0x0201, Reply, since 1;
@@ -244,6 +248,8 @@ kinds! {
     RenewedWithTokens = 0x02c0, Reply, since 7;
     /// `Reply::Limits`.
     LimitsAre = 0x02d0, Reply, since 7;
+    /// `Reply::Leader`.
+    LeaderIs = 0x02e0, Reply, since 7;
     /// `Reply::Refused`.
     Refused = 0x02ff, Reply, since 1;
 
@@ -261,6 +267,8 @@ kinds! {
     PushGrantedWithNote = 0x0306, Push, since 5;
     /// [`crate::Push::SlotOver`].
     PushSlotOver = 0x0307, Push, since 5;
+    /// [`crate::Push::Dismissed`].
+    PushDismissed = 0x0308, Push, since 7;
     /// [`crate::Push::Events`].
     PushEvents = 0x0310, Push, since 1;
     /// [`crate::Push::Progress`].

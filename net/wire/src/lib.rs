@@ -26,7 +26,7 @@ pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
 pub use hello::{
     ClientHello, Errand, HelloRefused, MAGIC, Member, PeerHello, ProtocolError, RefusedReason, ServerHello,
     VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_LIMIT_KINDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MIN,
-    VERSION_NOTES, VERSION_SIGNED, common_version,
+    VERSION_NOTES, VERSION_SIGNED, VERSION_STANDBYS, common_version,
 };
 pub use kind::{Group, Kind};
 pub use push::{Push, WatchEnd};
@@ -34,6 +34,8 @@ pub use query::Query;
 pub use reply::{decode_reply, encode_reply, encode_reply_in};
 pub use request::{Request, Wait};
 pub use signed::signature_of;
+
+use core::time::Duration;
 
 use palisade_types::DecodeError;
 
@@ -66,6 +68,8 @@ pub const LISTED_NODES_MAX: usize = 64;
 pub const MEMBERS_MAX: usize = LISTED_NODES_MAX;
 /// The longest address of a member (`host:port`), in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 300;
+/// How long a [`Request::Unreached`] holds. Clients repeat it every second.
+pub const UNREACHED_HOLDS: Duration = Duration::from_secs(3);
 
 /// A frame that is whole, but not the message it was read as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::{
     Cause, DecodeError, Events, Fence, LogIndex, NodeId, NotedGrant, Outcome, Reader, RequestId, SessionId,
-    Signature, SlotRun, Ticket, Writer,
+    Signature, SlotRun, Term, Ticket, Writer,
 };
 
 use crate::frame::{Frame, begin};
@@ -13,7 +13,10 @@ use crate::hello::{members, put_members};
 use crate::once::{noted_grant, put_noted_grant, put_run, run};
 use crate::parts::{claim, fence, outcome, put_claim, put_fence, put_outcome};
 use crate::signed::{put_signature, signature};
-use crate::{Group, Kind, Member, MessageError, VERSION_ACCESS, VERSION_NOTES, VERSION_SIGNED};
+use crate::{
+    Group, Kind, Member, MessageError, VERSION_ACCESS, VERSION_MAX, VERSION_NOTES, VERSION_SIGNED,
+    VERSION_STANDBYS,
+};
 
 /// Bytes of a push of events before the events.
 pub(crate) const EVENTS_HEAD_BYTES: usize = 8 + 1 + 8 + 4;
@@ -61,6 +64,13 @@ pub enum Push {
     LeaderChanged {
         /// The leader, if known.
         leader: Option<NodeId>,
+        /// The node's term, by which the news of several nodes is ordered. 0 if it is not said, as before [`VERSION_STANDBYS`].
+        term: Term,
+    },
+    /// A standby has to make room. The connection is closed after it.
+    Dismissed {
+        /// No standby should come to this node before so many milliseconds have passed.
+        retry_after_ms: u32,
     },
     /// Other nodes belong to the cluster, from protocol version 3 on: a connection may outlast all nodes that were
     /// there when it was made.
@@ -110,16 +120,16 @@ impl Push {
                     if version < VERSION_NOTES { events.without_notes() } else { events.without_actors() };
                 Push::Events { watch, present, coalesced, continued, upto, events }.encode(out);
             }
-            _ => self.encode_signed(signature.filter(|_| version >= VERSION_SIGNED), out),
+            _ => self.encode_signed(version, signature.filter(|_| version >= VERSION_SIGNED), out),
         }
     }
 
     /// Appends the push as one frame, in the newest version and without a signature.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        self.encode_signed(None, out);
+        self.encode_signed(VERSION_MAX, None, out);
     }
 
-    fn encode_signed(&self, signature: Option<&Signature>, out: &mut Vec<u8>) {
+    fn encode_signed(&self, version: u16, signature: Option<&Signature>, out: &mut Vec<u8>) {
         let kind = match self {
             Push::Granted { .. } => Kind::PushGranted,
             Push::GrantedWithNote(_) => Kind::PushGrantedWithNote,
@@ -127,6 +137,7 @@ impl Push {
             Push::Finished { .. } => Kind::PushFinished,
             Push::SessionEnded { .. } => Kind::PushSessionEnded,
             Push::LeaderChanged { .. } => Kind::PushLeaderChanged,
+            Push::Dismissed { .. } => Kind::PushDismissed,
             Push::MembersChanged { .. } => Kind::PushMembersChanged,
             Push::Events { .. } => Kind::PushEvents,
             Push::Progress { .. } => Kind::PushProgress,
@@ -156,7 +167,13 @@ impl Push {
                 w.session(*session);
                 cause.encode(&mut w);
             }
-            Push::LeaderChanged { leader } => w.opt_node(*leader),
+            Push::LeaderChanged { leader, term } => {
+                w.opt_node(*leader);
+                if version >= VERSION_STANDBYS && *term != Term(0) {
+                    w.u64(term.0);
+                }
+            }
+            Push::Dismissed { retry_after_ms } => w.u32(*retry_after_ms),
             Push::MembersChanged { members } => put_members(&mut w, members),
             Push::Events { watch, present, coalesced, continued, upto, events } => {
                 w.u64(*watch);
@@ -214,7 +231,11 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Push, DecodeError> {
             Push::Finished { session, ticket, outcome: outcome(&mut r)? }
         }
         Kind::PushSessionEnded => Push::SessionEnded { session: r.session()?, cause: Cause::decode(&mut r)? },
-        Kind::PushLeaderChanged => Push::LeaderChanged { leader: r.opt_node()? },
+        Kind::PushLeaderChanged => Push::LeaderChanged {
+            leader: r.opt_node()?,
+            term: Term(if r.remaining() >= size_of::<u64>() { r.u64()? } else { 0 }),
+        },
+        Kind::PushDismissed => Push::Dismissed { retry_after_ms: r.u32()? },
         Kind::PushMembersChanged => Push::MembersChanged { members: members(&mut r)? },
         Kind::PushEvents => return events(r),
         Kind::PushProgress => Push::Progress { watch: r.u64()?, upto: LogIndex(r.u64()?) },

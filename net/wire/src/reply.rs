@@ -7,8 +7,8 @@ use palisade_types::access::AccessReport;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
     Actor, AuditRow, BackupPlan, ClusterIdentity, DecodeError, LimitsReport, LogIndex, Note, NotedGrant,
-    Reader, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, ShardId, Signature, Ticket, Writer,
-    block,
+    Reader, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, ShardId, Signature, Term, Ticket,
+    Writer, block,
 };
 
 use crate::frame::{Frame, begin};
@@ -65,6 +65,7 @@ fn kind_of(reply: &Reply) -> Kind {
         Reply::Access { .. } => Kind::AccessIs,
         Reply::Actors { .. } => Kind::Actors,
         Reply::Audit { .. } => Kind::AuditRows,
+        Reply::Leader { .. } => Kind::LeaderIs,
         Reply::Refused(_) => Kind::Refused,
     }
 }
@@ -159,6 +160,10 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
             w.u64(revision.0);
         }
         Reply::Unwatched { watch } => w.u64(*watch),
+        Reply::Leader { term, leader } => {
+            w.opt_node(*leader);
+            w.u64(term.0);
+        }
         Reply::Refused(refusal) => put_refusal(w, version, refusal),
         Reply::GrantedWithNote(grant) => put_noted_grant(w, grant),
         Reply::SlotOver { session, ticket, run } => {
@@ -315,6 +320,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             revision: LogIndex(r.u64()?),
         },
         Kind::Unwatched => Reply::Unwatched { watch: r.u64()? },
+        Kind::LeaderIs => Reply::Leader { leader: r.opt_node()?, term: Term(r.u64()?) },
         Kind::Refused => Reply::Refused(refusal(&mut r)?),
         Kind::GrantedWithNote => Reply::GrantedWithNote(noted_grant(&mut r)?),
         Kind::SlotOver => {

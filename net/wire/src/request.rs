@@ -7,8 +7,8 @@ use core::num::NonZeroU16;
 use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Class, Cursor, DecodeError, Key, LimitChanges, LogIndex, Mode, Name, OnDeath, OperatorAct, Reader,
-    RequestId, Selector, SessionId, SessionToken, Ticket, Value, Writer,
+    Class, Cursor, DecodeError, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct,
+    Reader, RequestId, Selector, SessionId, SessionToken, Ticket, Value, Writer,
 };
 
 use crate::frame::{Frame, begin};
@@ -250,6 +250,17 @@ pub enum Request {
         /// Each with its token. The answer speaks of sessions, so none should be here twice.
         sessions: Vec<(SessionToken, SessionId)>,
     },
+    /// Makes this connection a standby: it gives up its attachments and watches, and only hears who leads. Any node answers,
+    /// with `Reply::Leader`. The next request that [uses the node](Request::uses_node) makes it an ordinary one again.
+    StandBy,
+    /// Tells a follower that its leader does not serve this client. It is answered with `Reply::Leader`, and holds for
+    /// [`crate::UNREACHED_HOLDS`] unless the leader changes or the connection ends.
+    Unreached {
+        /// Who was tried.
+        leader: NodeId,
+        /// Drawn at random, once for all connections of a client.
+        client: u64,
+    },
 }
 
 impl Request {
@@ -283,7 +294,14 @@ impl Request {
             Request::SetAccess { .. } => Kind::SetAccess,
             Request::WithToken { .. } => Kind::WithToken,
             Request::RenewWithTokens { .. } => Kind::RenewWithTokens,
+            Request::StandBy => Kind::StandBy,
+            Request::Unreached { .. } => Kind::Unreached,
         }
+    }
+
+    /// Whether a connection that sends it is no standby.
+    pub fn uses_node(&self) -> bool {
+        !matches!(self, Request::StandBy | Request::Unreached { .. } | Request::Status)
     }
 
     /// What is asked: the request inside a [`Request::WithToken`], and any other itself.
@@ -380,7 +398,11 @@ impl Request {
                 put_consistency(w, *consistency);
                 query.encode(w);
             }
-            Request::Status => {}
+            Request::Status | Request::StandBy => {}
+            Request::Unreached { leader, client } => {
+                w.u32(leader.0);
+                w.u64(*client);
+            }
             Request::Operate { by, reason, act } => {
                 w.name(by);
                 w.name(reason);
@@ -494,6 +516,8 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
             Request::Cancel { session, ticket }
         }
         Kind::Status => Request::Status,
+        Kind::StandBy => Request::StandBy,
+        Kind::Unreached => Request::Unreached { leader: NodeId(r.u32()?), client: r.u64()? },
         Kind::Operate => {
             Request::Operate { by: r.name()?, reason: r.name()?, act: OperatorAct::decode(&mut r)? }
         }

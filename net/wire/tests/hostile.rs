@@ -9,7 +9,7 @@ use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::signature::SIGNATURE_BYTES;
 use palisade_types::{
     Class, ClusterId, DecodeError, Epoch, HolderInfo, LimitKind, LockRow, LogIndex, Mode, Name, NameError,
-    NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, Standing, Ticket, Value,
+    NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, Standing, Term, Ticket, Value,
 };
 use palisade_wire::{
     ADDRESS_BYTES_MAX, ATTACH_SESSIONS_MAX, BODY_BYTES_MAX, CREDENTIALS_BYTES_MAX, ClientHello, Errand,
@@ -96,6 +96,7 @@ fn earlier_end(message: &Message, body: &[u8]) -> Option<usize> {
         Message::Reply(_, Reply::Host(host)) => Some(4 + host.io.len() + host.io_why.len()),
         Message::ClientHello(_, Some(Errand::Keep { .. })) => Some(body.len() - 5),
         Message::ClientHello(_, Some(_)) => Some(body.len() - 1),
+        Message::Push(Push::LeaderChanged { .. }) => Some(4),
         Message::HelloRefused(_, Some(_)) => Some(body.len() - 4),
         Message::Push(Push::Events { events, .. }) => {
             Some(body.len() - events.decode_with_actors().unwrap().pop()?.1?.trailer().len())
@@ -127,6 +128,9 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             let peer = matches!(message, Message::Peer(_));
             // Those of the first versions end earlier.
             let early = matches!(&read, Ok(Message::PeerHello(h)) if h.holds.is_none());
+            // The errand of a standby is that of a visit, and a byte.
+            let stands_by = matches!(message, Message::ClientHello(_, Some(Errand::StandBy)));
+            let early = early || (stands_by && cut == frame.body.len() - 2);
             let fits = peer || early || Some(cut) == earlier_end(&message, frame.body);
             assert!(fits != read.is_err(), "{:?} cut at {cut}: {read:?}", frame.kind);
         }
@@ -294,6 +298,7 @@ fn what_a_hello_carries_is_bounded() {
         frame_bytes_max: 1 << 20,
         inflight_max: 1_000,
         election_timeout_ms: 1_000,
+        term: Term(0),
     };
     let mut bytes = Vec::new();
     let most = server(LISTED_NODES_MAX, ADDRESS_BYTES_MAX);

@@ -185,3 +185,11 @@ fn versions_before_7_get_limits_and_missing_rights_as_the_text_they_know() {
         }
     }
 }
+
+#[test]
+fn the_term_of_a_leader_is_told_from_version_7_on() {
+    let Message::Push(news) = sample("push leader changed, with the term") else { panic!("no push") };
+    let mut out = Vec::new();
+    news.encode_in(6, None, &mut out);
+    assert_eq!(out, sample("push leader changed").encode());
+}

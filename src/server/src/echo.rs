@@ -9,7 +9,7 @@ use std::time::Duration;
 use palisade_os::clock;
 use palisade_types::{
     ClusterId, ConnId, Epoch, Fence, Key, LogIndex, NodeId, Outcome, Refusal, Reply, SessionId, ShardId,
-    Ticket,
+    Term, Ticket,
 };
 use palisade_wire::{
     ClientHello, FRAME_BYTES_MAX, Frames, Member, Request, ServerHello, VERSION_MAX, common_version,
@@ -58,6 +58,7 @@ impl Echo {
                 frame_bytes_max: FRAME_BYTES_MAX as u32,
                 inflight_max: LIMITS.in_flight as u32,
                 election_timeout_ms: 1_000,
+                term: Term(0),
             },
             sessions: 0,
             grants: 0,
@@ -139,6 +140,8 @@ impl Echo {
             | Request::RenewWithTokens { .. }
             | Request::SetAccess { .. }
             | Request::SetLimits { .. }
+            | Request::StandBy
+            | Request::Unreached { .. }
             | Request::Status => {
                 Reply::Refused(Refusal::BadRequest { reason: "an echo has no state to read".to_owned() })
             }

@@ -15,7 +15,7 @@ use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
 use palisade_datadir::format::read_random;
 use palisade_os::{clock, stdio};
 use palisade_shard::{Machine, ShardConfig, read_state, version_needed};
-use palisade_types::{Block, NodeId, ShardId};
+use palisade_types::{Block, NodeId, ShardId, Term};
 use palisade_wal::{Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
@@ -205,6 +205,7 @@ fn hello(config: &Config, identity: &Identity) -> ServerHello {
         frame_bytes_max: FRAME_BYTES_MAX as u32,
         inflight_max: u32::try_from(config.inflight_max).unwrap_or(u32::MAX),
         election_timeout_ms: u32::try_from(config.election_min.as_millis()).unwrap_or(u32::MAX),
+        term: Term(0),
     }
 }
 

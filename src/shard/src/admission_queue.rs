@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use palisade_types::time::millis;
 use palisade_types::{ConnId, Mutant, Mutants, NodeId, Term, Time};
-use palisade_wire::{Errand, VERSION_ERRANDS};
+use palisade_wire::{Errand, Push, VERSION_ERRANDS};
 
 /// How long a client waits in line. Clients give a server one second to greet them.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -161,7 +161,7 @@ impl AdmissionQueue {
             Some(Errand::Keep { within_ms }) => {
                 Rank::WithSessions(now + Duration::from_millis(u64::from(within_ms)))
             }
-            Some(Errand::Visit) => Rank::WithoutSessions,
+            Some(Errand::Visit | Errand::StandBy) => Rank::WithoutSessions,
             None => Rank::Unknown,
         };
         self.arrived += 1;
@@ -369,10 +369,11 @@ impl AdmissionQueue {
         self.telling.is_some()
     }
 
-    /// Those of the next clients that are to be told who leads, and who that is.
-    pub fn tell(&mut self) -> (Option<NodeId>, alloc::vec::Vec<ConnId>) {
+    /// Those of the next clients that are to be told who leads, and what they are told.
+    pub fn tell(&mut self) -> (Push, alloc::vec::Vec<ConnId>) {
+        let news = Push::LeaderChanged { term: self.leader.0, leader: self.leader.1 };
         let mut to = alloc::vec::Vec::new();
-        let Some(from) = self.telling else { return (self.leader.1, to) };
+        let Some(from) = self.telling else { return (news, to) };
         let mut looked = 0;
         for (&conn, admitted) in self.admitted.range_mut((Excluded(from), Unbounded)).take(LOOKS) {
             looked += 1;
@@ -388,7 +389,7 @@ impl AdmissionQueue {
         if looked < LOOKS {
             self.telling = None;
         }
-        (self.leader.1, to)
+        (news, to)
     }
 }
 

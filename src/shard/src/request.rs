@@ -28,6 +28,11 @@ impl Shard {
             out.replies.push((conn, id, status.map_or_else(Reply::Refused, Reply::Status)));
             return;
         }
+        if let Request::StandBy | Request::Unreached { .. } = request {
+            let (term, leader) = (self.replica.raft.term(), self.leader());
+            out.replies.push((conn, id, Reply::Leader { term, leader }));
+            return;
+        }
         if let Request::Watch { .. } | Request::Unwatch { .. } = request {
             let reply = self.take_watch(now, conn, request);
             out.replies.push((conn, id, reply));

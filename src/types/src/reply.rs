@@ -13,7 +13,7 @@ use crate::backup::BackupPlan;
 use crate::cause::TransitionKind;
 use crate::cluster_limit::LimitsReport;
 use crate::fence::Fence;
-use crate::ids::{Epoch, LogIndex, NodeId, SessionId, ShardId, Ticket};
+use crate::ids::{Epoch, LogIndex, NodeId, SessionId, ShardId, Term, Ticket};
 use crate::members::{Charter, MemberRecord};
 use crate::name::{Key, Name};
 use crate::note::{Note, NoteRow, NotedGrant};
@@ -607,6 +607,12 @@ pub enum Reply {
         read: ReadMark,
         /// Those in force, and their use.
         report: Box<LimitsReport>,
+    },
+    /// Whom the node that answers takes for the leader.
+    Leader {
+        /// The node's term.
+        term: Term,
+        leader: Option<NodeId>,
     },
     /// Nothing was done.
     Refused(Refusal),

@@ -8,7 +8,7 @@ use palisade_raft::ProgressState;
 use palisade_shard::admission_queue::{Admission, AdmissionQueue};
 use palisade_shard::{Actions, Input, Shard};
 use palisade_types::{ConnId, NodeId, Rng, SessionId, Time};
-use palisade_wire::{Push, VERSION_ERRANDS};
+use palisade_wire::VERSION_ERRANDS;
 
 use crate::check::keeping::Way;
 use crate::check::tally::Exception;
@@ -188,7 +188,7 @@ impl World {
                     }
                 }
                 self.identify(conn, local, shard, out);
-                self.greet(conn, node, shard.leader());
+                self.greet(conn, node, shard.raft().term(), shard.leader());
             }
             Admission::TurnAway { conn, retry_after_ms } => {
                 self.admission_counts.turned_away += 1;
@@ -205,10 +205,10 @@ impl World {
         if !queue.is_telling() {
             return;
         }
-        let (leader, to) = queue.tell();
+        let (news, to) = queue.tell();
         let is_telling = queue.is_telling();
         self.admission_counts.told += to.len() as u64;
-        out.pushes.extend(to.into_iter().map(|conn| (conn, Push::LeaderChanged { leader })));
+        out.pushes.extend(to.into_iter().map(|conn| (conn, news.clone())));
         if is_telling {
             self.schedule_turn(node, self.now + TURN_MIN);
         }

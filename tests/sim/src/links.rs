@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use palisade_client_core::LinkId;
-use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, Time};
+use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, Term, Time};
 use palisade_wire::{
     ClientHello, Group, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello,
     VERSION_ERRANDS, common_version, encode_reply_in, take_frame,
@@ -271,7 +271,7 @@ impl World {
     }
 
     /// A client is let in.
-    pub(crate) fn greet(&mut self, conn: ConnId, node: usize, leader: Option<NodeId>) {
+    pub(crate) fn greet(&mut self, conn: ConnId, node: usize, term: Term, leader: Option<NodeId>) {
         let members =
             self.nodes.iter().map(|n| Member { node: n.id, address: address(n.id.0 as usize - 1) }).collect();
         let c = self.links.get_mut(conn);
@@ -289,6 +289,7 @@ impl World {
             frame_bytes_max: palisade_wire::FRAME_BYTES_MAX as u32,
             inflight_max: 1_000,
             election_timeout_ms: self.options.raft.election_min.as_millis() as u32,
+            term,
         };
         let mut bytes = Vec::new();
         hello.encode(&mut bytes);
@@ -399,7 +400,7 @@ impl World {
                 continue;
             }
             let (client, version) = (c.client, c.version);
-            if let (Push::LeaderChanged { leader }, VERSION_ERRANDS..) = (&push, version) {
+            if let (Push::LeaderChanged { leader, .. }, VERSION_ERRANDS..) = (&push, version) {
                 self.nodes[node].listener.told(conn, *leader);
             }
             if let Push::SessionEnded { .. } = push {

@@ -11,7 +11,7 @@ use palisade_client_core::{
 };
 use palisade_types::{
     Class, ClusterId, Epoch, Fence, HolderInfo, Key, LogIndex, Mode, NodeId, Refusal, Reply, RequestId,
-    SessionId, SessionToken, ShardId, Standing, Ticket, Time,
+    SessionId, SessionToken, ShardId, Standing, Term, Ticket, Time,
 };
 use palisade_wire::{
     ClientHello, Errand, Frames, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello, Wait,
@@ -221,6 +221,7 @@ impl World {
             frame_bytes_max: 1 << 20,
             inflight_max: 1000,
             election_timeout_ms: 1000,
+            term: Term(0),
         }
     }
 

@@ -131,6 +131,8 @@ impl Server {
             | Request::RenewWithTokens { .. }
             | Request::SetAccess { .. }
             | Request::SetLimits { .. }
+            | Request::StandBy
+            | Request::Unreached { .. }
             | Request::Proclaim { .. } => unreachable!("nobody does that here"),
         }
     }

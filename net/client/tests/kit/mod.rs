@@ -8,7 +8,7 @@ use palisade_client::{
 };
 use palisade_types::{
     ClusterId, ClusterIdentity, Event, Happened, LogIndex, Mode, Name, NodeId, OperatorAct, Outcome, Refusal,
-    Reply, Selector, SessionRow, ShardId, Standing, TransitionKind,
+    Reply, Selector, SessionRow, ShardId, Standing, Term, TransitionKind,
 };
 use palisade_wire::{
     ClientHello, Frames, Kind, Member, Push, Query, Request, ServerHello, Wait, encode_reply,
@@ -149,6 +149,7 @@ pub(crate) fn hello(address: &str) -> ServerHello {
         frame_bytes_max: 1 << 20,
         inflight_max: 64,
         election_timeout_ms: 1_000,
+        term: Term(0),
     }
 }
 

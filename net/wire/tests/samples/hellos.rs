@@ -38,6 +38,7 @@ pub(super) fn hellos() -> Vec<(String, Message)> {
                 frame_bytes_max: 1 << 20,
                 inflight_max: 4096,
                 election_timeout_ms: 1000,
+                term: Term(0),
             }),
         ),
     ];

@@ -9,6 +9,7 @@ mod limits;
 mod members;
 pub(crate) mod notes;
 mod set_limits;
+mod standbys;
 mod tokens;
 
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
@@ -533,8 +534,8 @@ fn pushes() -> Vec<(&'static str, Push)> {
         ("granted", Push::Granted { session, ticket, fence: fence() }),
         ("finished", Push::Finished { session, ticket, outcome: Outcome::TimedOut }),
         ("session ended", Push::SessionEnded { session, cause: Cause::Expired { silent_ms: 31_000 } }),
-        ("leader changed", Push::LeaderChanged { leader: Some(NodeId(2)) }),
-        ("leader changed, none known", Push::LeaderChanged { leader: None }),
+        ("leader changed", Push::LeaderChanged { leader: Some(NodeId(2)), term: Term(0) }),
+        ("leader changed, none known", Push::LeaderChanged { leader: None, term: Term(0) }),
         ("members changed", Push::MembersChanged { members: members::members() }),
         (
             "events",
@@ -640,5 +641,5 @@ fn cursor() -> Cursor {
 }
 
 pub(crate) fn version_7() -> Vec<(String, Message)> {
-    [limits::all(), tokens::all(), set_limits::all()].concat()
+    [limits::all(), tokens::all(), set_limits::all(), standbys::all()].concat()
 }

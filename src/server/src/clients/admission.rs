@@ -3,7 +3,7 @@
 
 use palisade_shard::Shard;
 use palisade_shard::admission_queue::Admission;
-use palisade_types::{ConnId, Time};
+use palisade_types::{ConnId, Term, Time};
 use palisade_wire::{
     ClientHello, Frame, HelloRefused, Member, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,
     VERSION_MEMBERS, VERSION_MIN, common_version,
@@ -114,6 +114,7 @@ impl Clients {
         tracing::debug!(conn = %id, caller = ?sockets.caller(id), "a client is let in");
         let Some(version) = sockets.get(id).map(|conn| conn.version) else { return };
         (self.hello.version, self.hello.leader) = (version, group.shard().and_then(Shard::leader));
+        self.hello.term = group.shard().map_or(Term(0), |shard| shard.raft().term());
         if let Some(out) = sockets.out(id) {
             self.hello.encode(out);
         }
@@ -136,8 +137,8 @@ impl Clients {
 
     fn tell_some(&mut self, now: Time, sockets: &mut Sockets) {
         if self.queue.is_telling() {
-            let (leader, clients) = self.queue.tell();
-            self.tell(clients, &Push::LeaderChanged { leader }, now, sockets);
+            let (news, clients) = self.queue.tell();
+            self.tell(clients, &news, now, sockets);
         }
         if let Some(at) = self.telling_members {
             let (clients, next) = sockets.clients_from(at, SLOTS_PER_TURN, VERSION_MEMBERS);

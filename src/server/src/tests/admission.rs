@@ -155,7 +155,7 @@ fn clients_are_told_of_a_new_leader() {
         }
         assert_eq!(kind, Kind::StatusIs);
     };
-    assert_eq!(pushed, Push::LeaderChanged { leader: Some(NodeId(2)) });
+    assert_eq!(pushed, Push::LeaderChanged { leader: Some(NodeId(2)), term: Term(1_000) });
     earlier.send(|out| Request::Status.encode(RequestId(1), out));
     assert_eq!(earlier.frame().unwrap().0, Kind::StatusIs, "version 3 is told only where it had a session");
 }

@@ -153,7 +153,7 @@ fn a_full_node_turns_clients_without_sessions_away_but_no_operator() {
 fn each_client_is_told_once_of_each_leader_it_does_not_know() {
     let mut r = with(10, &[keep(1_000), None]);
     r.note_leader(Term(1), Some(OTHER));
-    assert_eq!(r.tell(), (Some(OTHER), vec![ConnId(1), ConnId(2)]));
+    assert_eq!(told(&mut r), (Some(OTHER), vec![ConnId(1), ConnId(2)]));
     assert!(!r.is_telling());
     r.note_leader(Term(1), Some(OTHER));
     r.note_leader(Term(2), None);
@@ -173,7 +173,7 @@ fn who_was_greeted_while_the_leader_was_not_heard_is_told_when_it_is_back() {
     r.arrive(at(0), ConnId(2), 4, None);
     assert_eq!(entering(&mut r, at(0)), [2]);
     r.note_leader(Term(1), Some(OTHER));
-    assert_eq!(r.tell(), (Some(OTHER), vec![ConnId(2)]));
+    assert_eq!(told(&mut r), (Some(OTHER), vec![ConnId(2)]));
     assert!(!r.is_telling());
 }
 
@@ -184,7 +184,7 @@ fn whoever_leads_anew_says_so_since_all_attachments_are_void() {
     r.tell();
     r.note_leader(Term(2), None);
     r.note_leader(Term(3), Some(OWN));
-    assert_eq!(r.tell(), (Some(OWN), vec![ConnId(1)]));
+    assert_eq!(told(&mut r), (Some(OWN), vec![ConnId(1)]));
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn earlier_versions_are_told_only_when_their_sessions_are_attached_no_more() {
     assert_eq!(r.tell().1, []);
     r.note_leader(Term(2), None);
     r.note_leader(Term(2), Some(OTHER));
-    assert_eq!(r.tell(), (Some(OTHER), vec![ConnId(1)]));
+    assert_eq!(told(&mut r), (Some(OTHER), vec![ConnId(1)]));
 }
 
 #[test]
@@ -223,4 +223,10 @@ fn a_crowd_is_who_came_to_keep_sessions_and_is_still_in() {
     r.closed(ConnId(1));
     assert!(!r.has_crowd() && r.expects_crowd(1));
     assert!(!with(100, &[Some(Errand::Visit); 50]).has_crowd());
+}
+
+/// Who is named as the leader in the next step of telling, and to whom.
+fn told(queue: &mut AdmissionQueue) -> (Option<NodeId>, Vec<ConnId>) {
+    let (Push::LeaderChanged { leader, .. }, to) = queue.tell() else { panic!("no news of a leader") };
+    (leader, to)
 }

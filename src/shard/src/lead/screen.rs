@@ -87,7 +87,12 @@ impl Lead {
             // What is inside comes here by itself, once its token is known to be good.
             Request::WithToken { .. } => return Ok(()),
             // Every node judges these.
-            Request::Status | Request::Read { .. } | Request::Watch { .. } | Request::Unwatch { .. } => {
+            Request::Status
+            | Request::StandBy
+            | Request::Unreached { .. }
+            | Request::Read { .. }
+            | Request::Watch { .. }
+            | Request::Unwatch { .. } => {
                 return Ok(());
             }
         };

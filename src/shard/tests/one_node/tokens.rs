@@ -31,6 +31,8 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::RenewWithTokens { .. }
         | Request::SetAccess { .. }
         | Request::SetLimits { .. }
+        | Request::StandBy
+        | Request::Unreached { .. }
         | Request::Operate { .. }
         | Request::ClaimResource { .. }
         | Request::Watch { .. }

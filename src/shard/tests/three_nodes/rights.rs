@@ -61,6 +61,8 @@ fn request(what: &str, session: SessionId) -> Request {
         "Watch sessions" => watch(Selector::Sessions),
         "Unwatch" => Request::Unwatch { watch: 1 },
         "Status" => Request::Status,
+        "StandBy" => Request::StandBy,
+        "Unreached" => Request::Unreached { leader: NodeId(1), client: 1 },
         "SetLimits" => Request::SetLimits { changes: Default::default(), if_revision: LogIndex(0) },
         "SetAccess" => set_access(vec![], vec![]),
         "Operate force-release" => operate(OperatorAct::ForceRelease { key, epoch: Epoch(1) }),
@@ -158,7 +160,12 @@ fn passes_as(what: &str, who: &str, rights: &[(Verb, &str)], wrap: fn(Request) -
     let (elsewhere, last) = (c.ask(follower, request.clone()), c.nodes[leader].shard.status().last);
     let refused = is_refused(&c.ask(leader, request.clone()));
     match request {
-        Request::Read { .. } | Request::Watch { .. } | Request::Unwatch { .. } | Request::Status => {
+        Request::Read { .. }
+        | Request::Watch { .. }
+        | Request::Unwatch { .. }
+        | Request::Status
+        | Request::StandBy
+        | Request::Unreached { .. } => {
             assert_eq!(is_refused(&elsewhere), refused, "{what}: {elsewhere:?}");
         }
         _ => assert!(matches!(elsewhere, Reply::Refused(Refusal::NotLeader { .. })), "{what}: {elsewhere:?}"),

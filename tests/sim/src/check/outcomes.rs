@@ -336,6 +336,8 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
         Request::Delete { .. } => "delete",
         Request::Watch { .. } => "watch",
         Request::Unwatch { .. } => "unwatch",
+        Request::StandBy => "stand by",
+        Request::Unreached { .. } => "unreached",
         Request::ClaimResource { .. } => "claim resource",
         Request::Read { query, .. } => match query {
             Query::Describe { .. } => "describe",
@@ -402,6 +404,7 @@ pub(crate) fn kind_of_service(reply: &Reply) -> &'static str {
         Reply::Status(_) => "status",
         Reply::Watching { .. } => "watching",
         Reply::Unwatched { .. } => "unwatched",
+        Reply::Leader { .. } => "leader",
         Reply::ResourceClaimed { .. } => "on record",
         _ => "an answer of apply",
     }

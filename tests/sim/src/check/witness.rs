@@ -294,9 +294,9 @@ impl Witness {
         }
         match (&asked.request, reply) {
             (request, Reply::Refused(Refusal::BadRequest { .. })) if self.is_bad(request) => Ok(()),
-            (Request::Status, Reply::Status(_)) | (Request::Unwatch { .. }, Reply::Unwatched { .. }) => {
-                Ok(())
-            }
+            (Request::Status, Reply::Status(_))
+            | (Request::Unwatch { .. }, Reply::Unwatched { .. })
+            | (Request::StandBy | Request::Unreached { .. }, Reply::Leader { .. }) => Ok(()),
             (
                 Request::Watch { .. },
                 Reply::Watching { .. }
@@ -495,6 +495,7 @@ impl Witness {
             Push::SessionEnded { session, cause } => self.is_ended(*session, *cause),
             // What watches are told is held against the log by its own check.
             Push::LeaderChanged { .. }
+            | Push::Dismissed { .. }
             | Push::MembersChanged { .. }
             | Push::Events { .. }
             | Push::Progress { .. }

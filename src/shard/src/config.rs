@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use palisade_types::block::COMMANDS_MAX;
 use palisade_types::{Charter, ClusterLimits, ClusterVersion, LogIndex, Members, Mutants, NodeId, ShardId};
 
 use crate::watch::WatchConfig;
@@ -40,6 +41,12 @@ pub struct ShardConfig {
     pub lease_reads: bool,
     /// Commands in hand before new ones are answered `Busy`; releases may go to twice that.
     pub in_hand_max: usize,
+    /// So many are taken however slowly blocks commit, and more only if they commit in time. A large command counts as
+    /// several. Default: a full block.
+    pub in_hand_min: usize,
+    /// While a session is unheard, a leader logs the ages of leaderships so often, or more seldom if it has led for long.
+    /// Default 250 ms.
+    pub ages_every: Duration,
     /// A pause of this node longer than this is credited to every session.
     pub stall_min: Duration,
     /// Under load a block is sealed once it holds so many commands …
@@ -111,6 +118,8 @@ impl ShardConfig {
             releases_per_second: 20_000,
             lease_reads: false,
             in_hand_max: 50_000,
+            in_hand_min: COMMANDS_MAX,
+            ages_every: Duration::from_millis(250),
             stall_min,
             block_commands: 512,
             block_gap: Duration::from_micros(2_500),

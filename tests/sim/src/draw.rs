@@ -367,6 +367,7 @@ fn draw_shard(rng: &mut Rng) -> ShardOptions {
         expiry_slack: Duration::from_millis(if rng.per_mille(500) { 1_000 } else { rng.between(20, 300) }),
         releases_per_second: if rng.per_mille(300) { rng.between(50, 500) } else { 20_000 },
         in_hand_max: if rng.per_mille(200) { rng.between(2, 20) as usize } else { 50_000 },
+        in_hand_min: 32,
         block_commands: rng.between(1, 64) as u32,
         light_commands: rng.between(1, 16) as u32,
         commands_per_turn: if rng.per_mille(300) { rng.between(1, 3) as u32 } else { 1_024 },

@@ -169,6 +169,7 @@ impl Node {
         config.expiry_slack = s.expiry_slack;
         config.releases_per_second = s.releases_per_second;
         config.in_hand_max = s.in_hand_max;
+        config.in_hand_min = s.in_hand_min;
         config.log_bytes_max = s.log_bytes_max;
         config.block_commands = s.block_commands;
         config.light_commands = s.light_commands;
@@ -244,7 +245,7 @@ impl World {
         n.cores = Cores::start(&self.options, seed, now);
         self.tell_stalls(node);
         self.introduce(node);
-        self.sessions.on_start();
+        self.sessions.on_start(self.witness.log_was_full());
         self.run_turn(node)
     }
 
@@ -410,7 +411,7 @@ impl World {
             match note {
                 Note::Stalled { ms } => self.sessions.on_stall(Duration::from_millis(*ms)),
                 // It knows of leaderships what the snapshot says of them.
-                Note::SnapshotInstalled(_) => self.sessions.on_start(),
+                Note::SnapshotInstalled(_) => self.sessions.on_start(self.witness.log_was_full()),
                 Note::Repaired { .. } => {
                     self.repairs += 1;
                     self.nodes[node].rotten = false;

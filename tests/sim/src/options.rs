@@ -273,6 +273,8 @@ pub struct ShardOptions {
     pub releases_per_second: u64,
     /// Commands in hand before new ones are refused.
     pub in_hand_max: usize,
+    /// Those that are taken however slowly blocks commit.
+    pub in_hand_min: usize,
     /// Bytes of log beyond which it takes only what frees something.
     pub log_bytes_max: u64,
     /// Commands that seal a block under load.

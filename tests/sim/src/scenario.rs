@@ -11,7 +11,7 @@ use crate::client::Claim;
 use crate::options::{FaultOptions, NetworkOptions, Options, Profile};
 use crate::resource::Resource;
 use crate::trace::Story;
-use crate::world::World;
+use crate::world::{NodeInput, World};
 
 impl Options {
     /// A run in which nothing goes wrong by itself and nobody does anything by himself.
@@ -208,6 +208,14 @@ impl World {
     pub fn client_wakes(&mut self, client: usize) -> Checked {
         let life = self.clients[client].life;
         self.resume_client(client, life)
+    }
+
+    /// The leader hands over, as if it were about to stop.
+    ///
+    /// # Errors
+    /// A rule found broken.
+    pub fn hand_over_lead(&mut self) -> Checked {
+        self.leader().map_or(Ok(()), |leader| self.arrive(leader, 0, NodeInput::HandOver))
     }
 
     /// Every operation of a node's disk takes so much longer from now on.

@@ -41,8 +41,6 @@ use crate::watcher::Watcher;
 pub(crate) const CALM: Duration = Duration::from_secs(6);
 /// Then they stop, close their sessions, and everything must come to rest within this.
 pub(crate) const QUIET: Duration = Duration::from_secs(14);
-/// Within twice that, if a log has more entries than this that are not committed.
-const FLOOD: u64 = 1_000;
 
 /// At the end of that nobody has anything to do any more.
 const REST: Duration = Duration::from_secs(3);
@@ -608,17 +606,14 @@ impl World {
 
     fn become_quiet(&mut self) -> Checked {
         self.phase = Phase::Quiet;
-        // A session's time begins when its open is committed, which may take most of the wait behind a flood.
-        let mut logs = self.nodes.iter().filter_map(|node| Some(node.shard.as_ref()?.raft().status()));
-        let is_flooded = logs.any(|log| log.last.0 > log.commit.0 + FLOOD);
-        let end = self.now + if is_flooded { 2 * QUIET } else { QUIET };
+        let end = self.now + QUIET;
         self.queue.push(end - REST, Event::Rest);
         self.queue.push(end, Event::End);
         // Reordered chunks wait for a retry each, so a late transfer outlasts the run. TCP reorders none. Transfers begin
         // late if a snapshot keeps no log, or if the log never gets below its limit and so causes a snapshot every 5 s.
         let is_always_full = self.options.shard.log_bytes_max < 4 * self.options.disk.segment_bytes;
         let is_late = is_always_full || self.options.snapshots.keep_bytes == 0;
-        self.tally.judges(Rule::L3, &[(Exception::Flooded, is_flooded), (Exception::OrderKept, is_late)]);
+        self.tally.judges(Rule::L3, &[(Exception::OrderKept, is_late)]);
         if is_late {
             self.network.keep_order();
         }

@@ -9,6 +9,7 @@ use palisade_types::{LimitKind, Refusal, SessionId, Ticket, Time};
 use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::pending::Origin;
+use crate::lead::window::{COME_AGAIN, weight};
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 
@@ -58,10 +59,7 @@ impl Lead {
     /// Whether a command may join the open block.
     pub(crate) fn admit(&self, replica: &Replica, priority: Priority) -> Result<(), Refusal> {
         let in_hand = self.pending.len() + self.open.count() as usize;
-        let most = match priority {
-            Priority::Growth | Priority::Value => replica.config.in_hand_max,
-            Priority::Release => replica.config.in_hand_max * 2,
-        };
+        let times = if priority == Priority::Release { 2 } else { 1 };
         let bytes = match priority {
             Priority::Value => Command::BYTES_MAX + VALUES_LEAVE,
             Priority::Growth => Command::PLAIN_BYTES_MAX + GROWTH_LEAVES.0,
@@ -69,7 +67,11 @@ impl Lead {
         };
         let leaves = if priority == Priority::Release { ROLL_LEAVES.1 } else { GROWTH_LEAVES.1 };
         let is_full = self.open.count() + leaves >= COMMANDS_MAX as u32 || !self.open.fits(bytes);
-        if in_hand >= most || is_full {
+        let taken = self.window.taken(replica.seen) + weight(self.open.count(), self.open.body_len());
+        if taken / times as u64 >= self.window.size(replica.seen, replica.config.in_hand_min as u64) {
+            return Err(Refusal::Busy { retry_after_ms: COME_AGAIN.as_millis() as u32 });
+        }
+        if in_hand >= replica.config.in_hand_max * times || is_full {
             return Err(BUSY);
         }
         if priority == Priority::Release {
@@ -143,6 +145,7 @@ impl Lead {
         self.block_has_only_waiters = true;
         let own = core::mem::take(&mut self.own);
         let builder = core::mem::take(&mut self.open);
+        let weight = weight(builder.count(), builder.body_len());
         let next = Vec::with_capacity(self.open_origins.len());
         let origins = core::mem::replace(&mut self.open_origins, next);
         match replica.raft.propose(builder, replica.clock.now_ms(now)) {
@@ -152,6 +155,7 @@ impl Lead {
                 replica.pace.sealed(now, block.count() - own.ends);
                 self.stages.sealed(now, self.opened_at, block.last(), block.count(), &mut out.passed);
                 replica.counters.blocks_sealed += 1;
+                self.window.proposed(now, block.last(), weight);
                 self.pending.proposed(block.term(), block.first(), origins);
             }
             // Raft stepped down and the shard has not read it yet: none of these was proposed.

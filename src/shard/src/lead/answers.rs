@@ -35,6 +35,7 @@ impl Lead {
         match origin {
             Origin::Sweep => self.sweeping = false,
             Origin::Raise => self.raising = false,
+            Origin::Ages => self.ages_logged(),
             Origin::Roll { is_last: true } => self.roll_called(),
             _ => {}
         }
@@ -169,6 +170,7 @@ impl Lead {
                 | Origin::Expiry
                 | Origin::Sweep
                 | Origin::Raise
+                | Origin::Ages
                 | Origin::Roll { .. },
             )
             | None => {}

@@ -27,6 +27,7 @@ mod tokens;
 mod transfer;
 mod upkeep;
 mod wait_timers;
+mod window;
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -49,6 +50,7 @@ use self::stages::Stages;
 use self::tokens::Tokens;
 use self::transfer::HandOver;
 use self::wait_timers::Waits;
+use self::window::Window;
 use crate::action::{Actions, Note};
 use crate::replica::Replica;
 use crate::replica::queries::Read;
@@ -71,6 +73,7 @@ pub(crate) struct Lead {
     /// What this leader has put into the open block by itself.
     own: Own,
     pending: Pending,
+    window: Window,
     stages: Stages,
     pub(crate) attachments: Attachments,
     askers: Askers,
@@ -110,6 +113,7 @@ impl Lead {
             block_has_only_waiters: true,
             own: Own::default(),
             pending: Pending::default(),
+            window: Window::default(),
             stages: Stages::default(),
             attachments: Attachments::new(replica.config.hash_seed),
             askers: Askers::default(),
@@ -131,13 +135,14 @@ impl Lead {
 
     /// A block is applied. With the first of its own term a leader knows all that was committed before, and serves.
     pub(crate) fn on_block_applied(&mut self, replica: &Replica, now: Time, out: &mut Actions) {
+        self.window.applied(now, replica.applied);
         if self.serving || replica.applied_term != self.term {
             return;
         }
         assert!(self.ends.is_empty(), "ends decided in a leadership that is over");
         self.serving = true;
         self.begin_clocks(replica, now);
-        self.begin_roll(replica);
+        self.begin_roll(replica, now);
         self.raise_version(replica);
         out.notes.push(Note::Serving { term: self.term, sessions: replica.machine.counts().sessions });
     }

@@ -57,7 +57,9 @@ pub(crate) enum Origin {
     Sweep,
     /// The leader's own: the cluster's version rises.
     Raise,
-    /// The leader's own: who was heard, or how long ago leaderships began.
+    /// The leader's own: how long ago leaderships began.
+    Ages,
+    /// The leader's own: who was heard.
     Roll {
         /// Renewals wait for it, and for those before it.
         is_last: bool,
@@ -87,6 +89,7 @@ impl Origin {
             | Origin::Expiry
             | Origin::Sweep
             | Origin::Raise
+            | Origin::Ages
             | Origin::Roll { .. } => None,
         }
     }

@@ -5,6 +5,9 @@
 //! else: such an entry passes as releases do, and is never refused. Once it is applied the renewals join a round of
 //! confirmation, as those behind them do from the beginning. Where the log has no room for lists, one small entry says that
 //! everybody was heard, so that the dead live a little longer and renewals are not held up.
+//!
+//! While a session is unheard, the leader also logs again and again how long ago leaderships began. Only memory knows
+//! the time since the last such entry, so without them a dead session would live for as long as nodes keep restarting.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -12,7 +15,7 @@ use core::mem::take;
 use core::time::Duration;
 
 use palisade_machine::{Command, CommandRef, HEARD_MAX, Leadership};
-use palisade_types::{Mutant, Time};
+use palisade_types::{LogIndex, Mutant, Time};
 
 use crate::lead::Lead;
 use crate::lead::confirmation::Item;
@@ -22,11 +25,33 @@ use crate::replica::Replica;
 /// The least time between entries that need a block of their own. Clients that come one by one would cost a sync each.
 const GATHER: Duration = Duration::from_millis(10);
 
+/// In a long leadership, the time between two entries with ages is this part of its length.
+const AGES_PART: u32 = 100;
+/// Sessions that one turn looks at in search of an unheard one.
+const LOOKS_PER_TURN: usize = 1_000;
+
+/// When a leader logs how long ago leaderships began.
+#[derive(Clone, Copy, Debug, Default)]
+enum Ages {
+    /// Never again: all sessions were heard.
+    #[default]
+    Done,
+    /// As soon as there is room. A new leader may know more than the log does.
+    Owed,
+    /// At this time, if a session is still unheard.
+    Due(Time),
+    /// The next entry is due at this time, but not before the last one is applied.
+    UnderWay(Time),
+}
+
 /// What a leader has still to write of sessions and leaderships, and who waits for it.
 #[derive(Debug, Default)]
 pub(crate) struct Roll {
-    /// It has not written yet how long ago leaderships began.
-    owes_ages: bool,
+    /// When this leader began to serve.
+    began: Time,
+    ages: Ages,
+    /// All live sessions that were opened up to here were heard.
+    heard_upto: LogIndex,
     /// Sessions that were heard, and are not in the open block yet.
     called: Vec<[u8; 8]>,
     /// Until then they are written only into a block that is begun already.
@@ -46,18 +71,42 @@ impl Roll {
 
     /// When something is to be written.
     pub(crate) fn due(&self) -> Time {
-        match (self.owes_ages, self.called.is_empty()) {
-            (true, _) => Time::ZERO,
-            (false, false) => self.gathers_until,
-            (false, true) => Time::FAR,
+        let ages = match self.ages {
+            Ages::Owed => Time::ZERO,
+            Ages::Due(at) => at,
+            Ages::Done | Ages::UnderWay(_) => Time::FAR,
+        };
+        if self.called.is_empty() { ages } else { ages.min(self.gathers_until) }
+    }
+
+    fn next_ages(&self, replica: &Replica, now: Time) -> Time {
+        now + replica.config.ages_every.max(now.since(self.began) / AGES_PART)
+    }
+
+    /// Ages are owed if a session is unheard. Who was heard stays so, and the search goes on where it stopped.
+    fn look_for_unheard(&mut self, replica: &Replica, now: Time) {
+        let mut sessions = replica.machine.sessions_after(self.heard_upto);
+        for _ in 0..LOOKS_PER_TURN {
+            self.ages = match sessions.next() {
+                Some(live) if replica.machine.is_heard(live.session) => {
+                    self.heard_upto = live.session.opened;
+                    continue;
+                }
+                Some(_) if replica.has_room_for_lists() => Ages::Owed,
+                Some(_) => Ages::Due(self.next_ages(replica, now)),
+                None => Ages::Done,
+            };
+            return;
         }
     }
 }
 
 impl Lead {
     /// This leader serves from here on.
-    pub(crate) fn begin_roll(&mut self, replica: &Replica) {
-        self.roll.owes_ages = replica.machine.leaderships().len() > 1;
+    pub(crate) fn begin_roll(&mut self, replica: &Replica, now: Time) {
+        self.roll.began = now;
+        let has_past = replica.machine.leaderships().len() > 1;
+        self.roll.ages = if has_past { Ages::Owed } else { Ages::Due(self.roll.next_ages(replica, now)) };
     }
 
     /// Renewals have arrived. They join the next round of confirmation once all their sessions were heard.
@@ -88,11 +137,14 @@ impl Lead {
 
     /// Puts into the open block what is owed, as far as there is room.
     pub(crate) fn call_roll(&mut self, replica: &Replica, now: Time) {
-        if self.roll.owes_ages && self.has_room_for_roll() {
-            self.roll.owes_ages = false;
+        if matches!(self.roll.ages, Ages::Due(at) if at <= now) {
+            self.roll.look_for_unheard(replica, now);
+        }
+        if matches!(self.roll.ages, Ages::Owed) && self.has_room_for_roll() {
+            self.roll.ages = Ages::UnderWay(self.roll.next_ages(replica, now));
             let began: Vec<_> =
                 replica.leaderships.to_tell(now).into_iter().map(Leadership::to_bytes).collect();
-            self.push(replica, CommandRef::Leaderships { began: &began }, Origin::Roll { is_last: false });
+            self.push(replica, CommandRef::Leaderships { began: &began }, Origin::Ages);
         }
         if now < self.roll.gathers_until && self.open.is_empty() {
             return;
@@ -120,7 +172,14 @@ impl Lead {
         self.open.fits(Command::ROLL_BYTES_MAX)
     }
 
-    /// Such an entry is applied: who waited for it goes on.
+    /// The entry with ages is applied.
+    pub(crate) fn ages_logged(&mut self) {
+        if let Ages::UnderWay(next) = self.roll.ages {
+            self.roll.ages = Ages::Due(next);
+        }
+    }
+
+    /// An entry with those who were heard is applied: who waited for it goes on.
     pub(crate) fn roll_called(&mut self) {
         for item in self.roll.waiting.pop_front().into_iter().flatten() {
             self.rounds.join(item);

@@ -1,8 +1,8 @@
 //! How long ago leaderships began, by this node's clock. A session that was not heard since one began has
 //! been silent for so long: see `palisade_machine::Leadership`.
 //!
-//! Each node counts from when it applied the first entry of a leadership, whoever leads. A leader writes with its own first entry
-//! how long ago the earlier ones began; who knows less, because it was started since, goes on from there. Both are the least
+//! Each node counts from when it applied the first entry of a leadership, whoever leads. A leader writes how long ago they
+//! began, at first and while a session is unheard; who knows less, because it was started since, goes on from there. Both are the least
 //! that it can have been: a leadership has begun before anybody applies anything of it, and whatever a leader of before
 //! has acknowledged had arrived by then.
 

@@ -114,8 +114,8 @@ fn start_again(node: &mut Node, supports: ClusterVersion, snapshot_bytes: u64) {
     let mut config = config_of(identity);
     config.snapshot_bytes = snapshot_bytes;
     config.supports = supports;
-    // A block holds the time of its seal, and the pace is no part of the format.
-    config.block_gap = Duration::ZERO;
+    // A block holds the time of its seal, and the pace is no part of the format. Nor is that of the ages.
+    (config.block_gap, config.ages_every) = (Duration::ZERO, Duration::from_secs(60));
     config.wal.segment_bytes = 128 * 1024;
     let state = recovered.snapshot.map(|id| read_state(disk, identity, &config, id).expect("a state"));
     node.shard = Shard::new(config, recovered, state, 3, node.now).expect("a shard");

@@ -260,6 +260,23 @@ fn who_is_started_anew_goes_on_from_what_leaders_have_written() {
 }
 
 #[test]
+fn a_dead_session_outlives_restarts_of_all_nodes_only_if_the_ages_are_not_logged_again() {
+    for (ages_every, lives_on) in [(Duration::from_millis(250), false), (Duration::from_secs(60), true)] {
+        let mut c = risen(|_| ());
+        let session = open_as(&mut c, 1, 30_000);
+        let opened = c.now;
+        for _ in 0..4 {
+            (0..3).for_each(|at| room::restart(&mut c, at, |config| config.ages_every = ages_every));
+            c.wire.clear();
+            c.pass_until(|c| c.leader().is_some());
+            assert!(lives(&c, session) || c.now.since(opened) > Duration::from_secs(30), "before its time");
+            c.pass(Duration::from_secs(8));
+        }
+        assert_eq!(lives(&c, session), lives_on);
+    }
+}
+
+#[test]
 fn where_the_log_has_no_room_for_lists_one_entry_says_that_everybody_was_heard() {
     let mut c = risen(room::low_limit);
     let session = c.open();

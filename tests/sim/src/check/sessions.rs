@@ -15,6 +15,9 @@ use super::{Checked, demand};
 /// How often the bounds are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
+/// The ages of leaderships in the log are never older than this.
+const AGES_WITHIN: Duration = Duration::from_millis(500);
+
 /// A live session.
 #[derive(Clone, Copy, Debug)]
 struct Live {
@@ -40,6 +43,8 @@ pub struct SessionsCheck {
     live: BTreeMap<SessionId, Live>,
     slack: Duration,
     serving: Option<Serving>,
+    /// Somebody has served since the last start of a node.
+    has_served: bool,
     looked: Time,
     committed: LogIndex,
     /// Sessions that ended by silence.
@@ -84,9 +89,13 @@ impl SessionsCheck {
     }
 
     /// A node starts: it knows of earlier leaderships only what was written of them.
-    pub fn on_start(&mut self) {
-        self.tally.excuses(Exception::LeadershipsForgotten, true);
-        self.live.values_mut().for_each(|live| live.unheard = Duration::ZERO);
+    pub fn on_start(&mut self, log_was_full: bool) {
+        let has_served = core::mem::take(&mut self.has_served);
+        if self.tally.excuses(Exception::AgesNotLogged, log_was_full) {
+            self.live.values_mut().for_each(|live| live.unheard = Duration::ZERO);
+        } else if self.tally.excuses(Exception::LastAgesForgotten, has_served) {
+            self.live.values_mut().for_each(|live| live.unheard = live.unheard.saturating_sub(AGES_WITHIN));
+        }
     }
 
     /// A leader has appended these blocks.
@@ -135,8 +144,9 @@ impl SessionsCheck {
     /// S10 when a session lives on past its bound, S13 when it does past twice that over changes of leaders.
     pub fn look(&mut self, now: Time, serving: Option<Serving>, grace: Duration) -> Checked {
         let passed = now.since(core::mem::replace(&mut self.looked, now));
+        self.has_served |= serving.is_some();
         for live in self.live.values_mut() {
-            // An end cannot overtake earlier blocks, and under overload these take seconds to replicate.
+            // An end cannot overtake earlier blocks.
             let waits = live.behind.is_some_and(|behind| self.committed < behind);
             if self.tally.excuses(Exception::EndBehindBacklog, waits) {
                 live.since = live.since + passed;
@@ -221,7 +231,9 @@ mod tests {
             |from: u64, upto: u64| (from..upto).find_map(|n| c.look(at(n), leader(n), second).err());
         assert_eq!(look(0, 11), None);
         assert_eq!(look(11, 13).map(|violation| violation.rule), Some("S13"));
-        c.on_start();
+        c.on_start(false);
+        assert!(c.look(at(13), leader(13), second).is_err(), "a start forgets little");
+        c.on_start(true);
         assert_eq!((13..23).find_map(|n| c.look(at(n), leader(n), second).err()), None);
         assert_eq!((23..90).find_map(|n| c.look(at(n), None, second).err()), None, "nobody led");
     }

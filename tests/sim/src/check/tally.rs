@@ -116,8 +116,11 @@ exceptions! {
     }
     /// A look at a session while leaders serve.
     S13 >= 750_000 {
-        /// A node starts or installs a snapshot, and knows only what was written of earlier leaderships.
-        LeadershipsForgotten <= 20_000,
+        /// A node starts or installs a snapshot, and lacks the half second since the ages of leaderships were logged.
+        /// Starts with no service between them count once.
+        LastAgesForgotten <= 20_000,
+        /// The same with a log that was full, and so had no room for ages. All silence is forgotten. Counts starts.
+        AgesNotLogged <= 300,
         /// A log without room for lists says that all sessions were heard.
         AllHeard <= 300,
     }
@@ -163,8 +166,6 @@ exceptions! {
     }
     /// A run. The other rules of the end share the exceptions.
     L3 >= 280 {
-        /// Over 1,000 entries await their commit when the clients stop, so the run has twice the time to come to rest.
-        Flooded <= 5,
         /// Snapshots may be sent late, so peer messages keep their order once the clients stop.
         OrderKept <= 650,
     }

@@ -7,17 +7,26 @@ mod determinism;
 mod elections;
 mod mutant_table;
 mod once;
+mod overload;
+mod restarts;
 mod scenarios;
 mod slewed;
 
 use std::time::Duration;
 
+use palisade_sim::options::Options;
+use palisade_sim::trace::Story;
 use palisade_sim::world::World;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 fn serving(seed: u64, nodes: usize, clients: usize) -> World {
-    let mut world = World::by_hand(seed, nodes, clients);
+    serving_with(Options::by_hand(seed, nodes, clients))
+}
+
+fn serving_with(options: Options) -> World {
+    let mut world = World::new(options, Story::Keep);
+    world.begin();
     assert!(world.pass_until(10 * SECOND, |w| w.serving().is_some()).unwrap(), "somebody serves");
     world
 }

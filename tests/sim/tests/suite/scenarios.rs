@@ -10,7 +10,7 @@ use palisade_sim::world::World;
 use palisade_types::{LogIndex, Mutant, Mutants, NodeId};
 use palisade_wire::Wait;
 
-use crate::{SECOND, serving};
+use crate::{SECOND, serving, serving_with};
 
 #[test]
 fn a_zombie_writer_is_refused() {
@@ -158,10 +158,7 @@ fn a_leader_whose_disk_hangs_in_a_seal_is_replaced() {
 fn with_short_segments(seed: u64) -> World {
     let mut options = Options::by_hand(seed, 3, 2);
     options.disk.segment_bytes = 64 * 4096;
-    let mut world = World::new(options, Story::Keep);
-    world.begin();
-    assert!(world.pass_until(10 * SECOND, |w| w.serving().is_some()).unwrap(), "somebody serves");
-    world
+    serving_with(options)
 }
 
 #[test]

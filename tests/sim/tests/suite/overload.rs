@@ -1,0 +1,36 @@
+//! More commands than the cluster can commit.
+
+use std::time::Duration;
+
+use palisade_sim::options::Options;
+use palisade_sim::world::World;
+use palisade_wire::Wait;
+
+use crate::{SECOND, serving_with};
+
+/// Whether a holder keeps its lock that comes to a flooded new leader two seconds late.
+fn outlives_a_flood(in_hand_min: usize) -> bool {
+    let mut options = Options::by_hand(1, 3, 2);
+    // Followers take a hundred blocks a second, and the leader's disk five times as many.
+    (options.raft.inflight_messages_max, options.raft.append_bytes_max) = (1, 1);
+    options.network.floor = Duration::from_millis(5);
+    (options.disk.floor, options.disk.spread) = (Duration::from_micros(100), Duration::from_micros(100));
+    (options.shard.in_hand_min, options.shard.light_commands) = (in_hand_min, 1_000);
+    let mut w = serving_with(options);
+    let (flooder, holder) = (w.client_opens(0, 60 * SECOND).unwrap(), w.client_opens(1, 6 * SECOND).unwrap());
+    let held = w.client_acquires(1, holder, "k", Wait::No).unwrap();
+    assert!(w.pass_until(SECOND, |w| w.fence(1, held).is_some()).unwrap());
+    w.pause_client(1, Some(2 * SECOND));
+    w.hand_over_lead().unwrap();
+    for _ in 0..1_000 {
+        w.client_acquires(0, flooder, "k", Wait::No).unwrap();
+        w.pass(Duration::from_millis(2)).unwrap();
+    }
+    w.pass(4 * SECOND).is_ok() && w.fence(1, held).is_some()
+}
+
+#[test]
+fn a_first_renewal_does_not_wait_behind_a_flood() {
+    assert!(outlives_a_flood(32));
+    assert!(!outlives_a_flood(1_000), "a leader that takes all");
+}

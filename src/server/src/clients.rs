@@ -46,7 +46,7 @@ impl Clients {
     }
 
     /// Hands the group what the sockets of any core report, and empties `news`.
-    pub(crate) fn take(&self, news: &mut Vec<News>, now: Time, sockets: &mut Sockets, group: &mut Group) {
+    pub(crate) fn take(&mut self, news: &mut Vec<News>, now: Time, sockets: &mut Sockets, group: &mut Group) {
         for news in news.drain(..) {
             match news {
                 News::Request(conn, id, Request::Read { query: Query::Host, .. }) => {
@@ -63,6 +63,10 @@ impl Clients {
                         self.metrics.renewals.one();
                     }
                     group.request(now, conn, id, request);
+                }
+                News::Standby(conn, is_standby) => {
+                    sockets.count_as_standby(conn, is_standby);
+                    if is_standby { self.queue.stands_by(conn) } else { self.queue.uses(now, conn) }
                 }
                 News::Congestion(conn, true) => group.handle(now, Input::Congested { conn }),
                 News::Congestion(conn, false) => group.handle(now, Input::Cleared { conn }),

@@ -125,6 +125,9 @@ impl Group {
         match (&self.state, request) {
             (State::Running(_), request) => self.handle(now, Input::Request { conn, id, request }),
             (_, Request::Status) => self.reply(conn, id, Reply::Status(Box::new(self.status()))),
+            (_, Request::StandBy | Request::Unreached { .. }) => {
+                self.reply(conn, id, Reply::Leader { term: Term(0), leader: None });
+            }
             _ => self.reply(conn, id, Reply::Refused(Refusal::NotLeader { leader: None })),
         }
     }

@@ -112,8 +112,14 @@ metrics! {
     watch_resyncs, "counter", "palisade_watch_resyncs_total";
     /// Watches served.
     watches, "gauge", "palisade_watches";
-    /// Connections open.
+    /// Connections open, without standbys.
     connections, "gauge", "palisade_connections";
+    /// Connections of clients that are served elsewhere, and wait here for a change of leader.
+    standbys, "gauge", "palisade_standbys";
+    /// Standbys refused or closed for lack of room.
+    standbys_shed, "counter", "palisade_standbys_shed_total";
+    /// New connections of clients that have introduced themselves, with or without TLS, standbys included.
+    client_handshakes, "counter", "palisade_client_handshakes_total";
     /// Clients that are connected without TLS.
     plain_clients, "gauge", "palisade_plain_clients";
     /// The current term.

@@ -353,7 +353,9 @@ impl Node {
         }
         self.published = now;
         let metrics = &self.context.metrics;
-        metrics.connections.set(self.sockets.len() as u64);
+        // A standby may be closed, and the queue not know it yet.
+        metrics.connections.set(self.sockets.len().saturating_sub(self.clients.standbys()) as u64);
+        metrics.standbys.set(self.clients.standbys() as u64);
         metrics.plain_clients.set(self.sockets.plain_clients() as u64);
         metrics.in_line.set(self.clients.queued() as u64);
         self.group.publish(now, metrics);

@@ -325,7 +325,7 @@ impl Sockets {
     pub(crate) fn give_back(&mut self, id: ConnId, chunk: Chunk, consumed: usize, held_back: bool) {
         if let Some(conn) = self.get_mut(id) {
             conn.rest.extend_from_slice(&chunk.buffer[consumed..chunk.len]);
-            if conn.rest.is_empty() && conn.rest.capacity() > RECEIVE_BYTES {
+            if conn.rest.is_empty() && (conn.is_standby || conn.rest.capacity() > RECEIVE_BYTES) {
                 conn.rest = Vec::new();
             }
             conn.paused = held_back;

@@ -8,6 +8,9 @@
 //!
 //! Clients that are in are told of each new leader, some of them each turn, so that they can wait where they are
 //! while there is none.
+//!
+//! A standby only waits for such news. It has a place while nobody else wants it: it is let in last, and is dismissed
+//! for anybody.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::ops::Bound::{Excluded, Unbounded};
@@ -15,7 +18,7 @@ use core::time::Duration;
 
 use palisade_types::time::millis;
 use palisade_types::{ConnId, Mutant, Mutants, NodeId, Term, Time};
-use palisade_wire::{Errand, Push, VERSION_ERRANDS};
+use palisade_wire::{Errand, Push, VERSION_ERRANDS, VERSION_STANDBYS};
 
 /// How long a client waits in line. Clients give a server one second to greet them.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -23,6 +26,9 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const FULL_RETRY: Duration = Duration::from_secs(1);
 /// … and one that has sessions to keep.
 const SESSION_RETRY: Duration = Duration::from_millis(250);
+/// When a standby may come again that found no room. For so long after a dismissal none is let in, or standbys and
+/// visitors would take turns in the last places.
+const STANDBY_RETRY: Duration = Duration::from_secs(30);
 /// A client that does not say what it comes for has shown its sessions by then.
 const UNKNOWN_PATIENCE: Duration = Duration::from_secs(2);
 /// Operators are let in even if the node is full, so many more than it takes clients.
@@ -41,6 +47,7 @@ enum Rank {
     /// It speaks an earlier version and does not say.
     Unknown,
     WithoutSessions,
+    Standby,
 }
 
 /// The order of the line: by rank, then by arrival.
@@ -80,6 +87,13 @@ pub enum Admission {
         /// When it should come again.
         retry_after_ms: u32,
     },
+    /// A standby is closed to make room. Whoever needs that comes next.
+    Dismiss {
+        /// Whom to close.
+        conn: ConnId,
+        /// When it may come again.
+        retry_after_ms: u32,
+    },
 }
 
 /// The clients of one node: those that wait to be let in, and those that are in.
@@ -97,6 +111,10 @@ pub struct AdmissionQueue {
     without_sessions: BTreeSet<ConnId>,
     /// Those admitted that have not said what they came for, nor shown a session, and since when.
     unknown: BTreeMap<ConnId, Time>,
+    /// Those admitted that only stand by.
+    standbys: BTreeSet<ConnId>,
+    /// No standby is let in before.
+    standbys_from: Time,
     /// Operators that came when the node was full. The places they have are kept for them.
     operators: BTreeSet<ConnId>,
     /// How many of those admitted came to keep a session.
@@ -133,6 +151,8 @@ impl AdmissionQueue {
             admitted: BTreeMap::new(),
             without_sessions: BTreeSet::new(),
             unknown: BTreeMap::new(),
+            standbys: BTreeSet::new(),
+            standbys_from: Time::ZERO,
             operators: BTreeSet::new(),
             with_sessions: 0,
             window_start: Time::ZERO,
@@ -161,6 +181,7 @@ impl AdmissionQueue {
             Some(Errand::Keep { within_ms }) => {
                 Rank::WithSessions(now + Duration::from_millis(u64::from(within_ms)))
             }
+            Some(Errand::StandBy) if version >= VERSION_STANDBYS => Rank::Standby,
             Some(Errand::Visit | Errand::StandBy) => Rank::WithoutSessions,
             None => Rank::Unknown,
         };
@@ -200,8 +221,19 @@ impl AdmissionQueue {
             false => self.line.first_key_value(),
         };
         let (&(rank, _), &conn) = next?;
-        let waiting = self.leave_line(conn)?;
         let is_full = self.is_full();
+        if is_full
+            && rank != Rank::Standby
+            && let Some(dismissal) = self.dismiss(now)
+        {
+            // Nobody is turned away before the place is taken.
+            self.has_turned_away = true;
+            return Some(dismissal);
+        }
+        let waiting = self.leave_line(conn)?;
+        if rank == Rank::Standby && (is_full || now < self.standbys_from) {
+            return Some(Admission::TurnAway { conn, retry_after_ms: millis(STANDBY_RETRY) as u32 });
+        }
         let is_reserved = rank == Rank::Operator && self.operators.len() < OPERATORS_MAX;
         let instead_of = if is_full { self.makes_room(now, rank) } else { None };
         if is_full && !is_reserved && instead_of.is_none() {
@@ -224,9 +256,35 @@ impl AdmissionQueue {
             Rank::Operator if is_full => drop(self.operators.insert(conn)),
             Rank::Operator | Rank::WithoutSessions => drop(self.without_sessions.insert(conn)),
             Rank::Unknown => drop(self.unknown.insert(conn, now)),
+            Rank::Standby => drop(self.standbys.insert(conn)),
             Rank::WithSessions(_) => {}
         }
         Some(Admission::Enter { conn, instead_of })
+    }
+
+    /// Gives up a standby, if there is one. A driver calls it when the system is short of descriptors or memory.
+    pub fn dismiss(&mut self, now: Time) -> Option<Admission> {
+        let conn = *self.standbys.last()?;
+        self.closed(conn);
+        self.standbys_from = now + STANDBY_RETRY;
+        Some(Admission::Dismiss { conn, retry_after_ms: millis(STANDBY_RETRY) as u32 })
+    }
+
+    /// A client that is in only stands by from now on.
+    pub fn stands_by(&mut self, conn: ConnId) {
+        if let Some(&admitted) = self.admitted.get(&conn) {
+            self.closed(conn);
+            self.admitted
+                .insert(conn, Admitted { came_with_sessions: false, has_session: false, ..admitted });
+            self.standbys.insert(conn);
+        }
+    }
+
+    /// A client uses this node. If it stood by, it has some time to show its sessions.
+    pub fn uses(&mut self, now: Time, conn: ConnId) {
+        if self.standbys.remove(&conn) {
+            self.unknown.insert(conn, now);
+        }
     }
 
     /// Who has to leave for such a client: whoever can do as well with another node. Clients of earlier versions do not
@@ -283,6 +341,10 @@ impl AdmissionQueue {
 
     /// The client has opened a session on this connection, or attached one.
     pub fn keeps(&mut self, conn: ConnId) {
+        // The answer may be later than the client's word that it stands by.
+        if self.standbys.contains(&conn) {
+            return;
+        }
         if let Some(admitted) = self.admitted.get_mut(&conn).filter(|admitted| !admitted.has_session) {
             admitted.has_session = true;
             self.without_sessions.remove(&conn);
@@ -307,6 +369,7 @@ impl AdmissionQueue {
             self.with_sessions -= usize::from(admitted.came_with_sessions);
             self.without_sessions.remove(&conn);
             self.unknown.remove(&conn);
+            self.standbys.remove(&conn);
             self.operators.remove(&conn);
         }
     }
@@ -321,9 +384,14 @@ impl AdmissionQueue {
         (self.clients_max + self.operators.len()).saturating_sub(self.admitted.len())
     }
 
-    /// How many clients are in.
+    /// How many clients are in, without the standbys.
     pub fn clients(&self) -> usize {
-        self.admitted.len()
+        self.admitted.len() - self.standbys.len()
+    }
+
+    /// How many standbys are in.
+    pub fn standbys(&self) -> usize {
+        self.standbys.len()
     }
 
     /// Whether a crowd is in that came to keep sessions. At a node that does not lead, it waits for a leader.

@@ -28,6 +28,12 @@ impl Shard {
             out.replies.push((conn, id, status.map_or_else(Reply::Refused, Reply::Status)));
             return;
         }
+        if let Request::StandBy = request {
+            self.watches.close(conn);
+            if let Some(lead) = &mut self.lead {
+                lead.on_standby(conn);
+            }
+        }
         if let Request::StandBy | Request::Unreached { .. } = request {
             let (term, leader) = (self.replica.raft.term(), self.leader());
             out.replies.push((conn, id, Reply::Leader { term, leader }));

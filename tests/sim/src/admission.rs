@@ -8,7 +8,7 @@ use palisade_raft::ProgressState;
 use palisade_shard::admission_queue::{Admission, AdmissionQueue};
 use palisade_shard::{Actions, Input, Shard};
 use palisade_types::{ConnId, NodeId, Rng, SessionId, Time};
-use palisade_wire::VERSION_ERRANDS;
+use palisade_wire::{Push, Request, VERSION_ERRANDS};
 
 use crate::check::keeping::Way;
 use crate::check::tally::Exception;
@@ -16,7 +16,7 @@ use crate::check::{Checked, demand};
 use crate::network::Shape;
 use crate::node::TURN_MIN;
 use crate::options::{Options, Rate};
-use crate::world::World;
+use crate::world::{ClientInput, World};
 
 /// Clients are told of a new leader within this.
 const NEWS: Duration = Duration::from_millis(500);
@@ -97,6 +97,16 @@ impl Listener {
         self.kept.remove(&conn);
     }
 
+    /// A request has come, which may make a standby of its connection, or an ordinary one.
+    pub(crate) fn asked(&mut self, now: Time, conn: ConnId, request: &Request) {
+        if matches!(request, Request::StandBy) {
+            self.queue.stands_by(conn);
+            self.kept.remove(&conn);
+        } else if request.uses_node() {
+            self.queue.uses(now, conn);
+        }
+    }
+
     pub(crate) fn closed(&mut self, conn: ConnId) {
         self.queue.closed(conn);
         self.kept.remove(&conn);
@@ -158,8 +168,10 @@ impl World {
         }
         if self.now >= n.listener.next {
             n.listener.next = self.now + o.gap;
-            for _ in 0..o.per_turn {
+            let mut left = o.per_turn;
+            while left > 0 {
                 let Some(admission) = self.nodes[node].listener.queue.admit(local) else { break };
+                left -= usize::from(!matches!(admission, Admission::Dismiss { .. }));
                 self.admitted(node, admission, local, shard, out);
             }
         }
@@ -193,6 +205,14 @@ impl World {
             Admission::TurnAway { conn, retry_after_ms } => {
                 self.admission_counts.turned_away += 1;
                 self.turn_away(conn, retry_after_ms);
+            }
+            Admission::Dismiss { conn, retry_after_ms } => {
+                let mut bytes = Vec::new();
+                Push::Dismissed { retry_after_ms }.encode(&mut bytes);
+                self.send_to_client(conn, |conn| ClientInput::Bytes { conn, bytes });
+                if self.close_from_server(conn) {
+                    shard.handle(local, Input::ConnClosed { conn }, out);
+                }
             }
         }
     }

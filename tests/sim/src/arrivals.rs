@@ -74,6 +74,7 @@ impl World {
                     for session in renewed_by(&request) {
                         self.sessions.on_renewal(self.now, session);
                     }
+                    self.nodes[node].listener.asked(local, conn, &request);
                     shard.handle(local, Input::Request { conn, id, request }, out);
                 }
             }

@@ -5,13 +5,13 @@ use palisade_shard::Shard;
 use palisade_shard::admission_queue::Admission;
 use palisade_types::{ConnId, Term, Time};
 use palisade_wire::{
-    ClientHello, Frame, HelloRefused, Member, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,
-    VERSION_MEMBERS, VERSION_MIN, common_version,
+    ClientHello, Errand, Frame, HelloRefused, Member, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,
+    VERSION_MEMBERS, VERSION_MIN, VERSION_STANDBYS, common_version,
 };
 
 use super::{Clients, rights};
 use crate::group::Group;
-use crate::sockets::conn::Role;
+use crate::sockets::conn::{Conn, Role};
 use crate::sockets::{Order, Sockets};
 
 /// Clients let in or turned away in one turn.
@@ -45,7 +45,9 @@ impl Clients {
         sockets.introduce(id, Role::Waiting);
         if let Some(conn) = sockets.get_mut(id) {
             conn.version = version;
+            conn.is_standby = purpose == Some(Errand::StandBy) && version >= VERSION_STANDBYS;
         }
+        self.metrics.client_handshakes.one();
         self.queue.arrive(now, id, version, purpose);
     }
 
@@ -63,6 +65,10 @@ impl Clients {
         self.queue.in_line()
     }
 
+    pub(crate) fn standbys(&self) -> usize {
+        self.queue.standbys()
+    }
+
     /// Whether somebody is to be let in or told something.
     pub(crate) fn has_work(&self) -> bool {
         self.queue.has_line() || self.queue.is_telling() || self.telling_members.is_some()
@@ -74,6 +80,9 @@ impl Clients {
             self.queue.note_leader(shard.raft().term(), shard.leader());
             shard.note_crowd(self.queue.expects_crowd(sockets.clients_in_handshakes()));
         }
+        if sockets.take_shortage() {
+            self.relieve_shortage(now, sockets, group);
+        }
         if self.has_work() {
             self.admit_some(now, sockets, group);
             self.tell_some(now, sockets);
@@ -83,28 +92,45 @@ impl Clients {
         sockets.tend_pending(now);
     }
 
+    /// Closes as many standbys as clients are let in in a turn.
+    fn relieve_shortage(&mut self, now: Time, sockets: &mut Sockets, group: &mut Group) {
+        for _ in 0..ADMISSIONS_PER_TURN {
+            let Some(dismissal) = self.queue.dismiss(now) else { break };
+            self.carry_out_admission(dismissal, now, sockets, group);
+        }
+        self.flush(sockets);
+    }
+
     fn admit_some(&mut self, now: Time, sockets: &mut Sockets, group: &mut Group) {
         for _ in 0..ADMISSIONS_PER_TURN {
-            match self.queue.admit(now) {
-                Some(Admission::Enter { conn, instead_of }) => {
-                    if let Some(other) = instead_of {
-                        self.order(
-                            other,
-                            Order::Shed(other, "it makes room for a client that has a session"),
-                            now,
-                            sockets,
-                        );
-                    }
-                    self.greet(conn, sockets, group);
-                    rights::identify(conn, now, sockets, group);
-                    if let Some(orders) = self.cores.of(conn) {
-                        orders.extend(sockets.lend(conn).map(Order::Adopt));
-                    }
+            let Some(admission) = self.queue.admit(now) else { return };
+            self.carry_out_admission(admission, now, sockets, group);
+        }
+    }
+
+    fn carry_out_admission(
+        &mut self,
+        admission: Admission,
+        now: Time,
+        sockets: &mut Sockets,
+        group: &mut Group,
+    ) {
+        match admission {
+            Admission::Enter { conn, instead_of } => {
+                if let Some(other) = instead_of {
+                    let why = "it makes room for a client that has a session";
+                    self.order(other, Order::Shed(other, why), now, sockets);
                 }
-                Some(Admission::TurnAway { conn, retry_after_ms }) => {
-                    self.turn_away(conn, retry_after_ms, sockets)
+                self.greet(conn, sockets, group);
+                rights::identify(conn, now, sockets, group);
+                if let Some(orders) = self.cores.of(conn) {
+                    orders.extend(sockets.lend(conn).map(Order::Adopt));
                 }
-                None => return,
+            }
+            Admission::TurnAway { conn, retry_after_ms } => self.turn_away(conn, retry_after_ms, sockets),
+            Admission::Dismiss { conn, retry_after_ms } => {
+                self.metrics.standbys_shed.one();
+                self.order(conn, Order::Dismiss(conn, retry_after_ms), now, sockets);
             }
         }
     }
@@ -112,7 +138,8 @@ impl Clients {
     fn greet(&mut self, id: ConnId, sockets: &mut Sockets, group: &Group) {
         sockets.introduce(id, Role::Client);
         tracing::debug!(conn = %id, caller = ?sockets.caller(id), "a client is let in");
-        let Some(version) = sockets.get(id).map(|conn| conn.version) else { return };
+        let Some(&Conn { version, is_standby, .. }) = sockets.get(id) else { return };
+        sockets.count_as_standby(id, is_standby);
         (self.hello.version, self.hello.leader) = (version, group.shard().and_then(Shard::leader));
         self.hello.term = group.shard().map_or(Term(0), |shard| shard.raft().term());
         if let Some(out) = sockets.out(id) {
@@ -121,7 +148,12 @@ impl Clients {
     }
 
     fn turn_away(&self, id: ConnId, retry_after_ms: u32, sockets: &mut Sockets) {
-        self.metrics.told_to_come_again.one();
+        if sockets.get(id).is_some_and(|conn| conn.is_standby) {
+            self.metrics.standbys_shed.one();
+        } else {
+            self.metrics.told_to_come_again.one();
+            self.metrics.shed.one();
+        }
         let why = match self.queue.is_full() {
             true => {
                 "this node has as many clients as it takes (`connections_max`, or its limit on open files)"

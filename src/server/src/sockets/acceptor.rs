@@ -41,6 +41,8 @@ pub(super) struct Acceptor {
     accepted: VecDeque<(Time, ConnId)>,
     /// The system could not accept: until then nobody tries.
     recovers: Option<Time>,
+    /// That has happened since somebody last asked.
+    was_short: bool,
     warned: Seldom,
     /// The epoll set tells only once that somebody is outside.
     is_shut: bool,
@@ -59,6 +61,7 @@ impl Acceptor {
             hello,
             accepted: VecDeque::new(),
             recovers: None,
+            was_short: false,
             warned: Seldom::default(),
             is_shut: false,
             is_awaited: false,
@@ -104,7 +107,7 @@ impl Acceptor {
                     if self.warned.is_time(now) {
                         tracing::warn!(%error, "nobody can connect to this node at present");
                     }
-                    self.recovers = Some(now + RECOVERY);
+                    (self.recovers, self.was_short) = (Some(now + RECOVERY), true);
                 }
             }
         }
@@ -161,6 +164,11 @@ impl Sockets {
     /// So many more clients would have room.
     pub(crate) fn set_spare(&mut self, clients: usize) {
         self.acceptor.spare = clients;
+    }
+
+    /// Whether the system has just had no descriptor, or no memory, for a connection. It says so once.
+    pub(crate) fn take_shortage(&mut self) -> bool {
+        std::mem::take(&mut self.acceptor.was_short)
     }
 
     /// Takes in those who connect.

@@ -18,6 +18,8 @@ const UNFINISHED_MAX: usize = HEADER_BYTES + REQUEST_BODY_BYTES_MAX;
 #[derive(Debug)]
 pub(crate) enum News {
     Request(ConnId, RequestId, Request),
+    /// A connection is a standby from its next request on (true), or no longer.
+    Standby(ConnId, bool),
     /// A connection takes no more events (true), or does again.
     Congestion(ConnId, bool),
     /// A socket core has closed a client.
@@ -44,6 +46,8 @@ pub(crate) enum Order {
     /// Report the end of a congestion once all that is encoded for this client is sent.
     ConfirmSent(ConnId),
     Shed(ConnId, &'static str),
+    /// Close a standby, and tell it in how many milliseconds it may come again.
+    Dismiss(ConnId, u32),
     Drain(DrainId),
 }
 
@@ -57,6 +61,12 @@ impl Sockets {
             Order::Push { conn, push, is_signed } => self.push(conn, &push, is_signed),
             Order::ConfirmSent(conn) => self.confirm_sent(conn),
             Order::Shed(conn, why) => self.shed(conn, why),
+            Order::Dismiss(conn, retry_after_ms) => {
+                self.push(conn, &Push::Dismissed { retry_after_ms }, false);
+                // Its descriptor is needed now, whether the socket takes the words or not.
+                self.send(conn);
+                self.close(conn);
+            }
             Order::Drain(drain) => self.begin_drain(drain, now),
         }
     }
@@ -90,6 +100,11 @@ impl Sockets {
                         frame.id,
                         matches!(&request, Request::Read { query, .. } if query.rows().is_some()),
                     );
+                    let is_standby =
+                        matches!(request, Request::StandBy) || (conn.is_standby && !request.uses_node());
+                    if std::mem::replace(&mut conn.is_standby, is_standby) != is_standby {
+                        news.push(News::Standby(id, is_standby));
+                    }
                     news.push(News::Request(id, frame.id, request));
                 }
                 Err(error) => self.no_request(id, &frame, error),
@@ -133,12 +148,12 @@ impl Sockets {
 
     /// Refuses a hello, and closes its connection.
     pub(crate) fn refuse(&mut self, id: ConnId, reason: RefusedReason, text: String) {
+        self.metrics.shed.one();
         self.refuse_until(id, HelloRefused { reason, text }, None);
     }
 
-    /// The same with when to come again.
+    /// The same with when to come again. The caller counts it.
     pub(crate) fn refuse_until(&mut self, id: ConnId, refused: HelloRefused, retry_after_ms: Option<u32>) {
-        self.metrics.shed.one();
         if let Some(out) = self.out(id) {
             refused.encode_until(retry_after_ms, out);
         }

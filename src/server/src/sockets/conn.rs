@@ -79,6 +79,8 @@ pub(crate) struct Conn {
     pub(crate) watched: bool,
     /// Its watches push no more until it has taken what they have pushed.
     pub(crate) congested: bool,
+    /// It only waits for news of a leader, and keeps no buffer meanwhile.
+    pub(crate) is_standby: bool,
     in_flight: usize,
     /// Requests in flight whose answers may be large, with a weight of their own.
     heavy: Vec<RequestId>,
@@ -160,6 +162,7 @@ impl Conn {
             connecting: false,
             watched: false,
             congested: false,
+            is_standby: false,
             in_flight: 0,
             heavy: Vec::new(),
             heavy_weight,
@@ -266,7 +269,7 @@ impl Conn {
         }
         self.sent = 0;
         self.out.clear();
-        if self.out.capacity() > BUFFER_KEPT {
+        if self.is_standby || self.out.capacity() > BUFFER_KEPT {
             self.out = Vec::new();
         }
         Ok(Sent::All)

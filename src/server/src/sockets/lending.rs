@@ -18,7 +18,7 @@ pub(super) struct Lent {
     pub(super) id: ConnId,
     pub(super) version: u16,
     pub(super) caller: Option<Arc<Caller>>,
-    is_plain: bool,
+    pub(super) is_plain: bool,
     /// Of events, since it was last asked to confirm them.
     event_bytes: usize,
 }
@@ -73,6 +73,7 @@ impl Sockets {
     pub(crate) fn lent_is_closed(&mut self, id: ConnId) {
         if let Some(lent) = self.lent[Self::slot(id)].take() {
             self.secure.plain_clients -= usize::from(lent.is_plain);
+            self.secure.plain_standbys.remove(&id);
             self.free.push(Self::slot(id));
             self.closed.push((id, Role::Client));
         }

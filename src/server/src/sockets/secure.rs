@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use palisade_tls::{MEMBER_PROTOCOL, Side, explain_io, server_name};
+use palisade_tls::{MEMBER_PROTOCOL, STANDBY_PROTOCOL, Side, explain_io, server_name};
 use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, ConnId, NodeId, Time};
 use palisade_wire::ProtocolError;
@@ -18,8 +18,8 @@ use crate::tls::{Failure, Finished, Guard, Handshakes, Purpose};
 
 /// Clients closed in one turn because their passes have lapsed.
 const LAPSES_PER_TURN: usize = 64;
-/// A node's ClientHello is shorter.
-const MEMBER_HELLO_BYTES: usize = 1 << 10;
+/// The ClientHello of a node, or of a standby, is shorter.
+const OWN_HELLO_BYTES: usize = 1 << 10;
 
 /// See the module. The default is that of a node without TLS or tokens.
 #[derive(Default)]
@@ -35,7 +35,9 @@ pub(crate) struct Secure {
     withdrawals: u64,
     /// What dialled peers have said in their alerts.
     alerts: BTreeMap<ConnId, String>,
+    /// Standbys included.
     pub(super) plain_clients: usize,
+    pub(super) plain_standbys: BTreeSet<ConnId>,
 }
 
 impl Secure {
@@ -50,6 +52,7 @@ impl Secure {
     /// A connection is closed.
     pub(super) fn forget(&mut self, conn: &Conn) {
         self.plain_clients -= usize::from(conn.is_plain_client());
+        self.plain_standbys.remove(&conn.id);
         self.stop_reviews(conn);
     }
 
@@ -100,9 +103,20 @@ impl Sockets {
         }
     }
 
-    /// Clients that are in without TLS.
+    /// Clients that use this node without TLS.
     pub(crate) fn plain_clients(&self) -> usize {
-        self.secure.plain_clients
+        self.secure.plain_clients - self.secure.plain_standbys.len()
+    }
+
+    /// A client that is in stands by, or no longer does.
+    pub(crate) fn count_as_standby(&mut self, id: ConnId, is_standby: bool) {
+        let is_plain = self.get(id).is_some_and(Conn::is_plain_client)
+            || self.lent(id).is_some_and(|lent| lent.is_plain);
+        if is_standby && is_plain {
+            self.secure.plain_standbys.insert(id);
+        } else {
+            self.secure.plain_standbys.remove(&id);
+        }
     }
 
     pub(crate) fn clients_in_handshakes(&self) -> usize {
@@ -131,11 +145,13 @@ impl Sockets {
             return self.close_when_sent(id);
         }
         conn.rest = first.to_vec();
-        let is_member = first
-            .windows(MEMBER_PROTOCOL.len())
-            .take(MEMBER_HELLO_BYTES)
-            .any(|bytes| bytes == MEMBER_PROTOCOL);
-        self.send_away(id, if is_member { Purpose::Member } else { Purpose::Client });
+        let offers = |name: &[u8]| first.windows(name.len()).take(OWN_HELLO_BYTES).any(|bytes| bytes == name);
+        let purpose = match (offers(MEMBER_PROTOCOL), offers(STANDBY_PROTOCOL)) {
+            (true, _) => Purpose::Member,
+            (false, true) => Purpose::Standby,
+            (false, false) => Purpose::Client,
+        };
+        self.send_away(id, purpose);
     }
 
     /// Begins TLS on a connection to the peer at this address.

@@ -159,3 +159,35 @@ fn clients_are_told_of_a_new_leader() {
     earlier.send(|out| Request::Status.encode(RequestId(1), out));
     assert_eq!(earlier.frame().unwrap().0, Kind::StatusIs, "version 3 is told only where it had a session");
 }
+
+/// Sends a request, and returns the kind of its answer.
+fn asks(link: &mut Link, request: &Request) -> Kind {
+    link.send(|out| request.encode(RequestId(2), out));
+    loop {
+        let kind = link.frame().unwrap().0;
+        if kind.group() == palisade_wire::Group::Reply {
+            return kind;
+        }
+    }
+}
+
+#[test]
+fn standbys_make_room_for_clients_and_are_counted_apart() {
+    let node = node_with(1, 40, |c| c.connections_max = 2);
+    let [mut first, mut second] = [(); 2].map(|()| enters(&node, Some(Errand::StandBy)));
+    assert_eq!(turned_away(comes(&node, Some(Errand::StandBy))), Some(30_000));
+    // The second is used, and the first is used and stands by again.
+    for link in [&mut first, &mut second] {
+        asks(link, &Request::Unwatch { watch: 1 });
+    }
+    assert_eq!(turned_away(comes(&node, VISIT)), Some(1_000));
+    assert_eq!(asks(&mut first, &Request::StandBy), Kind::LeaderIs);
+    assert_eq!(asks(&mut first, &Request::Status), Kind::StatusIs);
+    let _visitor = enters(&node, VISIT);
+    let (_, _, last) = std::iter::from_fn(|| first.frame()).last().unwrap();
+    let last = Push::decode(&Frames::new(&last).next_frame().unwrap().unwrap()).unwrap();
+    assert_eq!(last, Push::Dismissed { retry_after_ms: 30_000 });
+    let m = &node.view.metrics;
+    let counts = [&m.client_handshakes, &m.standbys_shed, &m.told_to_come_again, &m.shed];
+    assert_eq!(counts.map(|metric| metric.get()), [5, 2, 1, 1]);
+}

@@ -17,6 +17,8 @@ use crate::sys;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Client,
+    /// A client that is served elsewhere.
+    Standby,
     /// The other side has dialled, and says that it is a node.
     Member,
     /// This node has dialled a peer at this host.
@@ -67,6 +69,10 @@ impl Handshake {
         Handshake { conn, purpose, tls: None, unsent: Vec::new(), is_refused: false, sent_ahead: 0 }
     }
 
+    pub(super) fn is_of_standby(&self) -> bool {
+        self.purpose == Purpose::Standby
+    }
+
     /// What the next step waits for.
     pub(super) fn interest(&self) -> u32 {
         if self.is_refused || self.unsent.is_empty() { sys::READ } else { sys::READ | sys::WRITE }
@@ -75,7 +81,7 @@ impl Handshake {
     /// Sends the next byte of the answer, which is known without any work. Our clients take it as a sign of life.
     /// Others see an answer that arrives in pieces. Call it before the first step.
     pub(super) fn ask_to_wait(&mut self) {
-        if let (Purpose::Client | Purpose::Member, Some(&next)) =
+        if let (Purpose::Client | Purpose::Standby | Purpose::Member, Some(&next)) =
             (&self.purpose, ANSWER_START.get(self.sent_ahead))
         {
             // The first step finds a connection that is broken.
@@ -148,7 +154,8 @@ impl Handshake {
     /// The outer error is one of TLS.
     fn complete(&mut self, guard: &Guard, buffer: &mut [u8]) -> io::Result<Result<(), Failure>> {
         let (negotiation, set) = self.tls.take().expect("a complete handshake has begun");
-        let channel = match guard.channel(&set, negotiation.state(), self.purpose != Purpose::Client) {
+        let may_be_member = matches!(self.purpose, Purpose::Member | Purpose::Dial(_));
+        let channel = match guard.channel(&set, negotiation.state(), may_be_member) {
             Ok(channel) => channel,
             Err(why) => {
                 guard.refused(&self.conn.remote, &why);

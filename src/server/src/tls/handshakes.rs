@@ -2,6 +2,7 @@
 //!
 //! Those for clients run at a low priority. One more serves members at the usual priority, so that neither a crowd nor
 //! a busy host delays an election. A connection keeps its place at the door while it is here, which bounds their number.
+//! Standbys have a backlog of their own, which moves only while the other is empty.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -50,13 +51,13 @@ struct Queue {
     sender: Sender<(Time, Handshake)>,
     /// Watched edge-triggered and never read.
     bell: OwnedFd,
-    /// Handshakes queued or under way.
+    /// Handshakes queued or under way, without those of standbys.
     load: Arc<AtomicUsize>,
 }
 
 impl Queue {
     fn push(&self, arrived: Time, handshake: Handshake) {
-        self.load.fetch_add(1, Relaxed);
+        self.load.fetch_add(usize::from(!handshake.is_of_standby()), Relaxed);
         if self.sender.send((arrived, handshake)).is_err() {
             fatal("a thread for handshakes has ended");
         }
@@ -85,6 +86,7 @@ impl Handshakes {
                 epoll,
                 queue,
                 backlog: Backlog::new(),
+                standbys: Backlog::new(),
                 load: Arc::clone(&load),
                 guard: Arc::clone(guard),
                 inbox: Arc::clone(inbox),
@@ -113,7 +115,7 @@ impl Handshakes {
         let queue = match purpose {
             Purpose::Dial(_) => &self.members,
             Purpose::Member if self.members.load.load(Relaxed) < CLAIMS_MAX => &self.members,
-            Purpose::Member | Purpose::Client => {
+            Purpose::Member | Purpose::Client | Purpose::Standby => {
                 self.next = (self.next + 1) % self.clients.len();
                 &self.clients[self.next]
             }
@@ -136,6 +138,7 @@ struct Worker {
     epoll: Epoll,
     queue: Receiver<(Time, Handshake)>,
     backlog: Backlog<Handshake>,
+    standbys: Backlog<Handshake>,
     load: Arc<AtomicUsize>,
     guard: Arc<Guard>,
     inbox: Arc<Inbox>,
@@ -158,13 +161,11 @@ impl Worker {
             events[..ready].iter().for_each(|event| self.step(event.u64));
             self.deliver();
             self.tend_backlog();
-            for _ in 0..STARTS_PER_TURN {
-                let Some(handshake) = self.backlog.pop() else { break };
-                self.start(handshake);
-            }
+            self.start_some();
             let next_end = self.end_overdue();
             self.deliver();
-            sleep = if self.backlog.is_empty() { next_end } else { Duration::ZERO };
+            sleep =
+                if self.backlog.is_empty() && self.standbys.is_empty() { next_end } else { Duration::ZERO };
         }
     }
 
@@ -176,17 +177,43 @@ impl Worker {
 
     /// This takes microseconds for each, so it goes before all handshakes.
     fn tend_backlog(&mut self) {
-        self.queue.try_iter().for_each(|(arrived, handshake)| self.backlog.push(arrived, handshake));
-        let now = clock::now();
-        while let Some(handshake) = self.backlog.put_off(now) {
-            self.guard.put_off.one();
-            handshake.ask_to_wait();
+        for (arrived, handshake) in self.queue.try_iter() {
+            let backlog = if handshake.is_of_standby() { &mut self.standbys } else { &mut self.backlog };
+            backlog.push(arrived, handshake);
         }
-        while let Some(handshake) = self.backlog.remind(now) {
-            handshake.ask_to_wait();
+        let now = clock::now();
+        for backlog in [&mut self.backlog, &mut self.standbys] {
+            while let Some(handshake) = backlog.put_off(now) {
+                self.guard.put_off.add(u64::from(!handshake.is_of_standby()));
+                handshake.ask_to_wait();
+            }
+            while let Some(handshake) = backlog.remind(now) {
+                handshake.ask_to_wait();
+            }
         }
         // The first step finds the end, and computes nothing.
         while let Some(handshake) = self.backlog.pop_oldest_if(Handshake::is_abandoned) {
+            self.start(handshake);
+        }
+        // Others may wait outside for the places of these.
+        let is_crowded = self.is_crowded.load(Relaxed);
+        while let Some(Handshake { conn, .. }) =
+            self.standbys.pop_oldest_if(|it| is_crowded || it.is_abandoned())
+        {
+            let why = "a standby has waited for its handshake in vain".to_owned();
+            self.finished.push(Finished { conn, result: Err(why.into()) });
+        }
+    }
+
+    /// Begins the handshakes of some clients, or else that of one standby.
+    fn start_some(&mut self) {
+        if self.backlog.is_empty()
+            && let Some(handshake) = self.standbys.pop()
+        {
+            self.start(handshake);
+        }
+        for _ in 0..STARTS_PER_TURN {
+            let Some(handshake) = self.backlog.pop() else { break };
             self.start(handshake);
         }
     }
@@ -214,10 +241,11 @@ impl Worker {
     }
 
     fn finish(&mut self, key: u64, result: Result<(), Failure>) {
-        let Some((_, Handshake { conn, .. })) = self.under_way.remove(&key) else { return };
+        let Some((_, handshake)) = self.under_way.remove(&key) else { return };
+        self.load.fetch_sub(usize::from(!handshake.is_of_standby()), Relaxed);
+        let conn = handshake.conn;
         // It fails only for a socket that could not be added.
         let _ = self.epoll.remove(&conn.stream);
-        self.load.fetch_sub(1, Relaxed);
         self.finished.push(Finished { conn, result });
     }
 

@@ -85,7 +85,7 @@ fn a_slow_node_lets_a_crowd_in_although_all_have_waited_too_long_and_come_again(
                 come(&mut r, at(tenth * 100));
             }
             Some(Admission::Enter { .. }) => {}
-            None => break,
+            None | Some(Admission::Dismiss { .. }) => break,
         }
     }
     assert_eq!(r.clients(), 20);
@@ -229,4 +229,78 @@ fn a_crowd_is_who_came_to_keep_sessions_and_is_still_in() {
 fn told(queue: &mut AdmissionQueue) -> (Option<NodeId>, Vec<ConnId>) {
     let (Push::LeaderChanged { leader, .. }, to) = queue.tell() else { panic!("no news of a leader") };
     (leader, to)
+}
+
+/// With standbys 1, 2, 3 … inside.
+fn with_standbys(clients_max: usize, count: u64) -> AdmissionQueue {
+    let mut r = AdmissionQueue::new(OWN, clients_max);
+    (1..=count).for_each(|conn| r.arrive(at(0), ConnId(conn), 7, Some(Errand::StandBy)));
+    assert_eq!(entering(&mut r, at(0)).len() as u64, count);
+    r
+}
+
+#[test]
+fn a_standby_is_let_in_last_and_only_into_a_free_place() {
+    let mut r = AdmissionQueue::new(OWN, 2);
+    for (conn, errand) in [(1, Errand::StandBy), (2, Errand::StandBy), (3, Errand::Visit)] {
+        r.arrive(at(0), ConnId(conn), 7, Some(errand));
+    }
+    let enters = |conn| Some(Admission::Enter { conn: ConnId(conn), instead_of: None });
+    assert_eq!([r.admit(at(0)), r.admit(at(0))], [enters(3), enters(1)]);
+    assert_eq!(r.admit(at(0)), Some(Admission::TurnAway { conn: ConnId(2), retry_after_ms: 30_000 }));
+    assert_eq!((r.clients(), r.standbys()), (1, 1));
+}
+
+#[test]
+fn a_standby_makes_room_for_any_client_before_a_visitor_does_and_none_comes_for_a_while() {
+    for errand in [None, Some(Errand::Visit), keep(1_000), Some(Errand::Operate)] {
+        let mut r = with_standbys(2, 1);
+        r.arrive(at(0), ConnId(2), 7, Some(Errand::Visit));
+        assert_eq!(entering(&mut r, at(0)), [2]);
+        r.arrive(at(0), ConnId(3), 7, errand);
+        assert_eq!(r.admit(at(0)), Some(Admission::Dismiss { conn: ConnId(1), retry_after_ms: 30_000 }));
+        assert_eq!(r.admit(at(0)), Some(Admission::Enter { conn: ConnId(3), instead_of: None }));
+        r.closed(ConnId(3));
+        for (ms, entered) in [(29_999, vec![]), (30_000, vec![30_000])] {
+            r.arrive(at(ms), ConnId(ms), 7, Some(Errand::StandBy));
+            assert_eq!(entering(&mut r, at(ms)), entered);
+        }
+    }
+}
+
+#[test]
+fn a_standby_that_is_used_keeps_its_place_and_a_link_that_stands_by_gives_it_up() {
+    let mut r = with_standbys(1, 1);
+    r.uses(at(0), ConnId(1));
+    r.arrive(at(0), ConnId(2), 7, keep(1_000));
+    assert!(matches!(r.admit(at(0)), Some(Admission::TurnAway { .. })));
+    r.keeps(ConnId(1));
+    r.stands_by(ConnId(1));
+    r.keeps(ConnId(1));
+    r.keeps_nothing(ConnId(1));
+    assert!(matches!(r.dismiss(at(0)), Some(Admission::Dismiss { conn: ConnId(1), .. })));
+    assert_eq!((r.dismiss(at(0)), r.places_left()), (None, 1));
+}
+
+#[test]
+fn standbys_are_no_crowd() {
+    assert!(!with_standbys(100, 50).has_crowd());
+    let mut r = with(100, &[keep(1_000); CROWD]);
+    assert!(r.has_crowd());
+    r.stands_by(ConnId(1));
+    assert!(!r.has_crowd());
+}
+
+#[test]
+fn standbys_hear_of_each_leader_with_its_term_and_nothing_of_a_suspicion() {
+    let mut r = with_standbys(2, 2);
+    let all = vec![ConnId(1), ConnId(2)];
+    r.note_leader(Term(3), Some(OTHER));
+    assert_eq!(r.tell(), (Push::LeaderChanged { term: Term(3), leader: Some(OTHER) }, all.clone()));
+    for (term, leader) in [(3, None), (3, Some(OTHER)), (4, None)] {
+        r.note_leader(Term(term), leader);
+        assert_eq!(r.tell().1, []);
+    }
+    r.note_leader(Term(4), Some(OWN));
+    assert_eq!(r.tell(), (Push::LeaderChanged { term: Term(4), leader: Some(OWN) }, all));
 }

@@ -56,6 +56,14 @@ impl Attachments {
         }
     }
 
+    /// The connection stays open, and speaks for no session any more.
+    pub(crate) fn detach_all(&mut self, conn: ConnId) {
+        for session in self.sessions_of.remove(&conn).unwrap_or_default() {
+            self.conn_of.remove(session);
+            self.sessions -= 1;
+        }
+    }
+
     /// The connection is closed.
     pub(crate) fn close(&mut self, conn: ConnId) {
         if let Some(sessions) = self.sessions_of.remove(&conn) {

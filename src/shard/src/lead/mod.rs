@@ -176,6 +176,11 @@ impl Lead {
         self.tokens.close(conn);
     }
 
+    pub(crate) fn on_standby(&mut self, conn: ConnId) {
+        self.attachments.detach_all(conn);
+        self.tokens.close(conn);
+    }
+
     /// See [`crate::Shard::has_sessions`].
     pub(crate) fn has_sessions(&self, conn: ConnId) -> bool {
         self.attachments.has_sessions(conn) || self.tokens.keeps_sessions(conn)

@@ -97,3 +97,39 @@ fn a_hello_that_is_refused_after_the_sign_gets_no_garbled_alert() {
     assert!(node.outcome().is_err());
     assert_eq!(node.guard.refusals.get(), 1);
 }
+
+#[test]
+fn the_handshakes_of_standbys_wait_for_those_of_clients_and_give_way_to_a_crowd() {
+    let (node, (sender, queue)) = (Node::new(), channel());
+    let mut worker = Worker {
+        epoll: Epoll::new().unwrap(),
+        queue,
+        backlog: Backlog::new(),
+        standbys: Backlog::new(),
+        load: Arc::default(),
+        guard: Arc::clone(&node.guard),
+        inbox: Arc::clone(&node.inbox),
+        patience: PATIENCE,
+        is_crowded: Arc::default(),
+        buffer: vec![0; BUFFER_BYTES],
+        under_way: BTreeMap::new(),
+        sequence: BELL,
+        finished: Vec::new(),
+    };
+    let (listener, mut theirs) = (TcpListener::bind("127.0.0.1:0").unwrap(), Vec::new());
+    for (id, purpose) in [(1, Purpose::Standby), (2, Purpose::Standby), (3, Purpose::Client)] {
+        theirs.push(TcpStream::connect(listener.local_addr().unwrap()).unwrap());
+        let (ours, from) = listener.accept().unwrap();
+        ours.set_nonblocking(true).unwrap();
+        let conn = Conn::new(ConnId(id), Role::New, ours, from, 1);
+        sender.send((Time::ZERO, Handshake::new(conn, purpose))).unwrap();
+    }
+    worker.tend_backlog();
+    for begun in [&[3][..], &[3, 1]] {
+        worker.start_some();
+        assert_eq!(worker.under_way.values().map(|(_, it)| it.conn.id.0).collect::<Vec<_>>(), begun);
+    }
+    worker.is_crowded.store(true, Relaxed);
+    worker.tend_backlog();
+    assert!(matches!(&worker.finished[..], [Finished { conn, result: Err(_) }] if conn.id == ConnId(2)));
+}

@@ -28,6 +28,7 @@ impl Raft {
         if !self.follow(from) || !self.is_well_formed(&m) {
             return;
         }
+        self.told_commit = self.told_commit.max(m.leader_commit);
         let round_is_new = self.note_round(m.round);
         let is_heartbeat = m.blocks.is_empty();
         let m = if self.config.mutants.has(Mutant::CompactedIndexIsConflict) {
@@ -192,12 +193,12 @@ impl Raft {
     }
 
     pub(crate) fn acknowledge(&mut self, leader: NodeId) {
-        let durable = self.durable_claim();
+        let (durable, condition) = (self.durable_claim(), self.condition());
         let State::Follower(f) = &mut self.state else { return };
         assert!(durable >= f.claimed, "a claim is never taken back");
         f.claimed = durable;
         let result = AppendResult::Accepted { verified: f.verified, durable };
-        let reply = AppendReply { term: self.term, round: f.round, full: self.full, result };
+        let reply = AppendReply { term: self.term, round: f.round, condition, result };
         self.send_append_reply(leader, reply);
     }
 
@@ -219,7 +220,7 @@ impl Raft {
         };
         let result =
             AppendResult::Rejected { prev_index: m.prev_index, hint_index: hint.index, hint_term: hint.term };
-        let reply = AppendReply { term: self.term, round, full: self.full, result };
+        let reply = AppendReply { term: self.term, round, condition: self.condition(), result };
         self.send_append_reply(from, reply);
     }
 }

@@ -204,6 +204,8 @@ impl Raft {
             prev_term: prev.term,
             prev_index: prev.index,
             commit,
+            leader_commit: self.commit,
+            promise: Some(if self.config.leases { self.config.election_min } else { Duration::ZERO }),
             round: lead.rounds.started(),
             blocks,
         };
@@ -228,7 +230,7 @@ impl Raft {
         let State::Leader(lead) = &mut self.state else { return };
         let Some(progress) = lead.peers.get_mut(&from) else { return };
         progress.contact = now;
-        progress.full = m.full;
+        progress.condition = m.condition;
         if m.round <= lead.rounds.started() {
             progress.round = progress.round.max(m.round);
         }

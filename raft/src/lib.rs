@@ -80,15 +80,15 @@
 //! 4. Reads: `rounds`, `follower_reads`, `lease`.
 //! 5. Snapshots: `snapshot`, `snapshot_send`, `snapshot_receive`.
 //! 6. Changes of leader and members: `transfer`, `change`.
-//! 7. Failing disks: `disk_full`, `repair`, `lost_tail`, `contradiction`.
+//! 7. Failing disks: `condition`, `repair`, `lost_tail`, `contradiction`.
 
 extern crate alloc;
 
 mod change;
 mod check;
+mod condition;
 mod config;
 mod contradiction;
-mod disk_full;
 mod election;
 mod follower;
 mod follower_reads;
@@ -111,6 +111,7 @@ mod snapshot_send;
 mod transfer;
 
 pub use change::ChangeError;
+pub use condition::{Condition, Standing};
 pub use config::{Config, ConfigError};
 pub use contradiction::Contradiction;
 pub use lease::LEASE_DRIFT_PERCENT;

@@ -1,9 +1,12 @@
 //! What nodes of a shard say to each other. The encoding is the business of the shard crate.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use palisade_types::{Block, LogIndex, SnapshotId, Term};
+
+use crate::condition::Condition;
 
 /// A message between two nodes of one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,6 +99,11 @@ pub struct Append {
     pub prev_index: LogIndex,
     /// The leader's commit index, but not above the last index this message proves.
     pub commit: LogIndex,
+    /// The leader's commit index as it is. It commits nothing, and tells a follower how far behind it is.
+    pub leader_commit: LogIndex,
+    /// For so long the follower is to elect nobody else, so that the leader can hold a lease. None: the leader is of a
+    /// build that does not say, and may count on [`crate::Config::election_min`].
+    pub promise: Option<Duration>,
     /// The newest confirmation round started in this term; 0 before the first.
     pub round: u64,
     /// What follows `prev_index`, in order.
@@ -110,8 +118,8 @@ pub struct AppendReply {
     /// The newest round of this term's leader that the follower has seen. It confirms this round
     /// and those before it, whatever the result.
     pub round: u64,
-    /// The follower's disk is full: see [`crate::Raft::set_full`].
-    pub full: bool,
+    /// How the follower is doing.
+    pub condition: Condition,
     /// Whether the logs matched at the request's previous index.
     pub result: AppendResult,
 }

@@ -10,6 +10,7 @@ use palisade_types::{
 };
 
 use crate::change::Changes;
+use crate::condition::Standing;
 use crate::config::{Config, ConfigError};
 use crate::contradiction::Contradiction;
 use crate::follower::Following;
@@ -93,6 +94,8 @@ pub struct Raft {
     pub(crate) ledger: Ledger,
     pub(crate) outbox: Outbox,
     pub(crate) commit: LogIndex,
+    /// The highest commit index that a leader has told of.
+    pub(crate) told_commit: LogIndex,
     /// Up to here the log was known to be committed before this start.
     pub(crate) floor: LogIndex,
     pub(crate) contradiction: Option<Contradiction>,
@@ -115,6 +118,7 @@ pub struct Raft {
     pub(crate) repair: Option<Repair>,
     /// The disk is full.
     pub(crate) full: bool,
+    pub(crate) standing: Standing,
     /// The role, term and leader that the driver last got in a [`Ready`].
     reported_role: RoleChange,
 }
@@ -161,6 +165,7 @@ impl Raft {
             outbox: Outbox::new(config.mutants),
             log,
             commit: applied.index,
+            told_commit: applied.index,
             // What a replica in repair has lost it cannot cut off.
             floor: commit.min(last.index),
             contradiction: None,
@@ -178,6 +183,7 @@ impl Raft {
                 .in_doubt
                 .map(|in_doubt| Repair::new(in_doubt, TailQuery::new(config.boot, last, now))),
             full: false,
+            standing: Standing::default(),
             reported_role: RoleChange { role: Role::Follower, term, leader: None },
             config,
         };
@@ -365,6 +371,11 @@ impl Raft {
         self.commit
     }
 
+    /// The highest commit index that this node has heard of, whether it has the blocks or not.
+    pub fn leader_commit(&self) -> LogIndex {
+        self.told_commit.max(self.commit)
+    }
+
     /// The own disk holds the log up to here.
     pub fn durable(&self) -> LogIndex {
         self.ledger.log_durable()
@@ -382,11 +393,7 @@ impl Raft {
 
     /// What each other member has acknowledged in this term, while this node leads.
     pub fn acknowledged(&self) -> impl Iterator<Item = (NodeId, LogIndex)> {
-        let peers = match &self.state {
-            State::Leader(lead) => Some(&lead.peers),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => None,
-        };
-        peers.into_iter().flatten().map(|(&node, progress)| (node, progress.match_index))
+        self.led().map(|(node, progress)| (node, progress.match_index))
     }
 
     /// What can be seen from outside.
@@ -487,11 +494,6 @@ impl Raft {
         let wait = self.rng.between(nanos(self.config.election_min), nanos(self.config.election_max));
         self.election_at = Time(self.now.0.saturating_add(wait));
         self.stands_first = false;
-    }
-
-    /// Whether the disk has been busy with one persist for too long.
-    pub(crate) fn disk_is_stalled(&self) -> bool {
-        self.ledger.oldest_flight().is_some_and(|at| at + self.config.disk_stall <= self.now)
     }
 
     fn must_persist(&self) -> bool {

@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 
 use palisade_types::{LogIndex, SnapshotId, Time};
 
+use crate::condition::Condition;
 use crate::repair::PeerRepair;
 
 /// How a follower is being sent to.
@@ -80,8 +81,8 @@ pub(crate) struct Progress {
     inflight_bytes: usize,
     /// In the state [`ProgressState::Snapshot`], once there is a snapshot to send.
     pub(crate) sending: Option<Sending>,
-    /// Its disk is full.
-    pub(crate) full: bool,
+    /// What it said of itself last.
+    pub(crate) condition: Condition,
     /// Set while the follower is in repair: its answers count for no commit and no round.
     pub(crate) repair: Option<PeerRepair>,
     /// How often it was found in repair in this term: what it had acknowledged before is forgotten then.
@@ -101,7 +102,7 @@ impl Progress {
             inflight: VecDeque::new(),
             inflight_bytes: 0,
             sending: None,
-            full: false,
+            condition: Condition::default(),
             repair: None,
             begun_anew: 0,
         }

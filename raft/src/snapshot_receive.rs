@@ -48,6 +48,7 @@ impl Raft {
             return;
         }
         self.note_round(m.round);
+        self.told_commit = self.told_commit.max(m.id.last);
         if self.is_contradicted_by(&m.id.edge()) {
             return self.contradict(from);
         }

@@ -44,6 +44,8 @@ fn append(term: u64, log: &[Block], prev: usize) -> Message {
         prev_term: edge.term,
         prev_index: edge.index,
         commit: LogIndex(0),
+        leader_commit: LogIndex(0),
+        promise: Some(std::time::Duration::ZERO),
         round: 0,
         blocks: log[prev..].to_vec(),
     })

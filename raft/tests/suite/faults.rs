@@ -1,7 +1,7 @@
 //! Faults of the catalogue (`tests/FAULTS.md`) that no rule of the paper names.
 
 use palisade_raft::{
-    Append, AppendReply, AppendResult, Message, PreVoteReply, ReadIndexReply, Role, VoteReply,
+    Append, AppendReply, AppendResult, Condition, Message, PreVoteReply, ReadIndexReply, Role, VoteReply,
 };
 use palisade_types::{LogIndex, NodeId, Term, Time};
 
@@ -12,13 +12,26 @@ use crate::cluster::{Cluster, Packet};
 fn what_a_leader_is_given_after_it_heard_of_a_later_term_is_refused_and_never_stamped_with_it() {
     let (term, index) = (Term(9), LogIndex(0));
     let rejected = AppendResult::Rejected { prev_index: index, hint_index: index, hint_term: Term(0) };
-    let heartbeat =
-        Append { term, prev_term: Term(0), prev_index: index, commit: index, round: 0, blocks: Vec::new() };
+    let heartbeat = Append {
+        term,
+        prev_term: Term(0),
+        prev_index: index,
+        commit: index,
+        leader_commit: index,
+        promise: None,
+        round: 0,
+        blocks: Vec::new(),
+    };
     let ask = palisade_raft::AskId { boot: 1, count: 1 };
     let messages = [
         Message::VoteReply(VoteReply { term, granted: false }),
         Message::PreVoteReply(PreVoteReply { term, asked: Term(2), granted: false }),
-        Message::AppendReply(AppendReply { term, round: 0, full: false, result: rejected }),
+        Message::AppendReply(AppendReply {
+            term,
+            round: 0,
+            condition: Condition::default(),
+            result: rejected,
+        }),
         Message::Append(heartbeat),
         Message::ReadIndexReply(ReadIndexReply { term, ask, index: None }),
     ];

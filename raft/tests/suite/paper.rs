@@ -2,8 +2,8 @@
 //! sections of Ongaro's thesis that are followed, named by section.
 
 use palisade_raft::{
-    Append, AppendReply, AppendResult, Config, ConfigError, Message, PreVote, PreVoteReply, ProgressState,
-    Raft, Restored, Role, RoundError, Vote, VoteReply,
+    Append, AppendReply, AppendResult, Condition, Config, ConfigError, Message, PreVote, PreVoteReply,
+    ProgressState, Raft, Restored, Role, RoundError, Vote, VoteReply,
 };
 use palisade_types::{Block, HardState, LogIndex, Mutant, Mutants, NodeId, ShardId, Term, Time};
 
@@ -26,6 +26,8 @@ fn append(term: u64, log: &[Block], prev: u64, commit: u64) -> Message {
         prev_term,
         prev_index: LogIndex(prev),
         commit: LogIndex(commit),
+        leader_commit: LogIndex(commit),
+        promise: Some(std::time::Duration::ZERO),
         round: 0,
         blocks: log[prev as usize..].to_vec(),
     })
@@ -156,7 +158,15 @@ fn s5_3_blocks_without_a_matching_predecessor_are_refused_with_a_hint() {
     let answers = answer(&mut cluster, 2, 1, append(3, &log, 5, 0));
     let result =
         AppendResult::Rejected { prev_index: LogIndex(5), hint_index: LogIndex(2), hint_term: Term(1) };
-    assert_eq!(answers, [Message::AppendReply(AppendReply { term: Term(3), round: 0, full: false, result })]);
+    assert_eq!(
+        answers,
+        [Message::AppendReply(AppendReply {
+            term: Term(3),
+            round: 0,
+            condition: Condition::default(),
+            result
+        })]
+    );
     assert_eq!(cluster.status(1).last, LogIndex(3), "a refusal cuts nothing");
 }
 
@@ -180,7 +190,12 @@ fn s5_3_what_matches_is_never_cut() {
         let result = AppendResult::Accepted { verified: LogIndex(4), durable: LogIndex(4) };
         assert_eq!(
             answers,
-            [Message::AppendReply(AppendReply { term: Term(1), round: 0, full: false, result })]
+            [Message::AppendReply(AppendReply {
+                term: Term(1),
+                round: 0,
+                condition: Condition::default(),
+                result
+            })]
         );
         assert_eq!(cluster.node(1).memory(), log);
     }
@@ -192,7 +207,15 @@ fn s5_3_a_follower_commits_no_further_than_this_leader_has_proved() {
     // The tail at 2 and 3 is another leader's; commit 3 is about the present leader's log.
     let answers = answer(&mut cluster, 2, 1, append(3, &log_of_terms(&[1]), 1, 3));
     let result = AppendResult::Accepted { verified: LogIndex(1), durable: LogIndex(1) };
-    assert_eq!(answers, [Message::AppendReply(AppendReply { term: Term(3), round: 0, full: false, result })]);
+    assert_eq!(
+        answers,
+        [Message::AppendReply(AppendReply {
+            term: Term(3),
+            round: 0,
+            condition: Condition::default(),
+            result
+        })]
+    );
     assert_eq!(cluster.status(1).commit, LogIndex(1));
 }
 
@@ -380,7 +403,7 @@ fn figure_2_an_append_is_claimed_only_once_it_is_durable_and_then_without_being_
     assert!(cluster.wire.is_empty());
     let claim = |durable| {
         let result = AppendResult::Accepted { verified: LogIndex(1), durable: LogIndex(durable) };
-        Message::AppendReply(AppendReply { term: Term(1), round: 0, full: false, result })
+        Message::AppendReply(AppendReply { term: Term(1), round: 0, condition: Condition::default(), result })
     };
     // A heartbeat is answered at once, and claims nothing of what is only in memory.
     cluster.deliver(packet(2, 1, append(1, &log, 1, 1)));
@@ -601,8 +624,14 @@ fn a_late_answer_never_lowers_progress_and_one_of_another_term_moves_nothing() {
     cluster.propose(1, "x").unwrap();
     cluster.settle(&[1, 2, 3]);
     let before = cluster.status(1).peers;
-    let reply =
-        |term, result| Message::AppendReply(AppendReply { term: Term(term), round: 0, full: false, result });
+    let reply = |term, result| {
+        Message::AppendReply(AppendReply {
+            term: Term(term),
+            round: 0,
+            condition: Condition::default(),
+            result,
+        })
+    };
     let rejected =
         AppendResult::Rejected { prev_index: LogIndex(1), hint_index: LogIndex(0), hint_term: Term(0) };
     let older = AppendResult::Accepted { verified: LogIndex(1), durable: LogIndex(1) };
@@ -666,6 +695,8 @@ fn malformed_messages_and_the_answers_of_strangers_are_ignored() {
         prev_term: Term(0),
         prev_index: LogIndex(0),
         commit: LogIndex(3),
+        leader_commit: LogIndex(3),
+        promise: Some(std::time::Duration::ZERO),
         round: 0,
         blocks: vec![log[0].clone(), log[2].clone()],
     };

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use palisade_raft::{
-    Append, AppendReply, AppendResult, ChunkReceived, ChunkWanted, ConfigError, Message, ProgressState, Raft,
-    Restored, Snapshot, SnapshotReply,
+    Append, AppendReply, AppendResult, ChunkReceived, ChunkWanted, Condition, ConfigError, Message,
+    ProgressState, Raft, Restored, Snapshot, SnapshotReply,
 };
 use palisade_types::hash::hash128;
 use palisade_types::{Block, Edge, HardState, LogIndex, Mutant, Mutants, NodeId, SnapshotId, Term};
@@ -343,6 +343,8 @@ fn takes_late_appends(mutants: Mutants) {
             prev_term: if prev == 0 { Term(0) } else { log[prev - 1].term() },
             prev_index: LogIndex(prev as u64),
             commit: LogIndex(prev as u64),
+            leader_commit: LogIndex(prev as u64),
+            promise: Some(std::time::Duration::ZERO),
             round: 0,
             blocks: log[prev..until].to_vec(),
         };
@@ -350,7 +352,10 @@ fn takes_late_appends(mutants: Mutants) {
         cluster.ready(2);
         let answers = packets(&mut cluster, 2, 1);
         let result = AppendResult::Accepted { verified: LogIndex(9), durable: LogIndex(9) };
-        assert_eq!(answers, [Message::AppendReply(AppendReply { term, round: 0, full: false, result })]);
+        assert_eq!(
+            answers,
+            [Message::AppendReply(AppendReply { term, round: 0, condition: Condition::default(), result })]
+        );
     }
     assert_eq!((cluster.status(2).last, cluster.status(2).commit), (LogIndex(9), LogIndex(9)));
 }
@@ -469,6 +474,8 @@ fn nothing_is_claimed_of_a_snapshot_before_the_disk_has_taken_it_for_the_log() {
         prev_term: Term(2),
         prev_index: LogIndex(3),
         commit: LogIndex(3),
+        leader_commit: LogIndex(3),
+        promise: Some(std::time::Duration::ZERO),
         round: 0,
         blocks: Vec::new(),
     };

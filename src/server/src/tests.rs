@@ -227,7 +227,12 @@ fn messages_of_a_shard_that_is_not_here_are_dropped_and_an_earlier_connection_of
     assert!(earlier.frame().is_none(), "the later one has replaced it");
     let reply = palisade_raft::VoteReply { term: palisade_types::Term(1), granted: true };
     let mut body = Vec::new();
-    palisade_shard::peer_codec::encode(ShardId(9), &palisade_raft::Message::VoteReply(reply), &mut body);
+    palisade_shard::peer_codec::encode(
+        ShardId(9),
+        &palisade_raft::Message::VoteReply(reply),
+        palisade_wire::VERSION,
+        &mut body,
+    );
     link.send(|out| palisade_wire::encode_peer(out, &[&body]));
     while node.view.metrics.peer_astray.get() == 0 {
         std::thread::yield_now();

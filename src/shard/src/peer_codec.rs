@@ -3,12 +3,15 @@
 
 use alloc::vec::Vec;
 use bytes::Bytes;
+use core::time::Duration;
 
 use palisade_raft::{
-    Append, AppendReply, AppendResult, AskId, Doubt, DoubtReply, Mended, Mending, Message, PreVote,
-    PreVoteReply, ReadIndex, ReadIndexReply, Snapshot, SnapshotReply, TimeoutNow, Vote, VoteReply,
+    Append, AppendReply, AppendResult, AskId, Condition, Doubt, DoubtReply, Mended, Mending, Message,
+    PreVote, PreVoteReply, ReadIndex, ReadIndexReply, Snapshot, SnapshotReply, Standing, TimeoutNow, Vote,
+    VoteReply,
 };
 use palisade_types::block::{Block, BlockError};
+use palisade_types::time::nanos;
 use palisade_types::{
     DecodeError, LogIndex, NodeId, Reader, SNAPSHOT_CHUNK_MAX, ShardId, SnapshotId, Term, Writer,
 };
@@ -28,12 +31,20 @@ const READ_INDEX_GIVEN: u8 = 9;
 const READ_INDEX_REFUSED: u8 = 10;
 const SNAPSHOT: u8 = 11;
 const SNAPSHOT_REPLY: u8 = 12;
+// The kinds 5 to 7 as version 7 of the protocol has them.
+const APPEND_7: u8 = 13;
+const APPEND_ACCEPTED_7: u8 = 14;
+const APPEND_REJECTED_7: u8 = 15;
 const TIMEOUT_NOW: u8 = 16;
 const MENDING: u8 = 24;
 const MENDED: u8 = 25;
 const DOUBT: u8 = 26;
 const DOUBT_REPLY: u8 = 27;
 const REPORT: u8 = 32;
+
+/// From this version of the protocol on, an Append has the true commit index and asks for its promise, and the answer
+/// has the follower's whole condition.
+const VERSION_CONDITION: u16 = 7;
 
 /// Bytes that are no peer message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -49,8 +60,10 @@ pub enum PeerCodecError {
     OtherShard(ShardId, ShardId),
 }
 
-/// Appends the bytes of a message of a shard.
-pub fn encode(shard: ShardId, message: &Message, out: &mut Vec<u8>) {
+/// Appends the bytes of a message of a shard, for a peer that speaks the protocol up to `version`. What that does not
+/// know is left out.
+pub fn encode(shard: ShardId, message: &Message, version: u16, out: &mut Vec<u8>) {
+    let is_7 = version >= VERSION_CONDITION;
     let mut w = Writer(out);
     w.u32(shard.0);
     match message {
@@ -74,8 +87,8 @@ pub fn encode(shard: ShardId, message: &Message, out: &mut Vec<u8>) {
             w.u64(m.term.0);
             w.bool(m.granted);
         }
-        Message::Append(m) => encode_append(&mut w, m),
-        Message::AppendReply(m) => encode_append_reply(&mut w, m),
+        Message::Append(m) => encode_append(&mut w, m, is_7),
+        Message::AppendReply(m) => encode_append_reply(&mut w, m, is_7),
         Message::ReadIndex(m) => {
             w.u8(READ_INDEX);
             put_ask(&mut w, m.term, m.ask);
@@ -110,7 +123,7 @@ pub fn encode(shard: ShardId, message: &Message, out: &mut Vec<u8>) {
         Message::Mending(m) => {
             w.u8(MENDING);
             w.u64(m.start);
-            encode_append_reply(&mut w, &m.reply);
+            encode_append_reply(&mut w, &m.reply, is_7);
         }
         Message::Mended(m) => {
             w.u8(MENDED);
@@ -144,28 +157,40 @@ fn put_ask(w: &mut Writer<'_>, term: Term, ask: AskId) {
     w.u64(ask.count);
 }
 
-fn encode_append(w: &mut Writer<'_>, m: &Append) {
-    w.u8(APPEND);
+fn encode_append(w: &mut Writer<'_>, m: &Append, is_7: bool) {
+    let promise = m.promise.filter(|_| is_7);
+    w.u8(if promise.is_some() { APPEND_7 } else { APPEND });
     position(w, m.term, m.prev_term, m.prev_index);
     w.u64(m.commit.0);
     w.u64(m.round);
+    if let Some(promise) = promise {
+        w.u64(m.leader_commit.0);
+        w.u64(nanos(promise));
+    }
     w.u32(m.blocks.len() as u32);
     for block in &m.blocks {
         w.0.extend_from_slice(block.bytes());
     }
 }
 
-fn encode_append_reply(w: &mut Writer<'_>, m: &AppendReply) {
+fn encode_append_reply(w: &mut Writer<'_>, m: &AppendReply, is_7: bool) {
+    let (accepted, rejected) =
+        if is_7 { (APPEND_ACCEPTED_7, APPEND_REJECTED_7) } else { (APPEND_ACCEPTED, APPEND_REJECTED) };
     let (kind, a, b, c) = match m.result {
-        AppendResult::Accepted { verified, durable } => (APPEND_ACCEPTED, verified.0, durable.0, None),
+        AppendResult::Accepted { verified, durable } => (accepted, verified.0, durable.0, None),
         AppendResult::Rejected { prev_index, hint_index, hint_term } => {
-            (APPEND_REJECTED, prev_index.0, hint_index.0, Some(hint_term.0))
+            (rejected, prev_index.0, hint_index.0, Some(hint_term.0))
         }
     };
     w.u8(kind);
     w.u64(m.term.0);
     w.u64(m.round);
-    w.bool(m.full);
+    w.bool(m.condition.is_full);
+    if is_7 {
+        w.bool(m.condition.is_stalled);
+        w.bool(m.condition.standing.is_fit);
+        w.u16(m.condition.standing.stranded);
+    }
     w.u64(a);
     w.u64(b);
     if let Some(c) = c {
@@ -222,8 +247,10 @@ pub fn decode(bytes: &Bytes) -> Result<(ShardId, Message), PeerCodecError> {
             Message::Vote(Vote { term, last_term, last_index, invited: r.bool("boolean")? })
         }
         VOTE_REPLY => Message::VoteReply(VoteReply { term: Term(r.u64()?), granted: r.bool("boolean")? }),
-        APPEND => return Ok((shard, Message::Append(decode_append(shard, bytes, r)?))),
-        APPEND_ACCEPTED | APPEND_REJECTED => Message::AppendReply(decode_append_reply(kind, &mut r)?),
+        APPEND | APPEND_7 => return Ok((shard, Message::Append(decode_append(kind, shard, bytes, r)?))),
+        APPEND_ACCEPTED | APPEND_REJECTED | APPEND_ACCEPTED_7 | APPEND_REJECTED_7 => {
+            Message::AppendReply(decode_append_reply(kind, &mut r)?)
+        }
         MENDING => {
             let (start, kind) = (r.u64()?, r.u8()?);
             Message::Mending(Mending { start, reply: decode_append_reply(kind, &mut r)? })
@@ -264,14 +291,21 @@ pub fn decode(bytes: &Bytes) -> Result<(ShardId, Message), PeerCodecError> {
 }
 
 fn decode_append_reply(kind: u8, r: &mut Reader<'_>) -> Result<AppendReply, DecodeError> {
-    let (term, round, full) = (Term(r.u64()?), r.u64()?, r.bool("boolean")?);
+    let (term, round) = (Term(r.u64()?), r.u64()?);
+    let mut condition = Condition { is_full: r.bool("boolean")?, ..Condition::default() };
+    if matches!(kind, APPEND_ACCEPTED_7 | APPEND_REJECTED_7) {
+        condition.is_stalled = r.bool("boolean")?;
+        condition.standing = Standing { is_fit: r.bool("boolean")?, stranded: r.u16()? };
+    }
     let (a, b) = (LogIndex(r.u64()?), LogIndex(r.u64()?));
     let result = match kind {
-        APPEND_ACCEPTED => AppendResult::Accepted { verified: a, durable: b },
-        APPEND_REJECTED => AppendResult::Rejected { prev_index: a, hint_index: b, hint_term: Term(r.u64()?) },
+        APPEND_ACCEPTED | APPEND_ACCEPTED_7 => AppendResult::Accepted { verified: a, durable: b },
+        APPEND_REJECTED | APPEND_REJECTED_7 => {
+            AppendResult::Rejected { prev_index: a, hint_index: b, hint_term: Term(r.u64()?) }
+        }
         other => return Err(DecodeError::Unknown { what: "kind of answer", value: u64::from(other) }),
     };
-    Ok(AppendReply { term, round, full, result })
+    Ok(AppendReply { term, round, condition, result })
 }
 
 fn read_position(r: &mut Reader<'_>) -> Result<(Term, Term, LogIndex), DecodeError> {
@@ -289,9 +323,18 @@ fn decode_snapshot(bytes: &Bytes, r: &mut Reader<'_>) -> Result<Snapshot, Decode
     Ok(Snapshot { term, round, id, chunk, data: bytes.slice_ref(data) })
 }
 
-fn decode_append(shard: ShardId, bytes: &Bytes, mut r: Reader<'_>) -> Result<Append, PeerCodecError> {
+fn decode_append(
+    kind: u8,
+    shard: ShardId,
+    bytes: &Bytes,
+    mut r: Reader<'_>,
+) -> Result<Append, PeerCodecError> {
     let (term, prev_term, prev_index) = read_position(&mut r)?;
     let (commit, round) = (LogIndex(r.u64()?), r.u64()?);
+    let (leader_commit, promise) = match kind {
+        APPEND_7 => (LogIndex(r.u64()?), Some(Duration::from_nanos(r.u64()?))),
+        _ => (commit, None),
+    };
     let count = r.u32()?;
     let mut blocks = Vec::new();
     for _ in 0..count {
@@ -305,7 +348,7 @@ fn decode_append(shard: ShardId, bytes: &Bytes, mut r: Reader<'_>) -> Result<App
         blocks.push(block);
     }
     r.finish()?;
-    Ok(Append { term, prev_term, prev_index, commit, round, blocks })
+    Ok(Append { term, prev_term, prev_index, commit, leader_commit, promise, round, blocks })
 }
 
 #[cfg(test)]
@@ -313,6 +356,7 @@ mod tests {
     use super::*;
     use palisade_types::BlockBuilder;
     use palisade_types::block::Seal;
+    use palisade_wire::VERSION;
 
     fn block(first: u64) -> Block {
         let mut b = BlockBuilder::new();
@@ -322,6 +366,8 @@ mod tests {
 
     fn samples() -> Vec<Message> {
         let (term, last_term, last_index) = (Term(9), Term(8), LogIndex(7));
+        let standing = Standing { is_fit: false, stranded: 0x0102 };
+        let condition = Condition { is_full: true, is_stalled: true, standing };
         let ask = AskId { boot: 3, count: 12 };
         let id = SnapshotId {
             last: LogIndex(7),
@@ -342,19 +388,21 @@ mod tests {
                 prev_term: last_term,
                 prev_index: last_index,
                 commit: LogIndex(3),
+                leader_commit: LogIndex(0x20),
+                promise: Some(Duration::from_millis(200)),
                 round: 77,
                 blocks: alloc::vec![block(8), block(9)],
             }),
             Message::AppendReply(AppendReply {
                 term,
                 round: 1,
-                full: true,
+                condition,
                 result: AppendResult::Accepted { verified: LogIndex(5), durable: LogIndex(4) },
             }),
             Message::AppendReply(AppendReply {
                 term,
                 round: 1,
-                full: true,
+                condition,
                 result: AppendResult::Rejected {
                     prev_index: LogIndex(5),
                     hint_index: LogIndex(4),
@@ -372,7 +420,7 @@ mod tests {
                 reply: AppendReply {
                     term,
                     round: 1,
-                    full: true,
+                    condition,
                     result: AppendResult::Accepted { verified: LogIndex(5), durable: LogIndex(4) },
                 },
             }),
@@ -386,7 +434,7 @@ mod tests {
     fn every_message_comes_back_and_no_prefix_of_it_is_a_message() {
         for message in samples() {
             let mut bytes = Vec::new();
-            encode(ShardId(4), &message, &mut bytes);
+            encode(ShardId(4), &message, VERSION, &mut bytes);
             let bytes = Bytes::from(bytes);
             assert_eq!(decode(&bytes), Ok((ShardId(4), message)));
             for len in 0..bytes.len() {
@@ -395,13 +443,53 @@ mod tests {
         }
     }
 
+    fn bytes_for(version: u16, message: &Message) -> Bytes {
+        let mut bytes = Vec::new();
+        encode(ShardId(4), message, version, &mut bytes);
+        bytes.into()
+    }
+
+    #[test]
+    fn appends_and_their_answers_keep_their_bytes_in_each_version() {
+        let Message::Append(append) = &samples()[4] else { panic!("an append") };
+        let beat = Message::Append(Append { blocks: Vec::new(), ..append.clone() });
+        let (accepted, rejected, mending) = (&samples()[5], &samples()[6], &samples()[13]);
+        // A dot stands for seven bytes of zeros.
+        let golden = [
+            (6, &beat, "05 09. 08. 07. 03. 4d. 00000000"),
+            (7, &beat, "0d 09. 08. 07. 03. 4d. 20. 00c2eb0b00000000 00000000"),
+            (6, accepted, "06 09. 01. 01 05. 04."),
+            (7, accepted, "0e 09. 01. 01 01 00 0201 05. 04."),
+            (6, rejected, "07 09. 01. 01 05. 04. 02."),
+            (7, rejected, "0f 09. 01. 01 01 00 0201 05. 04. 02."),
+            (6, mending, "18 03. 06 09. 01. 01 05. 04."),
+            (7, mending, "18 03. 0e 09. 01. 01 01 00 0201 05. 04."),
+        ];
+        for (version, message, hex) in golden {
+            let hex = alloc::format!("04000000{}", hex.replace('.', "00000000000000").replace(' ', ""));
+            assert_eq!(alloc::format!("{:x}", bytes_for(version, message)), hex, "{version}: {message:?}");
+        }
+    }
+
+    #[test]
+    fn what_an_earlier_version_does_not_say_is_read_as_it_means_it() {
+        let Ok((_, Message::Append(append))) = decode(&bytes_for(6, &samples()[4])) else {
+            panic!("an append")
+        };
+        assert_eq!((append.leader_commit, append.promise), (append.commit, None));
+        let Ok((_, Message::AppendReply(reply))) = decode(&bytes_for(6, &samples()[5])) else {
+            panic!("an answer")
+        };
+        assert_eq!(reply.condition, Condition { is_full: true, ..Condition::default() });
+    }
+
     #[test]
     fn the_largest_chunk_of_a_snapshot_fits_a_frame_and_a_larger_one_is_refused() {
         let Message::Snapshot(sample) = &samples()[10] else { panic!("a chunk") };
         for (len, fits) in [(SNAPSHOT_CHUNK_MAX, true), (SNAPSHOT_CHUNK_MAX + 1, false)] {
             let data = Bytes::from(alloc::vec![7; len]);
             let mut bytes = Vec::new();
-            encode(ShardId(4), &Message::Snapshot(Snapshot { data, ..sample.clone() }), &mut bytes);
+            encode(ShardId(4), &Message::Snapshot(Snapshot { data, ..sample.clone() }), VERSION, &mut bytes);
             assert!(bytes.len() < palisade_wire::FRAME_BYTES_MAX);
             assert_eq!(decode(&Bytes::from(bytes)).is_ok(), fits);
         }
@@ -428,7 +516,7 @@ mod tests {
     #[test]
     fn a_block_of_another_shard_is_refused() {
         let mut bytes = Vec::new();
-        encode(ShardId(5), &samples()[4], &mut bytes);
+        encode(ShardId(5), &samples()[4], VERSION, &mut bytes);
         let refused = PeerCodecError::OtherShard(ShardId(4), ShardId(5));
         assert_eq!(decode(&Bytes::from(bytes)), Err(refused));
     }

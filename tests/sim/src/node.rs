@@ -481,7 +481,9 @@ impl World {
                 durability::on_send(&self.raft, node, *to, message)?;
             }
             let mut bytes = Vec::new();
-            peer_codec::encode(SHARD, message, &mut bytes);
+            // A build is as silent about what it does not know as it is deaf to it.
+            let both = self.supported(node).min(self.supported((to.0 - 1) as usize));
+            peer_codec::encode(SHARD, message, speaks(both), &mut bytes);
             self.send_bytes(node, *to, bytes);
         }
         Ok(())

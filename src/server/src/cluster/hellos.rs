@@ -158,6 +158,9 @@ impl Cluster {
 
     fn let_in(&mut self, hello: &Hello, now: Time, sockets: &mut Sockets) {
         let (conn, node) = (hello.conn, hello.said.node);
+        if let Some(conn) = sockets.get_mut(conn) {
+            conn.version = hello.said.version_max;
+        }
         if hello.is_answer {
             sockets.introduce(conn, Role::PeerOut(node));
             return self.peers.on_linked(node, conn);

@@ -41,21 +41,22 @@ impl Cluster {
     /// Sends those of a group's actions that are messages to peers.
     pub(crate) fn carry_out(&mut self, actions: &mut Actions, shard: ShardId, sockets: &mut Sockets) {
         for (node, message) in actions.peers.drain(..) {
-            self.send(node, sockets, |out| peer_codec::encode(shard, &message, out));
+            self.send(node, sockets, |version, out| peer_codec::encode(shard, &message, version, out));
         }
         for (node, report) in actions.reports.drain(..) {
-            self.send(node, sockets, |out| peer_codec::encode_report(shard, &report, out));
+            self.send(node, sockets, |_, out| peer_codec::encode_report(shard, &report, out));
         }
         sockets.flush();
     }
 
-    fn send(&mut self, node: NodeId, sockets: &mut Sockets, encode: impl FnOnce(&mut Vec<u8>)) {
+    fn send(&mut self, node: NodeId, sockets: &mut Sockets, encode: impl FnOnce(u16, &mut Vec<u8>)) {
         self.scratch.clear();
         // Who does not know yet where a newer member is reached answers it on the connection it has made.
         let conn = self.peers.conn(node).or(self.peers.incoming(node));
+        let version = conn.and_then(|id| sockets.get(id)).map_or(0, |conn| conn.version);
         match conn.and_then(|conn| sockets.out(conn)) {
             Some(out) => {
-                encode(&mut self.scratch);
+                encode(version, &mut self.scratch);
                 palisade_wire::encode_peer(out, &[&self.scratch]);
                 self.metrics.peer_sent.one();
             }

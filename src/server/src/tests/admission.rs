@@ -134,6 +134,8 @@ fn clients_are_told_of_a_new_leader() {
         prev_term: Term(0),
         prev_index: palisade_types::LogIndex(0),
         commit: palisade_types::LogIndex(0),
+        leader_commit: palisade_types::LogIndex(0),
+        promise: None,
         round: 0,
         blocks: Vec::new(),
     };
@@ -142,6 +144,7 @@ fn clients_are_told_of_a_new_leader() {
         palisade_shard::peer_codec::encode(
             ShardId(0),
             &palisade_raft::Message::Append(append(term)),
+            palisade_wire::VERSION,
             &mut body,
         );
         peer.send(|out| palisade_wire::encode_peer(out, &[&body]));

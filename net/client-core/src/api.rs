@@ -52,6 +52,20 @@ pub struct Conflict {
     pub keys: u32,
 }
 
+/// What a link is for at present.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkRole {
+    /// It carries the work. Only its end tells why the client is not served.
+    Main,
+    /// It asks another node who leads, because the main link is slow.
+    Scout,
+    /// It will be a standby when its node has greeted. Nobody waits for it.
+    FutureStandby,
+    /// It hears who leads, and is ready to become the main link.
+    Standby,
+}
+
 /// What happened outside.
 #[derive(Clone, Copy, Debug)]
 pub enum Input<'a> {

@@ -323,7 +323,7 @@ impl Core {
                 self.claim_granted(now, id, grant.fence, signature, Some(grant.note))
             }
             Reply::SlotOver { run, .. } => self.slot_over(id, run),
-            Reply::Queued { place, holder, .. } => self.claim_queued(id, place, holder),
+            Reply::Queued { place, holder, .. } => self.claim_queued(now, id, place, holder),
             Reply::Denied { waiting, holder, .. } => {
                 if claim.waits() {
                     self.claim_done(id, ClaimResult::Denied { holder: Some(holder), waiting });
@@ -335,11 +335,12 @@ impl Core {
         true
     }
 
-    fn claim_queued(&mut self, id: ClaimId, place: u32, holder: Box<HolderInfo>) {
+    fn claim_queued(&mut self, now: Time, id: ClaimId, place: u32, holder: Box<HolderInfo>) {
         let Some(claim) = self.claims.get_mut(&id) else { return };
         if claim.phase == Phase::Asking {
             claim.phase = Phase::Queued;
             claim.attempts = 0;
+            self.connection.expect_push(now);
             self.event(Event::ClaimQueued { claim: id, place, holder });
         }
     }

@@ -37,6 +37,16 @@ impl CoreConfig {
     }
 }
 
+/// Lets a connection have links beside the one that carries its work. Its shell must then keep any number of links, and
+/// close one only when it is told to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SideLinks {
+    /// Whether to keep standbys at the other nodes. Without them, side links last only while the leader is sought.
+    pub standbys: bool,
+    /// A random number that all connections of one client share. Nodes count by it how many do not reach the leader.
+    pub client: u64,
+}
+
 /// The configuration names no server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no endpoint is configured")]

@@ -2,20 +2,20 @@
 
 use ::core::time::Duration;
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::string::{String, ToString};
+use alloc::string::ToString;
 use alloc::vec::Vec;
 use palisade_types::{ClusterId, Refusal, Reply, RequestId, Rng, SessionId, Signature, Ticket, Time};
 use palisade_wire::{Member, Push, Request};
 
 use crate::api::{
-    Action, CallId, ClaimId, Event, Input, LinkError, LinkId, LostReason, SessionHandle, WriteId,
+    Action, CallId, ClaimId, Event, Input, LinkError, LinkId, LinkRole, LostReason, SessionHandle, WriteId,
 };
 use crate::call::Call;
 use crate::claim::Claim;
-use crate::config::{CoreConfig, NoEndpoints};
-use crate::connection::Connection;
+use crate::config::{CoreConfig, NoEndpoints, SideLinks};
+use crate::connection::{Change, Connection, Incoming, Left, Order};
 use crate::endpoints::Endpoints;
-use crate::link::{Incoming, Pending};
+use crate::link::{Peer, Pending};
 use crate::resources::{PostId, Registry};
 use crate::session::Session;
 use crate::timers::{Item, Timers};
@@ -34,19 +34,15 @@ pub(crate) enum What {
     Write(WriteId),
     /// A key's claim to a resource.
     Post(PostId),
-    /// What the node was asked as the leader it was: the answer counts no more.
-    Void,
 }
 
-/// A client of one cluster: any number of sessions, claims and reads over one connection.
+/// A client of one cluster: any number of sessions, claims and reads over one link.
 #[derive(Debug)]
 pub struct Core {
     pub(crate) config: CoreConfig,
     pub(crate) rng: Rng,
     pub(crate) endpoints: Endpoints,
     pub(crate) connection: Connection<What>,
-    /// When to stop waiting for news of a leader at a node that does not lead. `FAR` elsewhere.
-    pub(crate) leave_at: Time,
     /// When to reattach to a node that has just become the leader. `FAR` otherwise.
     pub(crate) reattach_at: Time,
     /// The last renewal that was sent.
@@ -81,7 +77,6 @@ impl Core {
             connection: Connection::new(config.clone(), rng.fork(), now),
             config,
             rng,
-            leave_at: Time::FAR,
             reattach_at: Time::FAR,
             renewal: RequestId(0),
             sessions: BTreeMap::new(),
@@ -98,12 +93,22 @@ impl Core {
         })
     }
 
+    /// Lets it keep links beside the main one. Call it before anything else.
+    pub fn allow_side_links(&mut self, allowed: SideLinks) {
+        self.connection.allow_side_links(allowed);
+    }
+
+    /// What a link is for, unless it has ended.
+    pub fn role(&self, link: LinkId) -> Option<LinkRole> {
+        self.connection.role(link)
+    }
+
     /// Takes an input. Deadlines that have passed come first, whatever the input is.
     pub fn handle(&mut self, now: Time, input: Input<'_>) {
         self.run_timers(now);
         match input {
             // Most ticks are for other timers, and need no look at every session.
-            Input::Tick if now < self.connection.deadline() => {}
+            Input::Tick if !self.connection.is_late(now) => {}
             Input::Tick => {
                 if let Some(error) = self.connection.overdue(now, self.time_left(now)) {
                     self.close_link(now, error);
@@ -114,7 +119,7 @@ impl Core {
                 self.connection.connected(now, link, self.purpose(left), left, &self.endpoints);
             }
             Input::Disconnected { link } => {
-                if self.connection.current(link).is_some() {
+                if self.connection.disconnected(now, link) {
                     self.close_link(now, LinkError::Closed);
                 }
             }
@@ -142,8 +147,9 @@ impl Core {
         // A session needs the leader, and when all clients have lost it at once, to leave only lengthens the queue.
         // Whoever has none may be served elsewhere.
         let left = self.time_left(now);
-        if left < Duration::MAX {
-            self.connection.queued(now, link, left);
+        match left < Duration::MAX {
+            true => self.connection.queued(now, link, left),
+            false => self.connection.prolong(link, now),
         }
     }
 
@@ -157,25 +163,28 @@ impl Core {
     pub fn reconnect(&mut self, now: Time, link: LinkId) {
         self.run_timers(now);
         let must_stay = self.calls.values().any(|call| call.request.is_some() && call.is_operators());
-        if self.connection.current(link).is_some() && !must_stay {
-            self.connection.redial(now);
-            self.link_down(self.connection.address().into(), LinkError::Closed);
-            self.actions.push_back(Action::Hangup { link });
+        if !(must_stay && self.connection.main_link() == Some(link))
+            && let Some(left) = self.connection.redial(now, link)
+        {
+            self.link_down(left);
         }
         self.settle(now);
     }
 
     /// The next thing to do, until there is none.
     pub fn poll_action(&mut self) -> Option<Action> {
+        match self.connection.take_order() {
+            Some(Order::Dial(link, endpoint)) => return Some(Action::Dial { link, endpoint }),
+            Some(Order::Hangup(link)) => return Some(Action::Hangup { link }),
+            None => {}
+        }
         let output = || self.connection.take_output().map(|(link, bytes)| Action::Send { link, bytes });
         self.actions.pop_front().or_else(output)
     }
 
     /// When to hand over [`Input::Tick`]; [`Time::FAR`] when nothing is due.
     pub fn next_deadline(&self) -> Time {
-        let needs_link = self.connection.link.is_some() || !self.is_idle();
-        let link = if needs_link { self.connection.deadline() } else { Time::FAR };
-        link.min(self.leave_at).min(self.reattach_at).min(self.timers.next())
+        self.connection.deadline(!self.is_idle()).min(self.reattach_at).min(self.timers.next())
     }
 
     /// Whether nothing is left to do: no session, no read, no release on its way.
@@ -208,31 +217,31 @@ impl Core {
     /// Gives the link up. The connection plans the next.
     pub(crate) fn close_link(&mut self, now: Time, error: LinkError) {
         let demand = self.demand(now);
-        let Some((link, endpoint)) = self.connection.close(now, &error, demand, &mut self.endpoints) else {
-            return;
-        };
-        if error != LinkError::Closed {
-            self.actions.push_back(Action::Hangup { link });
+        if let Some(left) = self.connection.close(now, error, demand, &mut self.endpoints) {
+            self.link_down(left);
         }
-        self.link_down(endpoint, error);
     }
 
-    fn link_down(&mut self, endpoint: String, error: LinkError) {
+    fn link_up(&mut self, Peer { node, leader, .. }: Peer) {
+        self.event(Event::LinkUp { endpoint: self.connection.address().into(), node, leader });
+    }
+
+    fn link_down(&mut self, Left { endpoint, error, .. }: Left<What>) {
         self.event(Event::LinkDown { endpoint, error });
-        (self.leave_at, self.reattach_at) = (Time::FAR, Time::FAR);
+        self.reattach_at = Time::FAR;
         self.wanting.clear();
         self.detach_all(|_| true);
     }
 
     fn received(&mut self, now: Time, link: LinkId, bytes: &[u8]) -> Result<(), LinkError> {
-        self.connection.receive(now, link, bytes);
+        self.connection.receive(now, link, bytes, &mut self.endpoints);
         while let Some(incoming) = self.connection.next_incoming(link, &mut self.endpoints)? {
             match incoming {
-                Incoming::Hello(hello) => {
-                    let endpoint = self.connection.address().into();
-                    self.event(Event::LinkUp { endpoint, node: hello.node, leader: hello.leader });
+                Incoming::Hello(peer) => {
+                    self.link_up(peer);
                     self.everybody_wants();
                 }
+                Incoming::Leader(before) => self.leader_changed(now, before),
                 Incoming::Reply(request, reply, signature) => self.reply(now, request, reply, signature)?,
                 Incoming::Push(push, signature) => self.push(now, push, signature),
             }
@@ -257,9 +266,6 @@ impl Core {
         if id == self.renewal {
             self.connection.set_due(Time::FAR);
         }
-        if what == What::Void {
-            return Ok(());
-        }
         if let Reply::Refused(refusal) = reply {
             self.refused(now, id, what, refusal);
             return Ok(());
@@ -272,7 +278,6 @@ impl Core {
             What::Call(call) => self.call_reply(call, reply),
             What::Write(write) => self.write_reply(write, &reply),
             What::Post(post) => self.post_reply(post, reply),
-            What::Void => true,
         };
         if fits { Ok(()) } else { Err(LinkError::Protocol("an answer to another question".to_string())) }
     }
@@ -294,7 +299,6 @@ impl Core {
             What::Call(call) => self.call_refused(now, call, refusal),
             What::Write(write) => self.write_refused(now, write, id, refusal),
             What::Post(post) => self.post_refused(now, post, &refusal),
-            What::Void => {}
         }
     }
 
@@ -331,10 +335,10 @@ impl Core {
                     self.lose_session(*handle, &LostReason::Ended(cause));
                 }
             }
-            Push::LeaderChanged { leader, .. } => self.leader_changed(now, leader),
-            Push::MembersChanged { members } => self.endpoints.set_members(members),
-            // Watches and standbys have connections of their own.
-            Push::Dismissed { .. }
+            // These concern the connection, or watches, which have connections of their own.
+            Push::LeaderChanged { .. }
+            | Push::MembersChanged { .. }
+            | Push::Dismissed { .. }
             | Push::Events { .. }
             | Push::Progress { .. }
             | Push::WatchEnded { .. } => {}
@@ -357,16 +361,25 @@ impl Core {
 
     /// After every input and call: connects, moves on, or sends what is to be sent.
     pub(crate) fn settle(&mut self, now: Time) {
-        match self.seeks_leader() && !self.calls.values().any(Call::keeps_link) {
-            true => self.seek_leader(now),
-            false => self.leave_at = Time::FAR,
+        if self.connection.main_link().is_none() && self.is_newly_awaited() {
+            self.connection.hurry();
+        }
+        while let need = self.need()
+            && let Some(step) = self.connection.due_step(now, need)
+        {
+            match self.connection.step(now, step, (need, self.demand(now)), &mut self.endpoints) {
+                Some(Change::Left(left)) => self.link_down(left),
+                Some(Change::Promoted(peer)) => {
+                    self.link_up(peer);
+                    self.reattach(now);
+                }
+                None => {}
+            }
         }
         if self.connection.peer().is_some() {
             self.pump(now);
-        } else if self.connection.is_due_to_dial(now) && !self.is_idle() {
-            let (link, endpoint) = self.connection.dial(now, self.time_left(now), &mut self.endpoints);
-            self.actions.push_back(Action::Dial { link, endpoint });
         }
+        self.connection.tend(now, self.need(), &mut self.endpoints);
     }
 
     /// Sends what wants to be sent, renewals first, the rest as far as the server takes it.

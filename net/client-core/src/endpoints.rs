@@ -51,12 +51,15 @@ pub(crate) struct Endpoint {
     pub(crate) failures: u32,
     /// Until then it ranks behind the others, and is not dialed even if its node is said to lead.
     pub(crate) not_before: Time,
+    /// The last main link there was not made, was not greeted, or fell silent.
+    pub(crate) is_unreached: bool,
 }
 
 impl Endpoint {
     fn new(address: &str, is_given: bool) -> Endpoint {
         let (greeter, health) = (Greeter::Nobody, Health::Fine);
-        Endpoint { address: address.into(), is_given, greeter, health, failures: 0, not_before: Time::ZERO }
+        let (address, not_before) = (address.into(), Time::ZERO);
+        Endpoint { address, is_given, greeter, health, failures: 0, not_before, is_unreached: false }
     }
 }
 
@@ -128,6 +131,55 @@ impl Endpoints {
         self.all.iter().find(|e| e.is_given && e.greeter == Greeter::One(node)).or(self.announced(node))
     }
 
+    pub(crate) fn is_member(&self, node: NodeId) -> bool {
+        self.members.iter().any(|member| member.node == node)
+    }
+
+    /// The node that an address leads to, if that is known.
+    pub(crate) fn node_at(&self, address: &str) -> Option<NodeId> {
+        match self.get(address)?.greeter {
+            Greeter::One(node) => Some(node),
+            Greeter::Several => None,
+            Greeter::Nobody => self.members.iter().find(|m| m.address == address).map(|member| member.node),
+        }
+    }
+
+    /// The addresses at which side links are dialed: each member's usual route, and those that may lead to any.
+    pub(crate) fn routes(&self) -> Vec<String> {
+        let is_route = |e: &&Endpoint| {
+            self.node_at(&e.address).is_none_or(|node| {
+                self.is_member(node) && self.route(node).is_some_and(|usual| usual.address == e.address)
+            })
+        };
+        self.all.iter().filter(is_route).map(|e| e.address.clone()).collect()
+    }
+
+    /// Whether a new link to this address may be the only way to this leader: it may be a load balancer.
+    pub(crate) fn may_balance(&self, address: &str, leader: Option<NodeId>) -> bool {
+        let is_hidden = |leader| self.route(leader).is_some_and(|usual| self.is_unproven(usual));
+        self.get(address).is_some_and(|e| {
+            e.greeter == Greeter::Several || self.is_proxy(e) && leader.is_some_and(is_hidden)
+        })
+    }
+
+    /// Whether this node was tried, and has not served.
+    pub(crate) fn is_unreached(&self, node: NodeId) -> bool {
+        self.all.iter().any(|e| e.is_unreached) && self.route(node).is_some_and(|usual| usual.is_unreached)
+    }
+
+    fn route_mut(&mut self, node: NodeId) -> Option<&mut Endpoint> {
+        let address = self.route(node)?.address.clone();
+        self.get_mut(&address)
+    }
+
+    /// If this node was not reached, it is avoided no longer than until then.
+    pub(crate) fn retry_unreached(&mut self, node: NodeId, at: Time) {
+        let is_proven = self.route(node).is_some_and(|usual| !self.is_unproven(usual));
+        if let Some(usual) = self.route_mut(node).filter(|usual| usual.is_unreached && is_proven) {
+            usual.not_before = usual.not_before.min(at);
+        }
+    }
+
     /// Whether to seek a node at another address than its usual one.
     fn is_fallback(&self, endpoint: &Endpoint, node: NodeId, usual: &Endpoint) -> bool {
         let is_own = self.announced(node).is_some_and(|own| own.address == endpoint.address);
@@ -167,7 +219,6 @@ impl Endpoints {
     pub(crate) fn record_hello(&mut self, address: &str, hello: &ServerHello) {
         self.cluster = Some(hello.cluster);
         self.election = Duration::from_millis(u64::from(hello.election_timeout_ms));
-        self.set_members(hello.members.clone());
         let Some(endpoint) = self.get_mut(address) else { return };
         endpoint.greeter = match endpoint.greeter {
             Greeter::Nobody => Greeter::One(hello.node),
@@ -184,27 +235,31 @@ impl Endpoints {
     }
 
     /// A connection has ended.
-    pub(crate) fn record_end(&mut self, address: &str, health: Health, not_before: Time) {
+    pub(crate) fn record_end(&mut self, address: &str, health: Health, not_before: Time, is_unreached: bool) {
         let Some(endpoint) = self.get_mut(address) else { return };
         endpoint.failures = endpoint.failures.saturating_add(u32::from(health == Health::Down));
-        (endpoint.health, endpoint.not_before) = (health, not_before);
+        (endpoint.health, endpoint.not_before, endpoint.is_unreached) = (health, not_before, is_unreached);
     }
 
     /// A node has served a request, so the next search begins afresh. What has just failed is still avoided.
-    pub(crate) fn record_success(&mut self) {
+    pub(crate) fn record_success(&mut self, by_leader: bool) {
         for e in &mut self.all {
             if e.health == Health::Fine && e.greeter != Greeter::Nobody {
                 e.not_before = Time::ZERO;
             }
             (e.health, e.failures) = (Health::Fine, 0);
+            e.is_unreached &= !by_leader;
         }
     }
 
     /// A newly elected leader is alive, whatever was before. That says nothing of an address that never led to it.
     pub(crate) fn clear_backoff(&mut self, leader: NodeId) {
-        let route = self.route(leader).filter(|e| !self.is_unproven(e)).map(|e| e.address.clone());
-        if let Some(endpoint) = route.and_then(|address| self.get_mut(&address)) {
-            endpoint.not_before = Time::ZERO;
+        let is_proven = self.route(leader).is_some_and(|usual| !self.is_unproven(usual));
+        if let Some(usual) = self.route_mut(leader) {
+            usual.is_unreached = false;
+            if is_proven {
+                usual.not_before = Time::ZERO;
+            }
         }
     }
 

@@ -1,17 +1,19 @@
 //! What a client needs the leader for, how it waits for one, and what it does when there is another.
 
 use ::core::time::Duration;
+use alloc::collections::BTreeMap;
 use palisade_types::time::millis;
 use palisade_types::{NodeId, RequestId, Time};
 use palisade_wire::Errand;
 
-use crate::api::LinkError;
+use crate::api::{CallId, LinkError};
 use crate::call::Call;
-use crate::connection::Demand;
+use crate::connection::{Demand, Need};
 use crate::core::{Core, What};
 use crate::link::Peer;
 use crate::session::Session;
 use crate::timeouts::up_to;
+use crate::timers::Item;
 
 /// A client that waits for nothing reattaches to a new leader within this …
 const REATTACH_MAX: Duration = Duration::from_millis(500);
@@ -27,7 +29,29 @@ impl Core {
 
     pub(crate) fn demand(&self, now: Time) -> Demand {
         let any_node = !self.calls.values().all(Call::needs_leader);
-        Demand { left: self.time_left(now), leader: self.needs_leader(), any_node }
+        Demand {
+            left: self.time_left(now),
+            leader: self.needs_leader(),
+            any_node,
+            is_awaited: !self.only_holds(),
+        }
+    }
+
+    pub(crate) fn need(&self) -> Need {
+        Need {
+            link: !self.is_idle(),
+            leader: self.needs_leader(),
+            is_pinned: self.seeks_leader() && self.calls.values().any(Call::keeps_link),
+            standbys: if self.by_id.is_empty() { 0 } else { usize::MAX },
+        }
+    }
+
+    /// Whether the last who wanted to send something is a caller, and not the timer of a session.
+    pub(crate) fn is_newly_awaited(&self) -> bool {
+        self.wanting.back().is_some_and(|item| match item {
+            Item::Session(handle) => self.sessions.get(handle).is_some_and(|session| !session.is_open()),
+            _ => true,
+        })
     }
 
     /// A renewal that was just sent must be answered when half of what is left is over, so that another leader can still
@@ -60,47 +84,31 @@ impl Core {
         self.connection.peer().is_some_and(Peer::leads)
     }
 
-    /// Leaves a node that does not lead, once there is no more sense in waiting there.
-    pub(crate) fn seek_leader(&mut self, now: Time) {
-        if self.leave_at == Time::FAR {
-            let left = self.time_left(now);
-            self.leave_at = self.connection.wait_for_leader(now, left, &self.endpoints).unwrap_or(now);
-        }
-        if let Some(peer) = self.connection.peer().filter(|_| now >= self.leave_at) {
-            self.close_link(now, LinkError::NotLeader { leader: peer.leader });
-        }
-    }
-
     /// The node has refused a request because it does not lead.
     pub(crate) fn refused_as_follower(&mut self, now: Time, what: &What, leader: Option<NodeId>) {
         let has_led = |peer: Peer| peer.announces_leaders() && peer.leads() && leader != Some(peer.node);
         // Of what any node can answer it says only that another should be asked.
-        match self.connection.peer().is_some_and(has_led) && !self.is_for_any_node(what) {
-            true => self.leader_changed(now, leader),
+        match self.connection.peer().is_some_and(has_led) && !is_for_any_node(what, &self.calls) {
+            true => {
+                if let Some(before) = self.connection.leader_changed(leader, None, &mut self.endpoints) {
+                    self.leader_changed(now, before);
+                }
+            }
             false => self.close_link(now, LinkError::NotLeader { leader }),
         }
     }
 
-    fn is_for_any_node(&self, what: &What) -> bool {
-        matches!(what, What::Call(call) if self.calls.get(call).is_some_and(|call| !call.needs_leader()))
-    }
-
-    /// The node connected says who leads.
-    pub(crate) fn leader_changed(&mut self, now: Time, leader: Option<NodeId>) {
-        let Some(before) = self.connection.peer() else { return };
-        let announces = before.announces_leaders();
-        self.connection.leader_changed(leader, &mut self.endpoints);
-        (self.leave_at, self.reattach_at) = (Time::FAR, Time::FAR);
+    /// The node connected has said who leads.
+    pub(crate) fn leader_changed(&mut self, now: Time, before: Peer) {
+        let (announces, leader) =
+            (before.announces_leaders(), self.connection.peer().and_then(|peer| peer.leader));
+        self.reattach_at = Time::FAR;
         if announces && before.leads() {
             self.deposed();
         }
         match self.leader_link() {
-            // All clients learn of it at once. Those that only hold something let the others go first.
-            true if announces && self.only_holds() => {
-                let within = (self.time_left(now) / REATTACH_SHARE).min(REATTACH_MAX);
-                self.reattach_at = now + up_to(within, &mut self.rng);
-            }
-            true if !announces && before.leads() => self.renew_all(now),
+            true if announces => self.reattach(now),
+            true if before.leads() => self.renew_all(now),
             true => self.everybody_wants(),
             false if !announces && self.needs_leader() => {
                 self.close_link(now, LinkError::NotLeader { leader })
@@ -108,6 +116,16 @@ impl Core {
             // Whether to wait here is decided when all that has arrived is looked at.
             false => {}
         }
+    }
+
+    /// Asks everything again on a link that stood before. All clients learn of a new leader at once, so those that only
+    /// hold something let the others go first.
+    pub(crate) fn reattach(&mut self, now: Time) {
+        if !self.leader_link() || !self.only_holds() {
+            return self.everybody_wants();
+        }
+        let within = (self.time_left(now) / REATTACH_SHARE).min(REATTACH_MAX);
+        self.reattach_at = now + up_to(within, &mut self.rng);
     }
 
     /// Whether it has sessions, and nobody waits for an answer.
@@ -133,11 +151,7 @@ impl Core {
     fn deposed(&mut self) {
         self.detach_all(Call::needs_leader);
         self.connection.set_due(Time::FAR);
-        let Some(mut link) = self.connection.link.take() else { return };
-        for pending in link.pending.values_mut().filter(|pending| !self.is_for_any_node(&pending.what)) {
-            pending.what = What::Void;
-        }
-        self.connection.link = Some(link);
+        self.connection.disown(|what| !is_for_any_node(what, &self.calls));
     }
 
     /// Forgets what is on its way, and of calls so much.
@@ -149,4 +163,8 @@ impl Core {
         self.detach_posts();
         self.calls.values_mut().filter(|call| calls(call)).for_each(|call| call.request = None);
     }
+}
+
+fn is_for_any_node(what: &What, calls: &BTreeMap<CallId, Call>) -> bool {
+    matches!(what, What::Call(call) if calls.get(call).is_some_and(|call| !call.needs_leader()))
 }

@@ -9,6 +9,9 @@
 //! 2. after each, perform what [`Core::poll_action`] returns until it returns `None`;
 //! 3. hand over [`Input::Tick`] at [`Core::next_deadline`], which changes with every input.
 //!
+//! A core asks for one link at a time, unless its shell allows it more ([`Core::allow_side_links`]). Only then does it
+//! follow a new leader within milliseconds.
+//!
 //! Rules kept here (docs/concepts.md explains sessions and leases):
 //! - A lease runs from when the acknowledged renewal, or the *first* try of the open, was sent. A
 //!   new connection, an attach, an answer to anything else does not lengthen it.
@@ -44,9 +47,9 @@ mod write;
 
 pub use api::{
     AcquireSpec, Action, CallId, CallRequest, ClaimId, ClaimResult, Conflict, Event, Input, LinkError,
-    LinkId, LostReason, OnceSpec, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
+    LinkId, LinkRole, LostReason, OnceSpec, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
 };
-pub use config::{CoreConfig, NoEndpoints};
+pub use config::{CoreConfig, NoEndpoints, SideLinks};
 pub use core::Core;
 pub use observe::{Leader, NotAnElection, Observed, Observer};
 pub use palisade_wire::Query;

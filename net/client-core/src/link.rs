@@ -4,10 +4,11 @@ use ::core::time::Duration;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Time};
+use palisade_types::{ClusterId, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time};
 use palisade_wire::{
-    Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push, Request, ServerHello,
-    VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, decode_reply, signature_of,
+    ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push,
+    Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS, VERSION_MAX, VERSION_MIN, VERSION_NOTES,
+    VERSION_STANDBYS, decode_reply, signature_of,
 };
 
 use crate::api::{LinkError, LinkId};
@@ -19,16 +20,27 @@ const HELD_UP: Duration = Duration::from_millis(50);
 const GRACE_MAX: Duration = Duration::from_secs(1);
 /// … so often in a row.
 const GRACES_MAX: u32 = 3;
-/// A single request is waited for so many silence timeouts, however much else is answered.
+/// A single request is waited for so many silence timeouts, however much else is answered …
 const SILENCES_MAX: u32 = 5;
+/// … and so many at a leader that is pinged.
+const SILENCES_MAX_PATIENT: u32 = 30;
+/// A link on which something has arrived within this time is not doubted.
+const FRESH: Duration = Duration::from_secs(1);
 /// A full node that asks for a longer pause is dialed again after this.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// What a node sends, other than a refusal to talk. Grants may come with a signature.
-pub(crate) enum Incoming<T> {
+pub(crate) enum Arrival<T> {
     Hello(ServerHello),
     Reply(Pending<T>, Reply, Option<Signature>),
     Push(Push, Option<Signature>),
+    /// Who leads, as a push or an answer says. Released nodes name no term.
+    Leader {
+        term: Option<Term>,
+        leader: Option<NodeId>,
+    },
+    /// An answer that nobody waits for.
+    Unwanted,
 }
 
 /// A request that is not answered yet, with its sender's note of what it is about.
@@ -47,7 +59,9 @@ pub(crate) struct Peer {
     pub(crate) version: u16,
     /// Whom it named as the leader last.
     pub(crate) leader: Option<NodeId>,
-    pub(crate) inflight_max: usize,
+    /// Its term then. Of a released node, the newest that the client knew of.
+    pub(crate) term: Term,
+    inflight_max: usize,
 }
 
 impl Peer {
@@ -58,6 +72,11 @@ impl Peer {
     /// Whether it tells all its clients when there is a new leader.
     pub(crate) fn announces_leaders(self) -> bool {
         self.version >= VERSION_ERRANDS
+    }
+
+    /// Whether it names terms, and takes standbys and reports of an unreached leader.
+    pub(crate) fn has_standbys(self) -> bool {
+        self.version >= VERSION_STANDBYS
     }
 
     /// The refusal of a request that it would not understand.
@@ -99,7 +118,20 @@ pub(crate) struct Link<T> {
     grace: (Time, u32),
     /// When to come again, as a full node has said.
     pub(crate) retry_after: Option<Duration>,
-    pub(crate) pending: BTreeMap<RequestId, Pending<T>>,
+    /// It is given up at this time, unless anything arrives. `FAR` if it is not in doubt.
+    doubted_until: Time,
+    /// When the node may next be told of an unreached leader.
+    pub(crate) report_at: Time,
+    /// The node takes it for a standby.
+    pub(crate) stands_by: bool,
+    /// The node has shown that it is at work on the handshake.
+    pub(crate) is_in_line: bool,
+    /// It was pinged since anything last arrived.
+    pub(crate) is_pinged: bool,
+    /// It has been pinged at all.
+    is_patient: bool,
+    /// `None` for a request of the connection itself, or one whose answer is no longer wanted.
+    pending: BTreeMap<RequestId, Pending<Option<T>>>,
     /// What has arrived, and how much of it is decoded.
     input: (Vec<u8>, usize),
     /// Frames to be sent.
@@ -115,6 +147,12 @@ impl<T> Link<T> {
             heard: now,
             grace: (Time::ZERO, 0),
             retry_after: None,
+            doubted_until: Time::FAR,
+            report_at: Time::ZERO,
+            stands_by: false,
+            is_in_line: false,
+            is_pinged: false,
+            is_patient: false,
             pending: BTreeMap::new(),
             input: (Vec::new(), 0),
             output: Vec::new(),
@@ -128,19 +166,106 @@ impl<T> Link<T> {
         }
     }
 
+    pub(crate) fn say_hello(
+        &mut self,
+        now: Time,
+        cluster: Option<ClusterId>,
+        credentials: Vec<u8>,
+        errand: Errand,
+    ) {
+        let hello = ClientHello { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster, credentials };
+        hello.encode_for(Some(errand), &mut self.output);
+        self.stage = Stage::Greeting;
+        self.receive(now, &[]);
+    }
+
+    /// Takes the node's hello, if it is of this cluster. `newest` is the newest term that the client knows of.
+    pub(crate) fn greeted(
+        &mut self,
+        hello: &ServerHello,
+        cluster: Option<ClusterId>,
+        newest: Term,
+    ) -> Result<Peer, LinkError> {
+        let &ServerHello { node, version, leader, .. } = hello;
+        if !matches!(self.stage, Stage::Greeting) || !(VERSION_MIN..=VERSION_MAX).contains(&version) {
+            return Err(LinkError::Protocol("a greeting that fits nothing".to_string()));
+        }
+        if cluster.is_some_and(|cluster| cluster != hello.cluster) {
+            return Err(LinkError::OtherCluster);
+        }
+        let term = if version >= VERSION_STANDBYS { hello.term } else { newest };
+        let peer = Peer { node, version, leader, term, inflight_max: (hello.inflight_max as usize).max(1) };
+        (self.stage, self.due) = (Stage::Up(peer), Time::FAR);
+        Ok(peer)
+    }
+
+    /// Takes the word of who leads. Returns the node as it stands now, unless that word is old or was heard before.
+    pub(crate) fn hear(&mut self, leader: Option<NodeId>, term: Option<Term>, newest: Term) -> Option<Peer> {
+        let Stage::Up(peer) = &mut self.stage else { return None };
+        if term.is_some_and(|term| term < peer.term || (term, leader) == (peer.term, peer.leader)) {
+            return None;
+        }
+        (peer.leader, peer.term) =
+            (leader, term.unwrap_or(if peer.has_standbys() { peer.term } else { newest }));
+        Some(*peer)
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.peer().is_some_and(|peer| self.pending.len() < peer.inflight_max)
+    }
+
+    pub(crate) fn send(&mut self, now: Time, id: RequestId, what: Option<T>, request: &Request) {
+        self.stands_by = *request == Request::StandBy || self.stands_by && !request.uses_node();
+        request.encode(id, &mut self.output);
+        self.pending.insert(id, Pending { id, what, sent: now });
+    }
+
+    /// Takes back the notes of requests whose answers are no longer wanted, the oldest first.
+    pub(crate) fn disown(&mut self, is_unwanted: impl Fn(&T) -> bool) -> Vec<T> {
+        self.pending.values_mut().filter_map(|sent| sent.what.take_if(|what| is_unwanted(what))).collect()
+    }
+
+    pub(crate) fn is_asked(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Asks for a sign of life.
+    pub(crate) fn ping(&mut self, now: Time, id: RequestId) {
+        self.send(now, id, None, &Request::Status);
+        (self.is_pinged, self.is_patient) = (true, true);
+    }
+
+    /// Unless something has just arrived, something must within this time. Returns whether that doubt is new.
+    pub(crate) fn doubt(&mut self, now: Time, time: Duration) -> bool {
+        let is_new = !self.is_doubted();
+        if now >= self.heard + FRESH {
+            self.doubted_until = self.doubted_until.min(now + time);
+        }
+        is_new && self.is_doubted()
+    }
+
+    pub(crate) fn is_doubted(&self) -> bool {
+        self.doubted_until != Time::FAR
+    }
+
+    pub(crate) fn set_retry_after(&mut self, ms: Option<u32>) {
+        self.retry_after = ms.map(|ms| Duration::from_millis(ms.into()).min(RETRY_AFTER_MAX));
+    }
+
     pub(crate) fn receive(&mut self, now: Time, bytes: &[u8]) {
-        (self.heard, self.grace) = (now, (Time::ZERO, 0));
+        (self.heard, self.grace, self.doubted_until) = (now, (Time::ZERO, 0), Time::FAR);
+        self.is_pinged = false;
         self.input.0.extend_from_slice(bytes);
     }
 
     /// The next whole frame that has arrived. A node that will not talk, or talks something else, is an error.
-    pub(crate) fn next_incoming(&mut self) -> Result<Option<Incoming<T>>, LinkError> {
+    pub(crate) fn next_arrival(&mut self) -> Result<Option<Arrival<T>>, LinkError> {
         let (mut bytes, decoded) = ::core::mem::take(&mut self.input);
         let mut frames = Frames::new(&bytes[decoded..]);
         if let Some(frame) = frames.next_frame().map_err(|error| LinkError::Protocol(error.to_string()))? {
-            let (incoming, decoded) = (self.decode(&frame)?, decoded + frames.consumed());
+            let (arrival, decoded) = (self.decode(&frame)?, decoded + frames.consumed());
             self.input = (bytes, decoded);
-            return Ok(Some(incoming));
+            return Ok(Some(arrival));
         }
         // Most links are idle, and keep no buffer.
         if decoded < bytes.len() {
@@ -150,13 +275,13 @@ impl<T> Link<T> {
         Ok(None)
     }
 
-    fn decode(&mut self, frame: &Frame<'_>) -> Result<Incoming<T>, LinkError> {
+    fn decode(&mut self, frame: &Frame<'_>) -> Result<Arrival<T>, LinkError> {
         let bad = |error: MessageError| LinkError::Protocol(error.to_string());
         match (frame.kind, frame.kind.group()) {
-            (Kind::ServerHello, _) => Ok(Incoming::Hello(ServerHello::decode(frame).map_err(bad)?)),
+            (Kind::ServerHello, _) => Ok(Arrival::Hello(ServerHello::decode(frame).map_err(bad)?)),
             (Kind::HelloRefused, _) => {
                 let (HelloRefused { reason, text }, ms) = HelloRefused::decode_until(frame).map_err(bad)?;
-                self.retry_after = ms.map(|ms| Duration::from_millis(ms.into()).min(RETRY_AFTER_MAX));
+                self.set_retry_after(ms);
                 Err(LinkError::Refused { reason, text })
             }
             (Kind::ProtocolError, _) => {
@@ -165,12 +290,22 @@ impl<T> Link<T> {
             (_, Group::Reply) => {
                 let reply = decode_reply(frame).map_err(bad)?;
                 let unasked = || LinkError::Protocol(String::from("an answer to nothing that was asked"));
-                let request = self.pending.remove(&frame.id).ok_or_else(unasked)?;
-                Ok(Incoming::Reply(request, reply, signature_of(frame).map_err(bad)?))
+                let Pending { id, what, sent } = self.pending.remove(&frame.id).ok_or_else(unasked)?;
+                Ok(match (what, reply) {
+                    (Some(what), reply) => {
+                        Arrival::Reply(Pending { id, what, sent }, reply, signature_of(frame).map_err(bad)?)
+                    }
+                    (None, Reply::Leader { term, leader }) => Arrival::Leader { term: Some(term), leader },
+                    (None, _) => Arrival::Unwanted,
+                })
             }
-            (_, Group::Push) => {
-                Ok(Incoming::Push(Push::decode(frame).map_err(bad)?, signature_of(frame).map_err(bad)?))
-            }
+            (_, Group::Push) => Ok(match Push::decode(frame).map_err(bad)? {
+                Push::LeaderChanged { leader, term } => {
+                    let has_terms = self.peer().is_some_and(Peer::has_standbys);
+                    Arrival::Leader { term: has_terms.then_some(term), leader }
+                }
+                push => Arrival::Push(push, signature_of(frame).map_err(bad)?),
+            }),
             _ => Err(bad(MessageError::Unexpected { found: frame.kind })),
         }
     }
@@ -188,8 +323,10 @@ impl<T> Link<T> {
     /// When to stop waiting for the node.
     pub(crate) fn deadline(&self, config: &CoreConfig) -> Time {
         let silence = config.silence_timeout;
-        let answer = |oldest: Time| (self.silent_since() + silence).min(oldest + silence * SILENCES_MAX);
-        self.oldest().map_or(Time::FAR, answer).min(self.due).max(self.grace.0)
+        let longest =
+            silence.saturating_mul(if self.is_patient { SILENCES_MAX_PATIENT } else { SILENCES_MAX });
+        let answer = |oldest: Time| (self.silent_since() + silence).min(oldest + longest);
+        self.oldest().map_or(Time::FAR, answer).min(self.due).min(self.doubted_until).max(self.grace.0)
     }
 
     /// Why to give the link up now, if at all. A process that notices the deadline late was held up itself, and the answer

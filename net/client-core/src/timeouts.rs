@@ -27,6 +27,9 @@ pub(crate) enum Wait {
     Secured,
     /// The next sign of life from a queue of handshakes. They come ever more rarely.
     Queued { waited: Duration },
+    /// Any sign of life on a standby that has just become the main link. Who only holds something has time for a node that
+    /// all clients come to at once.
+    Promoted { is_awaited: bool },
     /// What the caller has worked out from what nodes have said.
     For(Duration),
 }
@@ -38,6 +41,8 @@ pub(crate) fn timeout(wait: Wait, config: &CoreConfig, left: Duration) -> Durati
         Wait::Unproven { failures } => doubled(UNPROVEN.min(config.dial_timeout), failures, 2),
         Wait::Secured => config.dial_timeout.saturating_mul(4),
         Wait::Queued { waited } => QUEUED + 2 * waited,
+        Wait::Promoted { is_awaited: true } => config.dial_timeout / 2,
+        Wait::Promoted { is_awaited: false } => config.dial_timeout.saturating_mul(2),
         Wait::For(time) => time,
     };
     wanted.min((left / 2).max(config.backoff_min))

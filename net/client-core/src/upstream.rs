@@ -11,14 +11,14 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::time::millis;
-use palisade_types::{NodeId, Refusal, Reply, Rng, SessionId, SessionToken, Signature, Ticket, Time};
-use palisade_wire::{Errand, Push, Request};
+use palisade_types::{Refusal, Reply, Rng, SessionId, SessionToken, Signature, Ticket, Time};
+use palisade_wire::{Errand, Request};
 
-use crate::api::{Input, LinkError, LinkId};
-use crate::config::{CoreConfig, NoEndpoints};
-use crate::connection::{Connection, Demand};
+use crate::api::{Input, LinkError, LinkId, LinkRole};
+use crate::config::{CoreConfig, NoEndpoints, SideLinks};
+use crate::connection::{Change, Connection, Demand, Incoming, Left, Need, Order};
 use crate::endpoints::Endpoints;
-use crate::link::{Incoming, Peer};
+use crate::link::Peer;
 use calls::{Call, Calls};
 use renewals::{Frame, Renewals};
 
@@ -26,7 +26,9 @@ use renewals::{Frame, Renewals};
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The callers' leases are not known here. The search for the leader goes as if the shortest had this much left.
-const DEMAND: Demand = Demand { left: Duration::from_secs(4), leader: true, any_node: false };
+const LEFT: Duration = Duration::from_secs(4);
+/// For how long after its last call it keeps standbys.
+const LASTING: Duration = Duration::from_secs(60);
 
 /// Names a call. Its maker chooses the number, and never the same twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -83,8 +85,6 @@ pub enum Action {
 enum What {
     Call(CallId),
     Renewals(Frame),
-    /// It will be asked again, so its answer counts no more.
-    Void,
 }
 
 /// When each call is next looked at.
@@ -127,8 +127,8 @@ pub struct Upstream {
     rng: Rng,
     endpoints: Endpoints,
     connection: Connection<What>,
-    /// When to stop waiting for news of a leader at a node that does not lead. `FAR` elsewhere.
-    leave_at: Time,
+    /// Until when it has a use for standbys.
+    lasts_until: Time,
     calls: Calls,
     renewals: Renewals,
     timers: Timers,
@@ -150,12 +150,22 @@ impl Upstream {
             connection: Connection::new(config.clone(), rng.fork(), now),
             config,
             rng,
-            leave_at: Time::FAR,
+            lasts_until: Time::ZERO,
             calls: Calls::default(),
             renewals: Renewals::default(),
             timers: Timers::default(),
             actions: VecDeque::new(),
         })
+    }
+
+    /// As [`crate::Core::allow_side_links`].
+    pub fn allow_side_links(&mut self, allowed: SideLinks) {
+        self.connection.allow_side_links(allowed);
+    }
+
+    /// As [`crate::Core::role`].
+    pub fn role(&self, link: LinkId) -> Option<LinkRole> {
+        self.connection.role(link)
     }
 
     /// Asks what needs no attached session. If the answer is `Queued`, the call goes on until the claim has its end or
@@ -180,7 +190,7 @@ impl Upstream {
     pub fn handle(&mut self, now: Time, input: Input<'_>) {
         match input {
             Input::Tick => {
-                if let Some(error) = self.connection.overdue(now, DEMAND.left) {
+                if let Some(error) = self.connection.overdue(now, LEFT) {
                     self.close_link(now, error);
                 }
                 while let Some(call) = self.timers.take_due(now) {
@@ -189,12 +199,12 @@ impl Upstream {
                 }
             }
             Input::Connected { link } => {
-                let keep = Errand::Keep { within_ms: millis(DEMAND.left) as u32 };
+                let keep = Errand::Keep { within_ms: millis(LEFT) as u32 };
                 let errand = if self.renewals.is_empty() { Errand::Visit } else { keep };
-                self.connection.connected(now, link, errand, DEMAND.left, &self.endpoints);
+                self.connection.connected(now, link, errand, LEFT, &self.endpoints);
             }
             Input::Disconnected { link } => {
-                if self.connection.current(link).is_some() {
+                if self.connection.disconnected(now, link) {
                     self.close_link(now, LinkError::Closed);
                 }
             }
@@ -213,20 +223,18 @@ impl Upstream {
 
     /// As [`crate::Core::queued`].
     pub fn queued(&mut self, now: Time, link: LinkId) {
-        self.connection.queued(now, link, DEMAND.left);
+        self.connection.queued(now, link, LEFT);
     }
 
     /// As [`crate::Core::secured`].
     pub fn secured(&mut self, now: Time, link: LinkId) {
-        self.connection.secured(now, link, DEMAND.left);
+        self.connection.secured(now, link, LEFT);
     }
 
     /// Replaces a working connection by a new one to the same node, to show a new certificate.
     pub fn reconnect(&mut self, now: Time, link: LinkId) {
-        if self.connection.current(link).is_some() {
-            self.ask_again(now);
-            self.connection.redial(now);
-            self.actions.push_back(Action::Hangup { link });
+        if let Some(left) = self.connection.redial(now, link) {
+            self.ask_again(now, left.unanswered);
         }
     }
 
@@ -235,20 +243,18 @@ impl Upstream {
         if self.actions.is_empty() {
             self.settle(now);
         }
+        match self.connection.take_order() {
+            Some(Order::Dial(link, endpoint)) => return Some(Action::Dial { link, endpoint }),
+            Some(Order::Hangup(link)) => return Some(Action::Hangup { link }),
+            None => {}
+        }
         let output = || self.connection.take_output().map(|(link, bytes)| Action::Send { link, bytes });
         self.actions.pop_front().or_else(output)
     }
 
     /// When to hand over [`Input::Tick`]; [`Time::FAR`] when nothing is due.
     pub fn next_deadline(&self) -> Time {
-        let needs_link = self.connection.link.is_some() || !self.is_idle();
-        let link = if needs_link { self.connection.deadline() } else { Time::FAR };
-        link.min(self.leave_at).min(self.timers.next())
-    }
-
-    /// Whether the node connected leads, as far as it has said.
-    pub fn is_at_leader(&self) -> bool {
-        self.connection.peer().is_some_and(Peer::leads)
+        self.connection.deadline(!self.is_idle()).min(self.timers.next())
     }
 
     /// How many frames of renewals have been sent.
@@ -260,44 +266,46 @@ impl Upstream {
         self.calls.is_empty() && self.renewals.is_empty()
     }
 
+    fn demand(&self) -> Demand {
+        Demand { left: LEFT, leader: true, any_node: false, is_awaited: !self.is_idle() }
+    }
+
     /// Connects, moves on, or sends what is to be sent.
     fn settle(&mut self, now: Time) {
-        match self.connection.peer().filter(|peer| !peer.leads() && !self.is_idle()) {
-            Some(peer) => self.seek_leader(now, peer),
-            None => self.leave_at = Time::FAR,
+        let is_busy = !self.is_idle();
+        if is_busy {
+            self.lasts_until = now + LASTING;
+            self.connection.hurry();
+        }
+        let standbys = if now < self.lasts_until { usize::MAX } else { 0 };
+        let need = Need { link: is_busy, leader: is_busy, is_pinned: false, standbys };
+        while let Some(step) = self.connection.due_step(now, need) {
+            match self.connection.step(now, step, (need, self.demand()), &mut self.endpoints) {
+                Some(Change::Left(left)) => self.link_down(now, left),
+                Some(Change::Promoted(_)) => self.link_up(),
+                None => {}
+            }
         }
         if let Some(peer) = self.connection.peer() {
             self.send_renewals(now, peer);
             self.send_calls(now, peer);
-        } else if self.connection.is_due_to_dial(now) && !self.is_idle() {
-            let (link, endpoint) = self.connection.dial(now, DEMAND.left, &mut self.endpoints);
-            self.actions.push_back(Action::Dial { link, endpoint });
         }
+        self.connection.tend(now, need, &mut self.endpoints);
     }
 
-    /// Leaves a node that does not lead, once there is no more sense in waiting there.
-    fn seek_leader(&mut self, now: Time, peer: Peer) {
-        if self.leave_at == Time::FAR {
-            self.leave_at = self.connection.wait_for_leader(now, DEMAND.left, &self.endpoints).unwrap_or(now);
-        }
-        if now >= self.leave_at {
-            self.close_link(now, LinkError::NotLeader { leader: peer.leader });
-        }
+    fn link_up(&mut self) {
+        self.actions.push_back(Action::LinkUp { endpoint: self.connection.address().to_string() });
     }
 
     fn received(&mut self, now: Time, link: LinkId, bytes: &[u8]) -> Result<(), LinkError> {
-        self.connection.receive(now, link, bytes);
+        self.connection.receive(now, link, bytes, &mut self.endpoints);
         while let Some(incoming) = self.connection.next_incoming(link, &mut self.endpoints)? {
             match incoming {
-                Incoming::Hello(_) => {
-                    self.actions
-                        .push_back(Action::LinkUp { endpoint: self.connection.address().to_string() });
-                }
+                Incoming::Hello(_) => self.link_up(),
                 Incoming::Reply(request, reply, signature) => {
                     self.reply(now, request.what, reply, signature)?
                 }
-                Incoming::Push(Push::LeaderChanged { leader, .. }, _) => self.leader_changed(now, leader),
-                Incoming::Push(Push::MembersChanged { members }, _) => self.endpoints.set_members(members),
+                Incoming::Leader(before) => self.leader_changed(now, before),
                 Incoming::Push(push, signature) => self.claim_pushed(push, signature),
             }
         }
@@ -312,13 +320,13 @@ impl Upstream {
         signature: Option<Signature>,
     ) -> Result<(), LinkError> {
         match (what, reply) {
-            (What::Void, _) => {}
             (what, Reply::Refused(Refusal::NotLeader { leader } | Refusal::Interrupted { leader })) => {
                 self.put_back(what);
                 // A deposed leader will name the next. Any other node that refuses is of no use at present.
                 match self.connection.peer() {
                     Some(peer) if peer.leads() && leader != Some(peer.node) => {
-                        self.leader_changed(now, leader)
+                        self.connection.leader_changed(leader, None, &mut self.endpoints);
+                        self.leader_changed(now, peer);
                     }
                     _ => return Err(LinkError::NotLeader { leader }),
                 }
@@ -335,24 +343,22 @@ impl Upstream {
         Ok(())
     }
 
-    fn leader_changed(&mut self, now: Time, leader: Option<NodeId>) {
-        if self.is_at_leader() {
-            self.ask_again(now);
+    fn leader_changed(&mut self, now: Time, before: Peer) {
+        if before.leads() {
+            let asked = self.connection.disown(|_| true);
+            self.ask_again(now, asked);
         }
-        self.connection.leader_changed(leader, &mut self.endpoints);
-        self.leave_at = Time::FAR;
     }
 
     /// Gives the link up. The connection plans the next.
     fn close_link(&mut self, now: Time, error: LinkError) {
-        self.ask_again(now);
-        let Some((link, endpoint)) = self.connection.close(now, &error, DEMAND, &mut self.endpoints) else {
-            return;
-        };
-        self.leave_at = Time::FAR;
-        if error != LinkError::Closed {
-            self.actions.push_back(Action::Hangup { link });
+        if let Some(left) = self.connection.close(now, error, self.demand(), &mut self.endpoints) {
+            self.link_down(now, left);
         }
+    }
+
+    fn link_down(&mut self, now: Time, Left { endpoint, error, unanswered }: Left<What>) {
+        self.ask_again(now, unanswered);
         if error.is_other_cluster() && self.endpoints.is_replaced() {
             self.cluster_reset();
         }
@@ -372,9 +378,7 @@ impl Upstream {
     }
 
     /// Nothing that this node was asked will be answered or pushed as it should be.
-    fn ask_again(&mut self, now: Time) {
-        let pending = self.connection.link.iter_mut().flat_map(|link| link.pending.values_mut());
-        let asked: Vec<What> = pending.map(|sent| ::core::mem::replace(&mut sent.what, What::Void)).collect();
+    fn ask_again(&mut self, now: Time, asked: Vec<What>) {
         asked.into_iter().rev().for_each(|what| self.put_back(what));
         self.repeat_queued_claims(now);
     }
@@ -383,7 +387,6 @@ impl Upstream {
         match what {
             What::Call(call) => self.calls.put_back(call),
             What::Renewals(frame) => self.renewals.put_back(frame),
-            What::Void => {}
         }
     }
 }

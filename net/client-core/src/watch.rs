@@ -16,11 +16,11 @@ use alloc::vec::Vec;
 use palisade_types::{Actor, Cursor, Event, NoteEvent, Refusal, Reply, Rng, Selector, Time};
 use palisade_wire::{Errand, Push};
 
-use crate::api::{Input, LinkError, LinkId};
-use crate::config::{CoreConfig, NoEndpoints};
-use crate::connection::{Connection, Demand};
+use crate::api::{Input, LinkError, LinkId, LinkRole};
+use crate::config::{CoreConfig, NoEndpoints, SideLinks};
+use crate::connection::{Change, Connection, Demand, Incoming, Left, Need, Order};
 use crate::endpoints::Endpoints;
-use crate::link::Incoming;
+use crate::link::Peer;
 pub use many::{WatchId, WatchNews, Watches, WatchesAction};
 use stream::{Flow, Position, Stream, Told, watch_of};
 
@@ -28,7 +28,12 @@ use stream::{Flow, Position, Stream, Told, watch_of};
 const SILENCE: Duration = Duration::from_secs(12);
 
 /// A watch has no lease to lose, and any node can serve it.
-const DEMAND: Demand = Demand { left: Duration::MAX, leader: false, any_node: true };
+const DEMAND: Demand = Demand { left: Duration::MAX, leader: false, any_node: true, is_awaited: true };
+
+/// A follower goes on with a watch under the next leader. At the leader, one standby tells when that is replaced.
+fn need(peer: Option<Peer>) -> Need {
+    Need { link: true, leader: false, is_pinned: false, standbys: peer.is_some_and(Peer::leads).into() }
+}
 
 /// Where a watch begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -193,8 +198,18 @@ impl Watch {
             actions: VecDeque::new(),
             actor: None,
         };
-        watch.dial_if_due(now);
+        watch.settle(now);
         Ok(watch)
+    }
+
+    /// As [`crate::Core::allow_side_links`].
+    pub fn allow_side_links(&mut self, allowed: SideLinks) {
+        self.connection.allow_side_links(allowed);
+    }
+
+    /// As [`crate::Core::role`].
+    pub fn role(&self, link: LinkId) -> Option<LinkRole> {
+        self.connection.role(link)
     }
 
     /// Where to go on, as far as is known.
@@ -213,13 +228,15 @@ impl Watch {
             Input::Connected { link } => {
                 self.connection.connected(now, link, Errand::Visit, DEMAND.left, &self.endpoints);
             }
-            Input::Disconnected { link } => error = self.connection.current(link).map(|_| LinkError::Closed),
+            Input::Disconnected { link } => {
+                error = self.connection.disconnected(now, link).then_some(LinkError::Closed)
+            }
             Input::Received { link, bytes } => error = self.received(now, link, bytes).err(),
         }
         if let Some(error) = error.or_else(|| self.connection.overdue(now, DEMAND.left)) {
             self.close_link(now, error);
         }
-        self.dial_if_due(now);
+        self.settle(now);
     }
 
     /// As [`crate::Core::show_token`].
@@ -239,11 +256,9 @@ impl Watch {
 
     /// As [`crate::Core::reconnect`]. It does nothing during a listing, which would have to begin again.
     pub fn reconnect(&mut self, now: Time, link: LinkId) {
-        if self.connection.current(link).is_some() && !self.stream.is_listing() {
-            self.tell(WatchAction::Hangup { link }, None);
-            self.is_accepted = false;
-            self.connection.redial(now);
-            self.dial_if_due(now);
+        if !self.stream.is_listing() {
+            self.is_accepted &= self.connection.redial(now, link).is_none();
+            self.settle(now);
         }
     }
 
@@ -254,6 +269,11 @@ impl Watch {
 
     /// The next thing to do, until there is none.
     pub fn poll_action(&mut self) -> Option<WatchAction> {
+        match self.connection.take_order() {
+            Some(Order::Dial(link, endpoint)) => return Some(WatchAction::Dial { link, endpoint }),
+            Some(Order::Hangup(link)) => return Some(WatchAction::Hangup { link }),
+            None => {}
+        }
         let Some((action, actor)) = self.actions.pop_front() else {
             return self.connection.take_output().map(|(link, bytes)| WatchAction::Send { link, bytes });
         };
@@ -265,24 +285,33 @@ impl Watch {
 
     /// When to hand over [`Input::Tick`].
     pub fn next_deadline(&self) -> Time {
-        if self.is_over { Time::FAR } else { self.connection.deadline() }
+        if self.is_over { Time::FAR } else { self.connection.deadline(true) }
     }
 
-    fn dial_if_due(&mut self, now: Time) {
-        if !self.is_over && self.connection.is_due_to_dial(now) {
-            let (link, endpoint) = self.connection.dial(now, DEMAND.left, &mut self.endpoints);
-            self.tell(WatchAction::Dial { link, endpoint }, None);
+    fn settle(&mut self, now: Time) {
+        if self.is_over {
+            return;
         }
+        while let need = need(self.connection.peer())
+            && let Some(step) = self.connection.due_step(now, need)
+        {
+            match self.connection.step(now, step, (need, DEMAND), &mut self.endpoints) {
+                Some(Change::Left(left)) => self.link_down(left),
+                Some(Change::Promoted(_)) => self.ask(now),
+                None => {}
+            }
+        }
+        self.connection.tend(now, need(self.connection.peer()), &mut self.endpoints);
     }
 
     /// Gives the link up. The connection plans the next.
     fn close_link(&mut self, now: Time, error: LinkError) {
-        let Some((link, endpoint)) = self.connection.close(now, &error, DEMAND, &mut self.endpoints) else {
-            return;
-        };
-        if error != LinkError::Closed {
-            self.tell(WatchAction::Hangup { link }, None);
+        if let Some(left) = self.connection.close(now, error, DEMAND, &mut self.endpoints) {
+            self.link_down(left);
         }
+    }
+
+    fn link_down(&mut self, Left { endpoint, error, .. }: Left<()>) {
         if error.is_other_cluster() && self.endpoints.is_replaced() {
             return self.fail(WatchError::ClusterReset);
         }
@@ -292,20 +321,19 @@ impl Watch {
     }
 
     fn fail(&mut self, error: WatchError) {
-        if let Some(link) = self.connection.link.take() {
-            self.tell(WatchAction::Hangup { link: link.id }, None);
-        }
+        self.connection.hang_up();
         self.is_over = true;
         self.tell(WatchAction::Failed(error), None);
     }
 
     fn received(&mut self, now: Time, link: LinkId, bytes: &[u8]) -> Result<(), LinkError> {
-        self.connection.receive(now, link, bytes);
+        self.connection.receive(now, link, bytes, &mut self.endpoints);
         while let Some(incoming) = self.connection.next_incoming(link, &mut self.endpoints)? {
             match incoming {
                 Incoming::Hello(_) => self.ask(now),
                 Incoming::Reply(_, reply, _) => self.reply(now, reply)?,
                 Incoming::Push(push, _) => self.push(now, push)?,
+                Incoming::Leader(_) => {}
             }
         }
         Ok(())

@@ -18,6 +18,7 @@ mod resets;
 mod resources;
 mod sessions;
 mod signed;
+mod standbys;
 mod survival;
 mod upstream;
 mod watches;

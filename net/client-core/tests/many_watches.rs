@@ -80,7 +80,7 @@ impl World {
                 WatchesAction::Hangup { link } => drop(self.links.remove(&link)),
                 WatchesAction::Send { link, bytes } => self.serve(link, &bytes),
                 WatchesAction::News(id, news) => self.news.entry(id.0).or_default().push(news),
-                WatchesAction::LinkDown { .. } => {}
+                WatchesAction::LinkUp { .. } | WatchesAction::LinkDown { .. } => {}
             }
         }
     }

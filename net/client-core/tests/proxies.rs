@@ -42,11 +42,11 @@ fn find(w: &mut World, leader: u32, inner: Inner, mut reached: impl FnMut(u32) -
     let start = w.now;
     loop {
         let number = w.await_dial();
-        let (_, address) = w.dialed.clone().unwrap();
+        let (link, address) = w.dialed.clone().unwrap();
         match (address.starts_with("node"), inner) {
             (true, Inner::Refused) => w.fail_dial(),
             (true, Inner::Dropped) => {
-                while w.dialed.is_some() {
+                while w.dialed.as_ref().is_some_and(|(dialed, _)| *dialed == link) {
                     w.advance(5);
                 }
             }
@@ -121,8 +121,8 @@ fn where_the_nodes_can_be_reached_one_other_name_is_enough() {
     let (id, _) = w.request();
     w.reply(id, Reply::Refused(Refusal::BadRequest { reason: "rows".to_string() }));
     w.core.call(w.now, read());
-    w.cut();
     let before = w.dials.len();
+    w.cut();
     for _ in 0..5 {
         w.await_dial();
         w.fail_dial();

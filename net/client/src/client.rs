@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_client_core::{CallRequest, CoreConfig, LinkError};
+use palisade_client_core::{CallRequest, CoreConfig, LinkError, SideLinks};
 use palisade_types::reply::{ClusterReport, NodeStatus, ReadMark};
 use palisade_types::{
     ClusterId, Description, LockRow, LogIndex, Name, OperatorRow, Reply, ResourceRow, Selector, SessionId,
@@ -20,9 +20,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::clock;
 use crate::command::{Command, Tag};
 use crate::config::ClientConfig;
-use crate::driver::Driver;
+use crate::driver::{Driver, random};
 use crate::error::{CallError, ConnectError, IS_FULL};
 use crate::link::{self, Dialer};
+use crate::links::LinkCounts;
 use crate::rejections::AuthenticationError;
 use crate::session::SessionBuilder;
 use crate::watch::WatchRequest;
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub(crate) trouble: Trouble,
     /// For connections of their own.
     pub(crate) config: CoreConfig,
+    pub(crate) side_links: SideLinks,
     pub(crate) dialer: Dialer,
     /// The names that the last [`Client::use_credentials`] proved, which the link may not show yet. Locked during that call.
     pub(crate) promised: AssertUnwindSafe<tokio::sync::Mutex<Vec<Name>>>,
@@ -290,10 +292,11 @@ impl Client {
         let (commands, orders) = mpsc::unbounded_channel();
         let trouble = Trouble::new(config.endpoints.clone());
         let dialer = Dialer::of(&config);
-        let driver = Driver::new(&config, orders, trouble.clone(), dialer.clone())?;
+        let side_links = config.side_links(u64::from_le_bytes(random()?));
+        let driver = Driver::new(&config, side_links, orders, trouble.clone(), dialer.clone())?;
         let (config, given) = (config.for_core(), config);
         let (tags, promised, gone) = (AtomicU64::new(1), AssertUnwindSafe::default(), Arc::default());
-        let shared = Shared { commands, tags, given, trouble, config, dialer, promised, gone };
+        let shared = Shared { commands, tags, given, trouble, config, side_links, dialer, promised, gone };
         Ok((Client { shared: Arc::new(shared) }, driver))
     }
 
@@ -324,6 +327,12 @@ impl Client {
     /// request and no right.
     pub fn known_cluster(&self) -> Option<KnownCluster> {
         self.shared.trouble.lock().cluster.clone()
+    }
+
+    /// How many connections this client and its watches have made, and how many standbys they have now. Use it to see what a
+    /// failover costs.
+    pub fn link_counts(&self) -> LinkCounts {
+        self.shared.dialer.tally.read()
     }
 
     /// The configuration, with the credentials that are in use now.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_client_core::CoreConfig;
+use palisade_client_core::{CoreConfig, SideLinks};
 use palisade_types::{ClusterId, ClusterIdentity, address};
 
 use crate::credentials::Credentials;
@@ -27,8 +27,8 @@ pub struct ClientConfig {
     /// [`ClientConfig::only_cluster`] sets it from text.
     pub cluster: Option<ClusterId>,
     /// How long opening a session, reading, releasing and closing wait for a usable cluster before
-    /// they fail as unavailable. 10 s by default. A failover takes about 3 s: a shorter time makes
-    /// every change of leader visible.
+    /// they fail as unavailable. 10 s by default. A failover takes up to half a second, and about 3 s
+    /// with nodes of an earlier release: a shorter time makes a change of leader visible.
     pub call_timeout: Duration,
     /// How long to wait for a TCP connection before the next node is tried. 1 s by default; a node that was just
     /// named as the leader gets twice as long, and so does one that did not answer before.
@@ -43,6 +43,9 @@ pub struct ClientConfig {
     pub backoff_max: Duration,
     /// Set this to use TLS, a certificate or a token. With `None`, the default, connections are plain and anonymous.
     pub credentials: Option<Credentials>,
+    /// Whether a client with a lasting session also connects to the nodes that do not lead, so that it follows a new leader
+    /// at once and without a handshake. On by default. Switch it off to save those connections.
+    pub standbys: bool,
 }
 
 impl ClientConfig {
@@ -56,6 +59,7 @@ impl ClientConfig {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
             cluster: None,
             credentials: None,
+            standbys: true,
             call_timeout: Duration::from_secs(10),
             dial_timeout: Duration::from_secs(1),
             silence_timeout: Duration::from_secs(2),
@@ -106,6 +110,11 @@ impl ClientConfig {
             backoff_min: self.backoff_min,
             backoff_max: self.backoff_max,
         }
+    }
+
+    /// The side links of the client that has drawn this number.
+    pub(crate) fn side_links(&self, client: u64) -> SideLinks {
+        SideLinks { standbys: self.standbys, client }
     }
 
     /// The first fault of the configuration, if there is one.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::{
-    Action, CallId, ClaimId, ClaimResult, Conflict, Core, Event, Input, LinkError, LinkId, SessionHandle,
+    Action, CallId, ClaimId, ClaimResult, Conflict, Core, Event, Input, LinkError, SessionHandle, SideLinks,
     WriteId, margin,
 };
 use palisade_types::{Refusal, Reply, SessionToken};
@@ -24,7 +24,8 @@ use crate::command::{
 };
 use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason};
-use crate::link::{Dialer, Link, LinkEvent};
+use crate::link::{Dialer, LinkEvent};
+use crate::links::Links;
 use crate::rejections::Rejections;
 
 /// Commands and link events taken in one turn before the core's actions are carried out.
@@ -62,9 +63,8 @@ pub(crate) struct Driver {
     core: Core,
     alarm: Alarm,
     orders: mpsc::UnboundedReceiver<Command>,
-    events_in: mpsc::Sender<LinkEvent>,
     events: mpsc::Receiver<LinkEvent>,
-    links: HashMap<LinkId, Link>,
+    links: Links,
     session_tags: HashMap<Tag, SessionHandle>,
     sessions: HashMap<SessionHandle, SessionEntry>,
     claim_tags: HashMap<Tag, ClaimId>,
@@ -74,7 +74,6 @@ pub(crate) struct Driver {
     write_tags: HashMap<Tag, WriteId>,
     writes: HashMap<WriteId, (Tag, Answer<()>)>,
     trouble: Trouble,
-    dialer: Dialer,
     rejections: Rejections,
     /// Nobody holds a handle any more.
     alone: bool,
@@ -92,20 +91,21 @@ enum Woken {
 impl Driver {
     pub(crate) fn new(
         config: &ClientConfig,
+        side_links: SideLinks,
         orders: mpsc::UnboundedReceiver<Command>,
         trouble: Trouble,
         dialer: Dialer,
     ) -> Result<Driver, ConnectError> {
-        let core = Core::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())
+        let mut core = Core::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())
             .map_err(|e| ConnectError::Config(e.to_string()))?;
-        let (events_in, events) = mpsc::channel(LINK_EVENTS);
+        core.allow_side_links(side_links);
+        let (links, events) = Links::new(dialer, LINK_EVENTS);
         Ok(Driver {
             core,
             alarm: Alarm::new()?,
             orders,
-            events_in,
             events,
-            links: HashMap::new(),
+            links,
             session_tags: HashMap::new(),
             sessions: HashMap::new(),
             claim_tags: HashMap::new(),
@@ -115,7 +115,6 @@ impl Driver {
             write_tags: HashMap::new(),
             writes: HashMap::new(),
             trouble,
-            dialer,
             rejections: Rejections::new(&config.endpoints),
             alone: false,
         })
@@ -183,25 +182,9 @@ impl Driver {
     }
 
     fn link_event(&mut self, event: LinkEvent) {
-        let now = clock::now();
-        match event {
-            LinkEvent::Up(link, shown) => {
-                self.core.show_token(shown.token_bytes());
-                self.core.handle(now, Input::Connected { link });
-            }
-            LinkEvent::Queued(link) => self.core.queued(now, link),
-            LinkEvent::Secured(link) => self.core.secured(now, link),
-            LinkEvent::Outdated(link) => self.core.reconnect(now, link),
-            LinkEvent::Received(link, bytes) => {
-                self.core.handle(now, Input::Received { link, bytes: &bytes })
-            }
-            LinkEvent::Down(link, endpoint, error) => {
-                if self.links.remove(&link).is_some() {
-                    self.trouble.note_end(&endpoint, &error);
-                    self.trouble.reject(self.rejections.ended(&endpoint, &error));
-                    self.core.handle(now, Input::Disconnected { link });
-                }
-            }
+        if let Some((endpoint, end)) = self.links.deliver(event, &mut self.core) {
+            self.trouble.note_end(&endpoint, &end);
+            self.trouble.reject(self.rejections.ended(&endpoint, &end));
         }
     }
 
@@ -220,7 +203,7 @@ impl Driver {
                 self.session_tags.insert(tag, handle);
                 self.sessions.insert(handle, entry);
             }
-            Command::Reconnect => self.links.keys().for_each(|link| self.core.reconnect(now, *link)),
+            Command::Reconnect => self.links.ids().for_each(|link| self.core.reconnect(now, link)),
             Command::Close { tag, reply } => self.close(tag, reply),
             Command::Drain { tag, reply } => self.drain(tag, reply),
             Command::Acquire { session, tag, spec, events, lost, conflict } => {
@@ -340,18 +323,9 @@ impl Driver {
 
     fn perform(&mut self, action: Action) {
         match action {
-            Action::Dial { link, endpoint } => {
-                self.links
-                    .insert(link, Link::start(link, endpoint, self.dialer.clone(), self.events_in.clone()));
-            }
-            Action::Hangup { link } => {
-                self.links.remove(&link);
-            }
-            Action::Send { link, bytes } => {
-                if let Some(link) = self.links.get(&link) {
-                    link.send(bytes);
-                }
-            }
+            Action::Dial { link, endpoint } => self.links.dial(link, endpoint, &self.core),
+            Action::Hangup { link } => self.links.hang_up(link),
+            Action::Send { link, bytes } => self.links.send(link, bytes, &self.core),
             Action::Event(event) => self.event(event),
         }
     }

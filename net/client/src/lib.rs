@@ -50,6 +50,7 @@ mod election;
 mod error;
 mod limits;
 mod link;
+mod links;
 mod lock;
 mod notes;
 mod observe;
@@ -78,6 +79,7 @@ pub use error::{
     AcquireError, CallError, ConnectError, LostReason, NotDowngraded, ReportError, ShutDownError, TooLate,
     UnavailableCause,
 };
+pub use links::LinkCounts;
 pub use lock::{AdvisoryRequest, FencedRequest, Guard, Queued};
 pub use observe::{NotAnElection, ObserveError, ObserveRequest, Observed, Observer};
 pub use once::{JobRequest, Once, OnceError, Run, Turn};

@@ -8,14 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::LinkId;
+use palisade_tls::STANDBY_PROTOCOL;
 use palisade_types::address::ADMIN_PORT_OFFSET;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 
 use crate::config::ClientConfig;
 use crate::credentials::{Credentials, Identity, Loaded};
 use crate::error::ANSWERS_IN_HTTP;
+use crate::links::Tally;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 use handshake::{await_turn, secure};
 
@@ -41,13 +43,14 @@ pub(crate) enum LinkEvent {
     Down(LinkId, String, io::Error),
 }
 
-/// How links are made. Clones share the credentials.
+/// How links are made. Clones share the credentials and the counts.
 #[derive(Clone)]
 pub(crate) struct Dialer {
     /// The core gives an attempt up after this time or later.
     within: Duration,
     credentials: watch::Sender<Option<Credentials>>,
     identity: Identity,
+    pub(crate) tally: Arc<Tally>,
 }
 
 impl Dialer {
@@ -57,7 +60,7 @@ impl Dialer {
 
     pub(crate) fn for_identity(config: &ClientConfig, identity: Identity) -> Dialer {
         let credentials = watch::Sender::new(config.credentials.clone());
-        Dialer { within: config.dial_timeout, credentials, identity }
+        Dialer { within: config.dial_timeout, credentials, identity, tally: Arc::default() }
     }
 
     pub(crate) fn credentials(&self) -> Option<Credentials> {
@@ -74,6 +77,8 @@ impl Dialer {
 pub(crate) struct Link {
     outbox: mpsc::UnboundedSender<Vec<u8>>,
     task: AbortHandle,
+    /// Dropped when it has become a main link.
+    aside: Option<oneshot::Sender<()>>,
 }
 
 impl Link {
@@ -81,21 +86,28 @@ impl Link {
     pub(crate) fn start(
         link: LinkId,
         endpoint: String,
+        is_standby: bool,
         dialer: Dialer,
         events: mpsc::Sender<LinkEvent>,
     ) -> Link {
         let (outbox, inbox) = mpsc::unbounded_channel();
+        let (aside, promoted) = oneshot::channel();
         let task = tokio::spawn(async move {
             let changes = dialer.credentials.subscribe();
             let Err(end) = tokio::select! {
-                end = carry(link, &endpoint, &dialer, inbox, &events) => end,
+                end = carry(link, &endpoint, &dialer, (is_standby, promoted), inbox, &events) => end,
                 end = rotation::replaced(link, changes, &events) => end,
             };
             tracing::debug!(endpoint, error = %end, "link ended");
             // Nobody listens any more once the client has stopped.
             let _ = events.send(LinkEvent::Down(link, endpoint, end)).await;
         });
-        Link { outbox, task: task.abort_handle() }
+        Link { outbox, task: task.abort_handle(), aside: Some(aside) }
+    }
+
+    /// From now on it looks for a renewed certificate. Side links sleep, and are replaced with their main link.
+    pub(crate) fn follow_certificate(&mut self) {
+        self.aside = None;
     }
 
     /// Queues bytes. On a link that has ended they go nowhere, and its end is under way to the driver.
@@ -152,6 +164,7 @@ async fn carry(
     link: LinkId,
     endpoint: &str,
     dialer: &Dialer,
+    (is_standby, promoted): (bool, oneshot::Receiver<()>),
     inbox: mpsc::UnboundedReceiver<Vec<u8>>,
     events: &mpsc::Sender<LinkEvent>,
 ) -> Result<Never, io::Error> {
@@ -182,7 +195,11 @@ async fn carry(
     };
     // Boxed, so that the task of a plain link stays small.
     Box::pin(async {
-        let stream = await_turn(secure(stream, endpoint, tls)?, link, events).await?;
+        let mut tls = Arc::clone(tls);
+        if is_standby {
+            Arc::make_mut(&mut tls).alpn_protocols = vec![STANDBY_PROTOCOL.to_vec()];
+        }
+        let stream = await_turn(secure(stream, endpoint, &tls)?, link, events).await?;
         let (input, output) = tokio::io::split(stream);
         events.send(LinkEvent::Secured(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
         let writing = async {
@@ -190,10 +207,14 @@ async fn carry(
             let Err(_) = write(output, inbox).await;
             std::future::pending().await
         };
+        let following = async {
+            let _ = promoted.await;
+            rotation::follow(link, (endpoint, address), credentials, &shown, events).await
+        };
         tokio::select! {
             end = read(link, endpoint, input, events) => end,
             end = writing => end,
-            end = rotation::follow(link, (endpoint, address), credentials, &shown, events), if is_own => end,
+            end = following, if is_own => end,
         }
     })
     .await

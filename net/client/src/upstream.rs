@@ -4,7 +4,7 @@
 mod lane;
 mod watches;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 pub use palisade_client_core::upstream::{Answer, PATIENCE, Renewal};
@@ -13,11 +13,15 @@ use palisade_wire::Request;
 
 use crate::config::ClientConfig;
 pub use crate::credentials::Identity;
+use crate::driver::random;
 use crate::error::ConnectError;
 use crate::link::Dialer;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 use lane::Lane;
 pub use watches::{News, WatchFrom, WatchId, Watches};
+
+/// To the nodes a proxy is one client, whatever it has of identities: alone it must not make a leader hand over.
+static CLIENT: LazyLock<u64> = LazyLock::new(|| random().map_or(0, u64::from_le_bytes));
 
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,8 +55,6 @@ pub struct Counters {
     pub renewals: u64,
     /// Connections that a node has accepted.
     pub links: u64,
-    /// Whether a connection stands to a node that said that it leads.
-    pub is_at_leader: bool,
 }
 
 /// The way to the leader for all callers of one identity. It ends when the last clone is dropped.
@@ -109,11 +111,6 @@ impl Upstream {
 
     pub fn counters(&self) -> Counters {
         let (calls, renewals) = (self.0.calls.counters(), self.0.renewals.counters());
-        Counters {
-            requests: calls.requests,
-            links: calls.links + renewals.links,
-            is_at_leader: calls.is_at_leader || renewals.is_at_leader,
-            ..renewals
-        }
+        Counters { requests: calls.requests, links: calls.links + renewals.links, ..renewals }
     }
 }

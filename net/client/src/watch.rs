@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use palisade_client_core::{self as core, Input, LinkId, WatchAction, WatchFrom};
+use palisade_client_core::{self as core, Input, WatchAction, WatchFrom};
 pub use palisade_client_core::{Listing, NoteItem, WatchItem};
 use palisade_types::{Actor, Cursor, Refusal, Selector};
 use tokio::sync::mpsc;
@@ -17,7 +17,7 @@ use tokio::task::AbortHandle;
 use crate::client::Shared;
 use crate::clock::{self, Alarm};
 use crate::driver::random;
-use crate::link::{Link, LinkEvent};
+use crate::links::Links;
 use crate::rejections::{AuthenticationError, Rejections};
 
 /// Items that may wait for the application.
@@ -195,21 +195,15 @@ async fn run(
     let Ok(mut watch) = core::Watch::new(shared.config.clone(), selector, from, seed, clock::now()) else {
         return;
     };
-    let (events_in, mut events) = mpsc::channel(LINK_EVENTS);
-    let mut link: Option<(LinkId, Link)> = None;
+    watch.allow_side_links(shared.side_links);
+    let (mut links, mut events) = Links::new(shared.dialer.clone(), LINK_EVENTS);
     let (mut rejections, mut rejected) = (Rejections::new(&shared.config.endpoints), None);
     loop {
         while let Some(action) = watch.poll_action() {
             match action {
-                WatchAction::Dial { link: id, endpoint } => {
-                    link = Some((id, Link::start(id, endpoint, shared.dialer.clone(), events_in.clone())));
-                }
-                WatchAction::Hangup { link: id } => drop(link.take_if(|(current, _)| *current == id)),
-                WatchAction::Send { link: id, bytes } => {
-                    if let Some((_, link)) = link.as_ref().filter(|(current, _)| *current == id) {
-                        link.send(bytes);
-                    }
-                }
+                WatchAction::Dial { link, endpoint } => links.dial(link, endpoint, &watch),
+                WatchAction::Hangup { link } => links.hang_up(link),
+                WatchAction::Send { link, bytes } => links.send(link, bytes, &watch),
                 // Nothing is read while the application does not read either.
                 WatchAction::Item(item) => {
                     if items.send(Ok((Watched::Item(item), watch.actor().cloned()))).await.is_err() {
@@ -249,24 +243,12 @@ async fn run(
         tokio::select! {
             // What has arrived before the time: it may have waited while the application did not read.
             biased;
-            Some(event) = events.recv() => match event {
-                LinkEvent::Up(id, shown) => {
-                    watch.show_token(shown.token_bytes());
-                    watch.handle(clock::now(), Input::Connected { link: id });
+            Some(event) = events.recv() => {
+                if let Some((endpoint, end)) = links.deliver(event, &mut watch) {
+                    shared.trouble.note_end(&endpoint, &end);
+                    rejected = rejections.ended(&endpoint, &end);
                 }
-                // Another node can serve a watch as well.
-                LinkEvent::Queued(_) => {}
-                LinkEvent::Secured(id) => watch.secured(clock::now(), id),
-                LinkEvent::Outdated(id) => watch.reconnect(clock::now(), id),
-                LinkEvent::Received(id, bytes) => {
-                    watch.handle(clock::now(), Input::Received { link: id, bytes: &bytes });
-                }
-                LinkEvent::Down(id, endpoint, error) => {
-                    shared.trouble.note_end(&endpoint, &error);
-                    rejected = rejections.ended(&endpoint, &error);
-                    watch.handle(clock::now(), Input::Disconnected { link: id });
-                }
-            },
+            }
             rung = alarm.rung() => match rung {
                 Ok(()) => watch.handle(clock::now(), Input::Tick),
                 Err(_) => return,

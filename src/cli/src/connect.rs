@@ -20,6 +20,9 @@ use crate::exit::{self, Failure};
 /// Holds the id of the only cluster that may be used. A command under a lock inherits it like any other variable.
 pub(super) const CLUSTER: &str = "PALISADE_CLUSTER_ID";
 
+/// `off` makes a command keep no standbys.
+const STANDBYS: &str = "PALISADE_STANDBYS";
+
 /// How often it is said that we still wait.
 const STILL_WAITING: Duration = Duration::from_secs(10);
 
@@ -91,10 +94,19 @@ pub(crate) fn settings(global: &Global) -> Result<ClientConfig, Failure> {
 }
 
 fn config(global: &Global, named_by: &str) -> Result<ClientConfig, Failure> {
-    let config = ClientConfig::new(&global.endpoints);
+    let mut config = ClientConfig::new(&global.endpoints);
+    config.standbys = wants_standbys()?;
     match variable(named_by).filter(|id| !id.trim().is_empty()) {
         Some(id) => config.only_cluster(&id).map_err(|e| Failure::usage(format!("{named_by}: {e}"))),
         None => Ok(config),
+    }
+}
+
+fn wants_standbys() -> Result<bool, Failure> {
+    match variable(STANDBYS).unwrap_or_default().trim().to_ascii_lowercase().as_str() {
+        "" | "on" | "true" | "yes" | "1" => Ok(true),
+        "off" | "false" | "no" | "0" => Ok(false),
+        other => Err(Failure::usage(format!("{STANDBYS} is {other:?}: set it to on or off"))),
     }
 }
 

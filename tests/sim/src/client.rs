@@ -5,8 +5,8 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_client_core::{
-    Action, CallId, ClaimId, Core, CoreConfig, Event as Told, Input, LinkId, LostReason, SessionHandle,
-    WriteId, margin,
+    Action, CallId, ClaimId, Core, CoreConfig, Event as Told, Input, LinkId, LinkRole, LostReason,
+    SessionHandle, SideLinks, WriteId, margin,
 };
 use palisade_types::{Cause, ConnId, Fence, Key, LogIndex, Mode, Rng, SessionId, Time};
 
@@ -100,9 +100,9 @@ impl Client {
             .filter_map(|(id, c)| c.fence.as_ref().map(|fence| (*id, c, fence)))
     }
 
-    /// The connection it uses, or tries to make.
+    /// Its main link, which it uses or tries to make.
     pub(crate) fn connection(&self) -> Option<ConnId> {
-        self.links.last_key_value().map(|(_, conn)| *conn)
+        main_link(&self.links, |link| self.core.as_ref()?.role(link))
     }
 
     /// Whether by its own clock it may still believe in this session at a true time.
@@ -110,6 +110,18 @@ impl Client {
         let deadline = self.core.as_ref().and_then(|c| c.deadline(session));
         deadline.is_some_and(|d| self.clock.local(now) < d)
     }
+}
+
+/// Side links as the product has them. Some clients have switched standbys off.
+pub(crate) fn side_links(seed: u64) -> SideLinks {
+    SideLinks { standbys: !seed.is_multiple_of(8), client: seed }
+}
+
+pub(crate) fn main_link(
+    links: &BTreeMap<LinkId, ConnId>,
+    role: impl Fn(LinkId) -> Option<LinkRole>,
+) -> Option<ConnId> {
+    links.iter().rev().find(|(link, _)| role(**link) == Some(LinkRole::Main)).map(|(_, conn)| *conn)
 }
 
 /// Whether a session is over because it was not renewed in time. One that was never reported open does not count:
@@ -133,7 +145,9 @@ impl World {
         c.paused = false;
         c.wake = Time::FAR;
         let core = Core::new(CoreConfig::new(endpoints), seed, c.clock.local(now));
-        c.core = Some(core.map_err(|e| Violation::new("config", e.to_string()))?);
+        c.core
+            .insert(core.map_err(|e| Violation::new("config", e.to_string()))?)
+            .allow_side_links(side_links(seed));
         let life = c.life;
         self.trace.event(now, 10, &[client as u64, life]);
         self.trace.line(|| format!("c{client} starts"));
@@ -257,6 +271,7 @@ impl World {
             ClientInput::Bytes { bytes, .. } => core.handle(local, Input::Received { link, bytes: &bytes }),
             ClientInput::Refused { .. } | ClientInput::Closed { .. } => {
                 connection.client_closed = true;
+                c.links.remove(&link);
                 core.handle(local, Input::Disconnected { link });
             }
         }

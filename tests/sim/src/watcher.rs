@@ -11,6 +11,7 @@ use palisade_types::{ConnId, Cursor, LogIndex, Rng, Selector, Time};
 
 use crate::check::watches::Stream;
 use crate::check::{Checked, Violation};
+use crate::client::side_links;
 use crate::clock::{Clock, HolderClock};
 use crate::node::SHARD;
 use crate::options::Options;
@@ -118,7 +119,9 @@ impl World {
         let seed = w.rng.next_u64();
         let config = CoreConfig::new(endpoints);
         let watch = Watch::new(config, w.selector.clone(), from.clone(), seed, w.clock.local(now));
-        w.watch = Some(watch.map_err(|e| Violation::new("config", e.to_string()))?);
+        w.watch
+            .insert(watch.map_err(|e| Violation::new("config", e.to_string()))?)
+            .allow_side_links(side_links(seed));
         let life = w.life;
         self.trace.event(now, 20, &[end as u64, life]);
         self.trace.line(|| format!("w{watcher} starts: {from:?}"));

@@ -156,6 +156,7 @@ impl Upstream {
             }
             Reply::Refused(refusal) => self.end_call(id, Err(Failure::Refused(refusal))),
             Reply::Queued { .. } => {
+                self.connection.expect_push(now);
                 let queued = Stage::Queued(Box::new(Answer { reply, signature }));
                 match ::core::mem::replace(&mut call.stage, queued) {
                     Stage::Sent(Some(end)) => self.end_call(id, *end),

@@ -11,12 +11,11 @@ use palisade_types::{Actor, LimitKind, NodeId, Refusal, Reply, Rng, Selector, Ti
 use palisade_wire::{Errand, Push, Request};
 
 use super::stream::{Flow, Position, Stream, Told, watch_of};
-use super::{DEMAND, Listing, NoteItem, SILENCE, WatchError, WatchFrom, WatchItem};
-use crate::api::{Input, LinkError, LinkId};
-use crate::config::{CoreConfig, NoEndpoints};
-use crate::connection::Connection;
+use super::{DEMAND, Listing, NoteItem, SILENCE, WatchError, WatchFrom, WatchItem, need};
+use crate::api::{Input, LinkError, LinkId, LinkRole};
+use crate::config::{CoreConfig, NoEndpoints, SideLinks};
+use crate::connection::{Change, Connection, Incoming, Left, Order};
 use crate::endpoints::Endpoints;
-use crate::link::Incoming;
 
 /// Watches on a line, until a node says that it takes fewer.
 const PER_LINE: usize = 1_000;
@@ -49,6 +48,8 @@ pub enum WatchesAction {
     Send { link: LinkId, bytes: Vec<u8> },
     /// Tell the application.
     News(WatchId, WatchNews),
+    /// A node has let a line in.
+    LinkUp { endpoint: String },
     /// For logs: a connection was given up.
     LinkDown { endpoint: String, error: LinkError },
 }
@@ -90,6 +91,7 @@ pub struct Watches {
     config: CoreConfig,
     rng: Rng,
     endpoints: Endpoints,
+    side_links: Option<SideLinks>,
     token: Vec<u8>,
     watches: BTreeMap<WatchId, Carried>,
     lines: BTreeMap<LineId, Line>,
@@ -121,6 +123,7 @@ impl Watches {
             endpoints: Endpoints::new(&config),
             config,
             rng: Rng::new(seed),
+            side_links: None,
             token: Vec::new(),
             watches: BTreeMap::new(),
             lines: BTreeMap::new(),
@@ -134,6 +137,16 @@ impl Watches {
             paused: BTreeSet::new(),
             actions: VecDeque::new(),
         })
+    }
+
+    /// As [`crate::Core::allow_side_links`], for each line.
+    pub fn allow_side_links(&mut self, allowed: SideLinks) {
+        self.side_links = Some(allowed);
+    }
+
+    /// As [`crate::Core::role`].
+    pub fn role(&self, link: LinkId) -> Option<LinkRole> {
+        self.lines.get(self.links.get(&link)?)?.connection.role(link)
     }
 
     /// Begins a watch.
@@ -168,7 +181,11 @@ impl Watches {
             }
             Input::Disconnected { link } => {
                 if let Some(at) = self.touch(link) {
-                    self.close_link(now, at, LinkError::Closed);
+                    self.links.remove(&link);
+                    self.actions.push_back(WatchesAction::Hangup { link });
+                    if self.lines.get_mut(&at).is_some_and(|line| line.connection.disconnected(now, link)) {
+                        self.close_link(now, at, LinkError::Closed);
+                    }
                 }
             }
             Input::Received { link, bytes } => {
@@ -195,12 +212,6 @@ impl Watches {
         self.settle(now);
     }
 
-    /// The endpoint of a link, once the node there has accepted the hello.
-    pub fn endpoint(&self, link: LinkId) -> Option<&str> {
-        let connection = &self.lines.get(self.links.get(&link)?)?.connection;
-        connection.peer().map(|_| connection.address())
-    }
-
     /// As [`super::Watch::reconnect`].
     pub fn reconnect(&mut self, now: Time, link: LinkId) {
         let is_listing = |id| self.watches.get(id).is_some_and(|watch| watch.stream.is_listing());
@@ -208,9 +219,10 @@ impl Watches {
             && let Some(line) = self.lines.get_mut(&at)
             && !line.watches.iter().any(is_listing)
         {
-            line.connection.redial(now);
-            self.actions.push_back(WatchesAction::Hangup { link });
-            self.forget_link(at, link);
+            if line.connection.redial(now, link).is_some() {
+                self.forget_link(at);
+            }
+            self.touched.insert(at);
             self.settle(now);
         }
     }
@@ -261,21 +273,15 @@ impl Watches {
     /// Closes the lines that have become empty, and lets the others dial and ask.
     fn settle(&mut self, now: Time) {
         while let Some(at) = self.touched.pop_first() {
+            self.move_line(now, at);
             let Some(line) = self.lines.get_mut(&at) else { continue };
             self.deadlines.remove(&(line.deadline, at));
             if line.watches.is_empty() {
-                if let Some(link) = line.connection.link.take() {
-                    self.links.remove(&link.id);
-                    self.actions.push_back(WatchesAction::Hangup { link: link.id });
-                }
+                line.connection.hang_up();
+                self.take_orders(at);
                 self.lines.remove(&at);
                 self.roomy.remove(&at);
                 continue;
-            }
-            if line.connection.is_due_to_dial(now) {
-                let (link, endpoint) = line.connection.dial(now, DEMAND.left, &mut self.endpoints);
-                self.links.insert(link, at);
-                self.actions.push_back(WatchesAction::Dial { link, endpoint });
             }
             while line.connection.has_room() {
                 // These go first: they make room at the node.
@@ -289,9 +295,43 @@ impl Watches {
                     watch.stage = Stage::Asked;
                 }
             }
-            line.deadline = line.connection.deadline();
+            line.connection.tend(now, need(line.connection.peer()), &mut self.endpoints);
+            line.deadline = line.connection.deadline(true);
             self.deadlines.insert((line.deadline, at));
             self.sending.insert(at);
+            self.take_orders(at);
+        }
+    }
+
+    /// Lets a line that has watches dial, or change over to a side link.
+    fn move_line(&mut self, now: Time, at: LineId) {
+        while let Some(line) = self.lines.get_mut(&at).filter(|line| !line.watches.is_empty())
+            && let need = need(line.connection.peer())
+            && let Some(step) = line.connection.due_step(now, need)
+        {
+            match line.connection.step(now, step, (need, DEMAND), &mut self.endpoints) {
+                Some(Change::Left(left)) => self.link_down(at, left),
+                Some(Change::Promoted(_)) => {
+                    self.actions
+                        .push_back(WatchesAction::LinkUp { endpoint: line.connection.address().into() });
+                }
+                None => {}
+            }
+        }
+    }
+
+    fn take_orders(&mut self, at: LineId) {
+        while let Some(order) = self.lines.get_mut(&at).and_then(|line| line.connection.take_order()) {
+            self.actions.push_back(match order {
+                Order::Dial(link, endpoint) => {
+                    self.links.insert(link, at);
+                    WatchesAction::Dial { link, endpoint }
+                }
+                Order::Hangup(link) => {
+                    self.links.remove(&link);
+                    WatchesAction::Hangup { link }
+                }
+            });
         }
     }
 
@@ -326,8 +366,12 @@ impl Watches {
         if let Some(route) = route.filter(|route| !self.endpoints.is_unproven(route)) {
             config.endpoints = alloc::vec![route.address.clone()];
         }
+        let mut connection = Connection::new(config, self.rng.fork(), now);
+        if let Some(allowed) = self.side_links {
+            connection.allow_side_links(allowed);
+        }
         let line = Line {
-            connection: Connection::new(config, self.rng.fork(), now),
+            connection,
             aim,
             watches: BTreeSet::new(),
             to_ask: BTreeSet::new(),
@@ -374,11 +418,13 @@ impl Watches {
 
     fn close_link(&mut self, now: Time, at: LineId, error: LinkError) {
         let Some(line) = self.lines.get_mut(&at) else { return };
-        let Some((link, endpoint)) = line.connection.close(now, &error, DEMAND, &mut self.endpoints) else {
-            return;
-        };
-        self.actions.push_back(WatchesAction::Hangup { link });
-        self.forget_link(at, link);
+        if let Some(left) = line.connection.close(now, error, DEMAND, &mut self.endpoints) {
+            self.link_down(at, left);
+        }
+    }
+
+    fn link_down(&mut self, at: LineId, Left { endpoint, error, .. }: Left<Option<WatchId>>) {
+        self.forget_link(at);
         if error.is_other_cluster() && self.endpoints.is_replaced() {
             self.cluster_reset();
         }
@@ -386,8 +432,7 @@ impl Watches {
     }
 
     /// The next link of a line asks for all its watches.
-    fn forget_link(&mut self, at: LineId, link: LinkId) {
-        self.links.remove(&link);
+    fn forget_link(&mut self, at: LineId) {
         self.touched.insert(at);
         let Some(line) = self.lines.get_mut(&at) else { return };
         line.to_unwatch.clear();
@@ -418,13 +463,17 @@ impl Watches {
 
     fn received(&mut self, now: Time, at: LineId, link: LinkId, bytes: &[u8]) -> Result<(), LinkError> {
         if let Some(line) = self.lines.get_mut(&at) {
-            line.connection.receive(now, link, bytes);
+            line.connection.receive(now, link, bytes, &mut self.endpoints);
         }
         while let Some(line) = self.lines.get_mut(&at)
             && let Some(incoming) = line.connection.next_incoming(link, &mut self.endpoints)?
         {
             match incoming {
-                Incoming::Hello(_) => {}
+                Incoming::Hello(_) => {
+                    self.actions
+                        .push_back(WatchesAction::LinkUp { endpoint: line.connection.address().into() });
+                }
+                Incoming::Leader(_) => {}
                 Incoming::Reply(request, reply, _) => {
                     // Otherwise it was an unwatch, or the watch has been removed since.
                     if let Some(id) = request.what.filter(|id| line.watches.contains(id)) {

@@ -1,6 +1,7 @@
 //! A world of three scripted servers around one core: the test reads what the core sends and says
 //! what comes back, and nothing happens by itself.
 
+pub(crate) mod cluster;
 pub(crate) mod server;
 
 use std::collections::VecDeque;

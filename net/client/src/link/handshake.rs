@@ -86,7 +86,7 @@ mod tests {
         let mut config = ClientConfig::new([&endpoint]);
         config.credentials = Some(Credentials::from_dir(dir.path().join("ca")).unwrap());
         let (sender, mut events) = mpsc::channel(4);
-        let _link = Link::start(LinkId(1), endpoint, Dialer::of(&config), sender);
+        let _link = Link::start(LinkId(1), endpoint, false, Dialer::of(&config), sender);
         let (mut socket, _) = listener.accept().await.unwrap();
         assert_eq!(socket.read_u8().await.unwrap(), 0x16);
         assert!(matches!(events.recv().await, Some(LinkEvent::Up(..))));

@@ -7,19 +7,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_client_core::upstream::{self as core, Action, CallId};
-use palisade_client_core::{Input, LinkError, LinkId};
+use palisade_client_core::{Input, LinkError};
 use palisade_types::{SessionId, SessionToken, Time};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::{Answer, Counters, Failure, Renewal};
+use super::{Answer, CLIENT, Counters, Failure, Renewal};
 use crate::client::Trouble;
 use crate::clock;
 use crate::config::ClientConfig;
 use crate::driver::random;
 use crate::error::ConnectError;
-use crate::link::{Dialer, Link, LinkEvent};
+use crate::link::{Dialer, LinkEvent};
+use crate::links::Links;
 use crate::rejections::{AuthenticationError, Rejections};
 
 /// Pieces of what was received that may wait for the task.
@@ -58,15 +59,15 @@ impl Lane {
     pub(super) fn start(config: &ClientConfig, dialer: Dialer) -> Result<Lane, ConnectError> {
         let unfit = |error: &dyn std::error::Error| ConnectError::Config(error.to_string());
         let seed = random().map(u64::from_le_bytes).map_err(|error| unfit(&error))?;
-        let core =
+        let mut core =
             core::Upstream::new(config.for_core(), seed, clock::now()).map_err(|error| unfit(&error))?;
-        let ((orders, inbox), (events, arrivals)) = (mpsc::unbounded_channel(), mpsc::channel(LINK_EVENTS));
+        core.allow_side_links(config.side_links(*CLIENT));
+        let ((orders, inbox), (links, arrivals)) =
+            (mpsc::unbounded_channel(), Links::new(dialer, LINK_EVENTS));
         let counters = Arc::default();
         let task = Task {
             core,
-            dialer,
-            events,
-            link: None,
+            links,
             calls: HashMap::new(),
             renewals: HashMap::new(),
             rejections: Rejections::new(&config.endpoints),
@@ -104,9 +105,7 @@ impl Lane {
 
 struct Task {
     core: core::Upstream,
-    dialer: Dialer,
-    events: mpsc::Sender<LinkEvent>,
-    link: Option<(LinkId, Link)>,
+    links: Links,
     calls: HashMap<CallId, Reply<Answer>>,
     renewals: HashMap<CallId, Reply<Renewal>>,
     rejections: Rejections,
@@ -172,24 +171,10 @@ impl Task {
     }
 
     fn link_event(&mut self, event: LinkEvent) {
-        let now = clock::now();
-        match event {
-            LinkEvent::Up(link, shown) => {
-                self.core.show_token(shown.token_bytes());
-                self.core.handle(now, Input::Connected { link });
-            }
-            LinkEvent::Queued(link) => self.core.queued(now, link),
-            LinkEvent::Secured(link) => self.core.secured(now, link),
-            LinkEvent::Outdated(link) => self.core.reconnect(now, link),
-            LinkEvent::Received(link, bytes) => {
-                self.core.handle(now, Input::Received { link, bytes: &bytes })
-            }
-            LinkEvent::Down(link, endpoint, end) => {
-                self.trouble.note_end(&endpoint, &end);
-                let rejection = self.rejections.ended(&endpoint, &end);
-                self.reject(rejection);
-                self.core.handle(now, Input::Disconnected { link });
-            }
+        if let Some((endpoint, end)) = self.links.deliver(event, &mut self.core) {
+            self.trouble.note_end(&endpoint, &end);
+            let rejection = self.rejections.ended(&endpoint, &end);
+            self.reject(rejection);
         }
     }
 
@@ -197,16 +182,9 @@ impl Task {
         let now = clock::now();
         while let Some(action) = self.core.poll_action(now) {
             match action {
-                Action::Dial { link, endpoint } => {
-                    self.link =
-                        Some((link, Link::start(link, endpoint, self.dialer.clone(), self.events.clone())));
-                }
-                Action::Hangup { link } => drop(self.link.take_if(|(current, _)| *current == link)),
-                Action::Send { link, bytes } => {
-                    if let Some((_, link)) = self.link.as_ref().filter(|(current, _)| *current == link) {
-                        link.send(bytes);
-                    }
-                }
+                Action::Dial { link, endpoint } => self.links.dial(link, endpoint, &self.core),
+                Action::Hangup { link } => self.links.hang_up(link),
+                Action::Send { link, bytes } => self.links.send(link, bytes, &self.core),
                 Action::LinkUp { endpoint } => {
                     self.counters.links += 1;
                     self.rejections.admitted(&endpoint);
@@ -220,7 +198,6 @@ impl Task {
             }
         }
         self.counters.renewal_frames = self.core.renewal_frames();
-        self.counters.is_at_leader = self.core.is_at_leader();
         *self.shown.lock().unwrap_or_else(PoisonError::into_inner) = self.counters;
     }
 

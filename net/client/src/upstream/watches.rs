@@ -1,18 +1,17 @@
 //! The watches of one identity: the task that drives them, with its connections.
 
-use std::collections::HashMap;
-
-use palisade_client_core::{self as core, Input, LinkId, WatchError, WatchNews, WatchesAction};
+use palisade_client_core::{self as core, Input, WatchError, WatchNews, WatchesAction};
 pub use palisade_client_core::{WatchFrom, WatchId};
 use palisade_types::{Refusal, Selector};
 use tokio::sync::mpsc;
 
-use super::{Failure, Identity};
+use super::{CLIENT, Failure, Identity};
 use crate::clock::{self, Alarm};
 use crate::config::ClientConfig;
 use crate::driver::random;
 use crate::error::ConnectError;
-use crate::link::{Dialer, Link, LinkEvent};
+use crate::link::{Dialer, LinkEvent};
+use crate::links::Links;
 use crate::rejections::{AuthenticationError, Rejections};
 use crate::watch::{NoteItem, WatchItem};
 
@@ -61,15 +60,11 @@ impl Watches {
         let unfit = |error: &dyn std::error::Error| ConnectError::Config(error.to_string());
         let seed = random().map(u64::from_le_bytes).map_err(|error| unfit(&error))?;
         let alarm = Alarm::new().map_err(|error| unfit(&error))?;
-        let ((orders, inbox), (events, arrivals)) = (mpsc::unbounded_channel(), mpsc::channel(LINK_EVENTS));
-        let task = Task {
-            core: core::Watches::new(config.for_core(), seed).map_err(|error| unfit(&error))?,
-            dialer: Dialer::for_identity(&config, identity),
-            events,
-            links: HashMap::new(),
-            rejections: Rejections::new(&config.endpoints),
-            news: Vec::new(),
-        };
+        let mut core = core::Watches::new(config.for_core(), seed).map_err(|error| unfit(&error))?;
+        core.allow_side_links(config.side_links(*CLIENT));
+        let (links, arrivals) = Links::new(Dialer::for_identity(&config, identity), LINK_EVENTS);
+        let (orders, inbox) = mpsc::unbounded_channel();
+        let task = Task { core, links, rejections: Rejections::new(&config.endpoints), news: Vec::new() };
         tokio::spawn(task.run(inbox, arrivals, alarm, tell));
         Ok(Watches(orders))
     }
@@ -88,10 +83,7 @@ impl Watches {
 
 struct Task {
     core: core::Watches,
-    dialer: Dialer,
-    events: mpsc::Sender<LinkEvent>,
-    /// Each with whether its node has accepted the hello.
-    links: HashMap<LinkId, (Link, bool)>,
+    links: Links,
     rejections: Rejections,
     news: Vec<(WatchId, News)>,
 }
@@ -130,46 +122,19 @@ impl Task {
     }
 
     fn link_event(&mut self, event: LinkEvent) {
-        let now = clock::now();
-        match event {
-            LinkEvent::Up(link, shown) => {
-                self.core.show_token(shown.token_bytes());
-                self.core.handle(now, Input::Connected { link });
-            }
-            // Another node can serve a watch as well.
-            LinkEvent::Queued(_) => {}
-            LinkEvent::Secured(link) => self.core.secured(now, link),
-            LinkEvent::Outdated(link) => self.core.reconnect(now, link),
-            LinkEvent::Received(link, bytes) => {
-                self.core.handle(now, Input::Received { link, bytes: &bytes });
-                if let Some((_, is_admitted @ false)) = self.links.get_mut(&link)
-                    && let Some(endpoint) = self.core.endpoint(link)
-                {
-                    *is_admitted = true;
-                    self.rejections.admitted(endpoint);
-                }
-            }
-            LinkEvent::Down(link, endpoint, end) => {
-                let rejection = self.rejections.ended(&endpoint, &end);
-                self.core.handle(now, Input::Disconnected { link });
-                self.reject(rejection);
-            }
+        if let Some((endpoint, end)) = self.links.deliver(event, &mut self.core) {
+            let rejection = self.rejections.ended(&endpoint, &end);
+            self.reject(rejection);
         }
     }
 
     fn act(&mut self) {
         while let Some(action) = self.core.poll_action() {
             match action {
-                WatchesAction::Dial { link, endpoint } => {
-                    let started = Link::start(link, endpoint, self.dialer.clone(), self.events.clone());
-                    self.links.insert(link, (started, false));
-                }
-                WatchesAction::Hangup { link } => drop(self.links.remove(&link)),
-                WatchesAction::Send { link, bytes } => {
-                    if let Some((link, _)) = self.links.get(&link) {
-                        link.send(bytes);
-                    }
-                }
+                WatchesAction::Dial { link, endpoint } => self.links.dial(link, endpoint, &self.core),
+                WatchesAction::Hangup { link } => self.links.hang_up(link),
+                WatchesAction::Send { link, bytes } => self.links.send(link, bytes, &self.core),
+                WatchesAction::LinkUp { endpoint } => self.rejections.admitted(&endpoint),
                 WatchesAction::News(id, news) => self.news.push((id, news.into())),
                 WatchesAction::LinkDown { endpoint, error } => {
                     tracing::debug!(endpoint, ?error, "watches lost their connection");

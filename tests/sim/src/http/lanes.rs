@@ -11,6 +11,7 @@ use palisade_types::{ConnId, Time};
 use super::{HttpEvent, Question, Response, Try};
 use crate::check::keeping::Way;
 use crate::check::{Checked, Violation};
+use crate::client::{main_link, side_links};
 use crate::world::{ClientInput, Event, NodeInput, Phase, World};
 
 #[derive(Default)]
@@ -35,11 +36,14 @@ impl World {
 
     pub(super) fn start_proxy(&mut self, proxy: usize) -> Checked {
         self.trace.line(|| format!("p{proxy} starts"));
+        let allowed = side_links(self.http.rng.next_u64());
         for lane in [2 * proxy, 2 * proxy + 1] {
             let upstream =
                 Upstream::new(CoreConfig::new(self.endpoints()), self.http.rng.next_u64(), self.now);
             let lane = &mut self.http.lanes[lane];
-            lane.upstream = Some(upstream.map_err(|e| Violation::new("config", e.to_string()))?);
+            lane.upstream
+                .insert(upstream.map_err(|e| Violation::new("config", e.to_string()))?)
+                .allow_side_links(allowed);
             lane.wake = Time::FAR;
         }
         if let Some(o) = self.options.http {
@@ -165,7 +169,7 @@ impl World {
     /// Whether nothing stands between any proxy's renewals and this leader.
     pub(super) fn proxies_reach(&self, leader: usize) -> bool {
         self.http.lanes.iter().enumerate().skip(1).step_by(2).all(|(at, lane)| {
-            let conn = lane.links.last_key_value().map(|(_, conn)| *conn);
+            let conn = main_link(&lane.links, |link| lane.upstream.as_ref()?.role(link));
             lane.upstream.is_some() && self.way_from(self.client_of_lane(at), conn, leader) == Way::Open
         })
     }

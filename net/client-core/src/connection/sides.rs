@@ -1,0 +1,451 @@
+//! Links beside the main link, one to a node at most. They carry no work, and hear who leads.
+//!
+//! A *standby* is dialed in a quiet time, so that a failover needs no handshake. A *scout* is dialed in need, when the
+//! main link owes an answer and there is no standby. It becomes a standby when its node has greeted. So does a main link
+//! that is left for the leader.
+
+use ::core::time::Duration;
+use alloc::string::String;
+use alloc::vec::Vec;
+use palisade_types::{NodeId, Time};
+use palisade_wire::{Member, Push, RefusedReason, Request};
+
+use super::{Connection, Need, Order, next_request};
+use crate::api::{LinkError, LinkId, LinkRole};
+use crate::config::SideLinks;
+use crate::endpoints::{Endpoints, Health};
+use crate::link::{Arrival, Link, Peer};
+use crate::timeouts::{doubled, jittered};
+
+/// A node that owes a hello or an answer for so long may have stopped. A client that is queued for so long will stay.
+const SLOW: Duration = Duration::from_millis(200);
+/// This and the next three are the least times; jitter makes them up to twice as long. From a leader's first service to
+/// the first standbys.
+const RIPE: Duration = Duration::from_secs(1);
+/// The same for who has a standby left: the rush of the failover is over by then.
+const RIPE_AGAIN: Duration = Duration::from_secs(4);
+/// Before an address is dialed again whose side link has ended. It doubles three times.
+const REST: Duration = Duration::from_secs(3);
+/// Between two questions on an idle standby. They find a dead link, and keep a NAT or a balancer from forgetting a live one.
+const PING: Duration = Duration::from_secs(25);
+/// Nodes let standbys in last, and nobody waits for one: it has so long to be greeted.
+const GREETING: Duration = Duration::from_secs(20);
+/// For how long side links are kept that are no longer needed.
+const LINGER: Duration = Duration::from_secs(10);
+/// How often a follower is told that its leader is not reached.
+const REPORT: Duration = Duration::from_secs(1);
+/// The most scouts of who knows no members yet.
+const SCOUTS_MAX: usize = 4;
+
+#[derive(Debug)]
+struct Side<T> {
+    address: String,
+    link: Link<T>,
+    ping_at: Time,
+}
+
+/// An address whose side link has ended.
+#[derive(Debug)]
+struct Rest {
+    address: String,
+    until: Time,
+    failures: u32,
+}
+
+#[derive(Debug)]
+pub(super) struct Sides<T> {
+    /// `None`: the shell takes one link at a time.
+    pub(super) allowed: Option<SideLinks>,
+    all: Vec<Side<T>>,
+    rests: Vec<Rest>,
+    /// From when standbys are dialed. `FAR` unless they are wanted and the main link is at a leader.
+    ripe_at: Time,
+    /// No address is worth dialing before.
+    look_at: Time,
+    /// When those are closed that are not needed. `FAR` while all are.
+    drop_at: Time,
+    /// When [`Connection::tend`] has something to do.
+    pub(super) due: Time,
+}
+
+impl<T> Sides<T> {
+    pub(super) fn new() -> Sides<T> {
+        let (all, rests, never) = (Vec::new(), Vec::new(), Time::FAR);
+        Sides { allowed: None, all, rests, ripe_at: never, look_at: Time::ZERO, drop_at: never, due: never }
+    }
+
+    pub(super) fn links(&mut self) -> impl Iterator<Item = &mut Link<T>> {
+        self.all.iter_mut().map(|side| &mut side.link)
+    }
+
+    pub(super) fn link(&mut self, id: LinkId) -> Option<&mut Link<T>> {
+        self.links().find(|link| link.id == id)
+    }
+
+    pub(super) fn peers(&self) -> impl Iterator<Item = Peer> {
+        self.all.iter().filter_map(|side| side.link.peer())
+    }
+
+    pub(super) fn is_any_up(&self) -> bool {
+        self.peers().next().is_some()
+    }
+
+    fn position(&self, node: NodeId) -> Option<usize> {
+        self.all.iter().position(|side| side.link.peer().is_some_and(|peer| peer.node == node))
+    }
+
+    pub(super) fn address_of(&self, node: NodeId) -> Option<&str> {
+        self.position(node).map(|at| self.all[at].address.as_str())
+    }
+
+    pub(super) fn role(&self, id: LinkId) -> Option<LinkRole> {
+        let link = &self.all.iter().find(|side| side.link.id == id)?.link;
+        Some(match link.peer() {
+            Some(peer) if peer.has_standbys() => LinkRole::Standby,
+            None if link.stands_by => LinkRole::FutureStandby,
+            _ => LinkRole::Scout,
+        })
+    }
+
+    /// Standbys wait for the next quiet time.
+    pub(super) fn main_left(&mut self) {
+        (self.ripe_at, self.look_at) = (Time::FAR, Time::ZERO);
+    }
+
+    fn wanted(&self, need: Need) -> usize {
+        if self.allowed.is_some_and(|allowed| allowed.standbys) { need.standbys } else { 0 }
+    }
+
+    fn remove(&mut self, id: LinkId) -> Option<Side<T>> {
+        let at = self.all.iter().position(|side| side.link.id == id)?;
+        self.look_at = Time::ZERO;
+        Some(self.all.remove(at))
+    }
+}
+
+impl<T> Connection<T> {
+    /// Dials, closes and questions side links, and tells followers of a leader that is not reached.
+    pub(crate) fn tend(&mut self, now: Time, need: Need, endpoints: &mut Endpoints) {
+        let Some(SideLinks { client, .. }) = self.sides.allowed else { return };
+        while let Some((id, error)) = self.useless_side(now, endpoints) {
+            self.close_side(now, id, &error);
+        }
+        let (main, wanted) = (self.peer(), self.sides.wanted(need));
+        let slow_at = self.slow_at(need);
+        if now >= slow_at {
+            self.probe_sides(now);
+        }
+        let is_served = now < slow_at && main.is_some_and(|main| main.leads() || !need.leader);
+        self.drop_unneeded(now, if is_served || !need.link { wanted } else { usize::MAX });
+
+        let sides = &mut self.sides;
+        if wanted == 0 || !main.is_some_and(|main| main.leads() && main.has_standbys()) {
+            sides.ripe_at = Time::FAR;
+        } else if sides.ripe_at == Time::FAR {
+            let least = if sides.is_any_up() { RIPE_AGAIN } else { RIPE };
+            (sides.ripe_at, sides.look_at) = (now + jittered(least, &mut self.rng), Time::ZERO);
+        }
+        let scout_at = if sides.is_any_up() { Time::FAR } else { slow_at };
+        if now >= scout_at.min(sides.ripe_at).max(sides.look_at) {
+            let is_standby = now < scout_at;
+            self.dial_sides(now, if is_standby { wanted } else { usize::MAX }, is_standby, endpoints);
+        }
+
+        let ping_at = self.ping_sides(now).min(self.ping_leader(now));
+        let report_at = if need.leader { self.report_unreached(now, client, endpoints) } else { Time::FAR };
+        let sides = &mut self.sides;
+        let dial_at = scout_at.min(sides.ripe_at).max(sides.look_at);
+        let own =
+            [dial_at, sides.drop_at, ping_at, report_at, if now < slow_at { slow_at } else { Time::FAR }];
+        let links = sides.all.iter().map(|side| side.link.deadline(&self.config));
+        sides.due = links.chain(own).min().unwrap_or(Time::FAR);
+    }
+
+    /// A claim is queued. Nothing would tell it that its leader has stopped, so its first standbys come early.
+    pub(crate) fn expect_push(&mut self, now: Time) {
+        if self.sides.all.is_empty() && self.sides.ripe_at.since(now) > 2 * SLOW {
+            self.sides.ripe_at = now + jittered(SLOW, &mut self.rng);
+        }
+    }
+
+    /// From when the main link has owed something for so long that other nodes should be heard.
+    fn slow_at(&self, need: Need) -> Time {
+        let Some(link) = self.link.as_ref().filter(|_| need.link) else { return Time::FAR };
+        let is_owed = match link.peer() {
+            None => !link.is_in_line,
+            Some(peer) => need.leader && peer.has_standbys() && link.is_asked(),
+        };
+        if is_owed { link.silent_since() + SLOW } else { Time::FAR }
+    }
+
+    fn useless_side(&mut self, now: Time, endpoints: &Endpoints) -> Option<(LinkId, LinkError)> {
+        let has_leader = self.peer().is_some_and(Peer::leads);
+        // A released node has no standbys. It is listened to only during a search.
+        let is_useful = |peer: Peer| {
+            endpoints.is_member(peer.node) && (peer.has_standbys() || peer.announces_leaders() && !has_leader)
+        };
+        self.sides.links().find_map(|link| {
+            let error = match link.peer() {
+                Some(peer) if !is_useful(peer) => LinkError::NotLeader { leader: peer.leader },
+                _ => link.overdue(now, &self.config, Duration::MAX)?,
+            };
+            Some((link.id, error))
+        })
+    }
+
+    fn drop_unneeded(&mut self, now: Time, needed: usize) {
+        if self.sides.all.len() <= needed {
+            self.sides.drop_at = Time::FAR;
+        } else if now >= self.sides.drop_at {
+            self.keep_sides(needed);
+        } else {
+            self.sides.drop_at = self.sides.drop_at.min(now + LINGER);
+        }
+    }
+
+    /// Closes all side links but so many.
+    pub(super) fn keep_sides(&mut self, count: usize) {
+        let sides = &mut self.sides;
+        sides.all.sort_by_key(|side| side.link.peer().is_none());
+        self.orders.extend(sides.all.drain(count..).map(|side| Order::Hangup(side.link.id)));
+        (sides.drop_at, sides.look_at) = (Time::FAR, Time::ZERO);
+    }
+
+    /// Dials the nodes that no link leads to, until there are so many side links.
+    fn dial_sides(&mut self, now: Time, wanted: usize, is_standby: bool, endpoints: &mut Endpoints) {
+        let others = endpoints.members.len().checked_sub(1).unwrap_or(SCOUTS_MAX);
+        self.sides.rests.retain(|rest| endpoints.get(&rest.address).is_some());
+        self.sides.look_at = Time::FAR;
+        for address in endpoints.routes() {
+            if self.sides.all.len() >= others || self.is_linked(&address, endpoints) {
+                continue;
+            }
+            // A node that is slow to greet may have stopped, and must not keep the place from another.
+            let counts_until = |side: &Side<T>| match side.link.peer() {
+                Some(_) => Time::FAR,
+                None => side.link.heard + self.config.dial_timeout,
+            };
+            let counted = self.sides.all.iter().map(counts_until).filter(|until| *until > now);
+            if counted.clone().count() >= wanted {
+                self.sides.look_at = counted.fold(self.sides.look_at, Time::min);
+                break;
+            }
+            let rest = self.sides.rests.iter().find(|rest| rest.address == address).map(|rest| rest.until);
+            let full = endpoints.get(&address).filter(|e| e.health == Health::Full).map(|e| e.not_before);
+            if let Some(until) = rest.max(full).filter(|until| *until > now) {
+                self.sides.look_at = self.sides.look_at.min(until);
+                continue;
+            }
+            let time = if is_standby { GREETING } else { self.config.dial_timeout.saturating_mul(2) };
+            let mut link = Link::new(endpoints.next_link(), now, now + time);
+            link.stands_by = is_standby;
+            self.orders.push_back(Order::Dial(link.id, address.clone()));
+            self.sides.all.reserve_exact(1);
+            self.sides.all.push(Side { address, link, ping_at: Time::FAR });
+        }
+    }
+
+    /// Whether a link leads to this address, or to its node.
+    fn is_linked(&self, address: &str, endpoints: &Endpoints) -> bool {
+        let node = endpoints.node_at(address);
+        let sides = self.sides.all.iter().map(|side| (&side.address, side.link.peer()));
+        sides.chain([(&self.address, self.peer())]).any(|(other, peer)| {
+            let other_node = peer.map(|peer| peer.node).or_else(|| endpoints.node_at(other));
+            other == address || node.is_some() && node == other_node
+        })
+    }
+
+    /// Says on side links that they are standbys, again after a long silence. Returns when that is next due.
+    fn ping_sides(&mut self, now: Time) -> Time {
+        let mut next = Time::FAR;
+        for side in self.sides.all.iter_mut().filter(|side| side.link.peer().is_some_and(Peer::has_standbys))
+        {
+            let is_due = !side.link.stands_by || now >= side.ping_at;
+            if is_due {
+                side.link.send(now, next_request(&mut self.requests), None, &Request::StandBy);
+            }
+            if is_due || side.ping_at == Time::FAR {
+                side.ping_at = now + jittered(PING, &mut self.rng);
+            }
+            next = next.min(side.ping_at);
+        }
+        next
+    }
+
+    /// Asks a leader that is slow to answer whether it lives: with slow disks no other would be quicker. Returns when that
+    /// is next due.
+    fn ping_leader(&mut self, now: Time) -> Time {
+        let is_fit = |peer: Peer| peer.leads() && peer.has_standbys();
+        let Some(link) = self.link.as_mut().filter(|link| link.peer().is_some_and(is_fit)) else {
+            return Time::FAR;
+        };
+        if !link.is_asked() || link.is_pinged {
+            return Time::FAR;
+        }
+        let at = link.silent_since() + self.config.silence_timeout / 4;
+        if now < at {
+            return at;
+        }
+        link.ping(now, next_request(&mut self.requests));
+        Time::FAR
+    }
+
+    /// The standbys are about to be needed. Those that have long been silent must show that they live.
+    pub(super) fn probe_sides(&mut self, now: Time) {
+        for link in self.sides.links().filter(|link| link.peer().is_some_and(Peer::has_standbys)) {
+            if link.doubt(now, self.config.dial_timeout) {
+                link.send(now, next_request(&mut self.requests), None, &Request::StandBy);
+            }
+        }
+    }
+
+    /// Tells each follower whose leader was tried in vain. Returns when that is next due.
+    fn report_unreached(&mut self, now: Time, client: u64, endpoints: &Endpoints) -> Time {
+        let mut next = Time::FAR;
+        for link in self.link.iter_mut().chain(self.sides.links()) {
+            let follower = link.peer().filter(|peer| peer.has_standbys() && !peer.leads());
+            let named = follower.and_then(|peer| peer.leader);
+            let Some(leader) = named.filter(|leader| endpoints.is_unreached(*leader)) else { continue };
+            if now >= link.report_at {
+                link.report_at = now + REPORT;
+                link.send(
+                    now,
+                    next_request(&mut self.requests),
+                    None,
+                    &Request::Unreached { leader, client },
+                );
+            }
+            next = next.min(link.report_at);
+        }
+        next
+    }
+
+    pub(super) fn receive_aside(&mut self, now: Time, id: LinkId, bytes: &[u8], endpoints: &mut Endpoints) {
+        let Some(link) = self.sides.link(id) else { return };
+        link.receive(now, bytes);
+        if let Err(error) = self.read_side(id, endpoints) {
+            self.close_side(now, id, &error);
+        }
+    }
+
+    fn read_side(&mut self, id: LinkId, endpoints: &mut Endpoints) -> Result<(), LinkError> {
+        while let Some(Side { address, link, .. }) = self.sides.all.iter_mut().find(|side| side.link.id == id)
+            && let Some(arrival) = link.next_arrival()?
+        {
+            match arrival {
+                Arrival::Hello(hello) => {
+                    let (peer, address) =
+                        (link.greeted(&hello, endpoints.cluster, self.term)?, address.clone());
+                    endpoints.record_hello(&address, &hello);
+                    if self.peer().is_none() {
+                        self.set_members(hello.members, endpoints);
+                    }
+                    // Two addresses can lead to one node.
+                    if self.sides.peers().chain(self.peer()).filter(|other| other.node == peer.node).count()
+                        > 1
+                    {
+                        return Err(LinkError::NotLeader { leader: peer.leader });
+                    }
+                    if peer.has_standbys() && endpoints.is_member(peer.node) {
+                        self.sides.rests.retain(|rest| rest.address != address);
+                    }
+                    self.note_news(peer, endpoints);
+                }
+                Arrival::Leader { term, leader } => {
+                    if let Some(peer) = link.hear(leader, term, self.term) {
+                        self.note_news(peer, endpoints);
+                    }
+                }
+                Arrival::Push(Push::MembersChanged { members }, _) => self.set_members(members, endpoints),
+                Arrival::Push(Push::Dismissed { retry_after_ms }, _) => {
+                    link.set_retry_after(Some(retry_after_ms));
+                    return Err(LinkError::Refused { reason: RefusedReason::Full, text: String::new() });
+                }
+                // It may have been the main link.
+                Arrival::Push(..) | Arrival::Reply(..) | Arrival::Unwanted => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_members(&mut self, members: Vec<Member>, endpoints: &mut Endpoints) {
+        endpoints.set_members(members);
+        self.sides.look_at = Time::ZERO;
+    }
+
+    /// Gives a side link up. Its address rests, unless the link had only died unnoticed and others are needed now.
+    pub(super) fn close_side(&mut self, now: Time, id: LinkId, error: &LinkError) {
+        let Some(Side { address, link, .. }) = self.sides.remove(id) else { return };
+        if *error != LinkError::Closed {
+            self.orders.push_back(Order::Hangup(id));
+        }
+        if link.is_doubted() {
+            return;
+        }
+        let rests = &mut self.sides.rests;
+        let before = rests.iter().position(|rest| rest.address == address).map(|at| rests.swap_remove(at));
+        let failures = before.map_or(0, |rest| rest.failures.saturating_add(1));
+        let least = doubled(REST, failures, 3).max(link.retry_after.unwrap_or_default());
+        rests.push(Rest { address, until: now + jittered(least, &mut self.rng), failures });
+    }
+
+    /// Closes a side link whose credentials are outdated. The next is dialed after the usual time.
+    pub(super) fn renew_side(&mut self, id: LinkId) {
+        if self.sides.remove(id).is_some() {
+            self.orders.push_back(Order::Hangup(id));
+            self.sides.ripe_at = Time::FAR;
+        }
+    }
+
+    /// The main link has reached this node, so a side link to it is of no use.
+    pub(super) fn close_twin(&mut self, node: NodeId) {
+        if let Some(at) = self.sides.position(node) {
+            self.orders.push_back(Order::Hangup(self.sides.all.remove(at).link.id));
+        }
+    }
+
+    /// The side link that the next main link need not be dialed for: that to the node aimed at, or to the address.
+    pub(super) fn take_side(&mut self, aim: Option<NodeId>, endpoints: &Endpoints) -> Option<Link<T>> {
+        if let Some(at) = aim.and_then(|node| self.sides.position(node)) {
+            return Some(self.sides.all.remove(at).link);
+        }
+        let at = self.sides.all.iter().position(|side| side.address == self.address)?;
+        let link = &self.sides.all[at].link;
+        match link.peer() {
+            // A new link may reach another node there.
+            Some(peer) if aim.is_some() || endpoints.may_balance(&self.address, peer.leader) => None,
+            // Its node would let it in last.
+            None if link.stands_by => {
+                self.orders.push_back(Order::Hangup(self.sides.all.remove(at).link.id));
+                None
+            }
+            _ => Some(self.sides.all.remove(at).link),
+        }
+    }
+
+    /// Whether the main link should stay as a side link when it is left. A command that is merely sent on keeps none.
+    pub(super) fn is_worth_keeping(&self, need: Need, endpoints: &Endpoints) -> bool {
+        let Some(peer) = self.peer().filter(|_| self.sides.allowed.is_some()) else { return false };
+        // Only a new hello tells of members that were missed.
+        if peer.leader.is_some_and(|leader| !endpoints.is_member(leader)) {
+            return false;
+        }
+        let is_in_vain = peer.leader.is_some_and(|leader| endpoints.is_unreached(leader));
+        let is_lasting = self.sides.wanted(need) > 0 && (peer.leads() || self.sides.is_any_up());
+        let was_standby = self.link.as_ref().is_some_and(|link| link.stands_by);
+        match peer.has_standbys() {
+            true => is_in_vain || is_lasting || was_standby,
+            false => is_in_vain && peer.announces_leaders() && !peer.leads(),
+        }
+    }
+
+    /// Makes a side link of the link that has been the main link.
+    pub(super) fn demote(&mut self, now: Time, mut link: Link<T>) {
+        if link.peer().is_some_and(Peer::leads) {
+            link.hear(None, None, self.term);
+        }
+        link.due = Time::FAR;
+        let ping_at = now + jittered(PING, &mut self.rng);
+        self.sides.all.push(Side { address: self.address.clone(), link, ping_at });
+    }
+}

@@ -60,6 +60,7 @@ mod shell;
 mod signals;
 mod signed;
 mod snapshots;
+mod standbys;
 mod statuses;
 mod supervisor;
 mod support;

@@ -19,7 +19,7 @@ use crate::link::{Dialer, Link, LinkEvent};
 pub struct LinkCounts {
     /// Attempts to connect, with those that nobody accepted.
     pub dials: u64,
-    /// Connections that were accepted. Each begins with a hello, and with TLS with a handshake.
+    /// Connections on which a node has answered the hello, which with TLS takes a handshake.
     pub handshakes: u64,
     /// Standbys that stand at present.
     pub standbys: u64,
@@ -101,11 +101,17 @@ linked!(Upstream, queued);
 linked!(Watch);
 linked!(Watches);
 
+struct Entry {
+    link: Link,
+    is_answered: bool,
+    standby: Option<Counted>,
+}
+
 /// Dropping this ends them all.
 pub(crate) struct Links {
     dialer: Dialer,
     events: mpsc::Sender<LinkEvent>,
-    all: BTreeMap<LinkId, (Link, Option<Counted>)>,
+    all: BTreeMap<LinkId, Entry>,
 }
 
 impl Links {
@@ -123,7 +129,7 @@ impl Links {
         self.dialer.tally.dials.fetch_add(1, Ordering::Relaxed);
         let is_standby = core.role(id) == Some(LinkRole::FutureStandby);
         let link = Link::start(id, endpoint, is_standby, self.dialer.clone(), self.events.clone());
-        self.all.insert(id, (link, None));
+        self.all.insert(id, Entry { link, is_answered: false, standby: None });
     }
 
     pub(crate) fn hang_up(&mut self, id: LinkId) {
@@ -131,8 +137,8 @@ impl Links {
     }
 
     pub(crate) fn send(&mut self, id: LinkId, bytes: Vec<u8>, core: &impl Linked) {
-        if let Some(link) = self.note_role(id, core) {
-            link.send(bytes);
+        if let Some(entry) = self.note_role(id, core) {
+            entry.link.send(bytes);
         }
     }
 
@@ -146,7 +152,6 @@ impl Links {
         let now = clock::now();
         match event {
             LinkEvent::Up(link, shown) => {
-                self.dialer.tally.handshakes.fetch_add(1, Ordering::Relaxed);
                 core.show_token(shown.token_bytes());
                 core.handle(now, Input::Connected { link });
             }
@@ -155,7 +160,9 @@ impl Links {
             LinkEvent::Outdated(link) => core.reconnect(now, link),
             LinkEvent::Received(link, bytes) => {
                 core.handle(now, Input::Received { link, bytes: &bytes });
-                self.note_role(link, core);
+                if !std::mem::replace(&mut self.note_role(link, core)?.is_answered, true) {
+                    self.dialer.tally.handshakes.fetch_add(1, Ordering::Relaxed);
+                }
             }
             LinkEvent::Down(link, endpoint, end) => {
                 self.all.remove(&link)?;
@@ -167,15 +174,15 @@ impl Links {
         None
     }
 
-    fn note_role(&mut self, id: LinkId, core: &impl Linked) -> Option<&Link> {
-        let ((link, counted), role) = (self.all.get_mut(&id)?, core.role(id));
+    fn note_role(&mut self, id: LinkId, core: &impl Linked) -> Option<&mut Entry> {
+        let (entry, role) = (self.all.get_mut(&id)?, core.role(id));
         if role == Some(LinkRole::Main) {
-            link.follow_certificate();
+            entry.link.follow_certificate();
         }
         let is_standby = role == Some(LinkRole::Standby);
-        if is_standby != counted.is_some() {
-            *counted = is_standby.then(|| Counted::new(&self.dialer.tally));
+        if is_standby != entry.standby.is_some() {
+            entry.standby = is_standby.then(|| Counted::new(&self.dialer.tally));
         }
-        Some(link)
+        Some(entry)
     }
 }

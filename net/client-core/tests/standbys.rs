@@ -389,6 +389,22 @@ fn a_leader_with_a_slow_disk_is_not_left_while_it_answers_pings_but_not_for_ever
 }
 
 #[test]
+fn a_leader_that_is_only_busy_is_not_reported() {
+    for state in [State::Syncing, State::Stopped] {
+        let mut c = client(CoreConfig { silence_timeout: ms(2_000), ..config(1..=3) }, ALLOWED, 1);
+        c.node(1).state = state;
+        open(&mut c);
+        for _ in 0..700 {
+            // Each handshake gets a sign of life, and never its turn.
+            c.links_at(1).into_iter().for_each(|link| c.client.queued(c.now, link));
+            c.advance(100);
+        }
+        assert!(c.dialed().iter().filter(|node| **node == 1).count() >= 2, "{state:?}");
+        assert!(c.asked.iter().all(|(.., request)| request.kind() != Kind::Unreached), "{state:?}");
+    }
+}
+
+#[test]
 fn a_proxy_repeats_calls_at_the_new_leader_without_a_dial_and_drops_its_standbys_when_long_idle() {
     for state in [State::Dead, State::Stopped] {
         let mut proxy = Upstream::new(config(1..=3), 1, START).unwrap();

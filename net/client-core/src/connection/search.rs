@@ -436,8 +436,12 @@ impl<T> Connection<T> {
             }
             _ => election,
         };
-        let is_astray = unproven.is_some() && matches!(link.stage, Stage::Dialing);
-        let is_unreached = *error == LinkError::Silent || health == Health::Down && !is_astray;
+        // A node that shows that it is at work has a crowd or a slow disk, and so would the next leader.
+        let is_unreached = match error {
+            LinkError::Silent => now.since(link.heard) >= self.config.silence_timeout / 2,
+            LinkError::Timeout if link.is_in_line => false,
+            _ => health == Health::Down && !(unproven.is_some() && matches!(link.stage, Stage::Dialing)),
+        };
         let not_before = now + timeout(Wait::For(spread + avoid), &self.config, demand.left);
         endpoints.record_end(&self.address, health, not_before, is_unreached);
         Some(())

@@ -64,9 +64,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Three failures take longer than an election.
+          # Not /readyz, which fails at all pods when nothing can be locked: holders must still reach them to renew.
           readinessProbe:
-            httpGet: { path: /readyz, port: admin }
+            httpGet: { path: /readyz/traffic, port: admin }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3

@@ -375,6 +375,7 @@ fn a_node_that_joins_shows_its_status_only_to_admins_until_it_has_caught_up() {
     let status = ["--credentials", "lock", "--endpoints", &address, "--timeout", "1s", "status"];
     let refused = finish(cluster.command(status).current_dir(cluster.path("")));
     assert!(refused.code != Some(0) && !refused.stdout.contains("node 4"), "{}", refused.stdout);
+    has(&refused.stdout, "it joins");
 
     (1..=3).for_each(|node| cluster.start_node(node));
     until("it has caught up", || {

@@ -54,6 +54,7 @@ impl Call {
                 | Query::ListOperatorActs { .. }
                 | Query::Members
                 | Query::Host
+                | Query::Health
                 | Query::Limits
                 | Query::Access
                 | Query::WhoAmI
@@ -203,7 +204,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::PlanBackup, Reply::BackupPlanned { read, .. })
         | (Query::ReadSnapshot { .. }, Reply::SnapshotChunk { read, .. })
         | (Query::ReadBlocks { .. }, Reply::Blocks { read, .. }) => *read,
-        (Query::Host, Reply::Host(_)) => return true,
+        (Query::Host, Reply::Host(_)) | (Query::Health, Reply::Health(_)) => return true,
         _ => return false,
     };
     match asked {

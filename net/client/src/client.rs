@@ -427,6 +427,18 @@ impl Client {
         }
     }
 
+    /// Asks the connected node whether it and its cluster can serve a client now. The leader knows most of the cluster.
+    /// Who may not see the node's status gets the reasons without their details.
+    ///
+    /// # Errors
+    /// As [`Client::host_status`].
+    pub async fn health(&self) -> Result<crate::Health, CallError> {
+        match self.call(CallRequest::ReadStale { query: palisade_wire::Query::Health }).await? {
+            Reply::Health(health) => Ok(*health),
+            other => Err(unexpected(&other)),
+        }
+    }
+
     /// Lists the operator actions after a revision, oldest first, for an audit. The last 1,000 are kept, and
     /// `LogIndex(0)` starts at the oldest. Paging works as in [`Client::locks`].
     ///

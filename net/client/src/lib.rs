@@ -88,6 +88,7 @@ pub use palisade_client_core::Conflict;
 pub use palisade_types::access::{
     AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, Verb,
 };
+pub use palisade_types::health::{Health, Reason, Trouble};
 pub use palisade_types::reply::{
     ClusterReport, Consistency, HostStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
 };

@@ -159,6 +159,8 @@ kinds! {
     SessionActors = 0x01a6, Request, since 6;
     /// [`crate::Query::Audit`].
     Audit = 0x01a7, Request, since 6;
+    /// [`crate::Query::Health`].
+    Health = 0x01b0, Request, since 7;
     /// [`crate::Request::WithToken`].
     WithToken = 0x01c0, Request, since 7;
     /// [`crate::Request::RenewWithTokens`].
@@ -244,6 +246,8 @@ kinds! {
     Actors = 0x02a2, Reply, since 6;
     /// `Reply::Audit`.
     AuditRows = 0x02a3, Reply, since 6;
+    /// `Reply::Health`.
+    HealthIs = 0x02b0, Reply, since 7;
     /// `Reply::RenewedWithTokens`.
     RenewedWithTokens = 0x02c0, Reply, since 7;
     /// `Reply::Limits`.

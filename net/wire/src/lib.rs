@@ -8,6 +8,7 @@
 extern crate alloc;
 
 mod frame;
+mod health;
 mod hello;
 mod host;
 mod kind;

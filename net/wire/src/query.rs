@@ -88,6 +88,8 @@ pub enum Query {
     Members,
     /// How the node uses its host. It answers for itself and at once, whatever the consistency.
     Host,
+    /// The verdict of the node that is asked, whatever the consistency.
+    Health,
     /// The cluster's limits, and how much of each is in use.
     Limits,
     /// The access document.
@@ -140,6 +142,7 @@ impl Query {
             | Query::WhoAmI
             | Query::KeyActors { .. }
             | Query::Host
+            | Query::Health
             | Query::PlanBackup
             | Query::ReadSnapshot { .. }
             | Query::ReadBlocks { .. } => None,
@@ -171,6 +174,7 @@ impl Query {
             Query::ListRuns { .. } => Kind::ListRuns,
             Query::ListJobs { .. } => Kind::ListJobs,
             Query::Host => Kind::Host,
+            Query::Health => Kind::Health,
             Query::Limits => Kind::Limits,
             Query::Access => Kind::Access,
             Query::WhoAmI => Kind::WhoAmI,
@@ -226,6 +230,7 @@ impl Query {
             }
             Query::Members
             | Query::Host
+            | Query::Health
             | Query::Limits
             | Query::Access
             | Query::WhoAmI
@@ -269,6 +274,7 @@ impl Query {
                 Query::ListRuns { key, before: (before > 0).then_some(Epoch(before)), rows: r.u32()? }
             }
             Kind::Host => Query::Host,
+            Kind::Health => Query::Health,
             Kind::Limits => Query::Limits,
             Kind::Access => Query::Access,
             Kind::WhoAmI => Query::WhoAmI,

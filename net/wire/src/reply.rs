@@ -12,6 +12,7 @@ use palisade_types::{
 };
 
 use crate::frame::{Frame, begin};
+use crate::health::{health, put_health};
 use crate::host::{host, put_host};
 use crate::members::{put_report, report};
 use crate::once::{note_row, noted_grant, put_note_row, put_noted_grant, put_run, run};
@@ -58,6 +59,7 @@ fn kind_of(reply: &Reply) -> Kind {
         Reply::Note { .. } => Kind::Note,
         Reply::Notes { .. } => Kind::Notes,
         Reply::Runs { .. } => Kind::Runs,
+        Reply::Health(_) => Kind::HealthIs,
         Reply::Host(_) => Kind::HostIs,
         Reply::AttachedMany { .. } => Kind::AttachedMany,
         Reply::RenewedWithTokens { .. } => Kind::RenewedWithTokens,
@@ -138,6 +140,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
                 put_since_2(w, status);
             }
         }
+        Reply::Health(health) => put_health(w, health),
         Reply::Host(host) => put_host(w, version, host),
         Reply::OperatorDone { action } => w.u64(action.0),
         Reply::PutDone { session, ticket, revision } => {
@@ -302,6 +305,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             Reply::Deleted { session, ticket, existed: r.bool("existed")? }
         }
         Kind::Value => Reply::Value { read: read(&mut r)?, row: r.optional(value_row)?.map(Box::new) },
+        Kind::HealthIs => Reply::Health(Box::new(health(&mut r)?)),
         Kind::HostIs => Reply::Host(Box::new(host(&mut r)?)),
         Kind::StatusIs => Reply::Status(Box::new(status(&mut r)?)),
         Kind::ResourceClaimed => {

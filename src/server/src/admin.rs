@@ -1,7 +1,7 @@
 //! Administration: a thread of its own with tokio and axum, which talks to the cores by message and
-//! reads their counters. `/healthz`: the process lives (its cores beat, once they have begun). `/readyz`: it takes part
-//! (the cluster is formed, a leader is known, the state is current). `/status`, `/metrics`. It answers from the start of the
-//! process on, also while the log is read, which may take minutes.
+//! reads their counters. `/healthz`: the process lives (its cores beat, once they have begun). `/readyz`, `/status` and
+//! `/metrics` show its verdict (`health.rs`). It answers from the start of the process on, also while the log is read,
+//! which may take minutes.
 
 mod connections;
 mod tls;
@@ -19,10 +19,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use palisade_os::stdio;
 use palisade_types::NodeId;
-use palisade_types::limits::BEHIND_MAX;
+use palisade_types::health::{Health, Reason, Trouble};
 
 use self::connections::Connections;
 use self::tls::{Admitted, HttpListener, Origin};
+use crate::health;
 use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
 use crate::inbox::{Event, Inbox, Report};
 use crate::metrics::{self, Metrics};
@@ -36,9 +37,6 @@ const INBOX_MAX: usize = 256;
 const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a core may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-
-/// Everybody is told this reason: each handshake shows the date, and a client that checks it cannot be admitted.
-const EXPIRED: &str = "this node's certificate has expired: replace it in its file\n";
 
 /// What the thread can see of one core.
 #[derive(Clone)]
@@ -100,6 +98,7 @@ fn router(cores: Cores) -> Router {
     Router::new()
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
+        .route("/readyz/traffic", get(takes_traffic))
         .route("/status", get(status))
         .route("/metrics", get(render_metrics))
         .fallback((
@@ -122,22 +121,29 @@ async fn healthz(State(cores): State<Cores>) -> Response {
     }
 }
 
-async fn ask(core: &CoreView) -> Result<Report, (StatusCode, String)> {
+/// The report of a core, or why there is none.
+async fn ask(core: &CoreView) -> Result<Report, (StatusCode, Trouble)> {
     if core.heartbeat.age().is_none() {
         let why = core.pending.get().unwrap_or_else(|| "recovering: this node is reading its log".to_owned());
-        return Err((StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")));
+        return Err((StatusCode::SERVICE_UNAVAILABLE, Reason::Starting.because(why)));
     }
     let (reply, answer) = tokio::sync::oneshot::channel();
     if core.inbox.len() >= INBOX_MAX {
-        return Err((
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the core has too much to do, or has ended\n".to_owned(),
-        ));
+        let why = Reason::Starved.because("the core has too much to do, or has ended");
+        return Err((StatusCode::SERVICE_UNAVAILABLE, why));
     }
     core.inbox.send(Event::Status(reply));
     match tokio::time::timeout(ANSWER_WITHIN, answer).await {
         Ok(Ok(report)) => Ok(report),
-        _ => Err((StatusCode::GATEWAY_TIMEOUT, "the core does not answer\n".to_owned())),
+        _ => Err((StatusCode::GATEWAY_TIMEOUT, Reason::Starved.because("the core does not answer"))),
+    }
+}
+
+/// The verdict of a core, and the status with which to tell of trouble.
+pub(super) async fn verdict(core: &CoreView) -> (StatusCode, Health) {
+    match ask(core).await {
+        Ok(report) => (StatusCode::SERVICE_UNAVAILABLE, report.health),
+        Err((status, why)) => (status, health::unready(health::expired(&core.guard()).unwrap_or(why))),
     }
 }
 
@@ -146,59 +152,42 @@ async fn readyz(
     ConnectInfo(origin): ConnectInfo<Origin>,
     headers: HeaderMap,
 ) -> Response {
-    for core in cores.iter() {
-        if let Err((status, why)) = readiness(core).await {
-            // The reason may name members and their addresses.
-            let why = if why == EXPIRED
-                || origin.caller(&headers).is_ok_and(|caller| core.guard().shows_status(&caller).is_ok())
-            {
-                why
-            } else {
-                "not ready\n".to_owned()
-            };
-            return (status, why).into_response();
-        }
+    readiness(&cores, &origin, &headers, Health::trouble).await
+}
+
+/// For what routes clients. If all nodes left a service because nothing can be locked, holders could not renew.
+async fn takes_traffic(
+    State(cores): State<Cores>,
+    ConnectInfo(origin): ConnectInfo<Origin>,
+    headers: HeaderMap,
+) -> Response {
+    readiness(&cores, &origin, &headers, |health| health.node.as_ref()).await
+}
+
+async fn readiness(
+    cores: &[CoreView],
+    origin: &Origin,
+    headers: &HeaderMap,
+    part: fn(&Health) -> Option<&Trouble>,
+) -> Response {
+    for core in cores {
+        let (status, health) = verdict(core).await;
+        let Some(trouble) = part(&health) else { continue };
+        // The text may name members and their addresses. But each handshake shows the certificate, and a client that
+        // checks it cannot be admitted.
+        let is_shown = trouble.reason == Reason::Certificate
+            || origin.caller(headers).is_ok_and(|caller| core.guard().shows_status(&caller).is_ok());
+        return (status, format!("{}\n", if is_shown { &trouble.text } else { "not ready" })).into_response();
     }
     "ready\n".into_response()
-}
-
-/// Whether a core is ready; if not, the answer of `/readyz`.
-pub(super) async fn readiness(core: &CoreView) -> Result<(), (StatusCode, String)> {
-    if core.guard().has_expired() {
-        return Err((StatusCode::SERVICE_UNAVAILABLE, EXPIRED.to_owned()));
-    }
-    let report = ask(core).await?;
-    match core.pending.get().or_else(|| unready(&report)) {
-        Some(why) => Err((StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))),
-        None => Ok(()),
-    }
-}
-
-/// Why a node cannot take part; `None` when it can.
-fn unready(report: &Report) -> Option<String> {
-    let status = &report.status;
-    if !report.formed {
-        return Some(format!("forming: nodes {:?} have not been met", report.missing));
-    }
-    if let Some(what) = status.repair() {
-        return Some(format!("in repair: {what}"));
-    }
-    let Some(leader) = status.leader else { return Some("no leader is known".to_owned()) };
-    if leader == status.node && !report.serving {
-        return Some("elected, and not yet serving".to_owned());
-    }
-    if status.commit.0 == 0 || status.applied.0 + BEHIND_MAX < status.commit.0 {
-        return Some(format!("applied {} of {} committed", status.applied, status.commit));
-    }
-    None
 }
 
 async fn status(State(cores): State<Cores>, _: Admitted) -> Response {
     let mut all = Vec::new();
     for core in cores.iter() {
         match ask(core).await {
-            Ok(report) => all.push(as_json(&report, core)),
-            Err(refused) => return refused.into_response(),
+            Ok(report) => all.push(as_json(&report)),
+            Err((status, why)) => return (status, format!("{why}\n")).into_response(),
         }
     }
     // One core has one object; several a list.
@@ -206,14 +195,13 @@ async fn status(State(cores): State<Cores>, _: Admitted) -> Response {
     axum::Json(body).into_response()
 }
 
-fn as_json(report: &Report, core: &CoreView) -> serde_json::Value {
+fn as_json(report: &Report) -> serde_json::Value {
     let mut all = status::fields(&report.status);
     all.extend(status::host_fields(&report.host));
+    all.extend(status::health_fields(&report.health));
     let nodes = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     all.insert("formed".to_owned(), report.formed.into());
     all.insert("serving".to_owned(), report.serving.into());
-    let is_ready = !core.guard().has_expired() && core.pending.get().is_none() && unready(report).is_none();
-    all.insert("ready".to_owned(), is_ready.into());
     all.insert("missing".to_owned(), nodes(&report.missing).into());
     all.insert("linked".to_owned(), nodes(&report.linked).into());
     serde_json::Value::Object(all)
@@ -221,6 +209,7 @@ fn as_json(report: &Report, core: &CoreView) -> serde_json::Value {
 
 async fn render_metrics(State(cores): State<Cores>, _: Admitted) -> Response {
     let mut out = String::new();
+    metrics::render_health(&verdict(&cores[0]).await.1, &mut out);
     let all: Vec<Arc<Metrics>> = cores.iter().map(|c| Arc::clone(&c.metrics)).collect();
     Metrics::render(&all, &mut out);
     heartbeats(&cores, &mut out);
@@ -311,40 +300,9 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::TcpStream;
 
-    use palisade_types::reply::{HostStatus, NodeStatus};
-    use palisade_types::{ClusterVersion, LogIndex, Term};
-
     use self::connections::CONNECTIONS_MAX;
     use super::*;
     use crate::sockets::bind;
-
-    fn report() -> Report {
-        Report {
-            status: NodeStatus {
-                node: NodeId(1),
-                role: "leader".into(),
-                term: Term(2),
-                leader: Some(NodeId(1)),
-                last: LogIndex(9),
-                durable: LogIndex(9),
-                commit: LogIndex(9),
-                applied: LogIndex(9),
-                sessions: 0,
-                keys: 0,
-                log_bytes: 0,
-                snapshot: LogIndex(0),
-                boot: 1,
-                cluster: None,
-                version: ClusterVersion::FIRST,
-                supports: ClusterVersion::FIRST,
-            },
-            host: HostStatus::new("threads".into(), "as configured".into()),
-            missing: Vec::new(),
-            formed: true,
-            serving: true,
-            linked: vec![NodeId(2)],
-        }
-    }
 
     /// The answer to a request, or what came before the end.
     fn get(stream: &mut TcpStream, path: &str) -> String {
@@ -363,28 +321,14 @@ mod tests {
         let visit = || TcpStream::connect(address).unwrap();
         let mut idle: Vec<TcpStream> = (0..3 * CONNECTIONS_MAX).map(|_| visit()).collect();
         assert!(get(&mut visit(), "/healthz").ends_with("\r\n\r\nok\n"));
-        for path in ["/readyz", "/status"] {
+        for path in ["/readyz", "/readyz/traffic", "/status"] {
             let answer = get(&mut visit(), path);
             assert!(answer.contains(" 503 ") && answer.contains("recovering"), "{answer}");
         }
+        assert!(get(&mut visit(), "/metrics").contains("\npalisade_node_ready 0\n"));
         assert_eq!(idle[0].read(&mut [0]).unwrap(), 0, "its permit was wanted");
         assert!(get(&mut idle[3 * CONNECTIONS_MAX - 1], "/healthz").contains("ok"), "there is room for some");
         core.heartbeat.start();
         assert!(get(&mut visit(), "/readyz").contains(" 504 "), "now the core is asked");
-    }
-
-    #[test]
-    fn ready_means_formed_with_a_leader_and_a_current_state() {
-        assert_eq!(unready(&report()), None);
-        let mut cases: Vec<Report> = (0..4).map(|_| report()).collect();
-        cases[0].formed = false;
-        cases[1].status.leader = None;
-        cases[2].serving = false;
-        cases[3].status.commit = LogIndex(BEHIND_MAX + 10);
-        assert!(cases.iter().all(|c| unready(c).is_some()));
-        let mut follower = report();
-        follower.status.leader = Some(NodeId(2));
-        follower.serving = false;
-        assert_eq!(unready(&follower), None);
     }
 }

@@ -12,6 +12,7 @@ use palisade_types::access::Document;
 use palisade_types::{Class, ConnId, Fence, Name, Reply, RequestId, Time};
 use palisade_wire::{Push, Query, Request, ServerHello};
 
+pub(crate) use self::rights::host_status;
 use self::socket_cores::SocketCores;
 use crate::group::Group;
 use crate::metrics::Metrics;
@@ -29,6 +30,8 @@ pub(crate) struct Clients {
     telling_members: Option<usize>,
     /// The access document that the administration was last given.
     document: Option<Arc<Document>>,
+    /// These wait for the verdict, which only the node can make.
+    asks_health: Vec<(ConnId, RequestId)>,
     metrics: Arc<Metrics>,
 }
 
@@ -42,7 +45,16 @@ impl Clients {
         metrics: Arc<Metrics>,
     ) -> Clients {
         let queue = AdmissionQueue::new(hello.node, max);
-        Clients { cores, queue, hello, cluster_name, telling_members: None, document: None, metrics }
+        Clients {
+            cores,
+            queue,
+            hello,
+            cluster_name,
+            telling_members: None,
+            document: None,
+            asks_health: Vec::new(),
+            metrics,
+        }
     }
 
     /// Hands the group what the sockets of any core report, and empties `news`.
@@ -51,6 +63,9 @@ impl Clients {
             match news {
                 News::Request(conn, id, Request::Read { query: Query::Host, .. }) => {
                     group.reply(conn, id, rights::host_reply(conn, sockets, group));
+                }
+                News::Request(conn, id, Request::Read { query: Query::Health, .. }) => {
+                    self.asks_health.push((conn, id));
                 }
                 News::Request(conn, id, Request::Status)
                     if group.shard().is_none()
@@ -90,6 +105,9 @@ impl Clients {
         }
         for (conn, push) in actions.pushes.drain(..) {
             self.push(conn, push, now, sockets, group);
+        }
+        for conn in actions.shed.drain(..) {
+            self.order(conn, Order::Shed(conn, "this node is too far behind for its watches"), now, sockets);
         }
         if let Some(drain) = actions.drain.take() {
             sockets.obey(Order::Drain(drain), now);

@@ -8,7 +8,7 @@ mod stages;
 pub(crate) mod stopping;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use palisade_os::clock;
 use palisade_shard::{Actions, Founding, Input, Machine, Shard, ShardConfig};
@@ -169,6 +169,14 @@ impl Group {
         if let State::Running(shard) = &mut self.state {
             shard.apply_turn(now, &mut self.actions);
         }
+    }
+
+    pub(crate) fn node(&self) -> NodeId {
+        self.identity.node
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     pub(crate) fn has_actions(&self) -> bool {

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 
 use palisade_types::NodeId;
+use palisade_types::health::Health;
 use palisade_types::reply::{HostStatus, NodeStatus};
 use palisade_wal::{DiskResult, OpId};
 
@@ -58,6 +59,7 @@ pub(crate) enum Event {
 pub(crate) struct Report {
     /// What it says of itself.
     pub(crate) status: NodeStatus,
+    pub(crate) health: Health,
     pub(crate) host: HostStatus,
     /// Members it has not met; empty once the cluster is formed.
     pub(crate) missing: Vec<NodeId>,

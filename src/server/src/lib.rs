@@ -14,6 +14,7 @@ pub mod echo;
 mod error;
 mod exit;
 mod group;
+mod health;
 mod heartbeat;
 mod http;
 mod inbox;

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use palisade_types::health::{Health, Reason};
 use palisade_wire::VERSION_MAX;
 
 macro_rules! metrics {
@@ -199,6 +200,28 @@ pub(crate) fn render_build(out: &mut String) {
     header(out, name, "gauge", "The build that runs here, in the labels.");
     // Writing to a String cannot fail.
     let _ = writeln!(out, "{name}{{version=\"{}\",protocol=\"{VERSION_MAX}\"}} 1", env!("CARGO_PKG_VERSION"));
+}
+
+/// Appends the verdict. Every reason has a series, so that an alert ends with its cause.
+pub(crate) fn render_health(health: &Health, out: &mut String) {
+    for (name, help, trouble) in [
+        ("palisade_node_ready", "Whether clients can use this node.", &health.node),
+        ("palisade_cluster_ready", "Whether locks can be taken, as far as this node knows.", &health.cluster),
+    ] {
+        header(out, name, "gauge", help);
+        // Writing to a String cannot fail.
+        let _ = writeln!(out, "{name} {}", u8::from(trouble.is_none()));
+    }
+    let name = "palisade_trouble";
+    header(out, name, "gauge", "What is wrong with this node or its cluster, and what is worth a warning.");
+    for (scope, trouble) in
+        [("node", &health.node), ("cluster", &health.cluster), ("warning", &health.warning)]
+    {
+        for &reason in Reason::ALL {
+            let holds = u8::from(trouble.as_ref().is_some_and(|it| it.reason == reason));
+            let _ = writeln!(out, "{name}{{scope=\"{scope}\",reason=\"{}\"}} {holds}", reason.word());
+        }
+    }
 }
 
 /// The stages of an operation, in order.

@@ -11,19 +11,22 @@ use std::time::Duration;
 use palisade_fence::SigningKey;
 use palisade_os::clock;
 use palisade_shard::{Input, Shard};
+use palisade_types::health::Health;
 use palisade_types::{ConnId, Time};
 use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
-use crate::clients::Clients;
+use crate::clients::{Clients, host_status};
 use crate::cluster::Cluster;
 use crate::group::Group;
 use crate::group::stopping::Stopping;
+use crate::health::{self, Facts, Journal};
 use crate::heartbeat::{Heartbeat, PULSE};
 use crate::inbox::{Done, Event, Inbox, Owner, Report};
 use crate::metrics::Metrics;
 use crate::signing;
 use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
+use crate::startup::Pending;
 
 /// A loop that did not run for so long was held up.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -39,6 +42,7 @@ pub(crate) struct Context {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) heartbeat: Arc<Heartbeat>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) pending: Pending,
     /// How long the core polls before it sleeps.
     pub(crate) spin: Duration,
     pub(crate) election_min: Duration,
@@ -57,6 +61,7 @@ pub(crate) struct Node {
     /// When the sockets were last served.
     polled: Time,
     published: Time,
+    journal: Journal,
     stopping: Option<Stopping>,
 }
 
@@ -78,6 +83,7 @@ impl Node {
             news: Vec::new(),
             polled,
             published,
+            journal: Journal::default(),
             stopping: None,
         }
     }
@@ -124,6 +130,9 @@ impl Node {
         // Disks and peers have their work; now the answers.
         self.group.apply_turn(now);
         self.clients.follow_access(&self.sockets, &self.group);
+        if self.clients.is_asked_for_health() {
+            self.clients.tell_health(&self.health(), &self.sockets, &mut self.group);
+        }
         if self.group.has_actions() {
             self.carry_out(now);
         }
@@ -359,12 +368,25 @@ impl Node {
         metrics.plain_clients.set(self.sockets.plain_clients() as u64);
         metrics.in_line.set(self.clients.queued() as u64);
         self.group.publish(now, metrics);
+        if self.journal.is_due(now) {
+            self.journal.note(&self.health(), self.group.node(), self.group.dir());
+        }
+    }
+
+    fn health(&self) -> Health {
+        let facts = Facts {
+            unfit: health::expired(self.sockets.guard()),
+            pending: self.context.pending.get(),
+            missing: self.cluster.members.missing(),
+        };
+        health::verdict(self.group.shard(), facts)
     }
 
     fn report(&self) -> Report {
         Report {
             status: self.group.status(),
-            host: self.group.disk.status().with_tls(Some(self.sockets.tls_status())),
+            health: self.health(),
+            host: host_status(&self.sockets, &self.group),
             missing: self.cluster.members.missing(),
             formed: self.cluster.members.is_formed(),
             serving: self.group.shard().is_some_and(Shard::is_serving),

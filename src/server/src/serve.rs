@@ -144,7 +144,7 @@ pub(crate) fn prepare(
         SocketCores::start(&cores.sockets, cores.spin, &sockets, &view.inbox).map_err(CoreError::Io)?;
     view.socket_heartbeats.get_or_init(|| socket_cores.heartbeats());
 
-    let CoreView { inbox, heartbeat, metrics, .. } = view.clone();
+    let CoreView { inbox, heartbeat, metrics, pending, .. } = view.clone();
     let hello = hello(config, &identity);
     let cluster = Cluster::new(
         members,
@@ -162,6 +162,7 @@ pub(crate) fn prepare(
         inbox,
         heartbeat,
         metrics,
+        pending,
         spin: cores.spin,
         election_min: config.election_min,
         signing_key,

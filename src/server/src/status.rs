@@ -1,5 +1,6 @@
 //! What a node says of itself, as JSON: for its administration port and for `palisade status`.
 
+use palisade_types::health::{Health, Trouble};
 use palisade_types::reply::{HostStatus, NodeStatus};
 use serde_json::{Map, Value, json};
 
@@ -15,6 +16,16 @@ pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
         ]);
     }
     fields.into_iter().map(|(name, value)| (name.into(), value)).collect()
+}
+
+/// The fields of a verdict.
+pub fn health_fields(health: &Health) -> Map<String, Value> {
+    let of = |trouble: &Option<Trouble>| {
+        json!(trouble.as_ref().map(|it| json!({ "reason": it.reason.word(), "text": it.text })))
+    };
+    let parts =
+        json!({ "node": of(&health.node), "cluster": of(&health.cluster), "warning": of(&health.warning) });
+    Map::from_iter([("ready".into(), health.trouble().is_none().into()), ("health".into(), parts)])
 }
 
 /// The fields that both show.

@@ -22,6 +22,8 @@ pub struct Actions {
     pub replies: Vec<(ConnId, RequestId, Reply)>,
     /// Messages to clients that answer no request.
     pub pushes: Vec<(ConnId, Push)>,
+    /// Connections to close, so that their clients take their watches to another node.
+    pub shed: Vec<ConnId>,
     /// Messages to other nodes.
     pub peers: Vec<(NodeId, Message)>,
     /// Hashes of the state, for other nodes to compare with theirs.
@@ -45,6 +47,7 @@ impl Actions {
     pub fn is_empty(&self) -> bool {
         self.replies.is_empty()
             && self.pushes.is_empty()
+            && self.shed.is_empty()
             && self.peers.is_empty()
             && self.reports.is_empty()
             && self.disk.is_empty()

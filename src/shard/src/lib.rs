@@ -5,7 +5,8 @@
 //! as an argument. It knows no socket, no file, no clock and no thread.
 //!
 //! Read `shard.rs`, `turn.rs` and `apply.rs` first. They drive `lead/`, which exists while this node leads, and
-//! `replica/`, which every node has. `reads/` and `watch/` serve clients at any node. `formation.rs`, `starts.rs`,
+//! `replica/`, which every node has. `reads/` and `watch/` serve clients at any node, if `health.rs` lets them.
+//! `formation.rs`, `starts.rs`,
 //! `floors.rs` and `admission_queue.rs` decide which peers and clients a driver lets in.
 //!
 //! What it holds to:
@@ -32,6 +33,7 @@ mod config;
 mod counters;
 mod floors;
 pub mod formation;
+mod health;
 mod input;
 mod lead;
 pub mod peer_codec;
@@ -55,6 +57,7 @@ pub use input::{CoreId, DrainId, Input, SLOT_BITS};
 pub use palisade_machine::{Machine, Restored};
 pub use replica::access::REVOKED_WITHIN;
 pub use replica::agreement::{Compared, StateReport};
+pub use replica::lag::LAG_MAX;
 pub use replica::snapshot::{StateError, read_state};
 pub use replica::versions::version_needed;
 pub use restored::{FirstState, RestoreError, first_state};

@@ -71,6 +71,8 @@ impl Shard {
             Request::Watch { .. }
                 if self.leader().is_none()
                     || self.replica.shows_nothing()
+                    || !self.replica.has_caught_up()
+                    || self.replica.is_left_behind()
                     || self.replica.has_old_rights() =>
             {
                 Reply::Refused(Refusal::NotLeader { leader: self.leader() })

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use palisade_machine::{Effect, Machine, Remains};
-use palisade_raft::ConfigError;
+use palisade_raft::{ConfigError, Message};
 use palisade_types::{LogIndex, Time};
 use palisade_wal::Recovered;
 
@@ -103,8 +103,13 @@ impl Shard {
             }
             Input::Peer { from, message } => {
                 self.floors.heard(from, message.term());
-                self.replica.hear_commit(now, &message);
+                self.replica.lag.heard(now, from);
+                let term = self.replica.raft.term();
+                let tells_commit = matches!(&message, Message::Append(append) if append.term >= term);
                 self.replica.raft.step(now, from, message);
+                if tells_commit {
+                    self.replica.hear_commit(now);
+                }
                 if let Some(contradiction) = self.replica.raft.contradiction() {
                     out.stop.get_or_insert(Stop::Lacking(contradiction));
                 }
@@ -112,6 +117,9 @@ impl Shard {
             Input::Report { from, report } => self.replica.on_report(from, report, out),
             Input::Supports { node, version } => {
                 self.replica.versions.heard(node, version);
+                if version.is_none() {
+                    self.replica.lag.lost(node);
+                }
                 if version.is_some() {
                     self.replica.raft.on_linked(now, node);
                 }
@@ -153,7 +161,9 @@ impl Shard {
             return self.replica.seen;
         }
         let mut next = self.replica.raft.next_deadline().min(self.replica.wal.next_deadline());
-        if !self.replica.has_old_rights() {
+        if self.replica.is_left_behind() {
+            next = if self.watches.is_empty() { next } else { self.replica.seen };
+        } else if !self.replica.has_old_rights() {
             next = next.min(self.watches.next_deadline(self.replica.seen));
         }
         next = next.min(self.next_read_deadline());

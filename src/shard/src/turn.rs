@@ -27,8 +27,11 @@ impl Shard {
             self.remains.drop_some();
         }
         self.replica.follow_rates();
+        self.replica.note_lag(now, self.is_serving());
         self.replica.note_currency(now, self.is_serving());
-        if !self.replica.has_old_rights() {
+        if self.replica.is_left_behind() {
+            self.watches.shed(&mut out.shed);
+        } else if !self.replica.has_old_rights() {
             let (applied, in_touch) = (self.replica.applied, self.leader().is_some());
             let (machine, clients) = (&self.replica.machine, &mut self.replica.clients);
             self.watches.feed(Turn { now, applied, machine, clients, in_touch, pushes: &mut out.pushes });

@@ -22,6 +22,8 @@ mod access;
 mod agreement;
 #[path = "three_nodes/backups.rs"]
 mod backups;
+#[path = "three_nodes/health.rs"]
+mod health;
 #[path = "three_nodes/members.rs"]
 mod members;
 #[path = "three_nodes/rights.rs"]
@@ -46,6 +48,9 @@ struct Node {
     disk: SimDisk,
     replies: Vec<(RequestId, Reply)>,
     pushes: Vec<Push>,
+    shed: Vec<ConnId>,
+    /// If there is such a list, the disk hangs, and its work gathers here.
+    hung: Option<Vec<DiskOp>>,
 }
 
 struct Cluster {
@@ -87,7 +92,7 @@ fn node(id: u32, nodes: u32, change: &dyn Fn(&mut ShardConfig), now: Time) -> No
     let mut config = ShardConfig::new(identity.node, raft, wal, identity.limits);
     change(&mut config);
     let shard = Shard::new(config, recovered, None, u64::from(id), now).expect("a valid configuration");
-    Node { identity, shard, disk, replies: Vec::new(), pushes: Vec::new() }
+    Node { identity, shard, disk, replies: Vec::new(), pushes: Vec::new(), shed: Vec::new(), hung: None }
 }
 
 impl Cluster {
@@ -156,6 +161,10 @@ impl Cluster {
                 return;
             }
             n.pushes.extend(out.pushes.drain(..).map(|(_, push)| push));
+            n.shed.append(&mut out.shed);
+            if let Some(hung) = &mut n.hung {
+                hung.append(&mut out.disk);
+            }
             n.replies.extend(out.replies.drain(..).map(|(_, id, reply)| (id, reply)));
             for (to, message) in out.peers.drain(..) {
                 self.wire.push_back((at, to.0 as usize - 1, message));

@@ -566,6 +566,8 @@ pub enum Reply {
     },
     /// How this node uses its host.
     Host(Box<HostStatus>),
+    /// The verdict of the node that was asked.
+    Health(Box<crate::health::Health>),
     /// Sessions are attached, except for those that the refusals name.
     AttachedMany {
         /// `SessionEnded`, or `NotAttached` for a session that must be attached by itself.

@@ -2,7 +2,7 @@
 
 use super::{Machines, QUICK, grants_go_on, under_load};
 use crate::kill::{eventually, everybody_caught_up, leader, status};
-use crate::support::{finish, half_the_host, palisade};
+use crate::support::{Process, finish, half_the_host, palisade, until};
 
 /// Waits for a sync of such a file to hang at the node.
 async fn hang(machines: &Machines, node: u16, name: &str) {
@@ -30,6 +30,43 @@ fn a_cluster_goes_on_while_a_sync_of_a_follower_hangs() {
         machines.disk(hangs).heal();
         everybody_caught_up(&machines.cluster).await;
     });
+}
+
+#[test]
+fn a_node_whose_disk_hangs_says_so_everywhere_and_its_watchers_move() {
+    let _half = half_the_host();
+    let Some(mut machines) = Machines::start("") else { return };
+    let run = |machines: &Machines, line: &str| finish(&mut machines.cluster.command(line.split(' ')));
+    let leads = |node: &u16| machines.cluster.ask(*node, "/status").contains(r#""serving":true"#);
+    (1..=3).for_each(|node| machines.cluster.until_listening(node));
+    let led = until("a node leads", || (1..=3).find(leads));
+    let (hangs, other) = (led % 3 + 1, (led + 1) % 3 + 1);
+    let says = |machines: &Machines, path: &str, text: &str| {
+        until(text, || machines.cluster.ask(hangs, path).contains(text).then_some(()));
+    };
+    says(&machines, "/readyz", " 200 ");
+    let watch = ["--endpoints", &machines.cluster.endpoint(hangs), "watch", "late"];
+    let mut watcher = Process::start(&mut machines.cluster.command(watch));
+    says(&machines, "/metrics", "palisade_watches{core=\"0\"} 1\n");
+
+    machines.disk(hangs).hang("wal-");
+    assert_eq!(run(&machines, "lock --advisory early -- true").code, Some(0));
+    says(&machines, "/readyz/traffic", "disk has not finished a write");
+    says(&machines, "/metrics", "palisade_trouble{scope=\"node\",reason=\"disk_stalled\"} 1\n");
+    says(&machines, "/metrics", "palisade_watches{core=\"0\"} 0\n");
+    until("the log says it", || machines.cluster.log_of(hangs).contains("disk_stalled").then_some(()));
+    assert_eq!(run(&machines, "lock --advisory late -- true").code, Some(0));
+    while !watcher.line().contains("granted") {}
+    let degraded =
+        until("the cluster serves", || Some(run(&machines, "status")).filter(|it| it.code == Some(0)));
+    assert!(degraded.stdout.contains("not ready: this node's disk"), "{}", degraded.stdout);
+
+    machines.cluster.kill_node(other);
+    until("nothing can be locked", || (run(&machines, "status").code == Some(69)).then_some(()));
+    until("no node is ready", || machines.cluster.ask(led, "/readyz").contains(" 503 ").then_some(()));
+    machines.disk(hangs).heal();
+    says(&machines, "/readyz", " 200 ");
+    until("the log says that too", || machines.cluster.log_of(hangs).contains("ready again").then_some(()));
 }
 
 #[test]

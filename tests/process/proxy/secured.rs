@@ -90,7 +90,8 @@ fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
     has(&proxy.post(ACQUIRE, &lock("plain")).text, "use https://");
     assert_eq!(proxy.get("/readyz").text, "ready\n");
     let nameless = Proxy::start(&cluster, "nameless", "--authorities root/ca.crt");
-    has(&nameless.get("/readyz").text, "ready: a node answers");
+    has(&nameless.get("/readyz").text, "not ready: the nodes do not admit the proxy");
+    assert_eq!(["/readyz", "/readyz/traffic"].map(|path| nameless.get(path).status), [503, 200]);
     nameless.tcp().with(&bearer(&cluster, "alice")).post("/v1/sessions/renew", &renewal).ok();
     assert_eq!(nameless.get("/readyz").text, "ready\n");
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use palisade_raft::{Message, Role};
-use palisade_shard::{Actions, Note, Shard, ShardConfig, Stop, peer_codec, read_state};
+use palisade_shard::{Actions, Input, Note, Shard, ShardConfig, Stop, peer_codec, read_state};
 use palisade_types::{
     Block, ClusterId, ClusterIdentity, ClusterLimits, Incarnation, LogIndex, Name, NodeId, Rng, ShardId,
     SnapshotId, Time,
@@ -294,6 +294,11 @@ impl World {
         }
         shard.finish_turn(local, &mut out);
         shard.apply_turn(local, &mut out);
+        for conn in std::mem::take(&mut out.shed) {
+            if self.close_from_server(conn) {
+                shard.handle(local, Input::ConnClosed { conn }, &mut out);
+            }
+        }
         self.tell_leader(node, &mut shard, &mut out);
         let Node { sockets, cores, .. } = &mut self.nodes[node];
         sockets.note_decisions(local, &shard, cores);

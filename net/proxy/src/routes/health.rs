@@ -7,16 +7,18 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use palisade_client::upstream::Identity;
 use palisade_types::Reply;
+use palisade_types::health::Trouble;
 use palisade_types::reply::{Consistency, NodeStatus};
-use palisade_wire::Request;
+use palisade_wire::{Query, Request};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
 use crate::answer::{Answer, Json, Shape, response};
 use crate::call::{Arrival, Call};
 use crate::operation::Operation;
-use crate::pool::Key;
+use crate::pool::{Entry, Key};
 use crate::problem::{Code, Problem};
 use crate::quota::Caller;
 
@@ -24,23 +26,26 @@ const TEXT: &str = "text/plain; charset=utf-8";
 const PROMETHEUS: &str = "text/plain; version=0.0.4";
 /// How long the cluster may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const REFUSED: &str =
+    "the nodes do not admit the proxy, and no caller has come: give it --credentials that they accept";
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get("/healthz", "Whether the proxy runs.", |_| async { Ok(Health(Ok("ok\n"))) }).public(),
-        Operation::get("/readyz", "Whether a leader answers the proxy now.", readyz).public(),
+        Operation::get("/healthz", "Whether the proxy runs.", |_| async { Ok(Probe(Ok("ok\n"))) }).public(),
+        Operation::get("/readyz", "Whether a caller could take a lock now.", readyz).public(),
+        Operation::get("/readyz/traffic", "Whether to send callers here.", takes_traffic).public(),
         Operation::get("/status", "The state of the proxy.", status),
         Operation::get("/metrics", "All metrics.", metrics),
     ]
 }
 
-struct Health(Result<&'static str, &'static str>);
+struct Probe(Result<&'static str, String>);
 
-impl Answer for Health {
+impl Answer for Probe {
     fn respond(self) -> Response {
         match self.0 {
             Ok(text) => response(StatusCode::OK, TEXT, text),
-            Err(why) => response(StatusCode::SERVICE_UNAVAILABLE, TEXT, why),
+            Err(why) => response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not ready: {why}\n")),
         }
     }
 
@@ -52,29 +57,73 @@ impl Answer for Health {
     }
 }
 
-async fn readyz(arrival: Arrival) -> Result<Health, Problem> {
+/// The leader's verdict on the cluster. A released node has none, and answers for a quorum.
+async fn verdict(entry: &Entry) -> Result<Option<Trouble>, Problem> {
+    entry.probe(Consistency::Linearizable).await?;
+    match entry.call(Request::Read { consistency: Consistency::Stale, query: Query::Health }).await {
+        Ok(answer) => match answer.reply {
+            Reply::Health(health) => Ok(health.without_details().cluster),
+            _ => Err(Problem::unexpected()),
+        },
+        Err(Problem { code: Code::NotYet, .. }) => Ok(None),
+        Err(problem) => Err(problem),
+    }
+}
+
+/// What the proxy finds out about its cluster.
+enum Outlook {
+    Serves,
+    /// The leader answers, so sessions are renewed. But nothing can be locked.
+    Troubled(Trouble),
+    /// A node answers, and admits nobody in whose name the proxy could ask.
+    Refused,
+    Silent,
+}
+
+impl Outlook {
+    fn of(verdict: Result<Result<Option<Trouble>, Problem>, Elapsed>) -> Outlook {
+        match verdict {
+            Ok(Ok(None) | Err(Problem { code: Code::TooManyRequests, .. })) => Outlook::Serves,
+            Ok(Ok(Some(trouble))) => Outlook::Troubled(trouble),
+            Ok(Err(Problem { code: Code::Unauthenticated, .. })) => Outlook::Refused,
+            _ => Outlook::Silent,
+        }
+    }
+
+    fn probe(self) -> Probe {
+        Probe(match self {
+            Outlook::Serves => Ok("ready\n"),
+            Outlook::Troubled(trouble) => Err(trouble.text),
+            Outlook::Refused => Err(REFUSED.to_owned()),
+            Outlook::Silent => Err("no leader answers".to_owned()),
+        })
+    }
+}
+
+async fn look(arrival: &Arrival) -> Result<Outlook, Problem> {
     let (shared, peer) = (&arrival.shared, arrival.serving.link.peer);
     let _permit = shared.quotas.admit(Caller::Peer(peer), arrival.lane, Instant::now())?;
-    let own = async {
-        shared.pool.entry(Key::Own, Identity::Own, peer).await?.probe(Consistency::Linearizable).await
-    };
-    let probe = async {
+    let own = async { verdict(&*shared.pool.entry(Key::Own, Identity::Own, peer).await?).await };
+    let any = async {
         match (own.await, shared.pool.any()) {
             // The proxy has no name that the nodes admit, so it asks as one of its callers.
-            (Err(Problem { code: Code::Unauthenticated, .. }), Some(entry)) => {
-                entry.probe(Consistency::Linearizable).await
-            }
+            (Err(Problem { code: Code::Unauthenticated, .. }), Some(entry)) => verdict(&entry).await,
             (answer, _) => answer,
         }
     };
-    Ok(Health(match timeout(ANSWER_WITHIN, probe).await {
-        Ok(Ok(()) | Err(Problem { code: Code::TooManyRequests, .. })) => Ok("ready\n"),
-        // Were it not ready, no caller would ever come.
-        Ok(Err(Problem { code: Code::Unauthenticated, .. })) => {
-            Ok("ready: a node answers, and asks for a token\n")
-        }
-        _ => Err("not ready: no leader answers\n"),
-    }))
+    Ok(Outlook::of(timeout(ANSWER_WITHIN, any).await))
+}
+
+async fn readyz(arrival: Arrival) -> Result<Probe, Problem> {
+    Ok(look(&arrival).await?.probe())
+}
+
+async fn takes_traffic(arrival: Arrival) -> Result<Probe, Problem> {
+    Ok(match look(&arrival).await? {
+        // Holders must get here to renew, and without callers the proxy would never have a name.
+        Outlook::Troubled(_) | Outlook::Refused => Outlook::Serves.probe(),
+        outlook => outlook.probe(),
+    })
 }
 
 /// Asks a node for its status, which also shows that the caller may see ours. In an outage the last word stands.
@@ -99,12 +148,12 @@ async fn node_status(call: &Call) -> Result<Result<Box<NodeStatus>, String>, Pro
 #[derive(Serialize, JsonSchema)]
 struct Status {
     version: &'static str,
-    /// Whether the node that answers the proxy knows a leader.
+    /// Whether a caller could take a lock now.
     ready: bool,
-    /// The number of that leader.
+    /// The number of the leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<u32>,
-    /// Why no node answers.
+    /// Why it is not ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     outage: Option<String>,
     connections: usize,
@@ -120,12 +169,16 @@ async fn status(arrival: Arrival) -> Result<Json<Status>, Problem> {
     let call = arrival.admit().await?;
     let node = node_status(&call).await?;
     let leader = node.as_ref().ok().and_then(|node| node.leader).map(|leader| leader.0);
+    let outage = match node {
+        Ok(_) => Outlook::of(timeout(ANSWER_WITHIN, verdict(&call.entry)).await).probe().0.err(),
+        Err(why) => Some(why),
+    };
     let (levels, metrics) = (call.shared.levels(), &call.shared.metrics);
     Ok(Json(Status {
         version: env!("CARGO_PKG_VERSION"),
-        ready: leader.is_some(),
+        ready: outage.is_none(),
         leader,
-        outage: node.err(),
+        outage,
         connections: levels.connections,
         connections_max: levels.connections_max,
         upstreams: levels.upstreams,

@@ -4,6 +4,7 @@
 
 pub(crate) mod access;
 mod backups;
+mod health;
 mod hellos;
 mod limits;
 mod members;
@@ -641,5 +642,5 @@ fn cursor() -> Cursor {
 }
 
 pub(crate) fn version_7() -> Vec<(String, Message)> {
-    [limits::all(), tokens::all(), set_limits::all(), standbys::all()].concat()
+    [limits::all(), tokens::all(), set_limits::all(), health::all(), standbys::all()].concat()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, ClusterIdentity, ClusterReport, HostStatus, NodeStatus};
+use palisade_client::{CallError, Client, ClusterIdentity, ClusterReport, HostStatus, NodeStatus, Trouble};
 use palisade_server::status;
 use palisade_tls::{EXPIRY_WARNING, span};
 use palisade_types::members::Charter;
@@ -22,10 +22,10 @@ use crate::output::{Output, remark};
 /// How long `status` waits for a node that says nothing, if `--timeout` is not shorter.
 const STATUS_TIME: Duration = Duration::from_secs(3);
 
-/// Asks every endpoint for itself, and meanwhile the cluster as a whole. Ends with 69 when that has no answer.
+/// Asks every endpoint for itself, and meanwhile the leader for the cluster. Ends with 69 when this client could take no lock.
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let time = global.timeout.min(STATUS_TIME);
-    let whole = tokio::spawn(is_usable(connect::quiet_client(global, time)?));
+    let whole = tokio::spawn(ask_leader(connect::quiet_client(global, time)?));
     let survey = endpoint_status::take(&global.endpoints, time).await?;
     print(global, &survey)?;
     survey.seen.iter().filter_map(expiry_warning).for_each(|warning| remark(&warning));
@@ -44,18 +44,32 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
         return Err(connect::failure(refusal));
     }
     // Where nobody is there, nobody has to be waited for.
-    if survey.answers().next().is_some() && whole.await.unwrap_or(false) {
-        return Ok(0);
-    }
-    let trouble =
-        survey.trouble().unwrap_or_else(|| format!("no answer of a quorum within {}", Span::from(time)));
+    let verdict = if survey.answers().next().is_some() { whole.await.ok() } else { None };
+    let trouble = match verdict {
+        Some(Ok(None)) => return Ok(0),
+        Some(Ok(Some(trouble))) => trouble.to_string(),
+        unanswered => survey.trouble().unwrap_or_else(|| {
+            let leader = survey.newest().and_then(|status| status.leader);
+            let leader = leader.map_or(String::new(), |node| format!(", node {node},"));
+            let why = unanswered.and_then(Result::err).map_or(String::new(), |error| format!(": {error}"));
+            format!("no answer of a quorum through the leader{leader} within {}{why}", Span::from(time))
+        }),
+    };
     let message = format!("nothing can be locked: {trouble}{}", outage::next_step(global, &survey));
     Err(Failure::new(exit::UNAVAILABLE, message))
 }
 
-/// Whether the cluster answers a read that needs a quorum, whoever takes the question.
-async fn is_usable(client: Client) -> bool {
-    !matches!(client.read_anywhere().locks(None, 1).await, Err(CallError::Unavailable { .. }))
+/// The leader's verdict on the cluster, which a released node does not have. The read finds the leader, and shows that
+/// this client can use it.
+async fn ask_leader(client: Client) -> Result<Option<Trouble>, CallError> {
+    let cluster = match client.locks(None, 1).await {
+        Ok(_) | Err(CallError::Refused(_)) => client.health().await.map(|health| health.cluster),
+        Err(error) => Err(error),
+    };
+    match cluster {
+        Err(CallError::Refused(_)) => Ok(None),
+        cluster => cluster,
+    }
 }
 
 fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
@@ -64,15 +78,19 @@ fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
     if as_table {
         out.line(|| json!(null), || HEADING.to_owned())?;
     }
-    for EndpointStatus { endpoint, node, cluster_id, host, access, answer } in &survey.seen {
+    for seen in &survey.seen {
+        let EndpointStatus { endpoint, node, cluster_id, host, access, health, answer } = seen;
         match answer {
-            Ok(status) if as_table => out.line(|| json!(null), || as_row(endpoint, status))?,
+            Ok(status) if as_table => out.line(|| json!(null), || {
+                seen.troubles().fold(as_row(endpoint, status), |row, text| format!("{row}\n{:23}{text}", ""))
+            })?,
             Ok(status) => out.line(
                 || {
                     let mut all = as_json(endpoint, status);
                     all["cluster_id"] = cluster_id.map(|id| id.to_string()).into();
                     all["access_revision"] = access.map(|revision| revision.0).into();
-                    for (name, value) in host.iter().flat_map(status::host_fields) {
+                    let verdict = health.iter().flat_map(status::health_fields);
+                    for (name, value) in host.iter().flat_map(status::host_fields).chain(verdict) {
                         all[name] = value;
                     }
                     all
@@ -80,7 +98,8 @@ fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
                 || {
                     host.iter()
                         .flat_map(host_texts)
-.chain(access.map(access::in_force))
+                        .chain(access.map(access::in_force))
+                        .chain(seen.troubles())
                         .fold(as_text(endpoint, status), |line, text| line + "  " + &text)
                 },
             )?,

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use palisade_client::{
-    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, HostStatus, LogIndex, NodeId, NodeStatus,
-    Suffrage,
+    CallError, Client, ClusterId, ClusterIdentity, ClusterReport, Health, HostStatus, LogIndex, NodeId,
+    NodeStatus, Reason, Suffrage,
 };
 use palisade_os::clock;
 use tokio::net::TcpStream;
@@ -28,6 +28,8 @@ pub(crate) struct EndpointStatus {
     pub(crate) host: Option<HostStatus>,
     /// The revision of its access document, 0 for none. Older releases do not say it either.
     pub(crate) access: Option<LogIndex>,
+    /// Its verdict. Nor do they say that.
+    pub(crate) health: Option<Health>,
     pub(crate) answer: Result<NodeStatus, CallError>,
 }
 
@@ -56,9 +58,9 @@ pub(crate) async fn ask_all(endpoints: &[String], within: Duration) -> Result<Su
     for (place, endpoint) in endpoints.iter().cloned().enumerate() {
         let client = client_of(vec![endpoint.clone()], within)?;
         asked.spawn(async move {
-            let (answer, host, cluster) = ask(&client, &endpoint, within).await;
+            let (health, answer, host, cluster) = ask(&client, &endpoint, within).await;
             let access = access_of(&client, answer.as_ref().ok()).await;
-            (place, endpoint, host, access, answer, cluster)
+            (place, endpoint, (host, health), access, answer, cluster)
         });
     }
     let mut answers = Vec::new();
@@ -70,14 +72,16 @@ pub(crate) async fn ask_all(endpoints: &[String], within: Duration) -> Result<Su
         |answer: &Result<NodeStatus, CallError>| answer.as_ref().map_or(0, |status| status.applied.0);
     let newest = answers.iter().filter(|(.., cluster)| cluster.is_some()).max_by_key(|(.., a, _)| applied(a));
     let cluster = newest.and_then(|(.., cluster)| cluster.clone());
-    let seen = answers.into_iter().map(|(_, endpoint, host, access, answer, report)| EndpointStatus {
-        access,
-        host,
-        endpoint,
-        node: None,
-        cluster_id: report.map(|report| report.charter.cluster),
-        answer,
-    });
+    let seen =
+        answers.into_iter().map(|(_, endpoint, (host, health), access, answer, report)| EndpointStatus {
+            access,
+            health,
+            host,
+            endpoint,
+            node: None,
+            cluster_id: report.map(|report| report.charter.cluster),
+            answer,
+        });
     Ok(Survey::new(seen.collect(), cluster))
 }
 
@@ -85,7 +89,7 @@ async fn ask(
     client: &Client,
     endpoint: &str,
     within: Duration,
-) -> (Result<NodeStatus, CallError>, Option<HostStatus>, Option<ClusterReport>) {
+) -> (Option<Health>, Result<NodeStatus, CallError>, Option<HostStatus>, Option<ClusterReport>) {
     // A client tries again until its time is over; here it is asked what is so now.
     let began = clock::now();
     let refused = match tokio::time::timeout(within, TcpStream::connect(endpoint)).await {
@@ -95,16 +99,34 @@ async fn ask(
     };
     if let Some(why) = refused {
         let (waited, last) = (clock::now().since(began), format!("{endpoint}: {why}"));
-        return (Err(CallError::Unavailable { waited, last }), None, None);
+        return (None, Err(CallError::Unavailable { waited, last }), None, None);
     }
-    let answer = client.status().await;
+    let health = match client.health().await {
+        Ok(health) => Some(health),
+        Err(CallError::Refused(_)) => None,
+        Err(error) => return (None, Err(error), None, None),
+    };
+    let answer = match client.status().await {
+        // Only one kind of node gives its verdict and withholds its status.
+        Err(CallError::Unavailable { waited, .. }) if health.as_ref().is_some_and(|it| it.node.is_some()) => {
+            let last =
+                format!("{endpoint}: it joins, and shows its status only to admins until it has caught up");
+            Err(CallError::Unavailable { waited, last })
+        }
+        answer => answer,
+    };
     if answer.is_err() {
-        return (answer, None, None);
+        return (health, answer, None, None);
     }
     let stale = client.read_stale();
     let host = tokio::time::timeout(MEMBERS_TIME, client.host_status()).await;
     let members = tokio::time::timeout(MEMBERS_TIME, stale.members()).await;
-    (answer, host.ok().and_then(Result::ok), members.ok().and_then(Result::ok).map(|report| report.value))
+    (
+        health,
+        answer,
+        host.ok().and_then(Result::ok),
+        members.ok().and_then(Result::ok).map(|report| report.value),
+    )
 }
 
 /// A node that is still applying its log may not have come to its document yet.
@@ -219,12 +241,18 @@ impl Survey {
                 "{there} of {all} {answer}, and none takes part yet: to form a cluster, all founders must run"
             ));
         }
-        self.newest().is_none_or(|status| status.leader.is_none()).then(|| {
-            format!(
+        let Some(leader) = self.newest().and_then(|status| status.leader) else {
+            return Some(format!(
                 "{there} of {all} {answer}, and none leads: an election takes a few seconds; where it does not end, the \
-                 nodes do not reach each other, or their disks are full"
-            )
-        })
+                 nodes do not reach each other, or their disks are full or hang"
+            ));
+        };
+        let leader = self.seen.iter().find(|one| one.node == Some(leader))?;
+        match &leader.answer {
+            Ok(_) => leader.health.as_ref()?.cluster.as_ref().map(ToString::to_string),
+            Err(error) if error.is_not_allowed() => None,
+            Err(_) => Some(format!("this client cannot use the leader, {}", leader.said())),
+        }
     }
 
     /// What each endpoint said, a line for each.
@@ -245,13 +273,23 @@ impl EndpointStatus {
             }
         };
         let node = status.node;
-        match status.leader {
+        let said = match status.leader {
             _ if status.repair().is_some() => format!("node {node} is in repair, and does not count"),
             _ if status.is_recovering() => format!("node {node} is applying its log after a start"),
             Some(leader) if leader == node => format!("node {node} leads"),
             Some(leader) => format!("node {node} says that node {leader} leads"),
             None => format!("node {node} knows no leader"),
-        }
+        };
+        self.troubles().fold(said, |said, trouble| format!("{said}; {trouble}"))
+    }
+
+    /// What its verdict adds to its status, for people.
+    pub(crate) fn troubles(&self) -> impl Iterator<Item = String> {
+        let is_news = |reason| !matches!(reason, Reason::Forming | Reason::Repair | Reason::NoLeader);
+        let parts = self.health.iter().flat_map(|it| [("not ready", &it.node), ("warning", &it.warning)]);
+        parts.filter_map(move |(what, trouble)| {
+            trouble.as_ref().filter(|it| is_news(it.reason)).map(|it| format!("{what}: {it}"))
+        })
     }
 }
 

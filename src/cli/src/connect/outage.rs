@@ -76,6 +76,7 @@ mod tests {
                 cluster_id: None,
                 host: None,
                 access: None,
+                health: None,
                 answer,
             }
         };

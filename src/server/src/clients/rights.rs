@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use palisade_shard::{Input, Shard};
+use palisade_types::health::Health;
+use palisade_types::reply::HostStatus;
 use palisade_types::{ConnId, Refusal, Reply, Time};
 
 use super::Clients;
@@ -14,6 +16,19 @@ impl Clients {
     pub(crate) fn identify_all(&self, now: Time, sockets: &Sockets, group: &mut Group) {
         let (clients, _) = sockets.clients_from(0, usize::MAX, 0);
         clients.into_iter().for_each(|conn| identify(conn, now, sockets, group));
+    }
+
+    pub(crate) fn is_asked_for_health(&self) -> bool {
+        !self.asks_health.is_empty()
+    }
+
+    /// Answers all who have asked for the verdict. Everybody may know its reasons, but not which members they name.
+    pub(crate) fn tell_health(&mut self, health: &Health, sockets: &Sockets, group: &mut Group) {
+        for (conn, id) in self.asks_health.drain(..) {
+            let sees_all = status_refusal(conn, sockets).is_none();
+            let shown = if sees_all { health.clone() } else { health.clone().without_details() };
+            group.reply(conn, id, Reply::Health(Box::new(shown)));
+        }
     }
 
     /// Hands a new document to the administration, which must judge even while this core is held up.
@@ -37,9 +52,14 @@ pub(super) fn identify(conn: ConnId, now: Time, sockets: &Sockets, group: &mut G
     }
 }
 
+/// How this node uses its host.
+pub(crate) fn host_status(sockets: &Sockets, group: &Group) -> HostStatus {
+    group.disk.status().with_tls(Some(sockets.tls_status()))
+}
+
 /// The answer to [`palisade_wire::Query::Host`].
 pub(super) fn host_reply(conn: ConnId, sockets: &Sockets, group: &Group) -> Reply {
-    let host = || Reply::Host(Box::new(group.disk.status().with_tls(Some(sockets.tls_status()))));
+    let host = || Reply::Host(Box::new(host_status(sockets, group)));
     status_refusal(conn, sockets).map_or_else(host, Reply::Refused)
 }
 

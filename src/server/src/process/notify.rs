@@ -59,7 +59,12 @@ impl Notifier {
         let mut told = None;
         loop {
             let runs = core.heartbeat.age().is_some();
-            let status = admin::readiness(core).await.map_or_else(|(_, why)| why, |()| "ready".to_owned());
+            let (_, health) = admin::verdict(core).await;
+            let status = match (health.trouble(), &health.warning) {
+                (Some(trouble), _) => trouble.to_string(),
+                (None, Some(warning)) => format!("ready; {warning}"),
+                (None, None) => "ready".to_owned(),
+            };
             // A line break would begin another assignment.
             let status = format!("STATUS={}", status.trim_end().replace('\n', " "));
             if !runs {

@@ -37,7 +37,12 @@ impl Shard {
         }
         let need = need_of_query(&read.query);
         let is_about_data = need.is_some_and(|need| need != Need::Status);
-        let is_too_old = consistency == Consistency::Stale && is_about_data && self.replica.has_old_rights();
+        // Without a leader no other node is known to be better.
+        let is_behind = self.replica.is_left_behind() && self.leader().is_some();
+        let is_too_old = match consistency {
+            Consistency::Stale => is_about_data && (is_behind || self.replica.has_old_rights()),
+            Consistency::Linearizable | Consistency::Lease => is_behind,
+        };
         if self.replica.shows_nothing() || is_too_old {
             return Err(Refusal::NotLeader { leader: self.leader() });
         }

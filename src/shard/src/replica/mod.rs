@@ -7,6 +7,7 @@ pub(crate) mod agreement;
 pub(crate) mod budget;
 mod cluster_clock;
 pub(crate) mod disk_full;
+pub(crate) mod lag;
 mod leaderships;
 pub(crate) mod members;
 mod pace;
@@ -24,6 +25,7 @@ use self::agreement::Agreement;
 use self::budget::Budget;
 use self::cluster_clock::ClusterClock;
 use self::disk_full::Space;
+use self::lag::Lag;
 use self::leaderships::Leaderships;
 use self::pace::{Bounds, Pace};
 use self::snapshot::Snapshots;
@@ -51,6 +53,7 @@ pub(crate) struct Replica {
     pub(crate) versions: Versions,
     pub(crate) agreement: Agreement,
     pub(crate) clients: Clients,
+    pub(crate) lag: Lag,
     currency: Currency,
     rates: Rates,
     /// What this replica may have lost, until a leader has repaired it.
@@ -114,6 +117,7 @@ impl Replica {
             versions: Versions::default(),
             agreement: Agreement::default(),
             clients: Clients::new(config.hash_seed),
+            lag: Lag::default(),
             currency,
             rates: Rates::default(),
             repair: recovered.repair,

@@ -118,7 +118,7 @@ impl Replica {
                 let row = |&session| Some((session, Actor::of(self.machine.owner_of(session)?)));
                 Reply::Actors { read, rows: sessions.iter().filter_map(row).collect() }
             }
-            Query::Host => Reply::Refused(bad("the server answers that, not its shard")),
+            Query::Host | Query::Health => Reply::Refused(bad("the server answers that, not its shard")),
             Query::Members => match self.cluster_report() {
                 Some(report) => Reply::Members { read, report },
                 None => Reply::Refused(Refusal::NotLeader { leader: self.raft.leader() }),

@@ -353,6 +353,22 @@ impl Watches {
         numbers.into_iter().for_each(|number| self.remove(number));
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.watchers.is_empty()
+    }
+
+    /// Ends as many watches as a turn may, and names their connections. A client whose connection is closed goes on at
+    /// another node behind its cursor. After `Resync` it would list anew, and miss the changes between.
+    pub(crate) fn shed(&mut self, closed: &mut Vec<ConnId>) {
+        let until = self.watchers.len().saturating_sub(self.config.deliveries_per_turn);
+        while self.watchers.len() > until
+            && let Some(&conn) = self.conns.keys().next()
+        {
+            self.close(conn);
+            closed.push(conn);
+        }
+    }
+
     /// A connection takes no more at present.
     pub(crate) fn congested(&mut self, conn: ConnId) {
         if let Some(known) = self.conns.get_mut(&conn) {

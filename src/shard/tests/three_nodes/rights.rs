@@ -98,6 +98,7 @@ fn query(what: &str, session: SessionId) -> Query {
         "ListResources" => Query::ListResources { conflicts: false, after: None, rows },
         "Audit" => Query::Audit { after: start, skip: 0, rows },
         "ListMembers" => Query::Members,
+        "Health" => Query::Health,
         "Host" => Query::Host,
         "PlanBackup" => Query::PlanBackup,
         "ReadSnapshot" => Query::ReadSnapshot {

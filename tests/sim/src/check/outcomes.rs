@@ -353,6 +353,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::ListResources { .. } => "list resources",
             Query::Members => "list members",
             Query::Limits => "limits",
+            Query::Health => "health",
             Query::Host => "host",
             Query::Access | Query::WhoAmI => "access",
             Query::KeyActors { .. } | Query::SessionActors { .. } => "actors",

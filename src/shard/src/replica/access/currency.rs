@@ -4,7 +4,6 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use palisade_machine::{CommandRef, Deed, Named};
-use palisade_raft::Message;
 use palisade_types::access::Document;
 use palisade_types::{Block, LogIndex, Time};
 
@@ -58,14 +57,11 @@ impl Replica {
         self.config.raft.voters.is_empty()
     }
 
-    /// Notes what a leader says it has committed. That is never more than it has sent, so it keeps a node current, but
-    /// cannot make one current that is far behind.
-    pub(crate) fn hear_commit(&mut self, now: Time, message: &Message) {
-        if let Message::Append(append) = message
-            && append.term >= self.raft.term()
-            && !self.has_old_rights_at(now)
-        {
-            self.currency.goal.get_or_insert((append.commit, now));
+    /// The leader has just said what is committed. A released one says no more than it has sent, so this keeps a node
+    /// current, but cannot make one current that is far behind.
+    pub(crate) fn hear_commit(&mut self, now: Time) {
+        if !self.has_old_rights_at(now) {
+            self.currency.goal.get_or_insert((self.raft.leader_commit(), now));
         }
     }
 
@@ -105,7 +101,13 @@ impl Replica {
 
     fn has_old_rights_at(&self, now: Time) -> bool {
         let Currency { until, unapplied, lacks_history, .. } = &self.currency;
-        now >= *until && (self.machine.access().is_some() || unapplied.is_some() || *lacks_history)
+        let has_document = self.machine.access().is_some() || unapplied.is_some() || *lacks_history;
+        has_document && (now >= *until || self.is_left_behind())
+    }
+
+    /// Whether this node has been level with a leader since its start.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.currency.until > Time::ZERO
     }
 
     /// See [`crate::Shard::is_joining`].

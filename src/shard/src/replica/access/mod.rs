@@ -125,7 +125,7 @@ impl Replica {
 /// The right that a read needs. A listing shows only the keys that may be read.
 pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
     Some(match query {
-        Query::WhoAmI => return None,
+        Query::WhoAmI | Query::Health => return None,
         Query::Describe { key }
         | Query::Get { key }
         | Query::GetNote { key }

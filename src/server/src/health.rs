@@ -1,0 +1,93 @@
+//! The node's verdict: that of its shard, with what only the server knows. And the log's lines on it.
+
+use std::path::Path;
+
+use palisade_shard::Shard;
+use palisade_types::health::{Health, Reason, Trouble};
+use palisade_types::{NodeId, Time};
+
+use crate::tls::Guard;
+use crate::warnings::Seldom;
+
+/// What a shard cannot know.
+pub(crate) struct Facts {
+    /// Why clients could not use this node as their leader.
+    pub(crate) unfit: Option<Trouble>,
+    /// What the start still waits for.
+    pub(crate) pending: Option<String>,
+    /// The founders that have not been met.
+    pub(crate) missing: Vec<NodeId>,
+}
+
+/// The verdict of a node whose core runs. It has no shard until its cluster is formed.
+pub(crate) fn verdict(shard: Option<&Shard>, facts: Facts) -> Health {
+    let Facts { unfit, pending, missing } = facts;
+    let forming = || Reason::Forming.because(format!("forming: nodes {missing:?} have not been met"));
+    let mut health = shard.map_or_else(|| unready(forming()), Shard::health);
+    health.node = pending.map(|why| Reason::Starting.because(why)).or(health.node);
+    match unfit {
+        // It is slow, and serves.
+        Some(unfit) if unfit.reason == Reason::Starved => health.warning = Some(unfit),
+        Some(unfit) => {
+            if let Some(leader) = shard.filter(|shard| shard.is_leading()).and_then(Shard::leader) {
+                let text = format!("node {leader} leads, and clients cannot use it: {unfit}");
+                health.cluster = Some(unfit.reason.because(text));
+            }
+            health.node = Some(unfit);
+        }
+        None => {}
+    }
+    health
+}
+
+/// The verdict of a node that takes no part in its cluster, and knows nothing of it.
+pub(crate) fn unready(trouble: Trouble) -> Health {
+    let mut health = Health::default();
+    (health.node, health.cluster) = (Some(trouble.clone()), Some(trouble));
+    health
+}
+
+/// That the node's certificate has expired, if so.
+pub(crate) fn expired(guard: &Guard) -> Option<Trouble> {
+    let text = "this node's certificate has expired: replace it in its file";
+    guard.has_expired().then(|| Reason::Certificate.because(text))
+}
+
+/// Logs the changes of the verdict.
+#[derive(Default)]
+pub(crate) struct Journal {
+    /// The reasons last logged: of the node, of the cluster, and of the warning. `None` until the node is first ready.
+    said: Option<[Option<Reason>; 3]>,
+    looked: Seldom,
+}
+
+impl Journal {
+    /// Whether to call [`Journal::note`] now. Once a second bounds the lines.
+    pub(crate) fn is_due(&mut self, now: Time) -> bool {
+        self.looked.is_time(now)
+    }
+
+    pub(crate) fn note(&mut self, health: &Health, node: NodeId, dir: &Path) {
+        // Every start is without a leader and behind, and has lines of its own for that.
+        let is_start = |it: &Trouble| {
+            matches!(it.reason, Reason::Starting | Reason::Forming | Reason::NoLeader | Reason::Repair)
+        };
+        if self.said.is_none() && health.node.as_ref().is_some_and(is_start) {
+            return;
+        }
+        let parts = [
+            (&health.node, "this node is not ready", "this node is ready again"),
+            (&health.cluster, "nothing can be locked", "the cluster serves again"),
+            (&health.warning, "this needs attention", "the warning is over"),
+        ];
+        for (said, (trouble, bad, well)) in self.said.get_or_insert_default().iter_mut().zip(parts) {
+            match (std::mem::replace(said, trouble.as_ref().map(|it| it.reason)), trouble) {
+                (before, Some(it)) if before != Some(it.reason) => {
+                    tracing::warn!(%node, reason = it.reason.word(), dir = %dir.display(), "{bad}: {it}");
+                }
+                (Some(before), None) => tracing::info!(%node, was = before.word(), "{well}"),
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The verdict: can this node, and this cluster, serve a client now? Whatever says "ready" asks here.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use palisade_raft::Status;
+use palisade_types::NodeId;
+use palisade_types::health::{Health, Reason, Trouble};
+
+use crate::replica::Replica;
+use crate::replica::lag::{LAG_MAX, SLOW_WRITE};
+use crate::shard::Shard;
+
+const LAG_MAX_S: u64 = LAG_MAX.as_secs();
+
+impl Shard {
+    /// The verdict, by all that a shard knows. A server adds what it knows of its host.
+    pub fn health(&self) -> Health {
+        let (replica, raft) = (&self.replica, self.replica.raft.status());
+        let absent = replica.absent_voters(&raft);
+        let mut health = Health::default();
+        health.node = replica.node_trouble();
+        health.cluster = replica.cluster_trouble(&raft, &absent);
+        health.warning = replica.disk_trouble().filter(|_| !replica.is_left_behind()).or_else(|| {
+            let is_degraded = !absent.is_empty() && health.cluster.is_none() && replica.is_term_settled();
+            let text = || format!("the cluster serves, but survives fewer failures: {}", listed(&absent));
+            is_degraded.then(|| Reason::Degraded.because(text()))
+        });
+        health
+    }
+}
+
+impl Replica {
+    fn node_trouble(&self) -> Option<Trouble> {
+        let (applied, commit) = (self.applied, self.raft.leader_commit());
+        if let Some(repair) = &self.repair {
+            return Some(Reason::Repair.because(format!("in repair: {repair}")));
+        }
+        if self.is_left_behind() && self.is_disk_stalled() {
+            return self.disk_trouble();
+        }
+        if self.misses_leader() {
+            return Some(self.no_leader());
+        }
+        if !self.has_caught_up() {
+            return Some(
+                Reason::Starting.because(format!("catching up: applied {applied} of {commit} committed")),
+            );
+        }
+        (self.is_left_behind() || self.has_old_rights()).then(|| {
+            Reason::Behind.because(format!(
+                "more than {LAG_MAX_S} s behind the leader: applied {applied} of {commit} committed. If it does not catch \
+                 up, check this node's disk, CPU and network"
+            ))
+        })
+    }
+
+    fn no_leader(&self) -> Trouble {
+        Reason::NoLeader.because(match self.raft.leads() {
+            true => {
+                "elected, and not yet serving: no quorum has written its first entry. Check the nodes' disks"
+            }
+            false => "no leader is known: `palisade status` shows which nodes are missing",
+        })
+    }
+
+    fn disk_trouble(&self) -> Option<Trouble> {
+        if self.wal.is_out_of_space() {
+            return Some(Reason::DiskFull.because("this node's disk is full: make room there"));
+        }
+        if self.is_disk_stalled() {
+            let seconds = self.raft.disk_wait().as_secs();
+            let text =
+                format!("this node's disk has not finished a write for {seconds} s: check or replace it");
+            return Some(Reason::DiskStalled.because(text));
+        }
+        self.is_disk_slow().then(|| {
+            let seconds = SLOW_WRITE.as_secs();
+            Reason::DiskSlow.because(format!(
+                "this node's disk has lately taken more than {seconds} s for a write: see what else uses it"
+            ))
+        })
+    }
+
+    /// Only the leader sees the voters. A follower sees that what it was sent stays uncommitted.
+    fn cluster_trouble(&self, raft: &Status, absent: &[(NodeId, String)]) -> Option<Trouble> {
+        if self.misses_leader() {
+            return Some(self.no_leader());
+        }
+        if !self.raft.leads() {
+            let is_stuck = self.raft.leader_commit() < self.overdue_index().min(raft.last);
+            return (is_stuck && !self.is_left_behind()).then(|| {
+                Reason::NoQuorum.because(format!(
+                    "no quorum has made an entry durable within {LAG_MAX_S} s: `palisade status` shows which nodes fail"
+                ))
+            });
+        }
+        if !self.raft.membership().reached(|voter| absent.iter().all(|(node, _)| *node != voter)) {
+            let text = format!("no quorum makes entries durable: {}. Bring them back", listed(absent));
+            return Some(Reason::NoQuorum.because(text));
+        }
+        if let Some(node) = self.space.short_at {
+            return Some(
+                Reason::DiskFull.because(format!("the disk of node {node} is full: make room there")),
+            );
+        }
+        let text = "the leader's log has reached `log_bytes_max`: it needs a snapshot, or a higher limit";
+        self.is_log_full().then(|| Reason::LogFull.because(text))
+    }
+
+    /// At the leader: the voters that would not help to commit now, and why. A disk that has failed to write an entry
+    /// stays known for it while the cluster is idle.
+    fn absent_voters(&self, raft: &Status) -> Vec<(NodeId, String)> {
+        if !self.raft.leads() {
+            return Vec::new();
+        }
+        let why = |node: NodeId| {
+            let peer = raft.peers.iter().find(|peer| peer.node == node);
+            match peer {
+                Some(_) if self.misses_peer(node) => Some(format!("node {node} does not answer")),
+                Some(peer) if peer.in_repair => Some(format!("node {node} is in repair")),
+                _ => (peer.map_or(raft.durable, |peer| peer.match_index) < self.overdue_index())
+                    .then(|| format!("the disk of node {node} is more than {LAG_MAX_S} s behind")),
+            }
+        };
+        self.raft.membership().voters().into_iter().filter_map(|node| Some((node, why(node)?))).collect()
+    }
+}
+
+fn listed(absent: &[(NodeId, String)]) -> String {
+    absent.iter().map(|(_, why)| why.as_str()).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,190 @@
+//! The verdict, and what a node does that is left behind: with disks that hang or are slow, and through failovers.
+
+use palisade_shard::{LAG_MAX, REVOKED_WITHIN};
+use palisade_types::Selector;
+use palisade_types::health::Reason;
+
+use super::access::{all_for, watch};
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+const WELL: [Option<Reason>; 3] = [None; 3];
+
+impl Cluster {
+    /// Of the node, of the cluster, and of the warning.
+    fn reasons(&self, at: usize) -> [Option<Reason>; 3] {
+        let health = self.nodes[at].shard.health();
+        [health.node, health.cluster, health.warning].map(|trouble| Some(trouble?.reason))
+    }
+
+    fn hang(&mut self, at: usize) {
+        self.nodes[at].hung = Some(Vec::new());
+    }
+
+    /// The disk finishes what it has in hand. If it still hangs, that was one slow step.
+    fn finish_writes(&mut self, at: usize, still_hangs: bool) {
+        let hung = std::mem::replace(&mut self.nodes[at].hung, still_hangs.then(Vec::new));
+        for op in hung.unwrap_or_default() {
+            let id = op.id();
+            self.nodes[at].disk.begin(op);
+            let result = self.nodes[at].disk.complete(id);
+            self.turn(at, Some(Input::Disk { id, result }));
+        }
+        self.settle();
+    }
+
+    /// So many blocks, 10 ms apart, whether they are committed or not.
+    fn write(&mut self, blocks: u64) {
+        for _ in 0..blocks {
+            let token = SessionToken(u128::from(self.next_id) + 2);
+            let open = Request::OpenSession { token, ttl_ms: 60_000, owner: None, incarnation: None };
+            self.send(self.leader().expect("a leader"), open);
+            self.pass(Duration::from_millis(10));
+        }
+    }
+
+    fn begin_watch(&mut self, at: usize) {
+        assert!(matches!(self.ask(at, watch(Selector::Keys)), Reply::Watching { .. }));
+    }
+
+    fn sent_to_leader(&self) -> Option<Reply> {
+        let leader = self.leader().map(|at| NodeId(at as u32 + 1));
+        Some(Reply::Refused(Refusal::NotLeader { leader }))
+    }
+
+    fn answer_at_once(&mut self, at: usize, request: Request) -> Option<Reply> {
+        let id = self.send(at, request);
+        self.take(at, id)
+    }
+}
+
+#[test]
+fn a_follower_whose_disk_hangs_says_so_and_sends_its_clients_away_until_it_is_well() {
+    // Fewer and more blocks than a leader sends ahead.
+    for blocks in [1, 100] {
+        let mut c = Cluster::new(|_| ());
+        let (leader, hung) = (c.leader().expect("a leader"), c.follower());
+        c.begin_watch(hung);
+        c.hang(hung);
+        c.write(blocks);
+        c.pass(LAG_MAX - 2 * SECOND);
+        assert_eq!(c.reasons(hung), [None, None, Some(Reason::DiskSlow)]);
+        assert_eq!(c.nodes[hung].shed, []);
+
+        c.pass(3 * SECOND);
+        assert_eq!(c.reasons(hung), [Some(Reason::DiskStalled), None, None]);
+        assert_eq!(c.reasons(leader), [None, None, Some(Reason::Degraded)]);
+        assert_eq!(c.nodes[hung].shed, [CONN]);
+        for request in [watch(Selector::Keys), read(Consistency::Stale), read(Consistency::Linearizable)] {
+            assert_eq!(c.answer_at_once(hung, request), c.sent_to_leader());
+        }
+        c.nodes[hung].pushes.clear();
+        c.pass(6 * SECOND);
+        assert_eq!(c.nodes[hung].pushes, []);
+
+        c.finish_writes(hung, false);
+        c.pass(SECOND);
+        assert_eq!((c.reasons(hung)[0], c.reasons(leader)), (None, WELL));
+        c.begin_watch(hung);
+    }
+}
+
+#[test]
+fn a_follower_that_hears_its_leader_and_gets_no_blocks_is_behind_and_serves_no_old_rights() {
+    let mut c = Cluster::with_names();
+    c.apply(vec![all_for("cn:a")], vec![]);
+    let (leader, starved, reader) = (c.leader().expect("a leader"), c.follower(), c.connect(&["cn:a"]));
+    c.begin_watch(starved);
+    c.connect(&["cn:admin"]);
+    c.send(leader, access::set_access(vec![all_for("cn:b")], vec![]));
+    c.conn = reader;
+    let revoked = c.now;
+    while c.reasons(starved)[0].is_none() {
+        assert!(c.now < revoked + REVOKED_WITHIN);
+        c.now = c.now + Duration::from_millis(10);
+        (0..3).for_each(|at| c.turn(at, None));
+        while let Some((from, to, mut message)) = c.wire.pop_front() {
+            if let (Message::Append(append), true) = (&mut message, to == starved) {
+                append.blocks.clear();
+            }
+            c.turn(to, Some(Input::Peer { from: NodeId(from as u32 + 1), message }));
+        }
+    }
+    assert_eq!(c.reasons(starved), [Some(Reason::Behind), None, None]);
+    assert_eq!(c.nodes[starved].shed, [reader]);
+    assert_eq!(c.answer_at_once(starved, read(Consistency::Stale)), c.sent_to_leader());
+    c.pass(SECOND);
+    assert_eq!(c.reasons(starved), WELL);
+}
+
+#[test]
+fn an_idle_cluster_is_not_well_with_one_disk_known_to_hang_and_another_node_gone() {
+    let mut c = Cluster::new(|_| ());
+    let (leader, hung) = (c.leader().expect("a leader"), c.follower());
+    c.hang(hung);
+    c.write(1);
+    c.pass(LAG_MAX + SECOND);
+    let gone = 3 - leader - hung;
+    c.isolate(gone);
+    c.pass(5 * SECOND);
+    let trouble = c.nodes[leader].shard.health().cluster.expect("no quorum");
+    assert_eq!(trouble.reason, Reason::NoQuorum);
+    assert!(trouble.text.contains(&format!("node {} does not answer", gone + 1)), "{trouble}");
+    assert!(trouble.text.contains(&format!("the disk of node {}", hung + 1)), "{trouble}");
+    assert_eq!(c.reasons(gone), [Some(Reason::NoLeader), Some(Reason::NoLeader), None]);
+}
+
+#[test]
+fn where_all_disks_stall_the_cluster_is_not_well_and_nobody_is_sent_away() {
+    let mut c = Cluster::new(|config| config.raft.disk_stall = 60 * SECOND);
+    (0..3).for_each(|at| c.begin_watch(at));
+    (0..3).for_each(|at| c.hang(at));
+    c.write(3);
+    c.pass(3 * LAG_MAX);
+    for at in 0..3 {
+        assert_eq!(c.reasons(at), [None, Some(Reason::NoQuorum), Some(Reason::DiskStalled)]);
+        assert_eq!(c.nodes[at].shed, []);
+    }
+    (0..3).for_each(|at| c.finish_writes(at, false));
+    c.pass(SECOND);
+    assert!((0..3).all(|at| c.reasons(at) == [None, None, Some(Reason::DiskSlow)]));
+    c.pass(30 * SECOND);
+    assert!((0..3).all(|at| c.reasons(at) == WELL));
+}
+
+#[test]
+fn slow_disks_under_load_are_a_warning() {
+    for slow in [1, 3] {
+        let mut c = Cluster::new(|config| config.raft.disk_stall = 60 * SECOND);
+        let slow: Vec<usize> = (0..slow).map(|n| (c.follower() + n) % 3).collect();
+        slow.iter().for_each(|&at| c.hang(at));
+        for _ in 0..7 {
+            for _ in 0..4 {
+                c.write(1);
+                c.pass(Duration::from_millis(290));
+            }
+            assert!((0..3).all(|at| c.reasons(at)[..2] == [None, None]));
+            slow.iter().for_each(|&at| c.finish_writes(at, true));
+        }
+        assert!(slow.iter().all(|&at| c.reasons(at)[2] == Some(Reason::DiskSlow)));
+    }
+}
+
+#[test]
+fn a_failover_does_not_show_in_the_verdict_of_those_who_remain() {
+    let mut c = Cluster::new(|_| ());
+    let old = c.leader().expect("a leader");
+    let others = [(old + 1) % 3, (old + 2) % 3];
+    others.iter().for_each(|&at| c.begin_watch(at));
+    c.isolate(old);
+    let mut was_leaderless = false;
+    for _ in 0..600 {
+        c.now = c.now + Duration::from_millis(10);
+        (0..3).for_each(|at| c.turn(at, None));
+        was_leaderless |= others.iter().any(|&at| c.nodes[at].shard.leader().is_none());
+        assert!(others.iter().all(|&at| c.reasons(at)[..2] == [None, None] && c.nodes[at].shed.is_empty()));
+        c.settle();
+    }
+    assert!(was_leaderless && others.iter().any(|&at| c.nodes[at].shard.is_serving()));
+    assert_eq!(c.reasons(old)[0], Some(Reason::NoLeader));
+}

@@ -250,14 +250,23 @@ fn holders_and_waiters_say_that_their_certificate_has_expired() {
 }
 
 #[test]
-fn a_node_is_not_ready_from_the_end_of_its_certificate_until_it_has_a_new_one() {
+fn a_node_neither_leads_nor_is_ready_from_the_end_of_its_certificate_until_it_has_a_new_one() {
     let mut s = Secured::format("");
     s.cluster.start_all();
     s.until_ready();
+    let transfer = || {
+        finish(
+            s.cluster
+                .command("--credentials alice transfer --to 1".split(' '))
+                .current_dir(s.cluster.path("")),
+        )
+    };
+    until("node 1 leads", || (transfer().code == Some(0)).then_some(()));
     let subject = Subject::node(Some(NodeId(1)), &["127.0.0.1"]).unwrap();
     s.ca.issue(&subject, Validity::seconds(9), &s.cluster.node_dir(1).join("tls")).unwrap();
     until_says(s.cluster.base() + 1, "/readyz", "certificate has expired");
     assert!(s.cluster.ask(1, "/readyz").contains(" 503 ") && s.cluster.ask(1, "/healthz").contains(" 200 "));
+    s.ends("--credentials alice lock --advisory job -- echo held", 0, "held");
     certify(&s.cluster, &s.ca, 1, 90);
     s.until_ready();
 }

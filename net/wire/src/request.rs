@@ -376,10 +376,7 @@ impl Request {
                 w.optional(*if_revision, |w, revision| w.u64(revision.0));
                 document.encode(w);
             }
-            Request::Attach { token, session } => {
-                w.u128(token.0);
-                w.session(*session);
-            }
+            Request::Attach { token, session } => put_token(w, *token, *session),
             Request::Renew { sessions } => put_sessions(w, sessions),
             Request::CloseSession { session } => w.session(*session),
             Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
@@ -428,10 +425,7 @@ impl Request {
                 put_claim(w, *session, *ticket);
                 w.name(key);
             }
-            Request::ClaimResource { resource, key } => {
-                w.name(resource);
-                w.name(key);
-            }
+            Request::ClaimResource { resource, key } => [resource, key].iter().for_each(|name| w.name(name)),
             Request::Watch { watch, selector, present, cursor } => {
                 w.u64(*watch);
                 selector.encode(w);
@@ -600,10 +594,12 @@ fn put_open(w: &mut Writer<'_>, token: SessionToken, ttl_ms: u32, tags: [&Option
 fn put_tokens(w: &mut Writer<'_>, sessions: &[(SessionToken, SessionId)]) {
     assert!(sessions.len() <= ATTACH_SESSIONS_MAX, "{} sessions in one request", sessions.len());
     w.u32(sessions.len() as u32);
-    for (token, session) in sessions {
-        w.u128(token.0);
-        w.session(*session);
-    }
+    sessions.iter().for_each(|&(token, session)| put_token(w, token, session));
+}
+
+fn put_token(w: &mut Writer<'_>, token: SessionToken, session: SessionId) {
+    w.u128(token.0);
+    w.session(session);
 }
 
 fn tokens(r: &mut Reader<'_>) -> Result<Vec<(SessionToken, SessionId)>, DecodeError> {

@@ -3,6 +3,7 @@
 //! expires no session. The holder of a lease counts the suspended time too.
 
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use palisade_types::{LeaseClock, Moment, SystemClock, Time};
 use rustix::time::{ClockId, clock_gettime};
@@ -33,6 +34,11 @@ pub fn lease_now() -> Time {
     }
     let now = moment();
     CLOCK.with(|clock| clock.show(now))
+}
+
+/// The CPU time that all threads of this process have had.
+pub fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
 }
 
 fn show(clock: SystemClock) -> Time {

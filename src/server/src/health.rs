@@ -13,6 +13,7 @@ use crate::warnings::Seldom;
 pub(crate) struct Facts {
     /// Why clients could not use this node as their leader.
     pub(crate) unfit: Option<Trouble>,
+    pub(crate) requires_tls: bool,
     /// What the start still waits for.
     pub(crate) pending: Option<String>,
     /// The founders that have not been met.
@@ -21,13 +22,13 @@ pub(crate) struct Facts {
 
 /// The verdict of a node whose core runs. It has no shard until its cluster is formed.
 pub(crate) fn verdict(shard: Option<&Shard>, facts: Facts) -> Health {
-    let Facts { unfit, pending, missing } = facts;
+    let Facts { unfit, requires_tls, pending, missing } = facts;
     let forming = || Reason::Forming.because(format!("forming: nodes {missing:?} have not been met"));
     let mut health = shard.map_or_else(|| unready(forming()), Shard::health);
     health.node = pending.map(|why| Reason::Starting.because(why)).or(health.node);
     match unfit {
-        // It is slow, and serves.
-        Some(unfit) if unfit.reason == Reason::Starved => health.warning = Some(unfit),
+        // It serves, though slowly, or only clients without TLS.
+        Some(unfit) if unfit.reason == Reason::Starved || !requires_tls => health.warning = Some(unfit),
         Some(unfit) => {
             if let Some(leader) = shard.filter(|shard| shard.is_leading()).and_then(Shard::leader) {
                 let text = format!("node {leader} leads, and clients cannot use it: {unfit}");

@@ -33,6 +33,7 @@ mod sys;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod vitals;
 mod warnings;
 
 pub use self::error::{CoreError, ServeError};

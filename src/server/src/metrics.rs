@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use palisade_shard::Unfit;
 use palisade_types::health::{Health, Reason};
 use palisade_wire::VERSION_MAX;
 
@@ -14,6 +15,8 @@ macro_rules! metrics {
             $($(#[doc = $doc])* pub(crate) $field: Metric,)*
             /// Where an operation spends its time.
             pub(crate) stages: [StageMetrics; STAGES.len()],
+            /// In the order of [`Unfit::ALL`].
+            pub(crate) unfit_hand_overs: [Metric; Unfit::ALL.len()],
         }
 
         impl Metrics {
@@ -27,6 +30,7 @@ macro_rules! metrics {
                     }
                 )*
                 render_stages(cores, out);
+                render_hand_overs(cores, out);
             }
         }
     };
@@ -258,6 +262,22 @@ fn render_stages(cores: &[std::sync::Arc<Metrics>], out: &mut String) {
             }
             let _ = writeln!(out, "{STAGE_NAME}_sum{{{labels}}} {}", numbers.sum.get());
             let _ = writeln!(out, "{STAGE_NAME}_count{{{labels}}} {}", numbers.count.get());
+        }
+    }
+}
+
+fn render_hand_overs(cores: &[std::sync::Arc<Metrics>], out: &mut String) {
+    let name = "palisade_unfit_hand_overs_total";
+    header(
+        out,
+        name,
+        "counter",
+        "Leaderships this node began to hand over because clients could not use it.",
+    );
+    for (core, metrics) in cores.iter().enumerate() {
+        for (why, count) in Unfit::ALL.iter().zip(&metrics.unfit_hand_overs) {
+            // Writing to a String cannot fail.
+            let _ = writeln!(out, "{name}{{core=\"{core}\",reason=\"{}\"}} {}", why.word(), count.get());
         }
     }
 }

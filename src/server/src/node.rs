@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_datadir::config::TlsMode;
 use palisade_fence::SigningKey;
 use palisade_os::clock;
 use palisade_shard::{Input, Shard};
@@ -27,6 +28,7 @@ use crate::signing;
 use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
 use crate::startup::Pending;
+use crate::vitals::Vitals;
 
 /// A loop that did not run for so long was held up.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -63,6 +65,7 @@ pub(crate) struct Node {
     published: Time,
     journal: Journal,
     stopping: Option<Stopping>,
+    vitals: Vitals,
 }
 
 impl Node {
@@ -85,6 +88,7 @@ impl Node {
             published,
             journal: Journal::default(),
             stopping: None,
+            vitals: Vitals::default(),
         }
     }
 
@@ -125,6 +129,7 @@ impl Node {
         self.take_congestion(now);
         self.cluster.peers.act(now, &mut self.sockets);
         self.start_group_if_ready(now);
+        self.vitals.report(now, &mut self.sockets, &mut self.cluster, &mut self.group);
         self.group.finish_turn(now);
         self.carry_out(now);
         // Disks and peers have their work; now the answers.
@@ -164,6 +169,7 @@ impl Node {
         loop {
             let now = clock::now();
             heartbeat.beat(now);
+            self.vitals.beat(now);
             let deadline = self.next_deadline();
             let has_work = self.sockets.has_work() || self.clients.has_work();
             let sleeps = !has_work && now >= spins_until && inbox.may_sleep(enough);
@@ -375,7 +381,8 @@ impl Node {
 
     fn health(&self) -> Health {
         let facts = Facts {
-            unfit: health::expired(self.sockets.guard()),
+            unfit: health::expired(self.sockets.guard()).or_else(|| self.group.shard()?.unfit()?.trouble()),
+            requires_tls: self.sockets.guard().mode() == TlsMode::Require,
             pending: self.context.pending.get(),
             missing: self.cluster.members.missing(),
         };

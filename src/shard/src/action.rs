@@ -14,6 +14,7 @@ use palisade_wire::Push;
 
 use crate::input::DrainId;
 use crate::replica::agreement::StateReport;
+use crate::replica::fitness::Unfit;
 
 /// What is to be done, in any order but for `disk`, whose operations are started in order.
 #[derive(Debug, Default)]
@@ -72,6 +73,8 @@ pub enum Note {
     HandingOver {
         /// To this node; or to whoever is able.
         to: Option<NodeId>,
+        /// The reason, if it has decided that by itself.
+        why: Option<Unfit>,
     },
     /// The disk is full: the log finds no room for its next segment.
     DiskFull,

@@ -1,5 +1,7 @@
 //! What a shard counts for metrics.
 
+use crate::replica::fitness::Unfit;
+
 /// Counts since the start, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
@@ -45,4 +47,6 @@ pub struct Counters {
     pub hand_overs: u64,
     /// Those of them that nobody took in time.
     pub hand_overs_given_up: u64,
+    /// Those of them that it began because it was unfit, in the order of [`Unfit::ALL`].
+    pub unfit_hand_overs: [u64; Unfit::ALL.len()],
 }

@@ -8,6 +8,7 @@ use palisade_wal::{DiskResult, OpId};
 use palisade_wire::Request;
 
 use crate::replica::agreement::StateReport;
+use crate::replica::fitness::Fact;
 
 /// An input. Nothing else reaches a shard.
 #[derive(Debug)]
@@ -55,6 +56,8 @@ pub enum Input {
     /// This node is about to stop: if it leads, it hands over. [`crate::Shard::is_handing_over`] tells how long
     /// that goes on.
     HandOver,
+    /// Something that bears on whether this node is fit to lead.
+    Fact(Fact),
     /// The disk is done with an operation.
     Disk {
         id: OpId,

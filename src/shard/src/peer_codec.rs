@@ -18,6 +18,7 @@ use palisade_types::{
 
 use crate::input::Input;
 use crate::replica::agreement::{Compared, StateReport};
+use crate::replica::fitness::Fact;
 
 const PRE_VOTE: u8 = 1;
 const PRE_VOTE_REPLY: u8 = 2;
@@ -41,6 +42,7 @@ const MENDED: u8 = 25;
 const DOUBT: u8 = 26;
 const DOUBT_REPLY: u8 = 27;
 const REPORT: u8 = 32;
+const DATE: u8 = 33;
 
 /// From this version of the protocol on, an Append has the true commit index and asks for its promise, and the answer
 /// has the follower's whole condition.
@@ -208,20 +210,33 @@ pub fn encode_report(shard: ShardId, report: &StateReport, out: &mut Vec<u8>) {
     w.u128(report.hash);
 }
 
+/// Appends what this node's wall clock shows, in seconds since 1970. Only for a peer that speaks
+/// [`palisade_wire::VERSION_STANDBYS`].
+pub fn encode_date(shard: ShardId, today: i64, out: &mut Vec<u8>) {
+    let mut w = Writer(out);
+    w.u32(shard.0);
+    w.u8(DATE);
+    w.u64(today.cast_unsigned());
+}
+
 /// What a peer has sent, as an input of the shard that it names.
 ///
 /// # Errors
 /// When the bytes are no message of a shard, whatever they are instead.
 pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), PeerCodecError> {
-    if bytes.get(4) != Some(&REPORT) {
+    if !matches!(bytes.get(4), Some(&(REPORT | DATE))) {
         return decode(bytes).map(|(shard, message)| (shard, Input::Peer { from, message }));
     }
     let mut r = Reader::new(bytes);
-    let (shard, _) = (ShardId(r.u32()?), r.u8()?);
-    let what = if r.bool("boolean")? { Compared::Snapshot } else { Compared::Effects };
-    let report = StateReport { what, index: LogIndex(r.u64()?), hash: r.u128()? };
+    let (shard, kind) = (ShardId(r.u32()?), r.u8()?);
+    let input = if kind == DATE {
+        Input::Fact(Fact::PeerDate { from, today: r.u64()?.cast_signed() })
+    } else {
+        let what = if r.bool("boolean")? { Compared::Snapshot } else { Compared::Effects };
+        Input::Report { from, report: StateReport { what, index: LogIndex(r.u64()?), hash: r.u128()? } }
+    };
     r.finish()?;
-    Ok((shard, Input::Report { from, report }))
+    Ok((shard, input))
 }
 
 /// Takes a message of Raft apart; its blocks share the bytes given.
@@ -511,6 +526,17 @@ mod tests {
                 assert!(decode_input(NodeId(2), &bytes.slice(..len)).is_err());
             }
         }
+    }
+
+    #[test]
+    fn a_date_keeps_its_bytes_and_no_prefix_of_it_is_a_message() {
+        let mut bytes = Vec::new();
+        encode_date(ShardId(4), 0x0102_0304, &mut bytes);
+        assert_eq!(bytes, [4, 0, 0, 0, 33, 4, 3, 2, 1, 0, 0, 0, 0]);
+        let (from, bytes) = (NodeId(2), Bytes::from(bytes));
+        let Ok((ShardId(4), Input::Fact(fact))) = decode_input(from, &bytes) else { panic!("no date") };
+        assert_eq!(fact, Fact::PeerDate { from, today: 0x0102_0304 });
+        assert!((0..bytes.len()).all(|len| decode_input(from, &bytes.slice(..len)).is_err()));
     }
 
     #[test]

@@ -28,16 +28,12 @@ impl Shard {
             out.replies.push((conn, id, status.map_or_else(Reply::Refused, Reply::Status)));
             return;
         }
-        if let Request::StandBy = request {
-            self.watches.close(conn);
-            if let Some(lead) = &mut self.lead {
-                lead.on_standby(conn);
-            }
-        }
         if let Request::StandBy | Request::Unreached { .. } = request {
-            let (term, leader) = (self.replica.raft.term(), self.leader());
-            out.replies.push((conn, id, Reply::Leader { term, leader }));
+            out.replies.push((conn, id, self.take_standby(now, conn, &request)));
             return;
+        }
+        if let Some(lead) = &mut self.lead {
+            lead.succession.hear(now, conn);
         }
         if let Request::Watch { .. } | Request::Unwatch { .. } = request {
             let reply = self.take_watch(now, conn, request);
@@ -62,6 +58,19 @@ impl Shard {
         if let Err(refusal) = taken {
             self.replica.refuse(conn, id, refusal, out);
         }
+    }
+
+    /// Every node takes what a client says that is not served here, and answers with who leads.
+    fn take_standby(&mut self, now: Time, conn: ConnId, request: &Request) -> Reply {
+        if let Request::Unreached { leader, client } = *request {
+            self.replica.note_unreached(now, conn, leader, client);
+        } else {
+            self.watches.close(conn);
+            if let Some(lead) = &mut self.lead {
+                lead.on_standby(conn);
+            }
+        }
+        Reply::Leader { term: self.replica.raft.term(), leader: self.leader() }
     }
 
     /// Watches are served by every node, from what it applies.

@@ -89,6 +89,7 @@ impl Shard {
             Input::Identified { conn, caller } => self.replica.clients.open(conn, caller),
             Input::ConnClosed { conn } => {
                 self.replica.clients.close(conn);
+                self.replica.fitness.on_closed(conn);
                 if let Some(lead) = &mut self.lead {
                     lead.on_closed(conn);
                 }
@@ -125,6 +126,7 @@ impl Shard {
                 }
             }
             Input::HandOver => self.hand_over(now, out),
+            Input::Fact(fact) => self.replica.take_fact(now, fact),
             Input::Disk { id, result } => {
                 if let Err(fault) = self.replica.wal.on_done(now, id, result) {
                     out.stop.get_or_insert(Stop::Disk(fault));
@@ -140,9 +142,11 @@ impl Shard {
         self.replica.raft.tick(now);
         self.note_hand_over(out);
         self.replica.look_for_room(now, out);
+        self.replica.look_at_fitness(now);
         let awaits_block = self.replica.shorten_log(now);
         if let Some(lead) = &mut self.lead {
-            lead.make_room(&mut self.replica, now, awaits_block, out);
+            lead.make_room(&mut self.replica, now, awaits_block);
+            lead.leave_if_unfit(&mut self.replica, now, out);
             lead.rounds.begin_turn();
             lead.serve_rounds(&mut self.replica, now, out);
             lead.act_on_due(&mut self.replica, now, out);
@@ -193,7 +197,7 @@ impl Shard {
     /// This node is about to stop: if it leads, another should. An error means that there is nothing to do.
     fn hand_over(&mut self, now: Time, out: &mut Actions) {
         let _ = match &mut self.lead {
-            Some(lead) => lead.begin_hand_over(&mut self.replica, now, None, out),
+            Some(lead) => lead.begin_hand_over(&mut self.replica, now, None, None, out),
             // Raft may have won in this very turn. The `Lead` then finds the transfer under way.
             None => self.replica.raft.transfer(now, None),
         };

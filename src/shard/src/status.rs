@@ -14,6 +14,7 @@ use palisade_wal::{Repair, Wal};
 
 use crate::counters::Counters;
 use crate::lead::Lead;
+use crate::replica::fitness::Unfit;
 use crate::shard::Shard;
 use crate::watch::WatchCounters;
 
@@ -146,6 +147,11 @@ impl Shard {
     /// Whether this node leads.
     pub fn is_leading(&self) -> bool {
         self.lead.is_some()
+    }
+
+    /// Why clients could not use this node as their leader: its certificate, its clock, or its share of the CPU.
+    pub fn unfit(&self) -> Option<Unfit> {
+        self.replica.fitness.unfit
     }
 
     /// Whether this leader is handing its leadership over.

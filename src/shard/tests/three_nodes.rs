@@ -34,6 +34,8 @@ mod roll;
 mod room;
 #[path = "three_nodes/snapshots.rs"]
 mod snapshots;
+#[path = "three_nodes/succession.rs"]
+mod succession;
 #[path = "three_nodes/tokens.rs"]
 mod tokens;
 #[path = "three_nodes/versions.rs"]

@@ -230,11 +230,21 @@ async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(
     }
 }
 
+/// Only the leader takes the order, and it may be what cannot be reached.
+fn no_transfer(error: &CallError) -> Failure {
+    let failure = connect::failure(error);
+    if failure.outage.is_none() {
+        return failure;
+    }
+    let step = "to move a leader that cannot be reached, send it SIGTERM: it hands over before it stops";
+    connect::failure_saying(error, format!("{failure} ({step})"))
+}
+
 /// Hands leadership over and says who leads then.
 pub(crate) async fn transfer(global: &Global, args: &TransferArgs) -> Result<u8, Failure> {
     let TransferArgs { to, why: Why { reason, by } } = args;
     let to = to.map(NodeId);
-    let done = operator(global, by)?.transfer(to, reason).await.map_err(|e| connect::failure(&e))?;
+    let done = operator(global, by)?.transfer(to, reason).await.map_err(|e| no_transfer(&e))?;
     let leader = done.leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"));
     let mut out = Output::new(global.json);
     out.line(

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use palisade_shard::{Actions, peer_codec};
 use palisade_types::{ConnId, NodeId, ShardId, Time};
-use palisade_wire::Frame;
+use palisade_wire::{Frame, VERSION_STANDBYS};
 
 use super::Cluster;
 use crate::group::Group;
@@ -47,6 +47,16 @@ impl Cluster {
             self.send(node, sockets, |_, out| peer_codec::encode_report(shard, &report, out));
         }
         sockets.flush();
+    }
+
+    /// Tells the peers that understand it what this node's wall clock shows.
+    pub(crate) fn tell_date(&mut self, shard: ShardId, today: i64, sockets: &mut Sockets) {
+        for node in self.peers.linked() {
+            let link = self.peers.conn(node).and_then(|id| sockets.get(id));
+            if link.is_some_and(|conn| conn.version >= VERSION_STANDBYS) {
+                self.send(node, sockets, |_, out| peer_codec::encode_date(shard, today, out));
+            }
+        }
     }
 
     fn send(&mut self, node: NodeId, sockets: &mut Sockets, encode: impl FnOnce(u16, &mut Vec<u8>)) {

@@ -29,6 +29,11 @@ impl Group {
         metrics.operator_acts.set(counters.operator_acts);
         metrics.hand_overs.set(counters.hand_overs);
         metrics.hand_overs_given_up.set(counters.hand_overs_given_up);
+        metrics
+            .unfit_hand_overs
+            .iter()
+            .zip(counters.unfit_hand_overs)
+            .for_each(|(metric, count)| metric.set(count));
         let watches = shard.watch_counters();
         metrics.watches.set(watches.watches);
         metrics.watch_deliveries.set(watches.deliveries);

@@ -34,7 +34,11 @@ impl Group {
             Note::Serving { term, sessions } => {
                 tracing::info!(%node, %term, sessions, "serving as the leader")
             }
-            Note::HandingOver { to } => {
+            Note::HandingOver { to, why: Some(why) } => {
+                let (to, reason) = (to.map(|node| node.0), why.word());
+                tracing::warn!(%node, ?to, reason, "handing the leadership over, because {}", why.text());
+            }
+            Note::HandingOver { to, why: None } => {
                 tracing::info!(%node, to = ?to.map(|node| node.0), "handing the leadership over");
             }
             Note::DiskFull => {

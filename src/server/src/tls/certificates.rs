@@ -1,5 +1,6 @@
 //! One set of a node's certificates, and what a handshake under it has proved.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +23,8 @@ pub(crate) struct Certificates {
     peer_authorities: Option<Authorities>,
     pub(crate) server: Arc<ServerConfig>,
     pub(super) member: Arc<ClientConfig>,
+    /// The dates at which the identity is valid.
+    pub(crate) validity: RangeInclusive<i64>,
 }
 
 impl Certificates {
@@ -36,7 +39,8 @@ impl Certificates {
         // A missing certificate is refused at the hello, where the node can say what to do, and a token may stand in.
         let server = Arc::new(server_config(&identity, ClientCertificates::Optional(&authorities)));
         let member = Arc::new(member_config(&authorities, &identity));
-        Ok(Certificates { identity, authorities, peer_authorities, server, member })
+        let validity = validity(&identity, &authorities);
+        Ok(Certificates { identity, authorities, peer_authorities, server, member, validity })
     }
 
     pub(super) fn log_warnings(&self) {
@@ -71,6 +75,17 @@ impl Certificates {
             at,
         }
     }
+}
+
+/// The dates of a certificate, narrowed by those of its chain. A link that verification can do without, such as an old
+/// cross-signature, does not count.
+fn validity(identity: &Identity, authorities: &Authorities) -> RangeInclusive<i64> {
+    let (own, chain) = (identity.certificate(), identity.chain());
+    let fails = |at| authorities.verify_client(chain, at).is_err();
+    let starts = chain.iter().map(Certificate::not_before).filter(|from| *from > own.not_before());
+    let from = starts.filter(|from| fails((from - 1).min(own.not_after()))).fold(own.not_before(), i64::max);
+    let ends = chain.iter().map(Certificate::not_after).filter(|until| *until < own.not_after());
+    from..=ends.filter(|until| fails((until + 1).max(from))).fold(own.not_after(), i64::min)
 }
 
 /// The certificate of the other side of a connection.

@@ -1,5 +1,6 @@
 //! Decides who a client is, and whether it may connect. Both ports ask the same guard.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use palisade_datadir::config::{ConfigError, Security, TlsMode};
 use palisade_os::clock;
-use palisade_tls::rustls::CommonState;
+use palisade_tls::rustls::{self, CertificateError, CommonState};
 use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, unix_now};
 use palisade_types::access::{Document, Need};
 use palisade_types::reply::TlsStatus;
@@ -59,6 +60,8 @@ pub(crate) struct Guard {
     pub(super) proofs: Mutex<Vec<(Weak<Proof>, Arc<Certificates>)>>,
     /// How often a token or an authority was taken out. Each core compares it before it reads from a client.
     pub(super) withdrawals: AtomicU64,
+    /// The nearest date at which the certificate is valid that was last refused for its dates.
+    outdated: Mutex<Option<i64>>,
     lines: Mutex<Lines>,
     /// Says who may see the status of this node.
     document: Mutex<Option<Arc<Document>>>,
@@ -244,6 +247,22 @@ impl Guard {
         let Some(skipped) = lock(&self.lines).take(clock::now()) else { return };
         let (from, not_logged) = (caller.address().map(Name::as_str), (skipped > 0).then_some(skipped));
         tracing::warn!(from, why = refusal.to_string(), not_logged, "a request is refused");
+    }
+
+    /// A handshake has failed. If that was for the dates of the other side's certificate, this node's clock may be wrong.
+    pub(super) fn note_failure(&self, error: &io::Error) {
+        use CertificateError::{ExpiredContext, NotValidYetContext};
+        if let Some(rustls::Error::InvalidCertificate(
+            ExpiredContext { not_after: date, .. } | NotValidYetContext { not_before: date, .. },
+        )) = error.get_ref().and_then(|inner| inner.downcast_ref())
+        {
+            *lock(&self.outdated) = date.as_secs().try_into().ok();
+        }
+    }
+
+    /// See [`palisade_shard::Fact::Outdated`]. It says so once.
+    pub(crate) fn take_outdated(&self) -> Option<i64> {
+        lock(&self.outdated).take()
     }
 
     pub(crate) fn set_document(&self, document: Option<Arc<Document>>) {

@@ -111,6 +111,7 @@ impl Handshake {
         let Some(explained) = explain_io(&error, side) else {
             return Some(Err(format!("the connection ended in the TLS handshake: {error}").into()));
         };
+        guard.note_failure(&error);
         let is_told = flush(&self.conn.stream, &mut self.unsent).is_ok();
         if side == Side::Server {
             guard.refused(&self.conn.remote, &explained.text);

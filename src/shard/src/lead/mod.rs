@@ -23,6 +23,7 @@ mod screen;
 mod session_clocks;
 mod socket_drains;
 mod stages;
+mod succession;
 mod tokens;
 mod transfer;
 mod upkeep;
@@ -47,6 +48,7 @@ use self::roll_call::Roll;
 use self::session_clocks::Clocks;
 use self::socket_drains::Drains;
 use self::stages::Stages;
+use self::succession::Succession;
 use self::tokens::Tokens;
 use self::transfer::HandOver;
 use self::wait_timers::Waits;
@@ -87,6 +89,7 @@ pub(crate) struct Lead {
     ends: Ends,
     waits: Waits,
     handover: HandOver,
+    pub(crate) succession: Succession,
     /// Operators that wait for members to change.
     orders: Vec<Ordered>,
     /// A sweep is on its way through the log.
@@ -126,6 +129,7 @@ impl Lead {
             ends: Ends::default(),
             waits: Waits::default(),
             handover: HandOver::default(),
+            succession: Succession::default(),
             orders: Vec::new(),
             sweeping: false,
             raising: false,

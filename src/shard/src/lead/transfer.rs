@@ -1,4 +1,4 @@
-//! Handing leadership over, for an operator or because this node is about to stop.
+//! Handing leadership over, for an operator, because this node is about to stop, or because it is unfit (`succession`).
 //!
 //! What is in the open block is proposed first, and everybody who waits for the log has its answer
 //! before the successor is invited: raft sees to that. What arrives meanwhile gathers in the open
@@ -19,6 +19,7 @@ use crate::action::{Actions, Note};
 use crate::lead::Lead;
 use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
+use crate::replica::fitness::Unfit;
 
 /// A hand-over, as far as the shard has to do with it.
 #[derive(Debug, Default)]
@@ -39,6 +40,7 @@ impl Lead {
         replica: &mut Replica,
         now: Time,
         to: Option<NodeId>,
+        why: Option<Unfit>,
         out: &mut Actions,
     ) -> Result<(), TransferError> {
         // While another hand-over is under way the block waits for what comes of that.
@@ -48,7 +50,7 @@ impl Lead {
         replica.raft.transfer(now, to)?;
         self.handover.under_way = true;
         replica.counters.hand_overs += 1;
-        out.notes.push(Note::HandingOver { to });
+        out.notes.push(Note::HandingOver { to, why });
         Ok(())
     }
 
@@ -87,7 +89,7 @@ impl Lead {
             out.replies.push((conn, id, done));
             return;
         }
-        match self.begin_hand_over(replica, now, to, out) {
+        match self.begin_hand_over(replica, now, to, None, out) {
             Ok(()) | Err(TransferError::UnderWay) => self.handover.waiting.push((conn, id)),
             Err(_) => {
                 let refusal = Refusal::NotHandedOver { leader: replica.config.node };
@@ -102,7 +104,7 @@ impl Lead {
             // It is no member any more.
             self.handover.under_way = true;
             replica.counters.hand_overs += 1;
-            out.notes.push(Note::HandingOver { to: None });
+            out.notes.push(Note::HandingOver { to: None, why: None });
         }
         if !self.handover.under_way {
             return;

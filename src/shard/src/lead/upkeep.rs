@@ -75,24 +75,14 @@ impl Lead {
     }
 
     /// Helps nodes whose disks are full. `awaits_block`: a snapshot of this node waits for a block.
-    pub(crate) fn make_room(
-        &mut self,
-        replica: &mut Replica,
-        now: Time,
-        awaits_block: bool,
-        out: &mut Actions,
-    ) {
+    pub(crate) fn make_room(&mut self, replica: &mut Replica, now: Time, awaits_block: bool) {
         if !self.serving {
             return;
         }
-        let remedy = replica.take_remedy(now, self.is_handing_over());
-        if (awaits_block || remedy.empty_block) && !self.sweeping {
+        let helps_voter = replica.take_block_for_room(now);
+        if (awaits_block || helps_voter) && !self.sweeping {
             self.sweeping = true;
             self.push(replica, CommandRef::Sweep { releases: 0 }, Origin::Sweep);
-        }
-        if let Some(to) = remedy.hand_over_to {
-            // This node leads, is not handing over, and knows that voter: nothing can refuse it.
-            let _ = self.begin_hand_over(replica, now, Some(to), out);
         }
     }
 }

@@ -40,15 +40,6 @@ pub(crate) struct Space {
     blocks: u32,
 }
 
-/// What a leader can do about full disks.
-#[derive(Debug, Default)]
-pub(crate) struct Remedy {
-    /// Propose a block that changes nothing, so that a full voter can take a snapshot behind it.
-    pub(crate) empty_block: bool,
-    /// Hand the leadership to this voter, which has room.
-    pub(crate) hand_over_to: Option<NodeId>,
-}
-
 impl Replica {
     /// Looks how much room there is, once a turn.
     pub(crate) fn look_for_room(&mut self, now: Time, out: &mut Actions) {
@@ -65,19 +56,15 @@ impl Replica {
         self.space.short_at = short_at;
     }
 
-    /// What a leader should do now about full disks. Each remedy is named again only after a while.
-    pub(crate) fn take_remedy(&mut self, now: Time, is_handing_over: bool) -> Remedy {
-        if now < self.space.again_at {
-            return Remedy::default();
-        }
-        let empty_block = self.space.short_at.is_some() && self.space.blocks < BLOCKS;
-        let should_leave = self.space.is_full && !is_handing_over;
-        let hand_over_to = should_leave.then(|| self.raft.voter_with_room()).flatten();
-        self.space.blocks += u32::from(empty_block);
-        if empty_block || hand_over_to.is_some() {
+    /// Whether a leader should now propose a block that changes nothing, so that a full voter can take a snapshot behind it.
+    pub(crate) fn take_block_for_room(&mut self, now: Time) -> bool {
+        let is_due =
+            now >= self.space.again_at && self.space.short_at.is_some() && self.space.blocks < BLOCKS;
+        if is_due {
+            self.space.blocks += 1;
             self.space.again_at = now + AGAIN_AFTER;
         }
-        Remedy { empty_block, hand_over_to }
+        is_due
     }
 
     /// Whether the log has reached its limit, so that what needs room is refused.

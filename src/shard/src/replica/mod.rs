@@ -7,6 +7,8 @@ pub(crate) mod agreement;
 pub(crate) mod budget;
 mod cluster_clock;
 pub(crate) mod disk_full;
+pub(crate) mod fitness;
+mod hold_off;
 pub(crate) mod lag;
 mod leaderships;
 pub(crate) mod members;
@@ -25,6 +27,8 @@ use self::agreement::Agreement;
 use self::budget::Budget;
 use self::cluster_clock::ClusterClock;
 use self::disk_full::Space;
+use self::fitness::{Fitness, Unfit};
+use self::hold_off::HoldOff;
 use self::lag::Lag;
 use self::leaderships::Leaderships;
 use self::pace::{Bounds, Pace};
@@ -50,6 +54,7 @@ pub(crate) struct Replica {
     pub(crate) leaderships: Leaderships,
     pub(crate) snapshots: Snapshots,
     pub(crate) space: Space,
+    pub(crate) fitness: Fitness,
     pub(crate) versions: Versions,
     pub(crate) agreement: Agreement,
     pub(crate) clients: Clients,
@@ -68,6 +73,8 @@ pub(crate) struct Replica {
     pub(crate) last_drain: DrainId,
     /// The node that was invited to lead. Clients are sent there until a leader is known.
     pub(crate) successor: Option<NodeId>,
+    /// For each reason to hand over.
+    pub(crate) hold_offs: [HoldOff; Unfit::ALL.len()],
     /// Remembers how fast this node's disk is.
     pub(crate) pace: Pace,
     /// Keys that ended sessions may release. An election does not refill it.
@@ -114,6 +121,7 @@ impl Replica {
             leaderships: Leaderships::default(),
             snapshots: Snapshots::default(),
             space: Space::default(),
+            fitness: Fitness::default(),
             versions: Versions::default(),
             agreement: Agreement::default(),
             clients: Clients::new(config.hash_seed),
@@ -125,6 +133,7 @@ impl Replica {
             seen: now,
             last_drain: DrainId::default(),
             successor: None,
+            hold_offs: Default::default(),
             pace: Pace::new(bounds, now),
             release_budget: Budget::new(config.releases_per_second, now),
             expiry_budget: Budget::new(EXPIRIES_PER_SECOND, now),

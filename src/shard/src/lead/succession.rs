@@ -1,0 +1,90 @@
+//! A leader that clients cannot use hands over by itself, if another voter would do better.
+//!
+//! Most reasons are the node's own (`replica/fitness`). One needs the cluster: followers count the clients that say that
+//! they do not reach the leader, and the leader compares them with those that it hears. Both counts begin with the
+//! first such word and grow as clients renew, so idle clients weigh the same on both sides.
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use palisade_types::{ConnId, Time};
+
+use crate::action::Actions;
+use crate::lead::Lead;
+use crate::replica::Replica;
+use crate::replica::fitness::Unfit;
+
+/// One client alone never moves the leadership.
+const STRANDED_MIN: u32 = 2;
+/// For so long a reason must have held. By then the followers have said whether it holds for them too.
+const GRACE: Duration = Duration::from_secs(1);
+/// A client was heard lately if that was no longer ago. With the default TTL it renews so often.
+const LATELY: Duration = Duration::from_secs(10);
+/// How often a leader looks for a reason to go.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Default)]
+pub(crate) struct Succession {
+    next_look: Time,
+    /// When each connection last used this node. It is kept only while some client is stranded.
+    heard: Option<BTreeMap<ConnId, Time>>,
+    /// Since when enough clients are stranded.
+    stranded_since: Option<Time>,
+    /// Since when this node is unfit.
+    unfit_since: Option<Time>,
+}
+
+/// Notes whether something holds now. Returns whether it has for [`GRACE`].
+fn lasts(since: &mut Option<Time>, now: Time, holds: bool) -> bool {
+    *since = holds.then(|| since.unwrap_or(now));
+    since.is_some_and(|since| now >= since + GRACE)
+}
+
+impl Succession {
+    /// A client's request has arrived.
+    #[inline]
+    pub(crate) fn hear(&mut self, now: Time, conn: ConnId) {
+        if let Some(heard) = &mut self.heard {
+            heard.insert(conn, now);
+        }
+    }
+
+    /// Whether more clients miss this leader than use it.
+    fn is_unreached(&mut self, now: Time, stranded: u32) -> bool {
+        let are_enough = lasts(&mut self.stranded_since, now, stranded >= STRANDED_MIN);
+        if stranded == 0 {
+            self.heard = None;
+            return false;
+        }
+        let heard = self.heard.get_or_insert_default();
+        heard.retain(|_, at| now < *at + LATELY);
+        are_enough && stranded as usize > heard.len()
+    }
+}
+
+impl Lead {
+    /// Begins a hand-over if there is a reason, a successor, and no hold-off.
+    pub(crate) fn leave_if_unfit(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        if !self.serving || now < self.succession.next_look || self.is_handing_over() {
+            return;
+        }
+        self.succession.next_look = now + LOOK_EVERY;
+        let is_unfit = lasts(&mut self.succession.unfit_since, now, replica.fitness.unfit.is_some());
+        let reasons = [
+            replica.wal.is_out_of_space().then_some(Unfit::DiskFull),
+            replica.fitness.unfit.filter(|_| is_unfit),
+            self.succession.is_unreached(now, replica.raft.stranded()).then_some(Unfit::Unreached),
+        ];
+        let is_due = |why: &Unfit| replica.hold_offs[*why as usize].is_over(now);
+        let Some(why) = reasons.into_iter().flatten().find(is_due) else { return };
+        let to = match why {
+            // Even a voter that is not fit serves more clients than a leader without room.
+            Unfit::DiskFull => replica.raft.voter_with_room(),
+            _ => replica.raft.successor(),
+        };
+        if to.is_some() && self.begin_hand_over(replica, now, to, Some(why), out).is_ok() {
+            replica.hold_offs[why as usize].begin(now);
+            replica.counters.unfit_hand_overs[why as usize] += 1;
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Whether clients could use this node as their leader. The driver reports [`Fact`]s, and every node judges itself, so
+//! that a leader knows who would do better (`lead/succession.rs`).
+
+mod dates;
+mod starvation;
+mod stranded;
+
+use core::ops::RangeInclusive;
+use core::time::Duration;
+
+use palisade_raft::Standing;
+use palisade_types::health::{Reason, Trouble};
+use palisade_types::{ConnId, NodeId, Time};
+
+use self::dates::Dates;
+use self::starvation::Starvation;
+use self::stranded::Stranded;
+use crate::replica::Replica;
+
+/// How often a node judges itself, at most. Heartbeats bring the turns for that.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// What only the driver can see. Dates are seconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fact {
+    /// Of a node with TLS, again and again.
+    Dates {
+        /// What its wall clock shows.
+        today: i64,
+        /// When its certificate is valid, with the chain that it needs.
+        certificate: RangeInclusive<i64>,
+    },
+    /// What the wall clock of another member shows.
+    PeerDate { from: NodeId, today: i64 },
+    /// A client's certificate was refused as expired, or as not valid yet.
+    Outdated {
+        /// The nearest date at which it is valid.
+        valid_at: i64,
+    },
+    /// The loop that runs the shard has just come round late.
+    HeldUp {
+        /// By so much.
+        lasted: Duration,
+        /// All the CPU time that the process has had since its start.
+        cpu: Duration,
+    },
+}
+
+/// Why another node should lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unfit {
+    /// Its disk is full.
+    DiskFull,
+    /// Its certificate has expired, or is not valid yet.
+    Certificate,
+    /// Its certificate is about to expire.
+    CertificateEnds,
+    /// Its wall clock is wrong, so that it refuses good certificates.
+    Clock,
+    /// It gets next to no CPU.
+    Starved,
+    /// Most clients reach only its followers.
+    Unreached,
+}
+
+impl Unfit {
+    /// All of them, each at the place of its number.
+    pub const ALL: [Unfit; 6] = [
+        Unfit::DiskFull,
+        Unfit::Certificate,
+        Unfit::CertificateEnds,
+        Unfit::Clock,
+        Unfit::Starved,
+        Unfit::Unreached,
+    ];
+
+    /// Its name in the metrics and in the log.
+    pub fn word(self) -> &'static str {
+        match self {
+            Unfit::DiskFull => "disk_full",
+            Unfit::Certificate => "certificate",
+            Unfit::CertificateEnds => "certificate_ends",
+            Unfit::Clock => "clock",
+            Unfit::Starved => "starved",
+            Unfit::Unreached => "unreached",
+        }
+    }
+
+    /// The cause and the next step.
+    pub fn text(self) -> &'static str {
+        match self {
+            Unfit::DiskFull => "this node's disk is full: make room there",
+            Unfit::Certificate => {
+                "this node's certificate has expired, or is not valid yet: replace it in its file"
+            }
+            Unfit::CertificateEnds => "this node's certificate is about to expire: replace it in its file",
+            Unfit::Clock => {
+                "this node's wall clock differs from the others' so much that it refuses good certificates: set it right"
+            }
+            Unfit::Starved => {
+                "this node gets next to no CPU: look at its quota, and at what else runs on its host"
+            }
+            Unfit::Unreached => {
+                "more clients fail to reach this node than it hears from: look at its address, its certificate and the \
+                 network between them"
+            }
+        }
+    }
+
+    /// What the verdict of the node says of it, unless that finds it out by itself or clients are still served.
+    pub fn trouble(self) -> Option<Trouble> {
+        let reason = match self {
+            Unfit::Certificate => Reason::Certificate,
+            Unfit::Clock => Reason::Clock,
+            Unfit::Starved => Reason::Starved,
+            Unfit::DiskFull | Unfit::CertificateEnds | Unfit::Unreached => return None,
+        };
+        Some(reason.because(self.text()))
+    }
+}
+
+/// What a node knows of itself.
+#[derive(Debug, Default)]
+pub(crate) struct Fitness {
+    dates: Dates,
+    starvation: Starvation,
+    stranded: Stranded,
+    /// As of the last look.
+    pub(crate) unfit: Option<Unfit>,
+    next_look: Time,
+}
+
+impl Fitness {
+    pub(crate) fn on_closed(&mut self, conn: ConnId) {
+        self.stranded.forget(conn);
+    }
+}
+
+impl Replica {
+    pub(crate) fn take_fact(&mut self, now: Time, fact: Fact) {
+        let Fitness { dates, starvation, .. } = &mut self.fitness;
+        match fact {
+            Fact::Dates { today, certificate } => dates.own(today, certificate),
+            Fact::PeerDate { from, today } => dates.of_peer(now, from, today),
+            Fact::Outdated { valid_at } => dates.refused(valid_at),
+            Fact::HeldUp { lasted, cpu } => starvation.held_up(now, lasted, cpu),
+        }
+    }
+
+    /// A client says that it does not reach this leader. Under an access document only a client with a name counts.
+    pub(crate) fn note_unreached(&mut self, now: Time, conn: ConnId, leader: NodeId, client: u64) {
+        let is_known = self.machine.access().is_none() || !self.clients.caller(conn).is_anonymous();
+        if is_known && !self.raft.leads() && self.raft.leader() == Some(leader) {
+            self.fitness.stranded.add(now, self.raft.term(), conn, client);
+        }
+    }
+
+    /// Judges this node if that is due, and tells Raft.
+    pub(crate) fn look_at_fitness(&mut self, now: Time) {
+        let Fitness { dates, starvation, stranded, unfit, next_look } = &mut self.fitness;
+        if now < *next_look {
+            return;
+        }
+        *next_look = now + LOOK_EVERY;
+        let is_starved = starvation.judge(now, self.raft.leads());
+        *unfit = dates.judge(now, self.raft.membership()).or(is_starved.then_some(Unfit::Starved));
+        let standing = Standing {
+            is_fit: unfit.is_none() && starvation.has_cpu_to_lead(now),
+            stranded: stranded.count(now, self.raft.term()).try_into().unwrap_or(u16::MAX),
+        };
+        self.raft.set_standing(standing);
+    }
+}

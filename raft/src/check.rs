@@ -39,18 +39,18 @@ impl Raft {
                 assert!(hasty || f.claimed <= f.verified.min(durable), "claims are proved and durable");
                 assert!(self.leader != Some(self.config.id), "nobody follows itself");
             }
-            State::PreCandidate(_) => {
-                assert!(self.leader.is_none(), "who stands knows no leader");
-                assert!(self.follower_reads.is_empty(), "who stands has nobody to ask");
-            }
             State::Candidate(c) => {
                 assert!(self.leader.is_none(), "who stands knows no leader");
                 assert_eq!(self.vote, Some(self.config.id), "a candidate votes for itself");
-                assert!(c.answers.keys().all(|&v| self.membership.contains(v)), "only voters answer");
+                assert!(c.ballot.answers.keys().all(|&v| self.membership.contains(v)), "only voters answer");
             }
             State::Leader(lead) => {
                 assert_eq!(self.leader, Some(self.config.id), "a leader knows that it leads");
                 assert_eq!(self.vote, Some(self.config.id), "a leader voted for itself");
+                assert!(
+                    self.pre_vote.is_none() && !self.vigil.suspects(),
+                    "a leader has its election behind it"
+                );
                 assert_eq!(last.term, self.term, "a leader's log ends in its term");
                 assert!(lead.peers.keys().copied().eq(self.others()), "all other members are led");
                 self.check_transfer(last.index, last.term);

@@ -54,7 +54,7 @@ impl Raft {
 
     /// How long the oldest unfinished persist has taken, as of the latest time handed in.
     pub fn disk_wait(&self) -> Duration {
-        self.ledger.oldest_flight().map_or(Duration::ZERO, |at| self.now.since(at))
+        self.ledger.oldest_flight().map_or(Duration::ZERO, |(at, _)| self.now.since(at))
     }
 
     /// Whether the disk has been busy with one persist for [`crate::Config::disk_stall`].

@@ -20,8 +20,10 @@ pub struct Config {
     pub voters: Vec<NodeId>,
     /// How often a leader makes itself heard. Default 100 ms.
     pub heartbeat: Duration,
-    /// The shortest silence after which a follower stands. It is also how long a node that heard
-    /// from a leader refuses votes to others. Default 1 s.
+    /// The silence after which a follower suspects its leader: it stands if a quorum does so too. Default 400 ms.
+    pub suspect_after: Duration,
+    /// The shortest silence after which a follower gives its leader up and stands. It is also how long a node that
+    /// heard from a leader refuses votes to others, unless it suspects that leader. Default 1 s.
     pub election_min: Duration,
     /// The longest silence after which a follower stands; the time is drawn anew each time. A
     /// leader that has not heard from a quorum for so long steps down. Default 2 s.
@@ -37,13 +39,16 @@ pub struct Config {
     /// Leaders may answer reads by lease, and nodes that start keep to what that takes. Must be equal on
     /// all nodes, as [`Config::election_min`] must be. Default false.
     pub leases: bool,
+    /// For how long a leader that wants a lease asks its followers to elect nobody else; `election_min` if that is
+    /// less. A failover takes as long then. Default 200 ms.
+    pub promise: Duration,
     /// Behind the newest snapshot, up to so many bytes of blocks stay in memory for followers that
     /// are a little behind. Default 16 MiB.
     pub log_keep_bytes: u64,
     /// The most chunks of a snapshot under way to a follower. Default 8.
     pub snapshot_window: u32,
-    /// A leader whose disk has not finished a persist for so long steps down, and a node in that
-    /// state does not stand. Default 2 s.
+    /// A node whose disk has not finished a persist for so long does not stand. If it leads, it resigns when the others
+    /// do better. Default 2 s.
     pub disk_stall: Duration,
     /// Bugs switched on by the simulator.
     pub mutants: Mutants,
@@ -62,7 +67,9 @@ pub enum ConfigError {
     #[error("{0} voters are more than {VOTERS_MAX}")]
     TooManyVoters(usize),
     /// The times do not fit together.
-    #[error("0 < heartbeat, 2 heartbeats <= election_min <= election_max, and 0 < disk_stall must hold")]
+    #[error(
+        "0 < heartbeat < suspect_after, 2 heartbeats <= election_min <= election_max, and 0 < disk_stall must hold"
+    )]
     Times,
     /// A limit is zero.
     #[error("{0} must not be zero")]
@@ -84,6 +91,7 @@ impl Config {
             shard,
             voters,
             heartbeat: Duration::from_millis(100),
+            suspect_after: Duration::from_millis(400),
             election_min: Duration::from_secs(1),
             election_max: Duration::from_secs(2),
             inflight_messages_max: 64,
@@ -91,11 +99,19 @@ impl Config {
             append_bytes_max: 512 << 10,
             committed_blocks_max: 4,
             leases: false,
+            promise: Duration::from_millis(200),
             log_keep_bytes: 16 << 20,
             snapshot_window: 8,
             disk_stall: Duration::from_secs(2),
             mutants: Mutants::NONE,
         }
+    }
+
+    /// Sets these times, and derives [`Config::suspect_after`] and [`Config::promise`] from them.
+    pub fn set_times(&mut self, heartbeat: Duration, election_min: Duration, election_max: Duration) {
+        (self.heartbeat, self.election_min, self.election_max) = (heartbeat, election_min, election_max);
+        self.suspect_after = (election_min * 2 / 5).max(heartbeat * 3).min(election_min);
+        self.promise = heartbeat * 2;
     }
 
     /// Checks that the parts fit together.
@@ -120,6 +136,7 @@ impl Config {
         let times_fit = !self.heartbeat.is_zero()
             && self.heartbeat.saturating_mul(2) <= self.election_min
             && self.election_min <= self.election_max
+            && self.heartbeat < self.suspect_after
             && !self.disk_stall.is_zero();
         if !times_fit {
             return Err(ConfigError::Times);

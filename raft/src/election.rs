@@ -1,161 +1,186 @@
 //! Elections: pre-vote, vote, and who refuses them (Raft paper, sections 5.2 and 5.4.1; thesis,
 //! sections 4.2.3 and 9.6).
+//!
+//! An election ends however slow the disks are, because no timeout runs against a disk. A node that is writing its term
+//! or vote neither stands nor grants a pre-vote, and its timeout begins when it has finished. A candidate whose timeout
+//! ends stays one while it asks for pre-votes, so votes count until a quorum is ready for the next term.
+//!
+//! A candidate asks for votes only when its own is durable. Asking sooner would save time, but after a crash it could
+//! stand in the same term with a shorter log, and count a vote that was given to the longer one.
 
 use alloc::collections::BTreeMap;
-
 use core::time::Duration;
-use palisade_types::time::nanos;
-use palisade_types::{LogIndex, Mutant, NodeId, Term};
+
+use palisade_types::{LogIndex, Mutant, NodeId, Term, Time};
 
 use crate::follower::Following;
-use crate::membership::Tally;
+use crate::membership::{Membership, Tally};
 use crate::message::{Message, PreVote, PreVoteReply, Vote, VoteReply};
-use crate::node::{Candidacy, Raft, State};
+use crate::node::{Raft, State};
+
+/// A node that suspects its leader first asks again after this part of a heartbeat: the others may only be a moment
+/// later to notice.
+const HURRY: u32 = 100;
+
+/// A vote or a pre-vote: who has answered what, and when to ask those again who have not said yes.
+#[derive(Debug)]
+pub(crate) struct Ballot {
+    pub(crate) answers: BTreeMap<NodeId, bool>,
+    pub(crate) began: Time,
+    resend_at: Time,
+}
+
+impl Ballot {
+    fn new(now: Time, pause: Duration) -> Ballot {
+        Ballot { answers: BTreeMap::new(), began: now, resend_at: now + pause }
+    }
+
+    /// Whether to ask again. The pauses double, up to a heartbeat.
+    fn take_due(&mut self, now: Time, heartbeat: Duration) -> bool {
+        let is_due = now >= self.resend_at;
+        if is_due {
+            self.resend_at = now + now.since(self.began).min(heartbeat);
+        }
+        is_due
+    }
+
+    fn count(&mut self, membership: &Membership, from: NodeId, granted: bool) -> Tally {
+        if membership.contains(from) {
+            // A yes is not taken back by a late no.
+            *self.answers.entry(from).or_insert(granted) |= granted;
+        }
+        membership.tally(|voter| self.answers.get(&voter).copied())
+    }
+}
+
+/// What a candidate keeps.
+#[derive(Debug)]
+pub(crate) struct Candidacy {
+    pub(crate) ballot: Ballot,
+    /// The leader of the term before asked this node to stand.
+    invited: Option<NodeId>,
+}
 
 impl Raft {
+    pub(crate) fn election_deadline(&self) -> Time {
+        let votes = if let State::Candidate(c) = &self.state { c.ballot.resend_at } else { Time::FAR };
+        let pre_votes = self.pre_vote.as_ref().map_or(Time::FAR, |ballot| ballot.resend_at);
+        self.election_at.min(votes).min(pre_votes).min(self.silence_deadline()).min(self.turn_at())
+    }
+
     pub(crate) fn tick_election(&mut self) {
+        let (now, heartbeat) = (self.now, self.config.heartbeat);
         self.tick_doubt();
-        if self.now >= self.election_at {
-            if !self.disk_is_stalled() && self.may_stand() && self.may_be_voter() {
-                self.start_pre_vote();
-                return;
-            }
-            // It could not make its own vote durable, may have lost something, or does not vote; others should win.
+        self.tick_silence();
+        if now >= self.election_at {
             self.draw_election_at();
+            if self.is_able_to_stand() && now >= self.free_at() {
+                self.leader = None;
+                self.follower_reads.clear();
+                self.vigil.end_suspicion();
+                self.start_pre_vote(heartbeat);
+            }
         }
-        let now = self.now;
-        let resend_at = now + self.config.heartbeat;
-        match &mut self.state {
-            State::PreCandidate(c) | State::Candidate(c) if now >= c.resend_at => c.resend_at = resend_at,
-            _ => return,
+        if now >= self.turn_at() {
+            self.start_pre_vote(heartbeat / HURRY);
         }
-        self.ask_for_votes();
+        if self.pre_vote.as_mut().is_some_and(|ballot| ballot.take_due(now, heartbeat)) {
+            self.ask_for_pre_votes();
+        }
+        if let State::Candidate(c) = &mut self.state
+            && c.ballot.take_due(now, heartbeat)
+        {
+            self.ask_for_votes();
+        }
     }
 
-    /// Makes this follower the one that stands first if its leader is silent, though not before others may vote for
-    /// it. Where the clients of a dead leader have gathered, they are spared the way to another node. Until then it
-    /// refuses others, unless their logs are newer: that costs a few hundredths of an election.
-    pub fn stand_first(&mut self) {
-        let (State::Follower(_), Some(heard)) = (&self.state, self.heard_at) else { return };
-        let spread = nanos(self.config.election_max) - nanos(self.config.election_min);
-        // The others have heard that leader at nearly the same time, and refuse until `election_min` is over for them.
-        let late = self.rng.between(spread / 32, spread / 12);
-        let at = heard + self.config.election_min + Duration::from_nanos(late);
-        self.election_at = self.election_at.min(at);
-        self.stands_first = true;
+    /// Not if it could not make its own vote durable, may have lost something, or does not vote: others should win.
+    pub(crate) fn is_able_to_stand(&self) -> bool {
+        !self.is_writing_vote() && !self.disk_is_stalled() && self.may_stand() && self.may_be_voter()
     }
 
-    /// Whether this node is about to stand, and can win against that log.
-    fn is_ahead_of(&self, last_term: Term, last_index: LogIndex) -> bool {
-        let own = self.log.last();
-        self.stands_first && self.now < self.election_at && (last_term, last_index) <= (own.term, own.index)
+    /// Whether term or vote have yet to become durable.
+    pub(crate) fn is_writing_vote(&self) -> bool {
+        !self.ledger.is_hard_durable(self.ledger.hard())
     }
 
     /// Asks whether an election could be won, without disturbing anyone's term.
-    fn start_pre_vote(&mut self) {
-        self.draw_election_at();
-        self.leader = None;
-        self.follower_reads.clear();
-        self.state = State::PreCandidate(self.candidacy());
-        self.note_answer(self.config.id, true);
-        self.ask_for_votes();
-        self.close_pre_vote();
+    fn start_pre_vote(&mut self, pause: Duration) {
+        self.pre_vote = Some(Ballot::new(self.now, pause.max(Duration::from_nanos(1))));
+        self.ask_for_pre_votes();
+        self.count_pre_vote(self.config.id, true);
     }
 
     /// Stands, invited by the leader of the term before or not. The own vote counts when it is durable, like any other.
     pub(crate) fn start_vote(&mut self, invited: Option<NodeId>) {
         self.draw_election_at();
         self.set_term(self.term.next(), Some(self.config.id));
-        self.state = State::Candidate(Candidacy { invited, ..self.candidacy() });
+        self.state =
+            State::Candidate(Candidacy { ballot: Ballot::new(self.now, self.config.heartbeat), invited });
         self.ask_for_votes();
         self.count_own_vote();
     }
 
-    fn candidacy(&self) -> Candidacy {
-        let resend_at = self.now + self.config.heartbeat;
-        Candidacy { answers: BTreeMap::new(), resend_at, invited: None }
-    }
-
-    /// Asks all who have not said yes: questions and answers get lost, and a no to a pre-vote may
-    /// only mean that the old leader was heard a moment ago.
-    fn ask_for_votes(&mut self) {
+    /// Asks all who have not said yes: questions and answers get lost, and a no may only mean that the old leader was
+    /// heard a moment ago.
+    fn ask_for_pre_votes(&mut self) {
+        let Some(ballot) = &self.pre_vote else { return };
         let last = self.log.last();
-        let (candidacy, message) = match &self.state {
-            State::PreCandidate(c) => {
-                let term = self.term.next();
-                (c, Message::PreVote(PreVote { term, last_term: last.term, last_index: last.index }))
+        let question = PreVote { term: self.term.next(), last_term: last.term, last_index: last.index };
+        for voter in self.membership.voters() {
+            if voter != self.config.id && ballot.answers.get(&voter) != Some(&true) {
+                self.outbox.send_when_term_durable(&self.ledger, voter, Message::PreVote(question));
             }
-            State::Candidate(c) => {
-                let (term, invited) = (self.term, c.invited.is_some());
-                (c, Message::Vote(Vote { term, last_term: last.term, last_index: last.index, invited }))
-            }
-            State::Follower(_) | State::Leader(_) => return,
-        };
+        }
+    }
+
+    fn ask_for_votes(&mut self) {
+        let State::Candidate(Candidacy { ballot, invited }) = &self.state else { return };
+        let (term, last) = (self.term, self.log.last());
+        let question =
+            Vote { term, last_term: last.term, last_index: last.index, invited: invited.is_some() };
         // A leader that is no member any more hears of the new term from nobody else.
-        let leaving = candidacy.invited.filter(|leader| !self.is_voter(*leader));
+        let leaving = invited.filter(|leader| !self.is_voter(*leader));
         for voter in self.membership.voters().into_iter().chain(leaving) {
-            if voter != self.config.id && candidacy.answers.get(&voter) != Some(&true) {
-                self.outbox.send_when_term_durable(&self.ledger, voter, message.clone());
+            if voter != self.config.id && ballot.answers.get(&voter) != Some(&true) {
+                self.outbox.send_when_term_durable(&self.ledger, voter, Message::Vote(question));
             }
         }
     }
 
-    fn note_answer(&mut self, from: NodeId, granted: bool) {
-        if !self.is_voter(from) {
-            return;
-        }
-        if let State::PreCandidate(c) | State::Candidate(c) = &mut self.state {
-            // A yes is not taken back by a late no.
-            let answer = c.answers.entry(from).or_insert(granted);
-            *answer |= granted;
-        }
-    }
-
-    fn tally(&self) -> Tally {
-        match &self.state {
-            State::PreCandidate(c) | State::Candidate(c) => {
-                self.membership.tally(|voter| c.answers.get(&voter).copied())
-            }
-            State::Follower(_) | State::Leader(_) => Tally::Open,
-        }
-    }
-
-    fn close_pre_vote(&mut self) {
-        match self.tally() {
+    fn count_pre_vote(&mut self, from: NodeId, granted: bool) {
+        let Some(ballot) = &mut self.pre_vote else { return };
+        match ballot.count(&self.membership, from, granted) {
             Tally::Won => self.start_vote(None),
-            Tally::Lost => self.state = State::Follower(Following::default()),
-            Tally::Open => {}
+            Tally::Lost if !self.vigil.suspects() => self.pre_vote = None,
+            Tally::Lost | Tally::Open => {}
         }
     }
 
-    fn close_vote(&mut self) {
-        match self.tally() {
+    fn count_vote(&mut self, from: NodeId, granted: bool) {
+        let State::Candidate(c) = &mut self.state else { return };
+        match c.ballot.count(&self.membership, from, granted) {
             Tally::Won => self.become_leader(),
-            Tally::Lost => self.state = State::Follower(Following::default()),
+            Tally::Lost => {
+                self.state = State::Follower(Following::default());
+                self.await_outcome(Duration::ZERO);
+            }
             Tally::Open => {}
         }
     }
 
     /// The candidate's vote for itself, once the disk has it.
     pub(crate) fn count_own_vote(&mut self) {
-        let hasty = self.config.mutants.has(Mutant::VoteBeforeDurable);
-        if hasty || self.ledger.is_hard_durable(self.ledger.hard()) {
-            self.note_answer(self.config.id, true);
-            self.close_vote();
+        if !self.is_writing_vote() || self.config.mutants.has(Mutant::VoteBeforeDurable) {
+            self.count_vote(self.config.id, true);
         }
     }
 
-    /// Whether a leader is believed to be alive, so that nobody else should be elected; or might be, for
-    /// all that a node knows that has just started.
+    /// Whether a leader is believed to be alive or may hold a lease, so that nobody else should be elected.
     pub(crate) fn is_sticky(&self) -> bool {
-        match self.state {
-            State::Leader(_) => true,
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => {
-                self.is_new_here()
-                    || self.now < self.upholds_until
-                    || self.heard_at.is_some_and(|at| self.now < at + self.config.election_min)
-            }
-        }
+        let is_recent = |at: Time| self.now < at + self.config.election_min;
+        let hears_leader = !self.vigil.suspects() && self.vigil.heard_at.is_some_and(is_recent);
+        self.leads() || hears_leader || self.is_new_here() || self.now < self.upheld.until
     }
 
     /// Whether a log is at least as new as this one (Raft paper, section 5.4.1): later term first,
@@ -177,19 +202,21 @@ impl Raft {
         self.ask_about_candidate((m.last_term, m.last_index));
         let granted = m.term > self.term
             && !self.is_sticky()
-            && !self.is_ahead_of(m.last_term, m.last_index)
+            && !self.is_writing_vote()
+            && !self.prefers_another(from, (m.last_term, m.last_index))
             && self.is_as_new(m.last_term, m.last_index)
             && self.may_vote_for(m.last_term, m.last_index);
+        if granted {
+            self.give_way(from);
+        }
         let reply = PreVoteReply { term: self.term, asked: m.term, granted };
         self.outbox.send_when_term_durable(&self.ledger, from, Message::PreVoteReply(reply));
     }
 
     pub(crate) fn on_pre_vote_reply(&mut self, from: NodeId, m: PreVoteReply) {
-        if !matches!(self.state, State::PreCandidate(_)) || m.asked != self.term.next() {
-            return;
+        if m.asked == self.term.next() {
+            self.count_pre_vote(from, m.granted);
         }
-        self.note_answer(from, m.granted);
-        self.close_pre_vote();
     }
 
     /// A vote is given whether this node knows that it votes or not: the candidate's log may say so, and this
@@ -199,22 +226,18 @@ impl Raft {
             return;
         }
         let free = self.vote.is_none() || self.vote == Some(from);
+        // A leader that invites has given up its lease, and those of earlier terms had ended when it was elected.
+        let is_released = !self.is_new_here() && (m.invited || self.now >= self.upheld.until);
         // In the term of a known leader no vote is left that could matter.
         let granted = m.term == self.term
             && free
             && self.leader.is_none()
-            && !self.is_new_here()
-// A leader that invites has given up its lease, and those of earlier terms had ended when it was elected.
-&& (m.invited || self.now >= self.upholds_until)
+            && is_released
             && self.is_as_new(m.last_term, m.last_index)
             && self.may_vote_for(m.last_term, m.last_index);
-        if granted {
-            if self.vote.is_none() {
-                self.set_term(self.term, Some(from));
-            }
-            if matches!(self.state, State::PreCandidate(_)) {
-                self.state = State::Follower(Following::default());
-            }
+        // A repeated question moves no timeout: a candidate that hears no answers would hold its voters for ever.
+        if granted && self.vote.is_none() {
+            self.set_term(self.term, Some(from));
             self.draw_election_at();
         }
         let reply = VoteReply { term: self.term, granted };
@@ -222,10 +245,8 @@ impl Raft {
     }
 
     pub(crate) fn on_vote_reply(&mut self, from: NodeId, m: VoteReply) {
-        if !matches!(self.state, State::Candidate(_)) || m.term != self.term {
-            return;
+        if m.term == self.term {
+            self.count_vote(from, m.granted);
         }
-        self.note_answer(from, m.granted);
-        self.close_vote();
     }
 }

@@ -28,6 +28,7 @@ impl Raft {
         if !self.follow(from) || !self.is_well_formed(&m) {
             return;
         }
+        self.promise(m.promise.unwrap_or(self.config.election_min));
         self.told_commit = self.told_commit.max(m.leader_commit);
         let round_is_new = self.note_round(m.round);
         let is_heartbeat = m.blocks.is_empty();
@@ -84,10 +85,8 @@ impl Raft {
             return false;
         }
         self.leader = Some(from);
-        self.heard_at = Some(self.now);
-        if self.config.leases {
-            self.upholds_until = self.now + self.config.election_min;
-        }
+        self.pre_vote = None;
+        self.hear_leader();
         self.draw_election_at();
         if self.config.mutants.has(Mutant::RepairEndsAtContact) {
             self.end_repair();

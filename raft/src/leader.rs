@@ -35,6 +35,8 @@ pub(crate) struct Leadership {
     /// The commit index the term began with.
     pub(crate) inherited_commit: LogIndex,
     pub(crate) transfer: Option<Transfer>,
+    /// When it resigns, unless its disk finishes what the others have.
+    pub(crate) resigns_at: Time,
 }
 
 impl Raft {
@@ -54,7 +56,10 @@ impl Raft {
             asked: BTreeMap::new(),
             inherited_commit: self.commit,
             transfer: None,
+            resigns_at: Time::FAR,
         });
+        self.pre_vote = None;
+        self.vigil.end_suspicion();
         self.leader = Some(self.config.id);
         let mut builder = BlockBuilder::new();
         builder.push(|_| ());
@@ -81,10 +86,13 @@ impl Raft {
     }
 
     pub(crate) fn tick_leader(&mut self) {
-        if self.disk_is_stalled() || self.now >= self.quorum_deadline() {
-            self.step_down();
-            return;
+        if self.is_outrun(self.now) {
+            return self.resign();
         }
+        if self.now >= self.quorum_deadline() {
+            return self.step_down();
+        }
+        self.tick_stall();
         let due = |at: fn(&Leadership) -> Time, raft: &Raft| matches!(&raft.state, State::Leader(lead) if raft.now >= at(lead));
         self.tick_transfer();
         if due(|lead| lead.heartbeat_at, self) {
@@ -97,9 +105,8 @@ impl Raft {
     }
 
     pub(crate) fn leader_deadline(&self, lead: &Leadership) -> Time {
-        let stall = self.ledger.oldest_flight().map_or(Time::FAR, |at| at + self.config.disk_stall);
         let given_up = lead.transfer.as_ref().map_or(Time::FAR, |transfer| transfer.until);
-        lead.heartbeat_at.min(lead.tell_at).min(self.quorum_deadline()).min(stall).min(given_up)
+        lead.heartbeat_at.min(lead.tell_at).min(self.quorum_deadline()).min(lead.resigns_at).min(given_up)
     }
 
     /// When the leader steps down unless it hears from more voters: `election_max` after a quorum, itself
@@ -205,7 +212,7 @@ impl Raft {
             prev_index: prev.index,
             commit,
             leader_commit: self.commit,
-            promise: Some(if self.config.leases { self.config.election_min } else { Duration::ZERO }),
+            promise: Some(lead.lease.asks(&self.config)),
             round: lead.rounds.started(),
             blocks,
         };

@@ -1,31 +1,41 @@
 //! The leader's lease (thesis, section 6.4.1): the time after a confirmed round in which no other leader can
 //! be elected, so that reads need no round of their own.
 //!
-//! A follower that hears its leader neither stands nor votes for [`crate::Config::election_min`]. Every
-//! election needs one voter of the quorum that answered the round. The leader does not know when that voter
-//! heard the round, only that it was after the sending. So the lease runs from when the round was *sent*, for
-//! `election_min` less a tenth for clock drift. With an `election_min` of 1000 ms:
+//! While reads by lease arrive, every Append asks for a *promise*: for [`crate::Config::promise`] the follower neither
+//! stands nor votes. Every election needs one voter of the quorum that answered the round. The leader does not know
+//! when that voter heard the round, only that it was after the sending. So the lease runs from when the round was
+//! *sent*, for the promise less a tenth for clock drift. With a promise of 200 ms:
 //! ```text
-//!   ms  A (leader)                        B                           C (cut off from A)
-//!    0  sends a round
-//!   10                                    hears it, answers
-//!  400  gets the answer, is then cut off
-//!  900  the lease ends
-//! 1010                                    may vote again
-//! 1050                                    votes for C                 leads, commits a write
-//! 1200  a read arrives: needs a round
+//!  ms  A (leader)                        B                           C (cut off from A)
+//!   0  sends a round
+//!  10                                    hears it, answers
+//!  90  gets the answer, is then cut off  suspects A
+//! 180  the lease ends
+//! 210                                    may vote again
+//! 220                                    votes for C                 leads, commits a write
+//! 250  a read arrives: needs a round
 //! ```
-//! Counted from the answer, the lease would last until 1300, and the read would miss C's write.
+//! Counted from the answer, the lease would last until 270, and the read would miss C's write.
 //!
-//! Four more cases each force a rule:
-//! - At 500 a late message tells B of a higher term, in which it has heard no leader. A knows nothing of that. So B's
+//! More cases each force a rule:
+//! - At 90 B stands itself, and C votes for it. To stand is to vote for oneself, so that waits for the promise too
+//!   ([`Raft::free_at`]).
+//! - B misses a round that asks, and answers a later one that does not. An answer confirms all earlier rounds. So a
+//!   leader that stops asking forgets its lease and all rounds so far: each that it remembers has asked, and so has
+//!   each since.
+//! - B reads its clock, is paused, and then finds the round in its socket. So a promise counts from the *next* reading
+//!   of the clock ([`Raft::wake`]).
+//! - A late message tells B of a higher term, in which it has heard no leader. A knows nothing of that. So B's
 //!   promise outlasts the term in which it was given.
-//! - B restarts at 500 and forgets that it heard A. So with leases, a node grants no vote for `election_min`
-//!   after its start.
-//! - A's machine sleeps from 500 to 1200. So the driver hands in a clock that runs on during sleep, and a long
+//! - B restarts and forgets its promise. No promise is longer than [`crate::Config::election_min`]. So with leases, a
+//!   node neither stands nor votes for that long after its start.
+//! - A's machine sleeps. So the driver hands in a clock that runs on during sleep, and a long
 //!   gap between two readings ends the lease ([`Raft::lease_time`]).
 //! - A invites a successor, for which voters do not wait. The invitation may arrive after A has given the
 //!   transfer up. So A has no lease for the rest of its term ([`Raft::forgo_lease`]).
+//! - A is of an earlier build, which does not ask and counts on `election_min`. So an Append that does not say gets
+//!   that, and so does a chunk of a snapshot. If B is of such a build it promises `election_min` unasked, which is
+//!   at least what A counts on.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -35,11 +45,23 @@ use palisade_types::{Mutant, Time};
 use crate::config::Config;
 use crate::node::{Raft, State};
 
-/// A lease is shorter than the shortest election timeout by this much, in a hundred: clocks may differ
+/// A lease is shorter than its promise by this much, in a hundred: clocks may differ
 /// in rate by as much while it lasts.
 pub const LEASE_DRIFT_PERCENT: u32 = 10;
 /// Rounds without an answer that are remembered. Forgetting one costs lease time, never safety.
 const SENT_MAX: usize = 64;
+/// So long after a read by lease a leader asks for promises.
+const WANTED_FOR: Duration = Duration::from_secs(5);
+/// So soon after a promise a follower reads its clock again. The promise is longer by as much.
+const DATED_WITHIN: Duration = Duration::from_millis(2);
+
+/// What a follower has promised, in whatever term.
+#[derive(Debug, Default)]
+pub(crate) struct Upheld {
+    pub(crate) until: Time,
+    /// The longest promise since the clock was read. It begins at the next reading.
+    undated: Duration,
+}
 
 /// What a leader knows of its lease.
 #[derive(Debug, Default)]
@@ -50,9 +72,20 @@ pub(crate) struct Lease {
     since: Option<Time>,
     /// Given up for the rest of the term.
     forgone: bool,
+    /// While this is set, every Append asks for a promise.
+    wanted_until: Option<Time>,
 }
 
 impl Lease {
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.wanted_until.is_some()
+    }
+
+    /// The promise that an Append asks for.
+    pub(crate) fn asks(&self, config: &Config) -> Duration {
+        if self.is_wanted() { promise(config) } else { Duration::ZERO }
+    }
+
     /// A round is about to be sent.
     pub(crate) fn on_sent(&mut self, round: u64, at: Time) {
         if self.sent.len() == SENT_MAX {
@@ -95,9 +128,13 @@ impl Lease {
     }
 }
 
+fn promise(config: &Config) -> Duration {
+    config.promise.min(config.election_min)
+}
+
 /// How much a clock may be off while a lease lasts.
 fn drift(config: &Config) -> Duration {
-    config.election_min * LEASE_DRIFT_PERCENT / 100
+    promise(config) * LEASE_DRIFT_PERCENT / 100
 }
 
 impl Raft {
@@ -121,14 +158,21 @@ impl Raft {
         lead.lease.void();
     }
 
+    /// A read by lease has arrived: for some seconds this leader asks for promises. The next round begins its lease.
+    pub fn want_lease(&mut self) {
+        if let (State::Leader(lead), true) = (&mut self.state, self.config.leases) {
+            lead.lease.wanted_until = Some(self.now + WANTED_FOR);
+        }
+    }
+
     /// Whether this leader may answer a read without a round, from a state in which everything up to
     /// its commit index is applied. `at` is the clock of leases, read *after* the read arrived.
     pub fn holds_lease(&self, at: Time) -> bool {
         let State::Leader(lead) = &self.state else { return false };
         let lasts = lead.lease.since.is_some_and(|since| {
-            at >= since && at.since(since) < self.config.election_min - drift(&self.config)
+            at >= since && at.since(since) < promise(&self.config) - drift(&self.config)
         });
-        self.config.leases && !lead.lease.forgone && self.has_committed_in_term() && lasts
+        lead.lease.is_wanted() && !lead.lease.forgone && self.has_committed_in_term() && lasts
     }
 
     /// Gives the lease up for the rest of this leadership: whoever is invited to stand does so at
@@ -142,10 +186,40 @@ impl Raft {
 
     /// A round was given its number and is about to be sent.
     pub(crate) fn note_sent(&mut self) {
-        let (State::Leader(lead), Some(at)) = (&mut self.state, self.lease_now) else { return };
-        if self.config.leases {
-            lead.lease.on_sent(lead.rounds.started(), at);
+        let State::Leader(lead) = &mut self.state else { return };
+        lead.lease.wanted_until.take_if(|until| self.now >= *until);
+        match self.lease_now {
+            _ if !lead.lease.is_wanted() => lead.lease.void(),
+            Some(at) => lead.lease.on_sent(lead.rounds.started(), at),
+            None => {}
         }
+    }
+
+    /// This follower is about to answer a round, and elects nobody for so long.
+    pub(crate) fn promise(&mut self, length: Duration) {
+        self.upheld.until = self.upheld.until.max(self.now + length);
+        self.upheld.undated = self.upheld.undated.max(length);
+    }
+
+    /// The clock was read anew.
+    pub(crate) fn date_promise(&mut self) {
+        let length = core::mem::take(&mut self.upheld.undated);
+        if !length.is_zero() {
+            self.upheld.until = self.upheld.until.max(self.now + length);
+        }
+    }
+
+    pub(crate) fn promise_deadline(&self) -> Time {
+        if self.upheld.undated.is_zero() { Time::FAR } else { self.now + DATED_WITHIN }
+    }
+
+    /// From when this node may stand: no lease can rest on it any more.
+    pub(crate) fn free_at(&self) -> Time {
+        if self.config.mutants.has(Mutant::StandWhileUpholding) {
+            return Time::ZERO;
+        }
+        let abstains = if self.config.leases { self.config.election_min } else { Duration::ZERO };
+        self.upheld.until.max(self.started + abstains)
     }
 
     /// Whether this node started so recently that it may have forgotten whose lease it upholds.

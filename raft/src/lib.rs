@@ -1,7 +1,7 @@
 #![no_std]
 //! Raft as a pure state machine: no I/O, no clock, no randomness but the seed it is given.
 //!
-//! Events go in ([`Raft::step`], [`Raft::tick`], [`Raft::propose`], [`Raft::start_round`],
+//! Events go in ([`Raft::wake`], [`Raft::step`], [`Raft::tick`], [`Raft::propose`], [`Raft::start_round`],
 //! [`Raft::on_persisted`]), work comes out ([`Raft::take_ready`]). The algorithm is that of Ongaro
 //! and Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended version, 2014),
 //! with pre-vote, check-quorum, stickiness, ReadIndex, leases, leadership transfer and changes of members after
@@ -79,8 +79,8 @@
 //! 3. Basic Raft: `election`, `follower`, `leader`, `progress`. `check` asserts the invariants.
 //! 4. Reads: `rounds`, `follower_reads`, `lease`.
 //! 5. Snapshots: `snapshot`, `snapshot_send`, `snapshot_receive`.
-//! 6. Changes of leader and members: `transfer`, `change`.
-//! 7. Failing disks: `condition`, `repair`, `lost_tail`, `contradiction`.
+//! 6. Changes of leader and members: `suspicion`, `transfer`, `change`.
+//! 7. Failing disks: `condition`, `stall`, `repair`, `lost_tail`, `contradiction`.
 
 extern crate alloc;
 
@@ -108,6 +108,8 @@ mod rounds;
 mod snapshot;
 mod snapshot_receive;
 mod snapshot_send;
+mod stall;
+mod suspicion;
 mod transfer;
 
 pub use change::ChangeError;

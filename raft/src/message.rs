@@ -211,7 +211,7 @@ pub struct SnapshotReply {
 pub struct TimeoutNow {
     /// The leader's term.
     pub term: Term,
-    /// The end of the leader's log, all of it committed; whoever does not hold it on disk does not stand.
+    /// The end of the leader's log; whoever does not hold it on disk does not stand.
     pub last_index: LogIndex,
 }
 

@@ -1,8 +1,8 @@
 //! The node: its state, the dispatch of events, and the work it hands out.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::mem::take;
+use core::time::Duration;
 
 use palisade_types::time::nanos;
 use palisade_types::{
@@ -13,9 +13,11 @@ use crate::change::Changes;
 use crate::condition::Standing;
 use crate::config::{Config, ConfigError};
 use crate::contradiction::Contradiction;
+use crate::election::{Ballot, Candidacy};
 use crate::follower::Following;
 use crate::follower_reads::FollowerReads;
 use crate::leader::Leadership;
+use crate::lease::Upheld;
 use crate::ledger::Ledger;
 use crate::log::Log;
 use crate::lost_tail::TailQuery;
@@ -28,6 +30,7 @@ use crate::ready::{
 };
 use crate::repair::{InDoubt, Repair};
 use crate::snapshot_receive::Receiving;
+use crate::suspicion::Vigil;
 
 /// What a node finds on its disk at start.
 #[derive(Clone, Debug, Default)]
@@ -46,20 +49,10 @@ pub struct Restored {
     pub members: Option<Members>,
 }
 
-/// A (pre-)candidacy: who has answered what, and when to ask those again who have not.
-#[derive(Debug)]
-pub(crate) struct Candidacy {
-    pub(crate) answers: BTreeMap<NodeId, bool>,
-    pub(crate) resend_at: Time,
-    /// The leader of the term before asked this node to stand.
-    pub(crate) invited: Option<NodeId>,
-}
-
 /// The role with what belongs to it, so that nothing of an old role can be left over in a new one.
 #[derive(Debug)]
 pub(crate) enum State {
     Follower(Following),
-    PreCandidate(Candidacy),
     Candidate(Candidacy),
     Leader(Leadership),
 }
@@ -84,12 +77,10 @@ pub struct Raft {
     pub(crate) state: State,
     /// When a follower stands, or a candidate tries again.
     pub(crate) election_at: Time,
-    /// That time was set so that this node is the first to stand.
-    pub(crate) stands_first: bool,
-    /// When a leader of the present term was last heard.
-    pub(crate) heard_at: Option<Time>,
-    /// A leader that this node has heard may count on its lease until then, whatever term this node has learnt of since.
-    pub(crate) upholds_until: Time,
+    /// Under way. It changes no role: a follower may go on following, and a candidate goes on counting its votes.
+    pub(crate) pre_vote: Option<Ballot>,
+    pub(crate) vigil: Vigil,
+    pub(crate) upheld: Upheld,
     pub(crate) log: Log,
     pub(crate) ledger: Ledger,
     pub(crate) outbox: Outbox,
@@ -158,9 +149,9 @@ impl Raft {
             leader: None,
             state: State::Follower(Following::default()),
             election_at: now,
-            stands_first: false,
-            heard_at: None,
-            upholds_until: Time::ZERO,
+            pre_vote: None,
+            vigil: Vigil::default(),
+            upheld: Upheld::default(),
             ledger: Ledger::new(last.index, config.mutants),
             outbox: Outbox::new(config.mutants),
             log,
@@ -196,6 +187,17 @@ impl Raft {
         behind.iter().for_each(|block| raft.note_members(block));
         raft.draw_election_at();
         Ok(raft)
+    }
+
+    /// The driver has read its clock anew, after all that it handed in so far had arrived. It says so before anything
+    /// else at that time, and comes back by [`Raft::next_deadline`] unless it is held up. Calls with the same time do
+    /// nothing.
+    pub fn wake(&mut self, now: Time) {
+        if now > self.now {
+            self.now = now;
+            self.date_promise();
+            self.credit_pause();
+        }
     }
 
     /// Takes a message of another node of the shard. It may be one that this node does not know as a member:
@@ -245,15 +247,16 @@ impl Raft {
         }
         match self.state {
             State::Leader(_) => self.tick_leader(),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => self.tick_election(),
+            State::Follower(_) | State::Candidate(_) => self.tick_election(),
         }
     }
 
     /// When [`Raft::tick`] next has something to do, if no other event comes before.
     pub fn next_deadline(&self) -> Time {
         match &self.state {
-            State::Follower(_) => self.election_at.min(self.doubt_deadline()),
-            State::PreCandidate(c) | State::Candidate(c) => self.election_at.min(c.resend_at),
+            State::Follower(_) | State::Candidate(_) => {
+                self.election_deadline().min(self.doubt_deadline()).min(self.promise_deadline())
+            }
             State::Leader(lead) => self.leader_deadline(lead),
         }
     }
@@ -285,14 +288,20 @@ impl Raft {
     /// On a number never handed out.
     pub fn on_persisted(&mut self, now: Time, number: PersistNumber) {
         self.advance(now);
+        let (was_writing_vote, took) = (self.is_writing_vote(), self.disk_wait());
         self.ledger.on_durable(number);
+        if was_writing_vote && !self.is_writing_vote() {
+            self.await_outcome(took);
+        }
         self.outbox.release(&self.ledger);
         self.compact();
-        match self.state {
+        match &mut self.state {
             State::Follower(_) => self.acknowledge_again(),
-            State::PreCandidate(_) => {}
             State::Candidate(_) => self.count_own_vote(),
-            State::Leader(_) => self.advance_commit(),
+            State::Leader(lead) => {
+                lead.resigns_at = Time::FAR;
+                self.advance_commit();
+            }
         }
     }
 
@@ -413,7 +422,7 @@ impl Raft {
                     answers: self.now < p.contact + patience,
                 })
                 .collect(),
-            State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => Vec::new(),
+            State::Follower(_) | State::Candidate(_) => Vec::new(),
         };
         let last = self.log.last();
         Status {
@@ -440,8 +449,8 @@ impl Raft {
 
     pub(crate) fn role(&self) -> Role {
         match self.state {
+            State::Follower(_) if self.pre_vote.is_some() && self.leader.is_none() => Role::PreCandidate,
             State::Follower(_) => Role::Follower,
-            State::PreCandidate(_) => Role::PreCandidate,
             State::Candidate(_) => Role::Candidate,
             State::Leader(_) => Role::Leader,
         }
@@ -459,11 +468,12 @@ impl Raft {
             self.outbox.drop_waiting();
             self.follower_reads.clear();
             self.leader = None;
-            self.heard_at = None;
+            self.vigil.on_new_term();
             self.chunks_wanted.clear();
         }
         self.term = term;
         self.vote = vote;
+        self.pre_vote = None;
         self.ledger.on_hard_changed();
     }
 
@@ -489,11 +499,12 @@ impl Raft {
         self.draw_election_at();
     }
 
-    /// Draws the time of the next election anew.
+    /// Draws the time of the next election anew. A node that is not fit lets all others try first.
     pub(crate) fn draw_election_at(&mut self) {
-        let wait = self.rng.between(nanos(self.config.election_min), nanos(self.config.election_max));
-        self.election_at = Time(self.now.0.saturating_add(wait));
-        self.stands_first = false;
+        let (min, max) = (self.config.election_min, self.config.election_max);
+        let wait = self.rng.between(nanos(min), nanos(max));
+        let later = if self.standing.is_fit { Duration::ZERO } else { max - min };
+        self.election_at = self.now + Duration::from_nanos(wait) + later;
     }
 
     fn must_persist(&self) -> bool {

@@ -41,8 +41,12 @@ impl Outbox {
         }
         // What waits is superseded by the next of its kind, as if it had been lost: so no more
         // waits than one of each kind for each peer, however long the disk takes.
-        self.waiting_for_disk.retain(|w| w.to != to || discriminant(&w.message) != discriminant(&message));
-        self.waiting_for_disk.push(Waiting { version, to, message });
+        // It keeps its place: a voter that learnt of a term before it is asked for its vote would write twice.
+        let is_alike = |w: &&mut Waiting| w.to == to && discriminant(&w.message) == discriminant(&message);
+        match self.waiting_for_disk.iter_mut().find(is_alike) {
+            Some(earlier) => *earlier = Waiting { version, to, message },
+            None => self.waiting_for_disk.push(Waiting { version, to, message }),
+        }
     }
 
     /// Sends the waiting messages whose term and vote have become durable.

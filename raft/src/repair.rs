@@ -162,7 +162,7 @@ impl Raft {
     }
 
     pub(crate) fn check_repair(&self) {
-        let stands = !matches!(self.state, State::Follower(_));
+        let stands = self.pre_vote.is_some() || !matches!(self.state, State::Follower(_));
         assert!(self.may_stand() || !stands, "a node in repair does not stand");
     }
 }

@@ -61,10 +61,10 @@ impl Raft {
         Ok(Round { id: RoundId { term: self.term, counter }, read_index: self.commit })
     }
 
-    /// A heartbeat. With leases each is a round, so that its answers can be told from those to others.
+    /// A heartbeat. While a lease is wanted each is a round, so that its answers can be told from those to others.
     pub(crate) fn beat(&mut self) {
-        if self.config.leases
-            && let State::Leader(lead) = &mut self.state
+        if let State::Leader(lead) = &mut self.state
+            && lead.lease.is_wanted()
         {
             lead.rounds.begin();
             self.note_sent();

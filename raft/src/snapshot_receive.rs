@@ -47,6 +47,10 @@ impl Raft {
         if !is_well_formed {
             return;
         }
+        // A chunk does not say what its round asks for.
+        if self.config.leases {
+            self.promise(self.config.election_min);
+        }
         self.note_round(m.round);
         self.told_commit = self.told_commit.max(m.id.last);
         if self.is_contradicted_by(&m.id.edge()) {

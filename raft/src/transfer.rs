@@ -126,7 +126,8 @@ impl Raft {
             Some(to) => to == **node,
             None => self.is_voter(**node) && self.is_present(progress),
         });
-        let best = wanted.max_by_key(|(_, progress)| progress.contact).map(|(&node, _)| node);
+        let best =
+            wanted.max_by_key(|(_, peer)| (peer.condition.could_lead(), peer.contact)).map(|(&node, _)| node);
         let (Some(to), State::Leader(lead)) = (best, &mut self.state) else { return };
         if let Some(transfer) = &mut lead.transfer {
             transfer.invited = Some((to, last));

@@ -15,7 +15,8 @@ use rustix::process::Signal;
 use crate::support::{Permit, Process, finish, free_ports, one_cluster, palisade, until};
 
 /// A leader soon notices that a member is gone.
-const QUICK: &str = "heartbeat_ms = 30\nelection_min_ms = 300\nelection_max_ms = 500\n";
+const QUICK: &str =
+    "heartbeat_ms = 30\nelection_min_ms = 300\nelection_max_ms = 500\nsuspect_after_ms = 500\n";
 
 /// Three places for a node, each with an address and a volume.
 struct Pods {

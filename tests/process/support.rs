@@ -25,7 +25,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
 const LOOK_AGAIN_MAX: Duration = Duration::from_millis(100);
 
 /// Half of the timeouts that are shipped, for clusters in which one election more does no harm.
-const QUICK_ELECTIONS: &str = "heartbeat_ms = 50\nelection_min_ms = 500\nelection_max_ms = 1000";
+const QUICK_ELECTIONS: &str =
+    "heartbeat_ms = 50\nelection_min_ms = 500\nelection_max_ms = 1000\nsuspect_after_ms = 1000";
 /// A node fills a segment with zeros and syncs it before it serves, and all clusters share one disk.
 const SMALL_SEGMENTS: &str = "segment_bytes = 4194304";
 

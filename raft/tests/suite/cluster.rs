@@ -395,7 +395,9 @@ impl Cluster {
             }
             self.now = self.now.max(next);
             for &id in among {
-                if self.node(id).raft.next_deadline() <= self.now {
+                let now = self.now;
+                if self.node(id).raft.next_deadline() <= now {
+                    self.node(id).raft.wake(now);
                     self.tick(id);
                 }
             }

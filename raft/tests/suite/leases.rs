@@ -1,5 +1,5 @@
 //! The lease of a leader (thesis, section 6.4.1): from the sending of what a quorum answered, for less
-//! than the shortest election timeout, and void over stalls and hand-overs.
+//! than they promised, and void over stalls and hand-overs.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use palisade_types::{NodeId, Term, Time};
 use crate::cluster::{Cluster, Packet};
 
 const ALL: [u32; 3] = [1, 2, 3];
-/// The lease of the default configuration: a second less a tenth.
+/// The lease of the longest promise: a second less a tenth.
 const LEASE: Duration = Duration::from_millis(900);
 
 fn with_leases(config: &mut Config) {
-    config.leases = true;
+    (config.leases, config.promise) = (true, Duration::from_secs(1));
 }
 
 /// Three nodes, of which the first leads and has committed; its clock of leases is the cluster's.
@@ -28,6 +28,7 @@ fn led() -> Cluster {
 fn lease_time(cluster: &mut Cluster) {
     let now = cluster.now;
     cluster.node(1).raft.lease_time(now);
+    cluster.node(1).raft.want_lease();
 }
 
 /// A round is sent and answered at once.
@@ -43,7 +44,7 @@ fn holds(cluster: &mut Cluster, at: Time) -> bool {
 }
 
 #[test]
-fn a_lease_lasts_for_the_shortest_election_timeout_less_the_allowance_for_clocks() {
+fn a_lease_lasts_for_its_promise_less_the_allowance_for_clocks() {
     assert_eq!(LEASE_DRIFT_PERCENT, 10);
     let mut cluster = led();
     let before = cluster.now;
@@ -212,6 +213,7 @@ fn a_new_leader_has_no_lease_before_it_has_committed_in_its_term() {
     cluster.now = cluster.node(2).raft.next_deadline();
     let at = cluster.now;
     cluster.node(2).raft.lease_time(at);
+    cluster.node(2).raft.want_lease();
     cluster.tick(2);
     cluster.ready(2);
     cluster.take_packets(Some(2), Some(3)).into_iter().for_each(|p| cluster.deliver(p));

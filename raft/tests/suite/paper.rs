@@ -536,8 +536,10 @@ fn a_leader_whose_disk_hangs_steps_down_and_does_not_stand_again() {
         cluster.tick(1);
         cluster.ready(1);
         cluster.take_packets(Some(1), None).into_iter().for_each(|p| cluster.deliver(p));
-        cluster.settle_follower(2);
-        cluster.take_packets(Some(2), Some(1)).into_iter().for_each(|p| cluster.deliver(p));
+        for follower in [2, 3] {
+            cluster.settle_follower(follower);
+            cluster.take_packets(Some(follower), Some(1)).into_iter().for_each(|p| cluster.deliver(p));
+        }
     }
     assert_eq!(cluster.status(1).role, Role::Follower);
     cluster.wire.clear();

@@ -174,8 +174,8 @@ impl World {
             }
             990..995 => self.crash(),
             995..997 => {
-                let id = self.any_node();
-                self.cluster.node(id).raft.stand_first();
+                let (id, peer, now) = (self.any_node(), self.any_node(), self.cluster.now);
+                self.cluster.node(id).raft.on_unlinked(now, NodeId(peer));
             }
             _ => self.change_faults(),
         }

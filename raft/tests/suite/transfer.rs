@@ -246,6 +246,7 @@ fn the_lease_is_forgone_before_anything_is_sent_and_does_not_come_back() {
     let beat = |cluster: &mut Cluster| {
         let now = cluster.now;
         cluster.node(1).raft.lease_time(now);
+        cluster.node(1).raft.want_lease();
         cluster.tick(1);
         cluster.settle(&[1, 3]);
         cluster.node(1).raft.holds_lease(now)

@@ -48,6 +48,7 @@ const KEYS: [&str; 36] = [
     "heartbeat_ms",
     "election_min_ms",
     "election_max_ms",
+    "suspect_after_ms",
     "lease_reads",
     "connections_max",
     "inflight_max",
@@ -140,6 +141,8 @@ pub struct Config {
     pub election_min: Duration,
     /// The longest.
     pub election_max: Duration,
+    /// The silence after which followers replace a leader, if a majority has lost it. None: derived from the others.
+    pub suspect_after: Option<Duration>,
     /// Whether a leader may answer reads that ask for it by its lease: at once, without asking the others.
     /// They are then as good as the hosts' clocks (rates within a tenth of each other while an election
     /// timeout lasts, and no pause that a hypervisor hides from the clock). Must be equal on all nodes,
@@ -189,6 +192,7 @@ struct Raw {
     heartbeat_ms: u64,
     election_min_ms: u64,
     election_max_ms: u64,
+    suspect_after_ms: u64,
     lease_reads: bool,
     connections_max: usize,
     inflight_max: usize,
@@ -219,6 +223,7 @@ impl Default for Raw {
             heartbeat_ms: 100,
             election_min_ms: 1_000,
             election_max_ms: 2_000,
+            suspect_after_ms: 0,
             lease_reads: false,
             connections_max: 100_000,
             inflight_max: 1_024,
@@ -341,6 +346,26 @@ impl Raw {
         Ok(())
     }
 
+    fn check_times(&self) -> Result<(), (&'static str, String)> {
+        if self.heartbeat_ms < 10 || self.election_min_ms < self.heartbeat_ms.saturating_mul(5) {
+            let why = "must be at least five heartbeats, and a heartbeat at least 10 ms";
+            return Err(("election_min_ms", why.into()));
+        }
+        let (least, most) = (self.election_min_ms.saturating_add(self.heartbeat_ms), self.election_max_ms);
+        if most < least || most > 600_000 {
+            let why = "must be a heartbeat above `election_min_ms` or more, and at most 600000";
+            return Err(("election_max_ms", why.into()));
+        }
+        let least = 2 * self.heartbeat_ms;
+        if self.suspect_after_ms != 0 && !(least..=most).contains(&self.suspect_after_ms) {
+            let why = format!(
+                "must be from {least} (two heartbeats) to {most} (`election_max_ms`), or 0 for the usual"
+            );
+            return Err(("suspect_after_ms", why));
+        }
+        Ok(())
+    }
+
     fn check_version(&self) -> Result<(), (&'static str, String)> {
         let (held, newest) = (self.hold_version, ClusterVersion::NEWEST);
         if held > newest.0 {
@@ -384,14 +409,7 @@ impl Raw {
         if peers.is_empty() {
             return Err(value("peers", "is missing: the address of every member".into()));
         }
-        if self.heartbeat_ms < 10 || self.election_min_ms < 5 * self.heartbeat_ms {
-            let why = "must be at least five heartbeats, and a heartbeat at least 10 ms".into();
-            return Err(value("election_min_ms", why));
-        }
-        if self.election_max_ms < self.election_min_ms + self.heartbeat_ms || self.election_max_ms > 600_000 {
-            let why = "must be a heartbeat above `election_min_ms` or more, and at most 600000".into();
-            return Err(value("election_max_ms", why));
-        }
+        self.check_times().map_err(|(key, why)| value(key, why))?;
         for (key, n, max) in [
             ("connections_max", self.connections_max, 1_000_000),
             ("inflight_max", self.inflight_max, 65_536),
@@ -426,6 +444,8 @@ impl Raw {
             heartbeat: Duration::from_millis(self.heartbeat_ms),
             election_min: Duration::from_millis(self.election_min_ms),
             election_max: Duration::from_millis(self.election_max_ms),
+            suspect_after: Some(Duration::from_millis(self.suspect_after_ms))
+                .filter(|after| !after.is_zero()),
             lease_reads: self.lease_reads,
             connections_max: self.connections_max,
             inflight_max: self.inflight_max,
@@ -496,6 +516,10 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
     line(format_args!("# election_min_ms = {}", d.election_min_ms));
     line(format_args!("# election_max_ms = {}", d.election_max_ms));
     line(format_args!("# lease_reads = {}", d.lease_reads));
+    line(format_args!(
+        "# A leader that is silent for so long is replaced. 0: two fifths of election_min_ms."
+    ));
+    line(format_args!("# suspect_after_ms = {}", d.suspect_after_ms));
     line(format_args!("# connections_max = {}", d.connections_max));
     line(format_args!("# inflight_max = {}", d.inflight_max));
     line(format_args!("# hello_timeout_ms = {}", d.hello_timeout_ms));

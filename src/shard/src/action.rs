@@ -80,6 +80,8 @@ pub enum Note {
     DiskFull,
     /// There is room again.
     DiskHasRoom,
+    /// This leader resigns: its disk has been busy with one write for so long, and the others have finished it.
+    Outrun { ms: u64 },
     /// Nobody took the leadership over in time: it leads on.
     HandOverGivenUp,
     /// It no longer leads.

@@ -33,8 +33,6 @@ const STANDBY_RETRY: Duration = Duration::from_secs(30);
 const UNKNOWN_PATIENCE: Duration = Duration::from_secs(2);
 /// Operators are let in even if the node is full, so many more than it takes clients.
 pub const OPERATORS_MAX: usize = 16;
-/// So many clients with sessions to keep that are in are a crowd.
-const CROWD: usize = 8;
 /// Connections looked at in one step of telling who leads.
 const LOOKS: usize = 256;
 
@@ -62,8 +60,6 @@ struct Waiting {
 #[derive(Clone, Copy, Debug)]
 struct Admitted {
     version: u16,
-    /// It came to keep a session.
-    came_with_sessions: bool,
     /// It has had a session on this connection.
     has_session: bool,
     /// The last change of leader that it knows of.
@@ -117,8 +113,6 @@ pub struct AdmissionQueue {
     standbys_from: Time,
     /// Operators that came when the node was full. The places they have are kept for them.
     operators: BTreeSet<ConnId>,
-    /// How many of those admitted came to keep a session.
-    with_sessions: usize,
     /// The window in which admissions are timed. It begins anew after 128, and when somebody joins an empty line.
     window_start: Time,
     admitted_in_window: u32,
@@ -154,7 +148,6 @@ impl AdmissionQueue {
             standbys: BTreeSet::new(),
             standbys_from: Time::ZERO,
             operators: BTreeSet::new(),
-            with_sessions: 0,
             window_start: Time::ZERO,
             admitted_in_window: 0,
             time_per_admission: Duration::ZERO,
@@ -246,12 +239,7 @@ impl AdmissionQueue {
         self.time_admission(now);
         // It is greeted with the leader of this moment, if there is one.
         let told = self.change - u64::from(self.is_unheard);
-        let came_with_sessions = matches!(rank, Rank::WithSessions(_));
-        self.with_sessions += usize::from(came_with_sessions);
-        self.admitted.insert(
-            conn,
-            Admitted { version: waiting.version, came_with_sessions, has_session: false, told },
-        );
+        self.admitted.insert(conn, Admitted { version: waiting.version, has_session: false, told });
         match rank {
             Rank::Operator if is_full => drop(self.operators.insert(conn)),
             Rank::Operator | Rank::WithoutSessions => drop(self.without_sessions.insert(conn)),
@@ -274,8 +262,7 @@ impl AdmissionQueue {
     pub fn stands_by(&mut self, conn: ConnId) {
         if let Some(&admitted) = self.admitted.get(&conn) {
             self.closed(conn);
-            self.admitted
-                .insert(conn, Admitted { came_with_sessions: false, has_session: false, ..admitted });
+            self.admitted.insert(conn, Admitted { has_session: false, ..admitted });
             self.standbys.insert(conn);
         }
     }
@@ -365,8 +352,7 @@ impl AdmissionQueue {
     /// The connection is closed.
     pub fn closed(&mut self, conn: ConnId) {
         self.leave_line(conn);
-        if let Some(admitted) = self.admitted.remove(&conn) {
-            self.with_sessions -= usize::from(admitted.came_with_sessions);
+        if self.admitted.remove(&conn).is_some() {
             self.without_sessions.remove(&conn);
             self.unknown.remove(&conn);
             self.standbys.remove(&conn);
@@ -392,16 +378,6 @@ impl AdmissionQueue {
     /// How many standbys are in.
     pub fn standbys(&self) -> usize {
         self.standbys.len()
-    }
-
-    /// Whether a crowd is in that came to keep sessions. At a node that does not lead, it waits for a leader.
-    pub fn has_crowd(&self) -> bool {
-        self.expects_crowd(0)
-    }
-
-    /// The same if so many others are on their way in. A large crowd's handshakes can outlast an election.
-    pub fn expects_crowd(&self, coming: usize) -> bool {
-        self.with_sessions + coming >= CROWD
     }
 
     /// Takes note of who leads. Clients are told when there is a new leader, and when this node no longer is one: what

@@ -44,6 +44,8 @@ pub enum Input {
         /// another build.
         version: Option<ClusterVersion>,
     },
+    /// The connection on which another node spoke has ended, behind all that came on it.
+    Unlinked { node: NodeId },
     /// Another replica has told what it came to.
     Report {
         /// Who sent it.

@@ -37,8 +37,6 @@ pub struct Shard {
     /// Tables of past leaderships, which are freed in steps.
     pub(crate) remains: Remains,
     pub(crate) leftovers: Leftovers,
-    /// Clients that came to keep sessions wait here.
-    has_crowd: bool,
     /// The last persist that Raft was told is durable.
     pub(crate) persisted: u64,
     /// Kept between commands for its memory.
@@ -76,7 +74,6 @@ impl Shard {
             floors: Floors::default(),
             remains: Remains::default(),
             leftovers: Leftovers::default(),
-            has_crowd: false,
             effects: Vec::new(),
         })
     }
@@ -125,6 +122,7 @@ impl Shard {
                     self.replica.raft.on_linked(now, node);
                 }
             }
+            Input::Unlinked { node } => self.replica.raft.on_unlinked(now, node),
             Input::HandOver => self.hand_over(now, out),
             Input::Fact(fact) => self.replica.take_fact(now, fact),
             Input::Disk { id, result } => {
@@ -139,6 +137,9 @@ impl Shard {
     /// do. Carry that out before [`Shard::apply_turn`].
     pub fn finish_turn(&mut self, now: Time, out: &mut Actions) {
         self.pass_time(now, out);
+        if self.replica.raft.is_outrun(now) {
+            out.notes.push(Note::Outrun { ms: self.replica.raft.disk_wait().as_millis() as u64 });
+        }
         self.replica.raft.tick(now);
         self.note_hand_over(out);
         self.replica.look_for_room(now, out);
@@ -186,14 +187,6 @@ impl Shard {
         self.lead.as_ref().map_or(1, |lead| lead.commands_awaited(&self.replica))
     }
 
-    /// Says whether a crowd of clients waits here for a leader: this node then stands first.
-    pub fn note_crowd(&mut self, is_here: bool) {
-        if is_here && !self.has_crowd {
-            self.replica.raft.stand_first();
-        }
-        self.has_crowd = is_here;
-    }
-
     /// This node is about to stop: if it leads, another should. An error means that there is nothing to do.
     fn hand_over(&mut self, now: Time, out: &mut Actions) {
         let _ = match &mut self.lead {
@@ -232,6 +225,7 @@ impl Shard {
         assert!(now >= self.replica.seen, "time goes back");
         let gap = now.since(self.replica.seen);
         self.replica.seen = now;
+        self.replica.raft.wake(now);
         if let Some(lead) = &mut self.lead
             && gap > self.replica.config.stall_min
         {

@@ -149,6 +149,8 @@ mutants! {
     F2: LeaseFromAckTime = 46,
     /// A stall of the leader is credited to its lease, as it is to sessions.
     F3: StallExtendsLease = 47,
+    /// A follower that suspects its leader stands while that leader's lease may rest on it.
+    F4: StandWhileUpholding = 150,
     /// A watch that goes on behind a revision misses the next one.
     W1: ResumeSkipsRevision = 50,
     /// A watch that goes on behind what is no longer kept begins at the oldest that is, in silence.

@@ -218,10 +218,9 @@ impl World {
     }
 
     /// Tells some of those who are in who leads, if that has changed.
-    pub(crate) fn tell_leader(&mut self, node: usize, shard: &mut Shard, out: &mut Actions) {
+    pub(crate) fn tell_leader(&mut self, node: usize, shard: &Shard, out: &mut Actions) {
         let queue = &mut self.nodes[node].listener.queue;
         queue.note_leader(shard.raft().status().term, shard.leader());
-        shard.note_crowd(queue.has_crowd());
         if !queue.is_telling() {
             return;
         }

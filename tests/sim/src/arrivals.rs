@@ -86,6 +86,10 @@ impl World {
                 let input = Input::Supports { node: NodeId(from as u32 + 1), version };
                 shard.handle(local, input, out);
             }
+            NodeInput::Unlinked { from } => {
+                self.trace.line(|| format!("n{} sees the connection of n{} end", node + 1, from + 1));
+                shard.handle(local, Input::Unlinked { node: NodeId(from as u32 + 1) }, out);
+            }
             NodeInput::HandOver => shard.handle(local, Input::HandOver, out),
             NodeInput::Closed { conn } => {
                 self.nodes[node].listener.closed(conn);

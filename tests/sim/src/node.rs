@@ -146,9 +146,7 @@ impl Node {
         let o = &options.raft;
         let mut raft = palisade_raft::Config::new(self.id, SHARD, self.identity.voters.clone());
         raft.boot = self.life;
-        raft.heartbeat = o.heartbeat;
-        raft.election_min = o.election_min;
-        raft.election_max = o.election_max;
+        raft.set_times(o.heartbeat, o.election_min, o.election_max);
         raft.inflight_messages_max = o.inflight_messages_max;
         raft.inflight_bytes_max = o.inflight_bytes_max;
         raft.append_bytes_max = o.append_bytes_max;
@@ -299,7 +297,7 @@ impl World {
                 shard.handle(local, Input::ConnClosed { conn }, &mut out);
             }
         }
-        self.tell_leader(node, &mut shard, &mut out);
+        self.tell_leader(node, &shard, &mut out);
         let Node { sockets, cores, .. } = &mut self.nodes[node];
         sockets.note_decisions(local, &shard, cores);
         self.nodes[node].applied_before = applied;
@@ -502,6 +500,22 @@ impl World {
         }
     }
 
+    /// The connection from one node to another ends. The other learns of it if the way is open.
+    pub(crate) fn unlink(&mut self, from: usize, to: usize) {
+        if let Some(at) = self.network.stream(self.now, from, to) {
+            self.queue.push(at, Event::Node { node: to, life: 0, input: NodeInput::Unlinked { from } });
+        }
+    }
+
+    /// Something on the way resets a node's connections, one or all, although the node lives.
+    pub(crate) fn reset_links(&mut self, node: usize) {
+        for to in (0..self.nodes.len()).filter(|to| *to != node) {
+            if self.rng.per_mille(400) {
+                self.unlink(node, to);
+            }
+        }
+    }
+
     fn begin_op(&mut self, node: usize, op: DiskOp) {
         let o = self.options.disk;
         let time = o.floor + Duration::from_nanos(self.rng.below(o.spread.as_nanos() as u64 + 1));
@@ -558,6 +572,9 @@ impl World {
         self.trace.line(|| format!("n{} {}", node + 1, if power { "loses power" } else { "is killed" }));
         self.raft.on_stop(node);
         self.take_leave(node);
+        if !power {
+            (0..self.nodes.len()).filter(|to| *to != node).for_each(|to| self.unlink(node, to));
+        }
         self.break_links_of_node(node, life, power);
         Ok(())
     }

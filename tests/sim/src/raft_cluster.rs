@@ -246,9 +246,7 @@ impl RaftCluster {
         let o = &self.options.raft;
         let voters = (1..=self.members.len() as u32).map(NodeId).collect();
         let mut config = Config::new(NodeId(node as u32 + 1), ShardId(0), voters);
-        config.heartbeat = o.heartbeat;
-        config.election_min = o.election_min;
-        config.election_max = o.election_max;
+        config.set_times(o.heartbeat, o.election_min, o.election_max);
         config.inflight_messages_max = o.inflight_messages_max;
         config.inflight_bytes_max = o.inflight_bytes_max;
         config.append_bytes_max = o.append_bytes_max;
@@ -304,6 +302,7 @@ impl RaftCluster {
         let now = self.now;
         let m = &mut self.members[to];
         let Some(raft) = &mut m.raft else { return Ok(()) };
+        raft.wake(m.clock.local(now));
         raft.step(m.clock.local(now), NodeId(from as u32 + 1), message);
         self.after(to)
     }
@@ -317,6 +316,7 @@ impl RaftCluster {
         m.wake = Time::FAR;
         let Some(raft) = &mut m.raft else { return Ok(()) };
         self.trace.event(now, 2, &[node as u64]);
+        raft.wake(m.clock.local(now));
         raft.tick(m.clock.local(now));
         self.after(node)
     }

@@ -150,6 +150,7 @@ pub(crate) enum NodeInput {
     Closed { conn: ConnId },
     Congested { conn: ConnId, on: bool },
     HandOver,
+    Unlinked { from: usize },
     Supports { from: usize, version: Option<ClusterVersion> },
 }
 
@@ -476,6 +477,7 @@ impl World {
         self.trace.line(|| format!("strike {class:?}, n{} or c{client}, {length:?}", node + 1));
         match class {
             Class::Cut => {
+                self.reset_links(node);
                 let shape = self.storm.shape();
                 let cut = self.network.draw_cut(shape, Some(node));
                 self.make_cut(cut, Some(end));

@@ -76,6 +76,8 @@ fn values_that_make_no_sense_are_refused_with_their_key() {
         ("log_bytes_max = 1048576", "log_bytes_max"),
         ("election_min_ms = 100", "election_min_ms"),
         ("election_max_ms = 1000", "election_max_ms"),
+        ("suspect_after_ms = 199", "suspect_after_ms"),
+        ("suspect_after_ms = 2001", "suspect_after_ms"),
         ("inflight_max = 0", "inflight_max"),
         ("connections_max = 0", "connections_max"),
         ("clients_per_turn = 5000", "clients_per_turn"),

@@ -76,9 +76,8 @@ impl Clients {
 
     /// Lets in some of those who wait, tells some of those who are in what is new, and looks after pending connections.
     pub(crate) fn admit(&mut self, now: Time, sockets: &mut Sockets, group: &mut Group) {
-        if let Some(shard) = group.shard_mut() {
+        if let Some(shard) = group.shard() {
             self.queue.note_leader(shard.raft().term(), shard.leader());
-            shard.note_crowd(self.queue.expects_crowd(sockets.clients_in_handshakes()));
         }
         if sockets.take_shortage() {
             self.relieve_shortage(now, sockets, group);

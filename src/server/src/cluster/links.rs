@@ -4,6 +4,7 @@
 use std::io;
 
 use palisade_datadir::config::TlsMode;
+use palisade_shard::Input;
 use palisade_tls::NotMember;
 use palisade_types::{ConnId, NodeId, Time};
 
@@ -35,7 +36,7 @@ impl Cluster {
         }
     }
 
-    /// A connection that this node has dialled has ended.
+    /// A connection with a peer has ended.
     pub(crate) fn on_closed(
         &mut self,
         id: ConnId,
@@ -44,6 +45,12 @@ impl Cluster {
         sockets: &mut Sockets,
         group: &mut Group,
     ) {
+        // The one that the peer has dialled, because its end comes behind the last Append.
+        if let Role::PeerIn(node) = role
+            && self.peers.incoming(node) == Some(id)
+        {
+            group.handle(now, Input::Unlinked { node });
+        }
         let (Role::Dialled(node) | Role::PeerOut(node)) = role else { return };
         let alert = sockets.take_alert(id);
         self.peers.on_closed(node, id, now, alert.as_deref().unwrap_or("the peer closed the connection"));

@@ -20,9 +20,8 @@ pub(crate) fn shard_config(
 ) -> ShardConfig {
     let voters = if identity.is_founder() { identity.voters.clone() } else { Vec::new() };
     let mut raft = palisade_raft::Config::new(identity.node, id, voters);
-    raft.heartbeat = config.heartbeat;
-    raft.election_min = config.election_min;
-    raft.election_max = config.election_max;
+    raft.set_times(config.heartbeat, config.election_min, config.election_max);
+    raft.suspect_after = config.suspect_after.unwrap_or(raft.suspect_after);
     raft.leases = config.lease_reads;
     raft.append_bytes_max = APPEND_BYTES_MAX;
     raft.disk_stall = config.election_max;

@@ -53,6 +53,10 @@ impl Group {
                 );
             }
             Note::DiskHasRoom => tracing::info!(%node, "the disk has room again"),
+            Note::Outrun { ms } => {
+                let dir = self.dir.display();
+                tracing::warn!(%node, %dir, ms, "stepping down: this disk has not finished a write that the others have");
+            }
             Note::HandOverGivenUp => {
                 tracing::warn!(%node, "nobody has taken the leadership over; leading on")
             }

@@ -119,10 +119,6 @@ impl Sockets {
         }
     }
 
-    pub(crate) fn clients_in_handshakes(&self) -> usize {
-        self.secure.handshakes.as_ref().map_or(0, Handshakes::clients)
-    }
-
     pub(crate) fn tls_status(&self) -> TlsStatus {
         self.guard().status(self.plain_clients())
     }

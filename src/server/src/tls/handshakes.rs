@@ -124,7 +124,8 @@ impl Handshakes {
     }
 
     /// The clients whose handshakes are queued or under way.
-    pub(crate) fn clients(&self) -> usize {
+    #[cfg(test)]
+    fn clients(&self) -> usize {
         self.clients.iter().map(|queue| queue.load.load(Relaxed)).sum()
     }
 

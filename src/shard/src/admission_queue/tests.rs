@@ -216,15 +216,6 @@ fn a_crowd_is_told_in_steps() {
     assert!(told.iter().map(|conn| conn.0).eq(1..=errands.len() as u64));
 }
 
-#[test]
-fn a_crowd_is_who_came_to_keep_sessions_and_is_still_in() {
-    let mut r = with(100, &[keep(1_000); CROWD]);
-    assert!(r.has_crowd());
-    r.closed(ConnId(1));
-    assert!(!r.has_crowd() && r.expects_crowd(1));
-    assert!(!with(100, &[Some(Errand::Visit); 50]).has_crowd());
-}
-
 /// Who is named as the leader in the next step of telling, and to whom.
 fn told(queue: &mut AdmissionQueue) -> (Option<NodeId>, Vec<ConnId>) {
     let (Push::LeaderChanged { leader, .. }, to) = queue.tell() else { panic!("no news of a leader") };
@@ -280,15 +271,6 @@ fn a_standby_that_is_used_keeps_its_place_and_a_link_that_stands_by_gives_it_up(
     r.keeps_nothing(ConnId(1));
     assert!(matches!(r.dismiss(at(0)), Some(Admission::Dismiss { conn: ConnId(1), .. })));
     assert_eq!((r.dismiss(at(0)), r.places_left()), (None, 1));
-}
-
-#[test]
-fn standbys_are_no_crowd() {
-    assert!(!with_standbys(100, 50).has_crowd());
-    let mut r = with(100, &[keep(1_000); CROWD]);
-    assert!(r.has_crowd());
-    r.stands_by(ConnId(1));
-    assert!(!r.has_crowd());
 }
 
 #[test]

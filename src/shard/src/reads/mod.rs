@@ -193,6 +193,7 @@ impl Shard {
     pub fn serve_leases(&mut self, now: Time, at: Time, out: &mut Actions) {
         let Some(lead) = self.lead.as_mut().filter(|lead| !lead.lease_reads.is_empty()) else { return };
         let reads = core::mem::take(&mut lead.lease_reads);
+        self.replica.raft.want_lease();
         if lead.is_serving() && self.replica.raft.holds_lease(at) {
             self.reads.push(self.replica.raft.commit(), Via::Lease, reads);
             self.serve_reads(now, out);

@@ -1,0 +1,109 @@
+//! Slow disks give slow commits, and no outage.
+
+use palisade_raft::Standing;
+use palisade_types::NodeId;
+
+use crate::timed::{Timed, ms};
+
+const SYNCS: [u64; 4] = [500, 700, 1_200, 5_000];
+
+#[test]
+fn an_election_takes_one_term_and_five_syncs_on_any_disk() {
+    for (seed, sync) in SYNCS.into_iter().cycle().take(24).enumerate() {
+        let mut timed = Timed::led_by(1, if seed < 8 { 3 } else { 5 }, seed as u64, |_| ());
+        timed.set_syncs(ms(sync));
+        timed.kill(1);
+        let term = timed.fail_over(ms(5 * sync + 200)).map(|(_, term, _)| term);
+        assert_eq!(term, Some(2), "seed {seed}, {sync} ms");
+    }
+}
+
+#[test]
+fn a_slow_voter_is_waited_for_by_quick_ones() {
+    for (voters, slow) in [(3, 2), (3, 3), (5, 2), (5, 4)] {
+        let mut timed = Timed::led_by(1, voters, 1, |_| ());
+        timed.sync.insert(slow, ms(5_000));
+        timed.kill(1);
+        timed.stopped.insert(5);
+        assert_eq!(timed.fail_over(ms(15_200)).map(|(_, term, _)| term), Some(2), "{slow} of {voters}");
+    }
+}
+
+#[test]
+fn nodes_that_start_on_slow_disks_elect_a_leader() {
+    for (seed, sync) in SYNCS.into_iter().cycle().take(32).enumerate() {
+        let mut timed = Timed::led_by(1, if seed < 16 { 3 } else { 5 }, seed as u64, |_| ());
+        timed.set_syncs(ms(sync));
+        timed.cluster.ids().into_iter().for_each(|id| timed.cluster.restart(id));
+        assert!(timed.fail_over(ms(2 * (2_000 + 7 * sync))).is_some(), "seed {seed}, {sync} ms");
+    }
+}
+
+#[test]
+fn a_leader_stays_among_equally_slow_disks() {
+    for sync in SYNCS {
+        let mut timed = Timed::led_by(1, 3, sync, |_| ());
+        timed.set_syncs(ms(sync));
+        for _ in 0..5 {
+            let last = timed.cluster.propose(1, "slow").unwrap().last();
+            timed.until(ms(sync + 10), |t| t.cluster.status(1).durable == last).unwrap();
+        }
+        assert!(timed.all_follow(1), "{sync} ms");
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_confirms_rounds_unless_a_quorum_of_the_others_does_better() {
+    for hanging in [&[1, 2, 3][..], &[1, 2]] {
+        let mut timed = Timed::led_by(1, 3, 1, |_| ());
+        timed.sync.extend(hanging.iter().map(|id| (*id, ms(20_000))));
+        let last = timed.cluster.propose(1, "stuck").unwrap().last();
+        timed.run(ms(15_000));
+        let round = timed.cluster.round(1).unwrap();
+        timed.run(ms(5));
+        assert_eq!(timed.cluster.node(1).confirmed, Some(round.id));
+        timed.run(ms(6_000));
+        assert!(timed.all_follow(1) && timed.raft(1).commit() == last);
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_alone_hangs_hands_over_when_it_has_stalled() {
+    let mut timed = Timed::led_by(1, 3, 1, |_| ());
+    timed.sync.insert(1, ms(60_000));
+    timed.cluster.propose(1, "stuck").unwrap();
+    let (_, term, took) = timed.fail_over(ms(2_020)).expect("a new leader");
+    assert!(term == 2 && took >= ms(2_000), "{term} after {took:?}");
+}
+
+#[test]
+fn a_leader_whose_disk_stays_away_when_the_others_return_is_replaced() {
+    let mut timed = Timed::led_by(1, 3, 1, |_| ());
+    timed.sync.extend([(1, ms(600_000)), (2, ms(15_000)), (3, ms(15_000))]);
+    timed.cluster.propose(1, "stuck").unwrap();
+    timed.run(ms(100));
+    timed.sync.retain(|id, _| *id == 1);
+    assert!(timed.fail_over(ms(15_000 + 10_200)).is_some());
+}
+
+#[test]
+fn a_leader_knows_who_could_do_better_and_a_follower_how_far_behind_it_is() {
+    let mut timed = Timed::led_by(1, 5, 1, |config| config.inflight_messages_max = 1);
+    for (id, is_fit, stranded) in [(2, true, 9), (3, false, 8), (4, true, 7), (5, true, 1)] {
+        timed.raft(id).set_standing(Standing { is_fit, stranded });
+    }
+    timed.run(ms(110));
+    assert_eq!((timed.raft(1).successor(), timed.raft(1).stranded()), (Some(NodeId(2)), 9));
+    timed.sync.insert(2, ms(60_000));
+    for _ in 0..3 {
+        timed.cluster.propose(1, "more").unwrap();
+        timed.run(ms(110));
+    }
+    assert_eq!(timed.raft(1).successor(), Some(NodeId(4)));
+    let commit = timed.raft(1).commit();
+    assert!(timed.raft(2).commit() < commit && timed.raft(2).leader_commit() == commit);
+    assert!(timed.raft(2).disk_wait() > ms(200));
+    timed.stopped.extend([2, 4]);
+    timed.run(ms(400));
+    assert_eq!((timed.raft(1).successor(), timed.raft(1).stranded()), (Some(NodeId(5)), 8));
+}

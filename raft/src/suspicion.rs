@@ -73,6 +73,11 @@ impl Raft {
         }
     }
 
+    /// The leader that this node believes to be gone.
+    pub fn suspect(&self) -> Option<NodeId> {
+        self.vigil.suspicion.map(|suspicion| suspicion.leader)
+    }
+
     /// The leader that this node follows without suspicion, and when it was heard.
     fn trusted(&self) -> Option<(NodeId, Time)> {
         self.leader.zip(self.vigil.heard_at).filter(|_| !self.vigil.suspects())

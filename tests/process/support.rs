@@ -27,6 +27,8 @@ const LOOK_AGAIN_MAX: Duration = Duration::from_millis(100);
 /// Half of the timeouts that are shipped, for clusters in which one election more does no harm.
 const QUICK_ELECTIONS: &str =
     "heartbeat_ms = 50\nelection_min_ms = 500\nelection_max_ms = 1000\nsuspect_after_ms = 1000";
+/// With the timeouts that are shipped, no silence is suspected before they end.
+const CALM: &str = "suspect_after_ms = 2000";
 /// A node fills a segment with zeros and syncs it before it serves, and all clusters share one disk.
 const SMALL_SEGMENTS: &str = "segment_bytes = 4194304";
 
@@ -243,7 +245,7 @@ impl Cluster {
 
     /// Three such nodes on another host, under an address that it has.
     pub(crate) fn start_within(host: &Host, address: &str) -> Cluster {
-        Cluster::format_at(Path::new(OURS), Some(host.name().to_owned()), address, "").started()
+        Cluster::format_at(Path::new(OURS), Some(host.name().to_owned()), address, CALM).started()
     }
 
     fn started(mut self) -> Cluster {
@@ -256,9 +258,11 @@ impl Cluster {
         Cluster::format_steady(&format!("{QUICK_ELECTIONS}\n{settings}"))
     }
 
-    /// The same with the timeouts that are shipped, or that the lines name.
+    /// The same with the timeouts that are shipped, or that the lines name. Unless they name `suspect_after_ms`, a silent
+    /// leader is borne for an election timeout: beside other tests, any process may pause for longer than is shipped.
     pub(crate) fn format_steady(settings: &str) -> Cluster {
-        Cluster::format_by(Path::new(OURS), settings)
+        let calm = if settings.contains("suspect_after_ms") { "" } else { CALM };
+        Cluster::format_by(Path::new(OURS), &format!("{calm}\n{settings}"))
     }
 
     /// The same by another build.

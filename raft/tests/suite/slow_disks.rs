@@ -1,8 +1,9 @@
 //! Slow disks give slow commits, and no outage.
 
-use palisade_raft::Standing;
+use palisade_raft::{Role, Standing};
 use palisade_types::NodeId;
 
+use crate::cluster::Cluster;
 use crate::timed::{Timed, ms};
 
 const SYNCS: [u64; 4] = [500, 700, 1_200, 5_000];
@@ -74,6 +75,36 @@ fn a_leader_whose_disk_alone_hangs_hands_over_when_it_has_stalled() {
     timed.cluster.propose(1, "stuck").unwrap();
     let (_, term, took) = timed.fail_over(ms(2_020)).expect("a new leader");
     assert!(term == 2 && took >= ms(2_000), "{term} after {took:?}");
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_steps_down_and_does_not_stand_again() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1, &[1, 2, 3]);
+    cluster.propose(1, "x").unwrap();
+    cluster.ready(1);
+    // Only its disk hangs; the others answer.
+    for _ in 0..25 {
+        cluster.now = cluster.now + ms(100);
+        cluster.tick(1);
+        cluster.ready(1);
+        cluster.take_packets(Some(1), None).into_iter().for_each(|p| cluster.deliver(p));
+        for follower in [2, 3] {
+            cluster.settle_follower(follower);
+            cluster.take_packets(Some(follower), Some(1)).into_iter().for_each(|p| cluster.deliver(p));
+        }
+    }
+    assert_eq!(cluster.status(1).role, Role::Follower);
+    cluster.wire.clear();
+    for _ in 0..100 {
+        cluster.now = cluster.now + ms(100);
+        cluster.tick(1);
+        cluster.ready(1);
+    }
+    assert!(cluster.wire.is_empty(), "no heartbeat, no candidacy");
+    cluster.persist(1, usize::MAX);
+    cluster.run(&[1, 2, 3], 5_000);
+    assert_eq!(cluster.leaders().len(), 1);
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub use self::security::{Security, TlsFiles, TlsMode};
 /// The name of the file.
 pub const FILE: &str = "palisade.toml";
 
-const KEYS: [&str; 36] = [
+const KEYS: [&str; 37] = [
     "listen",
     "http",
     "peers",
@@ -396,6 +396,7 @@ impl Raw {
             return Err(ConfigError::Exposed { file: file.to_owned(), listen });
         }
         self.check_sizes().and_then(|()| self.check_version()).map_err(|(key, why)| value(key, why))?;
+        self.check_times().map_err(|(key, why)| value(key, why))?;
         let mut peers = BTreeMap::new();
         for (id, address) in self.peers {
             let number = id.parse::<u32>().ok().filter(|n| *n > 0);
@@ -409,7 +410,6 @@ impl Raw {
         if peers.is_empty() {
             return Err(value("peers", "is missing: the address of every member".into()));
         }
-        self.check_times().map_err(|(key, why)| value(key, why))?;
         for (key, n, max) in [
             ("connections_max", self.connections_max, 1_000_000),
             ("inflight_max", self.inflight_max, 65_536),

@@ -104,13 +104,6 @@ impl Group {
         }
     }
 
-    pub(crate) fn shard_mut(&mut self) -> Option<&mut Shard> {
-        match &mut self.state {
-            State::Running(shard) => Some(shard),
-            State::Forming(_) => None,
-        }
-    }
-
     /// A group that has not started forgets it.
     #[inline]
     pub(crate) fn handle(&mut self, now: Time, input: Input) {

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use palisade_machine::{Effect, Machine, Remains};
 use palisade_raft::{ConfigError, Message};
-use palisade_types::{LogIndex, Time};
+use palisade_types::{LogIndex, NodeId, Time};
 use palisade_wal::Recovered;
 
 use crate::action::{Actions, Note, Stop};
@@ -37,6 +37,8 @@ pub struct Shard {
     /// Tables of past leaderships, which are freed in steps.
     pub(crate) remains: Remains,
     pub(crate) leftovers: Leftovers,
+    /// The leader that was suspected at the end of the last turn.
+    suspect: Option<NodeId>,
     /// The last persist that Raft was told is durable.
     pub(crate) persisted: u64,
     /// Kept between commands for its memory.
@@ -74,6 +76,7 @@ impl Shard {
             floors: Floors::default(),
             remains: Remains::default(),
             leftovers: Leftovers::default(),
+            suspect: None,
             effects: Vec::new(),
         })
     }
@@ -137,10 +140,7 @@ impl Shard {
     /// do. Carry that out before [`Shard::apply_turn`].
     pub fn finish_turn(&mut self, now: Time, out: &mut Actions) {
         self.pass_time(now, out);
-        if self.replica.raft.is_outrun(now) {
-            out.notes.push(Note::Outrun { ms: self.replica.raft.disk_wait().as_millis() as u64 });
-        }
-        self.replica.raft.tick(now);
+        self.tick_raft(now, out);
         self.note_hand_over(out);
         self.replica.look_for_room(now, out);
         self.replica.look_at_fitness(now);
@@ -158,6 +158,19 @@ impl Shard {
         self.run_urgent(now, out);
         self.floors.committed(self.replica.raft.commit(), self.replica.raft.acknowledged());
         self.note_stages(now, out);
+    }
+
+    /// Lets Raft do what is due, and notes why a leader may change.
+    fn tick_raft(&mut self, now: Time, out: &mut Actions) {
+        let raft = &mut self.replica.raft;
+        if raft.is_outrun(now) {
+            out.notes.push(Note::Outrun { ms: raft.disk_wait().as_millis() as u64 });
+        }
+        raft.tick(now);
+        if self.suspect != raft.suspect() {
+            self.suspect = raft.suspect();
+            out.notes.extend(self.suspect.map(|leader| Note::Suspecting { leader }));
+        }
     }
 
     /// When to begin another turn if nothing happens before.

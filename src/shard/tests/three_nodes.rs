@@ -405,14 +405,22 @@ fn leases(config: &mut ShardConfig) {
     config.raft.leases = true;
 }
 
+/// A cluster whose leader holds a lease, because it has just been asked for one.
+fn leased() -> (Cluster, usize) {
+    let mut c = Cluster::new(leases);
+    let leader = c.leader().expect("a leader");
+    let (mark, _) = described(&c.ask(leader, read(Consistency::Lease)));
+    assert_eq!(mark.consistency, Consistency::Linearizable, "nobody has promised anything yet");
+    (c, leader)
+}
+
 fn rounds(c: &Cluster, at: usize) -> u64 {
     c.nodes[at].shard.counters().rounds
 }
 
 #[test]
 fn a_leader_answers_by_its_lease_at_once_and_without_a_round() {
-    let mut c = Cluster::new(leases);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = leased();
     let before = rounds(&c, leader);
     let id = c.send(leader, read(Consistency::Lease));
     let (mark, _) = described(&c.take(leader, id).expect("an answer in the same turn"));
@@ -448,8 +456,7 @@ fn a_follower_asked_for_a_lease_answers_by_a_round_and_says_so() {
 
 #[test]
 fn a_leader_that_is_alone_answers_by_no_lease_before_another_can_lead() {
-    let mut c = Cluster::new(leases);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = leased();
     let (a, b) = ((leader + 1) % 3, (leader + 2) % 3);
     c.cut = vec![(leader, a), (leader, b), (a, leader), (b, leader)];
     let alone = c.now;
@@ -463,15 +470,14 @@ fn a_leader_that_is_alone_answers_by_no_lease_before_another_can_lead() {
         }
         c.pass(Duration::from_millis(10));
     }
-    assert!((800..=900).contains(&last.since(alone).as_millis()), "{:?}", last.since(alone));
-    assert!(c.now.since(alone) > Duration::from_secs(1));
+    assert!((80..=180).contains(&last.since(alone).as_millis()), "{:?}", last.since(alone));
+    assert!(c.now.since(alone) > Duration::from_millis(200));
 }
 
 #[test]
 fn a_pause_between_the_clock_and_the_read_is_no_lease() {
-    let mut c = Cluster::new(leases);
-    let leader = c.leader().expect("a leader");
-    c.pause = Duration::from_millis(900);
+    let (mut c, leader) = leased();
+    c.pause = Duration::from_millis(180);
     let id = c.send(leader, read(Consistency::Lease));
     assert_eq!(c.take(leader, id), None, "its turn began in time, the read may have come after the lease");
     c.settle();

@@ -244,7 +244,7 @@ impl Survey {
         let Some(leader) = self.newest().and_then(|status| status.leader) else {
             return Some(format!(
                 "{there} of {all} {answer}, and none leads: an election takes a few seconds; where it does not end, the \
-                 nodes do not reach each other, or their disks are full or hang"
+                 nodes do not reach each other, or their disks are slow, hang or are full"
             ));
         };
         let leader = self.seen.iter().find(|one| one.node == Some(leader))?;

@@ -53,6 +53,9 @@ impl Group {
                 );
             }
             Note::DiskHasRoom => tracing::info!(%node, "the disk has room again"),
+            Note::Suspecting { leader } => {
+                tracing::info!(%node, %leader, "the leader is silent or its connection has ended; asking the others");
+            }
             Note::Outrun { ms } => {
                 let dir = self.dir.display();
                 tracing::warn!(%node, %dir, ms, "stepping down: this disk has not finished a write that the others have");

@@ -136,7 +136,7 @@ fn an_idle_cluster_is_not_well_with_one_disk_known_to_hang_and_another_node_gone
 
 #[test]
 fn where_all_disks_stall_the_cluster_is_not_well_and_nobody_is_sent_away() {
-    let mut c = Cluster::new(|config| config.raft.disk_stall = 60 * SECOND);
+    let mut c = Cluster::new(|_| ());
     (0..3).for_each(|at| c.begin_watch(at));
     (0..3).for_each(|at| c.hang(at));
     c.write(3);
@@ -155,7 +155,7 @@ fn where_all_disks_stall_the_cluster_is_not_well_and_nobody_is_sent_away() {
 #[test]
 fn slow_disks_under_load_are_a_warning() {
     for slow in [1, 3] {
-        let mut c = Cluster::new(|config| config.raft.disk_stall = 60 * SECOND);
+        let mut c = Cluster::new(|_| ());
         let slow: Vec<usize> = (0..slow).map(|n| (c.follower() + n) % 3).collect();
         slow.iter().for_each(|&at| c.hang(at));
         for _ in 0..7 {

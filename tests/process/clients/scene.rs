@@ -86,6 +86,14 @@ impl Scene {
         self.post("/v1/locks/describe", json!({ "key": key }))
     }
 
+    /// A listing shows what its node has applied, which may lack a write that was acknowledged a moment ago.
+    pub(super) fn until_all_have_applied(&self) {
+        let read = self.describe(&self.name);
+        let revision: u64 = read["revision"].as_str().and_then(|text| text.parse().ok()).expect("a revision");
+        let has_it = |node| self.stage.cluster().metric(node, "palisade_applied_index") >= revision;
+        until("all nodes have applied it", || (1..=3).all(has_it).then_some(()));
+    }
+
     /// Waits until so many hold the key, and so many wait for it.
     pub(super) fn until_claims(&self, key: &str, holding: u32, waiting: u32) {
         until(&format!("{holding} hold {key} and {waiting} wait"), || {

@@ -44,11 +44,13 @@ fn a_follower_misses_nothing_when_its_stream_is_cut(scene: &Scene) {
     let (client, rival) = (scene.client(HOUR), scene.rival());
     rival.put(&scene.key("a"), "gone");
     rival.put(&scene.key("b"), "größe");
+    scene.until_all_have_applied();
     let watches = scene.meddler.trap(WATCH);
     let follow = client.ask("follow", json!({ "prefix": scene.key("") }));
     let mut stream = watches.next().stream();
     stream.pass_through("größe");
     rival.delete(&scene.key("a"));
+    scene.until_all_have_applied();
     drop(stream);
 
     let call = watches.next();

@@ -1,6 +1,7 @@
 //! Palisade beside its peers on one machine: one system at a time, fresh servers in every round, and the
 //! order of the systems turned from round to round.
 
+mod failover;
 #[cfg(feature = "peers")]
 mod peers;
 mod presets;
@@ -27,6 +28,8 @@ const LAYOUT: &str = "{operations_per_s:8.0}/s  p50 {p50_us} us  p99 {p99_us} us
     servers {server_cpu_us_per_op:.1} us/op  others {others_cores:.2} cores  stolen {steal_cores:.2}";
 const WATCH_LAYOUT: &str =
     "  told to all {changes_told_to_all}/{changes}  last p50 {to_last_p50_us} us  max {to_last_max_us} us";
+const FAILOVER_LAYOUT: &str = "killed: p50 {kill.p50_ms:ms}, p95 {kill.p95_ms:ms}, {kill.terms} terms  \
+    stopped: p50 {stop.p50_ms:ms}, p95 {stop.p95_ms:ms}, {stop.terms} terms  others {others_cores:.2} cores";
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
@@ -45,7 +48,7 @@ pub(crate) struct Options {
     /// Where all servers keep their data while they run: on a disk [default: in the user's cache].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// The workloads by name, such as cycle-1000x4 [default: all but session-32 and renew-256].
+    /// The workloads by name, such as cycle-1000x4 [default: all but session-32, renew-256 and failover].
     #[arg(long, value_delimiter = ',', value_parser = presets::parse)]
     works: Vec<&'static Preset>,
     /// In each round every system starts afresh and does every workload.
@@ -57,6 +60,9 @@ pub(crate) struct Options {
     /// Seconds of each workload that are counted.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
     duration: u64,
+    /// How often the workload failover kills the leader, and how often it stops it.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
+    faults: u32,
     /// Uses mutual TLS between clients and nodes, and among the nodes. Of the peers, only etcd is measured.
     #[arg(long)]
     tls: bool,
@@ -115,7 +121,7 @@ struct Comparison<'a> {
 impl Comparison<'_> {
     /// One system's part of a round.
     fn measure(&mut self, system: &dyn System, round: u32, dir: &Path) -> Result<()> {
-        let Options { works, tls, warmup, duration, .. } = self.options;
+        let Options { works, tls, warmup, duration, faults, .. } = self.options;
         let mut running = match system.start(dir, *tls) {
             Ok(running) => running,
             Err(error) => return self.fail(system, "start", error),
@@ -126,16 +132,14 @@ impl Comparison<'_> {
             let plan = preset.plan(system.peer());
             for &at in plan.inspect_err(|why| println!("  {:<14} skipped: {why}", preset.name)).unwrap_or(&[])
             {
-                match perform(running.as_mut(), &task, at) {
-                    Ok(figures) => {
+                match perform(running.as_mut(), system.name(), &task, at, *faults) {
+                    Ok(found) => found.into_iter().try_for_each(|(name, figures)| {
                         let figures = figures.and(report! { "version": version });
-                        self.record(Row {
-                            contender: (system.name(), at),
-                            workload: preset.name,
-                            round,
-                            figures,
-                        })?;
-                    }
+                        self.record(
+                            &task,
+                            Row { contender: (name, at), workload: preset.name, round, figures },
+                        )
+                    })?,
                     Err(error) => self.fail(system, preset.name, error)?,
                 }
             }
@@ -153,10 +157,13 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    fn record(&mut self, row: Row) -> Result<()> {
-        let watch = if row.figures.number("changes").is_some() { WATCH_LAYOUT } else { "" };
+    fn record(&mut self, task: &Task, row: Row) -> Result<()> {
         let mark = if row.figures.is_quiet() { "" } else { ": not counted" };
-        let figures = row.figures.text(&format!("{LAYOUT}{watch}"));
+        let figures = row.figures.text(&match task {
+            Task::Operations(_) => LAYOUT.to_owned(),
+            Task::Watch(_) => format!("{LAYOUT}{WATCH_LAYOUT}"),
+            Task::Failover => format!("{:<17}{FAILOVER_LAYOUT}", row.contender.0),
+        });
         println!("  {:<14} {:<10} {figures}{mark}", row.workload, row.contender.1.name());
         if let Some(file) = &mut self.json {
             writeln!(file, "{}", row.report()).map_err(|e| BenchError::io("--json", e))?;
@@ -166,15 +173,24 @@ impl Comparison<'_> {
     }
 }
 
-fn perform(running: &mut dyn Running, task: &Task, at: Arrangement) -> Result<Report, SystemError> {
-    match task {
-        Task::Operations(workload) => Ok(results::figures(&running.measure(workload, at)?)),
+/// The figures of a system, under its name; or those of each kind of its clients.
+fn perform(
+    running: &mut dyn Running,
+    name: &'static str,
+    task: &Task,
+    at: Arrangement,
+    faults: u32,
+) -> Result<Vec<(&'static str, Report)>, SystemError> {
+    let figures = match task {
+        Task::Operations(workload) => results::figures(&running.measure(workload, at)?),
         Task::Watch(load) => {
             let (deliveries, usage) = running.watch(load, at)?;
             let events = Measured { latency: deliveries.to_each.clone(), seconds: usage.seconds, usage };
-            Ok(results::figures(&events).and(results::delivery_figures(&deliveries)))
+            results::figures(&events).and(results::delivery_figures(&deliveries))
         }
-    }
+        Task::Failover => return failover::run(running.victim()?.as_mut(), faults),
+    };
+    Ok(vec![(name, figures)])
 }
 
 #[cfg(test)]

@@ -35,6 +35,8 @@ pub(crate) enum Kind {
     Mix(Mix),
     /// Watchers of one key, which is changed so often a second.
     Watch { per_second: u64 },
+    /// Single clients, whose leader is killed and stopped.
+    Failover,
 }
 
 /// A named workload.
@@ -72,8 +74,11 @@ pub(crate) const PRESETS: [Preset; 9] = [
 ];
 
 /// Those that run only if they are named.
-const MORE: [Preset; 2] =
-    [preset("session-32", Mix::Session, 32, 32), preset("renew-256", Mix::Renew, 256, 256)];
+const MORE: [Preset; 3] = [
+    preset("session-32", Mix::Session, 32, 32),
+    preset("renew-256", Mix::Renew, 256, 256),
+    Preset { name: "failover", kind: Kind::Failover, sessions: 1, connections: 1 },
+];
 
 /// All of them.
 pub(crate) fn all() -> impl Iterator<Item = &'static Preset> {
@@ -95,6 +100,8 @@ pub(crate) enum Arrangement {
     Leader,
     /// To all nodes in turn.
     All,
+    /// To all but the leader.
+    Followers,
 }
 
 const BOTH: [Arrangement; 2] = [Arrangement::Leader, Arrangement::All];
@@ -104,6 +111,7 @@ impl Arrangement {
         match self {
             Arrangement::Leader => "leader",
             Arrangement::All => "all nodes",
+            Arrangement::Followers => "followers",
         }
     }
 }
@@ -124,6 +132,7 @@ impl Preset {
                     duration,
                 })
             }
+            Kind::Failover => Task::Failover,
         }
     }
 
@@ -138,11 +147,12 @@ impl Preset {
 
     /// The arrangements in which a peer, or Palisade, does this workload; or why it does not.
     pub(crate) fn plan(&self, peer: Option<Peer>) -> Result<&'static [Arrangement], &'static str> {
-        if peer.is_none() && self.is_watch() {
-            return Ok(&BOTH);
+        match (peer, self.kind) {
+            (Some(peer), _) => self.refusal(peer).map_or_else(|| Ok(self.arrangements(peer)), Err),
+            (None, Kind::Mix(_)) => Ok(&[Arrangement::Leader]),
+            (None, Kind::Watch { .. }) => Ok(&BOTH),
+            (None, Kind::Failover) => Ok(&[Arrangement::All]),
         }
-        let Some(peer) = peer else { return Ok(&[Arrangement::Leader]) };
-        self.refusal(peer).map_or_else(|| Ok(self.arrangements(peer)), Err)
     }
 
     /// Why a peer does not do this workload.
@@ -165,11 +175,12 @@ impl Preset {
 
     /// The arrangements a peer is measured in; the better one is quoted.
     fn arrangements(&self, peer: Peer) -> &'static [Arrangement] {
-        if self.is_watch() {
-            return &BOTH;
-        }
         let spreads = peer != Peer::Redis && self.is_connection_each() && self.sessions > 1;
-        if spreads { &BOTH } else { &[Arrangement::Leader] }
+        match self.kind {
+            Kind::Mix(_) if !spreads => &[Arrangement::Leader],
+            Kind::Mix(_) | Kind::Watch { .. } => &BOTH,
+            Kind::Failover => &[Arrangement::Followers],
+        }
     }
 }
 
@@ -178,6 +189,7 @@ impl Preset {
 pub(crate) enum Task {
     Operations(Workload),
     Watch(WatchLoad),
+    Failover,
 }
 
 #[cfg(test)]
@@ -189,7 +201,7 @@ mod tests {
         for preset in all() {
             assert_eq!(parse(preset.name), Ok(preset), "{}", preset.name);
             let Some((_, numbers)) = preset.name.split_once('-') else {
-                assert_eq!((preset.name, preset.sessions, preset.connections), ("solo", 1, 1));
+                assert_eq!((preset.sessions, preset.connections), (1, 1), "{}", preset.name);
                 continue;
             };
             let (sessions, connections) = numbers.split_once('x').unwrap_or((numbers, numbers));
@@ -203,7 +215,8 @@ mod tests {
     fn a_peer_is_not_asked_for_what_it_cannot_do() {
         let does = |peer| -> Vec<_> { all().filter(|p| p.refusal(peer).is_none()).map(|p| p.name).collect() };
         assert_eq!(does(Peer::Etcd).len(), all().count());
-        let own_connections = ["cycle-1000", "cycle-64", "contend-32", "read-256", "solo", "session-32"];
+        let own_connections =
+            ["cycle-1000", "cycle-64", "contend-32", "read-256", "solo", "session-32", "failover"];
         assert_eq!(does(Peer::Zookeeper), own_connections);
         assert_eq!(does(Peer::Redis), ["cycle-1000x4", "cycle-1000x16", "cycle-1000", "cycle-64", "solo"]);
     }

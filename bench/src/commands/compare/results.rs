@@ -100,7 +100,8 @@ impl<'a> Results<'a> {
     /// Palisade's figure by the peer's, for each round that counts for both; Palisade in the peer's arrangement
     /// if it was measured in that.
     pub(super) fn ratios(&self, peer: Contender, figure: &str) -> Vec<(u32, f64)> {
-        let at = if self.contenders().contains(&(PALISADE, peer.1)) { peer.1 } else { Arrangement::Leader };
+        let ours = self.contenders().into_iter().filter(|(system, _)| *system == PALISADE);
+        let at = ours.map(|(_, at)| at).min_by_key(|at| *at != peer.1).unwrap_or(peer.1);
         let ratio = |ours: &Row| {
             let theirs = self.counted(peer).find(|row| row.round == ours.round)?;
             let ratio = ours.figures.number(figure)? / theirs.figures.number(figure)?;

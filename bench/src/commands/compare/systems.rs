@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::failover::{Nodes, Victim};
 #[cfg(feature = "peers")]
 pub(super) use super::peers::find;
 use super::presets::{Arrangement, Peer};
@@ -48,6 +49,8 @@ pub(crate) trait Running {
     fn measure(&mut self, workload: &Workload, at: Arrangement) -> Result<Measured, SystemError>;
 
     fn watch(&mut self, load: &WatchLoad, at: Arrangement) -> Result<(Deliveries, Usage), SystemError>;
+
+    fn victim(&mut self) -> Result<Box<dyn Victim + '_>, SystemError>;
 }
 
 #[cfg(not(feature = "peers"))]
@@ -79,5 +82,9 @@ impl Running for Cluster {
 
     fn watch(&mut self, load: &WatchLoad, at: Arrangement) -> Result<(Deliveries, Usage), SystemError> {
         Ok(changes::measure(load, at == Arrangement::Leader, &self.endpoints(), &self.pids())?)
+    }
+
+    fn victim(&mut self) -> Result<Box<dyn Victim + '_>, SystemError> {
+        Ok(Box::new(Nodes::with_clients(self)?))
     }
 }

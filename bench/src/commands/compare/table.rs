@@ -29,13 +29,25 @@ const WATCH_COLUMNS: [Column; 7] = [
     OWN_CPU,
 ];
 
+const FAILOVER_COLUMNS: [Column; 8] = [
+    ("killed, p50 ms", 19, "kill.p50_ms"),
+    ("p95", 19, "kill.p95_ms"),
+    ("max", 19, "kill.max_ms"),
+    ("terms", 10, "kill.terms"),
+    ("stopped, p50 ms", 19, "stop.p50_ms"),
+    ("p95", 19, "stop.p95_ms"),
+    ("max", 19, "stop.max_ms"),
+    ("terms", 10, "stop.terms"),
+];
+
 /// Name, figure.
-type Ratios = [(&'static str, &'static str); 3];
+type Ratios = &'static [(&'static str, &'static str)];
 
 const RATIOS: Ratios =
-    [("operations/s", "operations_per_s"), ("p50", "p50_us"), ("server CPU", SERVER_CPU.2)];
+    &[("operations/s", "operations_per_s"), ("p50", "p50_us"), ("server CPU", SERVER_CPU.2)];
 const WATCH_RATIOS: Ratios =
-    [("p50", "p50_us"), ("to the last, p50", "to_last_p50_us"), ("server CPU", SERVER_CPU.2)];
+    &[("p50", "p50_us"), ("to the last, p50", "to_last_p50_us"), ("server CPU", SERVER_CPU.2)];
+const FAILOVER_RATIOS: Ratios = &[("killed", "kill.p50_ms"), ("stopped", "stop.p50_ms")];
 
 /// A table for each workload, and below it the ratios.
 pub(super) fn render(rows: &[Row]) -> String {
@@ -59,6 +71,11 @@ pub(super) fn render(rows: &[Row]) -> String {
                 table(&results, &WATCH_COLUMNS),
                 ratios(&results, &results.peers(), WATCH_RATIOS),
             ),
+            Kind::Failover => (
+                "the longest time without a grant when the leader fails".to_owned(),
+                table(&results, &FAILOVER_COLUMNS),
+                ratios(&results, &results.peers(), FAILOVER_RATIOS),
+            ),
         };
         out += &format!("\n{name}: {what}; median (min-max)\n{table}{ratios}");
     }
@@ -66,11 +83,11 @@ pub(super) fn render(rows: &[Row]) -> String {
 }
 
 fn table(results: &Results<'_>, columns: &[Column]) -> String {
-    let mut out = format!("  {:<22} {:>6}", "", "rounds");
+    let mut out = format!("  {:<28} {:>6}", "", "rounds");
     out.extend(columns.iter().map(|(heading, width, _)| format!("  {heading:>width$}")));
     for contender in results.contenders() {
         let (counted, all) = results.rounds(contender);
-        out += &format!("\n  {:<22} {:>6}", label(contender), format!("{counted}/{all}"));
+        out += &format!("\n  {:<28} {:>6}", label(contender), format!("{counted}/{all}"));
         for (_, width, figure) in columns {
             let show = |Spread { median, min, max }| format!("{median:.0} ({min:.0}-{max:.0})");
             out += &format!("  {:>width$}", results.spread(contender, figure).map_or("-".to_owned(), show));
@@ -87,7 +104,7 @@ fn table(results: &Results<'_>, columns: &[Column]) -> String {
 fn ratios(results: &Results<'_>, peers: &[Contender], figures: Ratios) -> String {
     let mut out = String::new();
     for &peer in peers {
-        for (name, figure) in figures {
+        for &(name, figure) in figures {
             let ratios = results.ratios(peer, figure);
             let Some(Spread { median, .. }) = Spread::of(ratios.iter().map(|(_, ratio)| *ratio)) else {
                 continue;

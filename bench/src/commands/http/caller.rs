@@ -13,7 +13,7 @@ use crate::error::{BenchError, Result};
 /// Callers come from so many addresses, because a proxy limits each.
 const HOSTS: u8 = 16;
 
-pub(super) struct Caller {
+pub(crate) struct Caller {
     stream: TcpStream,
     input: Vec<u8>,
 }
@@ -25,7 +25,7 @@ struct Head {
 }
 
 impl Caller {
-    pub(super) async fn connect(address: &str) -> Result<Caller> {
+    pub(crate) async fn connect(address: &str) -> Result<Caller> {
         static NEXT: AtomicU8 = AtomicU8::new(0);
         let host = Ipv4Addr::new(127, 0, 0, 1 + NEXT.fetch_add(1, Ordering::Relaxed) % HOSTS);
         let connect = async {

@@ -4,16 +4,15 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::caller::Caller;
 use super::etcd::{self, Etcd};
-use super::{gather, leader};
+use super::{gather, leader, lock};
 use crate::cluster::Cluster;
 use crate::cluster::others::free_ports;
 use crate::commands::seconds;
-use crate::error::{BenchError, Result};
+use crate::error::Result;
 use crate::measure::cpu::Sampler;
 use crate::measure::{Measured, histogram};
 use crate::report::{Report, Spread, quantile_ms, report};
@@ -46,40 +45,31 @@ pub(crate) struct Options {
 
 /// One caller's lock.
 enum Lock {
-    /// The beginnings of its two bodies, which end with the ticket, and the last ticket.
-    Palisade([String; 2], u64),
+    Palisade(lock::Lock),
     Etcd(etcd::Lock),
 }
 
 impl Lock {
     async fn open(caller: &mut Caller, number: u32, is_etcd: bool) -> Result<Lock> {
-        if is_etcd {
-            return etcd::Lock::open(caller, number).await.map(Lock::Etcd);
+        match is_etcd {
+            true => etcd::Lock::open(caller, number).await.map(Lock::Etcd),
+            false => lock::Lock::open(caller, number).await.map(Lock::Palisade),
         }
-        let session = caller.open(3_600_000).await?;
-        let acquire =
-            json!({ "session": session, "key": format!("lock{number}"), "resource": format!("db{number}") });
-        let bodies = [acquire, json!({ "session": session })];
-        Ok(Lock::Palisade(bodies.map(|body| body.to_string().replace('}', ",\"ticket\":")), 0))
     }
 
     /// Returns how long the acquire took.
     async fn cycle(&mut self, caller: &mut Caller) -> Result<Duration> {
-        let (asked, took) = (Instant::now(), Instant::elapsed);
+        let asked = Instant::now();
         match self {
-            Lock::Palisade([acquire, release], ticket) => {
-                *ticket += 1;
-                let answer = caller.call("/v1/locks/acquire", &format!("{acquire}{ticket}}}")).await?;
-                let took =
-                    answer.contains("\"fence\"").then(|| took(&asked)).ok_or(BenchError::Protocol(answer))?;
-                caller.call("/v1/release", &format!("{release}{ticket}}}")).await.map(|_| took)
-            }
-            Lock::Etcd(lock) => {
-                lock.acquire(caller).await?;
-                let took = took(&asked);
-                lock.release(caller).await.map(|()| took)
-            }
+            Lock::Palisade(lock) => lock.acquire(caller).await?,
+            Lock::Etcd(lock) => lock.acquire(caller).await?,
         }
+        let took = asked.elapsed();
+        match self {
+            Lock::Palisade(lock) => lock.release(caller).await?,
+            Lock::Etcd(lock) => lock.release(caller).await?,
+        }
+        Ok(took)
     }
 }
 

@@ -3,6 +3,7 @@
 mod caller;
 mod cycles;
 mod etcd;
+mod lock;
 mod proxy;
 mod python;
 mod renewals;
@@ -12,6 +13,10 @@ mod watchers;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+
+pub(super) use caller::Caller;
+pub(super) use lock::Lock;
+pub(super) use proxy::Proxy;
 
 use crate::cluster::{Cluster, Launch, READY_TIME};
 use crate::error::{BenchError, Result};

@@ -11,13 +11,13 @@ use crate::measure::cpu;
 use crate::process::{Process, log_tail, poll};
 
 /// Dropping it kills it.
-pub(super) struct Proxy {
-    pub(super) address: String,
+pub(crate) struct Proxy {
+    pub(crate) address: String,
     process: Process,
 }
 
 impl Proxy {
-    pub(super) fn start(cluster: &Cluster) -> Result<Proxy> {
+    pub(crate) fn start(cluster: &Cluster) -> Result<Proxy> {
         Proxy::at(cluster, format!("127.0.0.1:{}", free_ports(1)?[0]))
     }
 
@@ -41,7 +41,7 @@ impl Proxy {
         }
     }
 
-    pub(super) fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.process.pid()
     }
 

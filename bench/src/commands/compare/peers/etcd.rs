@@ -9,12 +9,16 @@ use etcd_client::{
 use tokio::task::JoinSet;
 
 use super::window::{Samples, Window, gather, in_batches, lifetime};
-use super::{PeerError, fresh_name};
+use super::{PeerError, failover, fresh_name};
+use crate::commands::compare::failover::Pulse;
 use crate::commands::load::Workload;
 use crate::driver::Mix;
 use crate::measure::Measured;
 use crate::measure::cpu::Sampler;
 use crate::tls;
+
+/// In seconds. It outlasts a failover without a renewal.
+const FAILOVER_TTL: i64 = 120;
 
 /// Does the workload: connections go to the endpoints in turn, sessions to the connections in turn.
 pub(crate) async fn run(
@@ -66,6 +70,17 @@ pub(crate) async fn probe(endpoint: &str) -> Result<(), PeerError> {
     Ok(())
 }
 
+pub(super) async fn term(endpoint: &str) -> Result<u64, PeerError> {
+    Ok(connect(endpoint.to_owned()).await?.status().await?.raft_term())
+}
+
+/// Cycles through a failover. The client stays at one node, which passes its requests on to any leader.
+pub(super) async fn persist(endpoints: &[String], pulse: &Pulse) -> Result<(), PeerError> {
+    let session = Session::open(connect(at(endpoints, 0)).await?, FAILOVER_TTL, fresh_name()?, 0).await?;
+    let numbered = |number| Session { key: format!("{}/{number}", session.key), ..session.clone() };
+    failover::persist(pulse, async |n| numbered(n).take().await, async |n| numbered(n).leave().await).await
+}
+
 pub(super) fn at(endpoints: &[String], n: u32) -> String {
     endpoints[n as usize % endpoints.len()].clone()
 }
@@ -107,18 +122,28 @@ impl Session {
     }
 
     /// The lock without a queue: the key is created if nobody has it, bound to the lease.
+    async fn take(&mut self) -> Result<(), PeerError> {
+        let free = Compare::create_revision(self.key.clone(), CompareOp::Equal, 0);
+        let options = PutOptions::new().with_lease(self.lease);
+        let take = TxnOp::put(self.key.clone(), "holder", Some(options));
+        let answer = self.client.txn(Txn::new().when([free]).and_then([take])).await?;
+        if !answer.succeeded() {
+            return Err(PeerError::Answer(format!("{} is held by another", self.key)));
+        }
+        Ok(())
+    }
+
+    async fn leave(&mut self) -> Result<(), PeerError> {
+        self.client.delete(self.key.clone(), None).await?;
+        Ok(())
+    }
+
     async fn cycle(mut self, mut samples: Samples) -> Result<Samples, PeerError> {
         while samples.is_open() {
             let asked = Instant::now();
-            let free = Compare::create_revision(self.key.clone(), CompareOp::Equal, 0);
-            let options = PutOptions::new().with_lease(self.lease);
-            let take = TxnOp::put(self.key.clone(), "holder", Some(options));
-            let answer = self.client.txn(Txn::new().when([free]).and_then([take])).await?;
-            if !answer.succeeded() {
-                return Err(PeerError::Answer(format!("{} is held by another", self.key)));
-            }
+            self.take().await?;
             samples.record(asked);
-            self.client.delete(self.key.clone(), None).await?;
+            self.leave().await?;
         }
         Ok(samples)
     }

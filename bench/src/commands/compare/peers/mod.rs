@@ -3,6 +3,7 @@
 
 mod etcd;
 mod etcd_watch;
+mod failover;
 mod install;
 mod jit;
 mod redis;

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use super::install::Program;
 use super::{PeerError, etcd, etcd_watch, redis, zookeeper};
 use crate::cluster::others::{Node, etcd_nodes, free_ports};
+use crate::commands::compare::failover::Probe;
+use crate::commands::compare::presets::Peer;
 use crate::commands::load::Workload;
 use crate::error::BenchError;
 use crate::measure::Measured;
@@ -24,6 +26,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// A running cluster of a peer. Dropping it kills the servers; their data stays.
 pub(crate) struct Servers {
     program: Program,
+    commands: Vec<Command>,
     nodes: Vec<Process>,
     endpoints: Vec<String>,
     dir: PathBuf,
@@ -36,7 +39,14 @@ impl Servers {
     pub(crate) async fn start(program: Program, dir: PathBuf, tls: bool) -> Result<Servers, PeerError> {
         fs::create_dir_all(&dir).map_err(|e| BenchError::io(dir.display(), e))?;
         let _secured = tls.then(|| Secured::issue(&dir, 3)).transpose()?;
-        let mut servers = Servers { program, nodes: Vec::new(), endpoints: Vec::new(), dir, _secured };
+        let mut servers = Servers {
+            program,
+            commands: Vec::new(),
+            nodes: Vec::new(),
+            endpoints: Vec::new(),
+            dir,
+            _secured,
+        };
         let commands = match &servers.program {
             Program::Etcd(path) => etcd_nodes(path, &servers.dir, tls)?,
             Program::ZooKeeper(java, jars) => zookeeper_nodes(java, jars, &servers.dir)?,
@@ -44,6 +54,7 @@ impl Servers {
         };
         for (n, (mut command, port)) in commands.into_iter().enumerate() {
             servers.nodes.push(Process::logged(&mut command, &servers.log(n))?);
+            servers.commands.push(command);
             servers.endpoints.push(format!("127.0.0.1:{port}"));
         }
         servers.wait().await?;
@@ -95,7 +106,39 @@ impl Servers {
         }
     }
 
-    async fn wait(&mut self) -> Result<(), PeerError> {
+    /// A client that takes locks at these endpoints, whatever happens.
+    pub(super) fn start_probe(&self, endpoints: Vec<String>) -> Result<Probe, PeerError> {
+        Ok(match self.program {
+            Program::Etcd(_) => {
+                Probe::start(Peer::Etcd.name(), async move |pulse| etcd::persist(&endpoints, &pulse).await)?
+            }
+            Program::ZooKeeper(..) => Probe::start(Peer::Zookeeper.name(), async move |pulse| {
+                zookeeper::persist(&endpoints, &pulse).await
+            })?,
+            Program::Redis(_) => return Err(PeerError::NoSuchWorkload("Redis")),
+        })
+    }
+
+    /// The term that a node is in; ZooKeeper calls it the epoch.
+    pub(super) async fn term(&self, node: usize) -> Result<u64, PeerError> {
+        match self.program {
+            Program::Etcd(_) => etcd::term(&self.endpoints[node]).await,
+            Program::ZooKeeper(..) => zookeeper::epoch(&self.endpoints[node]).await,
+            Program::Redis(_) => Err(PeerError::NoSuchWorkload("Redis")),
+        }
+    }
+
+    /// Starts a node that was killed.
+    pub(super) fn restart(&mut self, node: usize) -> Result<(), PeerError> {
+        // It must have given up its ports and files.
+        drop(self.nodes.remove(node));
+        let log = self.log(node);
+        self.nodes.insert(node, Process::logged(&mut self.commands[node], &log)?);
+        Ok(())
+    }
+
+    /// Waits until each node has taken a write.
+    pub(super) async fn wait(&mut self) -> Result<(), PeerError> {
         let deadline = Instant::now() + START;
         loop {
             let left = deadline.duration_since(Instant::now());

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
+use super::failover::Nodes;
 use super::install::Program;
 use super::servers::Servers;
 use super::{PeerError, jit};
+use crate::commands::compare::failover::Victim;
 use crate::commands::compare::presets::{Arrangement, Peer};
 use crate::commands::compare::systems::{Running, System, SystemError};
 use crate::commands::load::Workload;
@@ -72,10 +74,14 @@ struct Started {
 
 impl Started {
     fn endpoints(&self, at: Arrangement) -> Result<Vec<String>, SystemError> {
-        Ok(match at {
-            Arrangement::Leader => vec![self.runtime.block_on(self.servers.leader())?],
-            Arrangement::All => self.servers.endpoints().to_vec(),
-        })
+        let (leader, mut endpoints) =
+            (self.runtime.block_on(self.servers.leader())?, self.servers.endpoints().to_vec());
+        endpoints.retain(|endpoint| match at {
+            Arrangement::Leader => *endpoint == leader,
+            Arrangement::All => true,
+            Arrangement::Followers => *endpoint != leader,
+        });
+        Ok(endpoints)
     }
 
     fn warm_up(&mut self) -> Result<(), SystemError> {
@@ -109,5 +115,9 @@ impl Running for Started {
 
     fn watch(&mut self, load: &WatchLoad, at: Arrangement) -> Result<(Deliveries, Usage), SystemError> {
         Ok(self.runtime.block_on(self.servers.watch(load, &self.endpoints(at)?))?)
+    }
+
+    fn victim(&mut self) -> Result<Box<dyn Victim + '_>, SystemError> {
+        Ok(Box::new(Nodes { servers: &mut self.servers, runtime: &self.runtime, probe: None }))
     }
 }

@@ -8,7 +8,8 @@ use tokio::task::JoinSet;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SessionState};
 
 use super::window::{Samples, Window, gather, in_batches};
-use super::{PeerError, fresh_name};
+use super::{PeerError, failover, fresh_name};
+use crate::commands::compare::failover::Pulse;
 use crate::commands::load::Workload;
 use crate::driver::Mix;
 use crate::measure::Measured;
@@ -56,7 +57,7 @@ pub(crate) async fn run(
 pub(crate) async fn leader(endpoints: &[String]) -> Result<String, PeerError> {
     let mut found = None;
     for endpoint in endpoints {
-        match mode(endpoint).await?.as_str() {
+        match said(endpoint, "Mode: ").await?.as_str() {
             "leader" => found = Some(endpoint.clone()),
             "follower" => {}
             other => return Err(PeerError::Answer(format!("{endpoint} is {other:?}"))),
@@ -72,8 +73,22 @@ pub(crate) async fn probe(endpoint: &str) -> Result<(), PeerError> {
     close(client).await
 }
 
-/// What a node says it is, from the four-letter word `srvr`.
-async fn mode(endpoint: &str) -> Result<String, PeerError> {
+/// The upper half of the number of the newest transaction.
+pub(super) async fn epoch(endpoint: &str) -> Result<u64, PeerError> {
+    let zxid = said(endpoint, "Zxid: 0x").await?;
+    u64::from_str_radix(&zxid, 16).map(|zxid| zxid >> 32).map_err(|_| PeerError::Answer(zxid))
+}
+
+/// Cycles through a failover. Nodes close all connections for an election, and the client makes a new one.
+pub(super) async fn persist(endpoints: &[String], pulse: &Pulse) -> Result<(), PeerError> {
+    let (client, name) = (connect(&endpoints.join(",")).await?, fresh_name()?);
+    let (path, ephemeral) = (|number| format!("/{name}-{number}"), options(CreateMode::Ephemeral));
+    let take = async |n| Ok(client.create(&path(n), b"holder", &ephemeral).await.map(drop)?);
+    failover::persist(pulse, take, async |n| Ok(client.delete(&path(n), None).await?)).await
+}
+
+/// The rest of a line of a node's answer to the four-letter word `srvr`.
+async fn said(endpoint: &str, label: &str) -> Result<String, PeerError> {
     let ask = async {
         let mut stream = TcpStream::connect(endpoint).await?;
         stream.write_all(b"srvr").await?;
@@ -83,8 +98,8 @@ async fn mode(endpoint: &str) -> Result<String, PeerError> {
     };
     let late = |_| PeerError::Answer(format!("{endpoint} does not answer"));
     let answer = tokio::time::timeout(TIMEOUT, ask).await.map_err(late)??;
-    let mode = answer.lines().find_map(|line| line.strip_prefix("Mode: "));
-    Ok(mode.unwrap_or("not serving").to_owned())
+    let value = answer.lines().find_map(|line| line.strip_prefix(label));
+    Ok(value.unwrap_or("not serving").to_owned())
 }
 
 fn options(mode: CreateMode) -> CreateOptions<'static> {

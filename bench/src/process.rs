@@ -94,6 +94,13 @@ pub(crate) fn descriptors() -> Result<u64> {
     Ok(limit.maximum.unwrap_or(u64::MAX))
 }
 
+/// The memory that a process has in use, in MB.
+pub(crate) fn resident_mb(pid: u32) -> Option<f64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.trim().strip_suffix(" kB")?;
+    Some(kib.parse::<f64>().ok()? * 1_024.0 / 1e6)
+}
+
 /// Tries at intervals until there is a result, or the time is up.
 pub(crate) fn poll<T>(
     timeout: Duration,

@@ -16,6 +16,8 @@ struct Node {
     pid: u32,
     accepted: u64,
     shed: u64,
+    /// Released nodes do not count them.
+    handshakes: Option<u64>,
     term: u64,
 }
 
@@ -34,7 +36,8 @@ impl Checkpoint {
             let metric = |name| cluster.wait_for(node, name, 0, TIMEOUT);
             let accepted = metric("palisade_connections_accepted_total")?;
             let shed = metric("palisade_connections_shed_total")?;
-            Ok((node, Node { pid, accepted, shed, term: metric("palisade_term")? }))
+            let handshakes = cluster.metric(node, "palisade_client_handshakes_total").ok();
+            Ok((node, Node { pid, accepted, shed, handshakes, term: metric("palisade_term")? }))
         });
         Ok(Checkpoint { cpu, nodes: counted.collect::<Result<_>>()?, clients: clients.to_vec() })
     }
@@ -64,6 +67,7 @@ impl Checkpoint {
         report! {
             "connections_accepted": grown(|node| node.accepted).sum::<u64>(),
             "connections_shed": grown(|node| node.shed).sum::<u64>(),
+            "handshakes": later.nodes.iter().map(|(n, node)| node.handshakes?.checked_sub(self.nodes.get(n)?.handshakes?)).sum::<Option<u64>>(),
             "terms": grown(|node| node.term).max(),
         }
     }
@@ -76,7 +80,9 @@ mod tests {
     #[test]
     fn a_node_that_is_gone_counts_in_no_window() {
         let checkpoint = |nodes: &[(usize, u32, u64)], client: u64| {
-            let node = |&(node, pid, n)| (node, Node { pid, accepted: 10 * n, shed: n, term: n });
+            let node = |&(node, pid, n)| {
+                (node, Node { pid, accepted: 10 * n, shed: n, handshakes: Some(2 * n), term: n })
+            };
             let ticks = nodes.iter().map(|&(_, pid, n)| (pid, 100 * n)).chain([(9, client)]);
             Checkpoint {
                 cpu: Sample::of_servers(ticks),
@@ -89,7 +95,8 @@ mod tests {
         let cpu =
             before.cpu_until(&after, 2).text("{leader_cpu_s:.1} {followers_cpu_s:.1} {clients_cpu_s:.1}");
         assert_eq!(cpu, "1.0 2.0 3.0");
-        let counted = report! { "connections_accepted": 30, "connections_shed": 3, "terms": 2 };
+        let counted =
+            report! { "connections_accepted": 30, "connections_shed": 3, "handshakes": 6, "terms": 2 };
         assert_eq!(before.counted_until(&after), counted);
     }
 }

@@ -69,6 +69,7 @@ impl Round {
         };
         let lines = [
             "{sessions} sessions of {clients} clients held their locks after {opened_s:.1} s",
+            "\n  standbys {standbys} after {stood_by_s:.1} s; the leader has {leader_mb:.0} MB, a follower {follower_mb:.0} MB",
             "\n  lost     {sessions_lost} sessions{early}{why_sessions}",
             "\n           {locks_lost} locks{why_locks}",
             "\n  leader   another after {leader_after_ms:.0} ms, {terms} terms later",
@@ -82,7 +83,7 @@ impl Round {
             " (connected, until all were back)",
             &format!("\n  CPU      before   {}", within("work_before", CPU)),
             &format!("\n           since    {}", within("work_since", CPU)),
-            "\n  sockets  survivors accepted {connections_accepted}, shed {connections_shed}",
+            "\n  sockets  survivors accepted {connections_accepted}, shed {connections_shed}, made {handshakes} handshakes",
         ];
         figures.and(remarks).text(&lines.concat())
     }

@@ -13,7 +13,7 @@ use super::shares::Share;
 use super::{Options, now};
 use crate::cluster::{Cluster, READY_TIME};
 use crate::error::{BenchError, Result};
-use crate::process::poll;
+use crate::process::{poll, resident_mb};
 use crate::report::report;
 
 const NODES: [usize; 3] = [0, 1, 2];
@@ -22,6 +22,8 @@ const BEFORE: Duration = Duration::from_secs(5);
 const AFTER: Duration = Duration::from_secs(15);
 /// Clients that begin in a second, at most.
 const BEGIN_PER_S: f64 = 2_000.0;
+/// If no standby connection is added for so long, there will be no more.
+const STANDBYS_STALL: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(10);
 
 pub(super) fn run(options: &Options, shares: &[Share], nth: u32) -> Result<Round> {
@@ -37,11 +39,15 @@ pub(super) fn run(options: &Options, shares: &[Share], nth: u32) -> Result<Round
     workers.wait_until_ready()?;
     let clients: Vec<u32> = holders.iter().chain([&workers]).map(Child::pid).collect();
 
+    let standbys = await_standbys(options, &cluster);
+    let stood_by = started.elapsed();
     let first = Checkpoint::take(&cluster, &NODES, &clients)?;
     let begin = now();
     thread::sleep(BEFORE);
     let old = poll(READY_TIME, POLL, || cluster.leader()).ok_or_else(nobody_leads)?;
     let before = Checkpoint::take(&cluster, &NODES, &clients)?;
+    let resident = |node| cluster.pid(node).ok().and_then(resident_mb);
+    let (leader_mb, follower_mb) = (resident(old), resident((old + 1) % NODES.len()));
     let killed = now();
     cluster.kill(old);
     let gone = now();
@@ -60,11 +66,30 @@ pub(super) fn run(options: &Options, shares: &[Share], nth: u32) -> Result<Round
     workers.end_round(&Timeline { back, ..timeline })?;
     let figures = before.counted_until(&after).and(report! {
         "opened_s": opened.as_secs_f64(),
+        "standbys": standbys,
+        "stood_by_s": stood_by.as_secs_f64(),
+        "leader_mb": leader_mb,
+        "follower_mb": follower_mb,
         "leader_after_ms": (led - killed) as f64 / 1e6,
         "work_before": first.cpu_until(&before, old),
         "work_since": before.cpu_until(&after, new),
     });
     Ok(Round { holders: outcome, workers: workers.outcome()?, cluster: figures })
+}
+
+/// Waits until each client stands by at both followers, as it does in a fleet that has run for a while. Returns how
+/// many such connections there are.
+fn await_standbys(options: &Options, cluster: &Cluster) -> u64 {
+    let wanted = u64::from(options.clients + options.others) * (NODES.len() as u64 - 1);
+    let count = || NODES.iter().filter_map(|node| cluster.metric(*node, "palisade_standbys").ok()).sum();
+    let mut seen = 0;
+    while seen < wanted
+        && let Some(more) = poll(STANDBYS_STALL, 20 * POLL, || Some(count()).filter(|now| *now > seen))
+    {
+        seen = more;
+        thread::sleep(20 * POLL);
+    }
+    seen
 }
 
 /// Waits until another node leads, and then until all is decided. Says which, and since when.

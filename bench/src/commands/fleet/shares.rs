@@ -5,8 +5,8 @@ use std::thread;
 
 use crate::error::{BenchError, Result};
 
-/// A client has a timer and a socket, and a second socket while it leaves a node for another.
-const DESCRIPTORS_PER_CLIENT: u64 = 3;
+/// A client has a timer and a socket for each node, and one more while it replaces a connection.
+const DESCRIPTORS_PER_CLIENT: u64 = 5;
 /// What a process has open besides.
 const DESCRIPTORS_BESIDES: u64 = 64;
 
@@ -66,9 +66,9 @@ mod tests {
 
     #[test]
     fn a_process_has_no_more_clients_than_it_has_descriptors_for() {
-        assert_eq!(sizes(10_000, 20_000, 2), [5_000, 5_000]);
-        assert_eq!(sizes(10_000, 20_000, 1), [5_000, 5_000]);
-        assert_eq!(sizes(10, 64 + 9, 1), [3, 3, 2, 2]);
+        assert_eq!(sizes(10_000, 30_000, 2), [5_000, 5_000]);
+        assert_eq!(sizes(10_000, 30_000, 1), [5_000, 5_000]);
+        assert_eq!(sizes(10, 64 + 15, 1), [3, 3, 2, 2]);
         assert!(divide(10, 64 + 2, 1).is_err());
     }
 

@@ -50,10 +50,3 @@ impl Proxy {
         cpu::total_seconds(&[self.pid()])
     }
 }
-
-/// The memory that a process has in use, in MB.
-pub(super) fn resident_mb(pid: u32) -> Option<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.trim().strip_suffix(" kB")?;
-    Some(kib.parse::<f64>().ok()? * 1_024.0 / 1e6)
-}

@@ -8,12 +8,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
 use super::caller::Caller;
-use super::proxy::{Proxy, resident_mb};
+use super::proxy::Proxy;
 use super::{gather, leader};
 use crate::cluster::Cluster;
 use crate::error::Result;
 use crate::measure::cpu::total_seconds;
 use crate::measure::histogram;
+use crate::process::resident_mb;
 use crate::report::{Report, quantile_ms, report};
 
 pub(super) const LAYOUT: &str = "{callers} callers, {rate} renewals/s: p99 {p99_ms:ms}; each costs the proxy \

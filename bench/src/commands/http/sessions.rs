@@ -10,11 +10,12 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};
 
 use super::caller::Caller;
-use super::proxy::{Proxy, resident_mb};
+use super::proxy::Proxy;
 use super::{gather, leader};
 use crate::cluster::Cluster;
 use crate::error::{BenchError, Result};
 use crate::measure::cpu::total_seconds;
+use crate::process::resident_mb;
 use crate::report::{Report, report};
 
 pub(super) const LAYOUT: &str = "{sessions} sessions, {renewals_per_second:.0} renewals/s in lists: the leader takes \

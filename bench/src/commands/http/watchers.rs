@@ -8,10 +8,11 @@ use tokio::task::JoinSet;
 
 use super::caller::Caller;
 use super::gather;
-use super::proxy::{Proxy, resident_mb};
+use super::proxy::Proxy;
 use crate::cluster::Cluster;
 use crate::error::{BenchError, Result};
 use crate::measure::histogram;
+use crate::process::resident_mb;
 use crate::report::{Report, quantile_ms, report};
 
 pub(super) const LAYOUT: &str = "{watchers} watchers are {upstream_watches} at the nodes; from a put until the last has \

@@ -2,5 +2,5 @@
 
 import palisade
 
-with palisade.lock("reports/daily", resource="s3://reports/daily", timeout=10) as lock:
+with palisade.lock("report", resource="s3://reports/daily", timeout=10) as lock:
     print("write with fence", lock.fence)

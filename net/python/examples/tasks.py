@@ -6,7 +6,7 @@ import palisade.aio
 
 
 async def work(name: str) -> None:
-    async with palisade.aio.lock("reports/daily", resource="s3://reports/daily") as lock:
+    async with palisade.aio.lock("report", resource="s3://reports/daily") as lock:
         print(name, "writes with fence", lock.fence)
 
 

@@ -1,6 +1,6 @@
 """Locks with fences, elections, jobs that run once, and service discovery, from a Palisade cluster.
 
-    with palisade.lock("reports/daily", resource="s3://reports/daily", timeout=10) as lock:
+    with palisade.lock("report", resource="s3://reports/daily", timeout=10) as lock:
         upload(data, fence=lock.fence)
 
 The functions of this module are the methods of a `Client` that takes its settings from the environment.

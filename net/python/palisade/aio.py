@@ -1,6 +1,6 @@
 """The same API for asyncio.
 
-    async with palisade.aio.lock("reports/daily", resource="s3://reports/daily") as lock:
+    async with palisade.aio.lock("report", resource="s3://reports/daily") as lock:
         await upload(data, fence=lock.fence)
 
 A loss cancels the task inside the block, which then raises `LockLost`. The session is renewed by a thread, so an event

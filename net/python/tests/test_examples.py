@@ -18,7 +18,7 @@ class Examples(WithCluster, unittest.TestCase):
         return self.start(EXAMPLES / name, *arguments)
 
     def test_locks(self):
-        self.assertRegex(self.output(self.example("fenced_lock.py")), r"^write with fence reports/daily@\d+/\d+\n$")
+        self.assertRegex(self.output(self.example("fenced_lock.py")), r"^write with fence report@\d+/\d+\n$")
         self.assertEqual(len(set(re.findall(r"@\d+", self.output(self.example("tasks.py"))))), 3)
 
     def test_nightly_job(self):

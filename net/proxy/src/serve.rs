@@ -102,8 +102,8 @@ fn room_for_connections(limits: Limits) -> usize {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     let files =
         getrlimit(Resource::Nofile).current.map_or(limits.files, |files| limits.files.min(files as usize));
-    // An identity has a connection each for calls, renewals and watches.
-    files - limits.tokens.saturating_mul(3).saturating_add(256).min(files / 4)
+    // An identity has a connection each for calls, renewals and watches, and five standbys at three nodes.
+    files - limits.tokens.saturating_mul(8).saturating_add(256).min(files / 4)
 }
 
 async fn sweep(shared: Arc<Shared>) {

@@ -39,8 +39,7 @@ pub(crate) trait System {
 
     fn version(&self) -> &str;
 
-    /// Starts servers on a directory that is not there yet, and warms them up if they need more than a
-    /// workload's own warm-up.
+    /// Starts servers on a directory that is not there yet.
     fn start(&self, dir: &Path, tls: bool) -> Result<Box<dyn Running>, SystemError>;
 }
 

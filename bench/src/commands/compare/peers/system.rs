@@ -58,11 +58,7 @@ impl System for Installed {
         let runtime = Builder::new_multi_thread().worker_threads(THREADS).enable_all().build();
         let runtime = runtime.map_err(PeerError::Socket)?;
         let servers = runtime.block_on(Servers::start(self.program.clone(), dir.to_owned(), tls))?;
-        let mut started = Started { servers, runtime };
-        if self.peer == Peer::Zookeeper {
-            started.warm_up()?;
-        }
-        Ok(Box::new(started))
+        Ok(Box::new(Started { servers, runtime, is_cold: self.peer == Peer::Zookeeper }))
     }
 }
 
@@ -70,6 +66,8 @@ impl System for Installed {
 struct Started {
     servers: Servers,
     runtime: Runtime,
+    /// It needs more than a workload's own warm-up.
+    is_cold: bool,
 }
 
 impl Started {
@@ -110,6 +108,9 @@ impl Started {
 
 impl Running for Started {
     fn measure(&mut self, workload: &Workload, at: Arrangement) -> Result<Measured, SystemError> {
+        if std::mem::take(&mut self.is_cold) {
+            self.warm_up()?;
+        }
         Ok(self.runtime.block_on(self.servers.run(workload, &self.endpoints(at)?))?)
     }
 

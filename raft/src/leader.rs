@@ -13,6 +13,7 @@ use crate::message::{Append, AppendReply, AppendResult, AskId, Message};
 use crate::node::{Raft, State};
 use crate::progress::{Progress, ProgressState};
 use crate::rounds::Rounds;
+use crate::stall::Race;
 use crate::transfer::Transfer;
 
 /// Followers are told of what is committed after so long, should no block have told them by then. Under load the next
@@ -35,8 +36,7 @@ pub(crate) struct Leadership {
     /// The commit index the term began with.
     pub(crate) inherited_commit: LogIndex,
     pub(crate) transfer: Option<Transfer>,
-    /// When it resigns, unless its disk finishes what the others have.
-    pub(crate) resigns_at: Time,
+    pub(crate) race: Race,
 }
 
 impl Raft {
@@ -56,7 +56,7 @@ impl Raft {
             asked: BTreeMap::new(),
             inherited_commit: self.commit,
             transfer: None,
-            resigns_at: Time::FAR,
+            race: Race::default(),
         });
         self.pre_vote = None;
         self.vigil.end_suspicion();
@@ -106,7 +106,7 @@ impl Raft {
 
     pub(crate) fn leader_deadline(&self, lead: &Leadership) -> Time {
         let given_up = lead.transfer.as_ref().map_or(Time::FAR, |transfer| transfer.until);
-        lead.heartbeat_at.min(lead.tell_at).min(self.quorum_deadline()).min(lead.resigns_at).min(given_up)
+        lead.heartbeat_at.min(lead.tell_at).min(self.quorum_deadline()).min(lead.race.lost_at).min(given_up)
     }
 
     /// When the leader steps down unless it hears from more voters: `election_max` after a quorum, itself

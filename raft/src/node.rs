@@ -30,6 +30,7 @@ use crate::ready::{
 };
 use crate::repair::{InDoubt, Repair};
 use crate::snapshot_receive::Receiving;
+use crate::stall::Race;
 use crate::suspicion::Vigil;
 
 /// What a node finds on its disk at start.
@@ -299,7 +300,7 @@ impl Raft {
             State::Follower(_) => self.acknowledge_again(),
             State::Candidate(_) => self.count_own_vote(),
             State::Leader(lead) => {
-                lead.resigns_at = Time::FAR;
+                lead.race = Race::default();
                 self.advance_commit();
             }
         }

@@ -1,8 +1,11 @@
-//! A leader whose disk stalls. It resigns only if the others do better: if a quorum without it holds what its own disk
-//! is busy with. Where all disks are slow or hang, nobody could be elected soon or would serve better, and this leader
-//! still confirms rounds, which need no disk.
+//! A leader whose disk stalls. It resigns only if the others do better. Where all disks are slow or hang, nobody could be
+//! elected soon or would serve better, and this leader still confirms rounds, which need no disk.
+//!
+//! The others must show that twice: a quorum without the leader holds what its own disk is busy with, and then also a
+//! *trial*, a block that is proposed when the leader is ready to go. A stall of shared storage may reach their disks a
+//! moment after its own, and disks without work look well.
 
-use palisade_types::Time;
+use palisade_types::{LogIndex, Time};
 
 use crate::message::{Message, TimeoutNow};
 use crate::node::{Raft, State};
@@ -10,28 +13,55 @@ use crate::node::{Raft, State};
 /// When the others have finished, the leader's disk gets so many times as long as they took: of equally slow disks one
 /// is always the last.
 const GRACE: u32 = 2;
-/// But no more than so many times [`crate::Config::disk_stall`].
+/// But no more than so many times [`crate::Config::disk_stall`], and after the trial no more than once.
 const GRACE_MAX: u32 = 5;
+
+/// How far the others have outrun the leader's oldest persist. It begins anew when that is finished.
+#[derive(Debug)]
+pub(crate) struct Race {
+    /// When the trial begins, or after it the leader resigns.
+    pub(crate) lost_at: Time,
+    /// When the trial began, and its first index.
+    trial: Option<(Time, LogIndex)>,
+}
+
+impl Default for Race {
+    fn default() -> Race {
+        Race { lost_at: Time::FAR, trial: None }
+    }
+}
 
 impl Raft {
     /// Whether this node leads, and will resign at a tick at this time because of its disk.
     pub fn is_outrun(&self, now: Time) -> bool {
-        matches!(&self.state, State::Leader(lead) if now >= lead.resigns_at)
+        matches!(&self.state, State::Leader(lead) if lead.race.trial.is_some() && now >= lead.race.lost_at)
+    }
+
+    /// Whether the driver should propose any block now, to try the disks of the others.
+    pub fn wants_trial(&self) -> bool {
+        let State::Leader(lead) = &self.state else { return false };
+        lead.race.trial.is_some_and(|(_, first)| self.log.last().index < first)
     }
 
     /// Compares the own disk with those of the others.
     pub(crate) fn tick_stall(&mut self) {
-        let Some((began, end)) = self.ledger.oldest_flight() else { return };
-        let took = self.disk_wait();
+        let (now, stall, next) = (self.now, self.config.disk_stall, self.log.last().index.next());
+        let (Some(flight), State::Leader(lead)) = (self.ledger.oldest_flight(), &mut self.state) else {
+            return;
+        };
+        if lead.race.trial.is_none() && now >= lead.race.lost_at {
+            lead.race = Race { lost_at: Time::FAR, trial: Some((now, next)) };
+        }
+        let ((began, end), grace_max) =
+            lead.race.trial.map_or((flight, stall * GRACE_MAX), |trial| (trial, stall));
         let is_ahead = |voter| {
             let mut working = self.following_voters().filter(|(_, peer)| !peer.condition.is_stalled);
             working.any(|(node, peer)| node == voter && peer.match_index >= end)
         };
-        let is_behind = took >= self.config.heartbeat && self.membership.reached(is_ahead);
-        let stall = self.config.disk_stall;
-        let at = (began + stall).max(self.now + (took * GRACE).min(stall * GRACE_MAX));
+        let is_behind = self.disk_wait() >= self.config.heartbeat && self.membership.reached(is_ahead);
+        let at = (flight.0 + stall).max(now + (now.since(began) * GRACE).min(grace_max));
         if let State::Leader(lead) = &mut self.state {
-            lead.resigns_at = if is_behind { lead.resigns_at.min(at) } else { Time::FAR };
+            lead.race.lost_at = if is_behind { lead.race.lost_at.min(at) } else { Time::FAR };
         }
     }
 

@@ -73,8 +73,12 @@ fn a_leader_whose_disk_alone_hangs_hands_over_when_it_has_stalled() {
     let mut timed = Timed::led_by(1, 3, 1, |_| ());
     timed.sync.insert(1, ms(60_000));
     timed.cluster.propose(1, "stuck").unwrap();
-    let (_, term, took) = timed.fail_over(ms(2_020)).expect("a new leader");
-    assert!(term == 2 && took >= ms(2_000), "{term} after {took:?}");
+    timed.run(ms(1_990));
+    assert!(!timed.raft(1).wants_trial());
+    timed.run(ms(20));
+    assert!(timed.raft(1).wants_trial());
+    timed.cluster.propose(1, "trial").unwrap();
+    assert_eq!(timed.fail_over(ms(320)).map(|(_, term, _)| term), Some(2));
 }
 
 #[test]
@@ -87,6 +91,8 @@ fn a_leader_whose_disk_hangs_steps_down_and_does_not_stand_again() {
     for _ in 0..25 {
         cluster.now = cluster.now + ms(100);
         cluster.tick(1);
+        // Until it has stepped down.
+        let _ = cluster.propose(1, "more");
         cluster.ready(1);
         cluster.take_packets(Some(1), None).into_iter().for_each(|p| cluster.deliver(p));
         for follower in [2, 3] {
@@ -114,7 +120,10 @@ fn a_leader_whose_disk_stays_away_when_the_others_return_is_replaced() {
     timed.cluster.propose(1, "stuck").unwrap();
     timed.run(ms(100));
     timed.sync.retain(|id, _| *id == 1);
-    assert!(timed.fail_over(ms(15_000 + 10_200)).is_some());
+    timed.run(ms(15_000 + 10_100));
+    assert!(timed.raft(1).wants_trial());
+    timed.cluster.propose(1, "trial").unwrap();
+    assert!(timed.fail_over(ms(2_020)).is_some());
 }
 
 #[test]

@@ -146,7 +146,7 @@ impl Shard {
         self.replica.look_at_fitness(now);
         let awaits_block = self.replica.shorten_log(now);
         if let Some(lead) = &mut self.lead {
-            lead.make_room(&mut self.replica, now, awaits_block);
+            lead.propose_filler(&mut self.replica, now, awaits_block);
             lead.leave_if_unfit(&mut self.replica, now, out);
             lead.rounds.begin_turn();
             lead.serve_rounds(&mut self.replica, now, out);

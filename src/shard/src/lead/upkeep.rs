@@ -74,13 +74,14 @@ impl Lead {
         }
     }
 
-    /// Helps nodes whose disks are full. `awaits_block`: a snapshot of this node waits for a block.
-    pub(crate) fn make_room(&mut self, replica: &mut Replica, now: Time, awaits_block: bool) {
+    /// Proposes a block that changes nothing, if a node whose disk is full needs one, or Raft to try the disks of the
+    /// others. `awaits_block`: a snapshot of this node waits for a block.
+    pub(crate) fn propose_filler(&mut self, replica: &mut Replica, now: Time, awaits_block: bool) {
         if !self.serving {
             return;
         }
         let helps_voter = replica.take_block_for_room(now);
-        if (awaits_block || helps_voter) && !self.sweeping {
+        if (awaits_block || helps_voter || replica.raft.wants_trial()) && !self.sweeping {
             self.sweeping = true;
             self.push(replica, CommandRef::Sweep { releases: 0 }, Origin::Sweep);
         }

@@ -178,7 +178,7 @@ impl Raft {
 
     /// Whether a leader is believed to be alive or may hold a lease, so that nobody else should be elected.
     pub(crate) fn is_sticky(&self) -> bool {
-        let is_recent = |at: Time| self.now < at + self.config.election_min;
+        let is_recent = |at: Time| self.now < at + self.config.election_min.max(self.config.suspect_after);
         let hears_leader = !self.vigil.suspects() && self.vigil.heard_at.is_some_and(is_recent);
         self.leads() || hears_leader || self.is_new_here() || self.now < self.upheld.until
     }

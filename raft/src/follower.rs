@@ -88,6 +88,8 @@ impl Raft {
         self.pre_vote = None;
         self.hear_leader();
         self.draw_election_at();
+        // No timeout ends a silence that is still to be borne.
+        self.election_at = self.election_at.max(self.now + self.config.suspect_after + self.config.heartbeat);
         if self.config.mutants.has(Mutant::RepairEndsAtContact) {
             self.end_repair();
         }

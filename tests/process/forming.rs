@@ -16,7 +16,7 @@ use crate::support::{Permit, Process, finish, free_ports, one_cluster, palisade,
 
 /// A leader soon notices that a member is gone.
 const QUICK: &str =
-    "heartbeat_ms = 30\nelection_min_ms = 300\nelection_max_ms = 500\nsuspect_after_ms = 500\n";
+    "heartbeat_ms = 30\nelection_min_ms = 300\nelection_max_ms = 500\nsuspect_after_ms = 400\n";
 
 /// Three places for a node, each with an address and a volume.
 struct Pods {

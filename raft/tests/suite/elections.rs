@@ -109,6 +109,16 @@ fn a_silent_leader_is_replaced_within_half_a_second() {
 }
 
 #[test]
+fn a_silence_is_borne_for_as_long_as_is_set_also_beyond_the_shortest_election_timeout() {
+    for seed in 0..10 {
+        let mut timed = Timed::led_by(1, 3, seed, |config| config.suspect_after = ms(1_800));
+        timed.stopped.insert(1);
+        let (_, term, took) = timed.fail_over(ms(1_820)).expect("a new leader");
+        assert!(term == 2 && took >= ms(1_700), "seed {seed}: term {term} after {took:?}");
+    }
+}
+
+#[test]
 fn a_pause_of_the_whole_machine_elects_nobody_though_the_leader_is_the_last_to_wake() {
     for pause in [290, 390, 450, 900, 1_500] {
         let mut timed = Timed::led_by(1, 3, pause, |_| ());

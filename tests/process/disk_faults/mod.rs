@@ -21,7 +21,7 @@ use crate::support::{Cluster, Finished, PATIENCE, note};
 const SETTINGS: &str = "segment_bytes = 1048576";
 /// For those who elect often, and do not mind one more.
 const QUICK: &str =
-    "heartbeat_ms = 50\nelection_min_ms = 300\nelection_max_ms = 600\nsuspect_after_ms = 600\n";
+    "heartbeat_ms = 50\nelection_min_ms = 300\nelection_max_ms = 600\nsuspect_after_ms = 450\n";
 
 /// Three nodes, each on a disk of its own.
 struct Machines {

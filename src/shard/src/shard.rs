@@ -91,7 +91,7 @@ impl Shard {
                 self.replica.clients.close(conn);
                 self.replica.fitness.on_closed(conn);
                 if let Some(lead) = &mut self.lead {
-                    lead.on_closed(conn);
+                    lead.on_closed(now, conn);
                 }
                 self.watches.close(conn);
             }

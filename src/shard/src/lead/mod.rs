@@ -174,7 +174,8 @@ impl Lead {
         out.notes.push(Note::Deposed { term: self.term });
     }
 
-    pub(crate) fn on_closed(&mut self, conn: ConnId) {
+    pub(crate) fn on_closed(&mut self, now: Time, conn: ConnId) {
+        self.succession.on_closed(now, conn);
         self.attachments.close(conn);
         self.askers.close(conn);
         self.tokens.close(conn);

@@ -26,7 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(crate) struct Succession {
     next_look: Time,
-    /// When each connection last used this node. It is kept only while some client is stranded.
+    /// Until when each connection that has used this node counts. It is kept only while some client is stranded.
     heard: Option<BTreeMap<ConnId, Time>>,
     /// Since when enough clients are stranded.
     stranded_since: Option<Time>,
@@ -45,7 +45,14 @@ impl Succession {
     #[inline]
     pub(crate) fn hear(&mut self, now: Time, conn: ConnId) {
         if let Some(heard) = &mut self.heard {
-            heard.insert(conn, now);
+            heard.insert(conn, now + LATELY);
+        }
+    }
+
+    /// A client may have left because it was served, or because no answer reached it. So it soon ceases to count.
+    pub(crate) fn on_closed(&mut self, now: Time, conn: ConnId) {
+        if let Some(until) = self.heard.as_mut().and_then(|heard| heard.get_mut(&conn)) {
+            *until = (*until).min(now + GRACE);
         }
     }
 
@@ -57,7 +64,7 @@ impl Succession {
             return false;
         }
         let heard = self.heard.get_or_insert_default();
-        heard.retain(|_, at| now < *at + LATELY);
+        heard.retain(|_, until| now < *until);
         are_enough && stranded as usize > heard.len()
     }
 }

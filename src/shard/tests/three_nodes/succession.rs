@@ -193,6 +193,24 @@ fn a_leader_stays_while_it_hears_as_many_clients_as_are_stranded() {
 }
 
 #[test]
+fn clients_that_were_heard_and_have_left_keep_a_leader_only_while_more_follow() {
+    let mut c = Cluster::new(|_| ());
+    let (first, there) = (leader(&c), c.follower());
+    let miss_it = |c: &mut Cluster| complain(c, there, &[(1, 71), (2, 72)]);
+    let mut conns = (100..).map(ConnId);
+    let come_and_go = |c: &mut Cluster| {
+        miss_it(c);
+        for conn in conns.by_ref().take(2) {
+            c.conn = conn;
+            c.send(first, read(Consistency::Stale));
+            c.turn(first, Some(Input::ConnClosed { conn }));
+        }
+    };
+    assert_eq!(play(&mut c, 5, come_and_go), []);
+    assert_eq!(play(&mut c, 2, miss_it), [Unfit::Unreached]);
+}
+
+#[test]
 fn clients_that_lie_of_every_leader_cause_ever_fewer_elections() {
     let mut c = Cluster::new(|_| ());
     let lie = |c: &mut Cluster| (0..3).for_each(|at| complain(c, at, &[(1, 71), (2, 72)]));

@@ -35,8 +35,10 @@ pub(crate) struct Lag {
     /// The term of the newest sample, and since when it is known.
     term: (Term, Time),
     is_behind: bool,
-    /// When a leader was last known. This node counts as one only while it serves.
+    /// When a leader was last known and not suspected. This node counts as one only while it serves.
     led_at: Option<Time>,
+    /// It served in the last turn.
+    has_served: bool,
     slow_until: Time,
     /// When each peer with a link was last heard.
     heard: BTreeMap<NodeId, Time>,
@@ -61,8 +63,12 @@ impl Replica {
     /// Call it once a turn, after applying.
     pub(crate) fn note_lag(&mut self, now: Time, serves: bool) {
         let (lag, raft) = (&mut self.lag, &self.raft);
-        if serves || (raft.leader().is_some() && !raft.leads()) {
+        if serves || (raft.leader().is_some() && !raft.leads() && raft.suspect().is_none()) {
             lag.led_at = Some(now);
+        }
+        // A leader that steps down with no later term in sight has lost its quorum or its disk. That is no failover.
+        if core::mem::replace(&mut lag.has_served, serves) && !raft.leads() && raft.term() == lag.term.0 {
+            lag.led_at = None;
         }
         if raft.term() != lag.term.0 {
             lag.term = (raft.term(), now);

@@ -177,14 +177,42 @@ fn a_failover_does_not_show_in_the_verdict_of_those_who_remain() {
     let others = [(old + 1) % 3, (old + 2) % 3];
     others.iter().for_each(|&at| c.begin_watch(at));
     c.isolate(old);
-    let mut was_leaderless = false;
+    let mut was_missed = false;
     for _ in 0..600 {
         c.now = c.now + Duration::from_millis(10);
         (0..3).for_each(|at| c.turn(at, None));
-        was_leaderless |= others.iter().any(|&at| c.nodes[at].shard.leader().is_none());
+        was_missed |= others.iter().any(|&at| c.nodes[at].shard.raft().suspect().is_some());
         assert!(others.iter().all(|&at| c.reasons(at)[..2] == [None, None] && c.nodes[at].shed.is_empty()));
         c.settle();
     }
-    assert!(was_leaderless && others.iter().any(|&at| c.nodes[at].shard.is_serving()));
+    assert!(was_missed && others.iter().any(|&at| c.nodes[at].shard.is_serving()));
     assert_eq!(c.reasons(old)[0], Some(Reason::NoLeader));
+}
+
+#[test]
+fn whoever_is_left_alone_says_so_within_the_time_of_a_failover_and_never_takes_it_back() {
+    for was_leader in [true, false] {
+        let mut c = Cluster::new(|_| ());
+        let alone = if was_leader { c.leader().expect("a leader") } else { c.follower() };
+        c.isolate(alone);
+        c.pass(SECOND * 5 / 2);
+        for _ in 0..100 {
+            assert_eq!(c.reasons(alone)[..2], [Some(Reason::NoLeader); 2], "{was_leader}");
+            c.pass(SECOND / 20);
+        }
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_goes_only_if_the_others_still_write_when_it_is_ready_to() {
+    for later in [&[][..], &[1], &[1, 2]] {
+        let mut c = Cluster::new(|_| ());
+        let leader = c.leader().expect("a leader");
+        c.hang(leader);
+        c.write(1);
+        c.pass(SECOND / 2);
+        later.iter().for_each(|n| c.hang((leader + n) % 3));
+        c.pass(2 * LAG_MAX);
+        assert_eq!(c.leader().map(|now| now == leader), Some(!later.is_empty()), "{later:?}");
+    }
 }

@@ -4,14 +4,11 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_raft::ProgressState;
 use palisade_shard::admission_queue::{Admission, AdmissionQueue};
 use palisade_shard::{Actions, Input, Shard};
-use palisade_types::{ConnId, NodeId, Rng, SessionId, Time};
+use palisade_types::{ConnId, NodeId, Rng, Time};
 use palisade_wire::{Push, Request, VERSION_ERRANDS};
 
-use crate::check::keeping::Way;
-use crate::check::tally::Exception;
 use crate::check::{Checked, demand};
 use crate::network::Shape;
 use crate::node::TURN_MIN;
@@ -89,6 +86,11 @@ impl Listener {
     pub(crate) fn keeps(&mut self, conn: ConnId) {
         self.queue.keeps(conn);
         self.kept.insert(conn);
+    }
+
+    /// How many connections have one.
+    pub(crate) fn keepers(&self) -> usize {
+        self.kept.len()
     }
 
     /// Its last session is over.
@@ -233,17 +235,8 @@ impl World {
         }
     }
 
-    /// Looks at what stands between each client and a leader that serves, and at what they know of it.
-    pub(crate) fn look_at_ways(&mut self) -> Checked {
-        let leader = self.serving().filter(|node| self.can_serve(*node));
-        let is_full =
-            |node: usize| self.nodes[node].listener.kept.len() >= self.options.admission.clients_max;
-        self.tally.excuses(Exception::LeaderFull, self.serving().is_some_and(is_full));
-        let serving = leader.map(|node| (node, self.term()));
-        let clients = (0..self.options.workload.clients).map(|c| self.way(c, leader));
-        let ways: Vec<Way> =
-            clients.chain((0..self.http.callers()).map(|c| self.way_of_caller(c, leader))).collect();
-        self.keeping.look(self.now, serving, &ways);
+    /// Looks at what clients know of the leader.
+    pub(crate) fn look_at_news(&mut self) -> Checked {
         for node in self.nodes.iter_mut().filter(|node| !node.paused) {
             let Some(leader) = node.shard.as_deref().map(Shard::leader) else { continue };
             let misled = node.listener.misled(self.now, leader);
@@ -252,89 +245,5 @@ impl World {
             })?;
         }
         Ok(())
-    }
-
-    /// Whether a node that leads stands whole, has room, and a quorum that hears and answers it.
-    fn can_serve(&self, leader: usize) -> bool {
-        self.can_serve_without(leader, &[])
-    }
-
-    fn can_serve_without(&self, leader: usize, absent: &[NodeId]) -> bool {
-        let stands = |n: usize| {
-            let node = &self.nodes[n];
-            node.shard.is_some() && !node.paused && node.disk_slow.is_zero() && !absent.contains(&node.id)
-        };
-        let answers =
-            |n: usize| n == leader || self.network.is_quick(leader, n) && self.network.is_quick(n, leader);
-        let quorum = (0..self.nodes.len()).filter(|n| stands(*n) && answers(*n)).count();
-        let node = &self.nodes[leader];
-        let has_room = node.listener.kept.len() < self.options.admission.clients_max;
-        stands(leader) && !node.sockets.is_deaf() && has_room && quorum >= self.options.quorum()
-    }
-
-    /// Whether a client's renewal needs a commit that the leader cannot make. The first renewal under a leader is
-    /// logged, and a follower that needs a snapshot confirms rounds but takes no entries.
-    pub(crate) fn awaits_snapshot(
-        &self,
-        mut sessions: impl Iterator<Item = SessionId>,
-        leader: usize,
-    ) -> bool {
-        let Some(shard) = &self.nodes[leader].shard else { return false };
-        let machine = shard.machine();
-        if !sessions.any(|id| machine.session(id).is_some() && !machine.is_heard(id)) {
-            return false;
-        }
-        let peers = shard.raft().status().peers;
-        let behind = peers.iter().filter(|peer| peer.state == ProgressState::Snapshot);
-        let behind: Vec<NodeId> = behind.map(|peer| peer.node).collect();
-        self.tally.excuses(Exception::QuorumAwaitsSnapshot, !self.can_serve_without(leader, &behind))
-    }
-
-    fn way(&self, client: usize, leader: Option<usize>) -> Way {
-        let c = &self.clients[client];
-        let Some(leader) = leader.filter(|leader| self.is_linked(client, *leader)) else { return Way::Shut };
-        let sessions = c.sessions.values().filter_map(|session| session.id);
-        if c.core.is_none() || c.paused || self.awaits_snapshot(sessions, leader) {
-            return Way::Shut;
-        }
-        self.way_from(client, c.connection(), leader)
-    }
-
-    fn is_linked(&self, client: usize, node: usize) -> bool {
-        let end = self.nodes.len() + client;
-        self.network.is_open(end, node) && self.network.is_open(node, end)
-    }
-
-    /// The way of a client that runs, and uses this connection or tries to make it.
-    pub(crate) fn way_from(&self, client: usize, conn: Option<ConnId>, leader: usize) -> Way {
-        if !self.is_linked(client, leader)
-            || self.tally.excuses(Exception::LeaderObstructed, self.is_obstructed(leader))
-        {
-            return Way::Shut;
-        }
-        let conn = conn.filter(|conn| !self.links.get(*conn).client_closed);
-        let to_leader = conn.filter(|conn| self.links.get(*conn).node == leader);
-        if self
-            .tally
-            .excuses(Exception::LeaderCoreStalled, self.nodes[leader].cores.is_stalled(to_leader, self.now))
-        {
-            return Way::Shut;
-        }
-        let Some(conn) = conn else {
-            return Way::Open;
-        };
-        let node = self.links.get(conn).node;
-        let n = &self.nodes[node];
-        // A client waits at a node that knows no leader: it cannot tell that from an election.
-        let knows = !self
-            .tally
-            .excuses(Exception::LeaderUnknown, n.shard.as_deref().and_then(Shard::leader).is_none());
-        let answers = knows
-            && !n.paused
-            && !n.sockets.is_deaf()
-            && self.is_linked(client, node)
-            && !self.is_obstructed(node)
-            && !n.cores.is_stalled(Some(conn), self.now);
-        if answers && !self.links.is_broken(conn) { Way::Open } else { Way::Stuck(conn) }
     }
 }

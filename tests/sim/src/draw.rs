@@ -13,7 +13,7 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{cores, http, kept, proxies, relays, tenants, upgrades};
+use crate::{cores, disks, http, kept, proxies, relays, tenants, upgrades};
 
 impl Options {
     /// Draws a run.
@@ -107,6 +107,9 @@ impl Options {
         if profile == Profile::Tokens {
             http::aim(&mut options, &mut apart);
         }
+        if profile == Profile::Stalls {
+            disks::aim(&mut options, &mut apart);
+        }
         // A network or a disk that is as slow as an election timeout is long proves nothing about
         // progress; slow links and disks are faults of their own.
         let timeout = options.raft.election_min;
@@ -152,6 +155,7 @@ impl Options {
             | Profile::Relays
             | Profile::Cores
             | Profile::Proxies
+            | Profile::Stalls
             | Profile::Tokens => {}
             Profile::Invitations => unreachable!("drawn as leases"),
             Profile::SlowDisk => self.aim_at_slow_disks(rng),

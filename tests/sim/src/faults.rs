@@ -19,7 +19,7 @@ pub enum Class {
     KillAll,
     /// One node stands still.
     Pause,
-    /// One slow disk.
+    /// Slow or hung disks.
     SlowDisk,
     /// A failing write.
     DiskError,

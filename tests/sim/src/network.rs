@@ -25,6 +25,8 @@ pub struct Network {
     last: Vec<Time>,
     /// Directions that are slow, by how much.
     slow: Vec<Duration>,
+    /// When the last message arrives that was sent in a direction while it was slow.
+    late: Vec<Time>,
     /// What happened so far.
     pub counts: Counts,
 }
@@ -66,11 +68,13 @@ pub enum Shape {
     Bridge,
     /// Some clients lose all nodes.
     Clients,
+    /// All clients lose one node, which the other nodes still reach.
+    Unreached,
 }
 
 impl Shape {
     /// All shapes.
-    pub const ALL: [Shape; 7] = [
+    pub const ALL: [Shape; 8] = [
         Shape::Split,
         Shape::Isolate,
         Shape::Mute,
@@ -78,6 +82,7 @@ impl Shape {
         Shape::OneWay,
         Shape::Bridge,
         Shape::Clients,
+        Shape::Unreached,
     ];
 }
 
@@ -93,6 +98,7 @@ impl Network {
             cut: vec![0; ends * ends],
             last: vec![Time::ZERO; ends * ends],
             slow: vec![Duration::ZERO; ends * ends],
+            late: vec![Time::ZERO; ends * ends],
             counts: Counts::default(),
         }
     }
@@ -107,8 +113,9 @@ impl Network {
     }
 
     /// Whether messages pass in this direction, and no slower than usual.
-    pub fn is_quick(&self, from: End, to: End) -> bool {
-        self.is_open(from, to) && self.slow[self.at(from, to)].is_zero()
+    pub fn is_quick(&self, now: Time, from: End, to: End) -> bool {
+        let link = self.at(from, to);
+        self.is_open(from, to) && self.slow[link].is_zero() && self.late[link] <= now
     }
 
     /// One delay: a floor plus an exponential tail, in integers.
@@ -137,6 +144,9 @@ impl Network {
         }
         self.counts.carried += 1;
         let mut at = now + self.delay(link);
+        if !self.slow[link].is_zero() {
+            self.late[link] = self.late[link].max(at);
+        }
         if self.options.ordered {
             at = at.max(self.last[link]);
             self.last[link] = at;
@@ -214,6 +224,9 @@ impl Network {
                 if other != node {
                     directions.push((node, other));
                 }
+            }
+            Shape::Unreached => {
+                directions.extend(self.pairs().filter(|&(f, t)| f.min(t) == node && f.max(t) >= n));
             }
             Shape::Clients => {
                 let away: Vec<bool> = (0..self.ends).map(|e| e >= n && self.rng.per_mille(500)).collect();

@@ -22,6 +22,7 @@ use crate::check::tally::{Exception, Rule};
 use crate::check::{Checked, Violation, demand, durability};
 use crate::clock::Clock;
 use crate::cores::Cores;
+use crate::disks::Drag;
 use crate::options::Options;
 use crate::sockets::Sockets;
 use crate::upgrades::speaks;
@@ -80,7 +81,7 @@ pub struct Node {
     /// The true time of the next turn in the queue.
     wake: Time,
     turns_at: (Time, u32),
-    pub(crate) disk_slow: Duration,
+    pub(crate) drag: Drag,
     pub(crate) fail_next: bool,
     /// Its disk was harmed, and it is not known to be whole again.
     pub(crate) rotten: bool,
@@ -128,7 +129,7 @@ impl Node {
             listener: Listener::new(id, VERSION, options),
             wake: Time::FAR,
             turns_at: (Time::ZERO, 0),
-            disk_slow: Duration::ZERO,
+            drag: Drag::default(),
             fail_next: false,
             rotten: false,
             failed: false,
@@ -524,13 +525,13 @@ impl World {
         self.trace.event(self.now, 9, &[node as u64, id.0, op.bytes()]);
         n.disk.begin(op.clone());
         n.pending_ops.insert(id, op);
-        self.queue.push(self.now + time + n.disk_slow, Event::Disk { node, life: n.life, op: id });
+        self.queue.push(n.drag.delay(self.now + time), Event::Disk { node, life: n.life, op: id });
     }
 
     /// The disk is done: from now on the effect outlives a power failure.
     pub(crate) fn disk_done(&mut self, node: usize, life: u64, id: OpId) -> Checked {
         let n = &mut self.nodes[node];
-        if n.life != life || n.shard.is_none() {
+        if n.life != life || n.shard.is_none() || n.drag.holds(life, id) {
             return Ok(());
         }
         let Some(op) = n.pending_ops.remove(&id) else { return Ok(()) };

@@ -50,11 +50,13 @@ pub enum Profile {
     Invitations,
     /// Callers that keep their own tokens and leases, through proxies without state that are killed.
     Tokens,
+    /// Disks that hang or are slow for long, often all at once, and leaders that die meanwhile.
+    Stalls,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 17] = [
+    pub const ALL: [Profile; 18] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -72,6 +74,7 @@ impl Profile {
         Profile::Proxies,
         Profile::Invitations,
         Profile::Tokens,
+        Profile::Stalls,
     ];
 
     /// Its name on the command line.
@@ -94,6 +97,7 @@ impl Profile {
             Profile::Proxies => "proxies",
             Profile::Invitations => "invitations",
             Profile::Tokens => "tokens",
+            Profile::Stalls => "stalls",
         }
     }
 
@@ -166,7 +170,7 @@ pub struct FaultOptions {
     pub kill_all: Option<Rate>,
     /// One node's process stands still while its clock runs.
     pub pauses: Option<Rate>,
-    /// One node's disk is slow.
+    /// The disks of some nodes are slow, or hang.
     pub slow_disk: Option<Rate>,
     /// A write fails: the node must stop, and comes back.
     pub disk_errors: Option<Rate>,
@@ -402,16 +406,6 @@ impl Options {
 
     fn clocks(&self, by_timers: Mutant) -> Rates {
         Rates { raw_ppm: self.clocks_ppm, slew_ppm: self.slew_ppm, by_timers: self.mutants.has(by_timers) }
-    }
-
-    /// What a client needs at most to find a leader that serves, to be let in there, and to renew.
-    pub fn search(&self) -> Duration {
-        // A load balancer may lead to all other nodes first, with the client's longest pause after each.
-        let followers = self.proxies.filter(|o| o.is_balancer).map_or(0, |_| self.nodes as u32 - 1);
-        // While many wait, every other one is turned away.
-        Duration::from_secs(2)
-            + Duration::from_millis(500) * followers
-            + self.admission.takes(2 * self.workload.clients)
     }
 
     /// How many nodes are a quorum.

@@ -196,7 +196,7 @@ impl World {
             self.sever(conn, outage);
         } else if is_answer && self.phase == Phase::Storm && self.proxies.rng.per_mille(o.loss_per_mille) {
             self.proxies.counts.lost += 1;
-            self.keeping.on_lost_answer(self.links.get(conn).client, self.now.since(dialed));
+            self.keeping.on_lost_answer(self.links.get(conn).client, dialed);
             self.sever(conn, Outage::Refuses);
         } else {
             return true;

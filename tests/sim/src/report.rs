@@ -122,6 +122,7 @@ impl World {
             &self.raft.tally,
             &self.sessions.tally,
             &self.keeping.tally,
+            &self.office.tally,
             &self.witness.tally,
             &self.witness.values.tally,
             &self.watched.tally,

@@ -218,11 +218,6 @@ impl World {
         self.leader().map_or(Ok(()), |leader| self.arrive(leader, 0, NodeInput::HandOver))
     }
 
-    /// Every operation of a node's disk takes so much longer from now on.
-    pub fn slow_disk(&mut self, node: usize, by: Duration) {
-        self.nodes[node].disk_slow = by;
-    }
-
     /// A node's disk has room for so many bytes more; `None` for as many as it likes.
     pub fn limit_disk(&mut self, node: usize, more: Option<u64>) {
         let disk = &mut self.nodes[node].disk;

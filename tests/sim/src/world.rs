@@ -13,7 +13,9 @@ use crate::check::keeping::KeepingCheck;
 use crate::check::ledger::Ledger;
 use crate::check::liveness::LivenessCheck;
 use crate::check::locks::LocksCheck;
+use crate::check::office::OfficeCheck;
 use crate::check::raft::RaftCheck;
+use crate::check::readiness::ReadinessCheck;
 use crate::check::reads::ReadsCheck;
 use crate::check::replay;
 use crate::check::sessions::SessionsCheck;
@@ -46,10 +48,6 @@ pub(crate) const QUIET: Duration = Duration::from_secs(14);
 const REST: Duration = Duration::from_secs(3);
 /// Sets what these watchers draw apart from what the seed gives to others.
 const OTHER_WATCHERS: u64 = 0x6f62_7365_7276_6572;
-
-/// Clients notice within this that a connection is broken: with their next renewal at the latest, and when that
-/// is not answered.
-const NOTICE: Duration = Duration::from_millis(5_500);
 
 /// After the storm nothing arrives any more that was sent longer ago than this.
 pub(crate) const STALE: Duration = Duration::from_millis(500);
@@ -216,6 +214,8 @@ pub struct World {
     pub(crate) locks: LocksCheck,
     pub(crate) sessions: SessionsCheck,
     pub(crate) keeping: KeepingCheck,
+    pub(crate) office: OfficeCheck,
+    pub(crate) readiness: ReadinessCheck,
     pub(crate) liveness: LivenessCheck,
     pub(crate) tally: Tally,
     pub(crate) admission_counts: AdmissionCounts,
@@ -285,7 +285,9 @@ impl World {
             watched: Committed::new(options.limits, options.shard.watch_history),
             locks: LocksCheck::default(),
             sessions: SessionsCheck::new(options.shard.expiry_slack),
-            keeping: KeepingCheck::new(c + http.callers(), options.search(), NOTICE),
+            keeping: KeepingCheck::new(c + http.callers(), options.needs()),
+            office: OfficeCheck::new(options.raft.election_max),
+            readiness: ReadinessCheck::default(),
             liveness: LivenessCheck::default(),
             tally: Tally::default(),
             admission_counts: AdmissionCounts::default(),
@@ -346,7 +348,9 @@ impl World {
         if self.forgotten || !self.sessions.is_due(at) {
             return Ok(());
         }
-        self.look_at_ways()?;
+        self.look_at_ways();
+        self.look_at_news()?;
+        self.look_at_stalls()?;
         self.look_at_bounds()
     }
 
@@ -431,7 +435,7 @@ impl World {
             Event::Hear { node, life } => self.hear_node(node, life),
             Event::ResumeClient { client, life } => self.resume_client(client, life),
             Event::FastDisk { node } => {
-                self.nodes[node].disk_slow = Duration::ZERO;
+                self.end_disk_fault(node);
                 Ok(())
             }
             Event::FastLink { from, to } => {
@@ -494,10 +498,7 @@ impl World {
             Class::Deaf => self.deafen_node(node, Some(length)),
             Class::HandOver => self.arrive(node, 0, NodeInput::HandOver)?,
             Class::Rot => self.rot_node(node, length)?,
-            Class::SlowDisk => {
-                self.nodes[node].disk_slow = Duration::from_millis(self.storm.rng().between(10, 1_500));
-                self.queue.push(end, Event::FastDisk { node });
-            }
+            Class::SlowDisk => self.strike_disks(node, length)?,
             Class::DiskError => self.nodes[node].fail_next = true,
             Class::SlowLink if self.options.faults.slow_answers => {
                 let slow = Duration::from_millis(self.storm.rng().between(20, 200));
@@ -597,7 +598,7 @@ impl World {
     }
 
     fn mend_node(&mut self, node: usize) -> Checked {
-        self.nodes[node].disk_slow = Duration::ZERO;
+        self.mend_disk(node);
         self.nodes[node].fail_next = false;
         self.nodes[node].die_in_turn = None;
         let life = self.nodes[node].life;

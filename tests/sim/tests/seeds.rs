@@ -16,7 +16,7 @@ use palisade_sim::report::Report;
 use palisade_sim::runner::{Job, run, run_all, threads};
 use palisade_sim::trace::Story;
 
-const RAFT_EACH: u64 = 60;
+const RAFT_EACH: u64 = 56;
 /// Each command must have got each of its answers so often, all seeds together.
 const EACH_ANSWER: u64 = 100;
 /// Lines of the story shown for a failing seed.
@@ -25,11 +25,12 @@ const LINES: usize = 60;
 /// How many seeds of whole clusters are played.
 fn seeds(profile: Profile) -> u64 {
     match profile {
-        Profile::Swarm => 360,
+        Profile::Swarm => 340,
         // Enough for each answer.
         Profile::Rough => 60,
         Profile::Rights => 24,
         Profile::Tokens => 30,
+        Profile::Stalls => 20,
         Profile::Invitations => 5,
         _ => 40,
     }

@@ -1,13 +1,17 @@
-//! S12: a live client that can reach a serving leader keeps its session.
+//! S12: a live client keeps its session if, while its renewal was due, one leader served and could be reached for as
+//! long as a renewal takes.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use palisade_types::{ConnId, SessionId, Time};
 
 use super::sessions::Serving;
 use super::tally::{Exception, Rule, Tally};
 use super::{Checked, demand};
+
+/// Looks are remembered for so long. No TTL of a run is longer.
+const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// What stands between a client and the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,29 +20,32 @@ pub enum Way {
     Shut,
     /// It waits for an answer on this connection, which cannot come: it has to notice that first.
     Stuck(ConnId),
-    /// Nothing.
+    /// Its connection was going to lose an answer, and to end with it.
+    Doomed,
+    /// It has only to find the leader.
     Open,
+    /// Nothing: it has this sound connection to the leader.
+    Linked(ConnId),
 }
 
-/// The way of one client, up to the last look.
+/// What a client needs at most.
 #[derive(Clone, Copy, Debug, Default)]
-struct Path {
-    /// For how long it has been open, but for what connections without an answer took.
-    open: Duration,
-    /// The last of these, and for how long it has kept the client.
-    stuck: Option<(ConnId, Duration)>,
+pub struct Needs {
+    /// To connect to the leader, to be let in, and to renew.
+    pub renewal: Duration,
+    /// To find the leader before that. It must hurry if its lease is short.
+    pub search: Duration,
+    /// To notice that a connection gives no answer.
+    pub notice: Duration,
 }
 
 /// How long each client could have renewed its session.
 #[derive(Debug, Default)]
 pub struct KeepingCheck {
-    paths: Vec<Path>,
+    /// Of each client, its way up to each look.
+    paths: Vec<VecDeque<(Time, Way)>>,
     serving: Option<Serving>,
-    looked: Time,
-    /// What the way to a leader takes at most: to find it, to be let in, and to renew.
-    search: Duration,
-    /// How long a client may take to notice that a connection is broken.
-    notice: Duration,
+    needs: Needs,
     /// Sessions that an operator has asked to end. Until that is committed, their clients see only failed renewals.
     pub ousted: BTreeSet<SessionId>,
     /// Sessions that were lost although their clients lived, for want of a leader in time.
@@ -50,39 +57,50 @@ pub struct KeepingCheck {
 
 impl KeepingCheck {
     /// Of so many clients.
-    pub fn new(clients: usize, search: Duration, notice: Duration) -> KeepingCheck {
-        KeepingCheck { paths: vec![Path::default(); clients], search, notice, ..KeepingCheck::default() }
+    pub fn new(clients: usize, needs: Needs) -> KeepingCheck {
+        KeepingCheck { paths: vec![VecDeque::new(); clients], needs, ..KeepingCheck::default() }
     }
 
     /// Takes note of the ways of all clients since the last look.
     pub fn look(&mut self, now: Time, serving: Option<Serving>, ways: &[Way]) {
-        let passed = now.since(self.looked);
-        self.looked = now;
-        let has_changed = serving != self.serving;
-        self.serving = serving;
+        let has_changed = core::mem::replace(&mut self.serving, serving) != serving;
         for (path, way) in self.paths.iter_mut().zip(ways) {
-            match *way {
-                _ if has_changed => *path = Path::default(),
-                Way::Shut => *path = Path::default(),
-                Way::Open => path.open += passed,
-                Way::Stuck(conn) => {
-                    let before = path.stuck.filter(|(of, _)| *of == conn).map_or(Duration::ZERO, |(_, d)| d);
-                    path.stuck = Some((conn, before + passed));
-                    if !self.tally.excuses(Exception::ConnectionStuck, before + passed <= self.notice) {
-                        path.open += passed;
-                    }
-                }
-            }
+            while path.pop_front_if(|(at, _)| now.since(*at) > REMEMBERED).is_some() {}
+            path.push_back((now, if has_changed { Way::Shut } else { *way }));
         }
     }
 
-    /// A proxy has lost an answer with a connection of this age. That was a dead connection like any other, which shows
-    /// only now. The pauses between connections still count.
-    pub fn on_lost_answer(&mut self, client: usize, age: Duration) {
+    /// A proxy has lost an answer with a connection that was dialed then. That was a dead connection like any other,
+    /// which shows only now. The pauses between connections still count.
+    pub fn on_lost_answer(&mut self, client: usize, dialed: Time) {
         if let Some(path) = self.paths.get_mut(client) {
             self.tally.excuses(Exception::AnswerLost, true);
-            path.open = path.open.saturating_sub(age);
+            let since = path.iter_mut().rev().take_while(|(at, _)| *at >= dialed);
+            since.filter(|(_, way)| *way != Way::Shut).for_each(|(_, way)| *way = Way::Doomed);
         }
+    }
+
+    /// The longest times since `from` for which a client's way to one leader was open, and for which it was linked.
+    fn chances(&self, client: usize, from: Time) -> (Duration, Duration) {
+        let looks = || self.paths[client].iter().filter(|(at, _)| *at >= from);
+        let [mut open, mut same, mut open_max, mut linked_max] = [Duration::ZERO; 4];
+        for (&(begin, before), &(end, way)) in looks().zip(looks().skip(1)) {
+            let passed = end.since(begin);
+            same = if way == before { same + passed } else { Duration::ZERO };
+            match way {
+                _ if before == Way::Shut => open = Duration::ZERO,
+                Way::Shut => open = Duration::ZERO,
+                Way::Doomed => {}
+                Way::Stuck(_)
+                    if self.tally.excuses(Exception::ConnectionStuck, same <= self.needs.notice) => {}
+                Way::Stuck(_) | Way::Open | Way::Linked(_) => open += passed,
+            }
+            open_max = open_max.max(open);
+            if let Way::Linked(_) = way {
+                linked_max = linked_max.max(same);
+            }
+        }
+        (open_max, linked_max)
     }
 
     /// A live client has lost a session to silence.
@@ -90,17 +108,24 @@ impl KeepingCheck {
     /// # Errors
     /// S12 when it could have kept it.
     pub fn on_lost(&mut self, now: Time, client: usize, id: Option<SessionId>, ttl: Duration) -> Checked {
-        if self.tally.excuses(Exception::SessionOusted, id.is_some_and(|id| self.ousted.contains(&id))) {
+        // A client renews after a third of the TTL, by a timer that may be slow, and gives up after nine tenths.
+        let due = ttl * 16 / 30;
+        let exceptions = [
+            (Exception::SessionOusted, id.is_some_and(|id| self.ousted.contains(&id))),
+            (Exception::TtlTooShort, due < self.needs.renewal),
+        ];
+        if !self.tally.judges(Rule::S12, &exceptions) {
             return Ok(());
         }
-        // A client renews after a third of the TTL, and gives up after nine tenths.
-        let window = ttl * 17 / 30;
-        self.tally.judges(Rule::S12, &[(Exception::TtlTooShort, window < self.search)]);
-        let open = self.paths[client].open.min(window);
+        let (open, linked) = self.chances(client, now - due.min(now.since(Time::ZERO)));
         self.lost += 1;
         self.closest = self.closest.max(open);
-        demand(open < self.search, "S12", || {
-            format!("client {client} loses its session at {now}, its way to the leader was open for {open:?}")
+        let Needs { renewal, search, .. } = self.needs;
+        demand(linked < renewal && open < renewal + search.min(due / 2), "S12", || {
+            format!(
+                "client {client} loses its session at {now}. Its renewal takes {renewal:?} and was due for {due:?}. Its \
+                 way to the leader was open for {open:?}, and it was linked for {linked:?}"
+            )
         })
     }
 }
@@ -109,47 +134,47 @@ impl KeepingCheck {
 mod tests {
     use super::*;
 
-    const SECOND: Duration = Duration::from_secs(1);
     const LEADER: Option<Serving> = Some((0, 1));
+    const LINKED: Way = Way::Linked(ConnId(1));
 
-    /// What follows from these ways, each for so many seconds, for a session with a TTL of 9 s.
-    fn after(ways: &[(u64, Option<Serving>, Way)]) -> Checked {
-        let mut c = KeepingCheck::new(1, 3 * SECOND, 4 * SECOND);
+    /// Whether a session with this TTL may be lost after these ways, each for so many milliseconds.
+    fn may_be_lost(ttl_ms: u64, ways: &[(u64, Option<Serving>, Way)]) -> bool {
+        let [renewal, search, notice] = [300, 2_000, 1_000].map(Duration::from_millis);
+        let mut c = KeepingCheck::new(1, Needs { renewal, search, notice });
         let mut now = Time::ZERO;
-        for &(seconds, serving, way) in ways {
-            c.look(now, serving, &[way]);
-            for _ in 0..seconds {
-                now = now + SECOND;
+        for &(ms, serving, way) in ways {
+            for _ in 0..ms / 50 {
+                now = now + Duration::from_millis(50);
                 c.look(now, serving, &[way]);
             }
         }
-        c.on_lost(now, 0, None, 9 * SECOND)
+        c.on_lost(now, 0, None, Duration::from_millis(ttl_ms)).is_ok()
     }
 
     #[test]
-    fn whoever_could_reach_a_leader_for_long_enough_keeps_its_session() {
-        assert_eq!(after(&[(20, LEADER, Way::Shut), (2, LEADER, Way::Open)]), Ok(()));
-        assert_eq!(after(&[(20, LEADER, Way::Shut), (3, LEADER, Way::Open)]).unwrap_err().rule, "S12");
-        assert_eq!(after(&[(20, LEADER, Way::Open), (1, LEADER, Way::Shut)]), Ok(()));
+    fn whoever_could_reach_a_leader_for_long_enough_while_its_renewal_was_due_keeps_its_session() {
+        assert!(may_be_lost(9_000, &[(9_000, LEADER, Way::Shut), (2_200, LEADER, Way::Open)]));
+        assert!(!may_be_lost(9_000, &[(9_000, LEADER, Way::Shut), (2_400, LEADER, Way::Open)]));
+        assert!(!may_be_lost(9_000, &[(9_000, LEADER, Way::Open), (1_000, LEADER, Way::Shut)]));
+        assert!(may_be_lost(9_000, &[(9_000, LEADER, LINKED), (4_800, LEADER, Way::Shut)]));
     }
 
     #[test]
     fn the_search_begins_anew_with_each_leader() {
-        assert_eq!(after(&[(2, LEADER, Way::Open), (2, Some((1, 2)), Way::Open)]), Ok(()));
+        assert!(may_be_lost(9_000, &[(2_000, LEADER, Way::Open), (2_000, Some((1, 2)), Way::Open)]));
     }
 
     #[test]
     fn a_connection_without_an_answer_excuses_for_as_long_as_it_takes_to_notice() {
         let stuck = Way::Stuck(ConnId(1));
-        assert_eq!(after(&[(4, LEADER, stuck), (2, LEADER, Way::Open)]), Ok(()));
-        assert_eq!(after(&[(7, LEADER, stuck)]).unwrap_err().rule, "S12");
+        assert!(may_be_lost(9_000, &[(1_000, LEADER, stuck), (2_200, LEADER, Way::Open)]));
+        assert!(!may_be_lost(9_000, &[(3_600, LEADER, stuck)]));
     }
 
     #[test]
-    fn a_lease_that_is_too_short_for_the_search_says_nothing() {
-        let mut c = KeepingCheck::new(1, 3 * SECOND, 4 * SECOND);
-        c.look(Time::ZERO, LEADER, &[Way::Open]);
-        c.look(Time::from_millis(60_000), LEADER, &[Way::Open]);
-        assert_eq!(c.on_lost(Time::from_millis(60_000), 0, None, 5 * SECOND), Ok(()));
+    fn short_leases_are_judged_too() {
+        assert!(may_be_lost(1_000, &[(1_000, LEADER, Way::Shut), (250, LEADER, LINKED)]));
+        assert!(!may_be_lost(1_000, &[(1_000, LEADER, Way::Shut), (400, LEADER, LINKED)]));
+        assert!(!may_be_lost(2_000, &[(2_000, LEADER, Way::Open)]));
     }
 }

@@ -91,7 +91,7 @@ exceptions! {
         SessionOusted <= 300,
         /// It was never reported open.
         NeverOpened <= 2_000,
-        /// The search for a leader may take longer than it has between its first renewal and its end.
+        /// Network and disks of the run are so slow that one renewal may take longer than it is due.
         TtlTooShort <= 12_000,
         /// The client is behind a load balancer, and gets 0.5 s more for each follower.
         BehindBalancer <= 30,
@@ -99,17 +99,16 @@ exceptions! {
         AnswerLost <= 10_000,
         /// Sessions take all of the leader's connections. Counts looks.
         LeaderFull <= 2_000,
-        /// A first renewal needs a commit, and the quorum waits for a snapshot. Counts clients at each look, as do
-        /// the next four.
-        QuorumAwaitsSnapshot <= 4_000,
+        /// A first renewal needs a commit, and no quorum has quick disks. Counts clients at each look, as do the next
+        /// three.
+        QuorumLacksDisks <= 4_000,
+        /// The same, and the quorum needs a follower that lacks committed entries.
+        QuorumCatchesUp <= 4_000,
         /// The client's socket core at the leader is stalled, or one that it may get.
         LeaderCoreStalled <= 200_000,
         /// A new connection to the leader would fail at its proxy, or wait for its handshake.
         LeaderObstructed <= 35_000,
-        /// The client waits at a node that knows no leader.
-        LeaderUnknown <= 50_000,
-        /// The client's connection gives no answer, for the last reason or any other, and the client
-        /// cannot have noticed yet.
+        /// The client's connection gives no answer, and the client cannot have noticed yet. Counts looks before a loss.
         ConnectionStuck <= 250_000,
         /// A caller's requests may be lost, or some proxy is down or has no open way. Counts callers at each look.
         ProxyHindered <= 75_000,
@@ -128,6 +127,13 @@ exceptions! {
     S14 >= 900 {
         /// The profile is not `cores`, so other faults delay expiries too.
         OtherFaults <= 22_000,
+    }
+    /// A look while all disks hang under a leader.
+    S15 >= 1_000 {}
+    /// A look while nobody serves, in the profile `stalls`.
+    L9 >= 1_000 {
+        /// A disk hangs.
+        DiskHangs <= 500,
     }
     /// A put that follows another session's, or a read that misses a key (E3).
     E2 >= 20_000 {

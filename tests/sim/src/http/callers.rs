@@ -430,7 +430,7 @@ impl World {
         let c = &self.http.callers[caller];
         let sessions = c.session.iter().filter_map(|session| session.id);
         let Some(leader) =
-            leader.filter(|leader| self.now >= c.wakes && !self.awaits_snapshot(sessions, *leader))
+            leader.filter(|leader| self.now >= c.wakes && !self.awaits_commit(sessions, *leader))
         else {
             return Way::Shut;
         };

@@ -170,7 +170,8 @@ impl World {
     pub(super) fn proxies_reach(&self, leader: usize) -> bool {
         self.http.lanes.iter().enumerate().skip(1).step_by(2).all(|(at, lane)| {
             let conn = main_link(&lane.links, |link| lane.upstream.as_ref()?.role(link));
-            lane.upstream.is_some() && self.way_from(self.client_of_lane(at), conn, leader) == Way::Open
+            let way = self.way_from(self.client_of_lane(at), conn, leader);
+            lane.upstream.is_some() && matches!(way, Way::Open | Way::Linked(_))
         })
     }
 

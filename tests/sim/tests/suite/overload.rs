@@ -34,3 +34,32 @@ fn a_first_renewal_does_not_wait_behind_a_flood() {
     assert!(outlives_a_flood(32));
     assert!(!outlives_a_flood(1_000), "a leader that takes all");
 }
+
+#[test]
+fn on_slow_disks_everybody_is_served_beside_a_client_that_always_has_its_next_command_ready() {
+    for sync in [Duration::from_millis(1_200), 5 * SECOND] {
+        let mut options = Options::by_hand(2, 3, 4);
+        options.shard.in_hand_min = 8;
+        let mut w = serving_with(options);
+        let sessions = [0, 1, 2, 3].map(|client| w.client_opens(client, 60 * SECOND).unwrap());
+        let held = w.client_acquires(0, sessions[0], "taken", Wait::No).unwrap();
+        assert!(w.pass_until(SECOND, |w| w.fence(0, held).is_some()).unwrap());
+        (0..3).for_each(|node| w.slow_disk(node, sync));
+        let ask = |w: &mut World| w.client_acquires(1, sessions[1], "taken", Wait::No).unwrap();
+        let mut eager: Vec<_> = (0..8).map(|_| ask(&mut w)).collect();
+        w.pass(sync / 2).unwrap();
+        let patient =
+            [2, 3].map(|c| (c, w.client_acquires(c, sessions[c], &format!("k{c}"), Wait::No).unwrap()));
+        let end = w.now() + 6 * sync;
+        while patient.iter().any(|(client, claim)| w.fence(*client, *claim).is_none()) {
+            assert!(w.now() < end, "somebody starves with syncs of {sync:?}");
+            w.pass(Duration::from_millis(1)).unwrap();
+            for claim in &mut eager {
+                if !w.has_claim(1, *claim) {
+                    *claim = ask(&mut w);
+                }
+            }
+        }
+        assert!(w.fence(0, held).is_some());
+    }
+}

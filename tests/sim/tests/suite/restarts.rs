@@ -35,6 +35,8 @@ fn a_dead_holder_goes_and_a_live_one_stays() {
             w.pass(3 * SECOND).unwrap();
         }
         assert!(w.fence(1, waits).is_some(), "seed {seed}");
+        // A client notices a loss of power only by its next renewal.
+        w.pass(5 * SECOND).unwrap();
         let committed = w.committed();
         w.pass(10 * SECOND).unwrap();
         assert_eq!(w.committed(), committed, "once all are heard or gone, nothing is written");

@@ -442,7 +442,9 @@ impl<T> Connection<T> {
             LinkError::Timeout if link.is_in_line => false,
             _ => health == Health::Down && !(unproven.is_some() && matches!(link.stage, Stage::Dialing)),
         };
-        let not_before = now + timeout(Wait::For(spread + avoid), &self.config, demand.left);
+        // An attempt that is closed costs little time, so a lease that runs out has room for many.
+        let left = if *error == LinkError::Closed { demand.left / 4 } else { demand.left };
+        let not_before = now + timeout(Wait::For(spread + avoid), &self.config, left);
         endpoints.record_end(&self.address, health, not_before, is_unreached);
         Some(())
     }

@@ -65,6 +65,7 @@ impl Options {
         let mut apart = Rng::new(seed ^ 0x4ead_5eed);
         options.workload.readers = apart.between(1, 2) as usize;
         options.leases = apart.per_mille(500);
+        options.raft.promises_long = !seed.is_multiple_of(3);
         let deaf = on(&mut apart, |r| Rate::draw(r, (3_000, 15_000), 50, 4_000));
         options.faults.deaf = options.faults.deaf.or(deaf);
         options.snapshots = draw_snapshots(&mut Rng::new(seed ^ 0x5a9_0d1e));
@@ -322,6 +323,7 @@ fn draw_raft(rng: &mut Rng) -> RaftOptions {
         heartbeat: Duration::from_millis(heartbeat),
         election_min: Duration::from_millis(min),
         election_max: Duration::from_millis(max),
+        promises_long: false,
         inflight_messages_max: if rng.per_mille(400) { rng.between(1, 4) as usize } else { 64 },
         inflight_bytes_max: if rng.per_mille(300) { rng.between(600, 8_192) as usize } else { 8 << 20 },
         append_bytes_max: if rng.per_mille(400) { rng.between(200, 4_096) as usize } else { 512 << 10 },

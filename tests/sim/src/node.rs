@@ -148,6 +148,9 @@ impl Node {
         let mut raft = palisade_raft::Config::new(self.id, SHARD, self.identity.voters.clone());
         raft.boot = self.life;
         raft.set_times(o.heartbeat, o.election_min, o.election_max);
+        if o.promises_long {
+            raft.promise = o.election_min;
+        }
         raft.inflight_messages_max = o.inflight_messages_max;
         raft.inflight_bytes_max = o.inflight_bytes_max;
         raft.append_bytes_max = o.append_bytes_max;

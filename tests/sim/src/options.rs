@@ -245,6 +245,8 @@ pub struct RaftOptions {
     pub election_min: Duration,
     /// The longest.
     pub election_max: Duration,
+    /// Promises and leases last as long as they may, so that a fault has the time to strike within one.
+    pub promises_long: bool,
     /// Appends in flight to one follower.
     pub inflight_messages_max: usize,
     /// Bytes in flight to one follower.

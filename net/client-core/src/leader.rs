@@ -41,7 +41,10 @@ impl Core {
         Need {
             link: !self.is_idle(),
             leader: self.needs_leader(),
-            is_pinned: self.seeks_leader() && self.calls.values().any(Call::keeps_link),
+            // A lease cannot wait for a follower, which may be far behind.
+            is_pinned: self.by_id.is_empty()
+                && self.seeks_leader()
+                && self.calls.values().any(Call::keeps_link),
             standbys: if self.by_id.is_empty() { 0 } else { usize::MAX },
         }
     }

@@ -343,6 +343,20 @@ fn a_read_that_any_node_answers_does_not_wait_for_room_at_the_leader() {
     assert!((ms(800)..ms(1_010)).contains(&waited), "{waited:?}");
 }
 
+#[test]
+fn a_read_that_a_follower_does_not_answer_keeps_no_session_from_its_leader() {
+    let mut w = World::announcing();
+    w.open(TTL);
+    w.cut();
+    w.core.call(w.now, read(ReadFrom::Any));
+    assert_eq!(w.turn_away(200), 1);
+    let start = w.now;
+    assert_ne!(w.greet(Some(1)), 1);
+    w.request();
+    assert_eq!(w.await_dial(), 1);
+    assert!(w.now.since(start) < ms(300), "{:?}", w.dials);
+}
+
 /// A leader with room for nobody, until just before the session must be given up.
 #[test]
 fn a_session_is_kept_by_a_leader_that_has_room_at_the_last_moment() {

@@ -442,8 +442,10 @@ impl<T> Connection<T> {
             LinkError::Timeout if link.is_in_line => false,
             _ => health == Health::Down && !(unproven.is_some() && matches!(link.stage, Stage::Dialing)),
         };
-        // An attempt that is closed costs little time, so a lease that runs out has room for many.
-        let left = if *error == LinkError::Closed { demand.left / 4 } else { demand.left };
+        // Something lives there, and an attempt costs little time, so a lease that runs out has room for many.
+        let is_quick = matches!(error, LinkError::Closed | LinkError::NotLeader { .. })
+            && !matches!(link.stage, Stage::Dialing);
+        let left = if is_quick { demand.left / 4 } else { demand.left };
         let not_before = now + timeout(Wait::For(spread + avoid), &self.config, left);
         endpoints.record_end(&self.address, health, not_before, is_unreached);
         Some(())

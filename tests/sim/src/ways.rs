@@ -6,7 +6,7 @@ use palisade_types::{ConnId, NodeId, SessionId};
 
 use crate::check::keeping::{Needs, Way};
 use crate::check::tally::Exception;
-use crate::options::Options;
+use crate::options::{Options, Profile};
 use crate::world::World;
 
 impl Options {
@@ -54,21 +54,29 @@ impl World {
     /// Whether a quorum answers a leader without delay, of those that are able.
     fn has_quorum(&self, leader: usize, is_able: impl Fn(usize) -> bool) -> bool {
         let is_quick = |from, to| self.network.is_quick(self.now, from, to);
+        let Some(status) = self.nodes[leader].shard.as_ref().map(|shard| shard.raft().status()) else {
+            return false;
+        };
         let answers = |&n: &usize| {
             let node = &self.nodes[n];
-            node.shard.is_some()
-                && !node.paused
-                && (n == leader || is_quick(leader, n) && is_quick(n, leader))
+            let Some(shard) = &node.shard else { return false };
+            // Its first answer in a term waits for its disk.
+            let has_answered = status.peers.iter().any(|peer| peer.node == node.id && peer.match_index.0 > 0);
+            let follows = shard.raft().term() <= status.term
+                && shard.repair().is_none()
+                && (has_answered || node.drag.is_quick(self.now));
+            !node.paused && (n == leader || follows && is_quick(leader, n) && is_quick(n, leader))
         };
         (0..self.nodes.len()).filter(answers).filter(|n| is_able(*n)).count() >= self.options.quorum()
     }
 
     /// Whether a client's renewal needs a commit that the leader cannot make now. The first renewal under a leader is
-    /// logged, and a follower that lacks a disk or earlier entries confirms rounds but takes no new ones.
+    /// logged, and so is an attachment under other names. A follower that lacks a disk or earlier entries confirms rounds but takes no new ones.
     pub(crate) fn awaits_commit(&self, mut sessions: impl Iterator<Item = SessionId>, leader: usize) -> bool {
         let Some(shard) = &self.nodes[leader].shard else { return false };
         let machine = shard.machine();
-        if !sessions.any(|id| machine.session(id).is_some() && !machine.is_heard(id)) {
+        let is_logged = |id| !machine.is_heard(id) || self.options.profile == Profile::Rights;
+        if !sessions.any(|id| machine.session(id).is_some() && is_logged(id)) {
             return false;
         }
         let status = shard.raft().status();
@@ -76,7 +84,8 @@ impl World {
         let behind: Vec<NodeId> = behind.map(|peer| peer.node).collect();
         let writes = |n: usize| self.nodes[n].drag.is_quick(self.now);
         let keeps_up = |n: usize| writes(n) && !behind.contains(&self.nodes[n].id);
-        self.tally.excuses(Exception::QuorumLacksDisks, !self.has_quorum(leader, writes))
+        self.tally.excuses(Exception::LeaderHandsOver, !shard.raft().takes_proposals())
+            || self.tally.excuses(Exception::QuorumLacksDisks, !self.has_quorum(leader, writes))
             || self.tally.excuses(Exception::QuorumCatchesUp, !self.has_quorum(leader, keeps_up))
     }
 

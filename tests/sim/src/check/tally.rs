@@ -86,30 +86,32 @@ exceptions! {
         SessionGone <= 10,
     }
     /// A session that a live client has lost to silence.
-    S12 >= 600 {
+    S12 >= 3_500 {
         /// An operator had asked to end it.
         SessionOusted <= 300,
         /// It was never reported open.
-        NeverOpened <= 2_000,
+        NeverOpened <= 800,
         /// Network and disks of the run are so slow that one renewal may take longer than it is due.
-        TtlTooShort <= 12_000,
+        TtlTooShort <= 1_300,
         /// The client is behind a load balancer, and gets 0.5 s more for each follower.
         BehindBalancer <= 30,
         /// A proxy loses an answer with its connection, whose life then does not count. Counts answers.
         AnswerLost <= 10_000,
         /// Sessions take all of the leader's connections. Counts looks.
-        LeaderFull <= 2_000,
-        /// A first renewal needs a commit, and no quorum has quick disks. Counts clients at each look, as do the next
-        /// three.
-        QuorumLacksDisks <= 4_000,
+        LeaderFull <= 500,
+        /// A first renewal needs a commit, and the leader proposes nothing while it hands over. Counts clients at each
+        /// look, as do the next four.
+        LeaderHandsOver <= 8_000,
+        /// The same, and no quorum has quick disks.
+        QuorumLacksDisks <= 9_000,
         /// The same, and the quorum needs a follower that lacks committed entries.
-        QuorumCatchesUp <= 4_000,
+        QuorumCatchesUp <= 5_000,
         /// The client's socket core at the leader is stalled, or one that it may get.
         LeaderCoreStalled <= 200_000,
         /// A new connection to the leader would fail at its proxy, or wait for its handshake.
         LeaderObstructed <= 35_000,
         /// The client's connection gives no answer, and the client cannot have noticed yet. Counts looks before a loss.
-        ConnectionStuck <= 250_000,
+        ConnectionStuck <= 13_000,
         /// A caller's requests may be lost, or some proxy is down or has no open way. Counts callers at each look.
         ProxyHindered <= 75_000,
     }
@@ -117,9 +119,9 @@ exceptions! {
     S13 >= 750_000 {
         /// A node starts or installs a snapshot, and lacks the half second since the ages of leaderships were logged.
         /// Starts with no service between them count once.
-        LastAgesForgotten <= 20_000,
+        LastAgesForgotten <= 1_400,
         /// The same with a log that was full, and so had no room for ages. All silence is forgotten. Counts starts.
-        AgesNotLogged <= 300,
+        AgesNotLogged <= 150,
         /// A log without room for lists says that all sessions were heard.
         AllHeard <= 300,
     }
@@ -129,11 +131,11 @@ exceptions! {
         OtherFaults <= 22_000,
     }
     /// A look while all disks hang under a leader.
-    S15 >= 1_000 {}
+    S15 >= 1_500 {}
     /// A look while nobody serves, in the profile `stalls`.
-    L9 >= 1_000 {
+    L9 >= 800 {
         /// A disk hangs.
-        DiskHangs <= 500,
+        DiskHangs <= 700,
     }
     /// A put that follows another session's, or a read that misses a key (E3).
     E2 >= 20_000 {

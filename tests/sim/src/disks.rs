@@ -7,6 +7,7 @@ use palisade_wal::OpId;
 
 use crate::check::Checked;
 use crate::check::office::Disks;
+use crate::node::Node;
 use crate::options::{FaultOptions, Options, Profile, Rate};
 use crate::world::{Event, World};
 
@@ -15,8 +16,8 @@ use crate::world::{Event, World};
 pub(crate) struct Drag {
     /// What each operation takes more.
     slow: Duration,
-    /// No operation ends.
-    hangs: bool,
+    /// From then on no operation ends.
+    hangs_from: Option<Time>,
     /// When that passes.
     until: Time,
     /// Operations that would have ended, each with the life of the process that began it.
@@ -26,8 +27,12 @@ pub(crate) struct Drag {
 }
 
 impl Drag {
+    fn hangs(&self, now: Time) -> bool {
+        self.hangs_from.is_some_and(|from| from <= now)
+    }
+
     pub(crate) fn is_quick(&self, now: Time) -> bool {
-        self.slow.is_zero() && !self.hangs && self.late <= now
+        self.slow.is_zero() && !self.hangs(now) && self.late <= now
     }
 
     /// When an operation ends that would end at this time.
@@ -39,11 +44,11 @@ impl Drag {
     }
 
     /// Whether the disk keeps an operation whose time is over.
-    pub(crate) fn holds(&mut self, life: u64, op: OpId) -> bool {
-        if self.hangs {
+    pub(crate) fn holds(&mut self, now: Time, life: u64, op: OpId) -> bool {
+        if self.hangs(now) {
             self.held.push((life, op));
         }
-        self.hangs
+        self.hangs(now)
     }
 }
 
@@ -69,7 +74,8 @@ impl World {
     /// Some disks become slow or hang: that of `node`, or all, or a majority, or all others.
     pub(crate) fn strike_disks(&mut self, node: usize, length: Duration) -> Checked {
         let (n, is_aimed) = (self.nodes.len(), self.options.profile == Profile::Stalls);
-        if is_aimed && !self.nodes.iter().all(|n| n.drag.is_quick(self.now) && n.shard.is_some()) {
+        let is_well = |n: &Node| n.drag.until <= self.now && n.drag.is_quick(self.now) && n.shard.is_some();
+        if is_aimed && !self.nodes.iter().all(is_well) {
             return Ok(());
         }
         let rng = self.storm.rng();
@@ -84,10 +90,13 @@ impl World {
             Duration::from_millis(if is_aimed { rng.between(100, 900) } else { rng.between(10, 1_500) });
         let down = (is_aimed && !hangs && rng.per_mille(700)).then_some(length);
         let until = self.now + length;
-        for node in behind.map(|behind| (node + behind) % n) {
+        // A stall of shared storage need not reach all disks in the same moment.
+        let later =
+            Duration::from_millis(if rng.per_mille(500) { rng.below(1_200) } else { 0 }).min(length / 2);
+        for (node, is_first) in behind.map(|behind| ((node + behind) % n, behind == 0)) {
             self.trace.line(|| format!("n{}'s disk takes {:?} more", node + 1, (!hangs).then_some(slow)));
             if hangs {
-                self.hang_disk(node);
+                self.nodes[node].drag.hangs_from = Some(if is_first { self.now } else { self.now + later });
             } else {
                 self.slow_disk(node, slow);
             }
@@ -105,11 +114,6 @@ impl World {
         self.nodes[node].drag.slow = by;
     }
 
-    /// No operation of a node's disk ends until it is mended.
-    pub fn hang_disk(&mut self, node: usize) {
-        self.nodes[node].drag.hangs = true;
-    }
-
     /// The time of a fault is over, unless a later one has struck the same disk.
     pub(crate) fn end_disk_fault(&mut self, node: usize) {
         if self.nodes[node].drag.until <= self.now {
@@ -118,9 +122,9 @@ impl World {
     }
 
     /// A node's disk is as quick as ever.
-    pub fn mend_disk(&mut self, node: usize) {
+    pub(crate) fn mend_disk(&mut self, node: usize) {
         let drag = &mut self.nodes[node].drag;
-        (drag.slow, drag.hangs) = (Duration::ZERO, false);
+        (drag.slow, drag.hangs_from) = (Duration::ZERO, None);
         for (life, op) in drag.held.drain(..) {
             self.queue.push(self.now, Event::Disk { node, life, op });
         }
@@ -137,7 +141,7 @@ impl World {
             self.readiness.on_node(node.id, shard.applied(), || shard.health().node.is_none())?;
         }
         let drags = || self.nodes.iter().map(|node| &node.drag);
-        let disks = match drags().filter(|drag| drag.hangs).count() {
+        let disks = match drags().filter(|drag| drag.hangs(self.now)).count() {
             0 => {
                 let slow = drags().map(|drag| drag.slow.max(drag.late.since(self.now))).max();
                 Disks::Sync(slow.unwrap_or_default() + self.options.disk.floor + self.options.disk.spread)

@@ -534,7 +534,7 @@ impl World {
     /// The disk is done: from now on the effect outlives a power failure.
     pub(crate) fn disk_done(&mut self, node: usize, life: u64, id: OpId) -> Checked {
         let n = &mut self.nodes[node];
-        if n.life != life || n.shard.is_none() || n.drag.holds(life, id) {
+        if n.life != life || n.shard.is_none() || n.drag.holds(self.now, life, id) {
             return Ok(());
         }
         let Some(op) = n.pending_ops.remove(&id) else { return Ok(()) };

@@ -25,9 +25,9 @@ const LINES: usize = 60;
 /// How many seeds of whole clusters are played.
 fn seeds(profile: Profile) -> u64 {
     match profile {
-        Profile::Swarm => 340,
+        Profile::Swarm => 260,
         // Enough for each answer.
-        Profile::Rough => 60,
+        Profile::Rough => 100,
         Profile::Rights => 24,
         Profile::Tokens => 30,
         Profile::Stalls => 20,

@@ -170,6 +170,8 @@ pub const SERVED: &[Row] = &[
     ("attach", &["attached", "session ended", "not leader", "bad request"]),
     ("renew", &["renewed", "session ended", "not attached", "not leader"]),
     ("status", &["status"]),
+    ("stand by", &["leader"]),
+    ("unreached", &["leader"]),
     ("describe", READ),
     ("get", READ),
     ("list locks", PAGE),

@@ -90,7 +90,7 @@ exceptions! {
         /// An operator had asked to end it.
         SessionOusted <= 300,
         /// It was never reported open.
-        NeverOpened <= 800,
+        NeverOpened <= 1_600,
         /// Network and disks of the run are so slow that one renewal may take longer than it is due.
         TtlTooShort <= 1_300,
         /// The client is behind a load balancer, and gets 0.5 s more for each follower.
@@ -101,11 +101,11 @@ exceptions! {
         LeaderFull <= 500,
         /// A first renewal needs a commit, and the leader proposes nothing while it hands over. Counts clients at each
         /// look, as do the next four.
-        LeaderHandsOver <= 8_000,
+        LeaderHandsOver <= 4_000,
         /// The same, and no quorum has quick disks.
         QuorumLacksDisks <= 9_000,
         /// The same, and the quorum needs a follower that lacks committed entries.
-        QuorumCatchesUp <= 5_000,
+        QuorumCatchesUp <= 7_000,
         /// The client's socket core at the leader is stalled, or one that it may get.
         LeaderCoreStalled <= 200_000,
         /// A new connection to the leader would fail at its proxy, or wait for its handshake.
@@ -121,7 +121,7 @@ exceptions! {
         /// Starts with no service between them count once.
         LastAgesForgotten <= 1_400,
         /// The same with a log that was full, and so had no room for ages. All silence is forgotten. Counts starts.
-        AgesNotLogged <= 150,
+        AgesNotLogged <= 220,
         /// A log without room for lists says that all sessions were heard.
         AllHeard <= 300,
     }

@@ -49,15 +49,7 @@ impl Dates {
     pub(super) fn judge(&mut self, now: Time, voters: &Membership) -> Option<Unfit> {
         let certificate = self.certificate.clone()?;
         self.peers.retain(|_, (heard, _)| now < *heard + FRESH);
-        let ahead = |node| self.peers.get(&node).map_or(0, |(_, date)| date.saturating_sub(self.today));
-        let (ahead, behind) = (voters.reached(ahead), voters.reached(|node| ahead(node).saturating_neg()));
-        self.skew = if ahead > TOLERANCE {
-            ahead
-        } else if behind > TOLERANCE {
-            -behind
-        } else {
-            0
-        };
+        self.skew = self.skew_of(voters);
         self.has_refused &= self.skew != 0;
 
         let agreed = self.today.saturating_add(self.skew);
@@ -68,6 +60,22 @@ impl Dates {
             Some(Unfit::Clock)
         } else {
             (certificate.end() - agreed < ending).then_some(Unfit::CertificateEnds)
+        }
+    }
+
+    fn skew_of(&self, voters: &Membership) -> i64 {
+        // A node that joins knows none yet.
+        if voters.voters().is_empty() {
+            return 0;
+        }
+        let ahead = |node| self.peers.get(&node).map_or(0, |(_, date)| date.saturating_sub(self.today));
+        let (ahead, behind) = (voters.reached(ahead), voters.reached(|node| ahead(node).saturating_neg()));
+        if ahead > TOLERANCE {
+            ahead
+        } else if behind > TOLERANCE {
+            -behind
+        } else {
+            0
         }
     }
 }

@@ -92,7 +92,7 @@ fn a_full_disk_refuses_what_grows_takes_what_frees_and_goes_on_when_there_is_roo
 
 /// C9: also what was left is used up.
 #[test]
-fn a_disk_without_any_room_gives_up_the_lead_and_goes_on_when_there_is_room() {
+fn a_leader_without_any_room_or_successor_stays_and_goes_on_when_there_is_room() {
     let mut node = start();
     let session = node.open(1, 0);
     assert_eq!(node.epoch(session, 1, "k"), 1);
@@ -114,16 +114,14 @@ fn a_disk_without_any_room_gives_up_the_lead_and_goes_on_when_there_is_room() {
         }
     };
     node.pass(Duration::from_secs(5));
-    assert!(!node.shard.is_serving(), "others would lead, whose disks have room");
-    let told: Vec<_> = node.replies.iter().filter(|r| r.1 == stuck).map(|r| &r.2).collect();
-    assert!(matches!(told[..], [Reply::Refused(Refusal::Interrupted { .. })]), "{told:?}");
-    let seen = node.ask(describe(Consistency::Stale));
+    assert!(node.replies.iter().all(|r| r.1 != stuck), "what is not durable is not answered");
+    let seen = node.ask(describe(Consistency::Linearizable));
     assert!(matches!(seen, Reply::Described { .. }), "what needs no disk is answered: {seen:?}");
 
     node.disk.set_quota(None);
-    node.lead();
-    let attached = node.ask(Request::Attach { token: SessionToken(1), session });
-    assert!(matches!(attached, Reply::Attached { .. }), "nobody was ended meanwhile: {attached:?}");
+    node.pass(Duration::from_secs(2));
+    let told: Vec<_> = node.replies.iter().filter(|r| r.1 == stuck).map(|r| &r.2).collect();
+    assert!(matches!(told[..], [Reply::Finished { .. }]), "{told:?}");
     assert_eq!(node.epoch(session, 1, "k"), 1, "the lock is held still");
     assert!(matches!(node.ask(put(session, ticket + 1, "v", b"v")), Reply::PutDone { .. }));
 }

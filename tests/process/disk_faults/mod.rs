@@ -130,6 +130,8 @@ const TTL: Duration = Duration::from_secs(30);
 async fn nothing_is_lost(client: &Client, ledger: &Ledger, more: u64) {
     for (key, epoch) in ledger.read(|a| a.epochs.clone()) {
         let seen = client.describe(&key).await.expect("a read").value.epoch;
-        assert!(seen >= epoch && seen.0 <= epoch.0 + more, "{key}: {seen:?}, acknowledged {epoch:?}");
+        // The workers may be at work again.
+        let since = ledger.read(|a| a.epochs[&key]);
+        assert!(seen >= epoch && seen.0 <= since.0 + more, "{key}: {seen:?}, not in {epoch:?}..={since:?}");
     }
 }

@@ -7,11 +7,11 @@ use palisade_client_core::{
     Action, Core, CoreConfig, Event, LinkRole, SessionHandle, SessionSpec, SideLinks, Watch, WatchFrom,
     WatchId, Watches,
 };
-use palisade_types::{Class, Mode, NodeId, OnDeath, Selector, SessionId, SessionToken, Term, Ticket};
+use palisade_types::{NodeId, Selector, SessionToken, Term};
 use palisade_wire::{Kind, Push, Request, Wait};
 
 use crate::kit::cluster::{ALLOWED, Client, Cluster, START, STAY_AWAY_MS, State, config};
-use crate::kit::{key, session_id, spec};
+use crate::kit::{acquire_of, session_id, spec};
 
 const NONE: [u32; 0] = [];
 
@@ -49,19 +49,6 @@ fn acquire(c: &mut Cluster<Core>, handle: SessionHandle) {
 
 fn is_granted(c: &Cluster<Core>) -> bool {
     c.told.iter().any(|told| matches!(told, Action::Event(Event::ClaimGranted { .. })))
-}
-
-fn acquire_of(session: SessionId) -> Request {
-    Request::Acquire {
-        session,
-        ticket: Ticket(1),
-        key: key("k"),
-        class: Class::Advisory,
-        resource: None,
-        mode: Mode::Exclusive,
-        wait: Wait::Forever,
-        on_death: OnDeath::Release,
-    }
 }
 
 /// Opens a session at the nodes, for somebody else.

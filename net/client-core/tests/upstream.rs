@@ -6,12 +6,11 @@ use std::time::Duration;
 use palisade_client_core::upstream::{Action, Answer, CallId, Failure, PATIENCE, Renewal, Upstream};
 use palisade_client_core::{CoreConfig, Input, LinkId};
 use palisade_types::{
-    Cause, Class, Mode, NodeId, OnDeath, Outcome, Refusal, Reply, RequestId, Rng, SessionId, SessionToken,
-    Term, Ticket, Time,
+    Cause, NodeId, Outcome, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Term, Ticket, Time,
 };
-use palisade_wire::{Frames, Kind, Push, Request, ServerHello, VERSION_MAX, Wait, encode_reply};
+use palisade_wire::{Frames, Kind, Push, Request, ServerHello, VERSION_MAX, encode_reply};
 
-use crate::kit::{World, endpoint, fence, holder, key, session_id};
+use crate::kit::{World, acquire_of, endpoint, fence, holder, session_id};
 
 const POLL: Duration = Duration::from_secs(10);
 
@@ -139,17 +138,7 @@ fn with_token(n: u64) -> (SessionToken, SessionId) {
 }
 
 fn acquire(token: u128) -> Request {
-    let request = Request::Acquire {
-        session: session_id(7),
-        ticket: Ticket(1),
-        key: key("k"),
-        class: Class::Advisory,
-        resource: None,
-        mode: Mode::Exclusive,
-        wait: Wait::Forever,
-        on_death: OnDeath::Release,
-    };
-    Request::WithToken { token: SessionToken(token), request: Box::new(request) }
+    Request::WithToken { token: SessionToken(token), request: Box::new(acquire_of(session_id(7))) }
 }
 
 fn queued() -> Reply {

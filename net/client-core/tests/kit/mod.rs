@@ -11,8 +11,8 @@ use palisade_client_core::{
     AcquireSpec, Action, ClaimId, Core, CoreConfig, Event, Input, LinkId, SessionHandle, SessionSpec,
 };
 use palisade_types::{
-    Class, ClusterId, Epoch, Fence, HolderInfo, Key, LogIndex, Mode, NodeId, Refusal, Reply, RequestId,
-    SessionId, SessionToken, ShardId, Standing, Term, Ticket, Time,
+    Class, ClusterId, Epoch, Fence, HolderInfo, Key, LogIndex, Mode, NodeId, OnDeath, Refusal, Reply,
+    RequestId, SessionId, SessionToken, ShardId, Standing, Term, Ticket, Time,
 };
 use palisade_wire::{
     ClientHello, Errand, Frames, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello, Wait,
@@ -52,6 +52,20 @@ pub(crate) fn session_id(opened: u64) -> SessionId {
 
 pub(crate) fn key(text: &str) -> Key {
     Key::new(text).unwrap()
+}
+
+/// The first claim of a session: it waits for the lock `k`.
+pub(crate) fn acquire_of(session: SessionId) -> Request {
+    Request::Acquire {
+        session,
+        ticket: Ticket(1),
+        key: key("k"),
+        class: Class::Advisory,
+        resource: None,
+        mode: Mode::Exclusive,
+        wait: Wait::Forever,
+        on_death: OnDeath::Release,
+    }
 }
 
 pub(crate) fn fence(epoch: u64) -> Fence {

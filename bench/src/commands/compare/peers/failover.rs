@@ -8,6 +8,7 @@ use tokio::runtime::Runtime;
 use super::PeerError;
 use super::servers::Servers;
 use crate::commands::compare::failover::{Probe, Pulse, Victim};
+use crate::commands::compare::presets::Arrangement;
 use crate::commands::compare::systems::SystemError;
 
 /// etcd drops a request that a follower has passed to a dead leader, and would say so only after seconds.
@@ -24,12 +25,10 @@ impl Victim for Nodes<'_> {
     fn settle(&mut self) -> Result<usize, SystemError> {
         self.probe = None;
         self.runtime.block_on(self.servers.wait())?;
-        let leader = self.runtime.block_on(self.servers.leader())?;
-        let mut followers = self.servers.endpoints().to_vec();
-        let node = followers.iter().position(|endpoint| *endpoint == leader).expect("one of them");
-        followers.remove(node);
+        let followers = self.runtime.block_on(self.servers.arranged(Arrangement::Followers))?;
+        let leader = self.servers.endpoints().iter().position(|endpoint| !followers.contains(endpoint));
         self.probe = Some(self.servers.start_probe(followers)?);
-        Ok(node)
+        Ok(leader.expect("one of them leads"))
     }
 
     fn probes(&self) -> &[Probe] {

@@ -9,7 +9,7 @@ use super::install::Program;
 use super::{PeerError, etcd, etcd_watch, redis, zookeeper};
 use crate::cluster::others::{Node, etcd_nodes, free_ports};
 use crate::commands::compare::failover::Probe;
-use crate::commands::compare::presets::Peer;
+use crate::commands::compare::presets::{Arrangement, Peer};
 use crate::commands::load::Workload;
 use crate::error::BenchError;
 use crate::measure::Measured;
@@ -78,6 +78,18 @@ impl Servers {
             Program::ZooKeeper(..) => zookeeper::leader(&self.endpoints).await,
             Program::Redis(_) => Ok(self.endpoints[0].clone()),
         }
+    }
+
+    /// The endpoints that connections go to.
+    pub(super) async fn arranged(&self, at: Arrangement) -> Result<Vec<String>, PeerError> {
+        Ok(match at {
+            Arrangement::Leader => vec![self.leader().await?],
+            Arrangement::All => self.endpoints.clone(),
+            Arrangement::Followers => {
+                let leader = self.leader().await?;
+                self.endpoints.iter().filter(|endpoint| **endpoint != leader).cloned().collect()
+            }
+        })
     }
 
     /// Does the workload at these endpoints.

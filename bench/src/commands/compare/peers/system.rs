@@ -72,14 +72,7 @@ struct Started {
 
 impl Started {
     fn endpoints(&self, at: Arrangement) -> Result<Vec<String>, SystemError> {
-        let (leader, mut endpoints) =
-            (self.runtime.block_on(self.servers.leader())?, self.servers.endpoints().to_vec());
-        endpoints.retain(|endpoint| match at {
-            Arrangement::Leader => *endpoint == leader,
-            Arrangement::All => true,
-            Arrangement::Followers => *endpoint != leader,
-        });
-        Ok(endpoints)
+        Ok(self.runtime.block_on(self.servers.arranged(at))?)
     }
 
     fn warm_up(&mut self) -> Result<(), SystemError> {

@@ -24,14 +24,12 @@ use crate::command::{
 };
 use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason};
-use crate::link::{Dialer, LinkEvent};
-use crate::links::Links;
+use crate::link::Dialer;
+use crate::links::{Ended, Links};
 use crate::rejections::Rejections;
 
-/// Commands and link events taken in one turn before the core's actions are carried out.
+/// Commands taken in one turn before the core's actions are carried out.
 const TURN: usize = 256;
-/// Link events that may wait; beyond them the connection is not read.
-const LINK_EVENTS: usize = 64;
 /// How long the task goes on, once nobody holds a handle, to bring closes and releases home.
 const LINGER: Duration = Duration::from_secs(5);
 
@@ -63,7 +61,6 @@ pub(crate) struct Driver {
     core: Core,
     alarm: Alarm,
     orders: mpsc::UnboundedReceiver<Command>,
-    events: mpsc::Receiver<LinkEvent>,
     links: Links,
     session_tags: HashMap<Tag, SessionHandle>,
     sessions: HashMap<SessionHandle, SessionEntry>,
@@ -82,7 +79,8 @@ pub(crate) struct Driver {
 /// What woke the task.
 enum Woken {
     Order(Command),
-    Link(LinkEvent),
+    /// The core has been told.
+    Link(Option<Ended>),
     Alarm,
     /// Nobody holds a handle any more.
     Alone,
@@ -99,13 +97,11 @@ impl Driver {
         let mut core = Core::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())
             .map_err(|e| ConnectError::Config(e.to_string()))?;
         core.allow_side_links(side_links);
-        let (links, events) = Links::new(dialer, LINK_EVENTS);
         Ok(Driver {
             core,
             alarm: Alarm::new()?,
             orders,
-            events,
-            links,
+            links: Links::new(dialer),
             session_tags: HashMap::new(),
             sessions: HashMap::new(),
             claim_tags: HashMap::new(),
@@ -145,10 +141,10 @@ impl Driver {
     async fn next(&mut self) -> io::Result<Woken> {
         self.alarm.set(self.core.next_deadline())?;
         tokio::select! {
-            // Deadlines first: after a stop, lost guards must know before anything else happens.
+            // A node whose answer lies here is not late. The core looks at leases before any input.
             biased;
+            ended = self.links.deliver(&mut self.core) => Ok(Woken::Link(ended)),
             rung = self.alarm.rung() => rung.map(|()| Woken::Alarm),
-            Some(event) = self.events.recv() => Ok(Woken::Link(event)),
             order = self.orders.recv(), if !self.alone => match order {
                 Some(order) => Ok(Woken::Order(order)),
                 None => {
@@ -163,28 +159,19 @@ impl Driver {
     fn turn(&mut self, woken: Woken) {
         match woken {
             Woken::Alarm => self.core.handle(clock::now(), Input::Tick),
-            Woken::Link(event) => self.link_event(event),
+            Woken::Link(Some((endpoint, end))) => {
+                self.trouble.note_end(&endpoint, &end);
+                self.trouble.reject(self.rejections.ended(&endpoint, &end));
+            }
             Woken::Order(order) => self.order(order),
-            Woken::Alone => (),
+            Woken::Link(None) | Woken::Alone => (),
         }
         for _ in 0..TURN {
-            if let Ok(event) = self.events.try_recv() {
-                self.link_event(event);
-            } else if let Ok(order) = self.orders.try_recv() {
-                self.order(order);
-            } else {
-                break;
-            }
+            let Ok(order) = self.orders.try_recv() else { break };
+            self.order(order);
         }
         while let Some(action) = self.core.poll_action() {
             self.perform(action);
-        }
-    }
-
-    fn link_event(&mut self, event: LinkEvent) {
-        if let Some((endpoint, end)) = self.links.deliver(event, &mut self.core) {
-            self.trouble.note_end(&endpoint, &end);
-            self.trouble.reject(self.rejections.ended(&endpoint, &end));
         }
     }
 

@@ -1,16 +1,18 @@
-//! One connection: a task that dials, reads into the driver's queue and writes what it is given.
+//! One connection: its socket, and a task that makes it and then looks after its credentials.
 
 mod handshake;
 mod rotation;
+mod socket;
 
 use std::io;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use palisade_client_core::LinkId;
 use palisade_tls::STANDBY_PROTOCOL;
 use palisade_types::address::ADMIN_PORT_OFFSET;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::ReadBuf;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 
@@ -20,14 +22,9 @@ use crate::error::ANSWERS_IN_HTTP;
 use crate::links::Tally;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 use handshake::{await_turn, secure};
+use socket::{Socket, Stream};
 
-/// Bytes read at a time: more after a read that filled half of the room, and fewer otherwise. Most links are idle.
-const READ_BYTES_MIN: usize = 1024;
-const READ_BYTES_MAX: usize = 64 * 1024;
-/// Bytes gathered for one write.
-const WRITE_BYTES: usize = 64 * 1024;
-
-/// What a link tells the driver.
+/// What the task of a link tells its owner.
 pub(crate) enum LinkEvent {
     /// The connection stands, with these credentials. With TLS, nothing is sent before the node has proved itself.
     Up(LinkId, Arc<Loaded>),
@@ -37,10 +34,10 @@ pub(crate) enum LinkEvent {
     Secured(LinkId),
     /// There are newer credentials, and they have passed a trial. Repeated until the link is replaced.
     Outdated(LinkId),
-    /// Bytes came in.
-    Received(LinkId, Vec<u8>),
-    /// The link to this endpoint could not be made, or has ended. Always the last event of a link.
-    Down(LinkId, String, io::Error),
+    /// The link can carry bytes.
+    Made(LinkId, Box<dyn Stream>),
+    /// The link could not be made, or cannot go on. Always the last event.
+    Down(LinkId, io::Error),
 }
 
 /// How links are made. Clones share the credentials and the counts.
@@ -75,7 +72,10 @@ impl Dialer {
 
 /// A link's handle. Dropping it ends the connection at once.
 pub(crate) struct Link {
-    outbox: mpsc::UnboundedSender<Vec<u8>>,
+    pub(crate) endpoint: String,
+    pub(crate) socket: Socket,
+    /// Something has arrived on it.
+    pub(crate) is_answered: bool,
     task: AbortHandle,
     /// Dropped when it has become a main link.
     aside: Option<oneshot::Sender<()>>,
@@ -90,19 +90,24 @@ impl Link {
         dialer: Dialer,
         events: mpsc::Sender<LinkEvent>,
     ) -> Link {
-        let (outbox, inbox) = mpsc::unbounded_channel();
         let (aside, promoted) = oneshot::channel();
+        let dialed = endpoint.clone();
         let task = tokio::spawn(async move {
             let changes = dialer.credentials.subscribe();
             let Err(end) = tokio::select! {
-                end = carry(link, &endpoint, &dialer, (is_standby, promoted), inbox, &events) => end,
+                end = make(link, &dialed, &dialer, (is_standby, promoted), &events) => end,
                 end = rotation::replaced(link, changes, &events) => end,
             };
-            tracing::debug!(endpoint, error = %end, "link ended");
             // Nobody listens any more once the client has stopped.
-            let _ = events.send(LinkEvent::Down(link, endpoint, end)).await;
+            let _ = events.send(LinkEvent::Down(link, end)).await;
         });
-        Link { outbox, task: task.abort_handle(), aside: Some(aside) }
+        Link {
+            endpoint,
+            socket: Socket::default(),
+            is_answered: false,
+            task: task.abort_handle(),
+            aside: Some(aside),
+        }
     }
 
     /// From now on it looks for a renewed certificate. Side links sleep, and are replaced with their main link.
@@ -110,9 +115,24 @@ impl Link {
         self.aside = None;
     }
 
-    /// Queues bytes. On a link that has ended they go nowhere, and its end is under way to the driver.
-    pub(crate) fn send(&self, bytes: Vec<u8>) {
-        let _ = self.outbox.send(bytes);
+    /// Writes what the socket takes now. The rest goes with [`Link::poll_read`].
+    pub(crate) fn send(&mut self, bytes: Vec<u8>) {
+        self.socket.queue(bytes);
+        self.socket.write(&mut Context::from_waker(Waker::noop()));
+    }
+
+    /// Goes on writing, and reads once. An error is the end of the link.
+    pub(crate) fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        room: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.socket.write(context);
+        ready!(self.socket.poll_read(context, room))?;
+        if !std::mem::replace(&mut self.is_answered, true) && room.filled().starts_with(b"HTTP/") {
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, Http::at(&self.endpoint))));
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -160,12 +180,11 @@ pub(crate) fn describe(endpoint: &str, end: &io::Error) -> String {
     }
 }
 
-async fn carry(
+async fn make(
     link: LinkId,
     endpoint: &str,
     dialer: &Dialer,
     (is_standby, promoted): (bool, oneshot::Receiver<()>),
-    inbox: mpsc::UnboundedReceiver<Vec<u8>>,
     events: &mpsc::Sender<LinkEvent>,
 ) -> Result<Never, io::Error> {
     let credentials = dialer.credentials();
@@ -175,86 +194,38 @@ async fn carry(
     };
     let shown = loaded.shown_as(&dialer.identity);
     let is_own = matches!(dialer.identity, Identity::Own);
-    let mut stream =
-        palisade_dial::connect(endpoint, dialer.within, (link.0 as usize).saturating_sub(1)).await?;
+    let stream = palisade_dial::connect(endpoint, dialer.within, (link.0 as usize).saturating_sub(1)).await?;
     stream.set_nodelay(true)?;
     let address = stream.peer_addr()?;
     if shown.exposes_token(address.ip()) {
         let text = "a token is sent only over TLS or loopback: give this client the authorities of the nodes";
         return Err(io::Error::other(AuthenticationError::new(AuthenticationCause::NoTls, endpoint, text)));
     }
-    if events.send(LinkEvent::Up(link, Arc::clone(&shown))).await.is_err() {
-        return Err(io::ErrorKind::Interrupted.into());
-    }
+    tell(events, LinkEvent::Up(link, Arc::clone(&shown))).await?;
     let Some((tls, credentials)) = shown.tls.as_ref().zip(credentials.as_ref()) else {
-        let (input, output) = stream.split();
-        return tokio::select! {
-            end = read(link, endpoint, input, events) => end,
-            end = write(output, inbox) => end,
-        };
+        tell(events, LinkEvent::Made(link, Box::new(stream))).await?;
+        return std::future::pending().await;
     };
-    // Boxed, so that the task of a plain link stays small.
-    Box::pin(async {
-        let mut tls = Arc::clone(tls);
-        if is_standby {
-            Arc::make_mut(&mut tls).alpn_protocols = vec![STANDBY_PROTOCOL.to_vec()];
-        }
-        let stream = await_turn(secure(stream, endpoint, &tls)?, link, events).await?;
-        let (input, output) = tokio::io::split(stream);
-        events.send(LinkEvent::Secured(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
-        let writing = async {
-            // If a write fails, the node's alert may still be unread. The reader ends too, and knows the cause.
-            let Err(_) = write(output, inbox).await;
-            std::future::pending().await
-        };
-        let following = async {
-            let _ = promoted.await;
-            rotation::follow(link, (endpoint, address), credentials, &shown, events).await
-        };
-        tokio::select! {
-            end = read(link, endpoint, input, events) => end,
-            end = writing => end,
-            end = following, if is_own => end,
-        }
-    })
-    .await
+    let mut tls = Arc::clone(tls);
+    if is_standby {
+        Arc::make_mut(&mut tls).alpn_protocols = vec![STANDBY_PROTOCOL.to_vec()];
+    }
+    // These two are boxed, so that the task of a link that sleeps stays small.
+    let secured =
+        Box::pin(
+            async move { await_turn(secure(stream, endpoint, &tls)?, link, events).await.map(Box::new) },
+        );
+    let stream = secured.await?;
+    tell(events, LinkEvent::Secured(link)).await?;
+    tell(events, LinkEvent::Made(link, stream)).await?;
+    if !is_own {
+        return std::future::pending().await;
+    }
+    let _ = promoted.await;
+    Box::pin(rotation::follow(link, (endpoint, address), credentials, &shown, events)).await
 }
 
-async fn read(
-    link: LinkId,
-    endpoint: &str,
-    mut input: impl AsyncRead + Unpin,
-    events: &mpsc::Sender<LinkEvent>,
-) -> Result<Never, io::Error> {
-    let (mut is_first, mut room) = (true, READ_BYTES_MIN);
-    loop {
-        let mut bytes = Vec::with_capacity(room);
-        if input.read_buf(&mut bytes).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        if std::mem::take(&mut is_first) && bytes.starts_with(b"HTTP/") {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, Http::at(endpoint)));
-        }
-        room = (2 * bytes.len()).max(room / 2).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
-        if events.send(LinkEvent::Received(link, bytes)).await.is_err() {
-            return Err(io::ErrorKind::Interrupted.into());
-        }
-    }
-}
-
-async fn write(
-    mut output: impl AsyncWrite + Unpin,
-    mut inbox: mpsc::UnboundedReceiver<Vec<u8>>,
-) -> Result<Never, io::Error> {
-    while let Some(mut bytes) = inbox.recv().await {
-        while bytes.len() < WRITE_BYTES {
-            match inbox.try_recv() {
-                Ok(more) => bytes.extend_from_slice(&more),
-                Err(_) => break,
-            }
-        }
-        output.write_all(&bytes).await?;
-        output.flush().await?;
-    }
-    Err(io::ErrorKind::Interrupted.into())
+/// Fails once the owner of the link has stopped.
+async fn tell(events: &mpsc::Sender<LinkEvent>, event: LinkEvent) -> io::Result<()> {
+    events.send(event).await.map_err(|_| io::ErrorKind::Interrupted.into())
 }

@@ -1,17 +1,29 @@
 //! The links of one core: makes and ends them as it says, and hands it what happens on them.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
+use std::mem::MaybeUninit;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
 
 use palisade_client_core::upstream::Upstream;
 use palisade_client_core::{Core, Input, LinkId, LinkRole, Watch, Watches};
 use palisade_types::Time;
+use tokio::io::ReadBuf;
 use tokio::sync::mpsc;
 
 use crate::clock;
 use crate::link::{Dialer, Link, LinkEvent};
+
+/// Bytes read from a link at a time. The room lies on the stack, because most links are idle.
+const READ_BYTES: usize = 16 * 1024;
+/// Events of the links' tasks that may wait.
+const EVENTS_MAX: usize = 16;
+
+/// The endpoint of a main link that has ended, and the cause. The end of a side link says nothing of why calls fail.
+pub(crate) type Ended = (String, io::Error);
 
 /// What a client, with all its watches, has done to reach its cluster. Returned by [`crate::Client::link_counts`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -103,22 +115,33 @@ linked!(Watches);
 
 struct Entry {
     link: Link,
-    is_answered: bool,
     standby: Option<Counted>,
+}
+
+impl Entry {
+    fn note_role(&mut self, role: Option<LinkRole>, tally: &Arc<Tally>) {
+        if role == Some(LinkRole::Main) {
+            self.link.follow_certificate();
+        }
+        let is_standby = role == Some(LinkRole::Standby);
+        if is_standby != self.standby.is_some() {
+            self.standby = is_standby.then(|| Counted::new(tally));
+        }
+    }
 }
 
 /// Dropping this ends them all.
 pub(crate) struct Links {
     dialer: Dialer,
-    events: mpsc::Sender<LinkEvent>,
+    teller: mpsc::Sender<LinkEvent>,
+    events: mpsc::Receiver<LinkEvent>,
     all: BTreeMap<LinkId, Entry>,
 }
 
 impl Links {
-    /// Also returns where their events come. While so many wait there, no link is read.
-    pub(crate) fn new(dialer: Dialer, events_max: usize) -> (Links, mpsc::Receiver<LinkEvent>) {
-        let (events, arrivals) = mpsc::channel(events_max);
-        (Links { dialer, events, all: BTreeMap::new() }, arrivals)
+    pub(crate) fn new(dialer: Dialer) -> Links {
+        let (teller, events) = mpsc::channel(EVENTS_MAX);
+        Links { dialer, teller, events, all: BTreeMap::new() }
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = LinkId> {
@@ -128,8 +151,8 @@ impl Links {
     pub(crate) fn dial(&mut self, id: LinkId, endpoint: String, core: &impl Linked) {
         self.dialer.tally.dials.fetch_add(1, Ordering::Relaxed);
         let is_standby = core.role(id) == Some(LinkRole::FutureStandby);
-        let link = Link::start(id, endpoint, is_standby, self.dialer.clone(), self.events.clone());
-        self.all.insert(id, Entry { link, is_answered: false, standby: None });
+        let link = Link::start(id, endpoint, is_standby, self.dialer.clone(), self.teller.clone());
+        self.all.insert(id, Entry { link, standby: None });
     }
 
     pub(crate) fn hang_up(&mut self, id: LinkId) {
@@ -137,18 +160,23 @@ impl Links {
     }
 
     pub(crate) fn send(&mut self, id: LinkId, bytes: Vec<u8>, core: &impl Linked) {
-        if let Some(entry) = self.note_role(id, core) {
+        if let Some(entry) = self.all.get_mut(&id) {
+            entry.note_role(core.role(id), &self.dialer.tally);
             entry.link.send(bytes);
         }
     }
 
-    /// Hands an event to the core. Returns the endpoint and the cause if a main link has ended: the end of a side link
-    /// says nothing of why calls fail.
-    pub(crate) fn deliver(
-        &mut self,
-        event: LinkEvent,
-        core: &mut impl Linked,
-    ) -> Option<(String, io::Error)> {
+    /// Waits until something happens on a link, and hands it to the core. No link is read at other times. Dropping the
+    /// future loses nothing.
+    pub(crate) async fn deliver(&mut self, core: &mut impl Linked) -> Option<Ended> {
+        poll_fn(|context| match self.events.poll_recv(context) {
+            Poll::Ready(event) => Poll::Ready(event.and_then(|event| self.take(event, core))),
+            Poll::Pending => self.poll_sockets(context, core),
+        })
+        .await
+    }
+
+    fn take(&mut self, event: LinkEvent, core: &mut impl Linked) -> Option<Ended> {
         let now = clock::now();
         match event {
             LinkEvent::Up(link, shown) => {
@@ -158,31 +186,38 @@ impl Links {
             LinkEvent::Queued(link) => core.queued(now, link),
             LinkEvent::Secured(link) => core.secured(now, link),
             LinkEvent::Outdated(link) => core.reconnect(now, link),
-            LinkEvent::Received(link, bytes) => {
-                core.handle(now, Input::Received { link, bytes: &bytes });
-                if !std::mem::replace(&mut self.note_role(link, core)?.is_answered, true) {
-                    self.dialer.tally.handshakes.fetch_add(1, Ordering::Relaxed);
-                }
-            }
-            LinkEvent::Down(link, endpoint, end) => {
-                self.all.remove(&link)?;
-                let is_main = core.role(link) == Some(LinkRole::Main);
-                core.handle(now, Input::Disconnected { link });
-                return is_main.then_some((endpoint, end));
-            }
+            LinkEvent::Made(link, stream) => self.all.get_mut(&link)?.link.socket.connect(stream),
+            LinkEvent::Down(link, cause) => return self.end(link, cause, core),
         }
         None
     }
 
-    fn note_role(&mut self, id: LinkId, core: &impl Linked) -> Option<&mut Entry> {
-        let (entry, role) = (self.all.get_mut(&id)?, core.role(id));
-        if role == Some(LinkRole::Main) {
-            entry.link.follow_certificate();
+    /// Reads each link once at most, so that none keeps the others waiting.
+    fn poll_sockets(&mut self, context: &mut Context<'_>, core: &mut impl Linked) -> Poll<Option<Ended>> {
+        let (mut room, mut progress) = ([MaybeUninit::uninit(); READ_BYTES], Poll::Pending);
+        for (&link, entry) in &mut self.all {
+            let (mut room, is_first) = (ReadBuf::uninit(&mut room), !entry.link.is_answered);
+            match entry.link.poll_read(context, &mut room) {
+                Poll::Pending => continue,
+                Poll::Ready(Err(cause)) => return Poll::Ready(self.end(link, cause, core)),
+                Poll::Ready(Ok(())) => {
+                    core.handle(clock::now(), Input::Received { link, bytes: room.filled() })
+                }
+            }
+            if is_first {
+                self.dialer.tally.handshakes.fetch_add(1, Ordering::Relaxed);
+            }
+            entry.note_role(core.role(link), &self.dialer.tally);
+            progress = Poll::Ready(None);
         }
-        let is_standby = role == Some(LinkRole::Standby);
-        if is_standby != entry.standby.is_some() {
-            entry.standby = is_standby.then(|| Counted::new(&self.dialer.tally));
-        }
-        Some(entry)
+        progress
+    }
+
+    fn end(&mut self, link: LinkId, cause: io::Error, core: &mut impl Linked) -> Option<Ended> {
+        let endpoint = std::mem::take(&mut self.all.remove(&link)?.link.endpoint);
+        tracing::debug!(endpoint, error = %cause, "link ended");
+        let is_main = core.role(link) == Some(LinkRole::Main);
+        core.handle(clock::now(), Input::Disconnected { link });
+        is_main.then_some((endpoint, cause))
     }
 }

@@ -22,8 +22,6 @@ use crate::rejections::{AuthenticationError, Rejections};
 
 /// Items that may wait for the application.
 const QUEUE: usize = 256;
-/// Pieces of what was received that may wait behind them.
-const LINK_EVENTS: usize = 4;
 
 /// Why a watch is over. Match on it to decide whether to watch again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -196,7 +194,7 @@ async fn run(
         return;
     };
     watch.allow_side_links(shared.side_links);
-    let (mut links, mut events) = Links::new(shared.dialer.clone(), LINK_EVENTS);
+    let mut links = Links::new(shared.dialer.clone());
     let (mut rejections, mut rejected) = (Rejections::new(&shared.config.endpoints), None);
     loop {
         while let Some(action) = watch.poll_action() {
@@ -243,8 +241,8 @@ async fn run(
         tokio::select! {
             // What has arrived before the time: it may have waited while the application did not read.
             biased;
-            Some(event) = events.recv() => {
-                if let Some((endpoint, end)) = links.deliver(event, &mut watch) {
+            ended = links.deliver(&mut watch) => {
+                if let Some((endpoint, end)) = ended {
                     shared.trouble.note_end(&endpoint, &end);
                     rejected = rejections.ended(&endpoint, &end);
                 }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::{Connect, TlsConnector};
 
-use super::LinkEvent;
+use super::{LinkEvent, tell};
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 
 /// The handshake, which checks the node's certificate against the host that was dialled.
@@ -40,7 +40,7 @@ pub(super) async fn await_turn(
         if let Some(stream) = unless_queued(&mut handshake).await? {
             return Ok(stream);
         }
-        events.send(LinkEvent::Queued(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
+        tell(events, LinkEvent::Queued(link)).await?;
     }
     handshake.await
 }

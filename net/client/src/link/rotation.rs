@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 
-use super::{LinkEvent, Never, describe, secure};
+use super::{LinkEvent, Never, describe, secure, tell};
 use crate::clock;
 use crate::credentials::{Credentials, Loaded};
 use crate::driver::random;
@@ -39,7 +39,7 @@ pub(super) async fn replaced(
 ) -> io::Result<Never> {
     changes.changed().await.map_err(|_| io::ErrorKind::Interrupted)?;
     loop {
-        events.send(LinkEvent::Outdated(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
+        tell(events, LinkEvent::Outdated(link)).await?;
         tokio::time::sleep(REMINDER).await;
     }
 }
@@ -71,7 +71,7 @@ pub(super) async fn follow(
         match tried.unwrap_or_else(|late| Err(late.into())) {
             Ok(()) => {
                 tracing::info!(endpoint, "reconnecting with the new certificate");
-                events.send(LinkEvent::Outdated(link)).await.map_err(|_| io::ErrorKind::Interrupted)?;
+                tell(events, LinkEvent::Outdated(link)).await?;
             }
             Err(_) if new.chain == refused => {
                 failures = SKIPS_MAX.min(failures + 1);

@@ -19,12 +19,10 @@ use crate::clock;
 use crate::config::ClientConfig;
 use crate::driver::random;
 use crate::error::ConnectError;
-use crate::link::{Dialer, LinkEvent};
-use crate::links::Links;
+use crate::link::Dialer;
+use crate::links::{Ended, Links};
 use crate::rejections::{AuthenticationError, Rejections};
 
-/// Pieces of what was received that may wait for the task.
-const LINK_EVENTS: usize = 16;
 /// Orders taken before what they ask is sent.
 const ORDERS_PER_TURN: usize = 1_024;
 /// The longest sleep of the task.
@@ -62,8 +60,7 @@ impl Lane {
         let mut core =
             core::Upstream::new(config.for_core(), seed, clock::now()).map_err(|error| unfit(&error))?;
         core.allow_side_links(config.side_links(*CLIENT));
-        let ((orders, inbox), (links, arrivals)) =
-            (mpsc::unbounded_channel(), Links::new(dialer, LINK_EVENTS));
+        let ((orders, inbox), links) = (mpsc::unbounded_channel(), Links::new(dialer));
         let counters = Arc::default();
         let task = Task {
             core,
@@ -75,7 +72,7 @@ impl Lane {
             counters: Counters::default(),
             shown: Arc::clone(&counters),
         };
-        tokio::spawn(task.run(inbox, arrivals));
+        tokio::spawn(task.run(inbox));
         Ok(Lane { orders, calls: AtomicU64::new(0), counters })
     }
 
@@ -116,11 +113,7 @@ struct Task {
 }
 
 impl Task {
-    async fn run(
-        mut self,
-        mut inbox: mpsc::UnboundedReceiver<Order>,
-        mut arrivals: mpsc::Receiver<LinkEvent>,
-    ) {
+    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Order>) {
         let (mut orders, mut alarm, mut alarm_at) = (Vec::new(), pin!(sleep(NAP)), Time::FAR);
         loop {
             // Nearly every call moves the deadline back. An alarm that rings too early costs less than to set it anew.
@@ -132,7 +125,7 @@ impl Task {
             tokio::select! {
                 // What has arrived goes before the time, and the time before a flood of orders.
                 biased;
-                Some(event) = arrivals.recv() => self.link_event(event),
+                ended = self.links.deliver(&mut self.core) => self.note_end(ended),
                 () = &mut alarm => {
                     alarm.set(sleep(NAP));
                     alarm_at = Time::FAR;
@@ -170,8 +163,8 @@ impl Task {
         }
     }
 
-    fn link_event(&mut self, event: LinkEvent) {
-        if let Some((endpoint, end)) = self.links.deliver(event, &mut self.core) {
+    fn note_end(&mut self, ended: Option<Ended>) {
+        if let Some((endpoint, end)) = ended {
             self.trouble.note_end(&endpoint, &end);
             let rejection = self.rejections.ended(&endpoint, &end);
             self.reject(rejection);

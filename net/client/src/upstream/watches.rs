@@ -10,13 +10,11 @@ use crate::clock::{self, Alarm};
 use crate::config::ClientConfig;
 use crate::driver::random;
 use crate::error::ConnectError;
-use crate::link::{Dialer, LinkEvent};
-use crate::links::Links;
+use crate::link::Dialer;
+use crate::links::{Ended, Links};
 use crate::rejections::{AuthenticationError, Rejections};
 use crate::watch::{NoteItem, WatchItem};
 
-/// Pieces of what was received that may wait for the task.
-const LINK_EVENTS: usize = 16;
 /// Orders taken before what they ask is sent.
 const ORDERS_PER_TURN: usize = 1_024;
 
@@ -62,10 +60,10 @@ impl Watches {
         let alarm = Alarm::new().map_err(|error| unfit(&error))?;
         let mut core = core::Watches::new(config.for_core(), seed).map_err(|error| unfit(&error))?;
         core.allow_side_links(config.side_links(*CLIENT));
-        let (links, arrivals) = Links::new(Dialer::for_identity(&config, identity), LINK_EVENTS);
+        let links = Links::new(Dialer::for_identity(&config, identity));
         let (orders, inbox) = mpsc::unbounded_channel();
         let task = Task { core, links, rejections: Rejections::new(&config.endpoints), news: Vec::new() };
-        tokio::spawn(task.run(inbox, arrivals, alarm, tell));
+        tokio::spawn(task.run(inbox, alarm, tell));
         Ok(Watches(orders))
     }
 
@@ -92,14 +90,13 @@ impl Task {
     async fn run(
         mut self,
         mut inbox: mpsc::UnboundedReceiver<Order>,
-        mut arrivals: mpsc::Receiver<LinkEvent>,
         mut alarm: Alarm,
         mut tell: impl FnMut(Vec<(WatchId, News)>),
     ) {
         let mut orders = Vec::new();
         while alarm.set(self.core.next_deadline()).is_ok() {
             tokio::select! {
-                Some(event) = arrivals.recv() => self.link_event(event),
+                ended = self.links.deliver(&mut self.core) => self.note_end(ended),
                 Ok(()) = alarm.rung() => self.core.handle(clock::now(), Input::Tick),
                 count = inbox.recv_many(&mut orders, ORDERS_PER_TURN) => {
                     if count == 0 {
@@ -121,8 +118,8 @@ impl Task {
         }
     }
 
-    fn link_event(&mut self, event: LinkEvent) {
-        if let Some((endpoint, end)) = self.links.deliver(event, &mut self.core) {
+    fn note_end(&mut self, ended: Option<Ended>) {
+        if let Some((endpoint, end)) = ended {
             let rejection = self.rejections.ended(&endpoint, &end);
             self.reject(rejection);
         }

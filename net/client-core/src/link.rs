@@ -130,6 +130,8 @@ pub(crate) struct Link<T> {
     pub(crate) is_pinged: bool,
     /// It has been pinged at all.
     is_patient: bool,
+    /// The last request that did more than keep a session or the link.
+    awaited: RequestId,
     /// `None` for a request of the connection itself, or one whose answer is no longer wanted.
     pending: BTreeMap<RequestId, Pending<Option<T>>>,
     /// What has arrived, and how much of it is decoded.
@@ -153,6 +155,7 @@ impl<T> Link<T> {
             is_in_line: false,
             is_pinged: false,
             is_patient: false,
+            awaited: RequestId(0),
             pending: BTreeMap::new(),
             input: (Vec::new(), 0),
             output: Vec::new(),
@@ -216,6 +219,9 @@ impl<T> Link<T> {
 
     pub(crate) fn send(&mut self, now: Time, id: RequestId, what: Option<T>, request: &Request) {
         self.stands_by = *request == Request::StandBy || self.stands_by && !request.uses_node();
+        if what.is_some() && !matches!(request, Request::Attach { .. } | Request::Renew { .. }) {
+            self.awaited = id;
+        }
         request.encode(id, &mut self.output);
         self.pending.insert(id, Pending { id, what, sent: now });
     }
@@ -227,6 +233,11 @@ impl<T> Link<T> {
 
     pub(crate) fn is_asked(&self) -> bool {
         !self.pending.is_empty()
+    }
+
+    /// Whether it may owe more than the upkeep of sessions.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.pending.first_key_value().is_some_and(|(oldest, _)| *oldest <= self.awaited)
     }
 
     /// Asks for a sign of life.

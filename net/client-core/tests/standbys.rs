@@ -156,6 +156,25 @@ fn holders_come_to_the_new_leader_one_after_the_other_and_a_call_ends_that_pause
 }
 
 #[test]
+fn holders_ask_nothing_in_vain_while_the_news_and_the_new_leader_are_as_slow_as_a_crowd_makes_them() {
+    for seed in 0..20 {
+        let mut c = client(CoreConfig { silence_timeout: ms(2_000), ..config(1..=3) }, ALLOWED, seed);
+        open(&mut c);
+        c.advance(5_000);
+        c.forget();
+        c.kill(1);
+        c.advance(900);
+        c.node(2).state = State::Syncing;
+        c.elect(2, [2, 3]);
+        c.advance(990);
+        let asked: Vec<_> = c.asked.iter().map(|(_, node, request)| (*node, request.kind())).collect();
+        assert_eq!((asked, c.dialed()), (vec![(2, Kind::Attach)], vec![]));
+        c.advance(600);
+        assert_eq!((c.times(2, Kind::Status).len(), c.times(3, Kind::StandBy).len()), (1, 1));
+    }
+}
+
+#[test]
 fn a_deposed_leader_that_wakes_up_pulls_nobody_back() {
     let (mut c, handle) = lasting(1);
     c.node(1).state = State::Stopped;

@@ -23,8 +23,9 @@ const REDIRECTS_MAX: u32 = 4;
 const RETRIES_MAX: u32 = 3;
 /// For how long a client whose leader's link broke waits at its standbys for news, before it dials that leader again …
 const NEWS_WAIT: Duration = Duration::from_millis(50);
-/// … and at least for how long if it only holds something.
-const NEWS_WAIT_OF_HOLDER: Duration = Duration::from_millis(250);
+/// … and at least for how long if it only holds something. A node that is killed with 10,000 sockets takes half a second
+/// to close them, and all that a crowd does before the news come is work in vain.
+const NEWS_WAIT_OF_HOLDER: Duration = Duration::from_secs(1);
 /// A leader that was not reached is tried again as after so many failed rounds.
 const UNREACHED_ROUNDS: u32 = 4;
 

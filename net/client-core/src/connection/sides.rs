@@ -19,6 +19,9 @@ use crate::timeouts::{doubled, jittered};
 
 /// A node that owes a hello or an answer for so long may have stopped. A client that is queued for so long will stay.
 const SLOW: Duration = Duration::from_millis(200);
+/// The same for a leader that owes only the upkeep of sessions, to a client with a standby. A crowd makes a leader slow,
+/// and questions from each of them would make it slower.
+const SLOW_UPKEEP: Duration = Duration::from_secs(1);
 /// This and the next three are the least times; jitter makes them up to twice as long. From a leader's first service to
 /// the first standbys.
 const RIPE: Duration = Duration::from_secs(1);
@@ -175,7 +178,14 @@ impl<T> Connection<T> {
             None => !link.is_in_line,
             Some(peer) => need.leader && peer.has_standbys() && link.is_asked(),
         };
-        if is_owed { link.silent_since() + SLOW } else { Time::FAR }
+        let slow = if self.is_unhurried() { SLOW_UPKEEP } else { SLOW };
+        if is_owed { link.silent_since() + slow } else { Time::FAR }
+    }
+
+    /// Whether no caller waits for the main link's node, and a standby would tell of another leader.
+    fn is_unhurried(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.peer().is_some() && !link.is_awaited())
+            && self.sides.is_any_up()
     }
 
     fn useless_side(&mut self, now: Time, endpoints: &Endpoints) -> Option<(LinkId, LinkError)> {
@@ -276,13 +286,14 @@ impl<T> Connection<T> {
     /// is next due.
     fn ping_leader(&mut self, now: Time) -> Time {
         let is_fit = |peer: Peer| peer.leads() && peer.has_standbys();
+        let patience = self.config.silence_timeout / if self.is_unhurried() { 2 } else { 4 };
         let Some(link) = self.link.as_mut().filter(|link| link.peer().is_some_and(is_fit)) else {
             return Time::FAR;
         };
         if !link.is_asked() || link.is_pinged {
             return Time::FAR;
         }
-        let at = link.silent_since() + self.config.silence_timeout / 4;
+        let at = link.silent_since() + patience;
         if now < at {
             return at;
         }

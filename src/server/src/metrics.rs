@@ -61,6 +61,8 @@ metrics! {
     pushes, "counter", "palisade_pushes_total";
     /// Signatures made of fences of grants, those of answers that were repeated included.
     fences_signed, "counter", "palisade_fences_signed_total";
+    /// Those of them that the consensus core made, which it does only without socket cores.
+    consensus_signed, "counter", "palisade_consensus_core_signatures_total";
     /// Messages sent to peers.
     peer_sent, "counter", "palisade_peer_messages_sent_total";
     /// Messages received from peers.

@@ -58,11 +58,11 @@ fn node(change: impl FnOnce(&mut Config)) -> Node {
 
 /// The same with so many members; nobody is where the others are.
 fn node_of(members: u32, change: impl FnOnce(&mut Config)) -> Node {
-    node_with(members, 1_024, change)
+    node_with(members, 1_024, |all| change(&mut all.base))
 }
 
-/// The same with room for so many pending connections.
-fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut Config)) -> Node {
+/// The same with room for so many pending connections, and all settings to change.
+fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut NodeConfig)) -> Node {
     let dir = scratch();
     let peers = (1..=members).map(|n| (NodeId(n), format!("127.0.0.{n}:7401"))).collect();
     format(dir.path(), &FormatSpec::new(Name::new("lone").unwrap(), NodeId(1), peers)).unwrap();
@@ -72,11 +72,11 @@ fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut Config)) -> 
     (config.heartbeat, config.election_min) = (Duration::from_millis(20), Duration::from_millis(100));
     // After so long without an answer of the disk it would give its leadership up.
     (config.election_max, config.segment_bytes) = (Duration::from_secs(1), 1 << 20);
-    change(config);
+    change(&mut all);
     // Any free port: the configuration's is only what clients are told.
     let listener = listen("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = listener.local_addr().unwrap();
-    let room = Room { clients: config.connections_max, pending };
+    let room = Room { clients: all.base.connections_max, pending };
     let view = CoreView::new().unwrap();
     let (path, own, shared) = (dir.path().to_owned(), identity.clone(), view.clone());
     let prepare = move || prepare(&path, &all, own, room, listener, &shared, Plan::RingOrThreads).unwrap();

@@ -191,6 +191,9 @@ impl Sockets {
     fn sign(&self, version: u16, fence: Option<&Fence>) -> Option<Signature> {
         let signature = self.signer.get().filter(|_| version >= VERSION_SIGNED)?.sign(fence?);
         self.metrics.fences_signed.one();
+        if self.core == CoreId::CONSENSUS {
+            self.metrics.consensus_signed.one();
+        }
         Some(signature)
     }
 }

@@ -50,7 +50,7 @@ fn a_crowd_that_comes_at_once_is_let_in_and_nobody_is_closed() {
     if sys::raise_limit(sys::Limit::Files).unwrap() < 2 * CROWD as u64 + 500 {
         return writeln!(std::io::stderr(), "SKIPPED: a crowd needs 4,500 open files").unwrap();
     }
-    let node = node_with(1, 40, |c| c.connections_max = CROWD);
+    let node = node_with(1, 40, |c| c.base.connections_max = CROWD);
     let arrives = || (palisade_os::clock::now(), comes(&node, KEEP));
     let mut crowd: Vec<_> = (0..CROWD).map(|_| arrives()).collect();
     let mut turned_away = 0;
@@ -67,7 +67,8 @@ fn a_crowd_that_comes_at_once_is_let_in_and_nobody_is_closed() {
 
 #[test]
 fn silent_connections_keep_nobody_out() {
-    let node = node_with(1, 4, |c| (c.hello_timeout, c.connections_max) = (Duration::from_secs(600), 1));
+    let node =
+        node_with(1, 4, |c| (c.base.hello_timeout, c.base.connections_max) = (Duration::from_secs(600), 1));
     // They take the place of the only client as well.
     let mut silent: Vec<Link> = (0..5).map(|_| node.connect()).collect();
     enters(&node, VISIT);
@@ -76,7 +77,7 @@ fn silent_connections_keep_nobody_out() {
 
 #[test]
 fn a_full_node_turns_clients_away_and_lets_in_operators_and_peers() {
-    let node = node_with(2, 1_024, |c| c.connections_max = 2);
+    let node = node_with(2, 1_024, |c| c.base.connections_max = 2);
     let kept = [enters(&node, KEEP), enters(&node, None)];
     assert!(turned_away(comes(&node, VISIT)).unwrap() > 0);
     assert!(turned_away(comes(&node, KEEP)).unwrap() > 0);
@@ -176,7 +177,7 @@ fn asks(link: &mut Link, request: &Request) -> Kind {
 
 #[test]
 fn standbys_make_room_for_clients_and_are_counted_apart() {
-    let node = node_with(1, 40, |c| c.connections_max = 2);
+    let node = node_with(1, 40, |c| c.base.connections_max = 2);
     let [mut first, mut second] = [(); 2].map(|()| enters(&node, Some(Errand::StandBy)));
     assert_eq!(turned_away(comes(&node, Some(Errand::StandBy))), Some(30_000));
     // The second is used, and the first is used and stands by again.

@@ -14,13 +14,16 @@ fn public() -> PublicKey {
     SigningKey::from_pem(PEM).unwrap().public()
 }
 
-/// A node that signs, and the directory of its key.
-fn signing_node() -> (Node, tempfile::TempDir) {
+/// A node with so many socket cores that signs, and the directory of its key.
+fn signing_node(socket_cores: usize) -> (Node, tempfile::TempDir) {
     let keys = scratch();
     let path = keys.path().join("fence.pem");
     let mut file = std::fs::OpenOptions::new().create_new(true).write(true).mode(0o600).open(&path).unwrap();
     file.write_all(PEM.as_bytes()).unwrap();
-    let node = node(|config| config.fence_signing_key = Some(path.canonicalize().unwrap()));
+    let node = node_with(1, 1_024, |all| {
+        all.base.fence_signing_key = Some(path.canonicalize().unwrap());
+        all.cores.sockets = vec![None; socket_cores];
+    });
     node.serving();
     (node, keys)
 }
@@ -100,10 +103,27 @@ impl Client {
 
 #[test]
 fn whatever_hands_a_fence_to_its_owner_is_signed() {
-    let (node, _keys) = signing_node();
-    let mut first = Client::new(&node, VERSION_MAX, 1);
+    let (node, _keys) = signing_node(0);
+    let grants = hand_out_fences_in_every_way(&node);
+    let metrics = &node.view.metrics;
+    assert_eq!((metrics.fences_signed.get(), metrics.consensus_signed.get()), (grants, grants));
+}
+
+#[test]
+fn the_consensus_core_signs_nothing_where_the_node_has_socket_cores() {
+    let (node, _keys) = signing_node(2);
+    let grants = hand_out_fences_in_every_way(&node);
+    let metrics = &node.view.metrics;
+    assert_eq!((metrics.fences_signed.get(), metrics.consensus_signed.get()), (grants, 0));
+}
+
+/// Verifies each grant, and returns how many there were.
+fn hand_out_fences_in_every_way(node: &Node) -> u64 {
+    let mut first = Client::new(node, VERSION_MAX, 1);
     let verifier = Verifier::new(first.identity().unwrap(), [public()]).unwrap();
-    let check = |what: &str, (fence, signature): (Fence, Option<Signature>)| {
+    let mut grants = 0;
+    let mut check = |what: &str, (fence, signature): (Fence, Option<Signature>)| {
+        grants += 1;
         let signature = signature.unwrap_or_else(|| panic!("{what} is not signed"));
         verifier.verify(SignedFence { fence: fence.clone(), signature }).unwrap();
         (fence, signature)
@@ -119,7 +139,7 @@ fn whatever_hands_a_fence_to_its_owner_is_signed() {
     assert_eq!(shared.epoch().0, 2);
     check("a repeated downgrade", first.granted(&downgrade));
 
-    let mut second = Client::new(&node, VERSION_MAX, 2);
+    let mut second = Client::new(node, VERSION_MAX, 2);
     let waits = second.acquire(1, Class::Fenced, "k", Wait::Forever);
     assert!(matches!(second.ask(&waits).0, Reply::Queued { .. }));
     first.ask(&Request::Release { session, ticket: Ticket(2) });
@@ -130,12 +150,15 @@ fn whatever_hands_a_fence_to_its_owner_is_signed() {
     let key = Name::new("election").unwrap();
     let campaign = Request::Campaign { session, ticket: Ticket(3), key, value, wait: Wait::No };
     check("a leadership", first.granted(&campaign));
-    assert_eq!(node.view.metrics.fences_signed.get(), 8);
+
+    let request = Box::new(first.acquire(4, Class::Fenced, "other", Wait::No));
+    check("a grant by token", second.granted(&Request::WithToken { token: SessionToken(1), request }));
+    grants
 }
 
 #[test]
 fn advisory_grants_and_those_to_clients_of_version_1_are_not_signed() {
-    let (node, _keys) = signing_node();
+    let (node, _keys) = signing_node(0);
     let mut client = Client::new(&node, VERSION_MAX, 1);
     let advisory = client.acquire(1, Class::Advisory, "a", Wait::No);
     assert_eq!(client.granted(&advisory).1, None);

@@ -12,6 +12,7 @@ mod cluster;
 mod commands;
 mod driver;
 mod error;
+mod idlers;
 mod measure;
 mod process;
 mod report;

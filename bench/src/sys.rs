@@ -1,9 +1,12 @@
-//! What must happen in a child between fork and exec: the only unsafe code of the load generator.
+//! What must happen in a child between fork and exec, and an allocator that counts: the only unsafe code of the load
+//! generator.
 #![allow(unsafe_code)]
 
+use std::alloc::{GlobalAlloc, Layout, System};
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use rustix::process::Signal;
 
@@ -33,4 +36,59 @@ pub(crate) fn run_when_idle(command: &mut Command) {
     };
     // SAFETY: as above, with one system call.
     unsafe { command.pre_exec(set_up) };
+}
+
+#[global_allocator]
+static ALLOCATOR: Counter =
+    Counter { is_on: AtomicBool::new(false), allocations: AtomicU64::new(0), bytes: AtomicU64::new(0) };
+
+/// The system's allocator. It counts only on demand, since threads that share counters hold each other up.
+struct Counter {
+    is_on: AtomicBool,
+    allocations: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl Counter {
+    fn count(&self, bytes: usize) {
+        if self.is_on.load(Relaxed) {
+            self.allocations.fetch_add(1, Relaxed);
+            self.bytes.fetch_add(bytes as u64, Relaxed);
+        }
+    }
+}
+
+// SAFETY: every call is passed on to the system's allocator as it came, and counting allocates nothing.
+unsafe impl GlobalAlloc for Counter {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        self.count(layout.size());
+        unsafe { System.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        self.count(layout.size());
+        unsafe { System.alloc_zeroed(layout) }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        self.count(size);
+        unsafe { System.realloc(block, layout, size) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        unsafe { System.dealloc(block, layout) }
+    }
+}
+
+/// Switches the counting of this process's allocations on or off.
+pub(crate) fn count_allocations(on: bool) {
+    ALLOCATOR.is_on.store(on, Relaxed);
+}
+
+/// The allocations counted so far, and their bytes; none while they are not counted.
+pub(crate) fn allocated() -> Option<(u64, u64)> {
+    ALLOCATOR
+        .is_on
+        .load(Relaxed)
+        .then(|| (ALLOCATOR.allocations.load(Relaxed), ALLOCATOR.bytes.load(Relaxed)))
 }

@@ -6,6 +6,7 @@ pub(crate) mod others;
 
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -34,6 +35,9 @@ const CONFIG_FILE: &str = "palisade.toml";
 const MARK: &str = "# set by the benchmark above\n";
 /// Huge pages for tables, as `palisade dev` asks for.
 const MALLOC_TUNABLES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
+const SIGNING_KEY_FILE: &str = "fence.pem";
+/// How the Base64 of every private Ed25519 key begins.
+const ED25519_PKCS8: &str = "MC4CAQAwBQYDK2VwBCIEI";
 const NODES_MAX: usize = 9;
 pub(crate) const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403";
 
@@ -65,6 +69,12 @@ pub(crate) struct Launch {
     /// Its node i listens on this port plus i.
     #[arg(long, default_value_t = 7900)]
     pub(crate) port: u16,
+    /// Its nodes sign fences.
+    #[arg(long)]
+    pub(crate) sign: bool,
+    /// So many threads of each node serve the clients' sockets [default: as PALISADE_SOCKET_CORES says].
+    #[arg(long, value_name = "N")]
+    pub(crate) socket_cores: Option<u32>,
 }
 
 impl Target {
@@ -89,6 +99,11 @@ impl Target {
 }
 
 impl Launch {
+    /// Nodes with default settings, in a directory that is removed at the end.
+    pub(crate) fn plain(palisade: Option<PathBuf>, port: u16) -> Launch {
+        Launch { palisade, dir: None, port, sign: false, socket_cores: None }
+    }
+
     /// The server's executable: the one given, or the one beside ours.
     pub(crate) fn program(&self) -> Result<PathBuf> {
         if let Some(path) = &self.palisade {
@@ -110,6 +125,8 @@ pub(crate) struct Cluster {
     program: PathBuf,
     port: u16,
     secured: Option<Secured>,
+    /// The environment of the nodes.
+    variables: Vec<(&'static str, String)>,
     /// Where each node serves the HTTP API from its next start on, if it does.
     pub(crate) http: Vec<String>,
 }
@@ -123,6 +140,7 @@ impl Cluster {
             dir: DataDir::claim(launch.dir.as_deref())?,
             port: launch.port,
             secured: None,
+            variables: Vec::from_iter(launch.socket_cores.map(|n| ("PALISADE_SOCKET_CORES", n.to_string()))),
             http: Vec::new(),
         };
         cluster.check_ports()?;
@@ -142,7 +160,23 @@ impl Cluster {
         cluster.configure("")?;
         cluster.secured = tls.then(|| Secured::issue(cluster.dir.path(), nodes)).transpose()?;
         cluster.configure("")?;
+        if launch.sign {
+            cluster.give_signing_key()?;
+        }
         Ok(cluster)
+    }
+
+    /// The key is all zeros: nobody relies on these signatures, and every key costs the same.
+    fn give_signing_key(&mut self) -> Result<()> {
+        let pem = format!("-----BEGIN {0}-----\n{ED25519_PKCS8:A<64}\n-----END {0}-----\n", "PRIVATE KEY");
+        for node in 0..self.processes.len() {
+            let path = self.node_dir(node).join(SIGNING_KEY_FILE);
+            fs::write(&path, &pem)
+                .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o600)))
+                .map_err(|e| BenchError::io(path.display(), e))?;
+        }
+        self.variables.push(("PALISADE_FENCE_SIGNING_KEY", SIGNING_KEY_FILE.to_owned()));
+        Ok(())
     }
 
     /// Another cluster on these ports would be measured in place of this one.
@@ -187,7 +221,7 @@ impl Cluster {
     /// Starts a node that is down. It ends with the thread that started it.
     pub(crate) fn start(&mut self, node: usize) -> Result<()> {
         let mut command = Command::new(&self.program);
-        command.arg("serve").arg(self.node_dir(node));
+        command.arg("serve").arg(self.node_dir(node)).envs(self.variables.clone());
         command.envs(self.http.get(node).map(|address| ("PALISADE_HTTP", address)));
         if std::env::var_os(MALLOC_TUNABLES.0).is_none() {
             command.env(MALLOC_TUNABLES.0, MALLOC_TUNABLES.1);
@@ -311,8 +345,15 @@ mod tests {
     fn formatted(test: &str, nodes: usize, port: u16) -> Cluster {
         let processes = (0..nodes).map(|_| None).collect();
         let dir = DataDir::temporary(test);
-        let cluster =
-            Cluster { processes, dir, program: "/bin/false".into(), port, secured: None, http: Vec::new() };
+        let cluster = Cluster {
+            processes,
+            dir,
+            program: "/bin/false".into(),
+            port,
+            secured: None,
+            variables: Vec::new(),
+            http: Vec::new(),
+        };
         for node in 0..nodes {
             fs::create_dir_all(cluster.node_dir(node)).unwrap();
             fs::write(cluster.node_dir(node).join(CONFIG_FILE), "listen = 1\n").unwrap();

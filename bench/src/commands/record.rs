@@ -65,10 +65,10 @@ pub(super) fn run(options: &Options) -> Result<()> {
     let mut works = report! {};
     for (name, mix, sessions, connections, rate) in STANDARD {
         let mut load =
-            load::Options::of(&Workload { mix, sessions, connections, warmup, duration }, &[], &[]);
+            load::Options::of(&Workload::new(mix, sessions, connections, warmup, duration), &[], &[]);
         load.rate = rate;
         load.target.nodes = Some(options.nodes);
-        load.target.launch = Launch { palisade: options.palisade.clone(), dir: None, port: options.port };
+        load.target.launch = Launch::plain(options.palisade.clone(), options.port);
         let rounds = (0..options.rounds.max(1)).map(|_| Ok(load::measure(&load)?.1));
         let median =
             Report::median_round(&rounds.collect::<Result<Vec<_>>>()?, "operations_per_s").only(&KEPT);

@@ -18,10 +18,11 @@ impl Sessions {
     pub(super) fn receive(&mut self, frame: &Frame<'_>, now: u64, out: &mut Outbox) -> Result<()> {
         self.last_received = now;
         let (tag, n) = Tag::of(frame.id)
-            .filter(|&(tag, n)| tag == Tag::Renewal || (n as usize) < self.all.len())
+            .filter(|&(tag, n)| matches!(tag, Tag::Renewal | Tag::Claim) || (n as usize) < self.all.len())
             .ok_or_else(|| BenchError::Protocol("an answer to nothing that was asked".to_owned()))?;
         match frame.kind {
             _ if tag == Tag::Renewal => self.batch_renewed(n, frame, now, out)?,
+            _ if tag == Tag::Claim => self.claimed(n, frame, now, out)?,
             Kind::Granted => self.granted(n, frame.body, now, out)?,
             Kind::PushGranted => {
                 // Else it is of a session that has been replaced.
@@ -126,7 +127,8 @@ impl Sessions {
         // After a failover the last holder of a worker's own key may still be on its way out.
         let waits = is_worker && (self.scenario.mix == Mix::Contend || self.scenario.survive);
         let wait = if waits { Wait::Forever } else { Wait::No };
-        session.request = frame(template::acquire(id, Ticket(0), self.names.name(0)?, wait));
+        let acquire = if self.scenario.fenced { template::fenced } else { template::acquire };
+        session.request = frame(acquire(id, Ticket(0), self.names.name(0)?, wait));
         session.cleanup = frame(Request::Release { session: id, ticket: Ticket(0) });
         self.prepare(n, now, out)
     }
@@ -166,6 +168,17 @@ impl Sessions {
         let holders = self.holders();
         let lock = acquired * holders.len() as u32 + (n - holders.start);
         (lock < self.scenario.locks).then(|| self.scenario.keys.max(holders.start) + lock)
+    }
+
+    /// A claim that was put off is made again with the next acquire of its key.
+    fn claimed(&mut self, key: u32, frame: &Frame<'_>, now: u64, out: &mut Outbox) -> Result<()> {
+        if frame.kind == Kind::ResourceClaimed {
+            return Ok(());
+        }
+        if let Some(unclaimed) = self.unclaimed.get_mut(key as usize) {
+            *unclaimed = true;
+        }
+        self.refused(refusals(decode_reply(frame)?)?, None, now, out)
     }
 
     fn batch_renewed(&mut self, batch: u32, frame: &Frame<'_>, now: u64, out: &mut Outbox) -> Result<()> {

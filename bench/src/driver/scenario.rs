@@ -35,6 +35,8 @@ pub(crate) struct Scenario {
     /// The exponent by which a worker picks among its keys; with 0 all are alike.
     pub(crate) zipf: f64,
     pub(crate) key_bytes: usize,
+    /// All locks are fenced, and each key protects a resource of its own.
+    pub(crate) fenced: bool,
     /// How long a worker holds a lock.
     pub(crate) hold: Duration,
     /// They acquire their locks while they are opened, and keep them.
@@ -54,6 +56,7 @@ impl Default for Scenario {
             keys: 0,
             zipf: 0.0,
             key_bytes: 24,
+            fenced: false,
             hold: Duration::ZERO,
             holders: Cohort::new(0, 0..1),
             locks: 0,

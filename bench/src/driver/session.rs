@@ -58,6 +58,8 @@ pub(super) enum Tag {
     Renewal = 1,
     /// The close at the end of the run, which does not wait for the session's other request.
     Close = 2,
+    /// The claim to a resource; the lower half is the number of its key.
+    Claim = 3,
 }
 
 impl Tag {
@@ -66,7 +68,7 @@ impl Tag {
     }
 
     pub(super) fn of(id: RequestId) -> Option<(Tag, u32)> {
-        let tag = [Tag::Session, Tag::Renewal, Tag::Close].get((id.0 >> 32) as usize).copied()?;
+        let tag = [Tag::Session, Tag::Renewal, Tag::Close, Tag::Claim].get((id.0 >> 32) as usize).copied()?;
         Some((tag, id.0 as u32))
     }
 }
@@ -77,9 +79,9 @@ mod tests {
 
     #[test]
     fn an_id_says_what_it_was_for() {
-        for tag in [Tag::Session, Tag::Renewal, Tag::Close] {
+        for tag in [Tag::Session, Tag::Renewal, Tag::Close, Tag::Claim] {
             assert_eq!(Tag::of(tag.id(u32::MAX)), Some((tag, u32::MAX)));
         }
-        assert_eq!(Tag::of(RequestId(3 << 32)), None);
+        assert_eq!(Tag::of(RequestId(4 << 32)), None);
     }
 }

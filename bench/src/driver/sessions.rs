@@ -53,6 +53,8 @@ pub(super) struct Sessions {
     pub(super) meter: Meter,
     pub(super) ledger: Ledger,
     pub(super) renewals: Renewals,
+    /// For each key of a fenced lock, whether its resource is still to be claimed.
+    pub(super) unclaimed: Vec<bool>,
     /// When a session has held its lock for long enough, or is to repeat a request that was put off.
     pub(super) timers: BinaryHeap<Reverse<(u64, u32)>>,
     /// The opens of the sessions before this one have been sent.
@@ -76,6 +78,7 @@ impl Sessions {
             all.extend(connections.map(|n| Session { connection: n as usize, ..Session::default() }));
         }
         let sharers = if scenario.mix == Mix::Contend { 1 } else { scenario.workers.sessions.max(1) };
+        let keys = scenario.keys.max(scenario.workers.sessions);
         let mut sessions = Sessions {
             by_id: HashMap::with_capacity(all.len()),
             all,
@@ -84,8 +87,9 @@ impl Sessions {
             rng: Rng::new(seed),
             pacer: Pacer::Paused,
             meter: Meter::new(NEVER..NEVER),
-            ledger: Ledger::new(scenario.keys.max(scenario.workers.sessions)),
+            ledger: Ledger::new(keys),
             renewals,
+            unclaimed: vec![true; if scenario.fenced { keys as usize + scenario.locks as usize } else { 0 }],
             timers: BinaryHeap::new(),
             next_to_open: 0,
             next_to_be_ready: 0,
@@ -265,6 +269,13 @@ impl Sessions {
         (session.ticket, session.key, session.state) = (session.ticket + 1, key, state);
         template::fill_acquire(&mut session.request, session.ticket, key);
         self.send(n, out);
+        // As a client does: beside the first acquire of the key, which does not wait for it.
+        if self.unclaimed.get_mut(key as usize).is_some_and(std::mem::take)
+            && let Ok(name) = self.names.name(key)
+        {
+            Request::ClaimResource { resource: name.clone(), key: name }
+                .encode(Tag::Claim.id(key), out.to(self.all[n as usize].connection));
+        }
     }
 
     pub(super) fn release(&mut self, n: u32, out: &mut Outbox) {

@@ -181,6 +181,22 @@ fn a_session_acquires_releases_and_begins_anew() {
 }
 
 #[test]
+fn a_resource_is_claimed_beside_the_first_acquire_and_again_only_if_that_was_put_off() {
+    let mut world = world(|s| (s.workers.sessions, s.keys, s.fenced) = (1, 1, true)).begun();
+    let claimed = Reply::ResourceClaimed { revision: LogIndex(1), keys: 1, other: None };
+    for (epoch, reply) in (1..).zip([Reply::Refused(Refusal::Busy { retry_after_ms: 1 }), claimed]) {
+        let asked = world.acquire();
+        let (id, claim) = world.next().unwrap();
+        assert_eq!(claim, Request::ClaimResource { resource: asked.key.clone(), key: asked.key.clone() });
+        world.answer(id, &reply).unwrap();
+        world.grant(&asked, epoch).unwrap();
+        world.release(&asked);
+    }
+    world.acquire();
+    assert_eq!(world.next(), None);
+}
+
+#[test]
 fn grants_to_sessions_that_are_being_closed_may_arrive_in_any_order() {
     let mut world = world(contend).begun();
     let (first, second) = (world.acquire(), world.acquire());

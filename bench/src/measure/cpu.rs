@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use crate::error::{BenchError, Result};
+use crate::sys;
 
 /// The unit of /proc's CPU times (USER_HZ), which every architecture of Linux shows as 100.
 pub(crate) const TICKS_PER_SECOND: f64 = 100.0;
@@ -41,7 +42,15 @@ impl Sampler {
         let stat = fs::read_to_string("/proc/stat").map_err(|e| BenchError::io("/proc/stat", e))?;
         let machine = Machine::parse(&stat)
             .ok_or_else(|| BenchError::Usage("/proc/stat does not read as expected".to_owned()))?;
-        Ok(Sample { at, servers, consensus, own, machine, kernel: kernel_threads() })
+        Ok(Sample {
+            at,
+            servers,
+            consensus,
+            own,
+            machine,
+            kernel: kernel_threads(),
+            allocated: sys::allocated(),
+        })
     }
 }
 
@@ -55,6 +64,7 @@ pub(crate) struct Sample {
     own: u64,
     machine: Machine,
     kernel: BTreeMap<u32, u64>,
+    allocated: Option<(u64, u64)>,
 }
 
 impl Sample {
@@ -83,6 +93,7 @@ impl Sample {
             kernel: grown(&self.kernel, &later.kernel),
             busy: seconds(later.machine.busy.saturating_sub(self.machine.busy)),
             steal: seconds(later.machine.steal.saturating_sub(self.machine.steal)),
+            allocated: self.allocated.zip(later.allocated).map(|(from, to)| (to.0 - from.0, to.1 - from.1)),
         }
     }
 }
@@ -112,6 +123,8 @@ pub(crate) struct Usage {
     pub(crate) busy: f64,
     /// Taken by the hypervisor for other guests.
     pub(crate) steal: f64,
+    /// The allocations of this process and their bytes, if they were counted.
+    pub(crate) allocated: Option<(u64, u64)>,
 }
 
 impl Usage {
@@ -258,6 +271,7 @@ mod tests {
             own,
             machine: Machine { busy, steal },
             kernel: kernel.iter().copied().collect(),
+            allocated: Some((own, 8 * own)),
         }
     }
 
@@ -276,7 +290,8 @@ mod tests {
                 own: 0.2,
                 kernel: 0.05,
                 busy: 3.0,
-                steal: 0.5
+                steal: 0.5,
+                allocated: Some((20, 160))
             }
         );
         assert!((usage.others_cores().unwrap() - 0.675).abs() < 1e-9);
@@ -301,6 +316,7 @@ mod tests {
             kernel: 0.0,
             busy: 1.4,
             steal: 0.0,
+            allocated: None,
         };
         assert_eq!(usage.others_cores(), Some(0.0));
     }

@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) use monitor::{Monitor, observe};
 
+use crate::report::{Report, report};
+
 /// Latencies in microseconds, three digits exact.
 pub(crate) type Histogram = hdrhistogram::Histogram<u64>;
 
@@ -44,6 +46,12 @@ impl Measured {
     /// A total of the window, for each of its operations.
     pub(crate) fn per_operation(&self, total: f64) -> Option<f64> {
         (!self.latency.is_empty()).then(|| total / self.latency.len() as f64)
+    }
+
+    /// What this process allocated for each operation, if that was counted.
+    pub(crate) fn allocations(&self) -> Report {
+        let each = |count: fn((u64, u64)) -> u64| self.per_operation(count(self.usage.allocated?) as f64);
+        report! { "allocations_per_op": each(|all| all.0), "allocated_bytes_per_op": each(|all| all.1) }
     }
 
     /// Seconds of CPU, if they are known, as microseconds an operation.

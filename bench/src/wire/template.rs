@@ -67,18 +67,30 @@ pub(crate) fn acquire(session: SessionId, ticket: Ticket, key: Key, wait: Wait) 
     Request::Acquire { session, ticket, key, class, resource: None, mode, wait, on_death }
 }
 
+/// An acquire of a fenced lock, whose resource is called as its key is.
+pub(crate) fn fenced(session: SessionId, ticket: Ticket, key: Key, wait: Wait) -> Request {
+    let (class, mode, on_death) = (Class::Fenced, Mode::Exclusive, OnDeath::Release);
+    Request::Acquire { session, ticket, resource: Some(key.clone()), key, class, mode, wait, on_death }
+}
+
 pub(crate) fn encode(id: RequestId, request: &Request) -> Box<[u8]> {
     let mut bytes = Vec::new();
     request.encode(id, &mut bytes);
     bytes.into_boxed_slice()
 }
 
-/// Writes ticket and key of an acquire.
+/// Writes ticket and key of an acquire, and its resource if it has one.
 pub(crate) fn fill_acquire(frame: &mut [u8], ticket: u64, key: u32) {
     frame[TICKET_AT..TICKET_AT + 8].copy_from_slice(&ticket.to_le_bytes());
-    let digits = &mut frame[KEY_AT + NUMBER_AT..KEY_AT + NUMBER_AT + NUMBER_DIGITS];
-    for (n, digit) in digits.iter_mut().enumerate() {
+    let digits = KEY_AT + NUMBER_AT..KEY_AT + NUMBER_AT + NUMBER_DIGITS;
+    for (n, digit) in frame[digits.clone()].iter_mut().enumerate() {
         *digit = b"0123456789abcdef"[(key >> (28 - 4 * n) & 15) as usize];
+    }
+    // A resource ends the frame, and is as long as the key.
+    let key_bytes = usize::from(u16::from_le_bytes([frame[KEY_AT - 2], frame[KEY_AT - 1]]));
+    let resource_at = frame.len() - key_bytes;
+    if resource_at > KEY_AT + key_bytes {
+        frame.copy_within(digits, resource_at + NUMBER_AT);
     }
     seal(frame);
 }
@@ -109,7 +121,8 @@ mod tests {
 
     #[test]
     fn a_filled_acquire_is_the_one_that_was_meant() {
-        for bytes in [23, 24, 100, 512] {
+        for (bytes, acquire) in [23, 24, 100, 512].into_iter().flat_map(|n| [acquire, fenced].map(|f| (n, f)))
+        {
             let names = KeyNames::new(0xdead_beef, bytes);
             let mut frame =
                 encode(RequestId(42), &acquire(SESSION, Ticket(0), names.name(0).unwrap(), Wait::Forever));

@@ -72,7 +72,7 @@ pub(crate) struct Options {
 }
 
 pub(super) fn run(options: &Options) -> Result<()> {
-    let palisade = Launch { palisade: options.palisade.clone(), dir: None, port: options.port };
+    let palisade = Launch::plain(options.palisade.clone(), options.port);
     palisade.program()?;
     let mut systems: Vec<Box<dyn System>> = vec![Box::new(palisade)];
     for peer in &options.peers {

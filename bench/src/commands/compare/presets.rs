@@ -121,7 +121,7 @@ impl Preset {
     pub(crate) fn task(&self, warmup: Duration, duration: Duration) -> Task {
         let Preset { kind, sessions, connections, .. } = *self;
         match kind {
-            Kind::Mix(mix) => Task::Operations(Workload { mix, sessions, connections, warmup, duration }),
+            Kind::Mix(mix) => Task::Operations(Workload::new(mix, sessions, connections, warmup, duration)),
             Kind::Watch { per_second } => {
                 let watchers = sessions;
                 Task::Watch(WatchLoad {

@@ -1,5 +1,6 @@
 //! `load`: workers that repeat one operation, in a closed loop or at a rate.
 
+mod client;
 mod options;
 mod versus;
 
@@ -10,21 +11,24 @@ pub(crate) use options::{Options, Workload};
 use crate::clock::nanos;
 use crate::driver::{Driver, Mix, Pace, Totals};
 use crate::error::{BenchError, Result};
-use crate::measure::cpu::Sampler;
+use crate::measure::cpu::{Sampler, Usage};
 use crate::measure::metrics::LogCounters;
 use crate::measure::{Histogram, Measured, Meter, observe};
 use crate::report::{Report, host, report};
+use crate::sys;
 use crate::tls::Secured;
 
 const LAYOUT: &str = "\
-mix             {mix}, {pace}
-load            {sessions} sessions, {connections} connections, {nodes} nodes, {seconds:.1} s
+mix             {mix}, {locks}, {pace}
+load            {sessions} sessions, {connections} connections, {idle} idle sessions, {nodes} nodes, {seconds:.1} s
 {unit} {operations_per_s:.0}
 latency us      p50 {p50_us}  p90 {p90_us}  p99 {p99_us}  p99.9 {p999_us}  max {max_us}
 CPU us/op       servers {server_cpu_us_per_op} (the leader's consensus {consensus_cpu_us_per_op})  \
                 generator {client_cpu_us_per_op}  kernel threads {kernel_cpu_us_per_op}
 cores           others {others_cores}  stolen {steal_cores}
 log, per op     fsyncs {fsyncs_per_op}  bytes {bytes_per_op} (all nodes)  entries {entries_per_op}
+log, per s      blocks {blocks_per_s:.0}  fsyncs {fsyncs_per_s:.0} (all nodes)
+heap, per op    allocations {allocations_per_op}  bytes {allocated_bytes_per_op} (generator)
 errors          {errors}  left waiting {backlog}  recoveries {recoveries}
 host            {host}";
 
@@ -47,29 +51,53 @@ pub(super) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// What a generator found.
+struct Run {
+    nodes: usize,
+    latency: Histogram,
+    usage: Usage,
+    log: Option<LogCounters>,
+    totals: Totals,
+}
+
 /// One run. A cluster that it starts ends with the calling thread.
 pub(super) fn measure(options: &Options) -> Result<(Measured, Report)> {
     options.check()?;
     let _secured = options.credentials.as_deref().map(Secured::with).transpose()?;
-    let (measured, report) = options.target.with(options.tls_only, |endpoints, pids| {
-        let sampler = if options.target.nodes.is_some() { Sampler::children() } else { Sampler::new(pids) };
-        let mut driver = Driver::start(options.scenario(), endpoints)?;
-        let nodes = driver.leader.members.clone();
-        let begin = driver.clock.now() + nanos(options.warmup);
-        let end = begin + nanos(options.duration);
-        let meter = Meter::new(begin..end);
-        let monitor = observe(&meter, driver.clock, sampler, nodes.clone(), options.progress);
-        driver.swap_meter(meter);
-        driver.set_pace(Pace::of(options.rate, options.tick_us));
-        driver.run_until(end, |_| false)?;
-        let (usage, log) = monitor.join()?;
-        let latency = driver.next_window().latency();
-        let measured = Measured { latency, seconds: options.duration.as_secs_f64(), usage };
-        let report = figures(options, nodes.len(), &measured, log, &driver.totals());
-        driver.close()?;
-        Ok((measured, report))
-    })?;
+    sys::count_allocations(true);
+    let Run { nodes, latency, usage, log, totals } =
+        options.target.with(options.tls_only, |endpoints, pids| {
+            let sampler =
+                if options.target.nodes.is_some() { Sampler::children() } else { Sampler::new(pids) };
+            if options.client {
+                client::run(options, endpoints, sampler)
+            } else {
+                drive(options, endpoints, sampler)
+            }
+        })?;
+    let measured = Measured { latency, seconds: options.duration.as_secs_f64(), usage };
+    let report = figures(options, nodes, &measured, log, &totals);
     Ok((measured, report.and(report! { "host": host() })))
+}
+
+/// The run of the generator that speaks the wire itself.
+fn drive(options: &Options, endpoints: &[String], sampler: Sampler) -> Result<Run> {
+    let mut driver = Driver::start(options.scenario(), endpoints)?;
+    let nodes = driver.leader.members.clone();
+    let begin = driver.clock.now() + nanos(options.warmup);
+    let end = begin + nanos(options.duration);
+    let meter = Meter::new(begin..end);
+    let monitor = observe(&meter, driver.clock, sampler, nodes.clone(), options.progress);
+    driver.swap_meter(meter);
+    driver.set_pace(Pace::of(options.rate, options.tick_us));
+    driver.run_until(end, |_| false)?;
+    let (usage, log) = monitor.join()?;
+    let (latency, totals) = (driver.next_window().latency(), driver.totals());
+    driver.close()?;
+    if totals.ended > 0 && !options.survive {
+        return Err(BenchError::Lost(format!("{} idle sessions ended", totals.ended)));
+    }
+    Ok(Run { nodes: nodes.len(), latency, usage, log, totals })
 }
 
 fn figures(
@@ -81,14 +109,21 @@ fn figures(
 ) -> Report {
     let usage = &measured.usage;
     let per_operation = |counter: fn(LogCounters) -> u64| measured.per_operation(counter(log?) as f64);
-    report! {
+    let per_second = |counter: fn(LogCounters) -> u64| Some(counter(log?) as f64 / measured.seconds);
+    let setting = report! {
         "mix": options.mix,
         "sessions": options.sessions,
-        "connections": options.connections,
+        "connections": if options.client { 1 } else { options.connections },
+        "idle": options.idle,
+        "fenced": options.fenced,
+        "signed": options.target.launch.sign,
+        "client": options.client,
         "nodes": nodes,
         "rate": options.rate,
         "warmup": options.warmup.as_secs_f64(),
         "seconds": measured.seconds,
+    };
+    setting.and(measured.allocations()).and(report! {
         "operations": measured.latency.len(),
         "operations_per_s": measured.per_second(),
         "acquisitions_per_s": matches!(options.mix, Mix::Cycle | Mix::Contend).then(|| measured.per_second()),
@@ -105,19 +140,23 @@ fn figures(
         "fsyncs_per_op": per_operation(|log| log.syncs),
         "entries_per_op": per_operation(|log| log.entries),
         "blocks_per_op": per_operation(|log| log.blocks),
+        "blocks_per_s": per_second(|log| log.blocks),
+        "fsyncs_per_s": per_second(|log| log.syncs),
         "others_cores": usage.others_cores(),
         "steal_cores": usage.steal_cores(),
         "errors": totals.retries,
         "backlog": totals.backlog,
         "recoveries": totals.recoveries,
         "grants_judged": totals.grants,
-    }
+    })
 }
 
 fn text(options: &Options, report: &Report) -> String {
     let pace = options.rate.map_or("closed loop".to_owned(), |rate| format!("{rate}/s asked"));
     let unit = if report.number("acquisitions_per_s").is_some() { "acquisitions/s" } else { "operations/s" };
-    report.clone().and(report! { "pace": pace, "unit": format!("{unit:<15}") }).text(LAYOUT)
+    let class = if options.fenced { "fenced" } else { "advisory" };
+    let locks = format!("{class}{}", if options.client { " through the client crate" } else { "" });
+    report.clone().and(report! { "locks": locks, "pace": pace, "unit": format!("{unit:<15}") }).text(LAYOUT)
 }
 
 /// A line for each step of the distribution: its upper end in microseconds, the share of operations at or below
@@ -138,13 +177,20 @@ fn percentiles(latency: &Histogram) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::measure::cpu::Usage;
     use crate::measure::histogram;
 
     fn measured() -> Measured {
         let (servers, consensus) = (Some(0.01), Some(0.004));
-        let usage =
-            Usage { seconds: 2.0, servers, consensus, own: 0.002, kernel: 0.001, busy: 0.02, steal: 0.0 };
+        let usage = Usage {
+            seconds: 2.0,
+            servers,
+            consensus,
+            own: 0.002,
+            kernel: 0.001,
+            busy: 0.02,
+            steal: 0.0,
+            allocated: Some((500, 64_000)),
+        };
         Measured { latency: histogram(1..=1000), seconds: 2.0, usage }
     }
 
@@ -162,7 +208,11 @@ mod tests {
             "bytes_per_op": 160.0, "fsyncs_per_op": 0.03, "entries_per_op": 2.0, "blocks_per_op": 0.01,
             "others_cores": 0.0035, "steal_cores": 0.0,
             "errors": 1, "backlog": 0, "recoveries": 0, "grants_judged": 1000,
-        };
+        }
+        .and(report! {
+            "idle": 16, "fenced": false, "signed": false, "client": false, "blocks_per_s": 5.0, "fsyncs_per_s": 15.0,
+            "allocations_per_op": 0.5, "allocated_bytes_per_op": 64.0,
+        });
         assert_eq!(figures(&options, 3, &measured(), Some(log), &totals), expected);
     }
 

@@ -10,6 +10,7 @@ use crate::cluster::Target;
 use crate::commands::seconds;
 use crate::driver::{Cohort, Mix, Pace, RenewalPlan, Scenario};
 use crate::error::{BenchError, Result};
+use crate::idlers::IDLE_SESSIONS;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
@@ -22,6 +23,15 @@ pub(crate) struct Options {
     /// Connections to the leader.
     #[arg(long, default_value_t = 4)]
     pub(crate) connections: u32,
+    /// Sessions beside the busy ones that only hold a lock and are renewed, on connections of their own; 0 for none.
+    #[arg(long, default_value_t = IDLE_SESSIONS, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
+    pub(crate) idle: u32,
+    /// Takes fenced locks instead of advisory ones. Each key protects a resource, which is claimed once.
+    #[arg(long)]
+    pub(crate) fenced: bool,
+    /// Does the cycles through the client crate: a task for each session, all on one client and one thread.
+    #[arg(long, conflicts_with_all = ["mix", "connections", "zipf", "rate", "hold_ms", "renew_every", "survive"])]
+    pub(crate) client: bool,
     /// Different keys, all sessions together [default: 8 a session; 1 with `contend`].
     #[arg(long)]
     pub(crate) keys: Option<u32>,
@@ -91,14 +101,32 @@ pub(crate) struct Workload {
     /// Each has one operation under way.
     pub(crate) sessions: u32,
     pub(crate) connections: u32,
+    pub(crate) fenced: bool,
+    /// The sessions are tasks that share one client of the system's own crate, and one thread.
+    pub(crate) client: bool,
     pub(crate) warmup: Duration,
     pub(crate) duration: Duration,
+}
+
+impl Workload {
+    /// With advisory locks, and the cheapest generator that there is for a system.
+    pub(crate) fn new(
+        mix: Mix,
+        sessions: u32,
+        connections: u32,
+        warmup: Duration,
+        duration: Duration,
+    ) -> Workload {
+        Workload { mix, sessions, connections, fenced: false, client: false, warmup, duration }
+    }
 }
 
 /// The shortest name of a key: `bench-`, the run, the key's number.
 const KEY_BYTES_MIN: usize = 23;
 /// How many keys a session goes through unless the run says otherwise.
 const KEYS_PER_SESSION: u32 = 8;
+/// More idle sessions than this share their connections.
+const IDLE_CONNECTIONS_MAX: u32 = 100;
 
 #[derive(Parser)]
 struct Defaults {
@@ -107,35 +135,39 @@ struct Defaults {
 }
 
 /// The options as a command line gives them.
-pub(super) fn parse(words: &[&str]) -> Options {
+pub(crate) fn parse(words: &[&str]) -> Options {
     Defaults::parse_from(std::iter::once(&"load").chain(words)).options
 }
 
 impl Options {
     /// This workload, against a running cluster whose nodes are these processes; all else as by default.
     pub(crate) fn of(workload: &Workload, endpoints: &[String], pids: &[u32]) -> Options {
-        let (Workload { mix, sessions, connections, warmup, duration }, defaults) =
+        let (Workload { mix, sessions, connections, fenced, client, warmup, duration }, defaults) =
             (workload.clone(), parse(&[]));
         let target = Target { endpoints: endpoints.to_vec(), pids: pids.to_vec(), ..defaults.target };
-        Options { mix, sessions, connections, warmup, duration, target, ..defaults }
+        Options { mix, sessions, connections, fenced, client, warmup, duration, target, ..defaults }
     }
 
     pub(super) fn scenario(&self) -> Scenario {
-        let renewal = (self.mix != Mix::Session).then(|| RenewalPlan::every(self.renew_every()));
+        let plan = RenewalPlan::every(self.renew_every());
+        let renewal = (self.mix != Mix::Session).then_some(plan);
+        let own = self.connections..self.connections + self.idle.min(IDLE_CONNECTIONS_MAX);
         Scenario {
             workers: Cohort { ttl: self.ttl, renewal, ..Cohort::new(self.sessions, 0..self.connections) },
+            holders: Cohort { ttl: self.ttl, renewal: Some(plan), ..Cohort::new(self.idle, own) },
+            locks: self.idle,
+            fenced: self.fenced,
             mix: self.mix,
             keys: self.keys(),
             zipf: self.zipf,
             key_bytes: self.key_bytes,
             hold: Duration::from_millis(self.hold_ms),
             survive: self.survive,
-            ..Scenario::default()
         }
     }
 
     /// How many different keys there are.
-    fn keys(&self) -> u32 {
+    pub(super) fn keys(&self) -> u32 {
         let default = match self.mix {
             Mix::Cycle => self.sessions.saturating_mul(KEYS_PER_SESSION),
             Mix::Contend => 1,
@@ -153,12 +185,14 @@ impl Options {
         let own_keys = matches!(self.mix, Mix::Cycle | Mix::Read);
         let wrong = if self.sessions == 0 || self.connections == 0 {
             "there must be sessions and connections"
-        } else if self.sessions < self.connections {
+        } else if self.sessions < self.connections && !self.client {
             "there are more connections than sessions"
         } else if self.keys() == 0 || (own_keys && self.keys() < self.sessions) {
             "every session needs a key of its own: raise --keys"
         } else if !(KEY_BYTES_MIN..=palisade_types::name::NAME_BYTES_MAX).contains(&self.key_bytes) {
             "a key has 23 to 512 bytes here"
+        } else if self.target.launch.sign && !(self.fenced && self.target.nodes.is_some()) {
+            "--sign needs --fenced and --nodes: only fenced locks are signed, and the nodes are given the key"
         } else if self.rate == Some(0) || self.tick_us == 0 {
             "the rate and the tick must be above 0"
         } else if !(TTL_MIN..=TTL_MAX).contains(&self.ttl) {
@@ -196,12 +230,25 @@ mod tests {
     }
 
     #[test]
+    fn every_mix_has_idle_sessions_with_a_lock_and_a_connection_each_unless_it_is_told_otherwise() {
+        for mix in ["cycle", "contend", "read", "renew", "session"] {
+            let Scenario { holders, locks, .. } = parse(&["--mix", mix]).scenario();
+            assert_eq!((holders.sessions, locks, holders.connections), (16, 16, 4..20));
+            assert!(holders.renewal.is_some());
+        }
+        let none = parse(&["--idle", "0"]).scenario().holders;
+        assert_eq!((none.sessions, none.connections), (0, 4..4));
+    }
+
+    #[test]
     fn options_that_make_no_sense_together_are_refused() {
         for words in [
             &["--sessions", "3", "--connections", "4"][..],
             &["--sessions", "10", "--keys", "9"],
             &["--key-bytes", "22"],
             &["--rate", "0"],
+            &["--sign", "--nodes", "3"],
+            &["--sign", "--fenced"],
             &["--ttl", "0.1"],
             &["--ttl", "10", "--renew-every", "10"],
             &["--duration", "0"],
@@ -214,8 +261,7 @@ mod tests {
     #[test]
     fn another_command_can_ask_for_a_workload() {
         let second = Duration::from_secs(1);
-        let workload =
-            Workload { mix: Mix::Read, sessions: 7, connections: 2, warmup: second, duration: second };
+        let workload = Workload::new(Mix::Read, 7, 2, second, second);
         let options = Options::of(&workload, &["127.0.0.1:1".to_owned()], &[42]);
         assert_eq!((options.mix, options.sessions, options.connections), (Mix::Read, 7, 2));
         assert_eq!((options.target.pids.as_slice(), options.target.endpoints.len()), (&[42][..], 1));

@@ -6,13 +6,15 @@ use super::{Options, measure};
 use crate::error::Result;
 use crate::report::{Report, Spread, report};
 
-const FIGURES: [&str; 6] = [
+const FIGURES: [&str; 8] = [
     "operations_per_s",
     "p50_us",
     "p99_us",
     "server_cpu_us_per_op",
     "consensus_cpu_us_per_op",
     "client_cpu_us_per_op",
+    "blocks_per_s",
+    "fsyncs_per_s",
 ];
 
 /// The names of two set-ups. Ratios are of the second to the first.

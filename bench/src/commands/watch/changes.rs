@@ -84,8 +84,7 @@ pub(crate) fn measure(
 /// The default `load` at this rate on a thread of its own, for as long as the run watches.
 fn acquires(options: &Options, rate: u64) -> Monitor<Histogram> {
     let tenth = Duration::from_secs(options.seconds) / 10;
-    let workload =
-        Workload { mix: Mix::Cycle, sessions: 1_000, connections: 4, warmup: tenth, duration: 8 * tenth };
+    let workload = Workload::new(Mix::Cycle, 1_000, 4, tenth, 8 * tenth);
     let mut load = load::Options::of(&workload, &options.endpoints, &options.pids);
     load.rate = Some(rate);
     Monitor::spawn(move |_| Ok(load::measure(&load)?.0.latency))

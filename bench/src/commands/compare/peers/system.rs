@@ -76,13 +76,8 @@ impl Started {
     }
 
     fn warm_up(&mut self) -> Result<(), SystemError> {
-        let workload = Workload {
-            mix: Mix::Cycle,
-            sessions: WARM_UP_SESSIONS,
-            connections: WARM_UP_SESSIONS,
-            warmup: Duration::ZERO,
-            duration: WARM_UP_STRETCH,
-        };
+        let workload =
+            Workload::new(Mix::Cycle, WARM_UP_SESSIONS, WARM_UP_SESSIONS, Duration::ZERO, WARM_UP_STRETCH);
         let pids = self.servers.pids();
         let mut before = jit::compiled_seconds(&pids);
         for stretch in 1..=*WARM_UP_STRETCHES.end() {

@@ -1,0 +1,91 @@
+//! `load --client`: cycles as a program does them, through the client crate. Each session is a task, and all share
+//! one `Client` and one thread.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use palisade_client::Session;
+use tokio::task::JoinSet;
+
+use super::{Options, Run};
+use crate::clock::{Clock, nanos};
+use crate::driver::Totals;
+use crate::error::{BenchError, Result};
+use crate::idlers::{Idlers, one_thread};
+use crate::measure::cpu::Sampler;
+use crate::measure::{Meter, observe};
+use crate::wire::connect::{self, FIND_TIME};
+use crate::wire::template::KeyNames;
+use crate::{tls, wire};
+
+pub(super) fn run(options: &Options, endpoints: &[String], sampler: Sampler) -> Result<Run> {
+    let clock = Clock::start();
+    let nodes = connect::to_leader(endpoints, 0, clock, FIND_TIME)?.1.members;
+    let idlers = Idlers::of_palisade(options.idle, endpoints)?;
+    let names = KeyNames::new(wire::random()? as u32, options.key_bytes);
+    let each = options.keys() / options.sessions;
+    one_thread()?.block_on(async {
+        let client = tls::client(endpoints).map_err(failed)?;
+        let open = |_| client.session().ttl(options.ttl).open();
+        let sessions = (0..options.sessions).map(open).collect::<JoinSet<_>>().join_all().await;
+
+        let begin = clock.now() + nanos(options.warmup);
+        let end = begin + nanos(options.duration);
+        let meter = Meter::new(begin..end);
+        let monitor = observe(&meter, clock, sampler, nodes.clone(), options.progress);
+        let meter = Arc::new(Mutex::new(meter));
+        let mut tasks = JoinSet::new();
+        for (n, session) in (0..).zip(sessions) {
+            let keys = (n * each..(n + 1) * each).map(|key| Ok((names.name(key)?.to_string(), 0)));
+            let task = Task { keys: keys.collect::<Result<_>>()?, fenced: options.fenced, clock, end };
+            tasks.spawn(task.cycle(session.map_err(failed)?, meter.clone()));
+        }
+        let grants = tasks.join_all().await.into_iter().sum::<Result<u64>>()?;
+        idlers.check()?;
+        let (usage, log) = monitor.join()?;
+        let latency = meter.lock().unwrap_or_else(PoisonError::into_inner).latency();
+        Ok(Run { nodes: nodes.len(), latency, usage, log, totals: Totals { grants, ..Totals::default() } })
+    })
+}
+
+struct Task {
+    /// Its own, each with the last epoch granted.
+    keys: Vec<(String, u64)>,
+    fenced: bool,
+    clock: Clock,
+    end: u64,
+}
+
+impl Task {
+    /// Takes its keys in turn until the end, closes the session, and says how many grants it had.
+    async fn cycle(mut self, session: Session, meter: Arc<Mutex<Meter>>) -> Result<u64> {
+        let mut grants = 0;
+        for n in (0..self.keys.len()).cycle() {
+            let ((key, last), asked) = (&mut self.keys[n], self.clock.now());
+            if asked >= self.end {
+                break;
+            }
+            let guard = match self.fenced {
+                true => session.fenced(key.as_str(), key.as_str()).acquire().await,
+                false => session.advisory(key.as_str()).acquire().await,
+            };
+            let guard = guard.map_err(failed)?;
+            {
+                let mut meter = meter.lock().unwrap_or_else(PoisonError::into_inner);
+                meter.record(asked, self.clock.now());
+                meter.publish();
+            }
+            let epoch = guard.fence().epoch().0;
+            if epoch <= *last {
+                return Err(BenchError::Violation(format!("{key}: epoch {epoch} was granted after {last}")));
+            }
+            (*last, grants) = (epoch, grants + 1);
+            guard.release().await.map_err(failed)?;
+        }
+        session.close().await.map_err(failed)?;
+        Ok(grants)
+    }
+}
+
+fn failed(error: impl ToString) -> BenchError {
+    BenchError::Clients(error.to_string())
+}

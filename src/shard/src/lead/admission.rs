@@ -105,18 +105,12 @@ impl Lead {
         self.opened_at + replica.config.raft.heartbeat
     }
 
-    /// How many sessions could send a command.
-    fn senders(&self) -> usize {
-        self.attachments.sessions() + self.clocks.roaming()
-    }
-
     /// See [`crate::Shard::commands_awaited`]. A block that is still open after a turn waits for the disk or for the pace.
     pub(crate) fn commands_awaited(&self, replica: &Replica) -> usize {
         if self.block_has_only_waiters || !replica.raft.takes_proposals() {
             return 1;
         }
-        let absent = self.senders().saturating_sub(self.pending.len());
-        absent.min(replica.config.block_commands as usize).saturating_sub(self.open_origins.len()).max(1)
+        replica.pace.enough(replica.seen, self.pending.len()).saturating_sub(self.open_origins.len()).max(1)
     }
 
     /// Proposes the open block once the disk is free, or has not been for too long, and the pace lets it.
@@ -127,12 +121,12 @@ impl Lead {
         if !replica.wal.is_idle() && now < self.patience(replica) {
             return;
         }
-        let all_in = self.pending.len() + self.open_origins.len() >= self.senders();
         // A block of its own would bring a waiter no nearer to its key, and keep the disk from the holder's release.
         if self.block_has_only_waiters && now < replica.pace.next() {
             return;
         }
-        if replica.raft.takes_proposals() && replica.pace.may_seal(now, self.open.count(), all_in) {
+        if replica.raft.takes_proposals() && replica.pace.may_seal(now, self.open.count(), self.pending.len())
+        {
             self.propose_open_block(replica, now, out);
         }
     }
@@ -152,7 +146,7 @@ impl Lead {
             Ok(block) => {
                 assert_eq!(block.term(), self.term, "proposed in the term this shard leads in");
                 // Silent sessions are in no hurry, and no load for which others should wait.
-                replica.pace.sealed(now, block.count() - own.ends);
+                replica.pace.sealed(now, block.count() - own.ends, self.pending.len());
                 self.stages.sealed(now, self.opened_at, block.last(), block.count(), &mut out.passed);
                 replica.counters.blocks_sealed += 1;
                 self.window.proposed(now, block.last(), weight);

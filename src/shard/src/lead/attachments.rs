@@ -20,19 +20,12 @@ pub(crate) struct Attachments {
     sessions_of: BTreeMap<ConnId, BTreeSet<SessionId>>,
     /// Connections that are closed, and those of their sessions that are still to be taken out of `conn_of`.
     closed: VecDeque<(ConnId, btree_set::IntoIter<SessionId>)>,
-    /// How many sessions have a connection that is not closed.
-    sessions: usize,
 }
 
 impl Attachments {
     /// Nothing attached. The seed of the hash changes nothing that can be seen.
     pub(crate) fn new(hash_seed: u64) -> Attachments {
-        Attachments {
-            conn_of: Table::new(hash_seed),
-            sessions_of: BTreeMap::new(),
-            closed: VecDeque::new(),
-            sessions: 0,
-        }
+        Attachments { conn_of: Table::new(hash_seed), sessions_of: BTreeMap::new(), closed: VecDeque::new() }
     }
 
     /// The connection has proved that it owns the session; an older connection loses it.
@@ -40,7 +33,6 @@ impl Attachments {
         self.detach(session);
         self.conn_of.insert(session, conn);
         self.sessions_of.entry(conn).or_default().insert(session);
-        self.sessions += 1;
         self.forget_closed();
     }
 
@@ -49,7 +41,6 @@ impl Attachments {
         let Some(conn) = self.conn_of.remove(session) else { return };
         if let Some(sessions) = self.sessions_of.get_mut(&conn) {
             sessions.remove(&session);
-            self.sessions -= 1;
             if sessions.is_empty() {
                 self.sessions_of.remove(&conn);
             }
@@ -60,14 +51,12 @@ impl Attachments {
     pub(crate) fn detach_all(&mut self, conn: ConnId) {
         for session in self.sessions_of.remove(&conn).unwrap_or_default() {
             self.conn_of.remove(session);
-            self.sessions -= 1;
         }
     }
 
     /// The connection is closed.
     pub(crate) fn close(&mut self, conn: ConnId) {
         if let Some(sessions) = self.sessions_of.remove(&conn) {
-            self.sessions -= sessions.len();
             self.closed.push_back((conn, sessions.into_iter()));
             self.forget_closed();
         }
@@ -105,11 +94,6 @@ impl Attachments {
         self.sessions_of.contains_key(&conn)
     }
 
-    /// How many sessions are attached.
-    pub(crate) fn sessions(&self) -> usize {
-        self.sessions
-    }
-
     /// Leaves the tables to be freed in steps.
     pub(crate) fn discard(self, remains: &mut Remains) {
         let Attachments { conn_of, sessions_of, closed, .. } = self;
@@ -135,13 +119,13 @@ mod tests {
         (0..many).for_each(|n| links.attach(ConnId(1), session(n)));
         links.close(ConnId(1));
         assert!(links.conn_of.len() > many as usize / 2, "all were forgotten in one step");
-        assert!((0..many).all(|n| links.conn_of(session(n)).is_none()) && links.sessions() == 0);
+        assert!((0..many).all(|n| links.conn_of(session(n)).is_none()));
         // Some come back with another connection, and one of them ends.
         let back = many - 100;
         (back..many).for_each(|n| links.attach(ConnId(2), session(n)));
         links.detach(session(back));
         (back + 1..many).for_each(|n| assert!(links.owns(ConnId(2), session(n))));
         assert!(links.closed.is_empty() && links.conn_of(session(back)).is_none());
-        assert_eq!((links.sessions(), links.conn_of.len()), (99, 99));
+        assert_eq!(links.conn_of.len(), 99);
     }
 }

@@ -63,8 +63,6 @@ struct Unstarted {
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     clocks: Table<SessionId, Clock>,
-    /// How many of them roam.
-    roaming: usize,
     /// When to look at a session next; never later than its deadline.
     due: BTreeSet<(Time, SessionId)>,
     /// Those that were due and live still, by the time at which they were.
@@ -155,7 +153,6 @@ impl Clocks {
     pub(crate) fn remove(&mut self, session: SessionId) {
         // Its place in `due` is dropped when it comes up.
         let known = self.clocks.remove(session);
-        self.roaming -= usize::from(known.is_some_and(|c| c.roams));
         if let Some(at) = known.and_then(|c| c.suspected) {
             self.overdue.remove(&(at, session));
         }
@@ -218,19 +215,13 @@ impl Clocks {
 
     /// The session is kept by its token, through any connection.
     pub(crate) fn mark_roaming(&mut self, session: SessionId) {
-        if let Some(c) = self.clocks.get_mut(session).filter(|c| !c.roams) {
+        if let Some(c) = self.clocks.get_mut(session) {
             c.roams = true;
-            self.roaming += 1;
         }
     }
 
     pub(crate) fn roams(&self, session: SessionId) -> bool {
         self.clocks.get(session).is_some_and(|c| c.roams)
-    }
-
-    /// How many sessions roam.
-    pub(crate) fn roaming(&self) -> usize {
-        self.roaming
     }
 
     /// True only if the log says that the session was heard under this leadership.

@@ -1,6 +1,9 @@
 //! When the next block is sealed. What costs a leader and its followers is the block, not the command
 //! in it: a block is a write and a sync on every node and half a dozen wakes. So under load blocks keep
 //! a distance, and the slower the disk the greater, since each block then costs more of what is left.
+//!
+//! But clients that send their next command only when the last is answered send nothing while a block waits. So the pace
+//! remembers how many commands a whole wait has brought, and ends the next ones when most of that many are there.
 
 use core::time::Duration;
 
@@ -11,6 +14,10 @@ use palisade_types::time::nanos;
 const PER_ROUND: u32 = 3;
 /// … but no more than so many times the configured gap.
 const GAP_MAX: u32 = 2;
+/// A block does not wait for the last part in so many of the crowd: some of it were passers-by.
+const STRAGGLERS: usize = 8;
+/// After so many gaps a block waits its whole time again, to see whether the crowd has grown.
+const CROWD_GAPS: u32 = 64;
 
 /// The pace of a leader's blocks.
 #[derive(Debug)]
@@ -19,6 +26,10 @@ pub(crate) struct Pace {
     sealed_at: Time,
     /// What a gap gathers at the rate commands arrive, smoothed, in thousandths of a command.
     gathers: u64,
+    /// The commands in hand at the end of the last whole wait, or at any seal since if those were more.
+    crowd: usize,
+    /// Until when that is believed.
+    crowd_until: Time,
     /// A sealed block is on its way to this node's disk.
     under_way: bool,
     /// What a block takes to become durable here, smoothed.
@@ -39,17 +50,29 @@ pub(crate) struct Bounds {
 impl Pace {
     /// Nothing sealed yet.
     pub(crate) fn new(bounds: Bounds, now: Time) -> Pace {
-        Pace { bounds, sealed_at: now, gathers: 0, under_way: false, round: Duration::ZERO }
+        Pace {
+            bounds,
+            sealed_at: now,
+            gathers: 0,
+            crowd: 0,
+            crowd_until: Time::ZERO,
+            under_way: false,
+            round: Duration::ZERO,
+        }
     }
 
     /// A new leadership: the first block does not wait.
     pub(crate) fn restart(&mut self) {
-        self.gathers = 0;
-        self.under_way = false;
+        (self.gathers, self.crowd_until, self.under_way) = (0, Time::ZERO, false);
     }
 
-    /// A block with so many commands was sealed.
-    pub(crate) fn sealed(&mut self, now: Time, commands: u32) {
+    /// A block with so many commands was sealed, while so many others were not answered yet.
+    pub(crate) fn sealed(&mut self, now: Time, commands: u32, pending: usize) {
+        let in_hand = commands as usize + pending;
+        if now >= self.next() || commands >= self.bounds.full {
+            (self.crowd, self.crowd_until) = (in_hand, now + self.gap() * CROWD_GAPS);
+        }
+        self.crowd = self.crowd.max(in_hand);
         let since = nanos(now.since(self.sealed_at)).max(1);
         let gathers = u64::from(commands).saturating_mul(1_000).saturating_mul(nanos(self.gap())) / since;
         // An eighth of the news, as below; and no more than a full block's worth, so that a burst is
@@ -66,11 +89,19 @@ impl Pace {
         }
     }
 
-    /// Whether a block with so many commands may be sealed, the disk being free. `all_in` says that
-    /// whoever could send a command waits for one already, so that waiting gathers nothing.
-    pub(crate) fn may_seal(&self, now: Time, commands: u32, all_in: bool) -> bool {
+    /// Whether a block with so many commands may be sealed, the disk being free.
+    pub(crate) fn may_seal(&self, now: Time, commands: u32, pending: usize) -> bool {
         let light = self.gathers < u64::from(self.bounds.light) * 1_000;
-        light || all_in || commands >= self.bounds.full || now >= self.next()
+        light || commands as usize >= self.enough(now, pending) || now >= self.next()
+    }
+
+    /// With how many commands a block waits no longer, while so many others are not answered yet.
+    pub(crate) fn enough(&self, now: Time, pending: usize) -> usize {
+        let full = self.bounds.full as usize;
+        if now >= self.crowd_until {
+            return full;
+        }
+        (self.crowd - self.crowd / STRAGGLERS).saturating_sub(pending).min(full)
     }
 
     /// When a block may be sealed at the latest.
@@ -101,7 +132,7 @@ mod tests {
         let mut now = 0;
         for _ in 0..100 {
             now += 500;
-            pace.sealed(at(now), commands_per_ms / 2);
+            pace.sealed(at(now), commands_per_ms / 2, 0);
         }
         (pace, now)
     }
@@ -109,34 +140,81 @@ mod tests {
     #[test]
     fn a_gap_that_would_gather_little_is_not_waited_for() {
         let (pace, now) = under(62);
-        assert!(pace.may_seal(at(now + 1), 1, false));
+        assert!(pace.may_seal(at(now + 1), 1, 0));
         let (pace, now) = under(70);
-        assert!(!pace.may_seal(at(now + 1), 1, false));
+        assert!(!pace.may_seal(at(now + 1), 1, 0));
         // The rate decides, not the size of one block: a hiccup that fills one changes nothing.
         let (mut pace, now) = under(40);
-        pace.sealed(at(now + 3_000), 120);
-        assert!(pace.may_seal(at(now + 3_001), 1, false));
+        pace.sealed(at(now + 3_000), 120, 0);
+        assert!(pace.may_seal(at(now + 3_001), 1, 0));
     }
 
     #[test]
-    fn full_blocks_a_gap_past_and_nobody_left_to_wait_for_seal_at_once() {
+    fn full_blocks_and_a_gap_past_seal_at_once() {
         let (mut pace, now) = under(200);
-        assert!(!pace.may_seal(at(now + 1), 255, false));
-        assert!(pace.may_seal(at(now + 1), 256, false));
-        assert!(pace.may_seal(at(now + 1), 1, true));
-        assert!(!pace.may_seal(at(now + 999), 1, false));
-        assert!(pace.may_seal(at(now + 1_000), 1, false));
+        assert!(!pace.may_seal(at(now + 1), 255, 0));
+        assert!(pace.may_seal(at(now + 1), 256, 0));
+        assert!(!pace.may_seal(at(now + 999), 1, 0));
+        assert!(pace.may_seal(at(now + 1_000), 1, 0));
         pace.restart();
-        assert!(pace.may_seal(at(now + 1), 1, false));
+        assert!(pace.may_seal(at(now + 1), 1, 0));
+    }
+
+    /// The blocks of a second, of clients that send again 0.3 ms after a seal, and of others that send so many commands a
+    /// second whatever happens. These are few in the first tenth.
+    fn blocks(waiting: u32, others_per_s: u64) -> u32 {
+        let mut pace = Pace::new(Bounds { full: 512, gap: Duration::from_micros(2_500), ..BOUNDS }, at(0));
+        let (mut open, mut last, mut others, mut blocks) = (0, (0, waiting), 0, 0);
+        for now in (0..1_500_000).step_by(10) {
+            others += if now < 100_000 { others_per_s / 4 } else { others_per_s } * 10;
+            open += (others / 1_000_000) as u32;
+            others %= 1_000_000;
+            if now >= last.0 + 300 {
+                open += core::mem::take(&mut last.1);
+                pace.durable(at(now));
+                if open > 0 && pace.may_seal(at(now), open, 0) {
+                    pace.sealed(at(now), core::mem::take(&mut open), 0);
+                    (last, blocks) = ((now, waiting), blocks + u32::from(now >= 500_000));
+                }
+            }
+        }
+        blocks
+    }
+
+    #[test]
+    fn clients_that_wait_for_answers_are_not_kept_waiting_whoever_else_comes_by() {
+        for (waiting, others_per_s) in
+            [(1, 0), (20, 0), (64, 0), (100, 0), (100, 50), (100, 4_000), (400, 10_000)]
+        {
+            let blocks = blocks(waiting, others_per_s);
+            assert!(blocks > 3_200, "{waiting} beside {others_per_s}/s: {blocks} of 3,333");
+        }
+    }
+
+    #[test]
+    fn commands_that_come_whatever_happens_are_gathered_for_nearly_the_gap_also_when_they_grow_more() {
+        for others_per_s in [30_000, 100_000, 200_000] {
+            let blocks = blocks(0, others_per_s);
+            assert!((390..=470).contains(&blocks), "{others_per_s}/s: {blocks}");
+        }
+    }
+
+    #[test]
+    fn a_crowd_that_has_shrunk_is_waited_for_once() {
+        let (mut pace, now) = under(200);
+        pace.sealed(at(now + 1_000), 200, 0);
+        assert!(!pace.may_seal(at(now + 1_999), 100, 0) && pace.may_seal(at(now + 1_001), 100, 100));
+        pace.sealed(at(now + 2_000), 100, 0);
+        assert!(pace.may_seal(at(now + 2_001), 100, 0));
     }
 
     #[test]
     fn a_burst_is_forgotten_within_a_few_blocks() {
         let (mut pace, now) = under(1_000_000);
         for i in 1..=16 {
-            pace.sealed(at(now + i * 5_000), 10);
+            pace.sealed(at(now + i * 5_000), 10, 0);
         }
-        assert!(pace.may_seal(at(now + 80_001), 1, false));
+        assert!(pace.may_seal(at(now + 80_001), 1, 0));
     }
 
     #[test]
@@ -145,11 +223,11 @@ mod tests {
         let mut now = 0;
         let mut distance_with = |round: u64| {
             for _ in 0..100 {
-                pace.sealed(at(now), 100);
+                pace.sealed(at(now), 100, 0);
                 pace.durable(at(now + round));
                 now += 100_000;
             }
-            pace.sealed(at(now), 100);
+            pace.sealed(at(now), 100, 0);
             (pace.next().0 - at(now).0) / 1_000
         };
         assert_eq!(distance_with(100), 1_000, "never below the configured gap");

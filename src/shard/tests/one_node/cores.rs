@@ -110,24 +110,29 @@ fn a_crowd_on_a_stalled_core_delays_no_other_session_during_the_stall_or_after_i
 }
 
 #[test]
-fn exactly_the_commands_awaited_seal_the_open_block() {
-    // A block is sealed early when it has as many commands as there are sessions, or is full.
-    for (sessions, enough) in [(5, 5), (20, 8)] {
-        let mut node = Node::start_with(|config| (config.light_commands, config.block_commands) = (0, 8));
-        let mut session = SessionId::default();
-        for token in 1..=sessions {
-            session = node.open(token, 60_000);
-            sleep(&mut node, 10);
-        }
-        let mut send = |ticket| {
-            let before = node.shard.counters().blocks_sealed;
-            let input = request(&mut node, CONN, acquire(session, ticket, "k", Wait::No));
-            node.input(Some(input));
-            (node.shard.counters().blocks_sealed - before, node.shard.commands_awaited() as u64)
+fn exactly_the_commands_awaited_seal_the_open_block_however_many_sessions_idle() {
+    // A block is sealed early when it has as many commands as the last whole wait brought, or is full.
+    for (idle, crowd, full) in [(0, 5, 8), (20, 5, 8), (20, 4, 4)] {
+        let mut node = Node::start_with(|config| (config.light_commands, config.block_commands) = (0, full));
+        sleep(&mut node, 10);
+        let session = (0..=idle).map(|token| node.open(token + 1, 60_000)).last().unwrap();
+        let mut ticket = 0;
+        let mut ask = |node: &mut Node| {
+            ticket += 1;
+            request(node, CONN, acquire(session, ticket, "k", Wait::No))
         };
-        assert_eq!(send(1), (1, 1), "with no block open, the first command wakes");
-        (1..enough).for_each(|open| assert_eq!(send(1 + open), (0, enough - open)));
-        assert_eq!(send(1 + enough), (1, 1));
+        sleep(&mut node, 10);
+        for _ in 0..crowd {
+            let input = ask(&mut node);
+            node.shard.handle(node.now, input, &mut palisade_shard::Actions::default());
+        }
+        node.input(None);
+        for open in (1..=crowd).chain(1..=crowd) {
+            let (before, input) = (node.shard.counters().blocks_sealed, ask(&mut node));
+            node.input(Some(input));
+            let seen = (node.shard.counters().blocks_sealed - before, node.shard.commands_awaited());
+            assert_eq!(seen, if open < crowd { (0, crowd - open) } else { (1, 1) }, "{idle} {crowd} {open}");
+        }
     }
 }
 

@@ -219,13 +219,20 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// See [`Reader::take`] and [`NameError`].
     pub fn opt_name_str(&mut self) -> Result<Option<&'a str>, DecodeError> {
-        let len = usize::from(self.u16()?);
-        if len == 0 {
+        let bytes = self.name_bytes()?;
+        if bytes.is_empty() {
             return Ok(None);
         }
-        let text = core::str::from_utf8(self.take(len)?).map_err(|_| NameError::NotUtf8)?;
+        let text = core::str::from_utf8(bytes).map_err(|_| NameError::NotUtf8)?;
         crate::name::check(text)?;
         Ok(Some(text))
+    }
+
+    /// The bytes of a name, not checked yet.
+    #[inline]
+    fn name_bytes(&mut self) -> Result<&'a [u8], DecodeError> {
+        let len = self.u16()?;
+        self.take(len.into())
     }
 
     /// A name.
@@ -233,7 +240,7 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// See [`Reader::take`] and [`NameError`].
     pub fn name(&mut self) -> Result<Name, DecodeError> {
-        Ok(Name::new(self.name_str()?)?)
+        Ok(Name::from_bytes(self.name_bytes()?)?)
     }
 
     /// A name or nothing.
@@ -241,7 +248,8 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// See [`Reader::take`] and [`NameError`].
     pub fn opt_name(&mut self) -> Result<Option<Name>, DecodeError> {
-        Ok(self.opt_name_str()?.map(Name::new).transpose()?)
+        let bytes = Some(self.name_bytes()?).filter(|bytes| !bytes.is_empty());
+        Ok(bytes.map(Name::from_bytes).transpose()?)
     }
 
     /// A node or none.

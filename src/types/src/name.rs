@@ -3,6 +3,7 @@
 use alloc::sync::Arc;
 use core::borrow::Borrow;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 use core::ops::Deref;
 
 /// The longest name, in bytes.
@@ -47,15 +48,13 @@ pub fn check(text: &str) -> Result<(), NameError> {
     if text.len() > NAME_BYTES_MAX {
         return Err(NameError::TooLong(text.len()));
     }
-    // Of most names every byte tells; only beyond ASCII the characters must be looked at.
+    // Most names are printable ASCII, which one pass over the bytes tells.
     // A fold without an early exit is compiled to vector instructions.
-    if text.bytes().fold(false, |found, byte| found | byte.is_ascii_control()) {
-        return Err(NameError::Control);
-    }
-    if text.is_ascii() { Ok(()) } else { check_beyond_ascii(text) }
+    let is_plain = text.bytes().fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
+    if is_plain { Ok(()) } else { check_characters(text) }
 }
 
-fn check_beyond_ascii(text: &str) -> Result<(), NameError> {
+fn check_characters(text: &str) -> Result<(), NameError> {
     for c in text.chars() {
         if c.is_control() {
             return Err(NameError::Control);
@@ -68,7 +67,7 @@ fn check_beyond_ascii(text: &str) -> Result<(), NameError> {
 }
 
 /// A validated key, resource name or tag (see [`check`]). Cheap to clone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Eq, PartialOrd, Ord)]
 pub struct Name(Arc<str>);
 
 /// The name of a lock. A [`Name`] like any other.
@@ -102,6 +101,20 @@ impl Name {
     #[inline]
     pub fn touch(&self) -> u64 {
         Arc::strong_count(&self.0) as u64 ^ u64::from(self.0.bytes().next_back().unwrap_or(0))
+    }
+}
+
+impl PartialEq for Name {
+    /// Clones are told without reading them: every fenced grant compares two.
+    #[inline]
+    fn eq(&self, other: &Name) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
+impl Hash for Name {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
     }
 }
 
@@ -145,6 +158,9 @@ mod tests {
             let text = hidden.encode_utf8(&mut text[1..]);
             assert_eq!(check(text), Err(NameError::Disguise), "U+{:04X}", u32::from(hidden));
             assert!(Name::from_bytes(text.as_bytes()).is_err());
+        }
+        for byte in 0..128_u8 {
+            assert_eq!(Name::from_bytes(&[b'a', byte]).is_ok(), !byte.is_ascii_control(), "{byte}");
         }
         for control in ["a\nb", "\u{7f}", "é\u{85}"] {
             assert_eq!(check(control), Err(NameError::Control), "{control:?}");

@@ -22,6 +22,7 @@ const FLAG_TRUNCATE: u16 = 1;
 const FLAG_RESTART: u16 = 2;
 /// The format of a batch that restarts the log; all others have that of a page.
 const FORMAT_RESTART: u16 = 2;
+const SALT_AT: usize = 48;
 const CRC_AT: usize = 164;
 
 /// Bytes before the blocks.
@@ -100,12 +101,13 @@ pub(crate) fn read(file: &[u8], offset: u64) -> Option<(BatchHeader, u128)> {
     (header.offset == offset).then(|| (header, hash128(bytes)))
 }
 
-/// The format of a whole header at `offset` that this build does not know.
-pub(crate) fn newer(file: &[u8], offset: u64) -> Option<u16> {
+/// The format of a whole header at `offset` that this build does not know, and what stands in the place of its salt.
+pub(crate) fn newer(file: &[u8], offset: u64) -> Option<(u16, u128)> {
     let at = usize::try_from(offset).ok()?;
     let bytes = whole(file.get(at..at.checked_add(BATCH_HEADER)?)?)?;
     let format = u16::from_le_bytes([bytes[4], bytes[5]]);
-    (format > FORMAT_RESTART).then_some(format)
+    let salt = Reader::new(&bytes[SALT_AT..]).u128().ok()?;
+    (format > FORMAT_RESTART).then_some((format, salt))
 }
 
 fn whole(bytes: &[u8]) -> Option<&[u8]> {

@@ -121,6 +121,7 @@ impl SimDisk {
                 image.write(0, header);
                 self.platter.insert(file.clone(), image);
             }
+            DiskOp::Reuse { .. } => self.change_entry(&op),
             DiskOp::Fill { .. } => self.filled.push(op),
             DiskOp::Write { file, .. } => {
                 self.sync(file);
@@ -178,6 +179,12 @@ impl SimDisk {
                     }
                 }
             }
+            DiskOp::Reuse { file, to, header, .. } => {
+                if let Some(mut image) = self.platter.remove(file) {
+                    image.write(0, header);
+                    self.platter.insert(to.clone(), image);
+                }
+            }
             DiskOp::Remove { file, .. } => {
                 self.platter.remove(file);
                 self.filled.retain(|fill| fill.file() != file);
@@ -199,7 +206,7 @@ impl SimDisk {
             DiskOp::Write { .. } => "fdatasync",
             DiskOp::Fill { .. } => "write",
             DiskOp::Truncate { .. } => "ftruncate",
-            DiskOp::Rename { .. } => "rename",
+            DiskOp::Rename { .. } | DiskOp::Reuse { .. } => "rename",
             DiskOp::Remove { .. } => "unlink",
             DiskOp::Read { .. } => "read",
         };
@@ -225,6 +232,9 @@ impl SimDisk {
             if grown > 0 && self.quota.is_some_and(|q| self.used() + grown > q) {
                 return Some(DiskFault::NoSpace { file });
             }
+        }
+        if matches!(op, DiskOp::Reuse { .. }) && self.quota.is_some_and(|q| self.used() > q) {
+            return Some(DiskFault::NoSpace { file });
         }
         if matches!(op, DiskOp::Remove { .. }) {
             return None;
@@ -258,6 +268,13 @@ impl SimDisk {
                 DiskOp::Rename { .. } | DiskOp::Remove { .. } => {
                     if rng.per_mille(500) {
                         self.change_entry(&op);
+                    }
+                }
+                DiskOp::Reuse { ref file, ref header, .. } => {
+                    if rng.per_mille(500) {
+                        self.change_entry(&op);
+                    } else if let Some(image) = self.platter.get_mut(file) {
+                        image.lose_write(rng, harm, 0, header);
                     }
                 }
                 DiskOp::Create { file, size, header, .. } => self.lose_create(rng, harm, file, size, &header),
@@ -537,7 +554,7 @@ fn end_of(op: &DiskOp) -> u64 {
 
 fn check_aligned(op: &DiskOp) {
     match op {
-        DiskOp::Create { size, header, .. } => {
+        DiskOp::Create { size, header, .. } | DiskOp::Reuse { size, header, .. } => {
             assert!(size.is_multiple_of(PAGE_U64) && header.len().is_multiple_of(PAGE), "whole pages");
         }
         DiskOp::Write { parts, .. } | DiskOp::Fill { parts, .. } => {

@@ -13,6 +13,7 @@ use crate::archive::{
 };
 use crate::batch;
 use crate::error::RecoverError;
+use crate::free::is_free;
 use crate::hard::shard_dir;
 use crate::note::Note;
 use crate::page::{Owner, PAGE};
@@ -55,6 +56,8 @@ pub(crate) struct Files {
     renewal: Option<LogStart>,
     /// Set aside by a repair under way.
     pub(crate) aside: Vec<String>,
+    /// Segments that an earlier run kept to use them again.
+    pub(crate) free: Vec<String>,
 }
 
 impl Files {
@@ -81,6 +84,7 @@ impl Files {
             anew: false,
             renewal: None,
             aside: Vec::new(),
+            free: Vec::new(),
         };
         let mut indexes = Vec::new();
         let mut names = source.list(&dir)?;
@@ -95,6 +99,7 @@ impl Files {
                     files.removals.push_back(Removal::Snapshot(file));
                 }
                 _ if name == "HARDSTATE" || name == repair::NAME => {}
+                _ if is_free(&name) => files.free.push(file),
                 _ if name == repair::TEMPORARY => files.leave(Removal::Snapshot(file), notes),
                 _ if repair::is_aside(&name) && marker.is_some() => files.aside.push(file),
                 _ if repair::is_aside(&name) => files.leave(Removal::Snapshot(file), notes),

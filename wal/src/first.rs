@@ -52,7 +52,14 @@ pub fn first_files<'a>(
     });
     let whole = core::iter::once((0, alloc::vec![Bytes::from(header)])).chain(chunks);
     let opening = Some(Opening { first_seq: 1, prev_chain: 0, anew: false });
-    let segment = SegmentHeader { number: 1, salt: segment_salt, size: DATA_START, durable_upto: 0, opening };
+    let segment = SegmentHeader {
+        number: 1,
+        salt: segment_salt,
+        size: DATA_START,
+        durable_upto: 0,
+        opening,
+        reused: false,
+    };
     let mut segment = segment.encode(&owner);
     segment.resize(DATA_START as usize, 0);
     let hard = HardState { term: id.term, vote: None, commit: LogIndex(0) };

@@ -34,7 +34,7 @@
 //!
 //! 1. The interface to the driver: `config`, `op`, `source`.
 //! 2. The bytes: `page`, `batch`, `segment`; then the small files: `identity`, `slots`, `hard`, `boot`.
-//! 3. Writing: `writer`, `flight`.
+//! 3. Writing: `writer`, `flight`, `writer/background`, `free`.
 //! 4. Recovery: `recover`, with `files`, `scan` and `verdict`. It reports through `note` and `error`.
 //! 5. Snapshots: `archive`, `snapshots`, `writer/snapshot_api`.
 //! 6. Damage: `scrub`, `repair`, `inspect`.
@@ -57,6 +57,7 @@ pub mod error;
 mod files;
 mod first;
 mod flight;
+mod free;
 pub mod hard;
 pub mod identity;
 mod inspect;

@@ -32,6 +32,18 @@ pub enum DiskOp {
         /// Nobody waits for it yet: the zeros may be written slowly, to leave the disk to others.
         ahead: bool,
     },
+    /// Makes a new file of an old one: writes `header` at its start and syncs it, only then gives it its new name, and
+    /// syncs the directory. It finds no space where [`DiskOp::Create`] would find none after the old file's removal.
+    Reuse {
+        id: OpId,
+        /// The file, which exists and is written up to `size`.
+        file: String,
+        /// Its new name, in the same directory.
+        to: String,
+        size: u64,
+        /// The first bytes, a multiple of 4096 of them.
+        header: Bytes,
+    },
     /// Writes all parts, in any order and to their last byte (a short write is completed), then
     /// syncs the data once. A part may lie behind the end of the file, which then grows.
     Write {
@@ -84,6 +96,7 @@ impl DiskOp {
     pub fn id(&self) -> OpId {
         match self {
             DiskOp::Create { id, .. }
+            | DiskOp::Reuse { id, .. }
             | DiskOp::Write { id, .. }
             | DiskOp::Fill { id, .. }
             | DiskOp::Truncate { id, .. }
@@ -97,6 +110,7 @@ impl DiskOp {
     pub fn file(&self) -> &str {
         match self {
             DiskOp::Create { file, .. }
+            | DiskOp::Reuse { file, .. }
             | DiskOp::Write { file, .. }
             | DiskOp::Fill { file, .. }
             | DiskOp::Truncate { file, .. }
@@ -109,7 +123,7 @@ impl DiskOp {
     /// How many bytes it writes; the zeros of a new file are not counted.
     pub fn bytes(&self) -> u64 {
         match self {
-            DiskOp::Create { header, .. } => header.len() as u64,
+            DiskOp::Create { header, .. } | DiskOp::Reuse { header, .. } => header.len() as u64,
             DiskOp::Write { parts, .. } | DiskOp::Fill { parts, .. } => {
                 parts.iter().flat_map(|p| &p.1).map(|b| b.len() as u64).sum()
             }

@@ -71,6 +71,7 @@ pub(crate) enum PageFault {
 
 /// A page whose checksum fits.
 pub(crate) struct Page<'a> {
+    pub(crate) format: u16,
     pub(crate) kind: u16,
     pub(crate) owner: Owner,
     pub(crate) fields: Reader<'a>,
@@ -144,7 +145,7 @@ fn read_prefix<'a>(
     let kind = r.u16()?;
     let owner = read_owner(r)?;
     debug_assert_eq!(r.remaining(), CRC_AT - PREFIX);
-    Ok(Ok(Page { kind, owner, fields: r.clone() }))
+    Ok(Ok(Page { format, kind, owner, fields: r.clone() }))
 }
 
 pub(crate) fn read_owner(r: &mut Reader<'_>) -> Result<Owner, palisade_types::DecodeError> {

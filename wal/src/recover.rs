@@ -52,6 +52,8 @@ pub struct Tail {
     pub(crate) anew: bool,
     /// Set aside by the repair under way.
     pub(crate) aside: Vec<String>,
+    /// Free segments, to be removed first of all.
+    pub(crate) free: Vec<String>,
 }
 
 impl Tail {
@@ -161,6 +163,7 @@ pub fn recover_with(
         hard,
         anew: files.anew,
         aside: files.aside,
+        free: files.free,
     };
     let (base, blocks) = (log.base, log.blocks);
     Ok(Recovered { hard_state, base, blocks, snapshot, tail, repair, suspicion_is_new, notes })

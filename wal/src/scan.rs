@@ -58,9 +58,9 @@ pub(crate) struct Segment {
     pub(crate) used: u64,
     pub(crate) stray: Stray,
     pub(crate) marks: Vec<Mark>,
-    /// Bytes behind `used` up to the last that is not zero.
+    /// Bytes behind `used` up to the last that is not zero; in a reused segment, to the end of its last own batch.
     pub(crate) junk: u64,
-    /// Nothing but zeros behind the header.
+    /// Nothing of its own behind the header.
     pub(crate) pristine: bool,
 }
 
@@ -129,7 +129,11 @@ impl Log {
             (self.seq, self.chain) = (batch.seq, chain);
             offset += batch.span();
         }
-        if let Some(format) = batch::newer(bytes, offset).filter(|_| self.seq + 1 < segment.limit) {
+        // What an earlier segment has left may be a client's value, and look like anything that needs no salt.
+        if let Some((format, salt)) = batch::newer(bytes, offset)
+            && (salt == header.salt || !header.reused)
+            && self.seq + 1 < segment.limit
+        {
             return Err(RecoverError::Newer { file: segment.file.clone(), format });
         }
         segment.file_len = bytes.len() as u64;
@@ -137,8 +141,10 @@ impl Log {
         if let Some(begin) = self.begins.last_mut() {
             begin.used = offset;
         }
+        let mut batches_end = offset;
         for at in (offset..segment.file_len).step_by(PAGE) {
             let Some((batch, _)) = batch::read(bytes, at).filter(|(h, _)| ours(h)) else { continue };
+            batches_end = batches_end.max(at + batch.span());
             if batch.seq < segment.limit {
                 let stray = &mut segment.stray;
                 stray.seq = stray.seq.max(batch.seq);
@@ -146,12 +152,12 @@ impl Log {
                 stray.hint = stray.hint.max(batch.commit_hint);
             }
         }
-        segment.marks = Mark::all(bytes, owner, header.number)
-            .filter(|m| m.salt == header.salt && m.seq < segment.limit)
-            .collect();
-        let end = content_len(bytes) as u64;
+        segment.marks = Mark::all(bytes, owner, header.number).filter(|m| m.salt == header.salt).collect();
+        let end = if header.reused { batches_end } else { content_len(bytes) as u64 };
         segment.junk = end.saturating_sub(offset);
-        segment.pristine = end <= PAGE as u64;
+        segment.pristine =
+            if header.reused { end == DATA_START && segment.marks.is_empty() } else { end <= PAGE as u64 };
+        segment.marks.retain(|m| m.seq < segment.limit);
         Ok(())
     }
 

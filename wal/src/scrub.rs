@@ -11,7 +11,7 @@ use crate::error::{RecoverError, check_owner};
 use crate::hard::shard_dir;
 use crate::identity::Identity;
 use crate::page::{Owner, PAGE, PageFault};
-use crate::segment::{DATA_START, SegmentHeader, segment_file, segment_number};
+use crate::segment::{DATA_START, Mark, SegmentHeader, segment_file, segment_number};
 use crate::source::{Source, SourceError};
 use palisade_types::{LogIndex, ShardId};
 
@@ -86,6 +86,8 @@ impl Scrub {
             what: what.to_string(),
         };
         let bytes = source.read(&file)?;
+        // A file that has lost its name meanwhile may have been written anew under the reader.
+        source.read_start(&file, 0)?;
         let header = match SegmentHeader::read(&bytes) {
             Err(PageFault::Bad) => return Err(damaged(0, "the header of the segment is unreadable")),
             Err(PageFault::Newer(format)) => return Err(RecoverError::Newer { file, format }),
@@ -98,9 +100,16 @@ impl Scrub {
             return Err(damaged(0, "it holds another segment"));
         }
         let first = batch::read(&bytes, DATA_START).map(|(h, _)| h);
+        let marks = || Mark::all(&bytes, self.owner, number).count();
         let begins = match (header.opening, &first) {
             (Some(opening), _) => (opening.first_seq - 1, opening.prev_chain),
             (None, Some(first)) => (first.seq.saturating_sub(1), first.prev_chain),
+            // A crash has torn its first batch, and a start has cut that off. The next segment goes on with the one before.
+            (None, None) if bytes.len() as u64 == DATA_START && marks() <= 1 => {
+                self.before =
+                    self.before.filter(|b| b.0 + 1 == number).map(|b| (number, DATA_START, b.2, b.3));
+                return Ok(());
+            }
             (None, None) => return Err(damaged(DATA_START, "its first batch is unreadable")),
         };
         let anew = header.opening.is_some_and(|o| o.anew);

@@ -6,13 +6,15 @@ use alloc::vec::Vec;
 use palisade_types::{LogIndex, Reader, ShardId, Term};
 
 use crate::hard::shard_dir;
-use crate::page::{self, Owner, PAGE, PageFault};
+use crate::page::{self, FORMAT, Owner, PAGE, PageFault};
 
 const HEADER_MAGIC: [u8; 4] = *b"PSEG";
 const MARK_MAGIC: [u8; 4] = *b"PMRK";
 const KIND_SPARE: u16 = 0;
 const KIND_OPENING: u16 = 1;
 const KIND_ANEW: u16 = 2;
+/// The format of a header in a file that was another segment before; all others have that of a page.
+const FORMAT_REUSED: u16 = 2;
 
 /// How many marks a segment keeps: the mark of batch `seq` lies in page `1 + seq % MARKS`.
 pub(crate) const MARKS: u64 = 8;
@@ -26,7 +28,12 @@ pub fn segment_file(shard: ShardId, number: u64) -> String {
 
 /// The number of the segment that a file name, without its directory, stands for.
 pub(crate) fn segment_number(name: &str) -> Option<u64> {
-    let digits = name.strip_prefix("wal-")?;
+    number_behind("wal-", name)
+}
+
+/// The number in a file name that has nothing else behind its prefix.
+pub(crate) fn number_behind(prefix: &str, name: &str) -> Option<u64> {
+    let digits = name.strip_prefix(prefix)?;
     if digits.len() != 16 || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return None;
     }
@@ -57,6 +64,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) durable_upto: u64,
     /// `None` in a spare, made ahead of need: its first batch follows the last of the segment before.
     pub(crate) opening: Option<Opening>,
+    /// The file was another segment before: where this one has not written lie that one's bytes, and not zeros.
+    pub(crate) reused: bool,
 }
 
 impl SegmentHeader {
@@ -66,7 +75,8 @@ impl SegmentHeader {
             Some(Opening { anew: false, .. }) => KIND_OPENING,
             Some(Opening { anew: true, .. }) => KIND_ANEW,
         };
-        page::seal(HEADER_MAGIC, kind, owner, |w| {
+        let format = if self.reused { FORMAT_REUSED } else { FORMAT };
+        page::seal_as(format, HEADER_MAGIC, kind, owner, |w| {
             w.u64(self.number);
             w.u128(self.salt);
             w.u64(self.size);
@@ -78,8 +88,9 @@ impl SegmentHeader {
 
     /// Reads the header of a segment's bytes, and whose it is.
     pub(crate) fn read(file: &[u8]) -> Result<(Owner, SegmentHeader), PageFault> {
-        let page = page::open(file, 0, HEADER_MAGIC)?;
+        let page = page::open_upto(FORMAT_REUSED, file, 0, HEADER_MAGIC)?;
         let mut header = decode_header(page.fields).map_err(|_| PageFault::Bad)?;
+        header.reused = page.format == FORMAT_REUSED;
         match page.kind {
             KIND_SPARE => header.opening = None,
             KIND_OPENING => {}
@@ -97,6 +108,7 @@ fn decode_header(mut r: Reader<'_>) -> Result<SegmentHeader, palisade_types::Dec
         size: r.u64()?,
         durable_upto: r.u64()?,
         opening: Some(Opening { first_seq: r.u64()?, prev_chain: r.u128()?, anew: false }),
+        reused: false,
     })
 }
 

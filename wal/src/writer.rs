@@ -2,9 +2,8 @@
 //!
 //! One *flight* is under way at a time: hard state first where there is a new one (its two copies
 //! one after the other), then one batch with its mark, then one sync. What arrives meanwhile is the
-//! next flight. Beside it one background operation may run: the next spare segment, or else the removal
-//! of a file or the cut of an old segment to its used length; and, apart from these, one step of a
-//! snapshot and one read of a chunk (`snapshots.rs`).
+//! next flight. Beside it one background operation may run (`writer/background.rs`); and, apart from
+//! these, one step of a snapshot and one read of a chunk (`snapshots.rs`).
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -18,24 +17,22 @@ use palisade_types::{Block, Edge, HardState, LogIndex, Mutant, Rng, Term, Time};
 use crate::batch::{self, BATCH_HEADER, BatchHeader, batch_span};
 use crate::config::WalConfig;
 use crate::flight::{Flight, Step, Written, batch_parts, restart_body};
+use crate::free::Free;
 use crate::hard::{HardRecord, hard_state_file};
 use crate::op::{DiskFault, DiskOp, DiskResult, OpId};
 use crate::page::Owner;
 use crate::recover::Tail;
-use crate::repair::repair_file;
 use crate::scan::{Begin, edge_of};
 use crate::segment::{DATA_START, Opening, SegmentHeader, segment_file};
 use crate::slots::Slots;
-use crate::snapshots::{Removal, Snapshots};
+use crate::snapshots::Snapshots;
+use background::Job;
 
+mod background;
 mod snapshot_api;
 
 /// How long after the last batch an idle log writes the seal that proves it durable.
 const SEAL_AFTER: Duration = Duration::from_millis(10);
-/// The next segment is made once this part of the active one is full: early, so that it can be made
-/// slowly. Nodes make theirs at the same time, and on a shared disk the zeros of all would hold up
-/// every batch.
-const SPARE_AT: u64 = 2;
 /// How long after a lack of space a segment is tried again.
 const RETRY_SPACE: Duration = Duration::from_secs(1);
 
@@ -50,6 +47,7 @@ pub struct Wal {
     active: SegmentHeader,
     offset: u64,
     spare: Option<SegmentHeader>,
+    free: Free,
     /// Where each segment there is begins, the active one last.
     begins: VecDeque<Begin>,
     snapshots: Snapshots,
@@ -116,15 +114,8 @@ struct Clearing {
     aside: Vec<String>,
 }
 
-enum Job {
-    Marker,
-    Spare(SegmentHeader),
-    Remove(Removal),
-    Trim,
-}
-
 impl Wal {
-    /// Goes on where recovery left off. The first operation creates a new segment; nothing counts as
+    /// Goes on where recovery left off. It begins with a new segment; nothing counts as
     /// durable before that is done.
     ///
     /// # Panics
@@ -140,6 +131,7 @@ impl Wal {
             size: config.segment_bytes,
             durable_upto: tail.next_seq - 1,
             opening: Some(opening),
+            reused: false,
         };
         let mut flight = Flight { steps: VecDeque::from([Step::Open]), ..Flight::default() };
         if tail.hard.is_incomplete() {
@@ -170,6 +162,7 @@ impl Wal {
             active,
             offset: DATA_START,
             spare: None,
+            free: Free::new(active.number, tail.free),
             begins,
             snapshots,
             trims: tail.trims.into(),
@@ -287,23 +280,15 @@ impl Wal {
             return Ok(());
         }
         if self.snapshots.on_done(id, &result)? {
+            if matches!(result, Err(DiskFault::NoSpace { .. })) {
+                self.free.give_up();
+            }
             return Ok(());
         }
         let Some((_, job)) = self.background.take_if(|(background, _)| *background == id) else {
             panic!("operation {id:?} is not under way");
         };
-        match (job, result) {
-            (Job::Spare(header), Ok(_)) => {
-                self.spare = Some(header);
-                self.no_space = false;
-            }
-            (Job::Spare(_), Err(DiskFault::NoSpace { .. })) => self.lacks_space(now),
-            (Job::Marker, Ok(_)) => self.marker_removed(),
-            (Job::Remove(removal), Ok(_)) => self.removed(&removal),
-            (Job::Trim, Ok(_)) => {}
-            (_, Err(fault)) => return Err(fault),
-        }
-        Ok(())
+        self.job_done(now, job, result)
     }
 
     /// The highest persist number that is durable, with all below it.
@@ -436,7 +421,8 @@ impl Wal {
         }
         let op = match flight.steps[0] {
             Step::Open => {
-                if self.retry_at.is_some_and(|at| now < at) {
+                let is_making_room = !self.free.surplus.is_empty() || self.background.is_some();
+                if is_making_room || self.retry_at.is_some_and(|at| now < at) {
                     return None;
                 }
                 let header = self.active;
@@ -590,38 +576,6 @@ impl Wal {
 
     fn is_open(&self) -> bool {
         self.flight.as_ref().is_none_or(|f| f.steps.front() != Some(&Step::Open))
-    }
-
-    fn background_op(&mut self, now: Time) -> Option<DiskOp> {
-        if self.background.is_some() || !self.is_open() {
-            return None;
-        }
-        if core::mem::take(&mut self.repair.due) {
-            let id = self.op_id();
-            self.background = Some((id, Job::Marker));
-            return Some(DiskOp::Remove { id, file: repair_file(self.config.shard) });
-        }
-        let due = self.offset - DATA_START > (self.active.size - DATA_START) / SPARE_AT;
-        if self.spare.is_none() && (due || self.starved) && self.retry_at.is_none_or(|at| at <= now) {
-            let number = self.active.number + 1;
-            let salt = draw_salt(&mut self.salts, number, self.seq);
-            let size = self.config.segment_bytes;
-            let header = SegmentHeader { number, salt, size, durable_upto: self.seq, opening: None };
-            let op = self.create_op(header, !self.starved);
-            self.background = Some((op.id(), Job::Spare(header)));
-            return Some(op);
-        }
-        if let Some(removal) = self.snapshots.next_removal() {
-            let id = self.op_id();
-            let (Removal::Snapshot(file) | Removal::Segment(_, file)) = removal.clone();
-            self.trims.retain(|(trim, _)| *trim != file);
-            self.background = Some((id, Job::Remove(removal)));
-            return Some(DiskOp::Remove { id, file });
-        }
-        let (file, len) = self.trims.pop_front()?;
-        let id = self.op_id();
-        self.background = Some((id, Job::Trim));
-        Some(DiskOp::Truncate { id, file, len })
     }
 }
 

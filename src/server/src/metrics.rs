@@ -49,7 +49,7 @@ metrics! {
     sync_ns, "counter", "palisade_sync_nanoseconds_total";
     /// Times glommio's executor was interrupted because an operation on a file had not begun.
     rescues, "counter", "palisade_executor_rescues_total";
-    /// Segments of the log created.
+    /// Segments of the log created or reused.
     segments, "counter", "palisade_log_segments_created_total";
     /// Requests of clients taken.
     requests, "counter", "palisade_requests_total";

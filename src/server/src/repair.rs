@@ -93,7 +93,11 @@ fn perform(dir: &Path, op: &DiskOp) -> Result<(), DirectoryError> {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(failed(&path, "unlink")(error)),
             Ok(()) | Err(_) => {}
         },
-        DiskOp::Write { .. } | DiskOp::Fill { .. } | DiskOp::Truncate { .. } | DiskOp::Read { .. } => {
+        DiskOp::Reuse { .. }
+        | DiskOp::Write { .. }
+        | DiskOp::Fill { .. }
+        | DiskOp::Truncate { .. }
+        | DiskOp::Read { .. } => {
             unreachable!("a repair begins without them")
         }
     }

@@ -1,6 +1,8 @@
 //! The power of all three nodes is cut at once, under load, over and over: what was acknowledged is there
 //! afterwards, and every node starts again. TEST_POWER_CUTS says how often. The test needs `-- --ignored`.
 
+use std::fs::File;
+use std::io::Read;
 use std::time::Instant;
 
 use palisade_client::Client;
@@ -55,13 +57,21 @@ fn cut_power(machines: &mut Machines, rng: &mut Rng, lost: &mut Lost) {
     machines.cluster.kill_all();
 }
 
-/// Waits for the moment to cut: some grants after now, or after a segment has been begun.
-async fn the_moment(machines: &Machines, ledger: &Ledger, rng: &mut Rng) {
-    if rng.per_mille(500) {
+/// Whether a segment's header has the format of one whose file was another before.
+fn is_reused(machines: &Machines, node: u16, segment: &str) -> bool {
+    let mut start = [0; 5];
+    let file = File::open(machines.cluster.node_dir(node).join("shard-0000").join(segment));
+    file.and_then(|mut file| file.read_exact(&mut start)).is_ok() && start[4] == 2
+}
+
+/// Waits for the moment to cut: some grants after now, or after a segment has been begun, which may have to be a reused one.
+async fn the_moment(machines: &Machines, ledger: &Ledger, rng: &mut Rng, reused: bool) {
+    if reused || rng.per_mille(500) {
         let node = rng.between(1, 3) as u16;
         let before = machines.segments(node).into_iter().max();
         eventually("another segment", || async {
-            (machines.segments(node).into_iter().max() > before).then_some(())
+            let newest = machines.segments(node).into_iter().max().filter(|n| Some(n) > before.as_ref())?;
+            (!reused || is_reused(machines, node, &newest)).then_some(())
         })
         .await;
     }
@@ -76,7 +86,7 @@ async fn rounds(machines: &mut Machines, client: &Client, ledger: &Ledger, cuts:
         let session = client.session().ttl(super::TTL).owner("witness").open().await.expect("a session");
         let key = format!("witness-{round}");
         let held = session.fenced(&key, "nothing").acquire().await.expect("a grant");
-        the_moment(machines, ledger, rng).await;
+        the_moment(machines, ledger, rng, round % 10 == 1).await;
         let names: Vec<_> = (1..=3).map(|node| machines.segments(node)).collect();
         let began = Instant::now();
         cut_power(machines, rng, &mut lost);

@@ -258,11 +258,12 @@ fn a_newer_format_is_refused_by_name() {
     for file in sealed_log().disk.files() {
         let mut run = sealed_log();
         let mut page = run.disk.read_start(&file, PAGE).unwrap();
-        page[4] = 2;
+        let format = if file.contains("/wal-") { 3 } else { 2 };
+        page[4] = format;
         let crc = crc32fast::hash(&page[..PAGE - 4]);
         page[PAGE - 4..].copy_from_slice(&crc.to_le_bytes());
         run.disk.overwrite(&file, 0, &page);
-        assert_eq!(recover(&run.disk).unwrap_err(), RecoverError::Newer { file, format: 2 });
+        assert_eq!(recover(&run.disk).unwrap_err(), RecoverError::Newer { file, format: format.into() });
     }
 }
 

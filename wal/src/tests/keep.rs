@@ -142,6 +142,9 @@ impl Node {
 
     pub(crate) fn compact(&mut self, rng: &mut Rng) {
         let upto = if rng.per_mille(500) { u64::MAX } else { rng.below(1 + self.hint().0) };
+        if upto == u64::MAX {
+            self.run.wal.reuse_segments();
+        }
         self.run.wal.compact(LogIndex(upto));
     }
 

@@ -8,6 +8,7 @@ mod format;
 mod keep;
 mod ordering;
 mod repair;
+mod reuse;
 mod rot;
 mod slots;
 mod snapshots;

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::{Edge, LogIndex, SnapshotId, Term};
 
-use super::{Accepted, Job, Queued, Wal, draw_salt};
+use super::{Accepted, Queued, Wal, draw_salt};
 use crate::archive::LogStart;
 use crate::op::{DiskOp, DiskResult, OpId};
 use crate::scan::Begin;
@@ -91,7 +91,8 @@ impl Wal {
         let queued = |number| {
             self.snapshots.removals.iter().any(|r| matches!(r, Removal::Segment(n, _) if *n == number))
         };
-        let under_way = |number| matches!(&self.background, Some((_, Job::Remove(Removal::Segment(n, _)))) if *n == number);
+        let under_way =
+            |number| self.background.as_ref().is_some_and(|(_, job)| job.lets_go() == Some(number));
         let go: Vec<u64> = self
             .begins
             .iter()
@@ -103,6 +104,12 @@ impl Wal {
             let file = segment_file(self.config.shard, number);
             self.snapshots.removals.push_back(Removal::Segment(number, file));
         }
+    }
+
+    /// Some of the segments that go may become spares, until space is lacking. Those have format 2: this is for when no
+    /// build that lacks it can be started here any more.
+    pub fn reuse_segments(&mut self) {
+        self.free.is_wanted = true;
     }
 
     /// A leader's snapshot, durable here, replaces the log: all of it goes, and it goes on behind the

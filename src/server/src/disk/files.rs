@@ -17,7 +17,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::{Errno, retry_on_intr};
 
 use super::progress::{Next, Progress};
-use super::room::{Refused, Shortage, has_room};
+use super::room::{Refused, Shortage, has_room, has_room_beside};
 use super::sys::Pages;
 use super::{io_fault, is_segment};
 use crate::metrics::Metrics;
@@ -98,10 +98,11 @@ impl Files {
                 self.create(file, *size, header, *ahead)?;
                 self.metrics.segments.add(u64::from(is_segment(file)));
             }
-            DiskOp::Rename { to, .. } => {
-                std::fs::rename(path, self.dir.join(to)).map_err(fault(file, "rename"))?;
-                self.sync_directory(to)?;
+            DiskOp::Reuse { to, size, header, .. } => {
+                self.reuse(file, to, *size, header)?;
+                self.metrics.segments.one();
             }
+            DiskOp::Rename { to, .. } => self.rename(file, to)?,
             DiskOp::Remove { .. } => {
                 self.remove(file)?;
                 self.sync_directory(file)?;
@@ -142,6 +143,19 @@ impl Files {
         }
     }
 
+    fn rename(&self, file: &str, to: &str) -> Result<(), DiskFault> {
+        std::fs::rename(self.dir.join(file), self.dir.join(to)).map_err(fault(file, "rename"))?;
+        self.sync_directory(to)
+    }
+
+    fn reuse(&self, file: &str, to: &str, size: u64, header: &Bytes) -> Result<(), DiskFault> {
+        if !has_room_beside(&self.dir, size) {
+            return Err(DiskFault::NoSpace { file: to.to_owned() });
+        }
+        self.write_header(file, &self.open_to_write(file)?, header)?;
+        self.rename(file, to)
+    }
+
     fn create(&self, file: &str, size: u64, header: &Bytes, ahead: bool) -> Result<(), DiskFault> {
         let open = self.create_empty(file)?;
         let filled = match has_room(&self.dir, size) {
@@ -160,7 +174,7 @@ impl Files {
         // The allocation first: a full disk is met before a byte is written.
         allocate(open, size).map_err(fault(file, "fallocate"))?;
         let logged_before = self.logged.load(Ordering::Relaxed);
-        let mut pages = Pages::zeros(ZERO_PIECE / PAGE);
+        let pages = Pages::zeros(ZERO_PIECE / PAGE);
         let mut at = 0;
         while at < size {
             let piece = usize::try_from(size - at).unwrap_or(ZERO_PIECE).min(ZERO_PIECE);
@@ -170,10 +184,16 @@ impl Files {
                 std::thread::sleep(ZERO_PAUSE);
             }
         }
+        self.write_header(file, open, header)?;
+        self.sync_directory(file)
+    }
+
+    /// Writes the first bytes of a file, and syncs all of it.
+    fn write_header(&self, file: &str, open: &File, header: &Bytes) -> Result<(), DiskFault> {
+        let mut pages = Pages::new();
         pages.fill(std::slice::from_ref(header));
         write_pages(file, open, 0, pages.as_bytes())?;
-        self.sync(file, open)?;
-        self.sync_directory(file)
+        self.sync(file, open)
     }
 
     fn sync(&self, file: &str, open: &File) -> Result<(), DiskFault> {

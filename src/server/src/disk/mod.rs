@@ -144,7 +144,7 @@ impl Disk {
     }
 
     fn start_on_file(&mut self, owner: Owner, op: DiskOp) {
-        if let DiskOp::Rename { file, .. } | DiskOp::Remove { file, .. } = &op {
+        if let DiskOp::Reuse { file, .. } | DiskOp::Rename { file, .. } | DiskOp::Remove { file, .. } = &op {
             self.open.forget(file);
         }
         let (files, inbox) = (Arc::clone(&self.files), Arc::clone(&self.inbox));

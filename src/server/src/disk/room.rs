@@ -36,6 +36,11 @@ pub(super) fn has_room(dir: &Path, bytes: u64) -> bool {
     free(dir).is_none_or(|free| free >= needed(bytes))
 }
 
+/// The same for a file that has its bytes already.
+pub(super) fn has_room_beside(dir: &Path, bytes: u64) -> bool {
+    free(dir).is_none_or(|free| free >= needed(bytes) - bytes)
+}
+
 /// The file, and half as much again for snapshots, which let the log go that has filled the disk.
 fn needed(bytes: u64) -> u64 {
     bytes + bytes / 2

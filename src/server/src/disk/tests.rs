@@ -139,6 +139,28 @@ fn a_file_is_read_renamed_and_removed() {
 }
 
 #[test]
+fn a_file_that_is_reused_gets_another_name_and_header_and_keeps_the_rest() {
+    in_both_forms(|mut disk, inbox, path| {
+        let write = |id, file: &str, at, byte| {
+            let parts = vec![(at, vec![Bytes::from(vec![byte; 4096])])];
+            DiskOp::Write { id: OpId(id), file: file.to_owned(), parts }
+        };
+        let reuse = |id, size| {
+            let header = Bytes::from(vec![9; 4096]);
+            DiskOp::Reuse { id: OpId(id), file: "free-1".into(), to: "wal-2".into(), size, header }
+        };
+        done(&mut disk, &inbox, create(1, "free-1", 3 * 4096, 7, false)).unwrap();
+        done(&mut disk, &inbox, write(2, "free-1", 8192, 8)).unwrap();
+        let refused = done(&mut disk, &inbox, reuse(3, 1 << 62));
+        assert_eq!(refused, Err(DiskFault::NoSpace { file: "wal-2".into() }), "no room for snapshots");
+        done(&mut disk, &inbox, reuse(4, 3 * 4096)).unwrap();
+        done(&mut disk, &inbox, write(5, "wal-2", 4096, 10)).unwrap();
+        assert!(std::fs::read(path.join("wal-2")).unwrap() == [[9; 4096], [10; 4096], [8; 4096]].concat());
+        assert!(!path.join("free-1").exists());
+    });
+}
+
+#[test]
 fn a_failure_names_the_file() {
     in_both_forms(|mut disk, inbox, _| {
         let op = DiskOp::Truncate { id: OpId(1), file: "wal-9".into(), len: 0 };

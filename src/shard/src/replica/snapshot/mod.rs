@@ -20,7 +20,7 @@ use alloc::string::{String, ToString};
 
 use palisade_machine::{Machine, Restore, SnapshotFault};
 use palisade_raft::ChunkWanted;
-use palisade_types::{Block, Edge, LogIndex, Mutant, SnapshotId, Time};
+use palisade_types::{Block, ClusterVersion, Edge, LogIndex, Mutant, SnapshotId, Time};
 use palisade_wal::{DiskFault, Identity, RecoverError, Source, batch_span, read_snapshot};
 
 use crate::action::{Actions, Note};
@@ -270,6 +270,10 @@ impl Replica {
     /// The log on disk keeps what a start needs, and so reaches back behind the older of two snapshots. That in
     /// memory may reach further, for those who are a little behind: many small blocks are little there and much here.
     pub(crate) fn compact_log(&mut self) {
+        // Builds that cannot read a reused segment are those that cannot be members from this version on.
+        if self.machine.version() >= ClusterVersion::LIMITS {
+            self.wal.reuse_segments();
+        }
         self.wal.compact(self.raft.durable());
     }
 

@@ -3,8 +3,8 @@
 //! Its owner's requests travel on one [`Link`], the *main link*. `search` finds the next when that ends. `sides` keeps
 //! links to other nodes, which only hear who leads until one of them becomes the main link.
 //!
-//! After every input the owner takes each [`Connection::step`] that is due, sends what it has, and calls
-//! [`Connection::tend`].
+//! After every input the owner takes each [`Connection::step`] that is due, and sends what it has. It calls
+//! [`Connection::tend`] before it takes orders and output.
 
 mod search;
 mod sides;

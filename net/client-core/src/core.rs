@@ -18,6 +18,7 @@ use crate::endpoints::Endpoints;
 use crate::link::{Peer, Pending};
 use crate::resources::{PostId, Registry};
 use crate::session::Session;
+use crate::table::Table;
 use crate::timers::{Item, Timers};
 use crate::write::Write;
 
@@ -47,18 +48,23 @@ pub struct Core {
     pub(crate) reattach_at: Time,
     /// The last renewal that was sent.
     pub(crate) renewal: RequestId,
-    pub(crate) sessions: BTreeMap<SessionHandle, Session>,
+    pub(crate) sessions: Table<SessionHandle, Session>,
     pub(crate) by_id: BTreeMap<SessionId, SessionHandle>,
-    pub(crate) claims: BTreeMap<ClaimId, Claim>,
+    pub(crate) claims: Table<ClaimId, Claim>,
     pub(crate) calls: BTreeMap<CallId, Call>,
     pub(crate) writes: BTreeMap<WriteId, Write>,
     pub(crate) registry: Registry,
     pub(crate) timers: Timers,
+    /// When each open session counts as lost. Its timer sees to that.
+    pub(crate) expiries: Timers,
     /// Who may have something to send. Whether it has is looked up when its turn comes.
     pub(crate) wanting: VecDeque<Item>,
     /// Some session is due for a renewal.
     pub(crate) renewals_due: bool,
     pub(crate) next_handle: u64,
+    /// The time of the last input or call, unless the side links were tended since. That is done once for all that a
+    /// shell hands over before it asks for actions.
+    untended: Option<Time>,
     actions: VecDeque<Action>,
 }
 
@@ -79,16 +85,18 @@ impl Core {
             rng,
             reattach_at: Time::FAR,
             renewal: RequestId(0),
-            sessions: BTreeMap::new(),
+            sessions: Table::new(),
             by_id: BTreeMap::new(),
-            claims: BTreeMap::new(),
+            claims: Table::new(),
             calls: BTreeMap::new(),
             writes: BTreeMap::new(),
-            registry: Registry::default(),
+            registry: Registry::new(seed),
             timers: Timers::default(),
+            expiries: Timers::default(),
             wanting: VecDeque::new(),
             renewals_due: false,
             next_handle: 0,
+            untended: None,
             actions: VecDeque::new(),
         })
     }
@@ -173,6 +181,9 @@ impl Core {
 
     /// The next thing to do, until there is none.
     pub fn poll_action(&mut self) -> Option<Action> {
+        if let Some(now) = self.untended.take() {
+            self.connection.tend(now, self.need(), &mut self.endpoints);
+        }
         match self.connection.take_order() {
             Some(Order::Dial(link, endpoint)) => return Some(Action::Dial { link, endpoint }),
             Some(Order::Hangup(link)) => return Some(Action::Hangup { link }),
@@ -184,7 +195,14 @@ impl Core {
 
     /// When to hand over [`Input::Tick`]; [`Time::FAR`] when nothing is due.
     pub fn next_deadline(&self) -> Time {
-        self.connection.deadline(!self.is_idle()).min(self.reattach_at).min(self.timers.next())
+        let own = self.timers.next().min(self.reattach_at).min(self.untended.unwrap_or(Time::FAR));
+        self.connection.deadline(!self.is_idle()).min(own)
+    }
+
+    /// When the first session is lost unless it is renewed; [`Time::FAR`] if none is open. No tick may come later than
+    /// this, while the others may be a little late.
+    pub fn next_expiry(&self) -> Time {
+        self.expiries.next()
     }
 
     /// Whether nothing is left to do: no session, no read, no release on its way.
@@ -379,7 +397,7 @@ impl Core {
         if self.connection.peer().is_some() {
             self.pump(now);
         }
-        self.connection.tend(now, self.need(), &mut self.endpoints);
+        self.untended = Some(now);
     }
 
     /// Sends what wants to be sent, renewals first, the rest as far as the server takes it.

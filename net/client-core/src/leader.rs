@@ -23,8 +23,10 @@ const REATTACH_SHARE: u32 = 8;
 impl Core {
     /// What is left until the first session must be given up; without end if there is none to lose.
     pub(crate) fn time_left(&self, now: Time) -> Duration {
-        let first = self.sessions.keys().filter_map(|handle| self.deadline(*handle)).min();
-        first.map_or(Duration::MAX, |first| first.since(now))
+        match self.next_expiry() {
+            Time::FAR => Duration::MAX,
+            first => first.since(now),
+        }
     }
 
     pub(crate) fn demand(&self, now: Time) -> Demand {

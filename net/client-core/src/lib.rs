@@ -39,6 +39,7 @@ mod observe;
 mod reset;
 mod resources;
 mod session;
+mod table;
 mod timeouts;
 mod timers;
 pub mod upstream;

@@ -1,7 +1,7 @@
 //! One socket to one node, from the dial on: its bytes, its unanswered requests, and when it has taken too long.
 
 use ::core::time::Duration;
-use alloc::collections::BTreeMap;
+use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::{ClusterId, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time};
@@ -132,8 +132,9 @@ pub(crate) struct Link<T> {
     is_patient: bool,
     /// The last request that did more than keep a session or the link.
     awaited: RequestId,
-    /// `None` for a request of the connection itself, or one whose answer is no longer wanted.
-    pending: BTreeMap<RequestId, Pending<Option<T>>>,
+    /// In the order of their ids, which rise. `None` for a request of the connection itself, or one whose answer is no
+    /// longer wanted.
+    pending: VecDeque<Pending<Option<T>>>,
     /// What has arrived, and how much of it is decoded.
     input: (Vec<u8>, usize),
     /// Frames to be sent.
@@ -156,7 +157,7 @@ impl<T> Link<T> {
             is_pinged: false,
             is_patient: false,
             awaited: RequestId(0),
-            pending: BTreeMap::new(),
+            pending: VecDeque::new(),
             input: (Vec::new(), 0),
             output: Vec::new(),
         }
@@ -223,12 +224,21 @@ impl<T> Link<T> {
             self.awaited = id;
         }
         request.encode(id, &mut self.output);
-        self.pending.insert(id, Pending { id, what, sent: now });
+        self.pending.push_back(Pending { id, what, sent: now });
+    }
+
+    /// Takes the request that an answer is for. Mostly that is the oldest.
+    fn take_pending(&mut self, id: RequestId) -> Option<Pending<Option<T>>> {
+        if self.pending.front()?.id == id {
+            return self.pending.pop_front();
+        }
+        let place = self.pending.binary_search_by_key(&id, |request| request.id).ok()?;
+        self.pending.remove(place)
     }
 
     /// Takes back the notes of requests whose answers are no longer wanted, the oldest first.
     pub(crate) fn disown(&mut self, is_unwanted: impl Fn(&T) -> bool) -> Vec<T> {
-        self.pending.values_mut().filter_map(|sent| sent.what.take_if(|what| is_unwanted(what))).collect()
+        self.pending.iter_mut().filter_map(|sent| sent.what.take_if(|what| is_unwanted(what))).collect()
     }
 
     pub(crate) fn is_asked(&self) -> bool {
@@ -237,7 +247,7 @@ impl<T> Link<T> {
 
     /// Whether it may owe more than the upkeep of sessions.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.pending.first_key_value().is_some_and(|(oldest, _)| *oldest <= self.awaited)
+        self.pending.front().is_some_and(|oldest| oldest.id <= self.awaited)
     }
 
     /// Asks for a sign of life.
@@ -301,7 +311,7 @@ impl<T> Link<T> {
             (_, Group::Reply) => {
                 let reply = decode_reply(frame).map_err(bad)?;
                 let unasked = || LinkError::Protocol(String::from("an answer to nothing that was asked"));
-                let Pending { id, what, sent } = self.pending.remove(&frame.id).ok_or_else(unasked)?;
+                let Pending { id, what, sent } = self.take_pending(frame.id).ok_or_else(unasked)?;
                 Ok(match (what, reply) {
                     (Some(what), reply) => {
                         Arrival::Reply(Pending { id, what, sent }, reply, signature_of(frame).map_err(bad)?)
@@ -321,9 +331,9 @@ impl<T> Link<T> {
         }
     }
 
-    /// When the oldest unanswered request was sent: ids rise.
+    /// When the oldest unanswered request was sent.
     fn oldest(&self) -> Option<Time> {
-        self.pending.first_key_value().map(|(_, request)| request.sent)
+        self.pending.front().map(|request| request.sent)
     }
 
     /// Since when the node has owed a sign of life.

@@ -5,7 +5,9 @@
 //! remembered for the whole client, up to a bound, and not asked again: so a conflict that is mended stays
 //! a warning to a client that has met it.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+mod answers;
+
+use alloc::collections::{BTreeMap, BTreeSet};
 use palisade_types::{Key, Name, Refusal, Reply, RequestId, Time};
 use palisade_wire::Request;
 
@@ -13,9 +15,7 @@ use crate::api::{ClaimId, Conflict, Event};
 use crate::core::{Core, What};
 use crate::session::{cluster_is_full, is_hopeless, retry_after};
 use crate::timers::Item;
-
-/// How many answers are remembered; the oldest is forgotten first, and asked for again when it is needed.
-const ANSWERS_MAX: usize = 1_024;
+use answers::{Answers, Pair};
 
 /// A question to the registry. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +35,7 @@ pub(crate) enum Told {
 /// A question that is not answered yet.
 #[derive(Debug)]
 struct Post {
+    pair: Pair,
     resource: Name,
     key: Key,
     /// The claims that want to know.
@@ -46,22 +47,19 @@ struct Post {
     timer: Time,
 }
 
-#[derive(Debug)]
-enum Pair {
-    Asked(PostId),
-    Answered(Option<Conflict>),
-}
-
 /// The pairs of resources and keys that this client has met.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Registry {
-    pairs: BTreeMap<(Name, Key), Pair>,
+    asked: BTreeMap<Pair, PostId>,
     posts: BTreeMap<PostId, Post>,
-    /// Those that are answered, oldest answer first.
-    answered: VecDeque<(Name, Key)>,
+    answers: Answers,
 }
 
 impl Registry {
+    pub(crate) fn new(seed: u64) -> Registry {
+        Registry { asked: BTreeMap::new(), posts: BTreeMap::new(), answers: Answers::new(seed) }
+    }
+
     /// All questions that are not answered.
     pub(crate) fn posts(&self) -> impl Iterator<Item = PostId> {
         self.posts.keys().copied()
@@ -69,19 +67,7 @@ impl Registry {
 
     /// Another cluster has another registry.
     pub(crate) fn forget_answers(&mut self) {
-        for pair in self.answered.drain(..) {
-            self.pairs.remove(&pair);
-        }
-    }
-
-    fn answer(&mut self, pair: (Name, Key), conflict: Option<Conflict>) {
-        self.pairs.insert(pair.clone(), Pair::Answered(conflict));
-        self.answered.push_back(pair);
-        if self.answered.len() > ANSWERS_MAX
-            && let Some(oldest) = self.answered.pop_front()
-        {
-            self.pairs.remove(&oldest);
-        }
+        self.answers.clear();
     }
 }
 
@@ -91,41 +77,40 @@ impl Core {
         let Some(claim) = self.claims.get_mut(&id).filter(|claim| claim.told == Told::Nothing) else {
             return;
         };
-        let Some(resource) = claim.spec.resource.clone() else { return };
-        let pair = (resource, claim.spec.key.clone());
-        claim.told = Told::All;
-        match self.registry.pairs.get(&pair) {
-            Some(Pair::Answered(None)) => {}
-            Some(Pair::Answered(Some(conflict))) => {
-                let conflict = conflict.clone();
+        let Some(resource) = &claim.spec.resource else { return };
+        let pair = self.registry.answers.pair(resource, &claim.spec.key);
+        if self.registry.answers.contains(pair) {
+            claim.told = Told::All;
+            if let Some(conflict) = self.registry.answers.conflict(pair, resource) {
                 self.event(Event::ClaimConflict { claim: id, conflict });
             }
-            Some(&Pair::Asked(post)) => {
-                claim.told = Told::Asked(post);
-                if let Some(post) = self.registry.posts.get_mut(&post) {
-                    post.waiting.insert(id);
-                }
-            }
-            None => {
-                let post = PostId(self.new_handle());
-                if let Some(claim) = self.claims.get_mut(&id) {
-                    claim.told = Told::Asked(post);
-                }
-                self.registry.pairs.insert(pair.clone(), Pair::Asked(post));
-                let (resource, key) = pair;
-                let asked = Post {
-                    resource,
-                    key,
-                    waiting: BTreeSet::from([id]),
-                    request: None,
-                    retry_at: Time::ZERO,
-                    attempts: 0,
-                    timer: Time::FAR,
-                };
-                self.registry.posts.insert(post, asked);
-                self.wanting.push_back(Item::Post(post));
-            }
+            return;
         }
+        let (resource, key) = (resource.clone(), claim.spec.key.clone());
+        let post = self.registry.asked.get(&pair).copied().unwrap_or_else(|| self.post(pair, resource, key));
+        if let Some((claim, asked)) = self.claims.get_mut(&id).zip(self.registry.posts.get_mut(&post)) {
+            claim.told = Told::Asked(post);
+            asked.waiting.insert(id);
+        }
+    }
+
+    /// Begins a question for which nobody waits yet.
+    fn post(&mut self, pair: Pair, resource: Name, key: Key) -> PostId {
+        let id = PostId(self.new_handle());
+        let post = Post {
+            pair,
+            resource,
+            key,
+            waiting: BTreeSet::new(),
+            request: None,
+            retry_at: Time::ZERO,
+            attempts: 0,
+            timer: Time::FAR,
+        };
+        self.registry.asked.insert(pair, id);
+        self.registry.posts.insert(id, post);
+        self.wanting.push_back(Item::Post(id));
+        id
     }
 
     /// A claim does not want to know any more. A question that is on its way is still heard of, lest it is
@@ -145,7 +130,7 @@ impl Core {
     fn remove_post(&mut self, id: PostId) -> Option<Post> {
         let mut post = self.registry.posts.remove(&id)?;
         self.timers.set(Item::Post(id), &mut post.timer, Time::FAR);
-        self.registry.pairs.remove(&(post.resource.clone(), post.key.clone()));
+        self.registry.asked.remove(&post.pair);
         Some(post)
     }
 
@@ -181,9 +166,9 @@ impl Core {
     /// Takes the registry's answer. False when it is another.
     pub(crate) fn post_reply(&mut self, id: PostId, reply: Reply) -> bool {
         let Reply::ResourceClaimed { keys, other, .. } = reply else { return false };
-        let Some(Post { resource, key, waiting, .. }) = self.remove_post(id) else { return true };
-        let conflict = other.map(|other| Conflict { resource: resource.clone(), other, keys });
-        self.registry.answer((resource, key.clone()), conflict.clone());
+        let Some(Post { pair, resource, key, waiting, .. }) = self.remove_post(id) else { return true };
+        let conflict = other.map(|other| Conflict { resource, other, keys });
+        self.registry.answers.insert(pair, conflict.as_ref());
         for claim in &waiting {
             if let Some(claim) = self.claims.get_mut(claim) {
                 claim.told = Told::All;

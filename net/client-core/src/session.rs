@@ -84,6 +84,8 @@ pub(crate) struct Session {
     pub(crate) tickets: BTreeMap<Ticket, ClaimId>,
     pub(crate) writes: BTreeSet<WriteId>,
     timer: Time,
+    /// Its place in [`Core::expiries`].
+    expiry: Time,
 }
 
 impl Session {
@@ -173,6 +175,7 @@ impl Core {
             tickets: BTreeMap::new(),
             writes: BTreeSet::new(),
             timer: Time::FAR,
+            expiry: Time::FAR,
         };
         self.sessions.insert(handle, session);
         self.wanting.push_back(Item::Session(handle));
@@ -233,6 +236,8 @@ impl Core {
         if let Some(session) = self.sessions.get_mut(&handle) {
             let at = session.next_time(now);
             self.timers.set(Item::Session(handle), &mut session.timer, at);
+            let expiry = if session.is_open() { session.deadline() } else { Time::FAR };
+            self.expiries.set(Item::Session(handle), &mut session.expiry, expiry);
         }
     }
 
@@ -514,6 +519,7 @@ impl Core {
     fn remove_session(&mut self, handle: SessionHandle) -> Option<Session> {
         let mut session = self.sessions.remove(&handle)?;
         self.timers.set(Item::Session(handle), &mut session.timer, Time::FAR);
+        self.expiries.set(Item::Session(handle), &mut session.expiry, Time::FAR);
         if let Some(id) = session.id {
             self.by_id.remove(&id);
         }

@@ -162,21 +162,24 @@ fn with_the_session_go_the_claims_that_are_not_answered() {
 }
 
 #[test]
-fn so_many_answers_are_remembered_and_the_oldest_is_asked_for_again() {
+fn a_program_with_many_keys_claims_each_once_and_still_hears_of_each_conflict() {
+    const KEYS: usize = 5_000;
     let mut w = World::new();
     let (handle, session) = w.open(TTL);
-    let acquired = |w: &mut World, n: usize| {
-        let on = format!("k{n}");
-        let claim = acquire(w, handle, &on);
-        grant(w, session, claim);
-        let asked = w.requests.pop_front();
-        if let Some((id, request)) = &asked {
-            assert_eq!(*request, Request::ClaimResource { resource: key("db"), key: key(&on) });
-            w.reply(*id, answer(None));
-        }
-        asked.is_some()
-    };
-    assert!((0..1_025).all(|n| acquired(&mut w, n)), "each pair is new");
-    assert!(!acquired(&mut w, 1_024) && !acquired(&mut w, 1));
-    assert!(acquired(&mut w, 0), "the oldest was forgotten");
+    let other = |n: usize| n.is_multiple_of(2).then(|| key(&format!("other{n}")));
+    for n in 0..KEYS {
+        let claim = acquire(&mut w, handle, &format!("k{n}"));
+        grant(&mut w, session, claim);
+        let id = posted(&mut w, &format!("k{n}"));
+        w.reply(id, answer(other(n)));
+        w.take_events();
+    }
+    for n in 0..KEYS {
+        let claim = acquire(&mut w, handle, &format!("k{n}"));
+        let told =
+            other(n).map(|other| Event::ClaimConflict { claim, conflict: Conflict { other, ..conflict() } });
+        assert_eq!(w.take_events(), Vec::from_iter(told));
+        grant(&mut w, session, claim);
+        w.no_request();
+    }
 }

@@ -199,15 +199,20 @@ impl Shared {
         time: Duration,
         answer: oneshot::Receiver<Result<T, CallError>>,
     ) -> Result<T, CallError> {
+        self.limit(time, async { answer.await.unwrap_or(Err(CallError::Stopped)) }).await
+    }
+
+    /// The same for any wait.
+    pub(crate) async fn limit<T>(
+        &self,
+        time: Duration,
+        answer: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
         let (waited, began) = (time.min(self.given.call_timeout), clock::now());
         let unavailable = |waited| Err(CallError::Unavailable { waited, last: self.trouble.text() });
         tokio::select! {
             biased;
-            answer = tokio::time::timeout(waited, answer) => match answer {
-                Ok(Ok(result)) => result,
-                Ok(Err(_)) => Err(CallError::Stopped),
-                Err(_) => unavailable(waited),
-            },
+            answer = tokio::time::timeout(waited, answer) => answer.unwrap_or_else(|_| unavailable(waited)),
             rejected = self.trouble.mistaken() => match rejected {
                 Some(error) => Err(CallError::Authentication(error)),
                 None => unavailable(clock::now().since(began)),
@@ -465,7 +470,7 @@ impl Client {
     pub(crate) async fn call(&self, request: CallRequest) -> Result<Reply, CallError> {
         let (reply, answer) = oneshot::channel();
         let tag = self.shared.next_tag();
-        self.shared.send(Command::Read { tag, request, reply })?;
+        self.shared.send(Command::Read { tag, request: Box::new(request), reply })?;
         // A call that nobody waits for any more is not repeated.
         let _asked = Asked { shared: &self.shared, tag };
         self.shared.answer(answer).await

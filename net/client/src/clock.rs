@@ -7,6 +7,7 @@
 use std::io;
 use std::os::fd::OwnedFd;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use palisade_types::lease_clock::nap;
 use palisade_types::time::nanos;
@@ -42,11 +43,30 @@ pub(crate) fn as_boottime(at: Time) -> Time {
     Time(t.tv_sec.unsigned_abs() * NANOS + t.tv_nsec.unsigned_abs()) + at.since(now) - now.since(at)
 }
 
-/// An alarm on the clock of leases. Its timer counts CLOCK_BOOTTIME, which goes on while the machine sleeps and may
-/// be slewed: so it rings early, and is set again until the time has come.
+/// An alarm on the clock of leases. Its timer counts CLOCK_BOOTTIME, which goes on while the machine sleeps and may be
+/// slewed. So it can be late by a part of its sleep, but not for an expiry, which it approaches in naps.
 pub(crate) struct Alarm {
     timer: AsyncFd<OwnedFd>,
+    wanted: Times,
+    /// What the timer was set for. That may be earlier: then it is set again when it rings.
+    wound: Times,
+    /// The timer was set to a later time since it last rang.
+    is_postponed: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Times {
     at: Time,
+    /// It must not ring later than this.
+    expiry: Time,
+}
+
+impl Times {
+    const OFF: Times = Times { at: Time::FAR, expiry: Time::FAR };
+
+    fn sleep(self, now: Time) -> Duration {
+        self.at.since(now).min(nap(self.expiry.since(now)))
+    }
 }
 
 impl Alarm {
@@ -60,7 +80,7 @@ impl Alarm {
         // SAFETY: the descriptor is open and owned by the AsyncFd from here on: nothing else closes it,
         // and an OwnedFd names the same descriptor as long as it lives.
         let timer = unsafe { AsyncFd::register(timer) }.map_err(io::Error::from)?;
-        Ok(Alarm { timer, at: Time::FAR })
+        Ok(Alarm { timer, wanted: Times::OFF, wound: Times::OFF, is_postponed: false })
     }
 
     /// Sets the alarm; [`Time::FAR`] switches it off.
@@ -68,17 +88,25 @@ impl Alarm {
     /// # Errors
     /// When the kernel refuses, which it has no reason to.
     pub(crate) fn set(&mut self, at: Time) -> io::Result<()> {
-        if at == self.at {
-            return Ok(());
-        }
-        self.at = at;
-        self.wind()
+        self.set_before(at, Time::FAR)
     }
 
-    /// Lets the timer ring a little ahead of the time.
-    fn wind(&self) -> io::Result<()> {
+    /// Sets the alarm of somebody whose first lease ends at `expiry`, which is not before `at`.
+    ///
+    /// # Errors
+    /// As [`Alarm::set`].
+    pub(crate) fn set_before(&mut self, at: Time, expiry: Time) -> io::Result<()> {
+        self.wanted = Times { at, expiry };
+        // An idle client postpones once between two rings, when its renewal is answered: that saves it a wake-up. A busy
+        // one does with every answer, and is better off with a few needless rings than with a system call for each.
+        let postpones = at > self.wound.at && !std::mem::replace(&mut self.is_postponed, true);
+        if postpones || at < self.wound.at || expiry < self.wound.expiry { self.wind() } else { Ok(()) }
+    }
+
+    fn wind(&mut self) -> io::Result<()> {
+        self.wound = self.wanted;
         // All zero switches a timer off.
-        let left = if self.at == Time::FAR { 0 } else { nanos(nap(self.at.since(now()))).max(1) };
+        let left = if self.wanted.at == Time::FAR { 0 } else { nanos(self.wanted.sleep(now())).max(1) };
         let it_value = Timespec {
             tv_sec: i64::try_from(left / NANOS).unwrap_or(i64::MAX),
             tv_nsec: i64::try_from(left % NANOS).unwrap_or(0),
@@ -91,18 +119,14 @@ impl Alarm {
     /// Ready when the time has come; the alarm is then off.
     pub(crate) fn poll_rung(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
-            let mut ready = std::task::ready!(self.timer.poll_read_ready(cx))?;
-            let mut count = [0; 8];
-            match rustix::io::read(ready.get_inner(), &mut count) {
-                Ok(_) if now() >= self.at => {
-                    self.at = Time::FAR;
-                    return Poll::Ready(Ok(()));
-                }
-                Ok(_) => self.wind()?,
-                Err(rustix::io::Errno::AGAIN) => ready.clear_ready(),
-                Err(rustix::io::Errno::INTR) => (),
-                Err(e) => return Poll::Ready(Err(e.into())),
+            // The timer need not be read: setting it clears it, and the clock says whether the time has come.
+            std::task::ready!(self.timer.poll_read_ready(cx))?.clear_ready();
+            self.is_postponed = false;
+            if now() >= self.wanted.at {
+                (self.wanted, self.wound) = (Times::OFF, Times::OFF);
+                return Poll::Ready(Ok(()));
             }
+            self.wind()?;
         }
     }
 
@@ -118,7 +142,6 @@ impl Alarm {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     fn on_runtime<F: Future>(f: impl FnOnce() -> F) -> F::Output {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -132,7 +155,7 @@ mod tests {
             // The longest takes two naps.
             for delay in [3, 0, 25, 1] {
                 let at = now() + Duration::from_millis(delay);
-                alarm.set(at).unwrap();
+                alarm.set_before(at, at).unwrap();
                 alarm.rung().await.unwrap();
                 assert!(now() >= at);
             }
@@ -155,6 +178,40 @@ mod tests {
             let other = tokio::time::timeout(Duration::from_millis(20), alarm.rung()).await;
             assert!(other.is_err(), "an alarm that is off does not ring");
         });
+    }
+
+    #[test]
+    fn an_alarm_that_is_postponed_again_and_again_sets_its_timer_once_and_rings_at_the_last_time() {
+        on_runtime(|| async {
+            let (mut alarm, began) = (Alarm::new().unwrap(), now());
+            let after = |ms| began + Duration::from_millis(ms);
+            (1..=20).for_each(|ms| alarm.set(after(ms)).unwrap());
+            assert_eq!(alarm.wound.at, after(2));
+            alarm.rung().await.unwrap();
+            assert!(now() >= after(20));
+            alarm.set(after(3_600_000)).unwrap();
+            alarm.set_before(after(3_600_000), after(3_600_001)).unwrap();
+            assert_eq!(alarm.wound.expiry, after(3_600_001), "an earlier expiry counts at once");
+            alarm.set(after(21)).unwrap();
+            alarm.rung().await.unwrap();
+        });
+    }
+
+    #[test]
+    fn under_a_slow_clock_a_renewal_takes_one_sleep_and_no_expiry_is_missed() {
+        // How many sleeps it takes, each a ninth longer than asked, and when the last ends.
+        let ring = |at, expiry| {
+            let times = Times { at: Time::from_millis(at), expiry: Time::from_millis(expiry) };
+            let (mut sleeps, mut now) = (0, Time::ZERO);
+            while now < times.at {
+                (sleeps, now) = (sleeps + 1, now + times.sleep(now) * 10 / 9);
+            }
+            (sleeps, now.as_millis())
+        };
+        assert_eq!(ring(10_000, 29_000).0, 1);
+        for at in (0..=29_000).step_by(100) {
+            assert!(ring(at, 29_000).1 <= 29_001, "{at}");
+        }
     }
 
     #[test]

@@ -1,21 +1,26 @@
 //! What handles ask of the driver.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use palisade_client_core::{AcquireSpec, CallRequest, Conflict, OnceSpec, SessionSpec, WriteSpec};
-use palisade_types::{Fence, HolderInfo, Note, Refusal, Reply, SessionId, Signature, SlotRun, Time, Value};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use palisade_client_core::{AcquireSpec, CallRequest, OnceSpec, SessionSpec, WriteSpec};
+use palisade_types::{Refusal, Reply, SessionId, Time, Value};
+use tokio::sync::{Notify, oneshot, watch};
 
+use crate::claim::{Report, Reporter, Shown};
 use crate::clock;
-use crate::error::{AcquireError, CallError, LostReason};
+use crate::error::{CallError, LostReason};
 
-/// A handle's number for a session or a claim: drawn by the handle, so that it can give up what the
+/// A handle's number for a session, a read or a write: drawn by the handle, so that it can give up what the
 /// driver has not seen yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Tag(pub(crate) u64);
 
-/// Where the driver reports that something is lost; at its own end it drops the sender, which says
+/// Where the driver answers an order.
+pub(crate) type Answer<T> = oneshot::Sender<Result<T, CallError>>;
+
+/// Where the driver reports that a session is lost; at its own end it drops the sender, which says
 /// the same.
 pub(crate) type LostSender = watch::Sender<Option<LostReason>>;
 /// The other side.
@@ -33,50 +38,31 @@ pub(crate) struct Drain {
 /// Where the driver reports how far it is.
 pub(crate) type DrainSender = watch::Sender<Drain>;
 
-/// Where the driver reports that another key protects the same resource; dropped when the claim is over.
-pub(crate) type ConflictSender = watch::Sender<Option<Conflict>>;
-/// The other side.
-pub(crate) type ConflictReceiver = watch::Receiver<Option<Conflict>>;
-
 /// An order from a handle to the driver. They are carried out in order.
 pub(crate) enum Command {
     /// Opens a session.
-    Open {
-        tag: Tag,
-        spec: SessionSpec,
-        lease: std::sync::Arc<Lease>,
-        lost: LostSender,
-        reply: oneshot::Sender<Result<Opened, CallError>>,
-    },
+    Open { tag: Tag, spec: SessionSpec, lease: Arc<Lease>, lost: LostSender, reply: Answer<Opened> },
     /// Closes a session, or gives up opening it.
-    Close { tag: Tag, reply: Option<oneshot::Sender<Result<(), CallError>>> },
+    Close { tag: Tag, reply: Option<Answer<()>> },
     /// Renews a session no more, tells its guards that they are lost, and lets them go one by one. Of a
     /// session that is over the reply is dropped.
     Drain { tag: Tag, reply: oneshot::Sender<watch::Receiver<Drain>> },
     /// Asks for a key.
-    Acquire {
-        session: Tag,
-        tag: Tag,
-        spec: ClaimSpec,
-        events: mpsc::UnboundedSender<ClaimEvent>,
-        lost: LostSender,
-        /// Where a conflict is reported, if a resource is named.
-        conflict: Option<ConflictSender>,
-    },
-    /// Releases a granted claim and says when that is done.
-    Release { tag: Tag, reply: oneshot::Sender<Result<(), CallError>> },
+    Acquire { session: Tag, spec: ClaimSpec, reporter: Reporter },
+    /// Releases a granted claim, which ends when that is done.
+    Release(Arc<Report>),
     /// Downgrades a granted claim and says under which fence it holds from then on.
-    Downgrade { tag: Tag, reply: oneshot::Sender<Result<Shown, Refusal>> },
+    Downgrade { claim: Arc<Report>, reply: oneshot::Sender<Result<Shown, Refusal>> },
     /// Writes what only the holder of a claim may.
-    WriteAsHolder { claim: Tag, tag: Tag, what: HolderWrite, reply: oneshot::Sender<Result<(), CallError>> },
+    WriteAsHolder { claim: Arc<Report>, tag: Tag, what: HolderWrite, reply: Answer<()> },
     /// Nobody wants the claim any more: cancels it, or releases it if it was granted.
-    Abandon { tag: Tag },
+    Abandon(Arc<Report>),
     /// Puts or deletes an ephemeral key.
-    Write { session: Tag, tag: Tag, spec: WriteSpec, reply: oneshot::Sender<Result<(), CallError>> },
+    Write { session: Tag, tag: Tag, spec: WriteSpec, reply: Answer<()> },
     /// Nobody waits for the put or delete any more.
     DropWrite { tag: Tag },
     /// Reads.
-    Read { tag: Tag, request: CallRequest, reply: oneshot::Sender<Result<Reply, CallError>> },
+    Read { tag: Tag, request: Box<CallRequest>, reply: Answer<Reply> },
     /// Nobody waits for the read any more.
     DropRead { tag: Tag },
     /// Replaces the link, because there are other credentials.
@@ -104,21 +90,6 @@ pub(crate) struct Opened {
     pub(crate) gone_within: Duration,
     pub(crate) short_ttl: bool,
 }
-
-/// What happens to a claim before it is over.
-pub(crate) enum ClaimEvent {
-    /// It stands in the queue.
-    Queued { place: u32, holder: Box<HolderInfo> },
-    /// It holds the key.
-    Granted(Shown, Option<Note>),
-    /// Its slot is not to run.
-    SlotOver(Box<SlotRun>),
-    /// It never will.
-    Failed(AcquireError),
-}
-
-/// What a grant gives its holder to show: a fence, and its signature if the cluster signs.
-pub(crate) type Shown = (Fence, Option<Signature>);
 
 /// The lease of a session, shared by its handles, its guards and the driver. Read against the clock,
 /// so that a process that was stopped sees the truth before the driver has run.

@@ -1,75 +1,54 @@
 //! The task behind a client: turns the core's actions into connections and answers, and gives it
 //! what arrives and what time it is.
 
+mod claims;
 mod drain;
+mod sessions;
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
+use foldhash::fast::FixedState;
 use palisade_client_core::{
-    Action, CallId, ClaimId, ClaimResult, Conflict, Core, Event, Input, LinkError, SessionHandle, SideLinks,
-    WriteId, margin,
+    Action, CallId, ClaimId, Conflict, Core, Event, Input, LinkError, SessionHandle, SideLinks, WriteId,
 };
-use palisade_types::{Refusal, Reply, SessionToken};
+use palisade_types::{Reply, Time};
 use rustix::rand::{GetRandomFlags, getrandom};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
+use crate::claim::Report;
 use crate::client::Trouble;
 use crate::clock::{self, Alarm};
-use crate::command::{
-    ClaimEvent, ClaimSpec, Command, ConflictSender, DrainSender, HolderWrite, Lease, LostSender, Opened,
-    Shown, Tag,
-};
+use crate::command::{Answer, Command, HolderWrite, Opened, Tag};
 use crate::config::ClientConfig;
-use crate::error::{AcquireError, CallError, ConnectError, LostReason};
+use crate::error::{CallError, ConnectError, LostReason};
 use crate::link::Dialer;
 use crate::links::{Ended, Links};
 use crate::rejections::Rejections;
+use claims::ClaimEntry;
+use sessions::SessionEntry;
 
 /// Commands taken in one turn before the core's actions are carried out.
 const TURN: usize = 256;
 /// How long the task goes on, once nobody holds a handle, to bring closes and releases home.
 const LINGER: Duration = Duration::from_secs(5);
 
-type Answer<T> = oneshot::Sender<Result<T, CallError>>;
-
-struct SessionEntry {
-    tag: Tag,
-    lease: Arc<Lease>,
-    lost: LostSender,
-    opening: Option<Answer<Opened>>,
-    closing: Option<Answer<()>>,
-    /// It is being shut down: how far that is.
-    draining: Option<DrainSender>,
-    ttl: Duration,
-}
-
-struct ClaimEntry {
-    tag: Tag,
-    session: SessionHandle,
-    granted: bool,
-    events: mpsc::UnboundedSender<ClaimEvent>,
-    lost: LostSender,
-    conflict: Option<ConflictSender>,
-    releasing: Option<Answer<()>>,
-    downgrading: Option<oneshot::Sender<Result<Shown, Refusal>>>,
-}
+/// Nobody outside chooses the keys, so the hash needs no secret.
+type Map<K, V> = HashMap<K, V, FixedState>;
 
 pub(crate) struct Driver {
     core: Core,
     alarm: Alarm,
     orders: mpsc::UnboundedReceiver<Command>,
     links: Links,
-    session_tags: HashMap<Tag, SessionHandle>,
-    sessions: HashMap<SessionHandle, SessionEntry>,
-    claim_tags: HashMap<Tag, ClaimId>,
-    claims: HashMap<ClaimId, ClaimEntry>,
-    call_tags: HashMap<Tag, CallId>,
-    calls: HashMap<CallId, Answer<Reply>>,
-    write_tags: HashMap<Tag, WriteId>,
-    writes: HashMap<WriteId, (Tag, Answer<()>)>,
+    session_tags: Map<Tag, SessionHandle>,
+    sessions: Map<SessionHandle, SessionEntry>,
+    claims: Map<ClaimId, ClaimEntry>,
+    call_tags: Map<Tag, CallId>,
+    calls: Map<CallId, Answer<Reply>>,
+    write_tags: Map<Tag, WriteId>,
+    writes: Map<WriteId, (Tag, Answer<()>)>,
     trouble: Trouble,
     rejections: Rejections,
     /// Nobody holds a handle any more.
@@ -102,14 +81,13 @@ impl Driver {
             alarm: Alarm::new()?,
             orders,
             links: Links::new(dialer),
-            session_tags: HashMap::new(),
-            sessions: HashMap::new(),
-            claim_tags: HashMap::new(),
-            claims: HashMap::new(),
-            call_tags: HashMap::new(),
-            calls: HashMap::new(),
-            write_tags: HashMap::new(),
-            writes: HashMap::new(),
+            session_tags: Map::default(),
+            sessions: Map::default(),
+            claims: Map::default(),
+            call_tags: Map::default(),
+            calls: Map::default(),
+            write_tags: Map::default(),
+            writes: Map::default(),
             trouble,
             rejections: Rejections::new(&config.endpoints),
             alone: false,
@@ -139,7 +117,7 @@ impl Driver {
     }
 
     async fn next(&mut self) -> io::Result<Woken> {
-        self.alarm.set(self.core.next_deadline())?;
+        self.alarm.set_before(self.core.next_deadline(), self.core.next_expiry())?;
         tokio::select! {
             // A node whose answer lies here is not late. The core looks at leases before any input.
             biased;
@@ -157,95 +135,42 @@ impl Driver {
 
     /// Takes what woke us and what else is there, then does what the core says.
     fn turn(&mut self, woken: Woken) {
+        // Counted before the clock is read, so that no wait begins earlier than it was asked for.
+        let orders = self.orders.len().min(TURN);
+        let now = clock::now();
         match woken {
-            Woken::Alarm => self.core.handle(clock::now(), Input::Tick),
+            Woken::Alarm => self.core.handle(now, Input::Tick),
             Woken::Link(Some((endpoint, end))) => {
                 self.trouble.note_end(&endpoint, &end);
                 self.trouble.reject(self.rejections.ended(&endpoint, &end));
             }
-            Woken::Order(order) => self.order(order),
+            Woken::Order(order) => self.order(now, order),
             Woken::Link(None) | Woken::Alone => (),
         }
-        for _ in 0..TURN {
+        for _ in 0..orders {
             let Ok(order) = self.orders.try_recv() else { break };
-            self.order(order);
+            self.order(now, order);
         }
         while let Some(action) = self.core.poll_action() {
             self.perform(action);
         }
     }
 
-    fn order(&mut self, order: Command) {
-        let now = clock::now();
+    fn order(&mut self, now: Time, order: Command) {
         match order {
             Command::Open { tag, spec, lease, lost, reply } => {
-                let Ok(token) = random() else {
-                    let _ = reply.send(Err(CallError::Stopped));
-                    return;
-                };
-                let handle = self.core.open_session(now, spec, SessionToken(u128::from_le_bytes(token)));
-                let opening = Some(reply);
-                let ttl = Duration::ZERO;
-                let entry = SessionEntry { tag, lease, lost, opening, closing: None, draining: None, ttl };
-                self.session_tags.insert(tag, handle);
-                self.sessions.insert(handle, entry);
+                self.open(now, spec, SessionEntry::new(tag, lease, lost, reply));
             }
             Command::Reconnect => self.links.ids().for_each(|link| self.core.reconnect(now, link)),
-            Command::Close { tag, reply } => self.close(tag, reply),
-            Command::Drain { tag, reply } => self.drain(tag, reply),
-            Command::Acquire { session, tag, spec, events, lost, conflict } => {
-                let handle = match self.usable(session) {
-                    Ok(handle) => handle,
-                    Err(gone) => return drop(events.send(ClaimEvent::Failed(gone.into()))),
-                };
-                let claim = match spec {
-                    ClaimSpec::Acquire(spec) => self.core.acquire(now, handle, spec),
-                    ClaimSpec::Once(spec) => self.core.once(now, handle, spec),
-                };
-                self.claim_tags.insert(tag, claim);
-                let entry = ClaimEntry {
-                    tag,
-                    session: handle,
-                    granted: false,
-                    events,
-                    lost,
-                    conflict,
-                    releasing: None,
-                    downgrading: None,
-                };
-                self.claims.insert(claim, entry);
-            }
-            Command::Release { tag, reply } => match self.claim_tags.get(&tag) {
-                Some(claim) => {
-                    if let Some(entry) = self.claims.get_mut(claim) {
-                        entry.releasing = Some(reply);
-                    }
-                    self.core.release(now, *claim);
-                }
-                None => {
-                    // It was lost, and its guard knows why.
-                    let _ = reply.send(Err(CallError::SessionLost(LostReason::Closed)));
-                }
-            },
-            Command::Downgrade { tag, reply } => {
-                // Whoever waits for a claim that is gone learns from its guard why.
-                if let Some(claim) = self.claim_tags.get(&tag)
-                    && let Some(entry) = self.claims.get_mut(claim).filter(|entry| !entry.is_lost())
-                {
-                    entry.downgrading = Some(reply);
-                    self.core.downgrade(now, *claim);
-                }
-            }
+            Command::Close { tag, reply } => self.close(now, tag, reply),
+            Command::Drain { tag, reply } => self.drain(now, tag, reply),
+            Command::Acquire { session, spec, reporter } => self.acquire(now, session, spec, reporter),
+            Command::Release(claim) => self.release(now, &claim),
+            Command::Downgrade { claim, reply } => self.downgrade(now, &claim, reply),
             Command::WriteAsHolder { claim, tag, what, reply } => {
-                self.write_as_holder(claim, tag, what, reply)
+                self.write_as_holder(now, &claim, tag, what, reply);
             }
-            Command::Abandon { tag } => {
-                if let Some(claim) = self.claim_tags.remove(&tag) {
-                    let entry = self.claims.remove(&claim);
-                    self.core.abandon(now, claim);
-                    self.note_drained(entry.map(|entry| entry.session));
-                }
-            }
+            Command::Abandon(claim) => self.abandon(now, &claim),
             Command::Write { session, tag, spec, reply } => {
                 let handle = match self.usable(session) {
                     Ok(handle) => handle,
@@ -262,7 +187,7 @@ impl Driver {
                 }
             }
             Command::Read { tag, request, reply } => {
-                let call = self.core.call(now, request);
+                let call = self.core.call(now, *request);
                 self.call_tags.insert(tag, call);
                 self.calls.insert(call, reply);
             }
@@ -276,15 +201,12 @@ impl Driver {
         }
     }
 
-    fn write_as_holder(&mut self, claim: Tag, tag: Tag, what: HolderWrite, reply: Answer<()>) {
+    fn write_as_holder(&mut self, now: Time, claim: &Report, tag: Tag, what: HolderWrite, reply: Answer<()>) {
         // A holder whose session shuts down may still save its progress, but no longer speaks as a leader.
         let may = |entry: &ClaimEntry| !(entry.is_lost() && matches!(what, HolderWrite::Proclaim(_)));
-        let Some(&claim) =
-            self.claim_tags.get(&claim).filter(|claim| self.claims.get(claim).is_some_and(may))
-        else {
+        let Some((claim, _)) = self.claim_of(claim).filter(|(_, entry)| may(entry)) else {
             return drop(reply.send(Err(CallError::SessionLost(LostReason::Closed))));
         };
-        let now = clock::now();
         let write = match what {
             HolderWrite::Proclaim(value) => self.core.proclaim(now, claim, value),
             HolderWrite::Note { value, release } => self.core.set_note(now, claim, value, release),
@@ -292,20 +214,6 @@ impl Driver {
         };
         self.write_tags.insert(tag, write);
         self.writes.insert(write, (tag, reply));
-    }
-
-    fn close(&mut self, tag: Tag, reply: Option<Answer<()>>) {
-        let Some(handle) = self.session_tags.get(&tag) else {
-            if let Some(reply) = reply {
-                let _ = reply.send(Ok(()));
-            }
-            return;
-        };
-        if let Some(entry) = self.sessions.get_mut(handle) {
-            entry.lease.void();
-            entry.closing = reply.or(entry.closing.take());
-        }
-        self.core.close_session(clock::now(), *handle);
     }
 
     fn perform(&mut self, action: Action) {
@@ -320,21 +228,9 @@ impl Driver {
     fn event(&mut self, event: Event) {
         match event {
             Event::SessionOpened { handle, session, ttl, gone_within, short_ttl } => {
-                let Some(entry) = self.sessions.get_mut(&handle) else { return };
-                entry.ttl = ttl;
-                if let Some(deadline) = self.core.deadline(handle) {
-                    entry.lease.extend(deadline, deadline + margin(ttl));
-                }
-                if let Some(reply) = entry.opening.take() {
-                    // Nobody waits any more? Then the close is already on its way to us.
-                    let _ = reply.send(Ok(Opened { session, ttl, gone_within, short_ttl }));
-                }
+                self.session_opened(handle, Opened { session, ttl, gone_within, short_ttl });
             }
-            Event::Renewed { handle, deadline } => {
-                if let Some(entry) = self.sessions.get(&handle).filter(|e| e.is_believed()) {
-                    entry.lease.extend(deadline, deadline + margin(entry.ttl));
-                }
-            }
+            Event::Renewed { handle, deadline } => self.session_renewed(handle, deadline),
             Event::SessionDelayed { refusal, .. } | Event::ClaimDelayed { refusal, .. } => {
                 self.trouble.note(refusal.to_string());
             }
@@ -367,60 +263,24 @@ impl Driver {
             }
             Event::ClaimQueued { claim, place, holder } => {
                 if let Some(entry) = self.claims.get(&claim) {
-                    let _ = entry.events.send(ClaimEvent::Queued { place, holder });
+                    entry.reporter.queue(place, holder);
                 }
             }
-            Event::ClaimGranted { claim, fence } => {
-                let shown = (fence, self.core.signature(claim));
-                if let Some(entry) = self.claims.get_mut(&claim) {
-                    entry.granted = true;
-                    // Nobody waits any more? Then the claim's abandoning is already on its way to us.
-                    let _ = entry.events.send(ClaimEvent::Granted(shown, self.core.note(claim).cloned()));
-                }
-            }
+            Event::ClaimGranted { claim, fence } => self.claim_granted(claim, fence),
             Event::ClaimConflict { claim, conflict } => {
-                if let Some(told) = self.claims.get(&claim).and_then(|entry| entry.conflict.as_ref()) {
-                    told.send_replace(Some(conflict));
+                if let Some(entry) = self.claims.get(&claim) {
+                    entry.reporter.warn(conflict);
                 }
             }
             Event::ResourceConflict { key, conflict } => {
                 let Conflict { resource, other, keys } = conflict;
                 tracing::warn!(%key, %resource, %other, keys, "another key protects the same resource");
             }
-            Event::ClaimDowngraded { claim, fence } => {
-                let signature = self.core.signature(claim);
-                self.claim_converted(claim, Ok((fence, signature)));
-            }
+            Event::ClaimDowngraded { claim, fence } => self.claim_converted(claim, Ok(fence)),
             Event::ClaimKept { claim, refusal } => self.claim_converted(claim, Err(refusal)),
             Event::ClaimDone { claim, result } => self.claim_done(claim, result),
             Event::ClaimLost { claim, reason } => self.claim_lost(claim, LostReason::of_core(reason)),
         }
-    }
-
-    fn session_over(&mut self, handle: SessionHandle, reason: LostReason) {
-        let Some(mut entry) = self.sessions.remove(&handle) else { return };
-        self.session_tags.remove(&entry.tag);
-        match reason {
-            LostReason::DeadlinePassed => entry.lease.miss(),
-            _ => entry.lease.void(),
-        }
-        if let Some(reply) = entry.opening.take() {
-            let error = match &reason {
-                LostReason::Refused(refusal) => CallError::Refused(refusal.clone()),
-                other => CallError::SessionLost(other.clone()),
-            };
-            let _ = reply.send(Err(error));
-        }
-        if let Some(reply) = entry.closing.take() {
-            let _ = reply.send(match &reason {
-                LostReason::Closed => Ok(()),
-                other => Err(CallError::SessionLost(other.clone())),
-            });
-        }
-        if let Some(left) = entry.draining.take() {
-            left.send_modify(|drain| drain.over = Some(reason.clone()));
-        }
-        report(&entry.lost, reason);
     }
 
     fn write_over(&mut self, write: WriteId, result: Result<(), CallError>) {
@@ -429,54 +289,6 @@ impl Driver {
             let _ = reply.send(result);
         }
     }
-
-    fn claim_converted(&mut self, claim: ClaimId, result: Result<Shown, Refusal>) {
-        if let Some(reply) = self.claims.get_mut(&claim).and_then(|entry| entry.downgrading.take()) {
-            // Nobody waits any more? Then the claim's abandoning is already on its way to us.
-            let _ = reply.send(result);
-        }
-    }
-
-    fn claim_done(&mut self, claim: ClaimId, result: ClaimResult) {
-        let Some(mut entry) = self.claims.remove(&claim) else { return };
-        self.claim_tags.remove(&entry.tag);
-        if let Some(reply) = entry.releasing.take() {
-            let _ = reply.send(match result {
-                ClaimResult::Refused(refusal) => Err(CallError::Refused(refusal)),
-                _ => Ok(()),
-            });
-            return self.note_drained(Some(entry.session));
-        }
-        let error = match result {
-            ClaimResult::Denied { holder, waiting } => AcquireError::Held { holder, waiting },
-            ClaimResult::SlotOver(run) => return drop(entry.events.send(ClaimEvent::SlotOver(run))),
-            ClaimResult::Taken => AcquireError::Taken,
-            ClaimResult::TimedOut | ClaimResult::Cancelled | ClaimResult::Released => AcquireError::TimedOut,
-            ClaimResult::Refused(refusal) => CallError::Refused(refusal).into(),
-        };
-        let _ = entry.events.send(ClaimEvent::Failed(error));
-    }
-
-    fn claim_lost(&mut self, claim: ClaimId, reason: LostReason) {
-        let Some(mut entry) = self.claims.remove(&claim) else { return };
-        self.claim_tags.remove(&entry.tag);
-        let error = CallError::SessionLost(reason.clone());
-        if let Some(reply) = entry.releasing.take() {
-            let _ = reply.send(Err(error.clone()));
-        }
-        let _ = entry.events.send(ClaimEvent::Failed(error.into()));
-        report(&entry.lost, reason);
-        self.note_drained(Some(entry.session));
-    }
-}
-
-/// Reports a loss. It is final: a later reason does not replace an earlier one.
-fn report(lost: &LostSender, reason: LostReason) {
-    lost.send_if_modified(|seen| {
-        let is_first = seen.is_none();
-        seen.get_or_insert(reason);
-        is_first
-    });
 }
 
 /// Random bytes of the kernel.

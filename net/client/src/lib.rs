@@ -40,6 +40,7 @@ mod access;
 mod audit;
 mod backup;
 pub mod blocking;
+mod claim;
 mod client;
 mod clock;
 mod command;

@@ -8,12 +8,13 @@ use palisade_types::{
     Class, Fence, HolderInfo, Mode, Note, OnDeath, Refusal, SessionId, Signature, SignedFence, SlotRun,
 };
 use palisade_wire::Wait;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::oneshot;
 
-use crate::command::{ClaimEvent, ClaimSpec, Command, ConflictReceiver, LostReceiver, Shown, Tag};
+use crate::claim::{End, Progress, Report, Reporter, Shown};
+use crate::command::{ClaimSpec, Command};
 use crate::error::{AcquireError, CallError, LostReason, NotDowngraded, name};
 use crate::renewals::Renewals;
-use crate::session::{Handle, lost, lost_now};
+use crate::session::Handle;
 use crate::values::value;
 
 /// The position of a waiting acquire, as passed to [`FencedRequest::on_queued`]. Use it to tell a user why nothing
@@ -86,53 +87,43 @@ impl Request {
     }
 
     pub(crate) async fn claim(mut self, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
-        let tag = self.handle.shared.next_tag();
-        let (events_in, mut events) = mpsc::unbounded_channel();
-        let (lost_in, lost) = watch::channel(None);
-        let (conflict_in, conflict) = self.resource.as_ref().map(|_| watch::channel(None)).unzip();
-        let session = self.handle.tag;
-        let order =
-            Command::Acquire { session, tag, spec, events: events_in, lost: lost_in, conflict: conflict_in };
-        self.handle.shared.send(order)?;
+        let report = Arc::new(Report::default());
+        let reporter = Reporter::of(report.clone());
+        self.handle.shared.send(Command::Acquire { session: self.handle.tag, spec, reporter })?;
         // Dropping the future from here on abandons the claim, also one that is granted meanwhile.
-        let claim = Claim { handle: self.handle, tag, over: false };
-        loop {
-            match events.recv().await {
-                Some(ClaimEvent::Queued { place, holder }) => {
+        let mut claim = Claim { handle: self.handle, report, is_settled: false };
+        let end = loop {
+            match claim.report.progress().await {
+                Progress::Queued { place, holder } => {
                     if let Some(tell) = &mut self.on_queued {
                         tell(Queued { place, holder: *holder });
                     }
                 }
-                Some(ClaimEvent::Granted(shown, note)) => {
+                Progress::Granted(shown, note) => {
                     let (class, mode, note) = (self.class, self.mode, Mutex::new(note));
-                    return Ok(Claimed::Granted(Guard { claim, class, mode, shown, note, lost, conflict }));
+                    let names_resource = self.resource.is_some();
+                    return Ok(Claimed::Granted(Guard { claim, class, mode, shown, note, names_resource }));
                 }
-                Some(ClaimEvent::SlotOver(run)) => {
-                    claim.forget();
-                    return Ok(Claimed::SlotOver(run));
-                }
-                Some(ClaimEvent::Failed(error)) => {
-                    let reason = claim.handle.lost_now();
-                    let rejection = claim.handle.shared.trouble.rejection();
-                    claim.forget();
-                    if let (
-                        AcquireError::Call(CallError::SessionLost(LostReason::DeadlinePassed)),
-                        Some(cause),
-                    ) = (&error, rejection)
-                    {
-                        return Err(CallError::Authentication(cause).into());
-                    }
-                    return Err(match (error, reason) {
-                        // The driver keeps no memory of sessions that are over; their handles do.
-                        (AcquireError::Call(CallError::SessionLost(_)), Some(reason)) => {
-                            CallError::SessionLost(reason).into()
-                        }
-                        (error, _) => error,
-                    });
-                }
-                None => return Err(CallError::Stopped.into()),
+                Progress::Over(end) => break end,
             }
+        };
+        claim.is_settled = true;
+        match end {
+            End::SlotOver(run) => Ok(Claimed::SlotOver(run)),
+            End::Failed(error) => Err(explain(*error, &claim.handle)),
+            End::Released => Err(AcquireError::TimedOut),
+            End::Stopped => Err(CallError::Stopped.into()),
         }
+    }
+}
+
+/// The better reason why an acquire has lost its session, if its handle knows one.
+fn explain(error: AcquireError, handle: &Handle) -> AcquireError {
+    let AcquireError::Call(CallError::SessionLost(reason)) = error else { return error };
+    match handle.shared.trouble.rejection() {
+        Some(cause) if reason == LostReason::DeadlinePassed => CallError::Authentication(cause).into(),
+        // The driver keeps no memory of sessions that are over; their handles do.
+        _ => CallError::SessionLost(handle.lost_now().unwrap_or(reason)).into(),
     }
 }
 
@@ -142,24 +133,19 @@ pub(crate) enum Claimed {
     SlotOver(Box<SlotRun>),
 }
 
-/// A claim of ours that is not over: abandoned when dropped.
+/// A claim of ours: abandoned when dropped.
 struct Claim {
     handle: Arc<Handle>,
-    tag: Tag,
-    over: bool,
-}
-
-impl Claim {
-    fn forget(mut self) {
-        self.over = true;
-    }
+    report: Arc<Report>,
+    /// It is over, or the driver has been told to release it.
+    is_settled: bool,
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        if !self.over {
+        if !self.is_settled {
             // Without a driver nothing is renewed, and the claim ends with its session.
-            let _ = self.handle.shared.send(Command::Abandon { tag: self.tag });
+            let _ = self.handle.shared.send(Command::Abandon(self.report.clone()));
         }
     }
 }
@@ -340,9 +326,7 @@ pub struct Guard {
     shown: Shown,
     /// What came with the grant, or was written since.
     pub(crate) note: Mutex<Option<Note>>,
-    lost: LostReceiver,
-    /// Of a lock that names a resource.
-    conflict: Option<ConflictReceiver>,
+    names_resource: bool,
 }
 
 impl Guard {
@@ -399,12 +383,12 @@ impl Guard {
     /// How long the lock may still be relied upon without another renewal; zero once it is lost. Use it as the
     /// timeout of a call made under the lock.
     pub fn remaining(&self) -> Duration {
-        if lost_now(&self.lost).is_some() { Duration::ZERO } else { self.claim.handle.lease.remaining() }
+        if self.lost_by_now().is_some() { Duration::ZERO } else { self.claim.handle.lease.remaining() }
     }
 
     /// Why it is lost, if it is.
     pub(crate) fn lost_by_now(&self) -> Option<LostReason> {
-        lost_now(&self.lost)
+        self.claim.report.lost_now()
     }
 
     /// The time left to clean up after [`Guard::lost`], before the session's lease can expire.
@@ -431,7 +415,7 @@ impl Guard {
     /// # }
     /// ```
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
-        lost(self.lost.clone())
+        self.report().lost()
     }
 
     /// Reports another key that protects the same resource. Check it to catch a naming mistake: the two locks
@@ -440,20 +424,14 @@ impl Guard {
     /// It is also `None` if the lock names no resource, and until the resource registry answers. That happens
     /// at about the time of the grant, or later if the registry is unreachable.
     pub fn conflict(&self) -> Option<Conflict> {
-        self.conflict.as_ref().and_then(|conflict| conflict.borrow().clone())
+        self.claim.report.conflict_now()
     }
 
     /// Waits for a [`Guard::conflict`], for example in a task that logs it. Returns `None` if the lock ends
     /// without one. The future keeps neither the lock nor the session alive.
     pub fn conflicted(&self) -> impl Future<Output = Option<Conflict>> + Send + use<> {
-        let conflict = self.conflict.clone();
-        async move {
-            let mut conflict = conflict?;
-            match conflict.wait_for(Option::is_some).await {
-                Ok(conflict) => conflict.clone(),
-                Err(_) => None,
-            }
-        }
+        let report = self.names_resource.then(|| self.report());
+        async move { report?.conflicted().await }
     }
 
     /// The renewals of its session, as [`crate::Session::renewals`]. Use them to keep a watchdog's deadline
@@ -462,8 +440,8 @@ impl Guard {
         Renewals::of(self.claim.handle.lease.clone())
     }
 
-    pub(crate) fn tag(&self) -> Tag {
-        self.claim.tag
+    pub(crate) fn report(&self) -> Arc<Report> {
+        self.claim.report.clone()
     }
 
     pub(crate) fn handle(&self) -> &Arc<Handle> {
@@ -472,7 +450,7 @@ impl Guard {
 
     /// Why it is lost, if that is known here better than where it was asked.
     pub(crate) fn why(&self, reason: LostReason) -> LostReason {
-        lost_now(&self.lost).unwrap_or(reason)
+        self.lost_by_now().unwrap_or(reason)
     }
 
     /// Atomically turns an exclusive lock into a shared one and admits waiting readers. Use it when you have
@@ -488,7 +466,7 @@ impl Guard {
     /// [`NotDowngraded`]. It returns the guard if the lock is still held, as when it was shared already.
     pub async fn downgrade(mut self) -> Result<Guard, NotDowngraded> {
         let (reply, answer) = oneshot::channel();
-        let order = Command::Downgrade { tag: self.claim.tag, reply };
+        let order = Command::Downgrade { claim: self.report(), reply };
         if let Err(error) = self.claim.handle.shared.send(order) {
             return Err(NotDowngraded { guard: None, error });
         }
@@ -501,7 +479,7 @@ impl Guard {
                 Err(NotDowngraded { guard: Some(Box::new(self)), error: CallError::Refused(refusal) })
             }
             Err(_) => {
-                let reason = lost(self.lost.clone()).await;
+                let reason = self.lost().await;
                 Err(NotDowngraded { guard: None, error: CallError::SessionLost(reason) })
             }
         }
@@ -515,15 +493,13 @@ impl Guard {
     /// meanwhile. [`CallError::Unavailable`] when no usable cluster confirmed it in time; it is still
     /// tried, and at the latest the session's end frees the key.
     pub async fn release(self) -> Result<(), CallError> {
-        let Guard { claim, lost, .. } = self;
-        let (reply, answer) = oneshot::channel();
-        // Kept to the end: the last handle of a session closes it.
-        let handle = claim.handle.clone();
-        handle.shared.send(Command::Release { tag: claim.tag, reply })?;
-        claim.forget();
-        match handle.shared.answer(answer).await {
+        // It keeps its handle to the end: the last handle of a session closes it.
+        let Guard { mut claim, .. } = self;
+        claim.handle.shared.send(Command::Release(claim.report.clone()))?;
+        claim.is_settled = true;
+        match claim.handle.shared.limit(Duration::MAX, claim.report.released()).await {
             Err(CallError::SessionLost(reason)) => {
-                Err(CallError::SessionLost(lost_now(&lost).unwrap_or(reason)))
+                Err(CallError::SessionLost(claim.report.lost_now().unwrap_or(reason)))
             }
             end => end,
         }

@@ -66,7 +66,7 @@ impl Guard {
         let shared = &self.handle().shared;
         let (reply, answer) = oneshot::channel();
         let (tag, is_result) = (shared.next_tag(), matches!(what, HolderWrite::FinishRun { .. }));
-        shared.send(Command::WriteAsHolder { claim: self.tag(), tag, what, reply })?;
+        shared.send(Command::WriteAsHolder { claim: self.report(), tag, what, reply })?;
         let _asked = Asked { shared, tag };
         // A result that is given up makes the slot run again, so it is tried for as long as the session lives.
         let answer = match is_result {

@@ -96,7 +96,8 @@ impl Handle {
 
     /// Why it is lost, if the driver has noticed yet.
     pub(crate) fn lost_now(&self) -> Option<LostReason> {
-        lost_now(&self.lost)
+        let seen = self.lost.borrow().clone();
+        seen.or_else(|| self.lost.has_changed().is_err().then_some(LostReason::Stopped))
     }
 }
 
@@ -104,20 +105,6 @@ impl Drop for Handle {
     fn drop(&mut self) {
         // Without a driver nothing is renewed, and the session expires.
         let _ = self.shared.send(Command::Close { tag: self.tag, reply: None });
-    }
-}
-
-/// What the driver has reported so far.
-pub(crate) fn lost_now(lost: &LostReceiver) -> Option<LostReason> {
-    let seen = lost.borrow().clone();
-    seen.or_else(|| lost.has_changed().is_err().then_some(LostReason::Stopped))
-}
-
-/// Waits for the driver's report.
-pub(crate) async fn lost(mut lost: LostReceiver) -> LostReason {
-    match lost.wait_for(Option::is_some).await {
-        Ok(reason) => reason.clone().unwrap_or(LostReason::Stopped),
-        Err(_) => LostReason::Stopped,
     }
 }
 
@@ -182,7 +169,11 @@ impl Session {
     /// If renewals fail, it completes a tenth of the TTL (at most 1 s) before the cluster can expire the
     /// lease. It may be awaited any number of times.
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
-        lost(self.handle.lost.clone())
+        let mut lost = self.handle.lost.clone();
+        async move {
+            let reason = lost.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+            reason.unwrap_or(LostReason::Stopped)
+        }
     }
 
     /// Follows the acknowledged renewals. Use it to feed a watchdog process that must enforce the lease even

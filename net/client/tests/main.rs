@@ -1,6 +1,7 @@
 //! The client against a scripted server.
 
 mod blocking;
+mod costs;
 mod kit;
 mod resources;
 mod runtimes;

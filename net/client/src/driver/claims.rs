@@ -1,0 +1,108 @@
+//! Claims: from their handles to the core, and what it says of them back.
+
+use palisade_client_core::{ClaimId, ClaimResult, SessionHandle};
+use palisade_types::{Fence, Refusal, Time};
+use tokio::sync::oneshot;
+
+use super::Driver;
+use crate::claim::{End, Report, Reporter, Shown};
+use crate::command::{ClaimSpec, Tag};
+use crate::error::{AcquireError, CallError, LostReason};
+
+type Downgraded = oneshot::Sender<Result<Shown, Refusal>>;
+
+pub(super) struct ClaimEntry {
+    pub(super) session: SessionHandle,
+    pub(super) reporter: Reporter,
+    pub(super) is_granted: bool,
+    downgrading: Option<Downgraded>,
+}
+
+impl ClaimEntry {
+    /// Whether its guard has been told that it is lost.
+    pub(super) fn is_lost(&self) -> bool {
+        self.reporter.lost_now().is_some()
+    }
+}
+
+impl Driver {
+    pub(super) fn acquire(&mut self, now: Time, session: Tag, spec: ClaimSpec, reporter: Reporter) {
+        let session = match self.usable(session) {
+            Ok(handle) => handle,
+            Err(gone) => return reporter.end(End::failed(gone)),
+        };
+        let claim = *reporter.id.get_or_init(|| match spec {
+            ClaimSpec::Acquire(spec) => self.core.acquire(now, session, spec),
+            ClaimSpec::Once(spec) => self.core.once(now, session, spec),
+        });
+        self.claims.insert(claim, ClaimEntry { session, reporter, is_granted: false, downgrading: None });
+    }
+
+    /// The claim that a handle means, unless it is over. Then its report says why.
+    pub(super) fn claim_of(&mut self, report: &Report) -> Option<(ClaimId, &mut ClaimEntry)> {
+        let claim = *report.id.get()?;
+        Some((claim, self.claims.get_mut(&claim)?))
+    }
+
+    pub(super) fn release(&mut self, now: Time, report: &Report) {
+        if let Some((claim, _)) = self.claim_of(report) {
+            self.core.release(now, claim);
+        }
+    }
+
+    pub(super) fn abandon(&mut self, now: Time, report: &Report) {
+        if let Some((claim, _)) = self.claim_of(report) {
+            self.core.abandon(now, claim);
+            self.end_claim(claim, End::Stopped);
+        }
+    }
+
+    pub(super) fn downgrade(&mut self, now: Time, report: &Report, reply: Downgraded) {
+        if let Some((claim, entry)) = self.claim_of(report).filter(|(_, entry)| !entry.is_lost()) {
+            entry.downgrading = Some(reply);
+            self.core.downgrade(now, claim);
+        }
+    }
+
+    pub(super) fn claim_granted(&mut self, claim: ClaimId, fence: Fence) {
+        if let Some(entry) = self.claims.get_mut(&claim) {
+            entry.is_granted = true;
+            // Nobody waits any more? Then the claim's abandoning is already on its way to us.
+            entry.reporter.grant((fence, self.core.signature(claim)), self.core.note(claim).cloned());
+        }
+    }
+
+    pub(super) fn claim_converted(&mut self, claim: ClaimId, result: Result<Fence, Refusal>) {
+        if let Some(reply) = self.claims.get_mut(&claim).and_then(|entry| entry.downgrading.take()) {
+            let _ = reply.send(result.map(|fence| (fence, self.core.signature(claim))));
+        }
+    }
+
+    pub(super) fn claim_done(&mut self, claim: ClaimId, result: ClaimResult) {
+        let end = match result {
+            ClaimResult::Released => End::Released,
+            ClaimResult::SlotOver(run) => End::SlotOver(run),
+            ClaimResult::Denied { holder, waiting } => End::failed(AcquireError::Held { holder, waiting }),
+            ClaimResult::Taken => End::failed(AcquireError::Taken),
+            ClaimResult::TimedOut | ClaimResult::Cancelled => End::failed(AcquireError::TimedOut),
+            ClaimResult::Refused(refusal) => End::failed(CallError::Refused(refusal)),
+        };
+        self.end_claim(claim, end);
+    }
+
+    pub(super) fn claim_lost(&mut self, claim: ClaimId, reason: LostReason) {
+        if let Some(entry) = self.claims.get(&claim) {
+            entry.reporter.lose(reason.clone());
+            self.end_claim(claim, End::failed(CallError::SessionLost(reason)));
+        }
+    }
+
+    pub(super) fn end_claim(&mut self, claim: ClaimId, end: End) {
+        if let Some(entry) = self.claims.remove(&claim) {
+            entry.reporter.end(end);
+            if entry.is_granted {
+                self.note_guard_gone(entry.session);
+            }
+        }
+    }
+}

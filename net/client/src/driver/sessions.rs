@@ -1,0 +1,129 @@
+//! Sessions: from their handles to the core, and what it says of them and their leases back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use palisade_client_core::{SessionHandle, SessionSpec, margin};
+use palisade_types::{SessionToken, Time};
+
+use super::{Driver, random};
+use crate::command::{Answer, DrainSender, Lease, LostSender, Opened, Tag};
+use crate::error::{CallError, LostReason};
+
+pub(super) struct SessionEntry {
+    tag: Tag,
+    pub(super) lease: Arc<Lease>,
+    lost: LostSender,
+    opening: Option<Answer<Opened>>,
+    closing: Option<Answer<()>>,
+    /// It is being shut down: how far that is.
+    pub(super) draining: Option<DrainSender>,
+    ttl: Duration,
+}
+
+impl SessionEntry {
+    pub(super) fn new(tag: Tag, lease: Arc<Lease>, lost: LostSender, reply: Answer<Opened>) -> SessionEntry {
+        SessionEntry {
+            tag,
+            lease,
+            lost,
+            opening: Some(reply),
+            closing: None,
+            draining: None,
+            ttl: Duration::ZERO,
+        }
+    }
+
+    /// Whether a renewal makes it last longer for those who rely on it.
+    fn is_believed(&self) -> bool {
+        self.closing.is_none() && self.draining.is_none()
+    }
+
+    /// A loss is final: a later reason does not replace an earlier one.
+    pub(super) fn lose(&self, reason: LostReason) {
+        self.lost.send_if_modified(|seen| {
+            let is_first = seen.is_none();
+            seen.get_or_insert(reason);
+            is_first
+        });
+    }
+}
+
+impl Driver {
+    pub(super) fn open(&mut self, now: Time, spec: SessionSpec, entry: SessionEntry) {
+        // An answer that is dropped says that the client has stopped.
+        let Ok(token) = random() else { return };
+        let handle = self.core.open_session(now, spec, SessionToken(u128::from_le_bytes(token)));
+        self.session_tags.insert(entry.tag, handle);
+        self.sessions.insert(handle, entry);
+    }
+
+    /// The session, if new things may be asked for in it.
+    pub(super) fn usable(&self, tag: Tag) -> Result<SessionHandle, CallError> {
+        let known =
+            self.session_tags.get(&tag).and_then(|handle| Some((*handle, self.sessions.get(handle)?)));
+        match known {
+            Some((handle, entry)) if entry.draining.is_none() => Ok(handle),
+            Some(_) => Err(CallError::SessionLost(LostReason::ShuttingDown)),
+            None => Err(CallError::SessionLost(LostReason::Closed)),
+        }
+    }
+
+    pub(super) fn close(&mut self, now: Time, tag: Tag, reply: Option<Answer<()>>) {
+        let Some(handle) = self.session_tags.get(&tag) else {
+            if let Some(reply) = reply {
+                let _ = reply.send(Ok(()));
+            }
+            return;
+        };
+        if let Some(entry) = self.sessions.get_mut(handle) {
+            entry.lease.void();
+            entry.closing = reply.or(entry.closing.take());
+        }
+        self.core.close_session(now, *handle);
+    }
+
+    pub(super) fn session_opened(&mut self, handle: SessionHandle, opened: Opened) {
+        let Some(entry) = self.sessions.get_mut(&handle) else { return };
+        entry.ttl = opened.ttl;
+        if let Some(deadline) = self.core.deadline(handle) {
+            entry.lease.extend(deadline, deadline + margin(entry.ttl));
+        }
+        if let Some(reply) = entry.opening.take() {
+            // Nobody waits any more? Then the close is already on its way to us.
+            let _ = reply.send(Ok(opened));
+        }
+    }
+
+    pub(super) fn session_renewed(&self, handle: SessionHandle, deadline: Time) {
+        if let Some(entry) = self.sessions.get(&handle).filter(|entry| entry.is_believed()) {
+            entry.lease.extend(deadline, deadline + margin(entry.ttl));
+        }
+    }
+
+    pub(super) fn session_over(&mut self, handle: SessionHandle, reason: LostReason) {
+        let Some(mut entry) = self.sessions.remove(&handle) else { return };
+        self.session_tags.remove(&entry.tag);
+        match reason {
+            LostReason::DeadlinePassed => entry.lease.miss(),
+            _ => entry.lease.void(),
+        }
+        if let Some(reply) = entry.opening.take() {
+            let error = match &reason {
+                LostReason::Refused(refusal) => CallError::Refused(refusal.clone()),
+                other => CallError::SessionLost(other.clone()),
+            };
+            let _ = reply.send(Err(error));
+        }
+        if let Some(reply) = entry.closing.take() {
+            let _ = reply.send(match &reason {
+                LostReason::Closed => Ok(()),
+                other => Err(CallError::SessionLost(other.clone())),
+            });
+        }
+        if let Some(left) = entry.draining.take() {
+            left.send_modify(|drain| drain.over = Some(reason.clone()));
+        }
+        entry.lose(reason);
+    }
+}

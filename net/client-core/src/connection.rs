@@ -291,7 +291,7 @@ impl<T> Connection<T> {
     /// The frames that are to be sent on a link.
     pub(crate) fn take_output(&mut self) -> Option<(LinkId, Vec<u8>)> {
         let link = self.link.iter_mut().chain(self.sides.links()).find(|link| !link.output.is_empty())?;
-        Some((link.id, ::core::mem::take(&mut link.output)))
+        Some((link.id, link.take_output()))
     }
 
     /// The node of the main link says who leads, in a term or without one. Returns how it stood before, unless this is

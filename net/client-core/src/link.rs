@@ -28,6 +28,8 @@ const SILENCES_MAX_PATIENT: u32 = 30;
 const FRESH: Duration = Duration::from_secs(1);
 /// A full node that asks for a longer pause is dialed again after this.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+/// A link with so many unanswered requests will soon send more.
+const BUSY: usize = 8;
 
 /// What a node sends, other than a refusal to talk. Grants may come with a signature.
 pub(crate) enum Arrival<T> {
@@ -225,6 +227,16 @@ impl<T> Link<T> {
         }
         request.encode(id, &mut self.output);
         self.pending.push_back(Pending { id, what, sent: now });
+    }
+
+    /// Takes the frames that are to be sent. A busy link keeps its buffer, which it would else grow again in each turn.
+    pub(crate) fn take_output(&mut self) -> Vec<u8> {
+        if self.pending.len() < BUSY {
+            return ::core::mem::take(&mut self.output);
+        }
+        let frames = self.output.clone();
+        self.output.clear();
+        frames
     }
 
     /// Takes the request that an answer is for. Mostly that is the oldest.

@@ -124,6 +124,27 @@ fn all_sessions_of_a_connection_are_renewed_in_one_frame() {
 }
 
 #[test]
+fn the_next_expiry_is_the_first_deadline_of_the_sessions_that_are_open() {
+    let mut w = World::new();
+    assert_eq!(w.core.next_expiry(), Time::FAR);
+    let ((long, _), short) = (w.open(10 * TTL), w.begin_open(TTL));
+    assert_eq!(Some(w.core.next_expiry()), w.core.deadline(long));
+    let (id, _) = w.request();
+    w.opened(id, session_id(6), TTL as u32);
+    let first = w.core.next_expiry();
+    assert_eq!(Some(first), w.core.deadline(short));
+    assert!(w.core.next_deadline() < first, "the renewal comes before");
+    w.advance(TTL / 3 + 1);
+    let (id, _) = w.request();
+    w.reply(id, renewed());
+    assert!(w.core.next_expiry() > first && Some(w.core.next_expiry()) == w.core.deadline(short));
+    w.core.close_session(w.now, short);
+    assert_eq!(Some(w.core.next_expiry()), w.core.deadline(long));
+    w.core.forget_session(w.now, long);
+    assert_eq!(w.core.next_expiry(), Time::FAR);
+}
+
+#[test]
 fn a_session_nobody_renews_is_lost_with_its_claims_a_margin_before_its_lease_ends() {
     let mut w = World::new();
     let (handle, session) = w.open(TTL);

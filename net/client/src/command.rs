@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use palisade_client_core::{AcquireSpec, CallRequest, OnceSpec, SessionSpec, WriteSpec};
+use palisade_client_core::{AcquireSpec, CallRequest, OnceSpec, SessionHandle, SessionSpec, WriteSpec};
 use palisade_types::{Refusal, Reply, SessionId, Time, Value};
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -48,7 +48,7 @@ pub(crate) enum Command {
     /// session that is over the reply is dropped.
     Drain { tag: Tag, reply: oneshot::Sender<watch::Receiver<Drain>> },
     /// Asks for a key.
-    Acquire { session: Tag, spec: ClaimSpec, reporter: Reporter },
+    Acquire { session: SessionHandle, spec: ClaimSpec, reporter: Reporter },
     /// Releases a granted claim, which ends when that is done.
     Release(Arc<Report>),
     /// Downgrades a granted claim and says under which fence it holds from then on.
@@ -58,7 +58,7 @@ pub(crate) enum Command {
     /// Nobody wants the claim any more: cancels it, or releases it if it was granted.
     Abandon(Arc<Report>),
     /// Puts or deletes an ephemeral key.
-    Write { session: Tag, tag: Tag, spec: WriteSpec, reply: Answer<()> },
+    Write { session: SessionHandle, tag: Tag, spec: WriteSpec, reply: Answer<()> },
     /// Nobody waits for the put or delete any more.
     DropWrite { tag: Tag },
     /// Reads.
@@ -85,6 +85,7 @@ pub(crate) enum HolderWrite {
 /// An open session, as the cluster granted it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Opened {
+    pub(crate) handle: SessionHandle,
     pub(crate) session: SessionId,
     pub(crate) ttl: Duration,
     pub(crate) gone_within: Duration,

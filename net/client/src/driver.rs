@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use crate::claim::Report;
 use crate::client::Trouble;
 use crate::clock::{self, Alarm};
-use crate::command::{Answer, Command, HolderWrite, Opened, Tag};
+use crate::command::{Answer, Command, DrainSender, HolderWrite, Opened, Tag};
 use crate::config::ClientConfig;
 use crate::error::{CallError, ConnectError, LostReason};
 use crate::link::Dialer;
@@ -44,6 +44,8 @@ pub(crate) struct Driver {
     links: Links,
     session_tags: Map<Tag, SessionHandle>,
     sessions: Map<SessionHandle, SessionEntry>,
+    /// The sessions that are being shut down, and how far that is.
+    drains: Map<SessionHandle, DrainSender>,
     claims: Map<ClaimId, ClaimEntry>,
     call_tags: Map<Tag, CallId>,
     calls: Map<CallId, Answer<Reply>>,
@@ -83,6 +85,7 @@ impl Driver {
             links: Links::new(dialer),
             session_tags: Map::default(),
             sessions: Map::default(),
+            drains: Map::default(),
             claims: Map::default(),
             call_tags: Map::default(),
             calls: Map::default(),
@@ -172,11 +175,10 @@ impl Driver {
             }
             Command::Abandon(claim) => self.abandon(now, &claim),
             Command::Write { session, tag, spec, reply } => {
-                let handle = match self.usable(session) {
-                    Ok(handle) => handle,
-                    Err(gone) => return drop(reply.send(Err(gone))),
-                };
-                let write = self.core.write(now, handle, spec);
+                if let Err(refused) = self.admit(session) {
+                    return drop(reply.send(Err(refused)));
+                }
+                let write = self.core.write(now, session, spec);
                 self.write_tags.insert(tag, write);
                 self.writes.insert(write, (tag, reply));
             }
@@ -228,7 +230,7 @@ impl Driver {
     fn event(&mut self, event: Event) {
         match event {
             Event::SessionOpened { handle, session, ttl, gone_within, short_ttl } => {
-                self.session_opened(handle, Opened { session, ttl, gone_within, short_ttl });
+                self.session_opened(Opened { handle, session, ttl, gone_within, short_ttl });
             }
             Event::Renewed { handle, deadline } => self.session_renewed(handle, deadline),
             Event::SessionDelayed { refusal, .. } | Event::ClaimDelayed { refusal, .. } => {

@@ -86,22 +86,25 @@ impl Request {
         }
     }
 
-    pub(crate) async fn claim(mut self, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
+    pub(crate) async fn claim(self, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
+        let Request { handle, key, class, resource, mode, value, mut on_queued, .. } = self;
+        let names_resource = resource.is_some();
+        // The spec has copies, and the wait may be long.
+        drop((key, resource, value));
         let report = Arc::new(Report::default());
         let reporter = Reporter::of(report.clone());
-        self.handle.shared.send(Command::Acquire { session: self.handle.tag, spec, reporter })?;
+        handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, reporter })?;
         // Dropping the future from here on abandons the claim, also one that is granted meanwhile.
-        let mut claim = Claim { handle: self.handle, report, is_settled: false };
+        let mut claim = Claim { handle, report, is_settled: false };
         let end = loop {
             match claim.report.progress().await {
                 Progress::Queued { place, holder } => {
-                    if let Some(tell) = &mut self.on_queued {
+                    if let Some(tell) = &mut on_queued {
                         tell(Queued { place, holder: *holder });
                     }
                 }
                 Progress::Granted(shown, note) => {
-                    let (class, mode, note) = (self.class, self.mode, Mutex::new(note));
-                    let names_resource = self.resource.is_some();
+                    let note = Mutex::new(note);
                     return Ok(Claimed::Granted(Guard { claim, class, mode, shown, note, names_resource }));
                 }
                 Progress::Over(end) => break end,

@@ -54,7 +54,7 @@ impl Session {
         let shared = &self.handle.shared;
         let (reply, answer) = oneshot::channel();
         let tag = shared.next_tag();
-        shared.send(Command::Write { session: self.handle.tag, tag, spec, reply })?;
+        shared.send(Command::Write { session: self.handle.opened().handle, tag, spec, reply })?;
         let _asked = Asked { shared, tag };
         match (shared.answer(answer).await, self.handle.lost_now()) {
             // The driver keeps no memory of sessions that are over; their handles do.

@@ -85,6 +85,23 @@ fn a_guard_is_released_by_whoever_has_it_on_whatever_thread_and_runtime() {
 }
 
 #[test]
+fn guards_and_their_futures_may_cross_threads() {
+    fn shares<T: Send + Sync + Unpin>(_: &T) {}
+    fn moves<T: Send + Sync>(future: T) -> T {
+        future
+    }
+    runtime().block_on(async {
+        let server = Server::start().await;
+        let session = server.client().session().open().await.unwrap();
+        let guard = tokio::spawn(session.fenced("k", "db").acquire()).await.unwrap().unwrap();
+        shares(&guard);
+        let (lost, conflicted) = (moves(guard.lost()), moves(guard.conflicted()));
+        moves(guard.release()).await.unwrap();
+        assert_eq!((lost.await, conflicted.await), (LostReason::Stopped, None), "they outlive the guard");
+    });
+}
+
+#[test]
 fn a_loss_is_heard_of_on_any_runtime() {
     let (endpoint, _seen) = server();
     let (session, stop, thread) = elsewhere(endpoint);

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::claim::{End, Report, Reporter, Shown};
-use crate::command::{ClaimSpec, Tag};
+use crate::command::ClaimSpec;
 use crate::error::{AcquireError, CallError, LostReason};
 
 type Downgraded = oneshot::Sender<Result<Shown, Refusal>>;
@@ -26,11 +26,10 @@ impl ClaimEntry {
 }
 
 impl Driver {
-    pub(super) fn acquire(&mut self, now: Time, session: Tag, spec: ClaimSpec, reporter: Reporter) {
-        let session = match self.usable(session) {
-            Ok(handle) => handle,
-            Err(gone) => return reporter.end(End::failed(gone)),
-        };
+    pub(super) fn acquire(&mut self, now: Time, session: SessionHandle, spec: ClaimSpec, reporter: Reporter) {
+        if let Err(refused) = self.admit(session) {
+            return reporter.end(End::failed(refused));
+        }
         let claim = *reporter.id.get_or_init(|| match spec {
             ClaimSpec::Acquire(spec) => self.core.acquire(now, session, spec),
             ClaimSpec::Once(spec) => self.core.once(now, session, spec),

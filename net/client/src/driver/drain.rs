@@ -11,10 +11,18 @@ use crate::command::{Drain, Tag};
 use crate::error::{CallError, LostReason};
 
 impl Driver {
+    /// Nothing new is asked for in a session that is being shut down. Of one that is over the core says so.
+    pub(super) fn admit(&self, session: SessionHandle) -> Result<(), CallError> {
+        match self.drains.contains_key(&session) {
+            true => Err(CallError::SessionLost(LostReason::ShuttingDown)),
+            false => Ok(()),
+        }
+    }
+
     pub(super) fn drain(&mut self, now: Time, tag: Tag, reply: oneshot::Sender<watch::Receiver<Drain>>) {
         let Some(handle) = self.session_tags.get(&tag).copied() else { return };
-        let Some(entry) = self.sessions.get_mut(&handle) else { return };
-        if let Some(draining) = &entry.draining {
+        let Some(entry) = self.sessions.get(&handle) else { return };
+        if let Some(draining) = self.drains.get(&handle) {
             let _ = reply.send(draining.subscribe());
             return;
         }
@@ -32,7 +40,7 @@ impl Driver {
             }
         }
         let (draining, how_far) = watch::channel(Drain { left, over: None });
-        entry.draining = Some(draining);
+        self.drains.insert(handle, draining);
         for claim in waiting {
             self.core.abandon(now, claim);
             self.end_claim(claim, End::failed(CallError::SessionLost(LostReason::ShuttingDown)));
@@ -42,7 +50,7 @@ impl Driver {
 
     /// A claim that was granted is over. A session that is being shut down waits for one less.
     pub(super) fn note_guard_gone(&self, session: SessionHandle) {
-        if let Some(draining) = self.sessions.get(&session).and_then(|entry| entry.draining.as_ref()) {
+        if let Some(draining) = self.drains.get(&session) {
             draining.send_modify(|drain| drain.left -= 1);
         }
     }

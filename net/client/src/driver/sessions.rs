@@ -7,7 +7,7 @@ use palisade_client_core::{SessionHandle, SessionSpec, margin};
 use palisade_types::{SessionToken, Time};
 
 use super::{Driver, random};
-use crate::command::{Answer, DrainSender, Lease, LostSender, Opened, Tag};
+use crate::command::{Answer, Lease, LostSender, Opened, Tag};
 use crate::error::{CallError, LostReason};
 
 pub(super) struct SessionEntry {
@@ -16,27 +16,12 @@ pub(super) struct SessionEntry {
     lost: LostSender,
     opening: Option<Answer<Opened>>,
     closing: Option<Answer<()>>,
-    /// It is being shut down: how far that is.
-    pub(super) draining: Option<DrainSender>,
     ttl: Duration,
 }
 
 impl SessionEntry {
     pub(super) fn new(tag: Tag, lease: Arc<Lease>, lost: LostSender, reply: Answer<Opened>) -> SessionEntry {
-        SessionEntry {
-            tag,
-            lease,
-            lost,
-            opening: Some(reply),
-            closing: None,
-            draining: None,
-            ttl: Duration::ZERO,
-        }
-    }
-
-    /// Whether a renewal makes it last longer for those who rely on it.
-    fn is_believed(&self) -> bool {
-        self.closing.is_none() && self.draining.is_none()
+        SessionEntry { tag, lease, lost, opening: Some(reply), closing: None, ttl: Duration::ZERO }
     }
 
     /// A loss is final: a later reason does not replace an earlier one.
@@ -58,17 +43,6 @@ impl Driver {
         self.sessions.insert(handle, entry);
     }
 
-    /// The session, if new things may be asked for in it.
-    pub(super) fn usable(&self, tag: Tag) -> Result<SessionHandle, CallError> {
-        let known =
-            self.session_tags.get(&tag).and_then(|handle| Some((*handle, self.sessions.get(handle)?)));
-        match known {
-            Some((handle, entry)) if entry.draining.is_none() => Ok(handle),
-            Some(_) => Err(CallError::SessionLost(LostReason::ShuttingDown)),
-            None => Err(CallError::SessionLost(LostReason::Closed)),
-        }
-    }
-
     pub(super) fn close(&mut self, now: Time, tag: Tag, reply: Option<Answer<()>>) {
         let Some(handle) = self.session_tags.get(&tag) else {
             if let Some(reply) = reply {
@@ -83,7 +57,8 @@ impl Driver {
         self.core.close_session(now, *handle);
     }
 
-    pub(super) fn session_opened(&mut self, handle: SessionHandle, opened: Opened) {
+    pub(super) fn session_opened(&mut self, opened: Opened) {
+        let handle = opened.handle;
         let Some(entry) = self.sessions.get_mut(&handle) else { return };
         entry.ttl = opened.ttl;
         if let Some(deadline) = self.core.deadline(handle) {
@@ -96,7 +71,9 @@ impl Driver {
     }
 
     pub(super) fn session_renewed(&self, handle: SessionHandle, deadline: Time) {
-        if let Some(entry) = self.sessions.get(&handle).filter(|entry| entry.is_believed()) {
+        let is_believed =
+            |entry: &&SessionEntry| entry.closing.is_none() && !self.drains.contains_key(&handle);
+        if let Some(entry) = self.sessions.get(&handle).filter(is_believed) {
             entry.lease.extend(deadline, deadline + margin(entry.ttl));
         }
     }
@@ -121,7 +98,7 @@ impl Driver {
                 other => Err(CallError::SessionLost(other.clone())),
             });
         }
-        if let Some(left) = entry.draining.take() {
+        if let Some(left) = self.drains.remove(&handle) {
             left.send_modify(|drain| drain.over = Some(reason.clone()));
         }
         entry.lose(reason);

@@ -165,16 +165,16 @@ mod tests {
     fn blocks(waiting: u32, others_per_s: u64) -> u32 {
         let mut pace = Pace::new(Bounds { full: 512, gap: Duration::from_micros(2_500), ..BOUNDS }, at(0));
         let (mut open, mut last, mut others, mut blocks) = (0, (0, waiting), 0, 0);
-        for now in (0..1_500_000).step_by(10) {
-            others += if now < 100_000 { others_per_s / 4 } else { others_per_s } * 10;
+        for us in (0..1_500_000).step_by(10) {
+            others += if us < 100_000 { others_per_s / 4 } else { others_per_s } * 10;
             open += (others / 1_000_000) as u32;
             others %= 1_000_000;
-            if now >= last.0 + 300 {
+            if us >= last.0 + 300 {
                 open += core::mem::take(&mut last.1);
-                pace.durable(at(now));
-                if open > 0 && pace.may_seal(at(now), open, 0) {
-                    pace.sealed(at(now), core::mem::take(&mut open), 0);
-                    (last, blocks) = ((now, waiting), blocks + u32::from(now >= 500_000));
+                pace.durable(at(us));
+                if open > 0 && pace.may_seal(at(us), open, 0) {
+                    pace.sealed(at(us), core::mem::take(&mut open), 0);
+                    (last, blocks) = ((us, waiting), blocks + u32::from(us >= 500_000));
                 }
             }
         }

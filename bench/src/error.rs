@@ -38,6 +38,8 @@ pub(crate) enum BenchError {
     /// Runs of a comparison failed; each has said why.
     #[error("{0} runs failed")]
     Failed(u32),
+    #[error("its time is up: raise --minutes, or choose --parts")]
+    TimeUp,
     #[error("a thread of the generator panicked")]
     Thread,
 }

@@ -3,16 +3,17 @@
 
 use std::fmt;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::measure::Histogram;
+use crate::process::said;
 
 /// A round in which anything else on the machine used more cores than this does not count.
 const OTHERS_CORES_MAX: f64 = 0.2;
 
 /// A JSON object of figures. What is unknown is null.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Report(Value);
 
 /// Makes a [`Report`], written as the inside of an object of [`json!`].
@@ -143,6 +144,15 @@ pub(crate) fn latency_ms(latency: &Histogram) -> Report {
 pub(crate) fn host() -> String {
     let options = palisade_tuning::Options { measure_disk: false, iterations: 1 };
     palisade_tuning::examine(std::path::Path::new("."), options).short()
+}
+
+/// The commit of the clone that this runs in, and whether its files differ from that. Unknown outside a clone.
+pub(crate) fn commit() -> Report {
+    report! {
+        "commit": said("git", &["rev-parse", "--short=12", "HEAD"]),
+        "committed": said("git", &["show", "-s", "--format=%cI", "HEAD"]),
+        "changed": said("git", &["status", "--porcelain", "--untracked-files=no"]).map(|s| !s.is_empty()),
+    }
 }
 
 /// A median with its extremes.

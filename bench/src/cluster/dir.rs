@@ -32,6 +32,11 @@ impl DataDir {
         Ok(dir)
     }
 
+    /// A directory in this one that is not made yet, and is removed when it is dropped.
+    pub(crate) fn below(&self, name: &str) -> DataDir {
+        DataDir { path: self.path.join(name), is_scratch: true, lock: None }
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

@@ -7,6 +7,10 @@ use std::process::Command;
 use crate::error::{BenchError, Result};
 use crate::tls;
 
+/// Where etcd and its command line are, below the directory of the peers.
+pub(crate) const ETCD: &str = "root-etcd-server/usr/bin/etcd";
+pub(crate) const ETCDCTL: &str = "root-etcd-client/usr/bin/etcdctl";
+
 /// Ports are searched from here, below those the kernel gives to outgoing connections.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 

@@ -12,6 +12,7 @@ mod fleet;
 mod http;
 mod idle;
 mod load;
+mod page;
 mod record;
 mod startup;
 mod watch;
@@ -29,6 +30,8 @@ pub(crate) enum Command {
     Load(load::Options),
     /// Measures Palisade and its peers beside each other on this machine.
     Compare(compare::Options),
+    /// Measures all that the benchmarks page shows, and writes its tables and its chart.
+    Page(page::Options),
     /// Measures the standard workloads and adds a line to the history of this repository.
     Record(record::Options),
     /// Watches a running cluster many times over and says what was told, and how far apart.
@@ -62,6 +65,7 @@ impl Command {
         match self {
             Command::Load(options) => load::run(options),
             Command::Compare(options) => compare::run(options),
+            Command::Page(options) => page::run(options),
             Command::Record(options) => record::run(options),
             Command::Watch(options) => watch::run(options),
             Command::Deaths(options) => deaths::run(options),
@@ -80,4 +84,11 @@ impl Command {
 fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text.parse().map_err(|_| "not a number of seconds".to_owned())?;
     Duration::try_from_secs_f64(seconds).map_err(|e| e.to_string())
+}
+
+/// Parses the seconds in which operations are counted.
+fn counted_seconds(text: &str) -> Result<Duration, String> {
+    Some(seconds(text)?)
+        .filter(|time| !time.is_zero())
+        .ok_or_else(|| "nothing is counted in no time".to_owned())
 }

@@ -3,7 +3,6 @@
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
@@ -12,7 +11,7 @@ use super::load::{self, Workload};
 use crate::cluster::Launch;
 use crate::driver::Mix;
 use crate::error::{BenchError, Result};
-use crate::report::{Report, host, report};
+use crate::report::{Report, commit, host, report};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
@@ -75,23 +74,14 @@ pub(super) fn run(options: &Options) -> Result<()> {
         eprintln!("{name}: {median}");
         works = works.and(report! { name: median });
     }
-    let line = report! {
-        "commit": git(&["rev-parse", "--short=12", "HEAD"]),
-        "committed": git(&["show", "-s", "--format=%cI", "HEAD"]),
-        "changed": git(&["status", "--porcelain", "--untracked-files=no"]).map(|s| !s.is_empty()),
+    let line = commit().and(report! {
         "nodes": options.nodes,
         "rounds": options.rounds,
         "host": host(),
         "works": works,
-    };
+    });
     let file = OpenOptions::new().append(true).create(true).open(&options.file);
     file.and_then(|mut file| writeln!(file, "{line}")).map_err(|e| BenchError::io(options.file.display(), e))
-}
-
-/// What git says; `None` outside a clone.
-fn git(arguments: &[&str]) -> Option<String> {
-    let out = Command::new("git").args(arguments).output().ok()?;
-    out.status.success().then(|| String::from_utf8_lossy(&out.stdout).trim().to_owned())
 }
 
 #[cfg(test)]

@@ -9,95 +9,106 @@ mod results;
 mod systems;
 mod table;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 
+pub(super) use presets::{Peer, parse as preset};
+pub(super) use results::PALISADE;
+
+use super::{counted_seconds, seconds};
 use crate::cluster::{DataDir, Launch};
 use crate::error::{BenchError, Result};
+use crate::idlers::{IDLE_SESSIONS, Idlers};
 use crate::measure::Measured;
 use crate::report::{Report, report};
-use presets::{Arrangement, PRESETS, Peer, Preset, Task};
-use results::Row;
+use crate::sys;
+use presets::{Arrangement, PRESETS, Preset, Task};
+use results::{Results, Row};
 use systems::{Running, System, SystemError};
 
-const LAYOUT: &str = "{operations_per_s:8.0}/s  p50 {p50_us} us  p99 {p99_us} us  \
+pub(super) const LAYOUT: &str = "{operations_per_s:8.0}/s  p50 {p50_us} us  p99 {p99_us} us  \
     servers {server_cpu_us_per_op:.1} us/op  others {others_cores:.2} cores  stolen {steal_cores:.2}";
 const WATCH_LAYOUT: &str =
     "  told to all {changes_told_to_all}/{changes}  last p50 {to_last_p50_us} us  max {to_last_max_us} us";
 const FAILOVER_LAYOUT: &str = "killed: p50 {kill.p50_ms:ms}, p95 {kill.p95_ms:ms}, {kill.terms} terms  \
     stopped: p50 {stop.p50_ms:ms}, p95 {stop.p95_ms:ms}, {stop.terms} terms  others {others_cores:.2} cores";
 
+/// The systems, and what they have in common.
 #[derive(Args, Clone, Debug)]
-pub(crate) struct Options {
+pub(super) struct Stage {
     /// The systems beside Palisade. One that cannot be measured here is named and skipped.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "etcd,zookeeper,redis")]
-    peers: Vec<Peer>,
+    pub(super) peers: Vec<Peer>,
     /// Where the peers are unpacked: see bench/peers.md.
     #[arg(long, value_name = "DIR")]
-    peers_dir: Option<PathBuf>,
+    pub(super) peers_dir: Option<PathBuf>,
     /// Palisade's server [default: palisade beside this executable].
     #[arg(long, value_name = "PATH")]
-    palisade: Option<PathBuf>,
+    pub(super) palisade: Option<PathBuf>,
     /// Palisade's node i listens on this port plus i.
     #[arg(long, default_value_t = 7900)]
-    port: u16,
+    pub(super) port: u16,
     /// Where all servers keep their data while they run: on a disk [default: in the user's cache].
     #[arg(long, value_name = "DIR")]
-    dir: Option<PathBuf>,
-    /// The workloads by name, such as cycle-1000x4 [default: all but session-32, renew-256 and failover].
-    #[arg(long, value_delimiter = ',', value_parser = presets::parse)]
-    works: Vec<&'static Preset>,
-    /// In each round every system starts afresh and does every workload.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
-    rounds: u32,
-    /// Seconds of each workload before anything is counted.
-    #[arg(long, default_value_t = 2)]
-    warmup: u64,
-    /// Seconds of each workload that are counted.
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
-    duration: u64,
-    /// How often the workload failover kills the leader, and how often it stops it.
-    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
-    faults: u32,
-    /// Uses mutual TLS between clients and nodes, and among the nodes. Of the peers, only etcd is measured.
-    #[arg(long)]
-    tls: bool,
-    /// Writes one line of JSON for each system, workload and round to this file.
-    #[arg(long, value_name = "FILE")]
-    json: Option<PathBuf>,
+    pub(super) dir: Option<PathBuf>,
+    /// Sessions of every system that only hold a lock and are renewed, beside every workload.
+    #[arg(long, default_value_t = IDLE_SESSIONS)]
+    pub(super) idle: u32,
 }
 
+impl Stage {
+    pub(super) fn launch(&self) -> Launch {
+        Launch { dir: self.dir.clone(), ..Launch::plain(self.palisade.clone(), self.port) }
+    }
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    pub(super) stage: Stage,
+    /// The workloads by name, such as cycle-1000x4 [default: all but session-32, renew-256 and failover].
+    #[arg(long, value_delimiter = ',', value_parser = presets::parse)]
+    pub(super) works: Vec<&'static Preset>,
+    /// In each round every system starts afresh and does every workload.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(super) rounds: u32,
+    /// Seconds of each workload before anything is counted.
+    #[arg(long, default_value = "2", value_parser = seconds)]
+    pub(super) warmup: Duration,
+    /// Seconds of each workload that are counted.
+    #[arg(long, default_value = "8", value_parser = counted_seconds)]
+    pub(super) duration: Duration,
+    /// How often the workload failover kills the leader, and how often it stops it.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(super) faults: u32,
+    /// Saves time: ZooKeeper's servers last through all rounds and are warmed up once, after the first round a
+    /// peer is measured only in its better arrangement, and no peer repeats its cycle as a fenced one.
+    #[arg(long)]
+    pub(super) brief: bool,
+    /// Uses mutual TLS between clients and nodes, and among the nodes. Of the peers, only etcd is measured.
+    #[arg(long)]
+    pub(super) tls: bool,
+    /// Writes one line of JSON for each system, workload and round to this file.
+    #[arg(long, value_name = "FILE")]
+    pub(super) json: Option<PathBuf>,
+}
+
+/// Is told of each line of JSON as it comes, and of what could not be measured. Its error ends the comparison.
+pub(super) type Listener<'a> = &'a mut dyn FnMut(Result<Report, String>) -> Result<()>;
+
 pub(super) fn run(options: &Options) -> Result<()> {
-    let palisade = Launch::plain(options.palisade.clone(), options.port);
-    palisade.program()?;
-    let mut systems: Vec<Box<dyn System>> = vec![Box::new(palisade)];
-    for peer in &options.peers {
-        match systems::find(*peer, options.peers_dir.as_deref()) {
-            Ok(_) if options.tls && *peer != Peer::Etcd => {
-                println!("skipped: {}: it is not set up for TLS", peer.name());
-            }
-            Ok(system) => systems.push(system),
-            Err(why) => println!("skipped: {}: {why}", peer.name()),
-        }
-    }
-    let dir = DataDir::claim(options.dir.as_deref())?;
     let create = |path: &PathBuf| File::create(path).map_err(|e| BenchError::io(path.display(), e));
-    let json = options.json.as_ref().map(create).transpose()?;
-    let mut comparison = Comparison { options, json, rows: Vec::new(), failed: 0 };
-    for round in 1..=options.rounds {
-        for system in order(systems.len(), round).map(|n| systems[n].as_ref()) {
-            println!("round {round}: {} {}", system.name(), system.version());
-            let dir = dir.path().join(format!("compare-{}-{round}-{}", std::process::id(), system.name()));
-            let done = comparison.measure(system, round, &dir);
-            // Data left behind costs room, and is no reason to fail a run that is done.
-            let _ = fs::remove_dir_all(&dir);
-            done?;
-        }
-    }
+    let mut json = options.json.as_ref().map(create).transpose()?;
+    let mut write = |news| match (&mut json, news) {
+        (Some(file), Ok(line)) => writeln!(file, "{line}").map_err(|e| BenchError::io("--json", e)),
+        _ => Ok(()),
+    };
+    let mut comparison = Comparison::new(options, &mut write);
+    comparison.play()?;
     if options.tls {
         println!("\nAll links used mutual TLS.");
     }
@@ -106,35 +117,102 @@ pub(super) fn run(options: &Options) -> Result<()> {
 }
 
 /// The order of a round: each system comes first in turn.
-fn order(systems: usize, round: u32) -> impl Iterator<Item = usize> {
+pub(super) fn order(systems: usize, round: u32) -> impl Iterator<Item = usize> {
     (0..systems).map(move |n| (n + round as usize - 1) % systems)
 }
 
+/// Servers with their idle sessions and their data, in the order in which they end.
+struct Live {
+    idlers: Idlers,
+    running: Box<dyn Running>,
+    _dir: DataDir,
+}
+
 /// The rounds so far.
-struct Comparison<'a> {
+pub(super) struct Comparison<'a> {
     options: &'a Options,
-    json: Option<File>,
+    listener: Listener<'a>,
     rows: Vec<Row>,
     failed: u32,
 }
 
-impl Comparison<'_> {
+impl<'a> Comparison<'a> {
+    pub(super) fn new(options: &'a Options, listener: Listener<'a>) -> Comparison<'a> {
+        Comparison { options, listener, rows: Vec::new(), failed: 0 }
+    }
+
+    /// Plays all rounds.
+    pub(super) fn play(&mut self) -> Result<()> {
+        let Options { stage, rounds, brief, .. } = self.options;
+        let systems = self.systems()?;
+        let dir = DataDir::claim(stage.dir.as_deref())?;
+        let mut kept: Vec<Option<Live>> = systems.iter().map(|_| None).collect();
+        for round in 1..=*rounds {
+            for n in order(systems.len(), round) {
+                let system = systems[n].as_ref();
+                println!("round {round}: {} {}", system.name(), system.version());
+                let own = || dir.below(&format!("compare-{}-{round}-{}", std::process::id(), system.name()));
+                match kept[n].take().map_or_else(|| self.start(system, own()), Ok) {
+                    Ok(mut live) => {
+                        self.measure(system, round, &mut live)?;
+                        kept[n] = (*brief && system.peer() == Some(Peer::Zookeeper)).then_some(live);
+                    }
+                    Err(error) => self.fail(system, "start", error)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Palisade, and the peers that can be measured here.
+    fn systems(&mut self) -> Result<Vec<Box<dyn System>>> {
+        let Options { stage, tls, .. } = self.options;
+        let palisade = stage.launch();
+        palisade.program()?;
+        let mut systems: Vec<Box<dyn System>> = vec![Box::new(palisade)];
+        for &peer in &stage.peers {
+            let why = match systems::find(peer, stage.peers_dir.as_deref()) {
+                Ok(_) if *tls && peer != Peer::Etcd => "it is not set up for TLS".to_owned(),
+                Ok(system) => {
+                    systems.push(system);
+                    continue;
+                }
+                Err(why) => why,
+            };
+            println!("skipped: {}: {why}", peer.name());
+            (self.listener)(Err(format!("{}: {why}", peer.name())))?;
+        }
+        Ok(systems)
+    }
+
+    fn start(&self, system: &dyn System, dir: DataDir) -> Result<Live, SystemError> {
+        let running = system.start(dir.path(), self.options.tls)?;
+        Ok(Live { idlers: running.idle(self.options.stage.idle)?, running, _dir: dir })
+    }
+
     /// One system's part of a round.
-    fn measure(&mut self, system: &dyn System, round: u32, dir: &Path) -> Result<()> {
-        let Options { works, tls, warmup, duration, faults, .. } = self.options;
-        let mut running = match system.start(dir, *tls) {
-            Ok(running) => running,
-            Err(error) => return self.fail(system, "start", error),
-        };
+    fn measure(&mut self, system: &dyn System, round: u32, live: &mut Live) -> Result<()> {
+        let Options { stage, works, tls, warmup, duration, faults, brief, .. } = self.options;
         let version = format!("{}{}", system.version(), if *tls { " with mutual TLS" } else { "" });
         for preset in if works.is_empty() { PRESETS.iter().collect() } else { works.clone() } {
-            let task = preset.task(Duration::from_secs(*warmup), Duration::from_secs(*duration));
+            if *brief && preset.fenced && system.peer().is_some() {
+                continue;
+            }
+            let task = preset.task(*warmup, *duration);
             let plan = preset.plan(system.peer());
-            for &at in plan.inspect_err(|why| println!("  {:<14} skipped: {why}", preset.name)).unwrap_or(&[])
+            for &at in plan.inspect_err(|why| println!("  {:<20} skipped: {why}", preset.name)).unwrap_or(&[])
             {
-                match perform(running.as_mut(), system.name(), &task, at, *faults) {
+                let has_choice = *brief && matches!(task, Task::Operations(_));
+                if has_choice && Results::of(preset.name, &self.rows).has_lost((system.name(), at)) {
+                    continue;
+                }
+                sys::count_allocations(preset.client);
+                let found = perform(live.running.as_mut(), system.name(), &task, at, *faults);
+                let warm = live.running.is_warm();
+                match found {
                     Ok(found) => found.into_iter().try_for_each(|(name, figures)| {
-                        let figures = figures.and(report! { "version": version });
+                        let figures =
+                            figures.and(report! { "version": version, "idle": stage.idle, "warm": warm });
                         self.record(
                             &task,
                             Row { contender: (name, at), workload: preset.name, round, figures },
@@ -142,6 +220,7 @@ impl Comparison<'_> {
                     })?,
                     Err(error) => self.fail(system, preset.name, error)?,
                 }
+                live.idlers.check().or_else(|error| self.fail(system, preset.name, error.into()))?;
             }
         }
         Ok(())
@@ -152,9 +231,10 @@ impl Comparison<'_> {
         if let SystemError::Bench(violation @ BenchError::Violation(_)) = error {
             return Err(violation);
         }
-        eprintln!("palisade-bench: {}, {what}: {error}", system.name());
+        let why = format!("{}, {what}: {error}", system.name());
+        eprintln!("palisade-bench: {why}");
         self.failed += 1;
-        Ok(())
+        (self.listener)(Err(why))
     }
 
     fn record(&mut self, task: &Task, row: Row) -> Result<()> {
@@ -164,10 +244,8 @@ impl Comparison<'_> {
             Task::Watch(_) => format!("{LAYOUT}{WATCH_LAYOUT}"),
             Task::Failover => format!("{:<17}{FAILOVER_LAYOUT}", row.contender.0),
         });
-        println!("  {:<14} {:<10} {figures}{mark}", row.workload, row.contender.1.name());
-        if let Some(file) = &mut self.json {
-            writeln!(file, "{}", row.report()).map_err(|e| BenchError::io("--json", e))?;
-        }
+        println!("  {:<20} {:<10} {figures}{mark}", row.workload, row.contender.1.name());
+        (self.listener)(Ok(row.report()))?;
         self.rows.push(row);
         Ok(())
     }

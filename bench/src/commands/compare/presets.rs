@@ -47,25 +47,34 @@ pub(crate) struct Preset {
     /// Or watchers.
     pub(crate) sessions: u32,
     pub(crate) connections: u32,
+    /// These two are as in a [`Workload`].
+    pub(crate) fenced: bool,
+    pub(crate) client: bool,
 }
 
 const fn preset(name: &'static str, mix: Mix, sessions: u32, connections: u32) -> Preset {
-    Preset { name, kind: Kind::Mix(mix), sessions, connections }
+    Preset { name, kind: Kind::Mix(mix), sessions, connections, fenced: false, client: false }
 }
 
 const fn watch(name: &'static str, watchers: u32, connections: u32) -> Preset {
-    Preset { name, kind: Kind::Watch { per_second: CHANGES_PER_SECOND }, sessions: watchers, connections }
+    Preset {
+        kind: Kind::Watch { per_second: CHANGES_PER_SECOND },
+        ..preset(name, Mix::Cycle, watchers, connections)
+    }
 }
 
 /// Changes of the watched key.
 const CHANGES_PER_SECOND: u64 = 5;
 
 /// Those that run unless the command line names others, in this order.
-pub(crate) const PRESETS: [Preset; 9] = [
+pub(crate) const PRESETS: [Preset; 12] = [
     preset("cycle-1000x4", Mix::Cycle, 1000, 4),
+    Preset { fenced: true, ..preset("fenced-1000x4", Mix::Cycle, 1000, 4) },
     preset("cycle-1000x16", Mix::Cycle, 1000, 16),
     preset("cycle-1000", Mix::Cycle, 1000, 1000),
     preset("cycle-64", Mix::Cycle, 64, 64),
+    Preset { client: true, ..preset("client-1000x1", Mix::Cycle, 1000, 1) },
+    Preset { client: true, fenced: true, ..preset("client-fenced-1000x1", Mix::Cycle, 1000, 1) },
     preset("contend-32", Mix::Contend, 32, 32),
     preset("read-256", Mix::Read, 256, 256),
     preset("read-256x4", Mix::Read, 256, 4),
@@ -77,7 +86,7 @@ pub(crate) const PRESETS: [Preset; 9] = [
 const MORE: [Preset; 3] = [
     preset("session-32", Mix::Session, 32, 32),
     preset("renew-256", Mix::Renew, 256, 256),
-    Preset { name: "failover", kind: Kind::Failover, sessions: 1, connections: 1 },
+    Preset { kind: Kind::Failover, ..preset("failover", Mix::Cycle, 1, 1) },
 ];
 
 /// All of them.
@@ -119,9 +128,11 @@ impl Arrangement {
 impl Preset {
     /// What the sessions do, and for how long; or that the key is watched.
     pub(crate) fn task(&self, warmup: Duration, duration: Duration) -> Task {
-        let Preset { kind, sessions, connections, .. } = *self;
+        let Preset { kind, sessions, connections, fenced, client, .. } = *self;
         match kind {
-            Kind::Mix(mix) => Task::Operations(Workload::new(mix, sessions, connections, warmup, duration)),
+            Kind::Mix(mix) => {
+                Task::Operations(Workload { mix, sessions, connections, fenced, client, warmup, duration })
+            }
             Kind::Watch { per_second } => {
                 let watchers = sessions;
                 Task::Watch(WatchLoad {
@@ -163,8 +174,12 @@ impl Preset {
                 Some("a connection has one watch of a path, and its client tells the watchers")
             }
             Peer::Zookeeper if self.kind == Kind::Mix(Mix::Renew) => Some("its client renews by itself"),
-            Peer::Zookeeper if self.is_connection_each() => None,
+            Peer::Zookeeper if self.is_connection_each() || self.client => None,
             Peer::Zookeeper => Some("a session is a connection and cannot share one"),
+            Peer::Redis if self.fenced => Some("its lock has no fence"),
+            Peer::Redis if self.client => {
+                Some("the benchmark speaks its protocol itself, through no client crate")
+            }
             Peer::Redis if self.kind == Kind::Mix(Mix::Cycle) => None,
             Peer::Redis if self.is_watch() => {
                 Some("its messages are no part of its log: what is lost stays lost")
@@ -200,7 +215,7 @@ mod tests {
     fn names_are_unique_and_say_sessions_and_connections() {
         for preset in all() {
             assert_eq!(parse(preset.name), Ok(preset), "{}", preset.name);
-            let Some((_, numbers)) = preset.name.split_once('-') else {
+            let Some((_, numbers)) = preset.name.rsplit_once('-') else {
                 assert_eq!((preset.sessions, preset.connections), (1, 1), "{}", preset.name);
                 continue;
             };
@@ -215,8 +230,17 @@ mod tests {
     fn a_peer_is_not_asked_for_what_it_cannot_do() {
         let does = |peer| -> Vec<_> { all().filter(|p| p.refusal(peer).is_none()).map(|p| p.name).collect() };
         assert_eq!(does(Peer::Etcd).len(), all().count());
-        let own_connections =
-            ["cycle-1000", "cycle-64", "contend-32", "read-256", "solo", "session-32", "failover"];
+        let own_connections = [
+            "cycle-1000",
+            "cycle-64",
+            "client-1000x1",
+            "client-fenced-1000x1",
+            "contend-32",
+            "read-256",
+            "solo",
+            "session-32",
+            "failover",
+        ];
         assert_eq!(does(Peer::Zookeeper), own_connections);
         assert_eq!(does(Peer::Redis), ["cycle-1000x4", "cycle-1000x16", "cycle-1000", "cycle-64", "solo"]);
     }

@@ -6,7 +6,7 @@ use crate::measure::Measured;
 use crate::measure::delivery::Deliveries;
 use crate::report::{Report, Spread, report};
 
-pub(super) const PALISADE: &str = "Palisade";
+pub(crate) const PALISADE: &str = "Palisade";
 
 /// A system in one arrangement.
 pub(super) type Contender = (&'static str, Arrangement);
@@ -44,6 +44,7 @@ pub(super) fn figures(measured: &Measured) -> Report {
         "others_cores": measured.usage.others_cores(),
         "steal_cores": measured.usage.steal_cores(),
     }
+    .and(measured.allocations())
 }
 
 /// Those that only watchers have.
@@ -82,6 +83,14 @@ impl<'a> Results<'a> {
         let best =
             |same: &[Contender]| same.iter().copied().reduce(|a, b| if rate(&b) > rate(&a) { b } else { a });
         self.peers().chunk_by(|a, b| a.0 == b.0).filter_map(best).collect()
+    }
+
+    /// Whether a peer was faster in another arrangement, in the first round.
+    pub(super) fn has_lost(&self, peer: Contender) -> bool {
+        let first = || self.0.iter().filter(|row| row.round == 1 && row.contender.0 == peer.0);
+        let rate = |row: &Row| row.figures.number("operations_per_s");
+        let own = first().find(|row| row.contender == peer).and_then(|row| rate(row));
+        own.is_some() && first().any(|row| rate(row) > own)
     }
 
     /// How many rounds count, of how many.
@@ -172,6 +181,7 @@ pub(super) mod tests {
         let results = Results::of("solo", &rows);
         assert_eq!(results.contenders()[0], (PALISADE, Leader));
         assert_eq!(results.peers_at_their_best(), [("ZooKeeper", All), ("etcd", Leader)]);
+        assert_eq!([Leader, All].map(|at| results.has_lost(("ZooKeeper", at))), [true, false]);
         assert_eq!(results.ratios(("ZooKeeper", All), RATE), [(1, 2.0)]);
     }
 }

@@ -11,6 +11,7 @@ use crate::cluster::{Cluster, Launch};
 use crate::commands::load::{self, Workload};
 use crate::commands::watch::changes;
 use crate::error::BenchError;
+use crate::idlers::Idlers;
 use crate::measure::Measured;
 use crate::measure::cpu::Usage;
 use crate::measure::delivery::{Deliveries, WatchLoad};
@@ -45,6 +46,14 @@ pub(crate) trait System {
 
 /// Running servers; dropping them stops them.
 pub(crate) trait Running {
+    /// Opens so many idle sessions.
+    fn idle(&self, sessions: u32) -> Result<Idlers, BenchError>;
+
+    /// False if a warm-up was given up, so that the figures flatter the others.
+    fn is_warm(&self) -> bool {
+        true
+    }
+
     fn measure(&mut self, workload: &Workload, at: Arrangement) -> Result<Measured, SystemError>;
 
     fn watch(&mut self, load: &WatchLoad, at: Arrangement) -> Result<(Deliveries, Usage), SystemError>;
@@ -74,9 +83,16 @@ impl System for Launch {
 }
 
 impl Running for Cluster {
+    fn idle(&self, sessions: u32) -> Result<Idlers, BenchError> {
+        Idlers::of_palisade(sessions, &self.endpoints())
+    }
+
     /// Sessions are always at the leader.
     fn measure(&mut self, workload: &Workload, _: Arrangement) -> Result<Measured, SystemError> {
-        Ok(load::measure(&load::Options::of(workload, &self.endpoints(), &self.pids()))?.0)
+        // The idle sessions are there already.
+        let options =
+            load::Options { idle: 0, ..load::Options::of(workload, &self.endpoints(), &self.pids()) };
+        Ok(load::measure(&options)?.0)
     }
 
     fn watch(&mut self, load: &WatchLoad, at: Arrangement) -> Result<(Deliveries, Usage), SystemError> {

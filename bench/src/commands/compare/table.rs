@@ -19,6 +19,14 @@ const P99: Column = ("p99 us", 21, "p99_us");
 const SERVER_CPU: Column = ("server CPU us", 16, "server_cpu_us_per_op");
 const OWN_CPU: Column = ("generator CPU us", 16, "generator_cpu_us_per_op");
 const COLUMNS: [Column; 5] = [("operations/s", 21, "operations_per_s"), P50, P99, SERVER_CPU, OWN_CPU];
+const CLIENT_COLUMNS: [Column; 6] = [
+    COLUMNS[0],
+    P99,
+    SERVER_CPU,
+    ("client CPU us", 16, OWN_CPU.2),
+    ("allocations", 14, "allocations_per_op"),
+    ("bytes", 21, "allocated_bytes_per_op"),
+];
 const WATCH_COLUMNS: [Column; 7] = [
     ("events/s", 21, "operations_per_s"),
     P50,
@@ -45,6 +53,7 @@ type Ratios = &'static [(&'static str, &'static str)];
 
 const RATIOS: Ratios =
     &[("operations/s", "operations_per_s"), ("p50", "p50_us"), ("server CPU", SERVER_CPU.2)];
+const CLIENT_RATIOS: Ratios = &[RATIOS[0], ("client CPU", OWN_CPU.2)];
 const WATCH_RATIOS: Ratios =
     &[("p50", "p50_us"), ("to the last, p50", "to_last_p50_us"), ("server CPU", SERVER_CPU.2)];
 const FAILOVER_RATIOS: Ratios = &[("killed", "kill.p50_ms"), ("stopped", "stop.p50_ms")];
@@ -52,12 +61,17 @@ const FAILOVER_RATIOS: Ratios = &[("killed", "kill.p50_ms"), ("stopped", "stop.p
 /// A table for each workload, and below it the ratios.
 pub(super) fn render(rows: &[Row]) -> String {
     let mut out = String::new();
-    for &Preset { name, kind, sessions, connections } in presets::all() {
+    for &Preset { name, kind, sessions, connections, client, .. } in presets::all() {
         let results = Results::of(name, rows);
         if results.contenders().is_empty() {
             continue;
         }
         let (what, table, ratios) = match kind {
+            Kind::Mix(_) if client => (
+                format!("cycle, {sessions} tasks on one client of the system's own crate, and one thread"),
+                table(&results, &CLIENT_COLUMNS),
+                ratios(&results, &results.peers(), CLIENT_RATIOS),
+            ),
             Kind::Mix(mix) => (
                 format!("{mix:?}, {sessions} sessions over {connections} connections").to_lowercase(),
                 table(&results, &COLUMNS),

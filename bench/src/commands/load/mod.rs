@@ -6,7 +6,7 @@ mod versus;
 
 use std::fs;
 
-pub(crate) use options::{Options, Workload};
+pub(crate) use options::{Options, Workload, parse};
 
 use crate::clock::nanos;
 use crate::driver::{Driver, Mix, Pace, Totals};

@@ -9,7 +9,7 @@ use etcd_client::{
 use tokio::task::JoinSet;
 
 use super::window::{Samples, Window, gather, in_batches, lifetime};
-use super::{PeerError, failover, fresh_name};
+use super::{PeerError, RENEW_EVERY, failover, fresh_name};
 use crate::commands::compare::failover::Pulse;
 use crate::commands::load::Workload;
 use crate::driver::Mix;
@@ -49,6 +49,21 @@ pub(crate) async fn run(
     let measured = gather(workload, window, tasks, sampler).await?;
     in_batches(sessions.into_iter().map(Session::close)).await?;
     Ok(measured)
+}
+
+/// A lease with a key, kept alive for ever. Renewals that a failover swallows are made up for by the next.
+pub(super) async fn idle(endpoint: String, key: String, holds: &dyn Fn()) -> Result<(), PeerError> {
+    let mut session = Session::open(connect(endpoint).await?, FAILOVER_TTL, key, 0).await?;
+    session.take().await?;
+    holds();
+    loop {
+        tokio::time::sleep(RENEW_EVERY).await;
+        // A stream begins with a renewal.
+        let renewed = tokio::time::timeout(RENEW_EVERY, session.client.lease_keep_alive(session.lease)).await;
+        if let Ok(Err(gone @ etcd_client::Error::LeaseKeepAliveError(_))) = renewed {
+            return Err(gone.into());
+        }
+    }
 }
 
 /// The node that leads, by its client endpoint; an error while there is none, or one does not answer.

@@ -3,9 +3,10 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
+use crate::cluster::others::ETCD;
 use crate::commands::compare::presets::Peer;
+use crate::process::said;
 
 /// What ZooKeeper's server needs on its class path, without versions in the names.
 const ZOOKEEPER_JARS: [&str; 9] = [
@@ -44,7 +45,7 @@ impl Program {
         let unpacked = || prefix.ok_or_else(|| Missing("--peers-dir".to_owned()));
         match peer {
             Peer::Etcd => {
-                let path = unpacked()?.join("root-etcd-server/usr/bin/etcd");
+                let path = unpacked()?.join(ETCD);
                 if path.is_file() { Ok(Program::Etcd(path)) } else { Err(missing(&path)) }
             }
             Peer::Zookeeper => {
@@ -64,8 +65,8 @@ impl Program {
     /// The version, as the program or the name of its archive says.
     pub(crate) fn version(&self) -> String {
         let version = match self {
-            Program::Etcd(path) => said(path).and_then(|text| after(&text, "etcd Version: ")),
-            Program::Redis(path) => said(path).and_then(|text| after(&text, " v=")),
+            Program::Etcd(path) => said(path, &["--version"]).and_then(|text| after(&text, "etcd Version: ")),
+            Program::Redis(path) => said(path, &["--version"]).and_then(|text| after(&text, " v=")),
             Program::ZooKeeper(_, jars) => {
                 let real = jars.split(':').next().and_then(|jar| fs::canonicalize(jar).ok());
                 let name = real.and_then(|path| path.file_stem().map(|n| n.to_string_lossy().into_owned()));
@@ -79,12 +80,6 @@ impl Program {
 fn on_path(name: &str, search: &OsStr) -> Result<PathBuf, Missing> {
     let found = std::env::split_paths(search).map(|dir| dir.join(name)).find(|path| path.is_file());
     found.ok_or_else(|| Missing(format!("{name} on the search path")))
-}
-
-/// What a program prints when asked for its version.
-fn said(program: &Path) -> Option<String> {
-    let output = Command::new(program).arg("--version").output().ok()?;
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// The word after a mark.

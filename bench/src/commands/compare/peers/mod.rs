@@ -14,10 +14,14 @@ mod window;
 mod zookeeper;
 
 use std::io;
+use std::time::Duration;
 
 pub(super) use system::find;
 
 use crate::error::BenchError;
+
+/// How often an idle session is renewed: as by Palisade's client, three times in its TTL of 30 s.
+const RENEW_EVERY: Duration = Duration::from_secs(10);
 
 /// Why a peer could not be measured.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::window::{Samples, Window, gather, in_batches};
-use super::{PeerError, fresh_name};
+use super::{PeerError, RENEW_EVERY, fresh_name};
 use crate::commands::load::Workload;
 use crate::driver::Mix;
 use crate::measure::Measured;
@@ -47,14 +47,20 @@ pub(crate) async fn run(
     gather(workload, window, tasks, sampler).await
 }
 
+/// A connection with a key, whose time to live is extended for ever.
+pub(super) async fn idle(endpoint: String, key: &str, holds: &dyn Fn()) -> Result<(), PeerError> {
+    let mut pipe = Pipe::open(endpoint).await?;
+    pipe.ask(&["SET", key, "idle", "NX", "PX", TTL_MS], "+OK").await?;
+    holds();
+    loop {
+        tokio::time::sleep(RENEW_EVERY).await;
+        pipe.ask(&["PEXPIRE", key, TTL_MS], ":1").await?;
+    }
+}
+
 /// One write.
 pub(crate) async fn probe(endpoint: &str) -> Result<(), PeerError> {
-    let mut pipe = Pipe::open(endpoint.to_owned()).await?;
-    command(&mut pipe.output, &["SET", "probe", ""]);
-    match pipe.lines(1).await?.remove(0).as_str() {
-        "+OK" => Ok(()),
-        other => Err(PeerError::Answer(other.to_owned())),
-    }
+    Pipe::open(endpoint.to_owned()).await?.ask(&["SET", "probe", ""], "+OK").await
 }
 
 /// Appends a command as the protocol wants it: an array of strings, each with its length.
@@ -100,6 +106,13 @@ impl Pipe {
         let stream = TcpStream::connect(endpoint).await?;
         stream.set_nodelay(true)?;
         Ok(Pipe { stream, output: Vec::new(), input: Vec::new() })
+    }
+
+    /// One command, which must have this answer.
+    async fn ask(&mut self, words: &[&str], expected: &str) -> Result<(), PeerError> {
+        command(&mut self.output, words);
+        let answer = self.lines(1).await?.remove(0);
+        if answer == expected { Ok(()) } else { Err(PeerError::Answer(answer)) }
     }
 
     /// Sends what is to be sent, waits until a line has come, and takes all that have, up to `most`.

@@ -1,5 +1,6 @@
 //! The servers of a peer: three nodes on loopback (Redis: one) with their syncs on.
 
+use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,6 +13,7 @@ use crate::commands::compare::failover::Probe;
 use crate::commands::compare::presets::{Arrangement, Peer};
 use crate::commands::load::Workload;
 use crate::error::BenchError;
+use crate::idlers::Idlers;
 use crate::measure::Measured;
 use crate::measure::cpu::{Sampler, Usage};
 use crate::measure::delivery::{Deliveries, WatchLoad};
@@ -100,6 +102,19 @@ impl Servers {
             Program::ZooKeeper(..) => zookeeper::run(workload, endpoints, sampler).await,
             Program::Redis(_) => redis::run(workload, endpoints, sampler).await,
         }
+    }
+
+    /// Opens so many idle sessions, spread over the nodes.
+    pub(super) fn idle(&self, sessions: u32) -> Result<Idlers, BenchError> {
+        let (program, endpoints, next) = (self.program.clone(), self.endpoints.clone(), Cell::new(0));
+        Idlers::start(sessions, async move |key, holds| {
+            let endpoint = etcd::at(&endpoints, next.replace(next.get() + 1));
+            Ok(match program {
+                Program::Etcd(_) => etcd::idle(endpoint, key, holds).await,
+                Program::ZooKeeper(..) => zookeeper::idle(&endpoint, &key, holds).await,
+                Program::Redis(_) => redis::idle(endpoint, &key, holds).await,
+            }?)
+        })
     }
 
     /// Has a key watched at these endpoints and changed.

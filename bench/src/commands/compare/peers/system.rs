@@ -15,6 +15,8 @@ use crate::commands::compare::presets::{Arrangement, Peer};
 use crate::commands::compare::systems::{Running, System, SystemError};
 use crate::commands::load::Workload;
 use crate::driver::Mix;
+use crate::error::BenchError;
+use crate::idlers::{Idlers, one_thread};
 use crate::measure::Measured;
 use crate::measure::cpu::Usage;
 use crate::measure::delivery::{Deliveries, WatchLoad};
@@ -58,7 +60,12 @@ impl System for Installed {
         let runtime = Builder::new_multi_thread().worker_threads(THREADS).enable_all().build();
         let runtime = runtime.map_err(PeerError::Socket)?;
         let servers = runtime.block_on(Servers::start(self.program.clone(), dir.to_owned(), tls))?;
-        Ok(Box::new(Started { servers, runtime, is_cold: self.peer == Peer::Zookeeper }))
+        Ok(Box::new(Started {
+            servers,
+            runtime,
+            is_cold: self.peer == Peer::Zookeeper,
+            still_compiles: false,
+        }))
     }
 }
 
@@ -68,6 +75,7 @@ struct Started {
     runtime: Runtime,
     /// It needs more than a workload's own warm-up.
     is_cold: bool,
+    still_compiles: bool,
 }
 
 impl Started {
@@ -90,16 +98,27 @@ impl Started {
             before = now;
         }
         println!("  not warm after two minutes: the virtual machines still compile");
+        self.still_compiles = true;
         Ok(())
     }
 }
 
 impl Running for Started {
+    fn is_warm(&self) -> bool {
+        !self.still_compiles
+    }
+
+    fn idle(&self, sessions: u32) -> Result<Idlers, BenchError> {
+        self.servers.idle(sessions)
+    }
+
     fn measure(&mut self, workload: &Workload, at: Arrangement) -> Result<Measured, SystemError> {
         if std::mem::take(&mut self.is_cold) {
             self.warm_up()?;
         }
-        Ok(self.runtime.block_on(self.servers.run(workload, &self.endpoints(at)?))?)
+        let own = workload.client.then(one_thread).transpose()?;
+        let runtime = own.as_ref().unwrap_or(&self.runtime);
+        Ok(runtime.block_on(self.servers.run(workload, &self.endpoints(at)?))?)
     }
 
     fn watch(&mut self, load: &WatchLoad, at: Arrangement) -> Result<(Deliveries, Usage), SystemError> {

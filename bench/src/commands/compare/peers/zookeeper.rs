@@ -17,10 +17,10 @@ use crate::measure::cpu::Sampler;
 
 /// The client renews by itself, well before this.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
-/// What a node may take to answer a four-letter word or to close a session.
+/// What a node may take to answer a four-letter word.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Does the workload: sessions go to the endpoints in turn. `workload.connections` is not looked at.
+/// Does the workload: connections go to the endpoints in turn. Tasks that share one share its session too.
 pub(crate) async fn run(
     workload: &Workload,
     endpoints: &[String],
@@ -33,13 +33,15 @@ pub(crate) async fn run(
     let first = connect(&endpoints[0]).await?;
     first.create(&root, b"", &options(CreateMode::Persistent)).await?;
     let open = |n| Session::open(endpoints.to_vec(), root.clone(), n);
-    let sessions = in_batches((0..workload.sessions).map(open)).await?;
+    let opened = in_batches((0..workload.connections).map(open)).await?;
+    let task = |(n, shared): (u32, &Session)| Session { key: format!("{root}/{n}"), ..shared.clone() };
+    let sessions: Vec<Session> = (0..workload.sessions).zip(opened.iter().cycle()).map(task).collect();
     if workload.mix == Mix::Read {
         in_batches(sessions.iter().cloned().map(Session::put)).await?;
     }
     let window = Window::of(workload);
     let mut tasks = JoinSet::new();
-    for session in sessions.iter().cloned() {
+    for session in sessions {
         let samples = Samples::new(window);
         match workload.mix {
             Mix::Cycle => tasks.spawn(session.cycle(samples)),
@@ -49,8 +51,18 @@ pub(crate) async fn run(
         };
     }
     let measured = gather(workload, window, tasks, sampler).await?;
-    in_batches(sessions.into_iter().map(|s| close(s.client))).await?;
+    in_batches(opened.into_iter().map(|s| close(s.client))).await?;
     Ok(measured)
+}
+
+/// A session with an ephemeral node, until it ends.
+pub(super) async fn idle(endpoint: &str, key: &str, holds: &dyn Fn()) -> Result<(), PeerError> {
+    let client = connect(endpoint).await?;
+    let mut state = client.state_watcher();
+    client.create(&format!("/{key}"), b"holder", &options(CreateMode::Ephemeral)).await?;
+    holds();
+    while !state.changed().await.is_terminated() {}
+    Err(PeerError::Answer("the session has ended".to_owned()))
 }
 
 /// The node that leads, by its client endpoint; an error while there is none, or one is not serving.
@@ -116,7 +128,7 @@ async fn close(client: Client) -> Result<(), PeerError> {
     drop(client);
     let closed = async { while state.changed().await != SessionState::Closed {} };
     let late = |_| PeerError::Answer("a session does not close".to_owned());
-    tokio::time::timeout(TIMEOUT, closed).await.map_err(late)
+    tokio::time::timeout(SESSION_TIMEOUT, closed).await.map_err(late)
 }
 
 #[derive(Clone)]

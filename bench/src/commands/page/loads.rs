@@ -42,19 +42,20 @@ pub(super) const TLS: [Setup; 4] = [
 ];
 
 /// The first is the base of the others.
-pub(super) const GROWTH: [Setup; 6] = [
+pub(super) const GROWTH: [Setup; 7] = [
     setup("1,000 sessions over 4 connections, 8,000 keys, 3 nodes", ""),
     setup(
-        "10,000 sessions over 100 connections, a key each",
+        "10,000 busy sessions over 100 connections, a key each",
         "--sessions 10000 --connections 100 --keys 10000",
     ),
     Setup {
         warmups: 3,
         ..setup(
-            "100,000 sessions over 100 connections, a key each",
+            "100,000 busy sessions over 100 connections, a key each",
             "--sessions 100000 --connections 100 --keys 100000",
         )
     },
+    setup("1,000 sessions beside 100,000 idle holders", "--idle 100000"),
     Setup { warmups: 3, ..setup("100,000 keys", "--keys 100000") },
     Setup { warmups: 14, ..setup("1,000,000 keys", "--keys 1000000") },
     setup("5 nodes", "--nodes 5"),
@@ -64,7 +65,7 @@ impl Setup {
     fn load(&self, options: &Options, system: &str) -> load::Options {
         let mut load = load::parse(&Vec::from_iter(self.words.split_whitespace()));
         (load.warmup, load.duration) = (options.warmup * self.warmups, options.duration);
-        if load.idle > 0 {
+        if !self.words.contains("--idle") {
             load.idle = options.stage.idle;
         }
         let Launch { palisade, dir, port, .. } = options.stage.launch();

@@ -85,7 +85,7 @@ impl Rounds<'_> {
 /// With as many digits as a reader can use, and commas between thousands.
 pub(super) fn number(value: Option<f64>) -> String {
     let Some(value) = value else { return "–".to_owned() };
-    if value.abs() < 99.95 {
+    if value != 0.0 && value.abs() < 99.95 {
         return format!("{value:.*}", if value.abs() < 2.0 { 2 } else { 1 });
     }
     let mut text = format!("{:.0}", value.abs());

@@ -227,12 +227,12 @@ fn growth(lines: &Lines) -> String {
     let base = lines.of(GROWTH[0].name, PALISADE);
     let rows = GROWTH.iter().filter_map(|setup| {
         let rounds = lines.of(setup.name, PALISADE);
-        let cells = row(setup.name, &rounds, &[RATE, "p50_us", "p99_us", SERVER_CPU])?;
+        let cells = row(setup.name, &rounds, &[RATE, "p50_us", "p99_us", SERVER_CPU, "errors"])?;
         Some([cells, vec![number(rounds.ratio(&base, RATE))]].concat())
     });
     table(
         "Growth",
-        "Load | Cycles/s | p50, ms | p99, ms | CPU of the nodes, us | Rate, of the first row",
+        "Load | Cycles/s | p50, ms | p99, ms | CPU of the nodes, us | Requests put off | Rate, of the first row",
         rows,
     )
 }

@@ -12,12 +12,14 @@ mod node;
 mod once;
 mod operator;
 mod reads;
+mod short;
 mod topics;
 mod wrong;
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
+use clap::error::ErrorKind;
 use clap::{Args, FromArgMatches, Parser, Subcommand};
 use palisade_types::address;
 
@@ -239,7 +241,12 @@ pub(crate) enum Verb {
 /// Reads arguments and environment. A variable that is set and empty counts as not set, because
 /// compose files and units pass unset variables on as empty ones.
 pub(crate) fn read() -> Result<Cli, clap::Error> {
-    let matches = without_empty(tree(), &|name| std::env::var_os(name)).try_get_matches()?;
+    let words: Vec<OsString> = std::env::args_os().collect();
+    let parse = |tree| without_empty(tree, &|name| std::env::var_os(name)).try_get_matches_from(&words);
+    let matches = match parse(short::tree(&words)) {
+        Err(e) if e.kind() != ErrorKind::DisplayVersion => parse(tree()),
+        parsed => parsed,
+    }?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut tree()))?;
     let endpoints = cli.global.endpoints.iter().flat_map(|text| address::split(text));
     cli.global.endpoints = endpoints.map(str::to_owned).collect();

@@ -50,6 +50,9 @@ pub(crate) fn explained(
     mut error: clap::Error,
     arguments: impl IntoIterator<Item = OsString>,
 ) -> clap::Error {
+    if !error.use_stderr() {
+        return error;
+    }
     let mut tree = tree();
     tree.build();
     let verb = verb_of(&tree, arguments.into_iter().skip(1));

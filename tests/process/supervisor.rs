@@ -119,11 +119,15 @@ impl Drop for Tree {
 fn next(cluster: &Cluster, tree: &Tree, wrapper: &[&str]) -> Process {
     let key = wrapper.last().expect("a key").to_owned();
     let waiter = Process::start(cluster.command(wrapper).args(["--", "sh", "-c", NEXT]).arg(&tree.dir));
+    until_queued(cluster, key);
+    waiter
+}
+
+fn until_queued(cluster: &Cluster, key: &str) {
     until("it stands in the queue", || {
         let seen = finish(&mut cluster.command(["describe", "--json", key])).stdout;
         seen.contains(r#""waiting":1"#).then_some(())
     });
-    waiter
 }
 
 fn end_of(process: &mut Process) -> Finished {
@@ -217,6 +221,54 @@ fn a_supervisor_that_is_killed_or_stopped_leaves_nothing_behind() {
     assert_eq!(tree.wrapper.wait().code(), Some(84), "{}", tree.wrapper.stderr());
     assert_eq!(tree.running(), []);
     (1..=3).for_each(|node| cluster.signal_node(node, Signal::CONT));
+}
+
+#[test]
+fn a_waiter_runs_its_command_whatever_has_happened_to_its_supervisor_meanwhile() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    for signal in [Signal::KILL, Signal::TERM, Signal::STOP] {
+        let (mut holder, mut waiter) = holder_and_waiter(&cluster);
+        let supervisor = waiter.supervisor();
+        rustix::process::kill_process(supervisor, signal).expect("it runs");
+        until("the signal has taken effect", || {
+            let stat = std::fs::read_to_string(format!("/proc/{}/stat", supervisor.as_raw_pid())).ok()?;
+            (stat.contains(") Z ") || stat.contains(") T ")).then_some(())
+        });
+        holder.signal(Signal::TERM);
+        holder.wait();
+        let end = end_of(&mut waiter.wrapper);
+        assert_eq!((end.code, end.stdout.as_str()), (Some(0), "ran with k"), "{signal:?}: {}", end.stderr);
+        assert_eq!(waiter.running(), []);
+    }
+}
+
+#[test]
+fn a_waiter_that_is_ended_runs_nothing_and_leaves_nothing_behind() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    for signal in [Signal::TERM, Signal::KILL] {
+        let (mut holder, mut waiter) = holder_and_waiter(&cluster);
+        waiter.wrapper.signal(signal);
+        let end = end_of(&mut waiter.wrapper);
+        until("its supervisor has gone", || waiter.running().is_empty().then_some(()));
+        assert_eq!((end.stdout.as_str(), end.stderr.as_str()), ("", ""), "{signal:?}");
+        holder.signal(Signal::TERM);
+        holder.wait();
+    }
+}
+
+/// A holder of `k`, and somebody in its queue.
+fn holder_and_waiter(cluster: &Cluster) -> (Process, Tree) {
+    let lock = ["lock", "--ttl", "10m", "--advisory", "k"];
+    let mut holder = Process::start(cluster.command(lock).arg("--hold"));
+    holder.line();
+    let mark = format!("waiter-{}", holder.pid().as_raw_pid());
+    let mut command = cluster.command(lock);
+    command.args(["--", "sh", "-c", "echo ran with $PALISADE_KEY"]).env(MARK, &mark);
+    let wrapper = Process::start(&mut command);
+    until_queued(cluster, "k");
+    (holder, Tree { wrapper, dir: cluster.path(&mark), mark })
 }
 
 #[test]

@@ -6,6 +6,7 @@ pub(crate) mod bound;
 pub(crate) mod child;
 pub(crate) mod interrupt;
 pub(crate) mod keep;
+pub(crate) mod launch;
 pub(crate) mod note_socket;
 pub(crate) mod run;
 pub(crate) mod signals;

@@ -11,6 +11,7 @@ use crate::args::{Global, PutArgs};
 use crate::connect;
 use crate::connect::mixture::MixtureCheck;
 use crate::exec::keep::{Kept, farewell, hold, unless_ended, with_cause};
+use crate::exec::launch::Launch;
 use crate::exec::run::run_command;
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
@@ -58,6 +59,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
     let value = args.value().as_bytes();
     let begun = args.session.begin(&client)?;
+    let mut launch = Launch::prepare(&args.command, args.session.at_end());
     let putting = async {
         let session = begun.open().await?;
         match session.put(&args.key, value).await {
@@ -72,7 +74,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let mixture_check = MixtureCheck::start(global, &client);
     let present = Present { key: args.key.to_owned(), session };
     let end = match put {
-        Ok(()) => keep(global, &present, &args, &mixture_check, &mut signals).await,
+        Ok(()) => keep(global, &present, launch.as_mut(), &mixture_check, &mut signals).await,
         Err(error) => Err(connect::failure(&error)),
     };
     farewell(global, "close the session", present.session.close()).await;
@@ -83,19 +85,19 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
 async fn keep(
     global: &Global,
     present: &Present,
-    args: &PutArgs,
+    launch: Option<&mut Launch<'_>>,
     mixture_check: &MixtureCheck,
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
     let session = present.session.id().to_string();
-    if args.command.is_empty() {
+    let Some(launch) = launch else {
         let line = match global.json {
             true => json!({ "key": present.key, "session": session }).to_string(),
             false => format!("{} is there, session {session}", present.key),
         };
         let lasts = format!("{} is there", present.key);
         return hold(present, (line, &lasts), signals).await;
-    }
+    };
     let mut environment = vec![
         ("PALISADE_KEY", present.key.clone()),
         ("PALISADE_SESSION", session),
@@ -103,5 +105,5 @@ async fn keep(
     ];
     environment.extend(global.credentials.environment());
     environment.extend(mixture_check.for_check());
-    run_command(present, (&args.command[..], &environment[..], args.session.at_end()), signals).await
+    run_command(present, launch, &environment, signals).await
 }

@@ -2,10 +2,7 @@
 
 use std::ffi::OsString;
 use std::io::{self, Write};
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::net;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command};
+use std::net::Shutdown;
 use std::time::Duration;
 
 use palisade_os::clock;
@@ -15,15 +12,14 @@ use rustix::process::{Pid, Signal, WaitOptions};
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 
-use super::answers;
 use super::interrupt;
+use super::launch::{Launch, Process};
 use super::supervisor::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
-use super::supervisor::task::Task;
-use super::supervisor::{self, tree};
+use super::supervisor::task::Start;
+use super::supervisor::tree;
 use super::terminal::{self, Terminal};
 use crate::dev::nodes::why_not_started;
 use crate::exit::{self, Failure};
-use crate::sys;
 
 /// How often what is being ended is looked at.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
@@ -34,36 +30,12 @@ const TAKE_OVER: Duration = Duration::from_millis(50);
 /// How long the kernel may take to end what was killed before we report anyway.
 const AFTER_KILL: Duration = Duration::from_secs(2);
 
-/// The variables that say what a command was given.
-const OF_A_GRANT: [&str; 9] = [
-    "PALISADE_KEY",
-    "PALISADE_EPOCH",
-    "PALISADE_BARRIER",
-    "PALISADE_FENCE",
-    "PALISADE_SIGNATURE",
-    "PALISADE_SESSION",
-    answers::VARIABLE,
-    super::note_socket::VARIABLE,
-    crate::commands::check::CLUSTER,
-];
-
-/// What becomes of a command's processes at the end.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct AtEnd {
-    /// How long after SIGTERM a SIGKILL follows.
-    pub(crate) kill_after: Duration,
-    /// Whether what the command leaves behind runs on.
-    pub(crate) leave: bool,
-}
-
 /// A command with all that descends from it, under its supervisor. When this is dropped, or this process ends,
 /// the supervisor ends what is left.
-pub(crate) struct Job {
-    supervisor: Child,
+pub(crate) struct Job<'a> {
+    supervisor: &'a mut Process,
     /// What the supervisor says.
     reports: UnixStream,
-    /// The same socket, to write to it at once.
-    orders: net::UnixStream,
     inbox: Inbox,
     /// Process id of the command and id of its group. Only the supervisor sends signals there: only it knows
     /// that the number still is the command's.
@@ -85,60 +57,52 @@ pub(crate) struct Job {
     spared: Vec<Pid>,
 }
 
-impl Job {
-    /// Starts a supervisor that runs the command in a process group of its own, with these additions to its
+impl<'a> Job<'a> {
+    /// Has the supervisor run the command in a process group of its own, with these additions to its
     /// environment, no longer than the lease reaches. Whether it runs is reported: [`Job::next`].
     ///
     /// # Errors
     /// With 71 when the system refuses.
     pub(crate) fn start(
-        words: &[OsString],
+        launch: &'a mut Launch<'_>,
         environment: &[(&str, String)],
         reach: Reach,
-        at_end: AtEnd,
-    ) -> Result<Job, Failure> {
-        let program = words.first().cloned().unwrap_or_default();
+    ) -> Result<Job<'a>, Failure> {
+        let program = launch.words.first().cloned().unwrap_or_default();
         let terminal = Terminal::open();
         let shared = terminal::is_piped();
         let lent = !shared && terminal.is_ours();
         let substituted = shared && terminal.exists() && terminal::is_in_shells_group();
-        let start = || -> io::Result<_> {
-            let (ours, theirs) = net::UnixStream::pair()?;
-            ours.set_nonblocking(true)?;
+        let start = Start {
+            reach: reach.numbers(),
+            terminal: lent,
+            // With SIGTTIN ignored, a read of the keyboard fails at once, and we never learn that it is wanted.
+            // That is right beside another job, as in `cat <(...)`, where we have no keyboard to lend.
+            stops_for_terminal: substituted.then(|| !terminal.is_another_jobs()),
+            environment: environment
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), value.clone()))
+                .collect(),
+        };
+        let started = launch.supervisor().and_then(|supervisor| {
             // Should the supervisor be killed, what it supervised becomes ours.
             rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
-            let spared = tree::children(rustix::process::getpid());
-            let (socket, words) = (theirs.as_raw_fd(), words.to_vec());
-            let AtEnd { kill_after, leave } = at_end;
-            let task = Task { socket, reach, kill_after, terminal: lent, leave, words };
-            // Also when the file has been replaced meanwhile.
-            let mut command = Command::new("/proc/self/exe");
-            command.arg0(supervisor::NAME).args(task.arguments());
-            // Of a grant around this one, nothing may be taken for this one's.
-            for name in OF_A_GRANT {
-                command.env_remove(name);
-            }
-            command.envs(environment.iter().map(|(name, value)| (name, value)));
-            // Whoever stops or signals our group does not mean the supervisor.
-            command.process_group(0);
-            sys::hand_down(&mut command, OwnedFd::from(theirs));
-            sys::with_signals_as_found(&mut command);
-            if substituted {
-                // With SIGTTIN ignored, a read of the keyboard fails at once, and we never learn that it is wanted.
-                // That is right beside another job, as in `cat <(...)`, where we have no keyboard to lend.
-                sys::stop_for_terminal(&mut command, !terminal.is_another_jobs());
-            }
-            let supervisor = command.spawn()?;
-            Ok((supervisor, UnixStream::from_std(ours.try_clone()?)?, ours, spared))
-        };
-        let (supervisor, reports, orders, spared) = start()
+            let mut spared = tree::children(rustix::process::getpid());
+            spared.retain(|pid| *pid != Pid::from_child(&supervisor.child));
+            supervisor.socket.set_nonblocking(true)?;
+            let reports = UnixStream::from_std(supervisor.socket.try_clone()?)?;
+            // Last, because the command runs from here on. The empty socket has room for it.
+            start.write(&supervisor.socket)?;
+            supervisor.is_needed = true;
+            Ok((supervisor, reports, spared))
+        });
+        let (supervisor, reports, spared) = started
             .map_err(|e| format!("cannot start the command's supervisor: {}", why_not_started(&e)))
             .map_err(|why| Failure::new(exit::OS, why))?;
         let (inbox, group, gone) = (Inbox::default(), None, false);
         Ok(Job {
             supervisor,
             reports,
-            orders,
             inbox,
             group,
             gone,
@@ -211,7 +175,7 @@ impl Job {
 
     /// Tells the supervisor. One that reads no more, since it is stopped or gone, needs no order.
     pub(crate) fn order(&mut self, order: Order) {
-        let _ = self.orders.write_all(&order.encode());
+        let _ = self.supervisor.socket.write_all(&order.encode());
     }
 
     /// Sends a signal to the command's group.
@@ -291,8 +255,8 @@ impl Job {
 
     /// Ends all of the command without the supervisor, which is killed if it lives. Whether nothing is left.
     pub(crate) async fn end_alone(&mut self, kill_at: Moment) -> bool {
-        let _ = self.supervisor.kill();
-        let _ = self.supervisor.wait();
+        let _ = self.supervisor.child.kill();
+        let _ = self.supervisor.child.wait();
         // Now everything below it has become ours.
         let ourselves = rustix::process::getpid();
         tree::signal(ourselves, &self.spared, None, &[Signal::TERM, Signal::CONT]);
@@ -333,13 +297,10 @@ async fn reached(at: Moment) {
     }
 }
 
-impl Drop for Job {
+impl Drop for Job<'_> {
     fn drop(&mut self) {
         self.take_terminal_back();
-        if self.gone {
-            // It is at its end; it must not outlive us.
-            let _ = self.supervisor.kill();
-            let _ = self.supervisor.wait();
-        }
+        let _ = self.supervisor.socket.shutdown(Shutdown::Both);
+        self.supervisor.is_needed = !self.gone;
     }
 }

@@ -17,7 +17,7 @@ use rustix::process::Signal;
 use rustix::rand::{GetRandomFlags, getrandom};
 use serde_json::json;
 
-use super::child::AtEnd;
+use super::launch::{AtEnd, Launch};
 use super::note_socket::NoteSocket;
 use super::run::run_command;
 use super::signals::{Caught, SignalNumber, Signals};
@@ -105,6 +105,7 @@ pub(crate) async fn in_session<G: Granted>(
 ) -> Result<u8, Failure> {
     // Before the grant, so that a failure here costs a job no try.
     let notes = (!wanted.command.is_empty()).then(NoteSocket::open).transpose()?;
+    let mut launch = Launch::prepare(wanted.command, wanted.session.at_end());
     let began = clock::now();
     let opening = wanted.session.begin(client)?.open();
     let session = match unless_ended(opening, signals).await? {
@@ -133,17 +134,16 @@ pub(crate) async fn in_session<G: Granted>(
         Ok(Ok(Got::End(end))) => end,
         Ok(Ok(Got::Grant(kept))) => {
             let told = tokio::spawn(say_conflict(wanted.key.to_owned(), kept.guard().conflicted()));
-            let end = match notes {
+            let end = match notes.zip(launch.as_mut()) {
                 None => hold(&kept, (grant_json(kept.guard()), G::LASTS), signals).await,
-                Some(notes) => {
+                Some((notes, launch)) => {
                     let mut environment = environment(global, kept.guard());
                     environment.extend(mixture_check.for_check());
                     environment.extend(kept.variable());
                     environment.push(notes.variable());
-                    let job = (wanted.command, &environment[..], wanted.session.at_end());
                     tokio::select! {
                         biased;
-                        end = run_command(&kept, job, signals) => end,
+                        end = run_command(&kept, launch, &environment, signals) => end,
                         never = notes.serve(client, &kept) => match never {},
                     }
                 }

@@ -1,7 +1,6 @@
 //! Running a command no longer than what it was given is kept. The supervisor runs it and holds the deadline;
 //! here its renewals are passed on, and what the supervisor reports becomes an exit status.
 
-use std::ffi::OsString;
 use std::time::Duration;
 
 use palisade_client::LostReason;
@@ -9,9 +8,10 @@ use palisade_os::{clock, stdio};
 use palisade_types::Moment;
 
 use super::answers::{self, Answers};
-use super::child::{AtEnd, Job};
+use super::child::Job;
 use super::interrupt;
 use super::keep::Kept;
+use super::launch::Launch;
 use super::signals::{Caught, Signals};
 use super::supervisor::protocol::{Order, Reach, Report};
 use crate::exit::{self, Failure};
@@ -33,21 +33,21 @@ enum Over {
 }
 
 /// Runs a command to its end, or to the loss of what is kept; nothing of it is left then, but what may be at its own
-/// end. `job`: its words, its environment, and what becomes of it at the end.
+/// end.
 pub(crate) async fn run_command(
     kept: &impl Kept,
-    job: (&[OsString], &[(&str, String)], AtEnd),
+    launch: &mut Launch<'_>,
+    environment: &[(&str, String)],
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
-    let (words, environment, at_end) = job;
-    let kill_after = at_end.kill_after;
+    let kill_after = launch.at_end.kill_after;
     if !kept.is_valid() {
         // We were stopped right after the grant: the command must not even start.
         return Err(kept.failure(LostReason::DeadlinePassed));
     }
     let answers = Answers::open()?;
     let asked_at = [(answers::VARIABLE, answers.name().to_owned())];
-    let mut job = Job::start(words, &[environment, &asked_at].concat(), reach(kept), at_end)?;
+    let mut job = Job::start(launch, &[environment, &asked_at].concat(), reach(kept))?;
     let over = follow(kept, &mut job, &answers, signals).await;
     // Nobody answers any more, whatever the end.
     drop(answers);
@@ -77,7 +77,7 @@ pub(crate) async fn run_command(
 }
 
 /// Passes on what there is to pass on, until it is over.
-async fn follow(kept: &impl Kept, job: &mut Job, answers: &Answers, signals: &mut Signals) -> Over {
+async fn follow(kept: &impl Kept, job: &mut Job<'_>, answers: &Answers, signals: &mut Signals) -> Over {
     let mut renewals = kept.renewals();
     let (mut code, mut overdue, mut stuck) = (None, false, false);
     loop {

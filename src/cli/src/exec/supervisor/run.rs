@@ -20,7 +20,7 @@ use rustix::time::{
 };
 
 use super::protocol::{FRAME, Inbox, Message, Order, Reach, Report};
-use super::task::Task;
+use super::task::{Start, Task};
 use super::tree;
 use super::witness::Witness;
 use crate::exec::interrupt;
@@ -43,14 +43,20 @@ const NANOS: u64 = 1_000_000_000;
 /// Supervises, if that is what the arguments ask for: gives the exit status when nothing is left.
 pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> Option<u8> {
     let task = Task::parse(arguments)?;
-    Some(match Supervisor::new(&task) {
-        Ok(supervisor) => supervisor.run(&task),
-        Err(e) => {
-            // Without a socket nobody hears it elsewhere.
-            stdio::say_at_once(format_args!("palisade: cannot supervise: {e}"));
-            exit::OS
-        }
-    })
+    Some(supervise(&task).unwrap_or_else(|e| {
+        // Without a socket nobody hears it elsewhere.
+        stdio::say_at_once(format_args!("palisade: cannot supervise: {e}"));
+        exit::OS
+    }))
+}
+
+fn supervise(task: &Task) -> io::Result<u8> {
+    let socket = UnixStream::from(sys::handed_down(task.socket)?);
+    // Whoever signals all that is called `palisade` does not mean us.
+    let _ = std::fs::write("/proc/self/comm", super::NAME);
+    // Signals are blocked only afterwards: one that came during the wait was not for the command.
+    let Some(start) = Start::read(&socket) else { return Ok(0) };
+    Ok(Supervisor::new(socket, task, Reach::of(start.reach))?.run(task, start))
 }
 
 /// The command is being ended.
@@ -91,14 +97,11 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn new(task: &Task) -> io::Result<Supervisor> {
-        let socket = UnixStream::from(sys::handed_down(task.socket)?);
+    fn new(socket: UnixStream, task: &Task, reach: Reach) -> io::Result<Supervisor> {
         socket.set_nonblocking(true)?;
         rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
         let (signals, mask) = sys::block_signals()?;
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-        // Whoever signals all that is called `palisade` does not mean us.
-        let _ = std::fs::write("/proc/self/comm", super::NAME);
         Ok(Supervisor {
             socket: Some(socket),
             inbox: Inbox::default(),
@@ -110,18 +113,18 @@ impl Supervisor {
             command: None,
             witness: None,
             patience: None,
-            reach: task.reach,
+            reach,
             overdue: false,
             kill_after: task.kill_after,
             ending: None,
         })
     }
 
-    fn run(mut self, task: &Task) -> u8 {
+    fn run(mut self, task: &Task, start: Start) -> u8 {
         if clock::moment().is_past(self.reach.deadline) {
             // Too late to begin.
             self.report(Report::Overdue);
-        } else if let Err(error) = self.start(task) {
+        } else if let Err(error) = self.start(task, start) {
             self.report(Report::Failed(error.raw_os_error().unwrap_or(libc::EINVAL)));
             return 0;
         }
@@ -141,17 +144,20 @@ impl Supervisor {
         0
     }
 
-    fn start(&mut self, task: &Task) -> io::Result<()> {
+    fn start(&mut self, task: &Task, start: Start) -> io::Result<()> {
         let (program, arguments) = task.words.split_first().ok_or(ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
-        command.args(arguments).process_group(0);
+        command.args(arguments).envs(start.environment).process_group(0);
         // Should wrapper and supervisor be killed at once, the command at least does not run on.
         sys::die_with_parent(&mut command);
         let terminal = Terminal::open();
         // It joins before the group gets the keyboard. Without it Ctrl-C still reaches the command.
         let witness = terminal.exists().then(|| Witness::start(&mut command, &self.signals).ok()).flatten();
-        if let Some(terminal) = task.terminal.then(|| terminal.handle()).flatten() {
+        if let Some(terminal) = start.terminal.then(|| terminal.handle()).flatten() {
             sys::take_terminal(&mut command, terminal);
+        }
+        if let Some(stops) = start.stops_for_terminal {
+            sys::stop_for_terminal(&mut command, stops);
         }
         sys::with_mask(&mut command, self.mask);
         sys::with_signals_as_found(&mut command);

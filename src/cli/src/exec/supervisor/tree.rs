@@ -59,9 +59,11 @@ pub(crate) fn is_run_from(group: Pid, wrappers: Pid) -> bool {
     supervisors.flat_map(descendants).any(|found| found.group == group.as_raw_pid())
 }
 
-/// Whether a wrapper runs as this command, or below it.
+/// Whether a wrapper that has started its own command runs as this command, or below it.
 pub(crate) fn has_wrapper(command: Pid) -> bool {
-    descendants(command).iter().any(|found| is_supervisor(found.process.pid))
+    descendants(command)
+        .iter()
+        .any(|found| is_supervisor(found.process.pid) && !children(found.process.pid).is_empty())
 }
 
 fn is_supervisor(pid: Pid) -> bool {

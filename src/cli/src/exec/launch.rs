@@ -1,0 +1,101 @@
+//! Starts a command's supervisor ahead of the grant, so that it is loaded while the cluster is asked.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::supervisor::{self, task::Task};
+use super::{answers, note_socket};
+use crate::sys;
+
+/// The variables that say what a command was given.
+const OF_A_GRANT: [&str; 9] = [
+    "PALISADE_KEY",
+    "PALISADE_EPOCH",
+    "PALISADE_BARRIER",
+    "PALISADE_FENCE",
+    "PALISADE_SIGNATURE",
+    "PALISADE_SESSION",
+    answers::VARIABLE,
+    note_socket::VARIABLE,
+    crate::commands::check::CLUSTER,
+];
+
+/// What becomes of a command's processes at the end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AtEnd {
+    /// How long after SIGTERM a SIGKILL follows.
+    pub(crate) kill_after: Duration,
+    /// Whether what the command leaves behind runs on.
+    pub(crate) leave: bool,
+}
+
+/// A command that may come to run. Dropping this waits for the end of its supervisor: do that after the release.
+pub(crate) struct Launch<'a> {
+    pub(super) words: &'a [OsString],
+    pub(super) at_end: AtEnd,
+    supervisor: Option<Process>,
+}
+
+impl<'a> Launch<'a> {
+    /// None without words. If the system refuses a supervisor, that counts only once the command is to run.
+    pub(crate) fn prepare(words: &'a [OsString], at_end: AtEnd) -> Option<Launch<'a>> {
+        (!words.is_empty()).then(|| Launch { words, at_end, supervisor: Process::spawn(words, at_end).ok() })
+    }
+
+    /// A supervisor that waits for its start. Anything may have happened to the first during a long wait.
+    pub(super) fn supervisor(&mut self) -> io::Result<&mut Process> {
+        let first = self.supervisor.take().and_then(Process::awake);
+        let process = first.map_or_else(|| Process::spawn(self.words, self.at_end), Ok)?;
+        Ok(self.supervisor.insert(process))
+    }
+}
+
+/// The wrapper's hold on a supervisor.
+pub(super) struct Process {
+    pub(super) child: Child,
+    pub(super) socket: UnixStream,
+    /// Something of the command may be left, so the supervisor has to live on.
+    pub(super) is_needed: bool,
+}
+
+impl Process {
+    fn spawn(words: &[OsString], AtEnd { kill_after, leave }: AtEnd) -> io::Result<Process> {
+        let (socket, theirs) = UnixStream::pair()?;
+        let task = Task { socket: theirs.as_raw_fd(), kill_after, leave, words: words.to_vec() };
+        // Also when the file has been replaced meanwhile.
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0(supervisor::NAME).args(task.arguments());
+        // Of a grant around this one, nothing may be taken for this one's.
+        for name in OF_A_GRANT {
+            command.env_remove(name);
+        }
+        // Whoever stops or signals our group does not mean the supervisor.
+        command.process_group(0);
+        sys::hand_down(&mut command, OwnedFd::from(theirs));
+        sys::with_signals_as_found(&mut command);
+        Ok(Process { child: command.spawn()?, socket, is_needed: false })
+    }
+
+    /// Continues it, in case it was stopped. None if it has ended.
+    fn awake(mut self) -> Option<Process> {
+        let lives = matches!(self.child.try_wait(), Ok(None));
+        (lives && kill_process(Pid::from_child(&self.child), Signal::CONT).is_ok()).then_some(self)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if !self.is_needed {
+            // It must not outlive us.
+            let _ = self.child.kill();
+            let _ = self.child.wait();
+        }
+    }
+}

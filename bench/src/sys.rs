@@ -10,6 +10,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use rustix::process::Signal;
 
+/// Makes the panic of `println!` after `| head` a plain exit, with the status of SIGPIPE. The signal itself stays
+/// ignored, because sockets to killed nodes raise it too.
+pub(crate) fn end_quietly_without_reader() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if panic
+            .payload_as_str()
+            .is_some_and(|text| text.starts_with("failed printing to stdout: Broken pipe"))
+        {
+            std::process::exit(128 + Signal::PIPE.as_raw());
+        }
+        report(panic);
+    }));
+}
+
 /// Asks the child to stop when the thread that spawns it ends, for whatever reason: a cluster must
 /// not outlive a generator that was killed. Spawn from the main thread only.
 pub(crate) fn stop_with_parent(command: &mut Command) {

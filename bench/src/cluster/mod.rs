@@ -73,7 +73,7 @@ pub(crate) struct Launch {
     #[arg(long)]
     pub(crate) sign: bool,
     /// So many threads of each node serve the clients' sockets [default: as PALISADE_SOCKET_CORES says].
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(..64))]
     pub(crate) socket_cores: Option<u32>,
 }
 

@@ -30,6 +30,8 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(crate) fenced: bool,
     /// Does the cycles through the client crate: a task for each session, all on one client and one thread.
+    ///
+    /// It does not go with --mix, --connections, --zipf, --rate, --hold-ms, --renew-every or --survive.
     #[arg(long, conflicts_with_all = ["mix", "connections", "zipf", "rate", "hold_ms", "renew_every", "survive"])]
     pub(crate) client: bool,
     /// Different keys, all sessions together [default: 8 a session; 1 with `contend`].
@@ -193,6 +195,8 @@ impl Options {
             "a key has 23 to 512 bytes here"
         } else if self.target.launch.sign && !(self.fenced && self.target.nodes.is_some()) {
             "--sign needs --fenced and --nodes: only fenced locks are signed, and the nodes are given the key"
+        } else if self.target.launch.socket_cores.is_some() && self.target.nodes.is_none() {
+            "--socket-cores needs --nodes: a running cluster has its own setting"
         } else if self.rate == Some(0) || self.tick_us == 0 {
             "the rate and the tick must be above 0"
         } else if !(TTL_MIN..=TTL_MAX).contains(&self.ttl) {

@@ -215,6 +215,7 @@ fn failover(lines: &Lines) -> String {
 fn costs(lines: &Lines) -> String {
     let rows = COSTS.iter().filter_map(|&(label, figure, first, second)| {
         let [first, second] = [first, second].map(|(work, system)| lines.of(work, system));
+        row(label, &second, &[figure])?;
         Some(
             [row(label, &first, &[figure])?, vec![second.show(figure), number(first.ratio(&second, figure))]]
                 .concat(),

@@ -39,7 +39,7 @@ pub(crate) struct SessionArgs {
     /// Use it in a program that runs `palisade` as a helper process.
     #[arg(long, help_heading = "Session")]
     pub(crate) with_parent: bool,
-    /// Exit when stdin is closed, as on SIGTERM.
+    /// Exit when stdin is closed, as on SIGTERM. Not with a command.
     #[arg(long, conflicts_with = "command", help_heading = "Session")]
     pub(crate) with_stdin: bool,
 }

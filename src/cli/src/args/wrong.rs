@@ -104,7 +104,8 @@ fn tip(error: &clap::Error, verb: &str) -> Option<String> {
         ErrorKind::UnknownArgument if matches!(verb, "lock" | "once" | "elect" | "put") => {
             let word = named(ContextKind::InvalidArg)?;
             let is_alike = error.get(ContextKind::SuggestedArg).is_some();
-            (!is_alike).then(|| format!("put the command and its arguments after --: -- {word} …"))
+            (!is_alike && word != "--version")
+                .then(|| format!("put the command and its arguments after --: -- {word} …"))
         }
         _ => None,
     }

@@ -19,7 +19,7 @@ use palisade_types::name::NAME_BYTES_MAX;
 const README_LINES_MAX: usize = 110;
 const PAGE_LINES_MAX: usize = 250;
 /// References that are searched rather than read, and so may be longer.
-const LONG_PAGES: [&str; 2] = ["net/PROTOCOL.md", "docs/benchmarks.md"];
+const LONG_PAGES: [&str; 1] = ["net/PROTOCOL.md"];
 /// The most characters of a line of prose.
 const LINE_CHARS_MAX: usize = 120;
 

@@ -30,7 +30,8 @@ impl ClusterVersion {
     pub const NOTES: ClusterVersion = ClusterVersion(4);
     /// From here on commands may name their callers, and an access document may be in force.
     pub const ACCESS: ClusterVersion = ClusterVersion(5);
-    /// From here on the limits may change, and a session keeps its lost claims until it releases them.
+    /// From here on the limits may change, a session keeps its lost claims until it releases them, and a name in the
+    /// access document may have several holes.
     pub const LIMITS: ClusterVersion = ClusterVersion(6);
     /// The highest that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::LIMITS;

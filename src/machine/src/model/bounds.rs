@@ -4,7 +4,7 @@ use alloc::format;
 
 use palisade_types::access::{Bounds, Limit};
 
-use super::rights::piece;
+use super::rights::pieces;
 use super::*;
 
 type Bound = fn(Bounds) -> Option<u32>;
@@ -27,7 +27,7 @@ impl Model {
         bound: Bound,
         users: impl Iterator<Item = SessionId>,
     ) -> Option<Refusal> {
-        let fits = |pattern: &str| caller.names().iter().any(|name| piece(pattern, name).is_some());
+        let fits = |pattern: &str| caller.names().iter().any(|name| pieces(pattern, name).is_some());
         let own = self.bounds().iter().filter(|limit| limit.who.iter().any(|pattern| fits(pattern)));
         let lowest = own.filter_map(|limit| bound(limit.bounds)).min()?;
         let used = users.filter(|session| self.caller_of(*session).name() == caller.name()).count();

@@ -6,18 +6,26 @@ use alloc::vec::Vec;
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::{Caller, Name};
 
-/// The `{part}` of a pattern, with its braces.
-fn part(pattern: &str) -> Option<&str> {
-    Some(&pattern[pattern.find('{')?..=pattern.find('}')?])
-}
-
-/// The piece of a name that turns the pattern into that name.
-pub(super) fn piece<'n>(pattern: &str, name: &'n str) -> Option<&'n str> {
-    let hole = part(pattern).unwrap_or("*");
-    let Some(from) = pattern.find(hole) else { return (pattern == name).then_some("") };
-    let piece = name.get(from..(from + name.len() + hole.len()).checked_sub(pattern.len())?)?;
-    let may_fill = !piece.is_empty() && (pattern.ends_with('*') || !piece.contains('/'));
-    (name != "anonymous" && may_fill && pattern.replace(hole, piece) == name).then_some(piece)
+/// The pieces of a name that turn the pattern into that name, by their holes. It compares segment by segment.
+pub(super) fn pieces<'a>(pattern: &'a str, name: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
+    let count = if pattern.ends_with('*') { pattern.split('/').count() } else { usize::MAX };
+    let (wanted, found): (Vec<&str>, Vec<&str>) =
+        (pattern.split('/').collect(), name.splitn(count, '/').collect());
+    let mut all = Vec::new();
+    for (wanted, found) in wanted.iter().zip(&found) {
+        match wanted.find(['{', '*']).zip(wanted.rfind(['}', '*'])) {
+            Some((from, to)) => {
+                let piece = found.strip_prefix(&wanted[..from])?.strip_suffix(&wanted[to + 1..])?;
+                all.push((
+                    &wanted[from..=to],
+                    Some(piece).filter(|_| !piece.is_empty() && name != "anonymous")?,
+                ));
+            }
+            None if wanted == found => {}
+            None => return None,
+        }
+    }
+    (wanted.len() == found.len()).then_some(all)
 }
 
 /// The prefixes for which any rule gives one of the names a verb.
@@ -25,9 +33,13 @@ fn prefixes(document: &Document, names: &[Name], verb: Verb) -> Vec<String> {
     let mut all = Vec::new();
     for rule in document.rules().iter().filter(|rule| rule.may.contains(&verb)) {
         for pattern in &rule.who {
-            for piece in names.iter().filter_map(|name| piece(pattern, name)) {
+            for pieces in names.iter().filter_map(|name| pieces(pattern, name)) {
+                let fill = |segment: &str| {
+                    let piece = pieces.iter().find(|(hole, _)| segment.contains(hole));
+                    piece.map_or_else(|| segment.into(), |(hole, piece)| segment.replace(hole, piece))
+                };
                 all.extend(
-                    rule.keys.iter().map(|prefix| prefix.replace(part(pattern).unwrap_or("*"), piece)),
+                    rule.keys.iter().map(|key| key.split('/').map(fill).collect::<Vec<String>>().join("/")),
                 );
                 all.extend(rule.keys.is_empty().then(String::new));
             }

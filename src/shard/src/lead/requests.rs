@@ -146,7 +146,7 @@ impl Lead {
             }
             // It passes like a release: it is how a tenant is stopped that fills the log.
             Request::SetAccess { document, if_revision } => {
-                self.requires(replica, ClusterVersion::ACCESS)?;
+                self.requires(replica, document.version())?;
                 self.submit_deed(
                     replica,
                     conn,

@@ -18,6 +18,7 @@ pub use rights::{Need, Prefixes, Rights};
 use crate::audit::Actor;
 use crate::caller::Caller;
 use crate::ids::LogIndex;
+use crate::version::ClusterVersion;
 
 /// The most bytes of an encoded document. Comments and layout of its file do not count.
 pub const DOCUMENT_BYTES_MAX: usize = 16 * 1024;
@@ -190,6 +191,16 @@ impl Document {
         match document.to_bytes().len() {
             0..=DOCUMENT_BYTES_MAX => Ok(document),
             bytes => Err(DocumentError::TooLarge(bytes)),
+        }
+    }
+
+    /// The version from which a cluster can take it. Earlier builds read only one hole in a name.
+    pub fn version(&self) -> ClusterVersion {
+        let (rules, limits) =
+            (self.rules.iter().map(|rule| &rule.who), self.limits.iter().map(|limit| &limit.who));
+        match rules.chain(limits).flatten().any(|name| pattern::has_several_holes(name)) {
+            true => ClusterVersion::LIMITS,
+            false => ClusterVersion::ACCESS,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use super::{Bounds, Limit, Rule};
 use crate::caller::{ANONYMOUS, NAME_KINDS};
@@ -14,23 +15,58 @@ fn around_part(text: &str) -> Option<(&str, &str, &str)> {
     Some((before, part, after))
 }
 
-/// The same for a pattern, whose hole may also be a `*`.
+/// The same for a pattern, whose holes may also be a `*`.
 fn around_hole(pattern: &str) -> Option<(&str, &str, &str)> {
-    around_part(pattern).or_else(|| pattern.split_once('*').map(|(before, after)| (before, "*", after)))
+    match pattern.split_once('*') {
+        Some((before, after)) if !before.contains('{') => Some((before, "*", after)),
+        _ => around_part(pattern),
+    }
 }
 
-/// What a name has in the hole of a pattern, if it fits. Only a `*` at the end stands for text with slashes: a part
-/// with a slash would name a folder inside another's.
-pub(super) fn fit<'n>(pattern: &str, name: &'n str) -> Option<&'n str> {
-    let Some((before, hole, after)) = around_hole(pattern) else { return (pattern == name).then_some("") };
-    let filling = name.strip_prefix(before)?.strip_suffix(after)?;
-    let is_open_ended = hole == "*" && after.is_empty();
-    (name != ANONYMOUS && !filling.is_empty() && (is_open_ended || !filling.contains('/'))).then_some(filling)
+/// The holes of a pattern, each with the text before it, and the text behind the last.
+fn pieces(mut pattern: &str) -> (Vec<(&str, &str)>, &str) {
+    let mut holes = Vec::new();
+    while let Some((before, hole, after)) = around_hole(pattern) {
+        holes.push((before, hole));
+        pattern = after;
+    }
+    (holes, pattern)
 }
 
-/// A prefix with its `{part}` filled in.
-pub(super) fn fill(prefix: &str, filling: &str) -> String {
-    around_part(prefix).map_or_else(|| prefix.into(), |(before, _, after)| [before, filling, after].concat())
+pub(super) fn has_several_holes(pattern: &str) -> bool {
+    pieces(pattern).0.len() > 1
+}
+
+/// Each hole of a pattern, with what a name has there.
+pub(super) type Filling<'a> = Vec<(&'a str, &'a str)>;
+
+/// How a name fits a pattern, if it does. Only a `*` at the end stands for text with slashes: a part with a slash would
+/// name a folder inside another's. A slash stands between any two holes, so there is only one way to fit.
+pub(super) fn fit<'a>(pattern: &'a str, name: &'a str) -> Option<Filling<'a>> {
+    let (mut filling, mut pattern, mut rest) = (Vec::new(), pattern, name);
+    while let Some((before, hole, after)) = around_hole(pattern) {
+        rest = rest.strip_prefix(before)?;
+        let is_open_ended = hole == "*" && after.is_empty();
+        let segment = if is_open_ended { rest } else { rest.split('/').next()? };
+        let text = segment.strip_suffix(after.split('/').next()?)?;
+        if text.is_empty() || name == ANONYMOUS {
+            return None;
+        }
+        filling.push((hole, text));
+        (pattern, rest) = (after, &rest[text.len()..]);
+    }
+    (pattern == rest).then_some(filling)
+}
+
+/// A prefix with its parts filled in.
+pub(super) fn fill(mut prefix: &str, filling: &Filling<'_>) -> String {
+    let mut filled = String::new();
+    while let Some((before, part, after)) = around_part(prefix) {
+        filled.push_str(before);
+        filled.extend(filling.iter().find(|(hole, _)| *hole == part).map(|(_, text)| *text));
+        prefix = after;
+    }
+    filled + prefix
 }
 
 pub(super) fn check_rule(rule: &Rule) -> Result<(), String> {
@@ -85,11 +121,12 @@ fn check_pattern(pattern: &str) -> Result<(), String> {
     if pattern.split_once(':').is_some_and(|(_, rest)| rest != rest.trim()) {
         return Err(format!("{pattern:?}: remove the spaces around the name"));
     }
-    let (before, _, after) = around_hole(pattern).unwrap_or((pattern, "", ""));
-    let fixed = [before, after].concat();
-    if fixed.contains(['*', '{', '}']) {
-        return Err(format!("{pattern:?}: a name has at most one * or one {{part}}"));
+    let (holes, end) = pieces(pattern);
+    let fixed: String = holes.iter().map(|(before, _)| *before).chain([end]).collect();
+    if fixed.contains(['*', '{', '}']) || holes.iter().skip(1).any(|(before, _)| !before.contains('/')) {
+        return Err(format!("{pattern:?}: a name has at most one * or {{part}} between two slashes"));
     }
+    check_parts_differ(pattern, &holes)?;
     let host = fixed.strip_prefix("dns:").and_then(|rest| rest.split('/').next());
     if host.is_some_and(|host| host.contains(|c: char| c.is_ascii_uppercase())) {
         return Err(format!("{pattern:?}: write host names in lower case"));
@@ -104,17 +141,33 @@ fn check_prefix(prefix: &str, who: &[String]) -> Result<(), String> {
     if let Some((before, _)) = prefix.split_once('*') {
         return Err(format!("{prefix:?}: keys are given by prefixes, without *: write {before:?}"));
     }
-    let (before, part, after) = around_part(prefix).unwrap_or((prefix, "", ""));
-    if [before, after].concat().contains(['{', '}']) {
-        return Err(format!("{prefix:?}: a prefix has at most one {{part}}, and no other braces"));
+    let (parts, end) = pieces(prefix);
+    if parts.iter().map(|(before, _)| *before).chain([end]).any(|fixed| fixed.contains(['{', '}'])) {
+        return Err(format!("{prefix:?}: a prefix has no braces but those of a {{part}}"));
     }
-    if !part.is_empty() && !after.starts_with('/') {
-        return Err(format!("{prefix:?}: put a / behind {part}, or \"a\" would reach the keys of \"ab\""));
-    }
-    match who.iter().find(|pattern| !pattern.contains(part)) {
-        Some(pattern) => {
-            Err(format!("{prefix:?} uses {part}, which {pattern:?} lacks: give that name a rule of its own"))
+    check_parts_differ(prefix, &parts)?;
+    let behind = parts.iter().skip(1).map(|(before, _)| *before).chain([end]);
+    for ((_, part), after) in parts.iter().zip(behind) {
+        if !after.starts_with('/') {
+            return Err(format!(
+                "{prefix:?}: put a / behind {part}, or \"a\" would reach the keys of \"ab\""
+            ));
         }
-        None => Ok(()),
+        if let Some(pattern) =
+            who.iter().find(|pattern| !pieces(pattern).0.iter().any(|(_, hole)| hole == part))
+        {
+            return Err(format!(
+                "{prefix:?} uses {part}, which {pattern:?} lacks: give that name a rule of its own"
+            ));
+        }
     }
+    Ok(())
+}
+
+fn check_parts_differ(text: &str, holes: &[(&str, &str)]) -> Result<(), String> {
+    let is_repeated =
+        |at: &usize| holes[*at].1 != "*" && holes[..*at].iter().any(|(_, hole)| *hole == holes[*at].1);
+    (0..holes.len())
+        .find(is_repeated)
+        .map_or(Ok(()), |at| Err(format!("{text:?} has {} twice: use each part once", holes[at].1)))
 }

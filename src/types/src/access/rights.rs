@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::pattern::{fill, fit};
+use super::pattern::{Filling, fill, fit};
 use super::{Bounds, Document, Verb};
 use crate::caller::Caller;
 use crate::name::Name;
@@ -184,7 +184,7 @@ impl Document {
                 for verb in Verb::ALL.iter().filter(|verb| rule.may.contains(verb)) {
                     let keys = &mut keys[*verb as usize];
                     match verb.has_keys() {
-                        true => keys.extend(rule.keys.iter().map(|prefix| fill(prefix, filling))),
+                        true => keys.extend(rule.keys.iter().map(|prefix| fill(prefix, &filling))),
                         false => keys.push(String::new()),
                     }
                 }
@@ -199,8 +199,8 @@ impl Document {
 }
 
 /// What the names have in the holes of the patterns that they fit, each once.
-fn fillings<'n>(patterns: &[String], names: &'n [Name]) -> Vec<&'n str> {
-    let mut all: Vec<&str> =
+fn fillings<'a>(patterns: &'a [String], names: &'a [Name]) -> Vec<Filling<'a>> {
+    let mut all: Vec<Filling<'a>> =
         patterns.iter().flat_map(|pattern| names.iter().filter_map(|name| fit(pattern, name))).collect();
     all.sort_unstable();
     all.dedup();

@@ -23,6 +23,14 @@ fn a_name_gets_its_own_folder_and_no_other() {
         ("dns:{t}.example", "teams/{t}/", &["dns:.example"], "teams//x", false),
         ("dns:*.example", "", &["dns:host.other/x.example"], "x", false),
         ("uri:spiffe://prod/*", "", &["uri:spiffe://prod/a/b"], "x", true),
+        ("uri:s://x/ns/{t}/sa/*", "{t}/", &["uri:s://x/ns/a/sa/job"], "a/x", true),
+        ("uri:s://x/ns/{t}/sa/*", "{t}/", &["uri:s://x/ns/a/sa/job"], "job/x", false),
+        ("uri:s://x/ns/{t}/sa/*", "{t}/", &["uri:s://x/ns/a/b/sa/job"], "a/b/x", false),
+        ("uri:s://x/ns/{t}/sa/*", "{t}/", &["uri:s://x/ns/a/sa/"], "a/x", false),
+        ("uri:s://x/ns/{t}/sa/*", "{t}/", &["uri:s://x/ns/a/sa/b/sa/c"], "b/x", false),
+        ("uri:s://*/ns/{t}-live/{s}", "{s}/in/{t}/", &["uri:s://x/ns/a-live/job"], "job/in/a/x", true),
+        ("uri:s://*/ns/{t}-live/{s}", "{s}/in/{t}/", &["uri:s://x/ns/a-test/job"], "job/in/a/x", false),
+        ("cn:{t}/{s}", "{t}/{s}/", &["cn:{s}/a"], "a/a/x", false),
         ("token:nightly", "", &["cn:token:nightly"], "x", false),
         ("cn:a", "", &["cn:ab"], "x", false),
         ("*", "", &["cn:a"], "x", true),
@@ -43,6 +51,10 @@ fn a_rule_that_would_not_do_what_it_seems_to_is_refused() {
         ("cn: reports", "a/", "spaces"),
         ("dns:Batch.example", "a/", "lower case"),
         ("cn:{a}-{b}", "a/", "at most one"),
+        ("cn:{a}*", "a/", "at most one"),
+        ("cn:{a}/{a}", "a/", "twice"),
+        ("cn:{a}", "{a}/{a}/", "twice"),
+        ("cn:{a}/{b}", "{a}{b}/", "put a / behind"),
         ("cn:a", "a/*", "write \"a/\""),
         ("cn:{t}", "{t}", "put a / behind"),
         ("cn:{t}", "{t/", "braces"),
@@ -54,6 +66,13 @@ fn a_rule_that_would_not_do_what_it_seems_to_is_refused() {
     assert!(Document::new(vec![Rule::new(&["cn:a"], &[Verb::Backup], &["a/"])], vec![]).is_err());
     let many = vec![Rule::new(&["cn:a"], &[Verb::Lock], &["a/"]); 70_000];
     assert!(matches!(Document::new(many, vec![]), Err(DocumentError::TooLarge(_))));
+}
+
+#[test]
+fn only_a_name_with_several_holes_needs_the_newer_version() {
+    let version = |who| lets_lock(who, "a/").unwrap().version();
+    assert_eq!(["cn:a", "cn:{t}", "*"].map(version), [ClusterVersion::ACCESS; 3]);
+    assert_eq!(["cn:{t}/*", "cn:*/*"].map(version), [ClusterVersion::LIMITS; 2]);
 }
 
 #[test]

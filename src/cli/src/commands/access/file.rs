@@ -4,11 +4,13 @@ use std::io::Read;
 use std::path::Path;
 
 use palisade_client::{Document, DocumentError, Limit, Rule, Verb};
+use palisade_types::caller::NAME_KINDS;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use toml::Spanned;
 
 use crate::exit::{self, Failure};
+use crate::output::remark;
 
 /// Leaves much room for comments.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -60,7 +62,27 @@ pub(super) fn read(path: &Path) -> Result<Document, Failure> {
         Ok(_) => decode(&bytes).and_then(|text| parse(&text)),
         Err(error) => Err(error.to_string()),
     };
-    document.map_err(|why| Failure::new(exit::CONFIG, format!("{}: {why}", name.display())))
+    let document =
+        document.map_err(|why| Failure::new(exit::CONFIG, format!("{}: {why}", name.display())))?;
+    slips(&document).for_each(|slip| remark(&format!("warning: {}: {slip}", name.display())));
+    Ok(document)
+}
+
+/// What is allowed, and was probably meant otherwise.
+fn slips(document: &Document) -> impl Iterator<Item = String> {
+    let (rules, limits) = (document.rules().iter(), document.limits().iter());
+    let names = rules.clone().flat_map(|rule| &rule.who).chain(limits.clone().flat_map(|limit| &limit.who));
+    let prefixes = rules.flat_map(|rule| &rule.keys).chain(limits.filter_map(|limit| limit.prefix.as_ref()));
+    let is_list = |name: &&String| {
+        name.split([',', ' ']).skip(1).any(|word| NAME_KINDS.iter().any(|kind| word.starts_with(kind)))
+    };
+    let lists =
+        names.filter(is_list).map(|name| format!("{name:?} is one name: give each name its own quotes"));
+    let padded = prefixes.filter(|prefix| prefix.trim() != *prefix);
+    lists.chain(
+        padded
+            .map(|prefix| format!("the prefix {prefix:?} begins or ends with a space, and so must its keys")),
+    )
 }
 
 fn at_line(text: &[u8], offset: usize, why: &str) -> String {
@@ -201,6 +223,19 @@ mod tests {
     use super::*;
 
     const RULE: &str = "[[allow]]\nwho = [\"cn:zoë\"]\nmay = [\"lock\"]\nkeys = [\"a/\"]\n";
+
+    #[test]
+    fn a_list_in_one_name_and_a_padded_prefix_are_remarked_upon() {
+        let slips_of = |who, key| {
+            slips(&Document::new(vec![Rule::new(&[who], &[Verb::Lock], &[key])], vec![]).unwrap()).count()
+        };
+        assert_eq!(
+            [("cn:a, cn:b", "a/"), ("cn:a token:b", "a/"), ("cn:a", "a/ ")]
+                .map(|(who, key)| slips_of(who, key)),
+            [1; 3]
+        );
+        assert_eq!(slips_of("cn:Lee, Ann", "my keys/"), 0);
+    }
 
     #[test]
     fn a_document_is_printed_as_it_is_read() {

@@ -385,3 +385,16 @@ fn a_node_that_joins_shows_its_status_only_to_admins_until_it_has_caught_up() {
     });
     has(&ask(&cluster, "read", "/metrics"), "200 OK");
 }
+
+#[test]
+fn the_key_of_another_team_hides_no_conflict_and_is_not_shown() {
+    let _half = half_the_host();
+    let cluster = secured();
+    let said = cluster.prints(
+        r#"echo 'allow = [{ who = ["cn:{team}"], may = ["lock", "read"], keys = ["{team}/"] }]' > teams.toml
+        ./as root access apply teams.toml
+        for key in lock/any read/one read/two read/one; do echo "$key:"; ./as ${key%/*} lock --resource db $key -- palisade check 2>&1; done"#,
+    );
+    let others: Vec<&str> = said.split("protected by the key ").skip(1).map(|rest| &rest[..8]).collect();
+    assert_eq!(others, ["read/one", "read/two"], "{said}");
+}

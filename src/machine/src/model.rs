@@ -297,7 +297,7 @@ impl Model {
                 effects.push(Effect::Reply(self.delete(session, ticket, &key)));
             }
             Command::ClaimResource { resource, key } => {
-                effects.push(Effect::Reply(self.claim_resource(at.index, &resource, &key)));
+                effects.push(Effect::Reply(self.claim_resource(at.index, caller, &resource, &key)));
             }
             Command::RaiseVersion { version } => {
                 if version > ClusterVersion::NEWEST {

@@ -10,7 +10,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use palisade_types::access::{Need, Verb};
+use palisade_types::access::{Need, Rights, Verb};
 use palisade_types::limits::{
     PAGE_ROWS_MAX, RESOURCE_CLAIM_COST, RESOURCE_KEYS_SHOWN, RESOURCES_PER_KEY_MAX,
 };
@@ -233,9 +233,10 @@ impl Machine {
         resource: &str,
         key: &str,
     ) -> Reply {
-        if let Err(refusal) = self.must(caller, Need::Key(Verb::Lock, key)) {
-            return Reply::Refused(refusal);
-        }
+        let rights = match self.must(caller, Need::Key(Verb::Lock, key)) {
+            Ok(rights) => rights,
+            Err(refusal) => return Reply::Refused(refusal),
+        };
         if self.resources.find(resource, key).is_none() {
             let claimed = self.resources.by_key.get(key).map_or(0, BTreeSet::len);
             if claimed >= RESOURCES_PER_KEY_MAX {
@@ -253,21 +254,34 @@ impl Machine {
         {
             self.resources.reclaim_oldest();
         }
-        self.resource_claimed(at.index, resource, key)
+        self.resource_claimed(at.index, resource, key, rights.as_ref())
     }
 
-    fn resource_claimed(&self, revision: LogIndex, resource: &str, key: &str) -> Reply {
+    /// It names the first other key that the claimant may read, so that a stranger's key hides no conflict.
+    fn resource_claimed(
+        &self,
+        revision: LogIndex,
+        resource: &str,
+        key: &str,
+        rights: Option<&Rights>,
+    ) -> Reply {
         let keys = self.resources.by_resource.get(resource);
-        let other = keys.and_then(|keys| keys.keys().find(|other| other.as_str() != key)).cloned();
+        let first_with = |prefix: &str| {
+            let from =
+                keys?.range::<str, _>((Bound::Included(prefix), Bound::Unbounded)).map(|(other, _)| other);
+            from.take_while(|other| other.starts_with(prefix)).find(|other| other.as_str() != key).cloned()
+        };
+        let other = rights
+            .map_or_else(|| first_with(""), |rights| rights.keys(Verb::Read).iter().find_map(first_with));
         Reply::ResourceClaimed { revision, keys: keys.map_or(0, BTreeMap::len) as u32, other }
     }
 
     /// The answer to a claim that need not be made again: it is on record, and so new that half as many
     /// claims as are kept must be made before it can be the next to be reclaimed.
-    pub fn fresh_claim(&self, resource: &str, key: &str) -> Option<Reply> {
+    pub fn fresh_claim(&self, resource: &str, key: &str, rights: Option<&Rights>) -> Option<Reply> {
         let number = self.resources.find(resource, key)?;
         let is_fresh = self.resources.last - number < u64::from(self.limits.resource_claims / 2);
-        is_fresh.then(|| self.resource_claimed(self.applied, resource, key))
+        is_fresh.then(|| self.resource_claimed(self.applied, resource, key, rights))
     }
 
     /// Forgets all claims of a key; says whether there were any.

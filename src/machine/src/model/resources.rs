@@ -1,5 +1,7 @@
 //! The registry of resources in the naive machine: one vector of pairs.
 
+use palisade_types::access::{Need, Verb};
+
 use super::*;
 
 impl Model {
@@ -7,7 +9,13 @@ impl Model {
         self.resources.iter().map(|(resource, key)| 256 + (resource.len() + key.len()) as u64).sum()
     }
 
-    pub(super) fn claim_resource(&mut self, revision: LogIndex, resource: &Name, key: &Key) -> Reply {
+    pub(super) fn claim_resource(
+        &mut self,
+        revision: LogIndex,
+        caller: &Caller,
+        resource: &Name,
+        key: &Key,
+    ) -> Reply {
         let pair = (resource.clone(), key.clone());
         let known = self.resources.contains(&pair);
         if !known && self.resources.iter().filter(|(_, of)| of == key).count() >= 100 {
@@ -21,13 +29,21 @@ impl Model {
         self.resources.retain(|other| *other != pair);
         self.resources.push(pair);
         self.resources.drain(..limits::evictions(self.resources.len(), self.limits.resource_claims));
-        self.resource_claimed(revision, resource, key)
+        self.resource_claimed(revision, resource, key, |other| {
+            self.lacks(caller, Need::Key(Verb::Read, other)).is_none()
+        })
     }
 
-    /// The answer to a claim that is on record at this revision.
-    pub fn resource_claimed(&self, revision: LogIndex, resource: &Name, key: &Key) -> Reply {
+    /// The answer to a claim that is on record at this revision, for somebody who is shown these keys.
+    pub fn resource_claimed(
+        &self,
+        revision: LogIndex,
+        resource: &Name,
+        key: &Key,
+        is_shown: impl Fn(&Key) -> bool,
+    ) -> Reply {
         let keys = self.keys_of(resource);
-        let other = keys.iter().find(|other| *other != key).cloned();
+        let other = keys.iter().find(|other| *other != key && is_shown(other)).cloned();
         Reply::ResourceClaimed { revision, keys: keys.len() as u32, other }
     }
 

@@ -107,7 +107,7 @@ fn above_the_limit_the_claim_not_made_again_for_longest_is_reclaimed() {
 #[test]
 fn a_claim_is_fresh_while_half_the_limit_can_be_claimed_before_it_goes() {
     let mut w = World::with(ClusterLimits { resource_claims: 4, ..ClusterLimits::default() });
-    let fresh = |w: &World, key: &str| w.machine.fresh_claim("db", key);
+    let fresh = |w: &World, key: &str| w.machine.fresh_claim("db", key, None);
     assert_eq!(fresh(&w, "a"), None, "what is not on record is not fresh");
     claimed(&mut w, "db", "a");
     claimed(&mut w, "db", "b");

@@ -22,7 +22,6 @@ use crate::lead::Lead;
 use crate::lead::admission::Priority;
 use crate::lead::confirmation::Item;
 use crate::lead::pending::Origin;
-use crate::lead::screen::hide_other_key;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 
@@ -35,7 +34,7 @@ impl Lead {
         resource: Name,
         key: Key,
     ) -> Result<(), Refusal> {
-        match replica.machine.fresh_claim(&resource, &key) {
+        match replica.machine.fresh_claim(&resource, &key, None) {
             Some(_) if self.rounds.len() >= replica.config.in_hand_max => Err(BUSY),
             Some(_) => {
                 self.rounds.join(Item::Claim { conn, id, resource, key });
@@ -55,10 +54,10 @@ impl Lead {
         key: Key,
         out: &mut Actions,
     ) {
-        if replica.may(conn, Need::Key(Verb::Lock, &key))
-            && let Some(mut reply) = replica.machine.fresh_claim(&resource, &key)
+        let rights = replica.machine.access().map(|in_force| replica.clients.rights(conn, in_force));
+        if rights.is_none_or(|rights| rights.meet(Need::Key(Verb::Lock, &key)))
+            && let Some(reply) = replica.machine.fresh_claim(&resource, &key, rights)
         {
-            hide_other_key(replica, conn, &mut reply);
             out.replies.push((conn, id, reply));
             return;
         }

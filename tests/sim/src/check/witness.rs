@@ -531,7 +531,14 @@ impl Witness {
                 Request::Read { query, .. } => shows(model, query, reply),
                 Request::ClaimResource { resource, key } => {
                     let on_record = model.claims_resource(resource, key);
-                    on_record && model.resource_claimed(index, resource, key) == *reply
+                    // Under a document the first keys may be hidden. The check of rights judges the one that is shown.
+                    let is_shown = |key: &Key| match reply {
+                        Reply::ResourceClaimed { other: Some(other), .. } if model.access().is_some() => {
+                            other == key
+                        }
+                        _ => true,
+                    };
+                    on_record && model.resource_claimed(index, resource, key, is_shown) == *reply
                 }
                 _ => continue,
             };

@@ -50,6 +50,7 @@ mod released;
 mod repair;
 mod reset;
 mod resources;
+mod ring;
 mod seccomp;
 mod secure;
 mod service;

@@ -15,6 +15,7 @@ mod files;
 mod progress;
 mod ring;
 mod room;
+mod shortage;
 mod sys;
 mod threads;
 

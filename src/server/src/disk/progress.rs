@@ -2,6 +2,8 @@
 
 use palisade_wal::{DiskFault, PAGE};
 
+use super::shortage::Shortage;
+
 /// How far a stretch of whole pages has been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Progress {
@@ -9,6 +11,7 @@ pub(super) struct Progress {
     /// Pages in all, and those that are surely written.
     pages: usize,
     done: usize,
+    pub(super) shortage: Shortage,
 }
 
 /// What follows from the end of a write.
@@ -23,7 +26,7 @@ pub(super) enum Next {
 impl Progress {
     /// Nothing written yet of so many pages from byte `at` on.
     pub(super) fn new(at: u64, pages: usize) -> Progress {
-        Progress { at, pages, done: 0 }
+        Progress { at, pages, done: 0, shortage: Shortage::default() }
     }
 
     /// Where the stretch begins, in bytes.
@@ -34,6 +37,11 @@ impl Progress {
     /// Whether all is written.
     pub(super) fn is_done(&self) -> bool {
         self.done == self.pages
+    }
+
+    /// What follows from a write that was turned down.
+    pub(super) fn again(&self) -> Next {
+        Next::Again(self.done)
     }
 
     /// Takes in that a write from the last page asked for on wrote `n` bytes.

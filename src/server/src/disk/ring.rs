@@ -15,6 +15,7 @@ use palisade_wal::{DiskFault, PAGE};
 
 use super::batch::Batch;
 use super::progress::{Next, Progress};
+use super::shortage::{Shortage, is_passing};
 use super::sys::{Completion, Pages, Ring, Tag};
 use super::{io_fault, is_segment};
 
@@ -68,9 +69,19 @@ impl RingWriter {
                 parts_sync(self.has_dsync, &batch),
             );
         }
-        self.ring.submit().map_err(|e| io_fault(&batch.name, "io_uring_enter", e.raw_os_error()))?;
+        self.submit().map_err(|e| io_fault(&batch.name, "io_uring_enter", e.raw_os_error()))?;
         self.batches.insert(self.started, (batch, progress));
         Ok(())
+    }
+
+    fn submit(&mut self) -> io::Result<()> {
+        let mut shortage = Shortage::default();
+        loop {
+            match self.ring.submit() {
+                Err(error) if is_passing(&error) => shortage.wait(&error),
+                done => return done,
+            }
+        }
     }
 
     /// Takes what the kernel has done, starts what follows from it, and hands the batches that have ended to `ended`.
@@ -90,7 +101,7 @@ impl RingWriter {
                 ended(batch, result.map(drop));
             }
         }
-        if follows && let Err(error) = self.ring.submit() {
+        if follows && let Err(error) = self.submit() {
             for (batch, _) in std::mem::take(&mut self.batches).into_values() {
                 let fault = io_fault(&batch.name, "io_uring_enter", error.raw_os_error());
                 ended(batch, Err(fault));
@@ -122,10 +133,17 @@ fn step(
 ) -> Result<bool, DiskFault> {
     let Completion { tag, result, pages } = completion;
     let call = if tag.part.is_some() { "write" } else { "fdatasync" };
-    let n = result.map_err(|e| io_fault(&batch.name, call, e.raw_os_error()))?;
+    let n = match (result, tag.part) {
+        // The same bytes go to the same place. A sync is never repeated: the second could succeed for what was lost.
+        (Err(error), Some(part)) if is_passing(&error) => {
+            parts[part].shortage.wait(&error);
+            None
+        }
+        (result, _) => Some(result.map_err(|e| io_fault(&batch.name, call, e.raw_os_error()))?),
+    };
     let (Some(part), Some(pages)) = (tag.part, pages) else { return Ok(true) };
     let progress = &mut parts[part];
-    match progress.advance(&batch.name, n)? {
+    match n.map_or(Ok(progress.again()), |n| progress.advance(&batch.name, n))? {
         Next::Done => pool.push(pages),
         Next::Again(from) => ring.write(tag, &batch.file, progress.at(), from, pages, parts_sync),
     }

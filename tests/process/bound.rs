@@ -33,6 +33,32 @@ fn whatever_ends_the_parent_ends_what_is_kept_long_before_its_ttl() {
 }
 
 #[test]
+fn a_helper_holds_on_through_the_signals_of_others_and_lets_go_at_its_parents() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    for (line, key) in
+        [("lock --with-parent --advisory --hold k", "k"), ("elect --with-stdin --value v e", "e")]
+    {
+        let mut parent = cluster.spawn(&format!(
+            "sh -c 'mkfifo {key}; palisade {line} --ttl 10m <>{key} & trap \"kill $!\" USR1; echo $!; wait; wait $!'"
+        ));
+        let lines = [parent.line(), parent.line()];
+        let helper =
+            lines.iter().find_map(|line| line.parse().ok().and_then(Pid::from_raw)).expect("a process id");
+        for (told, signal) in [(1, Signal::TERM), (2, Signal::HUP)] {
+            kill_process(helper, signal).expect("it runs");
+            until("it says so", || {
+                (parent.stderr().matches("not from the parent").count() == told).then_some(())
+            });
+        }
+        assert!(!is_free(&cluster, key));
+        parent.signal(Signal::USR1);
+        assert_eq!(parent.wait().code(), Some(0), "{}", parent.stderr());
+        assert!(is_free(&cluster, key));
+    }
+}
+
+#[test]
 fn the_end_of_stdin_ends_what_is_kept() {
     let _one = one_cluster();
     let cluster = Cluster::start();

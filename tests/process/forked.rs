@@ -14,6 +14,7 @@ fn wrong(client: &Client, session: &Session, guard: &palisade_client::blocking::
     let stopped = |error: Option<CallError>| matches!(error, Some(CallError::Stopped));
     let watch = client.watch(Selector::Sessions).start().next_within(PATIENCE);
     let said = [
+        !guard.is_valid() && guard.remaining().is_zero() && !session.is_valid(),
         stopped(client.read().locks(None, 10).err()),
         stopped(client.session().open().err()),
         stopped(session.put("p", "v").err()),

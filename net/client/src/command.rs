@@ -94,8 +94,10 @@ pub(crate) struct Opened {
 
 /// The lease of a session, shared by its handles, its guards and the driver. Read against the clock,
 /// so that a process that was stopped sees the truth before the driver has run.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Lease {
+    /// A child made by fork(2) has a copy that nobody would void when the parent releases.
+    process: u32,
     /// On the clock of leases; 0 once it is lost.
     deadline: AtomicU64,
     end: AtomicU64,
@@ -103,7 +105,18 @@ pub(crate) struct Lease {
     pub(crate) renewed: Notify,
 }
 
+impl Default for Lease {
+    fn default() -> Lease {
+        let (deadline, end, renewed) = Default::default();
+        Lease { process: std::process::id(), deadline, end, renewed }
+    }
+}
+
 impl Lease {
+    fn read(&self, time: &AtomicU64) -> Time {
+        if std::process::id() == self.process { Time(time.load(Ordering::Acquire)) } else { Time::ZERO }
+    }
+
     /// A renewal was acknowledged: stop trusting it at `deadline`; at `end` it may really be over.
     pub(crate) fn extend(&self, deadline: Time, end: Time) {
         // In this order, so that whoever reads the deadline and then the end sees no end too early.
@@ -114,8 +127,8 @@ impl Lease {
 
     /// The deadline, and the end; none once it is lost.
     pub(crate) fn times(&self) -> Option<(Time, Time)> {
-        let deadline = Time(self.deadline.load(Ordering::Acquire));
-        (deadline > Time::ZERO).then(|| (deadline, Time(self.end.load(Ordering::Acquire))))
+        let deadline = self.read(&self.deadline);
+        (deadline > Time::ZERO).then(|| (deadline, self.read(&self.end)))
     }
 
     /// The deadline was missed. The lease itself goes on to its end: nobody else is granted before.
@@ -131,11 +144,11 @@ impl Lease {
 
     /// How long the lease may still be trusted.
     pub(crate) fn remaining(&self) -> Duration {
-        Time(self.deadline.load(Ordering::Acquire)).since(clock::now())
+        self.read(&self.deadline).since(clock::now())
     }
 
     /// How long nobody else can be granted what the session holds, however long we are silent.
     pub(crate) fn until_end(&self) -> Duration {
-        Time(self.end.load(Ordering::Acquire)).since(clock::now())
+        self.read(&self.end).since(clock::now())
     }
 }

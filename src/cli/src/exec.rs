@@ -9,6 +9,7 @@ pub(crate) mod keep;
 pub(crate) mod launch;
 pub(crate) mod note_socket;
 pub(crate) mod run;
+mod senders;
 pub(crate) mod signals;
 pub(crate) mod supervisor;
 pub(crate) mod terminal;

@@ -181,6 +181,12 @@ pub(crate) fn block_signals() -> io::Result<(OwnedFd, Mask)> {
     Ok(unsafe { (OwnedFd::from_raw_fd(descriptor), Mask(before.assume_init())) })
 }
 
+/// The process that has sent a signal; none if the kernel has.
+pub(crate) fn sender(info: &libc::siginfo_t) -> Option<i32> {
+    // SAFETY: with these codes the kernel has filled in the sender.
+    matches!(info.si_code, libc::SI_USER | libc::SI_QUEUE | libc::SI_TKILL).then(|| unsafe { info.si_pid() })
+}
+
 /// The next signal that has come to who has blocked them all, and its `si_code`; none if there is no other.
 pub(crate) fn next_signal(signals: &OwnedFd) -> Option<(i32, i32)> {
     let mut bytes = [0; size_of::<libc::signalfd_siginfo>()];

@@ -36,7 +36,8 @@ pub(crate) struct SessionArgs {
     pub(crate) leave: bool,
     /// Exit when the parent process ends, as on SIGTERM.
     ///
-    /// Use it in a program that runs `palisade` as a helper process.
+    /// Use it in a program that runs `palisade` as a helper process. Without a command, only the parent's signals
+    /// then release what is held.
     #[arg(long, help_heading = "Session")]
     pub(crate) with_parent: bool,
     /// Exit when stdin is closed, as on SIGTERM. Not with a command.

@@ -1,5 +1,5 @@
 //! What a process that keeps something may be bound to: its parent, and its stdin. When they end, however that comes,
-//! it ends as by SIGTERM.
+//! it ends as by SIGTERM. Until then it holds on, also through a signal that stops the parent's whole service.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 impl SessionArgs {
     /// Starts catching signals, and what counts as one.
     pub(crate) fn signals(&self) -> Result<Signals, Failure> {
-        let mut signals = Signals::listen()?;
+        let mut signals =
+            if self.with_parent || self.with_stdin { Signals::of_helper()? } else { Signals::listen()? };
         if self.with_parent {
             let parent = getppid().ok_or_else(|| {
                 let why = "--with-parent: the parent is in another PID namespace and cannot be seen; take --with-stdin";

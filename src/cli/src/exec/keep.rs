@@ -425,7 +425,11 @@ pub(crate) async fn hold(
             caught = signals.next() => match caught {
                 Caught::Stop | Caught::Keyboard => stop_here(),
                 Caught::Child | Caught::Continue | Caught::Other(SignalNumber::WINDOW) => (),
-                Caught::Other(_) => return Ok(0),
+                Caught::Other(_) if signals.asks_to_let_go() => return Ok(0),
+                Caught::Other(SignalNumber(number)) => stdio::say(format_args!(
+                    "palisade: signal {number} is not from the parent, which may still be at work: {lasts} until that \
+                     ends or sends a signal"
+                )),
             },
         }
     }

@@ -7,6 +7,7 @@ use std::task::Poll;
 use palisade_os::sys::is_ignored;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::senders::Senders;
 use crate::exit::{self, Failure};
 
 /// What is caught and handed on, beside the real-time signals: all that has no meaning for this process alone,
@@ -55,19 +56,45 @@ pub(crate) enum Caught {
     Other(SignalNumber),
 }
 
+impl Caught {
+    fn of(number: i32) -> Caught {
+        match number {
+            libc::SIGCHLD => Caught::Child,
+            libc::SIGTSTP => Caught::Stop,
+            libc::SIGTTIN | libc::SIGTTOU => Caught::Keyboard,
+            libc::SIGCONT => Caught::Continue,
+            other => Caught::Other(SignalNumber(other)),
+        }
+    }
+}
+
 /// Catches signals from its making on.
 pub(crate) struct Signals {
     streams: Vec<(i32, Signal)>,
     /// What counts as SIGTERM when it comes.
     ends: Vec<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// Of a helper, until what it is bound to has ended.
+    senders: Option<Senders>,
 }
 
 impl Signals {
     /// Starts catching.
     pub(crate) fn listen() -> Result<Signals, Failure> {
-        let signals = Signals::catch(CAUGHT.into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX()))?;
+        let signals = Signals::catch(all())?;
         super::interrupt::listen();
         Ok(signals)
+    }
+
+    /// The same for a process that keeps something on behalf of its parent.
+    pub(crate) fn of_helper() -> Result<Signals, Failure> {
+        let ending = all().filter(|n| !is_ignored(*n) && Caught::of(*n) == Caught::Other(SignalNumber(*n)));
+        let senders = Senders::record(ending.filter(|n| *n != libc::SIGWINCH)).map_err(unwatched)?;
+        Ok(Signals { senders: Some(senders), ..Signals::listen()? })
+    }
+
+    /// Whether the last signal asks to give up what is kept without a command.
+    pub(crate) fn asks_to_let_go(&mut self) -> bool {
+        self.senders.as_mut().is_none_or(Senders::take_own)
     }
 
     /// Starts catching these.
@@ -75,8 +102,7 @@ impl Signals {
         let caught = numbers.into_iter().filter(|n| !is_ignored(*n));
         let streams = caught.map(|n| Ok((n, signal(SignalKind::from_raw(n))?)));
         let streams: std::io::Result<Vec<_>> = streams.collect();
-        let streams = streams.map_err(|e| Failure::new(exit::OS, format!("cannot watch signals: {e}")))?;
-        Ok(Signals { streams, ends: Vec::new() })
+        Ok(Signals { streams: streams.map_err(unwatched)?, ends: Vec::new(), senders: None })
     }
 
     /// When this completes, it is as if SIGTERM had come.
@@ -88,7 +114,7 @@ impl Signals {
     pub(crate) async fn next(&mut self) -> Caught {
         let number = std::future::poll_fn(|cx| {
             if let Some(at) = self.ends.iter_mut().position(|end| end.as_mut().poll(cx).is_ready()) {
-                drop(self.ends.swap_remove(at));
+                drop((self.ends.swap_remove(at), self.senders.take()));
                 return Poll::Ready(libc::SIGTERM);
             }
             for (number, stream) in &mut self.streams {
@@ -99,14 +125,16 @@ impl Signals {
             Poll::Pending
         })
         .await;
-        match number {
-            libc::SIGCHLD => Caught::Child,
-            libc::SIGTSTP => Caught::Stop,
-            libc::SIGTTIN | libc::SIGTTOU => Caught::Keyboard,
-            libc::SIGCONT => Caught::Continue,
-            other => Caught::Other(SignalNumber(other)),
-        }
+        Caught::of(number)
     }
+}
+
+fn all() -> impl Iterator<Item = i32> {
+    CAUGHT.into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX())
+}
+
+fn unwatched(error: std::io::Error) -> Failure {
+    Failure::new(exit::OS, format!("cannot watch signals: {error}"))
 }
 
 /// The signals that end what runs until it is told to end.

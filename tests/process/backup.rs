@@ -182,3 +182,22 @@ fn what_is_no_backup_or_no_time_for_one_is_refused_and_leaves_nothing() {
     assert_eq!(late.code, Some(64), "{}", late.stderr);
     assert!(!new.exists(), "nothing was begun");
 }
+
+#[test]
+fn a_backup_is_verified_without_a_cluster_and_any_damage_is_found() {
+    let _half = half_the_host();
+    let mut cluster = Cluster::start();
+    cluster.prints("palisade lock --advisory k -- palisade backup whole");
+    cluster.kill_all();
+    let said = cluster.prints("palisade backup --verify whole; palisade backup --verify - <whole");
+    assert_eq!(said.matches("can be restored").count(), 2, "{said}");
+    assert!(said.contains("with 1 sessions"), "{said}");
+    let whole = std::fs::read(cluster.path("whole")).expect("a backup");
+    let flipped = |at: usize| [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat();
+    let last = whole.len() - 1;
+    for bytes in [Vec::new(), whole[..last].to_vec(), flipped(0), flipped(last / 2), flipped(last)] {
+        std::fs::write(cluster.path("damaged"), bytes).expect("a file");
+        let end = finish(&mut cluster.shell("palisade backup --verify damaged"));
+        assert_eq!((end.code, end.stdout.as_str()), (Some(78), ""), "{}", end.stderr);
+    }
+}

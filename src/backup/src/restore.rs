@@ -93,6 +93,18 @@ pub fn restore(
     Ok((identity, first))
 }
 
+/// Does all that a restore would, and writes nothing.
+///
+/// # Errors
+/// As [`restore`], for the file.
+pub fn verify(file: &Path) -> Result<FirstState, MakeError> {
+    let bad = |error| MakeError::File { path: file.to_owned(), error };
+    let mut pull = pull_from(open(file).map_err(failed(file, "open")).map_err(FormatError::from)?);
+    let mut reader = BackupReader::begin(&mut pull).map_err(|e| bad(e.into()))?;
+    let cluster = reader.header().cluster;
+    first_state(&mut reader, Epoch(0), cluster).map_err(bad)
+}
+
 /// The file of a name; `-` is stdin.
 fn open(file: &Path) -> io::Result<File> {
     match file == Path::new("-") {

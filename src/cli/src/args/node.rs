@@ -101,6 +101,11 @@ pub(crate) struct BackupArgs {
     /// Overwrite FILE if it exists.
     #[arg(long)]
     pub(crate) force: bool,
+    /// Check FILE instead: read and replay all of it, as a restore would.
+    ///
+    /// It needs no cluster, and writes nothing. It exits with 78 if the file could not be restored.
+    #[arg(long, conflicts_with_all = ["offline", "force"])]
+    pub(crate) verify: bool,
     /// The file to write, or `-` for stdout.
     ///
     /// Only its owner can read the file. A pipe or a device works too.

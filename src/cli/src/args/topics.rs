@@ -210,6 +210,7 @@ const OPERATE: &[Topic] = &[
             "palisade backup cluster.backup",
             "palisade backup - | gzip > cluster.backup.gz",
             "palisade backup --offline /var/lib/palisade cluster.backup",
+            "palisade backup --verify cluster.backup",
         ],
     ),
     topic(

@@ -1,13 +1,15 @@
 //! `backup` and `restore`.
 
 use std::io::ErrorKind;
+use std::path::Path;
 
-use palisade_backup::restore::{MakeError, restore as make};
+use palisade_backup::restore::{self, MakeError, restore as make};
 use palisade_backup::take::{TakeError, Taken, take_offline, take_running};
 use palisade_datadir::directory::DirectoryError;
 use palisade_os::clock::wall_ms;
 use palisade_os::stdio;
 use palisade_shard::FirstState;
+use palisade_tls::span;
 use palisade_types::Epoch;
 use serde_json::json;
 
@@ -24,6 +26,9 @@ const NAMED: usize = 20;
 /// Writes what the cluster has acknowledged into a file; or what a stopped node has, and then says what may be
 /// missing.
 pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Failure> {
+    if args.verify {
+        return verify(global, &args.file);
+    }
     let taken = match &args.offline {
         Some(dir) => take_offline(dir, &args.file, args.force),
         None => take_running(&connect::client(global)?, &args.file, args.force).await,
@@ -40,6 +45,36 @@ pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Fai
     out.line(|| taken_json(&file, &taken), || text(&file, &taken))?;
     out.flush()?;
     Ok(0)
+}
+
+fn verify(global: &Global, file: &Path) -> Result<u8, Failure> {
+    let FirstState { header: h, restored, .. } = restore::verify(file).map_err(|e| not_made(&e))?;
+    let (file, age) = (file.display().to_string(), span(wall_ms().saturating_sub(h.taken_ms) / 1_000));
+    let mut out = Output::new(global.json);
+    out.line(
+        || {
+            json!({
+                "file": file, "cluster": h.cluster.to_string(), "name": h.name.as_str(), "index": h.end.index.0,
+                "term": h.end.term.0, "taken_ms": h.taken_ms, "sessions": restored.sessions,
+            })
+        },
+        || {
+            format!(
+                "{file}: can be restored: {} up to index {} of term {}, with {} sessions, taken {age} ago",
+                h.name, h.end.index, h.end.term, restored.sessions
+            )
+        },
+    )?;
+    out.flush()?;
+    Ok(0)
+}
+
+fn not_made(error: &MakeError) -> Failure {
+    match error {
+        MakeError::Format(error) => format_failure(error),
+        MakeError::Early { .. } | MakeError::Late { .. } => Failure::usage(error.to_string()),
+        MakeError::File { .. } => Failure::new(exit::CONFIG, error.to_string()),
+    }
 }
 
 fn failure(error: &TakeError) -> Failure {
@@ -116,11 +151,7 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     let as_of = args.as_of.unwrap_or(now);
     let floor = Epoch(args.epoch_floor);
     let (identity, first) =
-        make(&args.file, &args.node.dir, &spec, as_of, floor, now).map_err(|e| match &e {
-            MakeError::Format(e) => format_failure(e),
-            MakeError::Early { .. } | MakeError::Late { .. } => Failure::usage(e.to_string()),
-            MakeError::File { .. } => Failure::new(exit::CONFIG, e.to_string()),
-        })?;
+        make(&args.file, &args.node.dir, &spec, as_of, floor, now).map_err(|e| not_made(&e))?;
     let mut out = Output::new(global.json);
     node::said(&mut out, &args.node, &identity)?;
     out.line(|| made_json(&first, as_of), || made_text(&first, as_of, args.epoch_floor))?;

@@ -18,7 +18,9 @@ pub(super) fn huge_pages(root: &Root) -> Check {
             .remedy(format!("echo madvise > {PATH}"), format!("echo always > {PATH}")),
         Ok(setting @ ("madvise" | "never")) => Check::good(NAME, setting, why),
         Ok(other) => Check::unread(NAME, &Unread::strange(PATH, other), why),
-        Err(Unread::Absent(_)) => Check::not_applicable(NAME, "none", "the kernel is built without them"),
+        Err(Unread::Absent(_)) if root.has("/sys/kernel") => {
+            Check::not_applicable(NAME, "none", "the kernel is built without them")
+        }
         Err(error) => Check::unread(NAME, error, why),
     }
 }
@@ -30,7 +32,7 @@ pub(super) fn swap(root: &Root) -> Check {
                on: a pause of the whole executor";
     let swaps = match root.read("/proc/swaps") {
         Ok(text) => text.lines().skip(1).filter(|line| !line.trim().is_empty()).count(),
-        Err(Unread::Absent(_)) => {
+        Err(Unread::Absent(_)) if root.has("/proc/self") => {
             return Check::not_applicable(NAME, "none", "the kernel is built without it");
         }
         Err(error) => return Check::unread(NAME, &error, why),
@@ -67,7 +69,11 @@ mod tests {
         assert_eq!(verdict("always [madvise] never\n"), Verdict::Good);
         assert_eq!(verdict("always madvise [never]\n"), Verdict::Good);
         assert_eq!(verdict("[sometimes]\n"), Verdict::Advice);
-        assert_eq!(huge_pages(&Fixture::new(&[]).root()).verdict, Verdict::NotApplicable);
+        assert_eq!(
+            huge_pages(&Fixture::new(&[("/sys/kernel/notes", "")]).root()).verdict,
+            Verdict::NotApplicable
+        );
+        assert!(huge_pages(&Fixture::new(&[]).root()).found.starts_with("unknown"));
     }
 
     #[test]
@@ -82,6 +88,7 @@ mod tests {
         assert_eq!(verdict(&one, "60\n"), Verdict::Advice);
         assert_eq!(verdict(&one, "1\n"), Verdict::Good);
         assert_eq!(verdict(&one, "strange\n"), Verdict::Advice);
-        assert_eq!(swap(&Fixture::new(&[]).root()).verdict, Verdict::NotApplicable);
+        assert_eq!(swap(&Fixture::new(&[("/proc/self/status", "")]).root()).verdict, Verdict::NotApplicable);
+        assert!(swap(&Fixture::new(&[]).root()).found.starts_with("unknown"));
     }
 }

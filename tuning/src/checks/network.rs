@@ -43,11 +43,11 @@ fn cards(root: &Root) -> Result<Vec<Card>, Unread> {
     let rows = parse::interrupts(&table);
     let hardware = |name: &String| name != "lo" && root.has(&format!("{CLASS}/{name}/device"));
     let names = root.names(CLASS)?.into_iter().filter(hardware);
-    Ok(names.map(|name| card(root, name, &rows)).collect())
+    names.map(|name| card(root, name, &rows)).collect()
 }
 
-fn card(root: &Root, name: String, rows: &[(u32, &str)]) -> Card {
-    let queues = root.names(&format!("{CLASS}/{name}/queues")).unwrap_or_default();
+fn card(root: &Root, name: String, rows: &[(u32, &str)]) -> Result<Card, Unread> {
+    let queues = root.names(&format!("{CLASS}/{name}/queues"))?;
     // A driver names its interrupts after the interface, or after the device below it.
     let device = root.link_name(&format!("{CLASS}/{name}/device")).unwrap_or_else(|| name.clone());
     let own = |row: &&(u32, &str)| parse::mentions(row.1, &name) || parse::mentions(row.1, &device);
@@ -56,12 +56,12 @@ fn card(root: &Root, name: String, rows: &[(u32, &str)]) -> Card {
         let read = |file| root.parse(&format!("/proc/irq/{number}/{file}"), parse::cpu_list);
         read("effective_affinity_list").or_else(|_| read("smp_affinity_list")).unwrap_or_default()
     };
-    Card {
+    Ok(Card {
         receive_queues: queues.iter().filter(|q| q.starts_with("rx-")).count(),
         cpus: interrupts.iter().flat_map(affinity).collect(),
         interrupts,
         name,
-    }
+    })
 }
 
 /// Nothing to say where there is no card, or no list of them.

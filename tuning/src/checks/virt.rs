@@ -60,21 +60,15 @@ pub(super) fn quota(root: &Root, topology: &Result<Topology, Unread>) -> Check {
     let why = "a group that has used its share stands still until the next period, executors and all";
     let groups = match root.read("/proc/self/cgroup") {
         Ok(groups) => groups,
-        Err(Unread::Absent(_)) => return Check::not_applicable(NAME, "no control groups", why),
+        Err(Unread::Absent(_)) if root.has("/proc/self") => {
+            return Check::not_applicable(NAME, "no control groups", why);
+        }
         Err(error) => return Check::unread(NAME, &error, why),
     };
-    let Some(group) = groups.lines().find_map(|line| line.strip_prefix("0::")) else {
-        return Check::not_applicable(NAME, "unknown", "only control groups of version 2 are read");
+    let least = match least_quota(root, &groups) {
+        Ok(least) => least,
+        Err(error) => return Check::unread(NAME, &error, why),
     };
-    let mut least: Option<(f64, String)> = None;
-    for above in std::path::Path::new(group).ancestors() {
-        let path = format!("/sys/fs/cgroup{}/cpu.max", above.to_string_lossy().trim_end_matches('/'));
-        match root.parse(&path, parse::cpu_max) {
-            Ok(Some(cpus)) if least.as_ref().is_none_or(|(l, _)| cpus < *l) => least = Some((cpus, path)),
-            Ok(_) | Err(Unread::Absent(_)) => {}
-            Err(error) => return Check::unread(NAME, &error, why),
-        }
-    }
     let cores = topology.as_ref().map_or(0, |t| t.cores.len());
     match least {
         None => Check::good(NAME, "none", why),
@@ -86,6 +80,39 @@ pub(super) fn quota(root: &Root, topology: &Result<Topology, Unread>) -> Check {
             "set the quota again",
         ),
     }
+}
+
+/// The lowest quota of the process's group and those above it, with its file. A controller of version 1 goes before
+/// version 2, which on such a host has none.
+fn least_quota(root: &Root, groups: &str) -> Result<Option<(f64, String)>, Unread> {
+    let rows = || groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+    let first = rows().find(|(controllers, _)| controllers.split(',').any(|name| name == "cpu"));
+    let (controllers, group) = first
+        .or_else(|| rows().find(|(controllers, _)| controllers.is_empty()))
+        .ok_or_else(|| Unread::strange("/proc/self/cgroup", groups))?;
+    let (mount, always) = match controllers {
+        "" => ("/sys/fs/cgroup", "cgroup.controllers"),
+        _ => ("/sys/fs/cgroup/cpu", "cpu.cfs_quota_us"),
+    };
+    // Without this, a hierarchy that is not mounted would look like one without quotas.
+    root.read(&format!("{mount}/{always}"))?;
+    let mut least: Option<(f64, String)> = None;
+    for above in std::path::Path::new(group).ancestors() {
+        let dir = format!("{mount}{}", above.to_string_lossy().trim_end_matches('/'));
+        let path = format!("{dir}/{}", if controllers.is_empty() { "cpu.max" } else { always });
+        let quota = match controllers {
+            "" => root.parse(&path, parse::cpu_max),
+            _ => root.read(&format!("{dir}/cpu.cfs_period_us")).and_then(|period| {
+                root.parse(&path, |quota| parse::cpu_max(&format!("{} {period}", quota.replace("-1", "max"))))
+            }),
+        };
+        match quota {
+            Ok(Some(cpus)) if least.as_ref().is_none_or(|(l, _)| cpus < *l) => least = Some((cpus, path)),
+            Ok(_) | Err(Unread::Absent(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(least)
 }
 
 #[cfg(test)]
@@ -116,11 +143,21 @@ mod tests {
     #[test]
     fn quotas() {
         let topology = Ok(Topology { cores: vec![0, 1], siblings: Vec::new() });
-        let verdict = |files: &[(&str, &str)]| quota(&Fixture::new(files).root(), &topology).verdict;
+        let check = |files: &[(&str, &str)]| quota(&Fixture::new(files).root(), &topology);
+        let verdict =
+            |files: &[_]| check(&[files, &[("/sys/fs/cgroup/cgroup.controllers", "cpu")]].concat()).verdict;
         let own = ("/proc/self/cgroup", "0::/system.slice/palisade.service\n");
         let max = "/sys/fs/cgroup/system.slice/palisade.service/cpu.max";
-        assert_eq!(verdict(&[]), Verdict::NotApplicable);
-        assert_eq!(verdict(&[("/proc/self/cgroup", "4:cpu:/\n")]), Verdict::NotApplicable);
+        let first = ("/proc/self/cgroup", "5:cpuset:/x\n4:cpu,cpuacct:/pod\n0::/\n");
+        assert_eq!(verdict(&[("/proc/self/status", "")]), Verdict::NotApplicable);
+        for unseen in [&[][..], &[own], &[first]].map(check) {
+            assert!(unseen.verdict == Verdict::Advice && unseen.found.starts_with("unknown"), "{unseen:?}");
+        }
+        // In a container the mount begins at the process's own group.
+        let period = ("/sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n");
+        let of_first = |quota| check(&[first, period, ("/sys/fs/cgroup/cpu/cpu.cfs_quota_us", quota)]);
+        assert_eq!(of_first("-1\n").verdict, Verdict::Good);
+        assert!(of_first("10000\n").found.starts_with("0.10 CPUs"));
         assert_eq!(verdict(&[own]), Verdict::Good);
         assert_eq!(verdict(&[own, (max, "max 100000\n")]), Verdict::Good);
         assert_eq!(verdict(&[own, (max, "200000 100000\n")]), Verdict::Good);

@@ -1,6 +1,6 @@
 //! `doctor`: the host under a node, and who should run on which CPU of it.
 
-use palisade_datadir::config::NodeConfig;
+use palisade_datadir::config::{self, NodeConfig};
 use palisade_tuning::{Io, Options, Placement, Topology};
 use serde_json::json;
 
@@ -21,6 +21,9 @@ pub(crate) fn run(global: &Global, args: &DoctorArgs) -> Result<u8, Failure> {
     let asked = Io::of_environment().map_err(|why| Failure::usage(format!("{} {why}", Io::VARIABLE)))?;
     // The directory may not be formatted yet.
     let io = asked.or_else(|| Some(NodeConfig::read(&dir).ok()?.io)).unwrap_or_default();
+    if dir.join(config::FILE).exists() {
+        super::node::warn_unless_servable(&dir);
+    }
     let report = palisade_tuning::examine_for(&dir, options, io);
     let placement =
         Topology::of_host().map(|host| palisade_tuning::plan(&host.cores, &host.siblings, CORES, false));

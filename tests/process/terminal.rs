@@ -253,11 +253,11 @@ fn whoever_sits_at_a_terminal_is_told_what_is_waited_for_and_what_the_columns_ar
     shell.sees("\r\n");
     let table = shell.sees("end\r\n");
     assert!(table.lines().count() >= 5 && table.lines().all(|line| line.chars().count() <= 100), "{table}");
-    // The number that `format` has printed, and that the gate takes with what stands behind it.
-    let log = cluster.log_of(1);
-    let (_, number) = log.split_once("cluster_id=").expect("a node says whose it is");
-    let number = number.split(' ').next().expect("a number");
-    assert!(table.contains(&format!("{number}-")), "{number} is not in: {table}");
+    let id = format!(
+        "cluster {} ",
+        cluster.prints("palisade status | grep -o 'cluster [0-9a-f]*' | head -1 | cut -c9-").trim()
+    );
+    assert!(id.len() == 25 && table.contains(&id), "{id} is not in: {table}");
 }
 
 #[test]

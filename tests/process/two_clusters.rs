@@ -24,7 +24,7 @@ impl Alone {
         let id = until("it leads", || {
             let end = finish(palisade().args(["--endpoints", &endpoint, "--json", "status"]));
             let status: serde_json::Value = serde_json::from_str(&end.stdout).ok()?;
-            status["cluster_id"].as_str().filter(|_| end.code == Some(0)).map(str::to_owned)
+            status["cluster"].as_str().filter(|_| end.code == Some(0)).map(str::to_owned)
         });
         Alone { endpoint, id, node, _dir: dir }
     }
@@ -93,6 +93,52 @@ fn another_cluster_never_stands_in_for_the_one_that_is_named() {
         finish(through(&[&other], "").env("PALISADE_CLUSTER_ID", not_utf8).args(TRY_LOCK)).code,
         Some(64)
     );
+}
+
+#[test]
+fn a_cluster_that_was_formed_anew_at_the_same_addresses_is_another_one() {
+    let _one = one_cluster();
+    let dir = tempfile::tempdir().expect("a directory for temporary files");
+    let endpoint = format!("127.0.0.1:{}", crate::support::free_ports() + 1);
+    let form = |name: &str| {
+        let mut serve = palisade();
+        serve.envs([
+            ("PALISADE_CLUSTER_NAME", "prod"),
+            ("PALISADE_NODE", "1"),
+            ("PALISADE_PEERS", &format!("1={endpoint}")),
+        ]);
+        let node = Process::start(serve.arg("serve").arg(dir.path().join(name)));
+        until("it leads", || {
+            let end = finish(palisade().args(["--endpoints", &endpoint, "--json", "status"]));
+            serde_json::from_str::<serde_json::Value>(&end.stdout).ok().filter(|_| end.code == Some(0))
+        })
+        .as_object()
+        .map(|status| {
+            (node, ["cluster_id", "cluster"].map(|field| status[field].as_str().expect("an ID").to_owned()))
+        })
+        .expect("an object")
+    };
+    let lock = |id: &str, timeout: &str| {
+        finish(
+            palisade()
+                .env("PALISADE_CLUSTER_ID", id)
+                .args(["--endpoints", &endpoint, "--timeout", timeout])
+                .args(TRY_LOCK),
+        )
+    };
+    let (mut first, [format, id]) = form("first");
+    let both = format!("{format}-{id}");
+    assert_eq!([&id, &both, &format].map(|id| lock(id, "60s").code), [Some(0); 3]);
+    first.kill();
+    let (_second, [same_format, new_id]) = form("second");
+    assert_eq!(same_format, format);
+    for end in [lock(&id, "1s"), lock(&both, "1s")] {
+        assert!(
+            end.code == Some(69) && end.stderr.contains(&format!("belongs to {new_id}")),
+            "{}",
+            end.stderr
+        );
+    }
 }
 
 #[test]

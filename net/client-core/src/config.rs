@@ -3,7 +3,7 @@
 use ::core::time::Duration;
 use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::ClusterId;
+use palisade_types::{ClusterId, ClusterIdentity};
 
 /// Where the servers are, and how long to wait for what.
 #[derive(Clone, Debug)]
@@ -12,6 +12,8 @@ pub struct CoreConfig {
     pub endpoints: Vec<String>,
     /// The cluster meant; `None` takes the first that answers, and then only that one.
     pub cluster: Option<ClusterId>,
+    /// The same, such that a cluster which was formed anew at the same addresses is another one.
+    pub identity: Option<ClusterIdentity>,
     /// How long a connection may take to be made, and how long its greeting. Twice as long at a node that was just
     /// named as the leader, and longer at one that did not answer before; less when a session is about to run out.
     pub dial_timeout: Duration,
@@ -29,11 +31,17 @@ impl CoreConfig {
         CoreConfig {
             endpoints,
             cluster: None,
+            identity: None,
             dial_timeout: Duration::from_secs(1),
             silence_timeout: Duration::from_secs(2),
             backoff_min: Duration::from_millis(25),
             backoff_max: Duration::from_millis(500),
         }
+    }
+
+    /// Whether no other cluster may stand in for the one that is meant.
+    pub(crate) fn names_cluster(&self) -> bool {
+        self.cluster.is_some() || self.identity.is_some()
     }
 }
 

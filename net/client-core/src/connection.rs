@@ -223,12 +223,12 @@ impl<T> Connection<T> {
         endpoints: &mut Endpoints,
     ) -> Result<Option<Incoming<T>>, LinkError> {
         let newest = self.term;
-        while let Some(link) = self.main(id)
+        while let Some(link) = self.link.as_mut().filter(|link| link.id == id)
             && let Some(arrival) = link.next_arrival()?
         {
             let incoming = match arrival {
                 Arrival::Hello(hello) => {
-                    let peer = link.greeted(&hello, endpoints.cluster, newest)?;
+                    let peer = link.greeted(&hello, (endpoints.cluster, &self.config), newest)?;
                     endpoints.record_hello(&self.address, &hello);
                     self.set_members(hello.members, endpoints);
                     self.note_leader(peer.leader, false, endpoints);

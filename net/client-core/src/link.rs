@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use palisade_types::{ClusterId, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push,
-    Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS, VERSION_MAX, VERSION_MIN, VERSION_NOTES,
-    VERSION_STANDBYS, decode_reply, signature_of,
+    RefusedReason, Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS, VERSION_MAX, VERSION_MIN,
+    VERSION_NOTES, VERSION_STANDBYS, decode_reply, signature_of,
 };
 
 use crate::api::{LinkError, LinkId};
@@ -87,6 +87,25 @@ impl Peer {
         // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
         let (needed, present) = (cluster_version_of(since), cluster_version_of(self.version));
         (since > self.version).then(|| Refusal::NotYet { needed, present, held_by: alloc::vec![self.node] })
+    }
+}
+
+/// A node must show the identity that is meant. For a released node, which shows none, the id of its format has to do.
+fn check_identity(hello: &ServerHello, config: &CoreConfig) -> Result<(), LinkError> {
+    let refused = |reason, text: &str| Err(LinkError::Refused { reason, text: text.to_string() });
+    match (config.identity, hello.identity) {
+        (None, _) => Ok(()),
+        (meant, Some(shown)) => (meant == Some(shown)).then_some(()).ok_or(LinkError::OtherCluster),
+        // It may be about to form another one, and the link would outlast that.
+        _ if hello.version >= VERSION_STANDBYS => {
+            refused(RefusedReason::Stopping, "its cluster is not formed yet")
+        }
+        _ if config.cluster.is_some() => Ok(()),
+        _ => refused(
+            RefusedReason::Version,
+            "a node of an earlier release does not show its cluster ID: until it is upgraded, name the cluster by the \
+             `cluster_id` of `palisade --json status`",
+        ),
     }
 }
 
@@ -189,7 +208,7 @@ impl<T> Link<T> {
     pub(crate) fn greeted(
         &mut self,
         hello: &ServerHello,
-        cluster: Option<ClusterId>,
+        (cluster, config): (Option<ClusterId>, &CoreConfig),
         newest: Term,
     ) -> Result<Peer, LinkError> {
         let &ServerHello { node, version, leader, .. } = hello;
@@ -199,6 +218,7 @@ impl<T> Link<T> {
         if cluster.is_some_and(|cluster| cluster != hello.cluster) {
             return Err(LinkError::OtherCluster);
         }
+        check_identity(hello, config)?;
         let term = if version >= VERSION_STANDBYS { hello.term } else { newest };
         let peer = Peer { node, version, leader, term, inflight_max: (hello.inflight_max as usize).max(1) };
         (self.stage, self.due) = (Stage::Up(peer), Time::FAR);

@@ -25,7 +25,7 @@ impl Core {
     /// what only the old one knew. A session that is being opened rests on nothing, and goes on with the
     /// new cluster; so does what begins from now on. Where a certain cluster is configured there is no other to go on with.
     pub(crate) fn cluster_reset(&mut self) {
-        let only_one = self.config.cluster.is_some();
+        let only_one = self.config.names_cluster();
         let is_over = |handle: &SessionHandle| only_one || self.session_id(*handle).is_some();
         let sessions: Vec<SessionHandle> = self.sessions.keys().copied().filter(is_over).collect();
         for session in sessions {

@@ -368,7 +368,7 @@ impl Upstream {
     /// No caller can take the next cluster for the old one, because no session of that has his token. So calls go on
     /// there, unless a certain cluster is configured.
     fn cluster_reset(&mut self) {
-        if self.config.cluster.is_none() {
+        if !self.config.names_cluster() {
             return self.endpoints.forget_cluster();
         }
         for call in self.timers.times.keys().copied().collect::<Vec<_>>() {

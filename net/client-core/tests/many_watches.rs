@@ -110,6 +110,7 @@ impl World {
             inflight_max: INFLIGHT_MAX as u32,
             election_timeout_ms: 1_000,
             term: Term(0),
+            identity: None,
         }
     }
 

@@ -2,8 +2,8 @@
 //! told, once, and what begins anew goes on there.
 
 use palisade_client_core::{CallRequest, CoreConfig, Event, LostReason, Query, ReadFrom};
-use palisade_types::{ClusterId, Refusal};
-use palisade_wire::{HelloRefused, RefusedReason, Request, Wait};
+use palisade_types::{ClusterId, ClusterIdentity, Refusal};
+use palisade_wire::{HelloRefused, RefusedReason, Request, ServerHello, Wait};
 
 use crate::kit::{CLUSTER, World, endpoint, session_id};
 
@@ -122,4 +122,27 @@ fn who_wants_one_cluster_alone_is_told_each_time_and_goes_to_no_other() {
     meet_stranger(&mut w);
     let done = Event::CallDone { call, result: Err(Refusal::ClusterReset) };
     assert_eq!(w.take_events(), [Event::SessionFailed { handle, reason }, done]);
+}
+
+#[test]
+fn who_means_an_identity_uses_only_a_node_that_shows_it_or_a_released_one_of_that_format() {
+    let (meant, other) = (Some(ClusterIdentity(1)), Some(ClusterIdentity(2)));
+    for (cluster, version, identity, is_used) in [
+        (None, 7, meant, true),
+        (None, 7, other, false),
+        (Some(CLUSTER), 7, other, false),
+        (Some(CLUSTER), 7, None, false),
+        (Some(CLUSTER), 6, None, true),
+        (None, 6, None, false),
+    ] {
+        let mut w =
+            World::with(CoreConfig { cluster, identity: meant, ..CoreConfig::new(vec![endpoint(1)]) }, 1);
+        w.call(read());
+        let node = w.await_dial();
+        w.accept();
+        let mut bytes = Vec::new();
+        ServerHello { version, identity, ..World::hello(node, Some(node)) }.encode(&mut bytes);
+        w.bytes(&bytes);
+        assert_eq!(w.link.is_some(), is_used, "{cluster:?} {version} {identity:?}");
+    }
 }

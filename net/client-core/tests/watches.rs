@@ -149,6 +149,7 @@ impl World {
             inflight_max: 10,
             election_timeout_ms: 1_000,
             term: Term(0),
+            identity: None,
         };
         self.bytes(|out| hello.encode(out));
         self.asked.back().unwrap().1.clone()

@@ -23,9 +23,8 @@
 //! [`Session::shut_down_at_signal`].
 //!
 //! A child made by fork(2) does not have that thread: there every call ends with [`CallError::Stopped`] or its like at
-//! once, and no guard is valid: what the parent holds stays the parent's.
-//! A daemon connects after it has forked, a server that forks
-//! workers does so in each.
+//! once, and no guard is valid: what the parent holds stays the parent's. A daemon connects after it has forked, a
+//! server that forks workers does so in each.
 //!
 //! A program that ends by itself right after it dropped its last guard may end before the cluster has
 //! heard of it; [`Session::close`] waits for that.

@@ -140,7 +140,7 @@ impl Trouble {
         if error.is_other_cluster() && self.lock().strangers.insert(endpoint.to_owned()) {
             tracing::warn!(
                 endpoint,
-                "this node belongs to another cluster: either the cluster was restored from a backup, or the endpoints \
+                "this node belongs to another cluster: either it was restored or formed anew, or the endpoints \
                  mix clusters whose locks do not exclude each other"
             );
         }

@@ -23,9 +23,11 @@ pub struct ClientConfig {
     /// not use the administration ports. An entry may hold several endpoints separated by commas, spaces or
     /// newlines, so you can pass the content of a file or an environment variable.
     pub endpoints: Vec<String>,
-    /// Set this to refuse every other cluster, in case an endpoint is wrong. `None` accepts any cluster.
-    /// [`ClientConfig::only_cluster`] sets it from text.
+    /// Refuses every cluster that was formatted with another name or other peers. Prefer [`ClientConfig::identity`].
     pub cluster: Option<ClusterId>,
+    /// Set this to refuse every other cluster, in case an endpoint is wrong or all nodes have lost their data. `None`
+    /// accepts any. [`ClientConfig::only_cluster`] sets it from text.
+    pub identity: Option<ClusterIdentity>,
     /// How long opening a session, reading, releasing and closing wait for a usable cluster before
     /// they fail as unavailable. 10 s by default. A failover takes up to half a second, and about 3 s
     /// with nodes of an earlier release: a shorter time makes a change of leader visible.
@@ -58,6 +60,7 @@ impl ClientConfig {
         ClientConfig {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
             cluster: None,
+            identity: None,
             credentials: None,
             standbys: true,
             call_timeout: Duration::from_secs(10),
@@ -70,26 +73,25 @@ impl ClientConfig {
 
     /// Names the cluster that is meant. The client then uses no node of another one, whatever the endpoints say.
     ///
-    /// `id` is the 32 hexadecimal digits that `palisade format` and `palisade status` print. The dash and the 16 digits
-    /// that `status` prints after them are allowed, and are not compared. A cluster that was restored from a backup has
-    /// a new id, so this client does not follow a restore.
+    /// `id` is the cluster ID: the 16 hexadecimal digits that `palisade status` prints. A cluster that was restored from
+    /// a backup, or formed anew, has another one. The 32 digits that `palisade format` prints are taken too, alone or
+    /// before a dash and the ID. Alone they do not tell a cluster from one that was formed anew.
     ///
     /// ```
     /// use palisade_client::ClientConfig;
     ///
-    /// let config = ClientConfig::new(["127.0.0.1:7401"]).only_cluster("5f0c6a1e9b7d4c3288a1f04be6d97c15")?;
+    /// let config = ClientConfig::new(["127.0.0.1:7401"]).only_cluster("44ffb3c7556fd973")?;
     /// # Ok::<(), palisade_client::ConnectError>(())
     /// ```
     ///
     /// # Errors
     /// [`ConnectError::Config`] when the text is not such an id.
     pub fn only_cluster(mut self, id: &str) -> Result<ClientConfig, ConnectError> {
-        self.cluster = Some(cluster_id(id.trim()).ok_or_else(|| {
+        (self.cluster, self.identity) = cluster_id(id.trim()).ok_or_else(|| {
             ConnectError::Config(format!(
-                "{id:?} is not the id of a cluster: use the 32 hexadecimal digits that `palisade --json status` prints \
-                 as cluster_id"
+                "{id:?} is not the id of a cluster: use the 16 hexadecimal digits that `palisade status` prints"
             ))
-        })?);
+        })?;
         Ok(self)
     }
 
@@ -105,6 +107,7 @@ impl ClientConfig {
         CoreConfig {
             endpoints: self.endpoints.clone(),
             cluster: self.cluster,
+            identity: self.identity,
             dial_timeout: self.dial_timeout,
             silence_timeout: self.silence_timeout,
             backoff_min: self.backoff_min,
@@ -137,12 +140,12 @@ impl ClientConfig {
     }
 }
 
-/// Reads `ID` or `ID-IDENTITY`.
-fn cluster_id(text: &str) -> Option<ClusterId> {
-    let (id, rest) = text.split_at_checked(32)?;
-    let fits = id.bytes().all(|b| b.is_ascii_hexdigit())
-        && (rest.is_empty() || text.parse::<ClusterIdentity>().is_ok());
-    u128::from_str_radix(id, 16).ok().filter(|_| fits).map(ClusterId)
+/// Reads `IDENTITY`, `FORMAT` or `FORMAT-IDENTITY`.
+fn cluster_id(text: &str) -> Option<(Option<ClusterId>, Option<ClusterIdentity>)> {
+    let digits = text.get(..32).filter(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
+    let format = digits.and_then(|digits| u128::from_str_radix(digits, 16).ok()).map(ClusterId);
+    let identity = if format.is_some() && text.len() == 32 { None } else { Some(text.parse().ok()?) };
+    Some((format, identity))
 }
 
 #[cfg(test)]
@@ -152,13 +155,22 @@ mod tests {
     #[test]
     fn a_cluster_is_named_as_format_or_status_prints_it() {
         let (id, identity) = (ClusterId(0xabc), ClusterIdentity(7));
-        let read = |text: &str| ClientConfig::new(["a:1"]).only_cluster(text).map(|c| c.for_core().cluster);
-        for good in [format!("{id}"), format!(" {id}\n"), format!("{id}-{identity}")] {
-            assert_eq!(read(&good).unwrap(), Some(id));
-        }
-        for bad in
-            ["", "prod", &format!("{identity}"), &format!("{id}0"), &format!("{id}-"), &format!("+{:031}", 1)]
-        {
+        let read = |text: &str| {
+            ClientConfig::new(["a:1"])
+                .only_cluster(text)
+                .map(|c| (c.for_core().cluster, c.for_core().identity))
+        };
+        assert_eq!(read(&format!(" {identity}\n")).unwrap(), (None, Some(identity)));
+        assert_eq!(read(&format!("{id}")).unwrap(), (Some(id), None));
+        assert_eq!(read(&format!("{id}-{identity}")).unwrap(), (Some(id), Some(identity)));
+        for bad in [
+            "",
+            "prod",
+            &format!("{identity}0"),
+            &format!("{id}0"),
+            &format!("{id}-"),
+            &format!("+{:031}", 1),
+        ] {
             assert!(matches!(read(bad), Err(ConnectError::Config(_))), "{bad}");
         }
     }

@@ -4,12 +4,13 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use palisade_types::{
-    Acquaintance, ClusterId, ClusterVersion, DecodeError, Holding, Incarnation, LogIndex, NodeId, Reader,
-    RequestId, STARTS_MAX, Start, StartNonce, Starts, Term, Writer,
+    Acquaintance, ClusterId, ClusterIdentity, ClusterVersion, DecodeError, Holding, Incarnation, LogIndex,
+    NodeId, Reader, RequestId, STARTS_MAX, Start, StartNonce, Starts, Term, Writer,
 };
 
 use crate::frame::{Frame, begin};
 use crate::parts::{opt_incarnation, plain, put_opt_incarnation, put_text, text};
+use crate::rows::opt_identity;
 use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, MessageError};
 
 /// The first field of every hello: the bytes `PLSD`.
@@ -104,6 +105,8 @@ pub struct ServerHello {
     pub election_timeout_ms: u32,
     /// The node's term. 0 before [`VERSION_STANDBYS`].
     pub term: Term,
+    /// What tells the cluster from one that was formed anew. `None` until it is formed, and before [`VERSION_STANDBYS`].
+    pub identity: Option<ClusterIdentity>,
 }
 
 /// A peer's first frame, and the answer to it.
@@ -329,6 +332,7 @@ impl ServerHello {
         put_members(&mut w, &self.members);
         if self.version >= VERSION_STANDBYS {
             w.u64(self.term.0);
+            w.optional(self.identity.map(|identity| identity.0), Writer::u64);
         }
         open.finish(out);
     }
@@ -347,6 +351,7 @@ impl ServerHello {
             let (frame_bytes_max, inflight_max, election_timeout_ms) = (r.u32()?, r.u32()?, r.u32()?);
             let members = members(&mut r)?;
             let term = Term(if version >= VERSION_STANDBYS { r.u64()? } else { 0 });
+            let identity = if version >= VERSION_STANDBYS { opt_identity(&mut r)? } else { None };
             Ok(ServerHello {
                 version,
                 node,
@@ -358,6 +363,7 @@ impl ServerHello {
                 inflight_max,
                 election_timeout_ms,
                 term,
+                identity,
             })
         };
         read().map_err(|error| MessageError::Body { kind: frame.kind, error })

@@ -236,7 +236,7 @@ pub(crate) fn put_since_2(w: &mut Writer<'_>, s: &NodeStatus) {
     w.u16(s.supports.0);
 }
 
-fn opt_identity(r: &mut Reader<'_>) -> Result<Option<ClusterIdentity>, DecodeError> {
+pub(crate) fn opt_identity(r: &mut Reader<'_>) -> Result<Option<ClusterIdentity>, DecodeError> {
     let there = r.bool("presence")?;
     Ok(if there { Some(ClusterIdentity(r.u64()?)) } else { None })
 }

@@ -299,6 +299,7 @@ fn what_a_hello_carries_is_bounded() {
         inflight_max: 1_000,
         election_timeout_ms: 1_000,
         term: Term(0),
+        identity: None,
     };
     let mut bytes = Vec::new();
     let most = server(LISTED_NODES_MAX, ADDRESS_BYTES_MAX);

@@ -8,7 +8,7 @@ pub(crate) mod outage;
 
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, ClientConfig, ClusterId, ConnectError, Refusal};
+use palisade_client::{CallError, Client, ClientConfig, ClusterId, ClusterIdentity, ConnectError, Refusal};
 use palisade_os::stdio;
 use palisade_types::time::Span;
 use tracing_subscriber::EnvFilter;
@@ -81,9 +81,11 @@ pub(crate) fn quiet_client(global: &Global, timeout: Duration) -> Result<Client,
     start(config)
 }
 
-/// The cluster that [`CLUSTER`] names. A malformed id names none: no client is made then.
-pub(crate) fn meant(global: &Global) -> Option<ClusterId> {
-    config(global, CLUSTER).ok()?.cluster
+/// The format and the ID of the cluster that [`CLUSTER`] names. A malformed one names none: no client is made then.
+pub(crate) type Meant = (Option<ClusterId>, Option<ClusterIdentity>);
+
+pub(crate) fn meant(global: &Global) -> Meant {
+    config(global, CLUSTER).map_or((None, None), |config| (config.cluster, config.identity))
 }
 
 /// The endpoints, cluster and credentials of the flags, for what makes its own connections.

@@ -346,8 +346,11 @@ impl Node {
         if !self.cluster.start_if_ready(now, &mut self.group) {
             return;
         }
+        let identity = self.cluster.members.cluster_identity();
+        tracing::info!(cluster = %identity, "this node takes part in its cluster");
+        self.clients.on_formed(identity);
         if let Some(key) = self.context.signing_key.take() {
-            let signer = signing::signer(key, self.cluster.members.cluster_identity(), &self.cluster.name());
+            let signer = signing::signer(key, identity, &self.cluster.name());
             self.sockets.signer.get_or_init(|| signer);
         }
         self.clients.identify_all(now, &self.sockets, &mut self.group);

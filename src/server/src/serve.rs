@@ -207,6 +207,7 @@ fn hello(config: &Config, identity: &Identity) -> ServerHello {
         inflight_max: u32::try_from(config.inflight_max).unwrap_or(u32::MAX),
         election_timeout_ms: u32::try_from(config.election_min.as_millis()).unwrap_or(u32::MAX),
         term: Term(0),
+        identity: None,
     }
 }
 

@@ -84,6 +84,13 @@ pub struct Charter {
     pub founders: Vec<(NodeId, Incarnation)>,
 }
 
+impl Charter {
+    /// The ID of the cluster.
+    pub fn identity(&self) -> crate::ClusterIdentity {
+        crate::ClusterIdentity::of(self.cluster, self.founders.iter().map(|(_, drawn)| *drawn))
+    }
+}
+
 /// The members of a shard. At least one votes, unless there is none at all: so it is at a node that joins
 /// and has not learnt yet who belongs to its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]

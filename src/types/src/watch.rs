@@ -118,10 +118,7 @@ impl fmt::Debug for ClusterIdentity {
 
 /// The text is no [`ClusterIdentity`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the identity of a cluster is 16 hexadecimal digits, alone or as `palisade status` shows them: behind the number that \
-     `palisade format` gave it, and a dash"
-)]
+#[error("the ID of a cluster is the 16 hexadecimal digits that `palisade status` shows")]
 pub struct ClusterIdentityError;
 
 impl FromStr for ClusterIdentity {

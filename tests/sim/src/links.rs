@@ -290,6 +290,7 @@ impl World {
             inflight_max: 1_000,
             election_timeout_ms: self.options.raft.election_min.as_millis() as u32,
             term,
+            identity: None,
         };
         let mut bytes = Vec::new();
         hello.encode(&mut bytes);

@@ -181,7 +181,9 @@ pub(super) fn numa(root: &Root) -> Check {
             );
             Check::advice(NAME, found, why).remedy(remedy, "cores = [] in palisade.toml")
         }
-        Err(Unread::Absent(_)) => Check::not_applicable(NAME, "none", "the kernel knows of no nodes"),
+        Err(Unread::Absent(_)) if root.has("/sys/devices/system") => {
+            Check::not_applicable(NAME, "none", "the kernel knows of no nodes")
+        }
         Err(error) => Check::unread(NAME, &error, why),
     }
 }

@@ -345,8 +345,10 @@ impl<T> Connection<T> {
         {
             match arrival {
                 Arrival::Hello(hello) => {
-                    let (peer, address) =
-                        (link.greeted(&hello, endpoints.cluster, self.term)?, address.clone());
+                    let (peer, address) = (
+                        link.greeted(&hello, (endpoints.cluster, &self.config), self.term)?,
+                        address.clone(),
+                    );
                     endpoints.record_hello(&address, &hello);
                     if self.peer().is_none() {
                         self.set_members(hello.members, endpoints);

@@ -237,6 +237,7 @@ impl World {
             inflight_max: 1000,
             election_timeout_ms: 1000,
             term: Term(0),
+            identity: None,
         }
     }
 

@@ -150,6 +150,7 @@ pub(crate) fn hello(address: &str) -> ServerHello {
         inflight_max: 64,
         election_timeout_ms: 1_000,
         term: Term(0),
+        identity: None,
     }
 }
 

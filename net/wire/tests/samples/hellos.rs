@@ -39,6 +39,7 @@ pub(super) fn hellos() -> Vec<(String, Message)> {
                 inflight_max: 4096,
                 election_timeout_ms: 1000,
                 term: Term(0),
+                identity: None,
             }),
         ),
     ];

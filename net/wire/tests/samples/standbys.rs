@@ -19,6 +19,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         inflight_max: 4096,
         election_timeout_ms: 1000,
         term,
+        identity: Some(palisade_types::ClusterIdentity(0x1d)),
     };
     let unreached = Request::Unreached { leader: NodeId(2), client: 0x0102_0304_0506_0708 };
     [

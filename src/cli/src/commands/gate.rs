@@ -45,8 +45,8 @@ pub(crate) struct GateArgs {
     require_signed: Vec<PathBuf>,
     /// The cluster whose signatures are accepted.
     ///
-    /// Give its identity as `palisade status` shows it, or the part after the dash.
-    #[arg(long, value_name = "IDENTITY", env = "PALISADE_GATE_CLUSTER", requires = "require_signed")]
+    /// Give the cluster ID that `palisade status` shows.
+    #[arg(long, value_name = "ID", env = "PALISADE_GATE_CLUSTER", requires = "require_signed")]
     cluster: Option<ClusterIdentity>,
     /// Require a fence for GET, HEAD and OPTIONS too.
     #[arg(long)]

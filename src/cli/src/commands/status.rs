@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, ClusterIdentity, ClusterReport, HostStatus, NodeStatus, Trouble};
+use palisade_client::{CallError, Client, ClusterReport, HostStatus, NodeStatus, Trouble};
 use palisade_server::status;
 use palisade_tls::{EXPIRY_WARNING, span};
-use palisade_types::members::Charter;
 use palisade_types::time::Span;
 use serde_json::{Value, json};
 
@@ -234,14 +233,7 @@ fn as_row(endpoint: &str, s: &NodeStatus) -> String {
 /// Which cluster it is, under that table.
 fn cluster_text(cluster: &ClusterReport, newest: Option<&NodeStatus>) -> String {
     let version = newest.map_or(String::new(), |status| format!(", version {}", status.version));
-    format!("cluster {}{version}: {}", cluster.charter.name, full_number(&cluster.charter))
-}
-
-/// The number of a cluster as `format` shows it, and behind it what its first members drew: a cluster that was restored
-/// has another one.
-fn full_number(charter: &Charter) -> String {
-    let identity = ClusterIdentity::of(charter.cluster, charter.founders.iter().map(|(_, drawn)| *drawn));
-    format!("{}-{identity}", charter.cluster)
+    format!("cluster {} ({}){version}", cluster.charter.identity(), cluster.charter.name)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! What every endpoint says of itself, and what follows of it: who answers, who leads, and how many are needed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::time::Duration;
 
 use palisade_client::{
@@ -11,7 +12,7 @@ use palisade_os::clock;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::connect::{self, CLUSTER, client_of};
+use crate::connect::{self, CLUSTER, Meant, client_of};
 use crate::exit::{self, Failure};
 
 /// How long a node that has just answered may take to say who belongs to its cluster.
@@ -189,18 +190,23 @@ impl Survey {
     }
 
     /// Says which endpoints belong to another cluster than the one that is meant, or else that they mix clusters.
-    pub(crate) fn wrong_cluster(&self, meant: Option<ClusterId>) -> Option<String> {
-        meant.and_then(|meant| self.strangers(meant)).or_else(|| self.mixture())
+    pub(crate) fn wrong_cluster(&self, (format, identity): Meant) -> Option<String> {
+        let by_id = identity.and_then(|meant| self.strangers(meant, |one| one.answer.as_ref().ok()?.cluster));
+        by_id.or_else(|| self.strangers(format?, |one| one.cluster_id)).or_else(|| self.mixture())
     }
 
-    fn strangers(&self, meant: ClusterId) -> Option<String> {
+    fn strangers<Id: PartialEq + Display>(
+        &self,
+        meant: Id,
+        id_of: fn(&EndpointStatus) -> Option<Id>,
+    ) -> Option<String> {
         let stranger = |one: &EndpointStatus| {
-            one.cluster_id.filter(|id| *id != meant).map(|id| format!("{} belongs to {id}", one.endpoint))
+            id_of(one).filter(|id| *id != meant).map(|id| format!("{} belongs to {id}", one.endpoint))
         };
         let each: Vec<String> = self.seen.iter().filter_map(stranger).collect();
         (!each.is_empty()).then(|| {
             format!(
-                "{CLUSTER} names the cluster {meant}, but {} (a restored cluster has a new id)",
+                "{CLUSTER} names the cluster {meant}, but {} (a cluster that was restored or formed anew has a new ID)",
                 each.join(", ")
             )
         })

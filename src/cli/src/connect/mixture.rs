@@ -29,7 +29,7 @@ impl MixtureCheck {
         let is_member = |endpoint| known.as_ref().is_some_and(|known| known.addresses.contains(endpoint));
         // The usual list names only members, and costs neither a request nor a right.
         let has_choice =
-            connect::meant(global).is_none() && endpoints.len() > 1 && !endpoints.iter().all(is_member);
+            connect::meant(global) == (None, None) && endpoints.len() > 1 && !endpoints.iter().all(is_member);
         let looking = has_choice.then(|| tokio::spawn(look(client.clone(), endpoints.clone())));
         MixtureCheck { looking, used: known.map(|known| known.id) }
     }
@@ -54,9 +54,10 @@ async fn look(client: Client, endpoints: Vec<String>) {
     {
         let used = report.value.charter;
         stdio::say(format_args!(
-            "palisade: warning: {mixture}. This command uses the cluster {} with the id {}. Correct the endpoints, and \
-             set {CLUSTER} to the id of the cluster that you mean",
-            used.name, used.cluster
+            "palisade: warning: {mixture}. This command uses the cluster {} with the ID {}. Correct the endpoints, and \
+             set {CLUSTER} to the ID of the cluster that you mean",
+            used.name,
+            used.identity()
         ));
     }
 }

@@ -3,7 +3,7 @@
 
 use palisade_shard::Shard;
 use palisade_shard::admission_queue::Admission;
-use palisade_types::{ConnId, Term, Time};
+use palisade_types::{ClusterIdentity, ConnId, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frame, HelloRefused, Member, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,
     VERSION_MEMBERS, VERSION_MIN, VERSION_STANDBYS, common_version,
@@ -59,6 +59,11 @@ impl Clients {
     /// Greets with these members from now on, and tells those who are in.
     pub(crate) fn on_members(&mut self, members: &[Member]) {
         (self.hello.members, self.telling_members) = (members.to_vec(), Some(0));
+    }
+
+    /// The cluster is formed: its ID goes into every greeting.
+    pub(crate) fn on_formed(&mut self, identity: ClusterIdentity) {
+        self.hello.identity = Some(identity);
     }
 
     pub(crate) fn queued(&self) -> usize {

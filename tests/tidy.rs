@@ -130,6 +130,7 @@ const LAYERS: &[Layer] = &[
             "palisade-wal",
             "palisade-shard",
             "palisade-client",
+            "palisade-dial",
             "palisade-fence",
             "palisade-gate",
             "palisade-proxy",

@@ -69,7 +69,7 @@ type proxy struct {
 }
 
 func newProxy(a address, token *token, authorities *x509.CertPool) *proxy {
-	dialer := &net.Dialer{Timeout: answerTime}
+	dialer := &dialer{resolve: net.DefaultResolver.LookupHost}
 	// A transport by itself follows no redirect. This one uses no web proxy, and no HTTP/2, where one stalled
 	// connection would stall all requests.
 	transport := func() *http.Transport {
@@ -78,7 +78,7 @@ func newProxy(a address, token *token, authorities *x509.CertPool) *proxy {
 				if a.socket != "" {
 					network, to = "unix", a.socket
 				}
-				return dialer.DialContext(ctx, network, to)
+				return dialer.dial(ctx, network, to)
 			},
 			TLSClientConfig:     &tls.Config{RootCAs: authorities},
 			TLSHandshakeTimeout: answerTime,

@@ -136,7 +136,7 @@ fn who_means_an_identity_uses_only_a_node_that_shows_it_or_a_released_one_of_tha
         (None, 6, None, false),
     ] {
         let mut w =
-            World::with(CoreConfig { cluster, identity: meant, ..CoreConfig::new(vec![endpoint(1)]) }, 1);
+            World::with(CoreConfig { cluster, identity: meant, ..CoreConfig::new(vec![endpoint(1)]) });
         w.call(read());
         let node = w.await_dial();
         w.accept();

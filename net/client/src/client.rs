@@ -146,7 +146,9 @@ impl Trouble {
         }
         let text = match error {
             LinkError::Closed => return,
-            LinkError::Timeout => "does not answer".to_owned(),
+            LinkError::Timeout => {
+                palisade_dial::dns_trouble(endpoint).unwrap_or_else(|| "does not answer".to_owned())
+            }
             LinkError::Silent => "has fallen silent".to_owned(),
             LinkError::Protocol(what) => format!("does not speak our protocol: {what}"),
             LinkError::Refused { reason: RefusedReason::Full, text } => {

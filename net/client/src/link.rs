@@ -194,7 +194,7 @@ async fn make(
     };
     let shown = loaded.shown_as(&dialer.identity);
     let is_own = matches!(dialer.identity, Identity::Own);
-    let stream = palisade_dial::connect(endpoint, dialer.within, (link.0 as usize).saturating_sub(1)).await?;
+    let stream = palisade_dial::reach(endpoint, dialer.within, (link.0 as usize).saturating_sub(1)).await?;
     stream.set_nodelay(true)?;
     let address = stream.peer_addr()?;
     if shown.exposes_token(address.ip()) {

@@ -5,6 +5,7 @@ import https from "node:https";
 
 import { RefusedError } from "./errors.js";
 import { decode } from "./json.js";
+import { Names } from "./names.js";
 import type { Endpoint, Settings } from "./settings.js";
 import type { Problem } from "./types.js";
 import { after, ignore, onAbort, throwIfAborted, type Signals } from "./waiting.js";
@@ -45,9 +46,10 @@ export class Pool {
   readonly #plain: http.Agent;
   readonly #secure: https.Agent;
   readonly token: Settings["token"];
+  readonly names = new Names();
 
   constructor({ authorities, token }: Settings) {
-    const options = { keepAlive: true, maxFreeSockets: 128 };
+    const options = { keepAlive: true, maxFreeSockets: 128, lookup: this.names.lookup };
     this.#plain = new http.Agent(options);
     this.#secure = new https.Agent({ ...options, ca: authorities });
     this.token = token;
@@ -74,6 +76,7 @@ export class Exchange {
   readonly #response: Promise<http.IncomingMessage>;
   readonly #signals: Signals;
   readonly #forget: () => void;
+  readonly #names: Names;
   #chunks?: AsyncIterator<string, undefined>;
 
   constructor(pool: Pool, endpoint: Endpoint, path: string, body: object, signals: Signals) {
@@ -85,6 +88,7 @@ export class Exchange {
     });
     this.#response.catch(ignore);
     this.#signals = signals;
+    this.#names = pool.names;
     this.#forget = onAbort(signals, () => this.close());
     this.#request.end(text);
   }
@@ -124,7 +128,8 @@ export class Exchange {
   async #within<T>(patienceMs: number, work: () => Promise<T>): Promise<T> {
     let silence: Miss | undefined;
     const cancel = after(patienceMs, () => {
-      silence = new Miss(`no answer in ${Math.round(patienceMs)} ms`);
+      const whose = this.#names.isAwaited(this.#request.host) ? " of DNS" : "";
+      silence = new Miss(`no answer${whose} in ${Math.round(patienceMs)} ms`);
       this.close();
     });
     try {

@@ -39,7 +39,7 @@ class Dialer:
         self._fixed = _fixed_addresses(endpoint)
         self._addresses = self._fixed
         self._lookup: Signal | None = None
-        self._lookup_failure = "its name was not resolved in time"
+        self._lookup_failure = "DNS has not answered for its name yet"
         self._head = f" HTTP/1.1\r\nHost: {endpoint.authority}\r\nContent-Type: application/json\r\n"
 
     def request(self, path: str, body: Json) -> bytes:
@@ -88,7 +88,7 @@ class Dialer:
             found: list[Address] = [(row[0], row[4]) for row in rows]
             self._addresses = sorted(found, key=lambda address: rank.get(address, 0))
         except (OSError, UnicodeError) as error:
-            self._lookup_failure = f"its name is not resolved: {error}"
+            self._lookup_failure = f"DNS gives no address for its name: {error}"
         finally:
             done.set()
 

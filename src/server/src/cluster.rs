@@ -5,6 +5,7 @@ mod hellos;
 mod links;
 pub(crate) mod members;
 mod messages;
+mod names;
 mod peers;
 
 use std::collections::BTreeMap;

@@ -42,7 +42,7 @@ pub(crate) enum Event {
     Status(tokio::sync::oneshot::Sender<Report>),
     /// The name of a peer was looked up.
     Resolved {
-        node: NodeId,
+        address: String,
         /// Its addresses, or why there are none.
         result: Result<Vec<SocketAddr>, String>,
     },

@@ -208,9 +208,7 @@ impl Node {
             }
             // Whoever asked may have given up.
             Event::Status(reply) => drop(reply.send(self.report())),
-            Event::Resolved { node, result } => {
-                self.cluster.peers.on_resolved(node, result, now, &mut self.sockets)
-            }
+            Event::Resolved { address, result } => self.cluster.peers.on_resolved(&address, result, now),
             Event::Handshakes(all) => {
                 for finished in all {
                     if let Some(ended) = self.sockets.take_back(finished, now) {

@@ -24,6 +24,7 @@ const STATUS_TIME: Duration = Duration::from_secs(3);
 /// Asks every endpoint for itself, and meanwhile the leader for the cluster. Ends with 69 when this client could take no lock.
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let time = global.timeout.min(STATUS_TIME);
+    palisade_dial::look_up(&global.endpoints, global.timeout - time).await;
     let whole = tokio::spawn(ask_leader(connect::quiet_client(global, time)?));
     let survey = endpoint_status::take(&global.endpoints, time).await?;
     print(global, &survey)?;

@@ -9,7 +9,6 @@ use palisade_client::{
     NodeStatus, Reason, Suffrage,
 };
 use palisade_os::clock;
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use crate::connect::{self, CLUSTER, Meant, client_of};
@@ -93,10 +92,10 @@ async fn ask(
 ) -> (Option<Health>, Result<NodeStatus, CallError>, Option<HostStatus>, Option<ClusterReport>) {
     // A client tries again until its time is over; here it is asked what is so now.
     let began = clock::now();
-    let refused = match tokio::time::timeout(within, TcpStream::connect(endpoint)).await {
+    let refused = match tokio::time::timeout(within, palisade_dial::reach(endpoint, within, 0)).await {
         Ok(Ok(_)) => None,
         Ok(Err(error)) => Some(error.to_string()),
-        Err(_) => Some("does not answer".to_owned()),
+        Err(_) => palisade_dial::dns_trouble(endpoint).or_else(|| Some("does not answer".to_owned())),
     };
     if let Some(why) = refused {
         let (waited, last) = (clock::now().since(began), format!("{endpoint}: {why}"));

@@ -28,6 +28,8 @@ use crate::exit::{self, Failure};
 
 /// How long a peer may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// How long DNS may take before that. A resolver gives each of its servers five seconds.
+const NAMES_WITHIN: Duration = Duration::from_secs(12);
 /// The pause between two attempts.
 const TRY_EVERY: Duration = Duration::from_millis(300);
 
@@ -79,7 +81,6 @@ fn form(
     let mut exists = volume::is_replacing(dir);
     let runtime = runtime()?;
     let done = runtime.block_on(persist(&pending, async || attempt(dir, wanted, startup, &mut exists).await));
-    // The look-up of a name may still block one of its threads.
     runtime.shutdown_background();
     if !exists {
         startup.start_again_if_rejected();
@@ -117,6 +118,7 @@ fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Fa
 
 /// Asks the peers and acts on their answers. `exists` remembers that one of them has had a cluster.
 async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bool) -> Result<(), Halt> {
+    palisade_dial::look_up(&wanted.endpoints(), NAMES_WITHIN).await;
     let survey = endpoint_status::ask_all(&wanted.endpoints(), ANSWER_WITHIN).await?;
     let found = volume::examine(dir).map_err(unusable)?;
     *exists |= survey.cluster.is_some() || survey.answers().any(|status| status.cluster.is_some());

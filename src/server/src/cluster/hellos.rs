@@ -167,7 +167,8 @@ impl Cluster {
         }
         sockets.introduce(conn, Role::PeerIn(node));
         self.say_hello(conn, node, sockets);
-        if let Some(before) = self.peers.on_incoming(node, conn, now) {
+        let from = sockets.get(conn).map(|conn| conn.remote.ip());
+        if let Some(before) = self.peers.on_incoming(node, conn, from, now) {
             sockets.close(before);
         }
     }

@@ -4,13 +4,14 @@
 //! with growing, jittered pauses. What cannot be sent is dropped: Raft sends again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_types::{ConnId, NodeId, Rng, Time};
 
-use crate::inbox::{Event, Inbox};
+use super::names::Names;
+use crate::inbox::Inbox;
 use crate::sockets::Sockets;
 
 /// The pause after the first failure …
@@ -21,8 +22,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(1_000);
 const PAUSE_REFUSED: Duration = Duration::from_secs(5);
 /// How long an attempt, with the exchange of hellos, may take.
 const ATTEMPT: Duration = Duration::from_secs(2);
-/// How long a look-up of a name may take before it is started anew.
-const LOOK_UP: Duration = Duration::from_secs(10);
+/// How long an attempt waits for the look-up of a name, if it has an earlier answer …
+const HEAD_START: Duration = Duration::from_millis(50);
+/// … and if it has none. A later answer serves the next attempt.
+const LOOK_UP: Duration = Duration::from_secs(2);
 
 /// So many failures are remembered as logged.
 const REPORTED_MAX: usize = 8;
@@ -31,7 +34,7 @@ const REPORTED_MAX: usize = 8;
 pub(crate) struct Peers {
     links: BTreeMap<NodeId, Link>,
     rng: Rng,
-    inbox: Arc<Inbox>,
+    names: Names,
     /// Where the peers are by the configuration of this node.
     configured: BTreeMap<NodeId, String>,
     /// The newest connection each peer has dialled.
@@ -70,7 +73,7 @@ impl Peers {
                 .collect(),
             configured: addresses,
             rng: Rng::new(seed),
-            inbox,
+            names: Names::new(inbox),
             incoming: BTreeMap::new(),
         }
     }
@@ -93,6 +96,7 @@ impl Peers {
             };
             self.links.insert(node, link);
         }
+        self.names.retain(|name| self.links.values().any(|link| link.addresses.contains(name)));
         let dialled = before.into_values().filter_map(|link| match link.state {
             State::Dialling { conn, .. } | State::Linked { conn } => Some(conn),
             State::Pausing { .. } | State::LookingUp { .. } => None,
@@ -111,6 +115,7 @@ impl Peers {
                     sockets.close(conn);
                     self.pause(node, now, PAUSE_MIN);
                 }
+                Some(State::LookingUp { .. }) => self.dial_by_name(node, now, sockets),
                 Some(_) => self.start(node, now, sockets),
                 None => {}
             }
@@ -128,38 +133,27 @@ impl Peers {
             self.dial(node, address, now, sockets);
             return;
         }
-        link.state = State::LookingUp { until: now + LOOK_UP };
-        // The resolver blocks: it gets a thread of its own for each look-up, and they are rare.
-        let (address, inbox) = (link.address().clone(), Arc::clone(&self.inbox));
-        let look_up = move || {
-            let result = address.to_socket_addrs().map(Iterator::collect).map_err(|e| e.to_string());
-            inbox.send(Event::Resolved { node, result });
-        };
-        if let Err(e) = std::thread::Builder::new().name("resolver".into()).spawn(look_up) {
-            self.fail(node, now, &format!("no thread for the look-up of its name: {e}"), PAUSE_MIN);
-        }
+        let asked = self.names.look_up(link.address(), now);
+        let is_known = self.names.address(link.address(), 0).is_ok();
+        link.state = State::LookingUp { until: if is_known { asked + HEAD_START } else { now + LOOK_UP } };
     }
 
     /// A name was looked up.
-    pub(crate) fn on_resolved(
-        &mut self,
-        node: NodeId,
-        result: Result<Vec<SocketAddr>, String>,
-        now: Time,
-        sockets: &mut Sockets,
-    ) {
-        let Some(link) = self.links.get_mut(&node) else { return };
-        if !matches!(link.state, State::LookingUp { .. }) {
-            return;
-        }
-        link.turn = link.turn.wrapping_add(1);
-        match result {
-            Ok(addresses) if !addresses.is_empty() => {
-                let address = addresses[link.turn % addresses.len()];
-                self.dial(node, address, now, sockets);
+    pub(crate) fn on_resolved(&mut self, address: &str, result: Result<Vec<SocketAddr>, String>, now: Time) {
+        self.names.on_resolved(address, result);
+        for link in self.links.values_mut().filter(|link| link.address() == address) {
+            if let State::LookingUp { until } = &mut link.state {
+                *until = now;
             }
-            Ok(_) => self.fail(node, now, "its name has no address", PAUSE_MIN),
-            Err(why) => self.fail(node, now, &format!("its name cannot be looked up: {why}"), PAUSE_MIN),
+        }
+    }
+
+    fn dial_by_name(&mut self, node: NodeId, now: Time, sockets: &mut Sockets) {
+        let Some(link) = self.links.get_mut(&node) else { return };
+        link.turn = link.turn.wrapping_add(1);
+        match self.names.address(link.address(), link.turn) {
+            Ok(address) => self.dial(node, address, now, sockets),
+            Err(why) => self.fail(node, now, &why, PAUSE_MIN),
         }
     }
 
@@ -235,8 +229,15 @@ impl Peers {
 
     /// A peer has dialled this node: the connection it had before, if it is still there, is to be
     /// closed. Its own attempt shows that it is up, so ours need not wait.
-    pub(crate) fn on_incoming(&mut self, node: NodeId, conn: ConnId, now: Time) -> Option<ConnId> {
+    pub(crate) fn on_incoming(
+        &mut self,
+        node: NodeId,
+        conn: ConnId,
+        from: Option<IpAddr>,
+        now: Time,
+    ) -> Option<ConnId> {
         if let Some(link) = self.links.get_mut(&node) {
+            from.into_iter().for_each(|from| self.names.on_seen(link.address(), from));
             link.pause = PAUSE_MIN;
             if let State::Pausing { until } = &mut link.state {
                 *until = now.min(*until);

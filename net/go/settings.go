@@ -129,6 +129,9 @@ func newToken(config Config) (*token, error) {
 		return t, t.accept(config.Token)
 	}
 	t.file = cmp.Or(config.TokenFile, os.Getenv("PALISADE_TOKEN_FILE"))
+	if text := os.Getenv("PALISADE_TOKEN"); t.file == "" && trim(text) != "" {
+		return t, t.accept(text)
+	}
 	return t, t.read()
 }
 

@@ -9,7 +9,7 @@ use palisade_wire::HelloRefused;
 use rustix::process::Signal;
 
 use crate::forming::until_says;
-use crate::support::{Cluster, finish, note, one_cluster};
+use crate::support::{Cluster, finish, note, one_cluster, until};
 use crate::tls_kit::{FILES, Link, frame, hello, settings, until_logged};
 
 /// `root NAME`, and `leaf DIR ISSUER SUBJECT EXTENSION [KEY]`.
@@ -25,7 +25,7 @@ leaf() {
 "#;
 
 /// Returns whether OpenSSL is there.
-fn openssl(dir: &Path, script: &str) -> bool {
+pub(crate) fn openssl(dir: &Path, script: &str) -> bool {
     if Command::new("openssl").arg("version").output().is_err() {
         note("SKIPPED: openssl is not installed");
         return false;
@@ -91,6 +91,91 @@ fn pem_is_read_in_all_its_usual_forms_and_the_others_are_explained() {
             )
         );
     }
+}
+
+#[test]
+fn what_company_authorities_issue_works_or_both_sides_name_the_obstacle() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::format(&format!("tls = \"require\"\n{FILES}"));
+    let script = r#"
+        CA=basicConstraints=CA:TRUE CLIENT=subjectAltName=URI:spiffe://corp/job
+        root ca; (EC='ec -pkeyopt ec_paramgen_curve:P-521'; root big); (EC=rsa:2048; root rsa)
+        again() { by=$1; name=$2; shift 2; leaf $name $by /CN=$name $CLIENT
+            openssl x509 -in $name/tls.crt -CA $by/tls.crt -CAkey $by/tls.key -out $name/tls.crt "$@"; }
+        under() { leaf $1-ca ca /CN=$1-ca "$2"; leaf $1 $1-ca /CN=$1 $CLIENT; }
+        leaf node-1/tls ca /CN=1 subjectAltName=IP:127.0.0.1,URI:palisade:node:1
+        again ca sha512 -sha512; again rsa sha1 -sha1; again rsa pss -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max
+        leaf p521 big /CN=p521 $CLIENT
+        under uri "$(printf "$CA\\nnameConstraints=critical,permitted;URI:corp")"; cat uri-ca/tls.crt >> uri/tls.crt
+        under lacks $CA; under beside $CA; under late $CA
+        openssl x509 -in late-ca/tls.crt -CA ca/tls.crt -CAkey ca/tls.key -days -1 >> late/tls.crt
+        root old; leaf orphan old /CN=orphan $CLIENT; openssl x509 -in old/tls.crt -key old/tls.key -days -1 -out old/tls.crt
+        leaf java ca /CN=java $CLIENT; leaf wide ca /CN=wide $CLIENT 'ec -pkeyopt ec_paramgen_curve:P-384'
+        for name in java wide; do
+            openssl ec -in $name/tls.key -no_public | openssl pkcs8 -topk8 -nocrypt -out key; mv key $name/tls.key
+        done
+        leaf mounted ca /CN=mounted $CLIENT; chmod 444 mounted/tls.key
+        leaf policy ca /CN=policy certificatePolicies=critical,1.2.3; leaf short ca /CN=short $CLIENT rsa:1024
+        { cat ca/tls.crt big/tls.crt old/tls.crt; iconv -t utf-16 rsa/tls.crt; openssl x509 -in ca/tls.crt -trustout; } > all
+        for dir in */ node-1/tls; do cp all $dir/ca.crt; done; cat beside-ca/tls.crt >> beside/ca.crt"#;
+    if !openssl(&cluster.path(""), script) {
+        return;
+    }
+    cluster.start_node(1);
+    until_logged(&cluster, 1, "a block TRUSTED CERTIFICATE is not read");
+    until_logged(&cluster, 1, "waiting to meet");
+    let status = |name: &str| {
+        finish(
+            &mut cluster
+                .shell(&format!("palisade --endpoints {} --credentials {name} status", cluster.endpoint(1))),
+        )
+    };
+    for name in ["beside", "java", "wide", "mounted"] {
+        let end = status(name);
+        assert!(end.stdout.contains("tls require"), "{name}: {}", end.stderr);
+    }
+    for (name, said, is_logged) in [
+        ("sha512", "signed with ECDSA and SHA-512", true),
+        ("sha1", "signed with RSA and SHA-1", true),
+        ("pss", "RSA-PSS and a salt of 222 bytes", true),
+        ("p521", "cn:big, which has a key of ECDSA on P-521", true),
+        ("uri", "cn:uri-ca, which has a name constraint on URIs", true),
+        ("late", "cn:late-ca in its chain, which expired", true),
+        ("lacks", "ends at the issuer cn:lacks-ca: if that is an intermediate, append it", false),
+        ("policy", "certificatePolicies as critical", false),
+        ("short", "RSA with 1024 bits", false),
+    ] {
+        let end = status(name);
+        assert!(matches!(end.code, Some(77 | 78)) && end.stderr.contains(said), "{name}: {}", end.stderr);
+        until(said, || {
+            (!is_logged || cluster.log_of(1).contains(said) || status(name).code.is_none()).then_some(())
+        });
+    }
+    until("an expired authority lets nobody in", || {
+        assert_eq!(status("orphan").code, Some(77));
+        cluster.log_of(1).contains("is from an authority that has expired").then_some(())
+    });
+}
+
+#[test]
+fn a_token_comes_from_a_pipe_or_a_variable_and_reaches_the_command() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::format("tokens = \"../tokens\"");
+    cluster
+        .prints("palisade certs token cron secret | sed 's/^/token:/' > tokens; install -m 644 secret open");
+    cluster.start_all();
+    let said = cluster.prints(
+        "cat secret | palisade --token-file /dev/stdin lock --advisory k -- palisade access whoami
+        PALISADE_TOKEN=$(cat secret) palisade access whoami
+        PALISADE_OPEN_SECRETS=yes palisade --token-file open access whoami
+        palisade --token-file open access whoami 2>&1 || true",
+    );
+    assert_eq!(
+        (said.matches("token:cron").count(), said.matches("PALISADE_OPEN_SECRETS").count()),
+        (3, 1),
+        "{said}"
+    );
+    assert!(!said.contains("token:token"), "{said}");
 }
 
 #[test]

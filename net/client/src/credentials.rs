@@ -33,6 +33,8 @@ pub struct CredentialFiles {
     pub key: Option<PathBuf>,
     /// A bearer token. It is sent only over TLS or to a loopback address.
     pub token: Option<PathBuf>,
+    /// The token itself, if there is no file of it.
+    pub token_text: Option<Token>,
 }
 
 impl CredentialFiles {
@@ -43,7 +45,7 @@ impl CredentialFiles {
             [AUTHORITIES_FILE, CERTIFICATE_FILE, KEY_FILE].map(|name| dir.as_ref().join(name));
         let has_own = certificate.symlink_metadata().is_ok() || key.symlink_metadata().is_ok();
         let (certificate, key) = has_own.then_some((certificate, key)).unzip();
-        CredentialFiles { authorities: Some(authorities), certificate, key, token: None }
+        CredentialFiles { authorities: Some(authorities), certificate, key, ..CredentialFiles::default() }
     }
 
     fn load(&self, files: &mut Files) -> Result<Loaded, FileError> {
@@ -60,11 +62,13 @@ impl CredentialFiles {
         for warning in authorities.iter().flat_map(|trusted| trusted.warnings()) {
             tracing::warn!("{warning}");
         }
+        let identity = identity.zip(authorities.as_ref()).map(|(own, trusted)| own.completed_from(trusted));
+        let token = self.token.as_ref().map(|file| files.token(file)).transpose()?;
         Ok(Loaded {
             tls: authorities.as_ref().map(|trusted| Arc::new(client_config(trusted, identity.as_ref()))),
             authorities,
             chain: identity.map(|identity| identity.chain().to_vec()).unwrap_or_default(),
-            token: self.token.as_ref().map(|file| files.token(file)).transpose()?,
+            token: token.or_else(|| self.token_text.clone()),
         })
     }
 }
@@ -177,6 +181,12 @@ impl Credentials {
             .map_err(|e| ConnectError::Config(e.to_string()))?;
         let due = Arc::new(Mutex::new(clock::now() + FRESH));
         Ok(Credentials(Arc::new(AssertUnwindSafe(Source { loaded, certificate, due }))))
+    }
+
+    /// Why a node might refuse the certificate. Its alert does not say.
+    pub(crate) fn doubt(&self) -> Option<String> {
+        let loaded = self.0.loaded.current();
+        loaded.authorities.as_ref()?.doubt(&loaded.chain, unix_now())
     }
 
     /// The last good set, after a look at the files if one is due.

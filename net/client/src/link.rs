@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use palisade_client_core::LinkId;
-use palisade_tls::STANDBY_PROTOCOL;
+use palisade_tls::{Cause, STANDBY_PROTOCOL, Side, explain_io};
 use palisade_types::address::ADMIN_PORT_OFFSET;
 use tokio::io::ReadBuf;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -62,6 +62,21 @@ impl Dialer {
 
     pub(crate) fn credentials(&self) -> Option<Credentials> {
         self.credentials.borrow().clone()
+    }
+
+    /// Adds to a node's refusal of the certificate what this side can see of the cause.
+    pub(crate) fn explained(&self, endpoint: &str, end: io::Error) -> io::Error {
+        let refusal = explain_io(&end, Side::Client).filter(|it| it.cause == Cause::Refused);
+        let doubt = || self.credentials().filter(|_| matches!(self.identity, Identity::Own))?.doubt();
+        let Some((refusal, doubt)) = refusal.and_then(|refusal| Some((refusal, doubt()?))) else {
+            return end;
+        };
+        let said = refusal.text.split(':').next().unwrap_or_default();
+        io::Error::other(AuthenticationError::new(
+            AuthenticationCause::Refused,
+            endpoint,
+            &format!("{said}: it {doubt}"),
+        ))
     }
 
     /// New links use these credentials, and the present ones become outdated.

@@ -218,6 +218,6 @@ impl Links {
         tracing::debug!(endpoint, error = %cause, "link ended");
         let is_main = core.role(link) == Some(LinkRole::Main);
         core.handle(clock::now(), Input::Disconnected { link });
-        is_main.then_some((endpoint, cause))
+        is_main.then(|| (endpoint.clone(), self.dialer.explained(&endpoint, cause)))
     }
 }

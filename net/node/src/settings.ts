@@ -91,11 +91,12 @@ function isPrivate({ tls, address }: Endpoint): boolean {
 }
 
 function tokenSource(options: ClientOptions): (() => string) | undefined {
-  if (options.token !== undefined) {
-    const token = cleanToken(options.token, "the option `token`");
+  const path = options.tokenFile ?? variable("PALISADE_TOKEN_FILE");
+  const text = options.token ?? (path === undefined ? variable("PALISADE_TOKEN") : undefined);
+  if (text !== undefined) {
+    const token = cleanToken(text, options.token === undefined ? "PALISADE_TOKEN" : "the option `token`");
     return () => token;
   }
-  const path = options.tokenFile ?? variable("PALISADE_TOKEN_FILE");
   if (path === undefined) return undefined;
   const read = (): string => cleanToken(readFile(path, "the token"), path);
   let token = read();

@@ -149,6 +149,8 @@ class Settings:
         if token is None and token_file is None:
             token_file = _variable("PALISADE_TOKEN_FILE")
         self._token = "" if token is None else _authorization(token, "the argument token")
+        if token is None and token_file is None and (text := _variable("PALISADE_TOKEN")):
+            self._token = _authorization(text, "PALISADE_TOKEN")
         self._token_file = None if token_file is None else _TokenFile(token_file)
         for endpoint in self.endpoints:
             if self.authorization() and not endpoint.is_private:

@@ -7,17 +7,23 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
+use rustls::{CertificateError, Error, RootCertStore};
 
 use crate::certificate::Kind;
+use crate::explain::{Described, flaw};
+use crate::obstacles::{missing_link, obstacle};
 use crate::verifier::{check_client, check_server};
-use crate::{Certificate, FileError, Files, Identity, Problem, unix_now};
+use crate::{Certificate, FileError, Files, Identity, Problem, span, unix_now};
 
 /// What one side trusts: at least one certificate.
 #[derive(Clone, Debug)]
 pub struct Authorities {
     roots: Arc<RootCertStore>,
+    /// Until when each of the roots lets anybody in. rustls looks at no date of a root.
+    ends: Vec<i64>,
+    /// The root of this side's own certificate. It has no end, so that a cluster which runs on it goes on.
+    own_roots: Vec<Certificate>,
     /// Those that stand only for themselves.
     pinned: Vec<(CertificateDer<'static>, TrustAnchor<'static>)>,
     certificates: Vec<Certificate>,
@@ -29,7 +35,7 @@ impl Authorities {
         &self.certificates
     }
 
-    /// For the log: a line for each certificate that does not say that it is an authority, with the next step.
+    /// For the log: a line for each certificate that is skipped, has expired or is not marked as an authority, with the next step.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -39,6 +45,8 @@ impl Authorities {
     pub fn and(&self, others: &Authorities) -> Authorities {
         Authorities {
             roots: Arc::new(self.roots.roots.iter().chain(&others.roots.roots).cloned().collect()),
+            ends: [&self.ends[..], &others.ends].concat(),
+            own_roots: [&self.own_roots[..], &others.own_roots].concat(),
             pinned: [&self.pinned[..], &others.pinned].concat(),
             certificates: [&self.certificates[..], &others.certificates].concat(),
             warnings: [&self.warnings[..], &others.warnings].concat(),
@@ -57,11 +65,113 @@ impl Authorities {
     /// What the handshake would fail with.
     pub fn verify_client(&self, chain: &[Certificate], at: i64) -> Result<(), rustls::Error> {
         let (own, others) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
-        check_client(self.roots_for(own.der()), own.der(), &ders(others), unix_time(at)).map(drop)
+        self.admit(own.der(), &ders(others), unix_time(at))
+    }
+
+    /// The same for a server's chain, whatever its host.
+    ///
+    /// # Errors
+    /// What the handshake would fail with.
+    pub fn verify_server(&self, chain: &[Certificate], at: i64) -> Result<(), rustls::Error> {
+        let (own, others) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
+        self.believe(own.der(), &ders(others), unix_time(at))
+    }
+
+    /// Those whose end matters: not one that was issued again, and none that has ended, unless this side runs on it.
+    pub fn needed(&self, at: i64) -> impl Iterator<Item = &Certificate> {
+        let is_renewed = |old: &Certificate| {
+            let is_later =
+                |new: &&Certificate| new.not_after() > old.not_after() && new.label() == old.label();
+            self.certificates.iter().filter(is_later).any(|new| anchor(new) == anchor(old))
+        };
+        self.certificates
+            .iter()
+            .filter(move |one| (one.not_after() >= at || self.own_roots.contains(one)) && !is_renewed(one))
+    }
+
+    /// What this side can tell of why another one refuses its chain. It follows the words "the certificate".
+    pub fn doubt(&self, chain: &[Certificate], at: i64) -> Option<String> {
+        match self.verify_client(chain, at) {
+            Ok(()) => None,
+            // The other side may have other authorities.
+            Err(Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature,
+            )) => {
+                let issuer = missing_link(chain, &self.certificates)?;
+                Some(format!(
+                    "has a chain that ends at the issuer {issuer}: if that is an intermediate, append it to the \
+                     certificate's file; if it is a root, add it to the authorities"
+                ))
+            }
+            Err(Error::InvalidCertificate(why)) => Some(flaw(&why, "server", "client")),
+            Err(_) => None,
+        }
+    }
+
+    /// Checks the chain of a client.
+    pub(crate) fn admit(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        at: UnixTime,
+    ) -> Result<(), Error> {
+        let (all, now) = (self.roots_for(own), at.as_secs().cast_signed());
+        let check = |roots| {
+            check_client(roots, own, others, at).map(drop).map_err(|error| self.describe(error, own, others))
+        };
+        if self.ends.iter().all(|end| *end >= now) {
+            return check(all);
+        }
+        let is_alive = |(place, _): &(usize, _)| self.ends.get(*place).is_none_or(|end| *end >= now);
+        let alive = all.roots.iter().cloned().enumerate().filter(is_alive).map(|(_, root)| root).collect();
+        check(Arc::new(alive)).or_else(|_| {
+            check(all)?;
+            Err(Described::error(
+                "is from an authority that has expired: issue that again with the same key and subject",
+            ))
+        })
+    }
+
+    /// Checks the chain of a server.
+    pub(crate) fn believe(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        at: UnixTime,
+    ) -> Result<(), Error> {
+        check_server(&self.roots_for(own), own, others, at).map_err(|error| self.describe(error, own, others))
+    }
+
+    /// Puts the cause into an error that only the chain can tell. The others stay, for the sake of their alerts.
+    fn describe(&self, error: Error, own: &CertificateDer<'_>, others: &[CertificateDer<'_>]) -> Error {
+        let Error::InvalidCertificate(why) = &error else { return error };
+        let chain: Vec<Certificate> =
+            [own].into_iter().chain(others).map_while(|der| Certificate::parse(der)).collect();
+        let described = match why {
+            CertificateError::ExpiredContext { time, not_after } => {
+                let (end, ago) =
+                    (not_after.as_secs(), span(time.as_secs().saturating_sub(not_after.as_secs())));
+                let place = chain
+                    .iter()
+                    .position(|one| one.not_after() == end.cast_signed())
+                    .filter(|place| *place > 0);
+                place.map(|place| {
+                    format!(
+                        "has the intermediate {} in its chain, which expired {ago} ago: renew that",
+                        chain[place].label()
+                    )
+                })
+            }
+            CertificateError::NotValidYetContext { .. } | CertificateError::InvalidPurposeContext { .. } => {
+                None
+            }
+            _ => obstacle(&chain, &self.certificates),
+        };
+        described.map_or(error, Described::error)
     }
 
     /// The roots by which this certificate is verified.
-    pub(crate) fn roots_for(&self, shown: &CertificateDer<'_>) -> Arc<RootCertStore> {
+    fn roots_for(&self, shown: &CertificateDer<'_>) -> Arc<RootCertStore> {
         match self.pinned.iter().find(|(der, _)| der[..] == shown[..]) {
             Some((_, itself)) => Arc::new(self.roots.roots.iter().chain([itself]).cloned().collect()),
             None => Arc::clone(&self.roots),
@@ -85,8 +195,13 @@ impl Files {
     /// # Errors
     /// As there.
     pub fn authorities_for(&mut self, file: &Path, own: Option<&Identity>) -> Result<Authorities, FileError> {
-        let certificates = self.certificates(file)?;
-        let (mut roots, mut pinned, mut warnings) = (RootCertStore::empty(), Vec::new(), Vec::new());
+        let (certificates, others) = self.certificates_and_others(file)?;
+        let mut warnings: Vec<String> =
+            others.iter().map(|text| format!("{}: {text}", file.display())).collect();
+        let (mut roots, mut ends, mut pinned) = (RootCertStore::empty(), Vec::new(), Vec::new());
+        let is_own =
+            |one: &&Certificate| own.zip(anchor(one)).is_some_and(|(own, anchor)| has_issued(&anchor, own));
+        let own_root = certificates.iter().filter(is_own).max_by_key(|one| one.not_after()).cloned();
         for (place, one) in (1..).zip(&certificates) {
             let anchor = anchor(one).ok_or_else(|| Problem::BadCertificate(place).of(file))?;
             let mut warn = |text: &str| {
@@ -111,9 +226,17 @@ impl Files {
                     continue;
                 }
             }
+            let is_own = own_root.as_ref() == Some(one);
+            if !is_own && one.not_after() < unix_now() {
+                warn(
+                    "has expired, and lets nobody in: remove it, or issue it again with the same key and subject",
+                );
+            }
             roots.roots.push(anchor);
+            ends.push(if is_own { i64::MAX } else { one.not_after() });
         }
-        Ok(Authorities { roots: Arc::new(roots), pinned, certificates, warnings })
+        let own_roots = own_root.into_iter().collect();
+        Ok(Authorities { roots: Arc::new(roots), ends, own_roots, pinned, certificates, warnings })
     }
 }
 

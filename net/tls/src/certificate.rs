@@ -8,15 +8,17 @@ use rustls::server::ParsedCertificate;
 use x509_parser::asn1_rs::{Error, FromDer, Oid, Sequence, Set, Tag};
 use x509_parser::certificate::{X509Certificate, X509CertificateParser};
 use x509_parser::error::X509Error;
-use x509_parser::extensions::{BasicConstraints, GeneralName, KeyUsage, SubjectAlternativeName};
+use x509_parser::extensions::{
+    BasicConstraints, ExtendedKeyUsage, GeneralName, KeyUsage, SubjectAlternativeName,
+};
 use x509_parser::nom::Parser;
 use x509_parser::oid_registry::{
-    OID_X509_COMMON_NAME, OID_X509_EXT_BASIC_CONSTRAINTS, OID_X509_EXT_KEY_USAGE,
-    OID_X509_EXT_SUBJECT_ALT_NAME,
+    OID_X509_COMMON_NAME, OID_X509_EXT_BASIC_CONSTRAINTS, OID_X509_EXT_EXTENDED_KEY_USAGE,
+    OID_X509_EXT_KEY_USAGE, OID_X509_EXT_SUBJECT_ALT_NAME,
 };
 use x509_parser::x509::{AttributeTypeAndValue, X509Name, X509Version};
 
-/// A certificate that ends within this time is warned of.
+/// A certificate is warned of no longer than this before its end.
 pub const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
 
 /// The wall clock in seconds since 1970, as certificates count.
@@ -50,7 +52,7 @@ pub(crate) enum Kind {
 impl Certificate {
     /// Reads a certificate. `None` if it is malformed.
     pub fn parse(der: &[u8]) -> Option<Certificate> {
-        let (_, read) = X509CertificateParser::new().with_deep_parse_extensions(false).parse(der).ok()?;
+        let read = fields(der)?;
         let serial = read.raw_serial();
         let serial = serial.strip_prefix(&[0]).filter(|rest| !rest.is_empty()).unwrap_or(serial);
         Some(Certificate {
@@ -105,6 +107,30 @@ impl Certificate {
         (self.not_before()..=self.not_after()).contains(&at)
     }
 
+    /// Whether it is time to warn of its end: in the last fifth of its life, and within [`EXPIRY_WARNING`]. Issuers of
+    /// short certificates renew them before that.
+    pub fn is_due(&self, at: i64) -> bool {
+        self.not_after - at
+            <= ((self.not_after - self.not_before) / 5).min(EXPIRY_WARNING.as_secs().cast_signed())
+    }
+
+    /// Whether its extended key usage, if it has one, allows a server to show it.
+    pub fn is_for_servers(&self) -> bool {
+        let usage: Option<Option<ExtendedKeyUsage<'_>>> =
+            extension(&self.fields(), &OID_X509_EXT_EXTENDED_KEY_USAGE);
+        usage.is_none_or(|usage| usage.is_some_and(|usage| usage.server_auth))
+    }
+
+    /// All that it says. Only loading and explaining need more than is kept.
+    pub(crate) fn fields(&self) -> X509Certificate<'_> {
+        fields(&self.der).expect("it was read before")
+    }
+
+    /// Whether it has this one's subject as its issuer.
+    pub(crate) fn names_as_issuer(&self, other: &Certificate) -> bool {
+        self.fields().issuer().as_raw() == other.fields().subject().as_raw()
+    }
+
     /// Whether it names the host of this address.
     pub fn is_valid_for(&self, address: &str) -> bool {
         let both = ParsedCertificate::try_from(&self.der).ok().zip(crate::server_name(address));
@@ -120,8 +146,15 @@ impl Certificate {
     }
 }
 
+fn fields(der: &[u8]) -> Option<X509Certificate<'_>> {
+    Some(X509CertificateParser::new().with_deep_parse_extensions(false).parse(der).ok()?.1)
+}
+
 /// The value of an extension, if it is there: `None` inside if it is malformed.
-fn extension<'a, T: FromDer<'a, X509Error>>(read: &X509Certificate<'a>, oid: &Oid<'_>) -> Option<Option<T>> {
+pub(crate) fn extension<'a, T: FromDer<'a, X509Error>>(
+    read: &X509Certificate<'a>,
+    oid: &Oid<'_>,
+) -> Option<Option<T>> {
     let found = read.extensions().iter().find(|extension| extension.oid == *oid)?;
     Some(T::from_der(found.value).ok().map(|(_, value)| value))
 }

@@ -1,8 +1,9 @@
 //! Turns the errors and alerts of a handshake into a cause and a next step.
 
 use std::io;
+use std::sync::Arc;
 
-use rustls::{AlertDescription as Alert, CertificateError, Error, InvalidMessage};
+use rustls::{AlertDescription as Alert, CertificateError, Error, InvalidMessage, OtherError};
 
 /// The side on which an error was seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +37,17 @@ pub struct Explained {
     pub text: String,
 }
 
+/// What is wrong with a chain, on its way through rustls. It follows the words "the certificate".
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Described(String);
+
+impl Described {
+    pub(crate) fn error(text: impl Into<String>) -> Error {
+        CertificateError::Other(OtherError(Arc::new(Described(text.into())))).into()
+    }
+}
+
 /// As [`explain`], for the error of a stream. `None` if it is the network's and not one of TLS.
 pub fn explain_io(error: &io::Error, side: Side) -> Option<Explained> {
     error.get_ref()?.downcast_ref().map(|error| explain(error, side))
@@ -64,18 +76,29 @@ pub fn explain(error: &Error, side: Side) -> Explained {
         | Error::AlertReceived(Alert::ProtocolVersion | Alert::HandshakeFailure) => (
             Cause::Protocol,
             format!(
-                "the {other} has no settings in common with this {this} ({error}): enable TLS 1.3 with X25519 or P-256 there"
+                "the {other} has no settings in common with this {this} ({}): enable TLS 1.3 with X25519 or P-256 there, and use a key of ECDSA P-256 or P-384, Ed25519 or RSA",
+                in_words(error)
             ),
         ),
         Error::AlertReceived(alert) if let Some(why) = refusal(*alert, this, other) => {
             (Cause::Refused, format!("the {other} {why}"))
         }
-        _ => (Cause::Protocol, format!("TLS failed: {error}")),
+        _ => (Cause::Protocol, format!("TLS failed: {}", in_words(error))),
     };
     Explained { cause, text }
 }
 
-fn flaw(error: &CertificateError, this: &str, other: &str) -> String {
+/// A message of rustls with its identifiers as words, and without their fields.
+fn in_words(error: &impl std::fmt::Display) -> String {
+    let (text, mut words) = (error.to_string(), String::new());
+    for c in text.split(['(', '{']).next().unwrap_or_default().trim_end().chars() {
+        words.extend((c.is_uppercase() && words.ends_with(char::is_alphanumeric)).then_some(' '));
+        words.extend(c.to_lowercase());
+    }
+    words
+}
+
+pub(crate) fn flaw(error: &CertificateError, this: &str, other: &str) -> String {
     match error {
         CertificateError::ExpiredContext { time, not_after } => {
             let ago = span(time.as_secs().saturating_sub(not_after.as_secs()));
@@ -87,8 +110,8 @@ fn flaw(error: &CertificateError, this: &str, other: &str) -> String {
         }
         // A foreign authority with the name of a trusted one shows as a bad signature.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
-            "is from an authority that this {this} does not trust: add that authority here (with CA:TRUE), or issue \
-             the certificate from a trusted one"
+            "is from an authority that this {this} does not trust, or its chain lacks an intermediate: append \
+             that to the {other}'s certificate file, or add the authority here (with CA:TRUE)"
         ),
         CertificateError::NotValidForNameContext { expected, presented } => {
             let names: Vec<String> = presented.iter().filter_map(|name| host_in(name)).collect();
@@ -101,7 +124,25 @@ fn flaw(error: &CertificateError, this: &str, other: &str) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             format!("is not meant for a {other}: issue one with the extended key usage {other}Auth")
         }
-        _ => format!("cannot be used ({error}): issue a new one, for example with `palisade certs`"),
+        CertificateError::Other(OtherError(inner)) if inner.is::<Described>() => inner.to_string(),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "has a signature or a key of an unsupported algorithm: use ECDSA P-256 or P-384, Ed25519 or RSA, with \
+             SHA-256 or SHA-384"
+                .to_owned()
+        }
+        CertificateError::Other(OtherError(inner)) => match in_words(inner).as_str() {
+            "name constraint violation" => {
+                "has a name that a name constraint of its authority forbids: issue one within the constraint".to_owned()
+            }
+            "ca used as end entity" => "is an authority's (CA:TRUE): issue one without that mark".to_owned(),
+            "end entity used as ca" => "has an intermediate without CA:TRUE in its chain: issue that again with the mark".to_owned(),
+            "path len constraint violated" => {
+                "has more intermediates than the path length of one allows: issue it from a higher authority".to_owned()
+            }
+            words => format!("cannot be used ({words}): issue a new one, for example with `palisade certs`"),
+        },
+        _ => format!("cannot be used ({}): issue a new one, for example with `palisade certs`", in_words(error)),
     }
 }
 
@@ -120,22 +161,19 @@ fn refusal(alert: Alert, this: &str, other: &str) -> Option<String> {
             )
         }
         Alert::UnknownCA | Alert::DecryptError => format!(
-            "does not trust the authority of this {this}'s certificate: add that authority there (with CA:TRUE), or use \
-             a certificate from one that it trusts"
+            "does not trust the authority of this {this}'s certificate: append a missing intermediate to the \
+             certificate's file, or add the authority there (with CA:TRUE)"
         ),
         Alert::UnsupportedCertificate => {
             format!(
                 "says that the certificate is not meant for a {this}: issue one with the extended key usage {this}Auth"
             )
         }
-        Alert::CertificateUnknown => format!(
-            "refuses this {this}'s certificate ({alert:?}): check that it is not an authority's (CA:TRUE), and see the \
-             {other}'s log"
-        ),
-        Alert::BadCertificate | Alert::CertificateRevoked | Alert::AccessDenied => {
-            format!(
-                "refuses this {this}'s certificate ({alert:?}): check its names, and see the {other}'s log"
-            )
+        Alert::CertificateUnknown
+        | Alert::BadCertificate
+        | Alert::CertificateRevoked
+        | Alert::AccessDenied => {
+            format!("refuses this {this}'s certificate: the {other}'s log says why")
         }
         _ => return None,
     })

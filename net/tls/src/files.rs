@@ -1,15 +1,20 @@
 //! Reads the files of one set of credentials, and remembers their contents to notice a change.
 
+use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::Read;
-use std::os::unix::fs::MetadataExt;
+use std::io::{self, Read};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use ring::digest::{Digest, SHA256, digest};
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Mode, OFlags, StatVfsMountFlags};
 
 /// The longest file. A system's bundle of all public authorities is far shorter.
 const FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// With `yes`, a secret may be readable by anybody.
+pub const OPEN_SECRETS: &str = "PALISADE_OPEN_SECRETS";
 
 /// A file of credentials cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,8 +31,8 @@ pub enum Problem {
     /// The system's error.
     #[error("it cannot be read: {0}; check the path and the file's owner")]
     Unreadable(String),
-    /// It is a directory, a pipe or the like.
-    #[error("it is not a plain file: check the path")]
+    /// It is a directory, a pipe that nobody writes to, or the like.
+    #[error("it is not a plain file, nor a pipe with something in it: check the path")]
     NoFile,
     /// It is longer than credentials are.
     #[error("it has more than {FILE_BYTES_MAX} bytes: check the path")]
@@ -35,7 +40,8 @@ pub enum Problem {
     /// Others than its owner may read or write a secret.
     #[error(
         "this secret has mode {mode:04o} and belongs to user {owner}, so others may use it: replace it if they may \
-         have, and `chmod 600` it; the group may read it only if it belongs to root (user 0)"
+         have, and `chmod 600` it; the group may read it only if it belongs to root (user 0). If a platform has \
+         made it so, set {OPEN_SECRETS}=yes"
     )]
     Exposed { mode: u32, owner: u32 },
     /// It is binary.
@@ -66,6 +72,11 @@ pub enum Problem {
         "the key is of an unsupported kind: use ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits"
     )]
     KeyKind,
+    /// The same, with the kind that its certificate names.
+    #[error(
+        "the key is {0}, which is not supported: use ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits"
+    )]
+    KeyAlgorithm(String),
     /// The key is not that of a certificate in this file.
     #[error("the key does not belong to the certificate in {0}: use the two files that were issued together")]
     Mismatch(PathBuf),
@@ -97,6 +108,24 @@ pub fn is_exposed(mode: u32, owner: u32) -> bool {
     mode & 0o777 & !allowed != 0
 }
 
+/// Whether to refuse a secret for its mode. Platforms mount secrets readable for all, where only one program can see
+/// them. So it is refused only if others may change it, or if this user may and has left it open, as a umask does.
+///
+/// # Errors
+/// When the system does not describe the file.
+pub fn is_left_open(secret: &File) -> io::Result<bool> {
+    let (there, user) = (secret.metadata()?, rustix::process::geteuid());
+    if !is_exposed(there.mode(), there.uid())
+        || rustix::fs::fstatvfs(secret)?.f_flag.contains(StatVfsMountFlags::RDONLY)
+    {
+        return Ok(false);
+    }
+    let is_given = there.mode() & 0o200 == 0 || (there.uid() != user.as_raw() && !user.is_root());
+    let is_wanted =
+        std::env::var(OPEN_SECRETS).is_ok_and(|it| matches!(it.trim(), "yes" | "true" | "on" | "1"));
+    Ok(!is_wanted && (there.mode() & 0o022 != 0 || !is_given))
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Secrecy {
     Public,
@@ -110,20 +139,37 @@ pub struct Files {
 }
 
 impl Files {
-    /// The text of a file without byte order marks, which `cat` leaves in the middle too.
-    pub(crate) fn text(&mut self, file: &Path, secrecy: Secrecy) -> Result<String, FileError> {
+    fn bytes(&mut self, file: &Path, secrecy: Secrecy) -> Result<Vec<u8>, FileError> {
         let bytes = read(file, secrecy).map_err(|problem| problem.of(file))?;
         self.read.push((file.to_owned(), secrecy, digest(&SHA256, &bytes)));
-        let text = match &bytes[..] {
+        match bytes[..] {
+            [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..] => Err(Problem::Binary.of(file)),
+            _ => Ok(bytes),
+        }
+    }
+
+    /// The text of a file without byte order marks, which `cat` leaves in the middle too.
+    pub(crate) fn text(&mut self, file: &Path, secrecy: Secrecy) -> Result<String, FileError> {
+        let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+            String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+        };
+        let text = match &self.bytes(file, secrecy)?[..] {
             // PowerShell's `>` writes UTF-16.
-            [0xff, 0xfe, rest @ ..] => {
-                let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(u16::from_le_bytes).collect();
-                String::from_utf16_lossy(&units)
-            }
-            [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..] => return Err(Problem::Binary.of(file)),
-            _ => String::from_utf8_lossy(&bytes).into_owned(),
+            [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+            [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+            bytes => String::from_utf8_lossy(bytes).into_owned(),
         };
         Ok(text.replace('\u{feff}', ""))
+    }
+
+    /// The ASCII in a file. That is all of PEM, whichever encodings `cat` has joined.
+    pub(crate) fn ascii(&mut self, file: &Path, secrecy: Secrecy) -> Result<String, FileError> {
+        Ok(self
+            .bytes(file, secrecy)?
+            .into_iter()
+            .filter(|byte| (1..128).contains(byte))
+            .map(char::from)
+            .collect())
     }
 
     /// Compares contents, because a swapped link or a copy may keep the time and the size.
@@ -135,19 +181,40 @@ impl Files {
 }
 
 fn read(file: &Path, secrecy: Secrecy) -> Result<Vec<u8>, Problem> {
-    let unreadable = |error: std::io::Error| Problem::Unreadable(error.to_string());
     // Opening a pipe would otherwise wait for its other end.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
-    let open = File::from(rustix::fs::open(file, flags, Mode::empty()).map_err(|e| unreadable(e.into()))?);
+    let open = File::from(rustix::fs::open(file, flags, Mode::empty()).map_err(unreadable)?);
     let there = open.metadata().map_err(unreadable)?;
-    let (mode, owner) = (there.mode() & 0o7777, there.uid());
+    if there.file_type().is_fifo() {
+        return read_pipe(open, (there.dev(), there.ino()));
+    }
     if !there.is_file() {
         return Err(Problem::NoFile);
     }
-    if secrecy == Secrecy::Secret && is_exposed(mode, owner) {
-        return Err(Problem::Exposed { mode, owner });
+    if secrecy == Secrecy::Secret && is_left_open(&open).map_err(unreadable)? {
+        return Err(Problem::Exposed { mode: there.mode() & 0o7777, owner: there.uid() });
     }
+    read_all(open)
+}
+
+/// A pipe can be read only once, so it keeps what it has given.
+fn read_pipe(pipe: File, inode: (u64, u64)) -> Result<Vec<u8>, Problem> {
+    static GIVEN: Mutex<BTreeMap<(u64, u64), Vec<u8>>> = Mutex::new(BTreeMap::new());
+    let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(bytes) = given.get(&inode) {
+        return Ok(bytes.clone());
+    }
+    rustix::fs::fcntl_setfl(&pipe, OFlags::empty()).map_err(unreadable)?;
+    let bytes = Some(read_all(pipe)?).filter(|bytes| !bytes.is_empty()).ok_or(Problem::NoFile)?;
+    Ok(given.entry(inode).or_insert(bytes).clone())
+}
+
+fn read_all(open: File) -> Result<Vec<u8>, Problem> {
     let mut bytes = Vec::new();
     open.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(unreadable)?;
     if bytes.len() as u64 > FILE_BYTES_MAX { Err(Problem::TooLong) } else { Ok(bytes) }
+}
+
+fn unreadable(error: impl Into<io::Error>) -> Problem {
+    Problem::Unreadable(error.into().to_string())
 }

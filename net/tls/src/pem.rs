@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 
+use crate::certificate::Kind;
 use crate::files::Secrecy;
-use crate::{Certificate, FileError, Files, Problem, provider};
+use crate::key::with_public_part;
+use crate::obstacles::{in_itself, top, unsupported_key};
+use crate::{Authorities, Certificate, FileError, Files, Problem, provider};
 
 /// A certificate with its chain and its key.
 #[derive(Clone, Debug)]
@@ -27,6 +30,26 @@ impl Identity {
     pub fn chain(&self) -> &[Certificate] {
         &self.chain
     }
+
+    /// The same with the intermediates that its file lacks and the authorities have, as OpenSSL would show it.
+    #[must_use]
+    pub fn completed_from(mut self, authorities: &Authorities) -> Identity {
+        let is_intermediate = |one: &&Certificate| one.kind == Kind::Authority && !one.names_as_issuer(one);
+        while let Some(top) = top(&self.chain)
+            && let issuers = authorities.certificates().iter().filter(|one| top.names_as_issuer(one))
+            && let Some(next) =
+                issuers.max_by_key(|one| (one.names_as_issuer(one), one.not_after())).filter(is_intermediate)
+            && !self.chain.contains(next)
+        {
+            self.chain.push(next.clone());
+        }
+        Identity::new(self.chain, Arc::clone(&self.key.key))
+    }
+
+    fn new(chain: Vec<Certificate>, signer: Arc<dyn SigningKey>) -> Identity {
+        let key = CertifiedKey::new(chain.iter().map(|one| one.der().clone()).collect(), signer);
+        Identity { key: Arc::new(key), chain }
+    }
 }
 
 impl Files {
@@ -36,19 +59,27 @@ impl Files {
     /// When either cannot be read, or they do not belong together. Dates are not checked.
     pub fn identity(&mut self, certificate: &Path, key: &Path) -> Result<Identity, FileError> {
         let mut chain = self.certificates(certificate)?;
-        let signer = provider().key_provider.load_private_key(self.key(key)?);
-        let signer = signer.map_err(|_| Problem::KeyKind.of(key))?;
+        let (secret, load) = (self.key(key)?, |key| provider().key_provider.load_private_key(key).ok());
+        let signer = load(secret.clone_key())
+            .or_else(|| chain.iter().find_map(|one| load(with_public_part(&secret, one)?)));
+        let own = chain.iter().find(|one| one.kind != Kind::Authority).unwrap_or(&chain[0]);
+        let signer = signer.ok_or_else(|| {
+            unsupported_key(own, 4_096).map_or(Problem::KeyKind, Problem::KeyAlgorithm).of(key)
+        })?;
         let fit =
             |one: &Certificate| CertifiedKey::new(vec![one.der().clone()], Arc::clone(&signer)).keys_match();
         let Some(own) = chain.iter().position(|one| fit(one).is_ok()) else {
             return Err(match fit(&chain[0]) {
                 Err(rustls::Error::InconsistentKeys(_)) => Problem::Mismatch(certificate.to_owned()).of(key),
-                _ => Problem::BadCertificate(1).of(certificate),
+                _ => in_itself(&chain[0])
+                    .map_or(Problem::BadCertificate(1), |why| {
+                        Problem::Unfit(format!("certificate 1 in it {why}"))
+                    })
+                    .of(certificate),
             });
         };
         chain[..=own].rotate_right(1);
-        let key = CertifiedKey::new(chain.iter().map(|one| one.der().clone()).collect(), signer);
-        Ok(Identity { key: Arc::new(key), chain })
+        Ok(Identity::new(chain, signer))
     }
 
     /// Reads all certificates of a file.
@@ -56,7 +87,15 @@ impl Files {
     /// # Errors
     /// When there is none, or one is damaged.
     pub fn certificates(&mut self, file: &Path) -> Result<Vec<Certificate>, FileError> {
-        certificates(&self.text(file, Secrecy::Public)?).map_err(|problem| problem.of(file))
+        Ok(self.certificates_and_others(file)?.0)
+    }
+
+    /// The same, and what to say of each block that holds certificates in a form that is not read.
+    pub(crate) fn certificates_and_others(
+        &mut self,
+        file: &Path,
+    ) -> Result<(Vec<Certificate>, Vec<String>), FileError> {
+        certificates(&self.ascii(file, Secrecy::Public)?).map_err(|problem| problem.of(file))
     }
 
     /// Reads the first private key of a file: PKCS#8, SEC1 or PKCS#1.
@@ -64,17 +103,27 @@ impl Files {
     /// # Errors
     /// When there is none, it is encrypted, or others may read the file.
     pub fn key(&mut self, file: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
-        key(&self.text(file, Secrecy::Secret)?).map_err(|problem| problem.of(file))
+        key(&self.ascii(file, Secrecy::Secret)?).map_err(|problem| problem.of(file))
     }
 }
 
-fn certificates(text: &str) -> Result<Vec<Certificate>, Problem> {
-    let mut found = Vec::new();
-    for block in blocks(text)?.iter().filter(|block| block.starts_with("-----BEGIN CERTIFICATE-")) {
+fn certificates(text: &str) -> Result<(Vec<Certificate>, Vec<String>), Problem> {
+    const OTHERS: [(&str, &str); 2] =
+        [("TRUSTED CERTIFICATE", "openssl x509 -in FILE"), ("PKCS7", "openssl pkcs7 -print_certs -in FILE")];
+    let (blocks, mut found) = (blocks(text)?, Vec::new());
+    let has = |label: &str| blocks.iter().any(|block| block.starts_with(&format!("-----BEGIN {label}-")));
+    let others = OTHERS.into_iter().filter(|(label, _)| has(label));
+    let mut others: Vec<String> =
+        others.map(|(label, how)| format!("a block {label} is not read: convert it with `{how}`")).collect();
+    for block in blocks.iter().filter(|block| block.starts_with("-----BEGIN CERTIFICATE-")) {
         let der = CertificateDer::from_pem_slice(block.as_bytes()).map_err(|_| Problem::Damaged)?;
         found.push(Certificate::parse(&der).ok_or(Problem::BadCertificate(found.len() + 1))?);
     }
-    if found.is_empty() { Err(Problem::NoCertificate) } else { Ok(found) }
+    if found.is_empty() {
+        Err(others.pop().map_or(Problem::NoCertificate, Problem::Unfit))
+    } else {
+        Ok((found, others))
+    }
 }
 
 fn key(text: &str) -> Result<PrivateKeyDer<'static>, Problem> {

@@ -14,7 +14,7 @@ use crate::{FileError, Files, Problem};
 pub const TOKEN_BYTES_MAX: usize = 8 << 10;
 
 /// A client's token. `Debug` does not print it.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Token(String);
 
 impl Token {
@@ -72,8 +72,9 @@ impl fmt::Display for TokenHash {
     }
 }
 
-/// `token:NAME`, if NAME can stand in a list of tokens: it is one word without `#`.
+/// `token:NAME`, if NAME can stand in a list of tokens: it is one word without `#`. It may have its kind already.
 pub fn token_name(name: &str) -> Option<Name> {
+    let name = name.strip_prefix("token:").unwrap_or(name);
     let is_word = !name.is_empty() && !name.contains(|c: char| c == '#' || c.is_whitespace());
     Name::new(&format!("token:{name}")).ok().filter(|_| is_word)
 }
@@ -136,6 +137,7 @@ mod tests {
         let tokens = Tokens::parse(&format!("# jobs\r\n\n nightly\t{ABC} # since May\n")).unwrap();
         assert_eq!(tokens.name_of(&TokenHash::of(b"abc\n")).unwrap().as_str(), "token:nightly");
         assert_eq!(tokens.name_of(&TokenHash::of(ABC.as_bytes())), None);
+        assert_eq!(Tokens::parse(&format!("token:nightly {ABC}")).unwrap(), tokens);
     }
 
     #[test]

@@ -56,7 +56,7 @@ impl ServerCertVerifier for OfServers {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        check_server(&self.trusted.roots_for(own), own, others, now)?;
+        self.trusted.believe(own, others, now)?;
         if self.checks_host {
             verify_server_name(&ParsedCertificate::try_from(own)?, host)?;
         }
@@ -108,7 +108,7 @@ impl ClientCertVerifier for OfClients {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        check_client(self.trusted.roots_for(own), own, others, now)
+        self.trusted.admit(own, others, now).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

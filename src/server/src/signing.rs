@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use palisade_fence::{KeyError, Signer, SigningKey};
-use palisade_tls::is_exposed;
+use palisade_tls::{OPEN_SECRETS, is_left_open};
 use palisade_types::{ClusterIdentity, Fence, Reply};
 use palisade_wire::Push;
 
@@ -26,7 +26,7 @@ pub enum SigningKeyError {
     /// Others than its owner may read or write it.
     #[error(
         "{file}: the key of `fence_signing_key` has mode {mode:04o} and belongs to user {owner}, so others may use it: replace \
-         it if they may have, and `chmod 600` it; only of a file of root's (user 0) may the group read"
+         it if they may have, and `chmod 600` it; only of a file of root's (user 0) may the group read. If a platform has made it so, set {OPEN_SECRETS}=yes"
     )]
     Exposed { file: PathBuf, mode: u32, owner: u32 },
     /// It is no key.
@@ -52,7 +52,7 @@ pub(crate) fn read_key(dir: &Path, path: &Path) -> Result<SigningKey, SigningKey
     let open = File::open(&file).map_err(unreadable)?;
     let there = open.metadata().map_err(unreadable)?;
     let (mode, owner) = (there.mode() & 0o7777, there.uid());
-    if is_exposed(mode, owner) {
+    if is_left_open(&open).map_err(unreadable)? {
         return Err(SigningKeyError::Exposed { file, mode, owner });
     }
     let mut text = String::new();
@@ -84,6 +84,7 @@ pub(super) fn fence_of_push(push: &Push) -> Option<&Fence> {
 
 #[cfg(test)]
 mod tests {
+    use palisade_tls::is_exposed;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
@@ -99,10 +100,10 @@ mod tests {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
             read_key(dir.path(), Path::new("fence.pem"))
         };
-        for mode in [0o600, 0o400, 0o700] {
+        for mode in [0o600, 0o400, 0o700, 0o444] {
             assert!(with(mode).is_ok(), "{mode:o}");
         }
-        for mode in [0o604, 0o620, 0o602, 0o610, 0o601, 0o644] {
+        for mode in [0o604, 0o620, 0o602, 0o610, 0o601, 0o644, 0o446] {
             let error = with(mode).unwrap_err();
             assert!(matches!(error, SigningKeyError::Exposed { .. }), "{error}");
             assert!(error.to_string().contains("chmod 600"), "{error}");

@@ -6,7 +6,9 @@ use std::sync::OnceLock;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use palisade_client::{CredentialFiles, Credentials};
+use palisade_tls::{Files, Token};
 
+use crate::args::variable;
 use crate::exit::{self, Failure};
 
 const DIR: &str = "PALISADE_CREDENTIALS";
@@ -14,6 +16,8 @@ const AUTHORITIES: &str = "PALISADE_AUTHORITIES";
 const CERTIFICATE: &str = "PALISADE_CERTIFICATE";
 const KEY: &str = "PALISADE_CERTIFICATE_KEY";
 const TOKEN: &str = "PALISADE_TOKEN_FILE";
+/// It has no option, because everybody can read a command line.
+const TOKEN_TEXT: &str = "PALISADE_TOKEN";
 
 /// The ids of the options. They affect the commands that `--endpoints` affects.
 pub(crate) const OPTIONS: [&str; 5] =
@@ -35,7 +39,7 @@ pub(crate) struct CredentialArgs {
     /// Its private key [default: in the certificate's file].
     #[arg(long, global = true, env = KEY, value_name = "FILE")]
     certificate_key: Option<PathBuf>,
-    /// Show the token in this file to the nodes.
+    /// Show the token in this file or pipe to the nodes [default: that in PALISADE_TOKEN].
     #[arg(long, global = true, env = TOKEN, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
@@ -57,23 +61,32 @@ impl CredentialArgs {
         files.key = self.certificate_key.clone().or(files.key.filter(|_| self.certificate.is_none()));
         files.certificate = self.certificate.clone().or(files.certificate);
         files.token.clone_from(&self.token_file);
+        files.token_text = variable(TOKEN_TEXT).and_then(|text| Token::new(&text));
         files
     }
 
     /// The variables that give a command the same credentials in any working directory. An inherited one that is not
     /// in use is emptied.
     pub(crate) fn environment(&self) -> impl Iterator<Item = (&'static str, String)> {
+        // A pipe has nothing left for the command.
+        let pipe = self
+            .token_file
+            .as_ref()
+            .filter(|file| !file.is_file() || file.starts_with("/dev/stdin") || file.starts_with("/dev/fd"));
+        let piped = pipe.and_then(|pipe| Files::default().token(pipe).ok());
+        let token_file = self.token_file.clone().filter(|_| piped.is_none());
         let all = [
             (DIR, &self.credentials),
             (AUTHORITIES, &self.authorities),
             (CERTIFICATE, &self.certificate),
             (KEY, &self.certificate_key),
-            (TOKEN, &self.token_file),
+            (TOKEN, &token_file),
         ];
-        all.into_iter().filter_map(|(name, path)| match path {
+        let paths = all.map(|(name, path)| match path {
             Some(path) => Some((name, absolute(path))),
             None => std::env::var_os(name).map(|_| (name, String::new())),
-        })
+        });
+        paths.into_iter().flatten().chain(piped.map(|token| (TOKEN_TEXT, token.as_str().to_owned())))
     }
 }
 
@@ -108,6 +121,9 @@ pub(crate) fn choose(files: CredentialFiles) {
 /// With 78 for files that cannot be used.
 pub(crate) fn chosen() -> Result<Option<Credentials>, Failure> {
     static READ: OnceLock<Result<Credentials, String>> = OnceLock::new();
+    if variable(TOKEN_TEXT).is_some_and(|text| !text.trim().is_empty() && Token::new(&text).is_none()) {
+        return Err(Failure::new(exit::CONFIG, format!("{TOKEN_TEXT} must hold one token on one line")));
+    }
     let Some(files) = CHOSEN.get() else { return Ok(None) };
     let read = READ.get_or_init(|| Credentials::read(files.clone()).map_err(|e| e.to_string()));
     read.clone().map(Some).map_err(|why| Failure::new(exit::CONFIG, why))

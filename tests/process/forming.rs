@@ -185,6 +185,25 @@ fn empty_volumes_form_a_cluster_once() {
 }
 
 #[test]
+fn a_mounted_file_forms_a_node_stays_as_it_is_and_counts_at_every_start() {
+    let (pods, mount) = (Pods::empty(), tempfile::tempdir().unwrap());
+    let (file, volume) = (mount.path().join("palisade.toml"), pods.volume(1));
+    fs::create_dir_all(volume.join(".snapshot")).unwrap();
+    std::os::unix::fs::symlink(&file, volume.join("palisade.toml")).unwrap();
+    for (io, variable) in [("threads", None), ("nonsense", Some("threads"))] {
+        let text = format!("io = \"{io}\"\n[peers]\n1 = \"{}\"\n", pods.address(1));
+        fs::write(&file, &text).unwrap();
+        let mut command = serve(&volume, "");
+        command.env("PALISADE_NODE", "1").envs(variable.map(|io| ("PALISADE_IO", io)));
+        let _node = Process::start(&mut command);
+        pods.until_ready(1);
+        until_says(pods.base + 1, "/status", "threads");
+        assert_eq!(fs::read_to_string(volume.join("palisade.toml")).unwrap(), text);
+    }
+    refused(&mut serve(&volume, ""), "`io`");
+}
+
+#[test]
 fn a_lost_volume_is_replaced_only_where_allowed_and_until_no_founder_is_left() {
     let mut pods = Pods::formed();
     let charter = pods.report().charter;

@@ -1,13 +1,15 @@
-//! A node's configuration: `palisade.toml` in its directory. What all nodes must agree on (limits,
+//! A node's configuration: `palisade.toml` in its directory, and variables. What all nodes must agree on (limits,
 //! members, shards) is not here but in the directory's identity; see [`crate::format`].
 
 mod cores;
 mod http;
+mod keys;
 mod security;
+mod sources;
+mod template;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -18,51 +20,18 @@ pub use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterVersion, NodeId, address};
 use serde::Deserialize;
 
-use self::security::Variables;
+use self::keys::{KEYS, variable_of};
+pub use self::keys::{environment, flag, peers};
 pub use self::security::{Security, TlsFiles, TlsMode};
+pub(crate) use self::sources::FORMED_FILE;
+use self::sources::{Sources, Variables};
+pub use self::template::template;
+pub(crate) use self::template::write;
+use crate::format::FormatSpec;
+use crate::passed::{self, Passed};
 
 /// The name of the file.
 pub const FILE: &str = "palisade.toml";
-
-const KEYS: [&str; 37] = [
-    "listen",
-    "http",
-    "peers",
-    "cores",
-    "socket_cores",
-    "spin_us",
-    "io",
-    "insecure",
-    "tls",
-    "tls_certificate",
-    "tls_key",
-    "tls_authorities",
-    "tls_peer_authorities",
-    "client_certificates",
-    "tokens",
-    "admins",
-    "log",
-    "log_bytes_max",
-    "segment_bytes",
-    "snapshot_bytes",
-    "heartbeat_ms",
-    "election_min_ms",
-    "election_max_ms",
-    "suspect_after_ms",
-    "lease_reads",
-    "connections_max",
-    "inflight_max",
-    "hello_timeout_ms",
-    "scrub_interval_s",
-    "clients_per_turn",
-    "batch_gap_us",
-    "batch_commands",
-    "watches_max",
-    "watches_per_connection",
-    "watch_history",
-    "fence_signing_key",
-    "hold_version",
-];
 
 /// Why a configuration is refused. Each names the file.
 #[derive(Debug, thiserror::Error)]
@@ -105,8 +74,8 @@ struct Suggest<'a>(&'a str);
 
 impl std::fmt::Display for Suggest<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "; known keys: {}", KEYS.join(", "))?;
-        match KEYS.iter().find(|k| k.eq_ignore_ascii_case(&self.0.replace('-', "_"))) {
+        write!(f, "; known keys: {}", KEYS.map(|(key, _)| key).join(", "))?;
+        match KEYS.iter().map(|(key, _)| key).find(|k| k.eq_ignore_ascii_case(&self.0.replace('-', "_"))) {
             Some(near) => write!(f, " (did you mean `{near}`?)"),
             None => Ok(()),
         }
@@ -205,7 +174,7 @@ struct Raw {
     watches_per_connection: usize,
     watch_history: usize,
     fence_signing_key: String,
-    hold_version: u16,
+    hold_version: u64,
 }
 
 impl Default for Raw {
@@ -247,7 +216,7 @@ impl Config {
     /// # Errors
     /// See [`ConfigError`].
     pub fn read(dir: &Path) -> Result<Config, ConfigError> {
-        NodeConfig::read_file(dir, &|_| None).map(|all| all.base)
+        NodeConfig::of(&Sources::of_directory(dir)?).map(|all| all.base)
     }
 
     /// Checks the text of a configuration; `file` is for the messages.
@@ -273,55 +242,95 @@ pub struct NodeConfig {
     pub cores: Cores,
     /// Where it serves the HTTP API.
     pub http: Vec<HttpAddress>,
+    /// What is set and has no effect, for the log.
+    pub warnings: Vec<String>,
+    /// Whether all variables count.
+    pub has_all_variables: bool,
 }
 
 impl NodeConfig {
-    /// Reads and checks `DIR/palisade.toml`. The variables `PALISADE_IO` and `PALISADE_FENCE_SIGNING_KEY` win over
-    /// the keys of those names, and so do those of [`Security`], [`Cores`] and [`HttpAddress`].
+    /// Reads and checks `DIR/palisade.toml`. The variable of a key, `PALISADE_` and the key in capitals, wins over it.
     ///
     /// # Errors
     /// See [`ConfigError`].
     pub fn read(dir: &Path) -> Result<NodeConfig, ConfigError> {
-        let mut all = NodeConfig::read_file(dir, &security::environment)?;
-        if let Some(path) = std::env::var_os("PALISADE_FENCE_SIGNING_KEY").filter(|path| !path.is_empty()) {
-            all.base.fence_signing_key = Some(path.into());
-        }
-        let refuse = |why| ConfigError::Value { file: "the environment".into(), key: Io::VARIABLE, why };
-        Ok(NodeConfig { io: Io::of_environment().map_err(refuse)?.unwrap_or(all.io), ..all })
+        NodeConfig::read_with(dir, &environment)
     }
 
-    fn read_file(dir: &Path, variables: Variables<'_>) -> Result<NodeConfig, ConfigError> {
-        let file = dir.join(FILE);
-        match std::fs::read_to_string(&file) {
-            Ok(text) => NodeConfig::parse(&file, &text, variables),
-            Err(error) => Err(ConfigError::Read { file, error }),
+    fn read_with(dir: &Path, variables: Variables<'_>) -> Result<NodeConfig, ConfigError> {
+        let files = Sources::of_directory(dir)?;
+        let without =
+            |keys: &[&str]| {
+                let counts = |name: &str| keys.iter().all(|key| variable_of(key) != name);
+                // The founders say which cluster this is. That they were never changed does not undo a move.
+                let is_news = |name: &str, text: &str| {
+                    name != variable_of("peers") || !crate::format::are_founders(dir, text)
+                };
+                NodeConfig::of(&files.clone().and_variables(&|name| {
+                    variables(name).filter(|text| counts(name) && is_news(name, text))
+                })?)
+            };
+        let all = without(&[]);
+        if Passed::read(dir).demands(passed::VARIABLES) {
+            return all;
         }
+        // Earlier releases read these only into a new file, so they may have been out of date for long.
+        let Ok(mut before) = without(&["listen", "insecure", "peers"]) else { return all };
+        let why = match all {
+            Ok(all)
+                if all.base.listen == before.base.listen
+                    || UdpSocket::bind((all.base.listen.ip(), 0)).is_ok() =>
+            {
+                return Ok(all);
+            }
+            Ok(all) => format!("PALISADE_LISTEN: {} is no address of this host", all.base.listen),
+            Err(error) => error.to_string(),
+        };
+        before.warnings.push(format!(
+            "{why}. Until that is corrected, `listen`, `insecure` and `peers` come from the file alone"
+        ));
+        Ok(NodeConfig { has_all_variables: false, ..before })
+    }
+
+    /// What [`NodeConfig::read`] will give once the directory is formatted so.
+    ///
+    /// # Errors
+    /// When the specification or the configuration is wrong.
+    pub fn of_new(dir: &Path, spec: &FormatSpec) -> Result<NodeConfig, crate::format::FormatError> {
+        let file = dir.join(FILE);
+        let formed = Sources::new(&file).and_text("the environment".as_ref(), &spec.settings()?)?;
+        Ok(NodeConfig::of(&formed.and_file(&file, false)?.and_variables(&environment)?)?)
+    }
+
+    /// The peers of a file that lies in a directory before it is formatted, as [`peers`] reads them.
+    pub fn peers_of_new(dir: &Path) -> Option<String> {
+        let file = dir.join(FILE);
+        let raw: Raw = Sources::new(&file).and_file(&file, true).ok()?.part().ok()?;
+        let list: Vec<String> = raw.peers.iter().map(|(node, address)| format!("{node}={address}")).collect();
+        let is_formatted_by_hand =
+            dir.join(palisade_wal::IDENTITY_FILE).exists() && !dir.join(FORMED_FILE).exists();
+        (!list.is_empty() && !is_formatted_by_hand).then(|| list.join(","))
     }
 
     fn parse(file: &Path, text: &str, variables: Variables<'_>) -> Result<NodeConfig, ConfigError> {
-        let syntax = |e: toml::de::Error| ConfigError::Syntax {
-            file: file.to_owned(),
-            message: e.to_string().trim_end().to_owned(),
+        NodeConfig::of(&Sources::new(file).and_text(file, text)?.and_variables(variables)?)
+    }
+
+    fn of(sources: &Sources) -> Result<NodeConfig, ConfigError> {
+        let check = |file: &Path| {
+            let raw: Raw = sources.part()?;
+            let io =
+                raw.io.parse().map_err(|why| ConfigError::Value { file: file.to_owned(), key: "io", why })?;
+            let security: security::Raw = sources.part()?;
+            let (warnings, security) = (security.unused().into_iter().collect(), security.check(file)?);
+            let cores = sources.part::<cores::Raw>()?.check(file)?;
+            let base = raw.check(file, security.tls)?;
+            let http = sources
+                .part::<http::Raw>()?
+                .check(file, base.insecure || security.tls == TlsMode::Require)?;
+            Ok(NodeConfig { base, io, security, cores, http, warnings, has_all_variables: true })
         };
-        let table: toml::Table = toml::from_str(text).map_err(syntax)?;
-        if let Some(key) = table.keys().find(|k| !KEYS.contains(&k.as_str())) {
-            return Err(ConfigError::UnknownKey { file: file.to_owned(), key: key.clone() });
-        }
-        let peers = table.get("peers").and_then(toml::Value::as_table);
-        if let Some(key) = KEYS.iter().find(|key| peers.is_some_and(|peers| peers.contains_key(**key))) {
-            let why = "stands below `[peers]`, which takes only nodes: move it above that line".to_owned();
-            return Err(ConfigError::Value { file: file.to_owned(), key, why });
-        }
-        // From the text again, so that a wrong type is reported with its line.
-        let raw: Raw = toml::from_str(text).map_err(syntax)?;
-        let io =
-            raw.io.parse().map_err(|why| ConfigError::Value { file: file.to_owned(), key: "io", why })?;
-        let security = toml::from_str::<security::Raw>(text).map_err(syntax)?.check(file, variables)?;
-        let cores = toml::from_str::<cores::Raw>(text).map_err(syntax)?.check(file, variables)?;
-        let base = raw.check(file, security.tls)?;
-        let may_expose = base.insecure || security.tls == TlsMode::Require;
-        let http = toml::from_str::<http::Raw>(text).map_err(syntax)?.check(file, variables, may_expose)?;
-        Ok(NodeConfig { base, io, security, cores, http })
+        check(&sources.file).map_err(|error| sources.blame(error))
     }
 }
 
@@ -368,7 +377,7 @@ impl Raw {
 
     fn check_version(&self) -> Result<(), (&'static str, String)> {
         let (held, newest) = (self.hold_version, ClusterVersion::NEWEST);
-        if held > newest.0 {
+        if held > newest.0.into() {
             return Err(("hold_version", format!("is {held}: this build supports up to version {newest}")));
         }
         Ok(())
@@ -460,7 +469,7 @@ impl Raw {
             watch_history: self.watch_history,
             fence_signing_key: Some(PathBuf::from(self.fence_signing_key))
                 .filter(|p| !p.as_os_str().is_empty()),
-            hold_version: Some(ClusterVersion(self.hold_version)).filter(|v| v.0 > 0),
+            hold_version: Some(ClusterVersion(self.hold_version as u16)).filter(|v| v.0 > 0),
         })
     }
 }
@@ -471,97 +480,6 @@ impl Raw {
 /// Says what is wrong.
 pub fn check_address(address: &str) -> Result<(), String> {
     address::check(address).map_err(|e| e.to_string())
-}
-
-/// The file `format` writes: what must be there, and every default as a comment.
-pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, String>) -> String {
-    let d = Raw::default();
-    let mut out = String::new();
-    let mut line = |text: std::fmt::Arguments<'_>| {
-        // Writing to a String cannot fail.
-        let _ = out.write_fmt(text);
-        out.push('\n');
-    };
-    line(format_args!("# One node of a Palisade cluster. Unknown keys are refused."));
-    line(format_args!(
-        "# Clients and peers connect here; the administration port is {ADMIN_PORT_OFFSET} above."
-    ));
-    line(format_args!("listen = \"{listen}\""));
-    line(format_args!("# Must be true to listen beyond loopback, unless TLS is required."));
-    line(format_args!("insecure = {insecure}"));
-    line(format_args!("{}", http::TEMPLATE));
-    line(format_args!(""));
-    line(format_args!("{}", security::TEMPLATE));
-    line(format_args!("{}", cores::TEMPLATE));
-    line(format_args!(
-        "# How the disk is written: io_uring, threads, or auto for io_uring where the host allows it."
-    ));
-    line(format_args!("# io = \"{}\"", d.io));
-    line(format_args!("# What is logged to stderr, as a tracing filter; RUST_LOG wins."));
-    line(format_args!("# log = \"{}\"", d.log));
-    line(format_args!(
-        "# Beyond so many bytes of log new proposals are refused; snapshots keep it below. Equal on all nodes."
-    ));
-    line(format_args!("# log_bytes_max = {}", d.log_bytes_max));
-    line(format_args!("# segment_bytes = {}", d.segment_bytes));
-    line(format_args!(
-        "# A snapshot of the state is taken after so many bytes of log on the disk: equal on all nodes."
-    ));
-    line(format_args!("# snapshot_bytes = {}", d.snapshot_bytes));
-    line(format_args!(
-        "# These four must be equal on all nodes. With lease_reads a leader answers reads that ask for it"
-    ));
-    line(format_args!("# without asking the others: as right as the hosts' clocks are."));
-    line(format_args!("# heartbeat_ms = {}", d.heartbeat_ms));
-    line(format_args!("# election_min_ms = {}", d.election_min_ms));
-    line(format_args!("# election_max_ms = {}", d.election_max_ms));
-    line(format_args!("# lease_reads = {}", d.lease_reads));
-    line(format_args!(
-        "# A leader that is silent for so long is replaced. 0: two fifths of election_min_ms."
-    ));
-    line(format_args!("# suspect_after_ms = {}", d.suspect_after_ms));
-    line(format_args!("# connections_max = {}", d.connections_max));
-    line(format_args!("# inflight_max = {}", d.inflight_max));
-    line(format_args!("# hello_timeout_ms = {}", d.hello_timeout_ms));
-    line(format_args!(
-        "# Files that are not written any more are read through so often, in seconds; 0: never."
-    ));
-    line(format_args!("# scrub_interval_s = {}", d.scrub_interval_s));
-    line(format_args!("# clients_per_turn = {}", d.clients_per_turn));
-    line(format_args!(
-        "# Under load a batch of the log closes after so long (on a slow disk up to twice that) or with so many"
-    ));
-    line(format_args!("# commands: latency against CPU."));
-    line(format_args!("# batch_gap_us = {}", d.batch_gap_us));
-    line(format_args!("# batch_commands = {}", d.batch_commands));
-    line(format_args!("# watches_max = {}", d.watches_max));
-    line(format_args!("# watches_per_connection = {}", d.watches_per_connection));
-    line(format_args!("# Events kept for watches that come back, up to 640 bytes each."));
-    line(format_args!("# watch_history = {}", d.watch_history));
-    line(format_args!(
-        "# The private key that fences are signed with, the same on all nodes, for their owner's eyes only (mode"
-    ));
-    line(format_args!(
-        "# 0600): `openssl genpkey -algorithm ed25519 -out FILE`. Without one they are not signed."
-    ));
-    line(format_args!("# fence_signing_key = \"{}\"", d.fence_signing_key));
-    line(format_args!(
-        "# During an upgrade: the cluster does not rise above this version while one node says so. 0: as far as the"
-    ));
-    line(format_args!("# builds of all nodes go, which is final: an older build is then refused."));
-    line(format_args!("# hold_version = {}", d.hold_version));
-    line(format_args!(""));
-    line(format_args!(
-        "# Where each member is reached, this node included. Once members have changed the log says it too, and both are"
-    ));
-    line(format_args!(
-        "# tried: when hosts get other addresses, write them here and say `palisade member move ID=HOST:PORT`."
-    ));
-    line(format_args!("[peers]"));
-    for (id, address) in peers {
-        line(format_args!("{id} = \"{address}\""));
-    }
-    out
 }
 
 #[cfg(test)]

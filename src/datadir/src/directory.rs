@@ -17,8 +17,12 @@ use palisade_wal::{
 /// The lock file. It is never unlinked: a lock on a name that others can replace protects nothing.
 pub const LOCK_FILE: &str = "LOCK";
 
-/// The root of a new file system may have this and is still empty.
-const LOST_AND_FOUND: &str = "lost+found";
+/// Whether a name is that of a directory which file systems and storage servers show in a new volume, such as `lost+found`,
+/// `.snapshot`, `.zfs` or `@eaDir`.
+fn is_of_storage(dir: &Path, name: &str) -> bool {
+    let is_marked = name.starts_with(['.', '@', '#', '~', '$']) || name == "System Volume Information";
+    name == "lost+found" || (is_marked && dir.join(name).is_dir())
+}
 
 /// Files of a node hold the tokens of live sessions, and whoever knows one owns the session.
 pub const PRIVATE: u32 = 0o600;
@@ -202,7 +206,7 @@ fn explain_missing(dir: &Path) -> Result<(), DirectoryError> {
             Err(DirectoryError::Missing { dir: dir.to_owned() })
         }
         Err(other) => Err(other),
-        Ok(entries) => Err(match entries.into_iter().find(|name| name != LOST_AND_FOUND) {
+        Ok(entries) => Err(match entries.into_iter().find(|name| !is_of_storage(dir, name)) {
             None => DirectoryError::Unformatted { dir: dir.to_owned() },
             Some(entry) => DirectoryError::Foreign { dir: dir.to_owned(), entry },
         }),
@@ -226,13 +230,7 @@ pub(crate) fn entries(dir: &Path) -> Result<Vec<String>, DirectoryError> {
 /// # Errors
 /// See [`DirectoryError`].
 pub fn identity(dir: &Path) -> Result<Identity, DirectoryError> {
-    let recover = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
-    let bytes = match DirectorySource::new(dir).read(IDENTITY_FILE) {
-        Ok(bytes) => bytes,
-        Err(SourceError::NotFound { .. }) => return Err(no_identity(dir)),
-        Err(e) => return Err(recover(RecoverError::Source(e))),
-    };
-    let IdentityRead { identity, copy_damaged } = read_identity(&bytes).map_err(recover)?;
+    let IdentityRead { identity, copy_damaged } = identity_as_read(dir)?;
     if copy_damaged {
         tracing::warn!(
             file = IDENTITY_FILE,
@@ -243,10 +241,27 @@ pub fn identity(dir: &Path) -> Result<Identity, DirectoryError> {
     Ok(identity)
 }
 
+/// Reads the identity of a directory that may be in use, and repairs nothing.
+///
+/// # Errors
+/// See [`DirectoryError`].
+pub fn peek_identity(dir: &Path) -> Result<Identity, DirectoryError> {
+    identity_as_read(dir).map(|read| read.identity)
+}
+
+fn identity_as_read(dir: &Path) -> Result<IdentityRead, DirectoryError> {
+    let recover = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
+    match DirectorySource::new(dir).read(IDENTITY_FILE) {
+        Ok(bytes) => read_identity(&bytes).map_err(recover),
+        Err(SourceError::NotFound { .. }) => Err(no_identity(dir)),
+        Err(e) => Err(recover(RecoverError::Source(e))),
+    }
+}
+
 fn no_identity(dir: &Path) -> DirectoryError {
     match entries(dir) {
         Err(error) => error,
-        Ok(names) => match names.into_iter().find(|n| is_foreign(n)) {
+        Ok(names) => match names.into_iter().find(|n| is_foreign(dir, n)) {
             Some(entry) => DirectoryError::Foreign { dir: dir.to_owned(), entry },
             None => DirectoryError::Unformatted { dir: dir.to_owned() },
         },
@@ -254,8 +269,8 @@ fn no_identity(dir: &Path) -> DirectoryError {
 }
 
 /// Whether a name keeps a directory from being formatted.
-pub(crate) fn is_foreign(name: &str) -> bool {
-    name != LOST_AND_FOUND && !is_ours(name)
+pub(crate) fn is_foreign(dir: &Path, name: &str) -> bool {
+    !is_of_storage(dir, name) && !is_ours(name)
 }
 
 /// Whether an unfinished format leaves a name like this.
@@ -264,6 +279,8 @@ fn is_ours(name: &str) -> bool {
         || name == BOOT_FILE
         || name == crate::volume::REPLACING_FILE
         || name == crate::config::FILE
+        || name == crate::config::FORMED_FILE
+        || name == crate::passed::FILE
         || name == "shard-0000"
         || name.ends_with(".tmp")
 }

@@ -79,8 +79,12 @@ impl FormatSpec {
     /// # Errors
     /// When [`format`] would refuse the spec, or the node its configuration.
     pub fn config(&self, file: &Path) -> Result<config::Config, FormatError> {
+        Ok(config::Config::parse(file, &self.settings()?)?)
+    }
+
+    pub(crate) fn settings(&self) -> Result<String, FormatError> {
         self.check()?;
-        Ok(config::Config::parse(file, &config::template(self.listen()?, self.insecure, &self.peers))?)
+        Ok(config::template(self.listen()?, self.insecure, &self.peers))
     }
 
     fn check(&self) -> Result<(), FormatError> {
@@ -148,7 +152,9 @@ pub enum FormatError {
     #[error("{0}: already formatted; it is left alone")]
     AlreadyFormatted(String),
     /// There are other things in the directory.
-    #[error("{dir}: not empty: it holds `{entry}`; it is left alone")]
+    #[error(
+        "{dir}: not empty: it holds `{entry}`; it is left alone: name a new directory, also one inside it"
+    )]
     NotEmpty {
         /// The directory.
         dir: String,
@@ -202,9 +208,7 @@ pub fn make(
     cluster: Cluster<'_>,
     state: impl FnOnce(&Identity) -> Result<(), DirectoryError>,
 ) -> Result<Identity, FormatError> {
-    spec.check()?;
-    let listen = spec.listen()?;
-    let settings = config::template(listen, spec.insecure, &spec.peers);
+    let settings = spec.settings()?;
     // What is written must be readable; whether it may listen there is asked when it is served.
     match config::Config::parse(&dir.join(config::FILE), &settings) {
         Ok(_) | Err(config::ConfigError::Exposed { .. }) => {}
@@ -228,9 +232,10 @@ pub fn make(
         limits: spec.limits,
     };
     let path = dir.join(shard_dir(ShardId(0)));
+    let was_begun = path.exists();
     directory::create_dir_private(&path)?;
     state(&identity)?;
-    write_new(dir, config::FILE, settings.as_bytes())?;
+    config::write(dir, &settings, was_begun)?;
     write_new(dir, BOOT_FILE, &boot_file(&identity, cluster.founders))?;
     write_new(dir, IDENTITY_FILE, &identity_file(&identity))?;
     if let Some(parent) = dir.canonicalize().map_err(failed(dir, "resolve"))?.parent() {
@@ -245,7 +250,7 @@ fn refuse_strangers(dir: &Path) -> Result<(), FormatError> {
     if names.iter().any(|n| n == IDENTITY_FILE) {
         return Err(FormatError::AlreadyFormatted(dir.display().to_string()));
     }
-    match names.into_iter().find(|n| directory::is_foreign(n)) {
+    match names.into_iter().find(|n| directory::is_foreign(dir, n)) {
         Some(entry) => Err(FormatError::NotEmpty { dir: dir.display().to_string(), entry }),
         None => Ok(()),
     }
@@ -267,6 +272,15 @@ pub(crate) fn refuse_log(dir: &Path) -> Result<(), FormatError> {
         Some(entry) => Err(FormatError::NotEmpty { dir: shard.display().to_string(), entry }),
         None => Ok(()),
     }
+}
+
+/// Whether this list of peers is the one from which the directory's cluster was formatted.
+pub(crate) fn are_founders(dir: &Path, peers: &str) -> bool {
+    let (Ok(identity), Ok(peers)) = (directory::peek_identity(dir), config::peers(peers)) else {
+        return false;
+    };
+    let Identity { cluster, cluster_name, node, shards, limits, .. } = identity;
+    FormatSpec { shards, limits, ..FormatSpec::new(cluster_name, node, peers) }.cluster_id() == cluster
 }
 
 fn draw_incarnation() -> Result<Incarnation, DirectoryError> {

@@ -11,4 +11,5 @@ pub mod directory;
 pub mod format;
 pub mod inspect;
 pub mod join;
+pub mod passed;
 pub mod volume;

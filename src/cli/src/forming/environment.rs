@@ -1,16 +1,13 @@
 //! The variables from which a node forms itself.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::Path;
 
-use palisade_datadir::config::{ConfigError, Security, TlsMode};
+use palisade_datadir::config::{self, ConfigError, NodeConfig, environment};
 use palisade_datadir::format::{FormatError, FormatSpec};
 use palisade_types::{Name, NodeId};
 
 use super::refusal;
-use crate::args::variable;
-use crate::commands::node;
 use crate::connect;
 use crate::exit::Failure;
 
@@ -19,24 +16,24 @@ pub(crate) const PEERS: &str = "PALISADE_PEERS";
 pub(super) const NAME: &str = "PALISADE_CLUSTER_NAME";
 pub(super) const REPLACE: &str = "PALISADE_REPLACE";
 const NODE: &str = "PALISADE_NODE";
-const LISTEN: &str = "PALISADE_LISTEN";
+pub(crate) const LISTEN: &str = "PALISADE_LISTEN";
 const INSECURE: &str = "PALISADE_INSECURE";
 
 /// What the variables ask for.
 pub(super) struct Wanted {
     /// This node as a founder.
     pub(super) spec: FormatSpec,
-    pub(super) listen: SocketAddr,
-    pub(super) security: Security,
+    /// What it would be configured as.
+    pub(super) config: NodeConfig,
     pub(super) may_replace: bool,
 }
 
 impl Wanted {
-    /// Checks everything before anything is written, because a later change of a variable has no effect.
-    pub(super) fn read(peers: &str) -> Result<Wanted, Failure> {
-        let peers = node::peers(peers).map_err(|why| refusal(format!("{PEERS}: {why}")))?;
+    /// Checks everything before anything is written.
+    pub(super) fn read(dir: &Path, peers: &str) -> Result<Wanted, Failure> {
+        let peers = config::peers(peers).map_err(|why| refusal(format!("{PEERS}: {why}")))?;
         let name =
-            value(NAME).ok_or_else(|| refusal(format!("{PEERS} is set, so {NAME} must be set too")))?;
+            environment(NAME).ok_or_else(|| refusal(format!("{PEERS} is set, so {NAME} must be set too")))?;
         let name = Name::new(&name).map_err(|why| refusal(format!("{NAME}: {why}")))?;
         let node = match parsed(NODE, "a node's number")? {
             Some(number) => NodeId(number),
@@ -47,14 +44,8 @@ impl Wanted {
             insecure: is_yes(INSECURE)?,
             ..FormatSpec::new(name, node, peers)
         };
-        let security = Security::of_environment().map_err(|error| refusal(error.to_string()))?;
-        let listen = match spec.config(Path::new("the environment")) {
-            Ok(config) => Ok(config.listen),
-            Err(FormatError::Config(ConfigError::Exposed { listen, .. }))
-                if security.tls == TlsMode::Require =>
-            {
-                Ok(listen)
-            }
+        let config = match NodeConfig::of_new(dir, &spec) {
+            Ok(config) => Ok(config),
             Err(FormatError::Config(ConfigError::Exposed { listen, .. })) => Err(format!(
                 "this node would listen at {listen}, which other hosts can reach, and plain connections need no \
                  credentials: set PALISADE_TLS=require with a certificate (`palisade certs node` makes one), \
@@ -63,7 +54,7 @@ impl Wanted {
             Err(FormatError::Spec(why)) => Err(format!("{PEERS}: {why}")),
             Err(other) => Err(other.to_string()),
         };
-        Ok(Wanted { spec, listen: listen.map_err(refusal)?, security, may_replace: is_yes(REPLACE)? })
+        Ok(Wanted { spec, config: config.map_err(refusal)?, may_replace: is_yes(REPLACE)? })
     }
 
     /// Where the others reach this node.
@@ -77,25 +68,22 @@ impl Wanted {
     }
 }
 
-/// A variable of blanks counts as not set. Quotes around it are dropped: some readers of env files pass them on.
-pub(super) fn value(name: &str) -> Option<String> {
-    variable(name)
-        .map(|value| value.trim().trim_matches(['"', '\'']).to_owned())
-        .filter(|value| !value.is_empty())
+/// The founders, if the node is to form itself. A mounted file may list them, if the environment names the cluster.
+pub(super) fn founders(dir: &Path) -> Option<String> {
+    environment(PEERS).or_else(|| environment(NAME).and_then(|_| NodeConfig::peers_of_new(dir)))
 }
 
 fn parsed<T: std::str::FromStr>(name: &str, form: &str) -> Result<Option<T>, Failure> {
     let parse =
         |text: String| text.parse().map_err(|_| refusal(format!("{name} is {text:?}: it must be {form}")));
-    value(name).map(parse).transpose()
+    environment(name).map(parse).transpose()
 }
 
 fn is_yes(name: &str) -> Result<bool, Failure> {
-    match value(name).map(|text| text.to_ascii_lowercase()).as_deref() {
-        Some("yes" | "true" | "on" | "1") => Ok(true),
-        Some("no" | "false" | "off" | "0") | None => Ok(false),
-        Some(text) => Err(refusal(format!("{name} is {text:?}: it must be yes or no"))),
-    }
+    let read = |text: String| {
+        config::flag(&text).ok_or_else(|| refusal(format!("{name} is {text:?}: it must be yes or no")))
+    };
+    environment(name).map_or(Ok(false), read)
 }
 
 /// The one peer whose host, or its first label, is `own`. No name is looked up: it may not resolve yet.

@@ -10,14 +10,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use palisade_client::{ClusterReport, CredentialFiles};
-use palisade_datadir::config::{NodeConfig, Security};
+use palisade_datadir::config::{Config, NodeConfig, Security};
 use palisade_datadir::format::{FormatError, format};
 use palisade_datadir::volume::{self, Volume};
 use palisade_server::{Pending, ServeError, Startup};
-use palisade_wal::Identity;
+use palisade_types::NodeId;
+use palisade_wal::{IDENTITY_FILE, Identity};
 use tokio::runtime::Runtime;
 
-pub(crate) use self::environment::PEERS;
+pub(crate) use self::environment::{LISTEN, PEERS};
 use self::environment::{NAME, REPLACE, Wanted};
 use crate::args::Global;
 use crate::commands::node::serve_failure;
@@ -49,13 +50,22 @@ impl From<Failure> for Halt {
 
 /// Returns once the directory can be served. The last step of a replacement goes on beside the node.
 pub(crate) fn prepare(global: &Global, dir: &Path, startup: &mut Startup) -> Result<(), Failure> {
-    if let Some(peers) = environment::value(PEERS) {
+    if let Some(peers) = environment::founders(dir) {
         let found = volume::examine(dir).map_err(unusable)?;
         if found != Volume::Used {
-            form(global, dir, &found, &Wanted::read(&peers)?, startup)?;
+            form(global, dir, &found, &Wanted::read(dir, &peers)?, startup)?;
         }
     }
     replace::promote_in_background(dir, startup.pending())
+}
+
+/// The configuration and the number of a node that would form itself in an empty directory.
+pub(crate) fn planned(dir: &Path) -> Result<Option<(NodeConfig, NodeId)>, Failure> {
+    let Some(peers) = environment::founders(dir).filter(|_| !dir.join(IDENTITY_FILE).exists()) else {
+        return Ok(None);
+    };
+    volume::examine(dir).map_err(unusable)?;
+    Wanted::read(dir, &peers).map(|wanted| Some((wanted.config, wanted.spec.node)))
 }
 
 fn form(
@@ -65,13 +75,12 @@ fn form(
     wanted: &Wanted,
     startup: &mut Startup,
 ) -> Result<(), Failure> {
-    let (listen, log, security) = match found {
+    let NodeConfig { base: Config { listen, log, .. }, security, .. } = match found {
         Volume::Unused(identity) => {
             check_same(dir, identity, wanted)?;
-            let config = NodeConfig::read(dir).map_err(|error| refusal(error.to_string()))?;
-            (config.base.listen, config.base.log, config.security)
+            NodeConfig::read(dir).map_err(|error| refusal(error.to_string()))?
         }
-        _ => (wanted.listen, "info".to_owned(), wanted.security.clone()),
+        _ => wanted.config.clone(),
     };
     startup.secure(dir, &security).map_err(serve_failure)?;
     act_as_node(dir, &security);

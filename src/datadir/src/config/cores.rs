@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::ConfigError;
-use super::security::Variables;
 
 const SOCKET_CORES_MAX: u64 = 63;
 const SPIN_US_MAX: u64 = 10_000;
@@ -41,17 +40,10 @@ pub(super) struct Raw {
 }
 
 impl Raw {
-    /// The variable of a key wins over the file.
-    pub(super) fn check(self, file: &Path, variables: Variables<'_>) -> Result<Cores, ConfigError> {
-        let number = |key: &'static str, own: u64, most: u64| {
-            let name = format!("PALISADE_{}", key.to_ascii_uppercase());
-            let (file, value) = variables(&name)
-                .map_or((file.to_owned(), Some(own)), |text| (name.into(), text.parse().ok()));
-            value.filter(|value| *value <= most).ok_or_else(|| ConfigError::Value {
-                file,
-                key,
-                why: format!("must be a number from 0 to {most}"),
-            })
+    pub(super) fn check(self, file: &Path) -> Result<Cores, ConfigError> {
+        let number = |key: &'static str, value: u64, most: u64| {
+            let why = format!("must be a number from 0 to {most}");
+            (value <= most).then_some(value).ok_or(ConfigError::Value { file: file.to_owned(), key, why })
         };
         let refuse = |why| Err(ConfigError::Value { file: file.to_owned(), key: "cores", why });
         if self.cores.len() as u64 > SOCKET_CORES_MAX + 1 {

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use super::ConfigError;
-use super::security::Variables;
 
 const KEY: &str = "http";
 
@@ -36,19 +35,12 @@ pub(super) struct Raw {
 
 impl Raw {
     /// Other hosts may reach it only if `may_expose`.
-    pub(super) fn check(
-        self,
-        file: &Path,
-        variables: Variables<'_>,
-        may_expose: bool,
-    ) -> Result<Vec<HttpAddress>, ConfigError> {
-        let (file, list) = variables(HttpAddress::VARIABLE)
-            .map_or((file.to_owned(), self.http), |list| (HttpAddress::VARIABLE.into(), list));
-        let addresses = list.split(',').map(str::trim).filter(|text| !text.is_empty());
+    pub(super) fn check(self, file: &Path, may_expose: bool) -> Result<Vec<HttpAddress>, ConfigError> {
+        let addresses = self.http.split(',').map(str::trim).filter(|text| !text.is_empty());
         addresses
             .map(|text| address(text, may_expose))
             .collect::<Result<_, _>>()
-            .map_err(|why| ConfigError::Value { file, key: KEY, why })
+            .map_err(|why| ConfigError::Value { file: file.to_owned(), key: KEY, why })
     }
 }
 

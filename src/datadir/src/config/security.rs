@@ -7,6 +7,8 @@ use palisade_types::caller::NAME_KINDS;
 use serde::Deserialize;
 
 use super::ConfigError;
+use super::keys::{environment, variable_of};
+use super::sources::Sources;
 
 /// These keys in the file that `format` writes.
 pub(super) const TEMPLATE: &str = r#"# TLS on both ports: off, accept (beside plain connections) or require. `palisade certs` makes the files.
@@ -17,6 +19,8 @@ pub(super) const TEMPLATE: &str = r#"# TLS on both ports: off, accept (beside pl
 # tls_authorities = ""
 # Authorities that issue certificates to nodes only.
 # tls_peer_authorities = ""
+# Whether members must have their certificates from those.
+# tls_peer_authorities_only = false
 # With "optional", a client over TLS needs neither a certificate nor a token, and is anonymous.
 # client_certificates = "required"
 # A file of lines `NAME sha256:HEX`, for clients that have no certificate.
@@ -75,12 +79,14 @@ pub struct TlsFiles {
     pub authorities: PathBuf,
     /// Authorities that issue certificates to nodes only.
     pub peer_authorities: Option<PathBuf>,
+    /// No other authority can make a member.
+    pub peer_authorities_only: bool,
 }
 
 impl TlsFiles {
     /// With no authorities for nodes only.
     pub fn new(certificate: PathBuf, key: PathBuf, authorities: PathBuf) -> TlsFiles {
-        TlsFiles { certificate, key, authorities, peer_authorities: None }
+        TlsFiles { certificate, key, authorities, peer_authorities: None, peer_authorities_only: false }
     }
 }
 
@@ -90,19 +96,9 @@ impl Security {
     /// # Errors
     /// When a variable has a bad value, or one is missing.
     pub fn of_environment() -> Result<Security, ConfigError> {
-        Raw::default().check(Path::new(ENVIRONMENT), &environment)
+        let sources = Sources::new("the environment".as_ref()).and_variables(&environment)?;
+        sources.part::<Raw>()?.check(&sources.file).map_err(|error| sources.blame(error))
     }
-}
-
-const ENVIRONMENT: &str = "the environment";
-
-/// Looks up a variable.
-pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
-
-/// A variable of blanks counts as not set. Quotes around it are dropped: some readers of env files pass them on.
-pub(super) fn environment(name: &str) -> Option<String> {
-    let value = std::env::var_os(name)?.to_string_lossy().trim().trim_matches(['"', '\'']).to_owned();
-    Some(value).filter(|value| !value.is_empty())
 }
 
 #[derive(Default, Deserialize)]
@@ -113,21 +109,24 @@ pub(super) struct Raw {
     tls_key: String,
     tls_authorities: String,
     tls_peer_authorities: String,
+    tls_peer_authorities_only: bool,
     client_certificates: Option<String>,
     tokens: String,
     admins: Vec<String>,
 }
 
 impl Raw {
-    /// The variable of a key wins over the file.
-    pub(super) fn check(self, file: &Path, variables: Variables<'_>) -> Result<Security, ConfigError> {
-        let name_of = |key: &str| format!("PALISADE_{}", key.to_ascii_uppercase());
-        let variable = |key| variables(&name_of(key));
-        let refuse = |key, why| {
-            let file = variable(key).map_or(file.to_owned(), |_| name_of(key).into());
-            ConfigError::Value { file, key, why }
-        };
-        let tls = match variable("tls").or(self.tls).as_deref() {
+    /// What to say of files for TLS if the key `tls` is forgotten.
+    pub(super) fn unused(&self) -> Option<String> {
+        let has_files =
+            [&self.tls_certificate, &self.tls_key, &self.tls_authorities].iter().any(|path| !path.is_empty());
+        let text = "files for TLS are named, and TLS is off: set `tls` to \"require\" or \"accept\", or to \"off\" if that is meant";
+        (has_files && self.tls.is_none()).then(|| text.to_owned())
+    }
+
+    pub(super) fn check(self, file: &Path) -> Result<Security, ConfigError> {
+        let refuse = |key, why| ConfigError::Value { file: file.to_owned(), key, why };
+        let tls = match self.tls.as_deref() {
             None | Some("off") => TlsMode::Off,
             Some("accept") => TlsMode::Accept,
             Some("require") => TlsMode::Require,
@@ -136,22 +135,20 @@ impl Raw {
             }
         };
         let key = "client_certificates";
-        let allows_anonymous = match variable(key).or(self.client_certificates).as_deref() {
+        let allows_anonymous = match self.client_certificates.as_deref() {
             None | Some("required") => false,
             Some("optional") => true,
             Some(other) => return Err(refuse(key, format!("is {other:?}: it must be required or optional"))),
         };
-        let path = |key, own: String| {
-            Some(variable(key).unwrap_or(own)).filter(|path| !path.is_empty()).map(PathBuf::from)
-        };
+        let path = |path: String| Some(path).filter(|path| !path.is_empty()).map(PathBuf::from);
         let needed = |key, own| {
             let why = || {
                 format!(
                     "is missing, and TLS is on: set it or {}; `palisade certs` makes the files",
-                    name_of(key)
+                    variable_of(key)
                 )
             };
-            path(key, own).ok_or_else(|| refuse(key, why()))
+            path(own).ok_or_else(|| refuse(key, why()))
         };
         let files = match tls {
             TlsMode::Off => None,
@@ -159,14 +156,16 @@ impl Raw {
                 certificate: needed("tls_certificate", self.tls_certificate)?,
                 key: needed("tls_key", self.tls_key)?,
                 authorities: needed("tls_authorities", self.tls_authorities)?,
-                peer_authorities: path("tls_peer_authorities", self.tls_peer_authorities),
+                peer_authorities: match self.tls_peer_authorities_only {
+                    true => Some(needed("tls_peer_authorities", self.tls_peer_authorities)?),
+                    false => path(self.tls_peer_authorities),
+                },
+                peer_authorities_only: self.tls_peer_authorities_only,
             }),
         };
-        let listed =
-            variable("admins").map_or(self.admins, |list| list.split(',').map(str::to_owned).collect());
-        let admins = listed.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).map(admin);
+        let admins = self.admins.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).map(admin);
         let admins = admins.collect::<Result<_, _>>().map_err(|why| refuse("admins", why))?;
-        Ok(Security { tls, files, allows_anonymous, tokens: path("tokens", self.tokens), admins })
+        Ok(Security { tls, files, allows_anonymous, tokens: path(self.tokens), admins })
     }
 }
 

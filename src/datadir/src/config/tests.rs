@@ -26,7 +26,7 @@ fn every_default_in_the_template_is_the_default() {
         .collect();
     assert_ne!(text, spelled);
     assert_eq!(parse(&text).unwrap(), parse(&spelled).unwrap());
-    for key in KEYS {
+    for (key, _) in KEYS {
         assert!(spelled.contains(&format!("\n{key} = ")) || key == "peers", "{key} is not in the template");
     }
 }
@@ -163,4 +163,89 @@ fn the_http_api_is_served_where_key_or_variable_says_and_beyond_loopback_only_on
     for bad in ["7700", "true", "unix:", "localhost:7700", "http://127.0.0.1:7700"] {
         assert!(read("", Some(bad)).unwrap_err().contains("write IP:PORT"), "{bad}");
     }
+}
+
+#[test]
+fn every_key_has_a_variable_that_gives_what_its_line_gives() {
+    let peers = BTreeMap::from([(NodeId(1), "127.0.0.1:7401".to_owned())]);
+    let text = template("127.0.0.1:7401".parse().unwrap(), false, &peers);
+    let lines = text.lines().filter_map(|line| line.trim_start_matches("# ").split_once(" = "));
+    let mut set: BTreeMap<String, String> =
+        lines.map(|(key, value)| (variable_of(key), value.trim_matches('"').into())).collect();
+    set.insert(variable_of("peers"), "1=127.0.0.1:7401".into());
+    let read = |text: &str, set: &BTreeMap<String, String>| {
+        NodeConfig::parse(Path::new(FILE), text, &|name| set.get(name).cloned())
+    };
+    assert_eq!(read("", &set).unwrap(), read(&text, &BTreeMap::new()).unwrap());
+    for (key, value) in [
+        ("election_min_ms", "1s"),
+        ("election_min_ms", "7"),
+        ("lease_reads", "maybe"),
+        ("cores", "1,x"),
+        ("hold_version", "70000"),
+    ] {
+        let error = read(&text, &[(variable_of(key), value.into())].into()).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{}: `{key}`", variable_of(key))), "{error}");
+    }
+}
+
+#[test]
+fn files_for_tls_without_the_key_tls_are_warned_of() {
+    let warnings = |line: &str| {
+        NodeConfig::parse(Path::new(FILE), &format!("{line}\n{FILES}{GOOD}"), &|_| None).unwrap().warnings
+    };
+    assert_eq!(["", "tls = \"off\"", "tls = \"accept\""].map(|line| warnings(line).len()), [1, 0, 0]);
+}
+
+fn founder() -> FormatSpec {
+    FormatSpec::new(
+        palisade_types::Name::new("prod").unwrap(),
+        NodeId(1),
+        peers("1=127.0.0.1:7401,2=b:1").unwrap(),
+    )
+}
+
+#[test]
+fn a_format_keeps_the_operators_file_and_the_directories_of_the_storage() {
+    let copied = template("127.0.0.1:9".parse().unwrap(), false, &founder().peers);
+    for (own, port) in
+        [("io = \"threads\"\n[peers]\n2 = \"c:1\"\n3 = \"d:1\"", 7401), (&copied, 9), ("", 7401)]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        [".snapshot", ".zfs", "@eaDir"]
+            .iter()
+            .for_each(|name| std::fs::create_dir(dir.path().join(name)).unwrap());
+        std::fs::write(dir.path().join(FILE), own).unwrap();
+        crate::format::format(dir.path(), &founder()).unwrap();
+        assert_eq!(std::fs::read_to_string(dir.path().join(FILE)).unwrap(), own);
+        let all = NodeConfig::read_with(dir.path(), &|_| None).unwrap();
+        assert_eq!((all.base.listen.port(), all.base.peers.len()), (port, 2));
+        assert_eq!(
+            (all.io == Io::Threads, all.base.peers[&NodeId(2)] == "c:1"),
+            (own.starts_with("io"), own.starts_with("io"))
+        );
+    }
+}
+
+#[test]
+fn the_variables_of_forming_count_at_every_start_and_stale_ones_stop_no_upgraded_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, identity) = (dir.path(), crate::format::format(dir.path(), &founder()).unwrap());
+    let moved = std::fs::read_to_string(dir.join(FILE)).unwrap().replace("b:1", "moved:1");
+    std::fs::write(dir.join(FILE), moved).unwrap();
+    let with = |key: &str, text: &str| {
+        NodeConfig::read_with(dir, &|name| (name == variable_of(key)).then(|| text.to_owned()))
+    };
+    let second = |list| with("peers", list).unwrap().base.peers[&NodeId(2)].clone();
+    assert_eq!(["1=127.0.0.1:7401,2=b:1", "1=127.0.0.1:7401,2=c:1"].map(second), ["moved:1", "c:1"]);
+    assert!(with("listen", "nowhere").is_err());
+
+    crate::directory::raise_boot(dir, crate::directory::boot(dir, &identity).unwrap()).unwrap();
+    assert_eq!(with("listen", "127.0.0.2:9").unwrap().base.listen.port(), 9);
+    for stale in ["nowhere", "192.0.2.1:9"] {
+        let all = with("listen", stale).unwrap();
+        assert_eq!((all.base.listen.port(), all.warnings.len(), all.has_all_variables), (7401, 1, false));
+    }
+    Passed::read(dir).replace(dir, &[passed::VARIABLES.to_owned()].into()).unwrap();
+    assert!(with("listen", "nowhere").is_err());
 }

@@ -1,0 +1,140 @@
+//! The keys of the configuration, and how a variable spells the value of each.
+
+use std::collections::BTreeMap;
+
+use palisade_types::NodeId;
+use toml::Value;
+
+#[derive(Clone, Copy)]
+pub(super) enum Kind {
+    Text,
+    Number,
+    Flag,
+    Texts,
+    Numbers,
+    Peers,
+}
+
+pub(super) const KEYS: [(&str, Kind); 38] = [
+    ("listen", Kind::Text),
+    ("http", Kind::Text),
+    ("peers", Kind::Peers),
+    ("cores", Kind::Numbers),
+    ("socket_cores", Kind::Number),
+    ("spin_us", Kind::Number),
+    ("io", Kind::Text),
+    ("insecure", Kind::Flag),
+    ("tls", Kind::Text),
+    ("tls_certificate", Kind::Text),
+    ("tls_key", Kind::Text),
+    ("tls_authorities", Kind::Text),
+    ("tls_peer_authorities", Kind::Text),
+    ("tls_peer_authorities_only", Kind::Flag),
+    ("client_certificates", Kind::Text),
+    ("tokens", Kind::Text),
+    ("admins", Kind::Texts),
+    ("log", Kind::Text),
+    ("log_bytes_max", Kind::Number),
+    ("segment_bytes", Kind::Number),
+    ("snapshot_bytes", Kind::Number),
+    ("heartbeat_ms", Kind::Number),
+    ("election_min_ms", Kind::Number),
+    ("election_max_ms", Kind::Number),
+    ("suspect_after_ms", Kind::Number),
+    ("lease_reads", Kind::Flag),
+    ("connections_max", Kind::Number),
+    ("inflight_max", Kind::Number),
+    ("hello_timeout_ms", Kind::Number),
+    ("scrub_interval_s", Kind::Number),
+    ("clients_per_turn", Kind::Number),
+    ("batch_gap_us", Kind::Number),
+    ("batch_commands", Kind::Number),
+    ("watches_max", Kind::Number),
+    ("watches_per_connection", Kind::Number),
+    ("watch_history", Kind::Number),
+    ("fence_signing_key", Kind::Text),
+    ("hold_version", Kind::Number),
+];
+
+/// The variable of a key.
+pub(super) fn variable_of(key: &str) -> String {
+    format!("PALISADE_{}", key.to_ascii_uppercase())
+}
+
+/// What a variable holds. One of blanks counts as not set. Quotes around it are dropped: some readers of env files pass
+/// them on.
+pub fn environment(name: &str) -> Option<String> {
+    let value = std::env::var_os(name)?.to_string_lossy().trim().trim_matches(['"', '\'']).to_owned();
+    Some(value).filter(|value| !value.is_empty())
+}
+
+impl Kind {
+    /// The value that a variable's text stands for, or else what the text must be.
+    pub(super) fn read(self, text: &str) -> Result<Value, String> {
+        let list = |kind: Kind| {
+            let items =
+                text.trim_matches(['[', ']']).split(',').map(|item| item.trim().trim_matches(['"', '\'']));
+            items
+                .filter(|item| !item.is_empty())
+                .map(|item| kind.read(item))
+                .collect::<Result<_, _>>()
+                .map(Value::Array)
+        };
+        match self {
+            Kind::Text => Ok(text.into()),
+            Kind::Number => {
+                let number = text.replace('_', "").parse::<i64>().ok().filter(|number| *number >= 0);
+                number.map(Value::from).ok_or_else(|| "it must be a number, without a unit".to_owned())
+            }
+            Kind::Flag => flag(text).map(Value::from).ok_or_else(|| "it must be yes or no".to_owned()),
+            Kind::Texts => list(Kind::Text),
+            Kind::Numbers => list(Kind::Number),
+            Kind::Peers => Ok(Value::Table(
+                peers(text)?.into_iter().map(|(node, at)| (node.to_string(), at.into())).collect(),
+            )),
+        }
+    }
+}
+
+/// Reads yes or no, in the ways that people write them.
+pub fn flag(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "yes" | "true" | "on" | "1" => Some(true),
+        "no" | "false" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// Reads `1=HOST:PORT,2=HOST:PORT`.
+///
+/// # Errors
+/// Says what is wrong.
+pub fn peers(text: &str) -> Result<BTreeMap<NodeId, String>, String> {
+    let mut peers = BTreeMap::new();
+    // As people write lists: with blanks, an end of line, a comma too many.
+    for part in text.trim_matches(|c: char| c == ',' || c.is_whitespace()).split(',') {
+        let (id, address) =
+            part.split_once('=').ok_or_else(|| format!("{part:?} does not read ID=HOST:PORT"))?;
+        let id: u32 = id.trim().parse().map_err(|_| format!("{id:?} is no node id"))?;
+        if peers.insert(NodeId(id), address.trim().to_owned()).is_some() {
+            return Err(format!("node {id} is named twice"));
+        }
+    }
+    Ok(peers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peers_read_as_a_list() {
+        for list in ["1=a:1, 2=b:2", "1=a:1,2=b:2,\n", " 1 = a:1,2=b:2 ,"] {
+            let read = peers(list).unwrap();
+            assert_eq!(read, BTreeMap::from([(NodeId(1), "a:1".to_owned()), (NodeId(2), "b:2".to_owned())]));
+        }
+        for bad in ["", "1", "x=a:1", "1=a:1,1=b:2"] {
+            assert!(peers(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Where the value of each key comes from: a variable, or else `palisade.toml`, or else what the node was formatted with.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use toml::{Table, Value};
+
+use super::keys::{KEYS, variable_of};
+use super::{ConfigError, FILE, Raw, cores, http, security};
+
+/// Has what a format would have written into [`FILE`], if that was there already.
+pub(crate) const FORMED_FILE: &str = "formed.toml";
+
+/// Looks up a variable.
+pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+#[derive(Clone)]
+pub(super) struct Sources {
+    pub(super) table: Table,
+    /// The file or variable of each key that has a value.
+    origins: BTreeMap<String, PathBuf>,
+    /// Where a missing key belongs.
+    pub(super) file: PathBuf,
+}
+
+impl Sources {
+    pub(super) fn new(file: &Path) -> Sources {
+        Sources { table: Table::new(), origins: BTreeMap::new(), file: file.to_owned() }
+    }
+
+    pub(super) fn of_directory(dir: &Path) -> Result<Sources, ConfigError> {
+        let formed = Sources::new(&dir.join(FILE)).and_file(&dir.join(FORMED_FILE), false)?;
+        let is_needed = formed.table.is_empty();
+        formed.and_file(&dir.join(FILE), is_needed)
+    }
+
+    pub(super) fn and_file(self, file: &Path, is_needed: bool) -> Result<Sources, ConfigError> {
+        match std::fs::read_to_string(file) {
+            Ok(text) => self.and_text(file, &text),
+            Err(error) if error.kind() == ErrorKind::NotFound && !is_needed => Ok(self),
+            Err(error) => Err(ConfigError::Read { file: self.file.clone(), error }),
+        }
+    }
+
+    pub(super) fn and_text(mut self, file: &Path, text: &str) -> Result<Sources, ConfigError> {
+        let syntax = |e: toml::de::Error| ConfigError::Syntax {
+            file: file.to_owned(),
+            message: e.to_string().trim_end().to_owned(),
+        };
+        let table: Table = toml::from_str(text).map_err(syntax)?;
+        if let Some(key) = table.keys().find(|key| !KEYS.iter().any(|(known, _)| known == key)) {
+            return Err(ConfigError::UnknownKey { file: file.to_owned(), key: key.clone() });
+        }
+        let peers = table.get("peers").and_then(Value::as_table);
+        if let Some((key, _)) =
+            KEYS.iter().find(|(key, _)| peers.is_some_and(|peers| peers.contains_key(*key)))
+        {
+            let why = "stands below `[peers]`, which takes only nodes: move it above that line".to_owned();
+            return Err(ConfigError::Value { file: file.to_owned(), key, why });
+        }
+        // From the text again, so that a wrong type is reported with its line.
+        toml::from_str::<Raw>(text).map_err(syntax)?;
+        toml::from_str::<security::Raw>(text).map_err(syntax)?;
+        toml::from_str::<cores::Raw>(text).map_err(syntax)?;
+        toml::from_str::<http::Raw>(text).map_err(syntax)?;
+        table.into_iter().for_each(|(key, value)| self.set(key, value, file));
+        Ok(self)
+    }
+
+    pub(super) fn and_variables(mut self, variables: Variables<'_>) -> Result<Sources, ConfigError> {
+        for (key, kind) in KEYS {
+            let name = variable_of(key);
+            let Some(text) = variables(&name) else { continue };
+            let refuse = |why| ConfigError::Value {
+                file: name.clone().into(),
+                key,
+                why: format!("is {text:?}: {why}"),
+            };
+            self.set(key.to_owned(), kind.read(&text).map_err(refuse)?, name.as_ref());
+        }
+        Ok(self)
+    }
+
+    /// The first source says who the peers are. Later ones only move them: all nodes may share those, while a
+    /// replacement has a number that they lack.
+    fn set(&mut self, key: String, value: Value, origin: &Path) {
+        self.origins.insert(key.clone(), origin.to_owned());
+        match (self.table.get_mut(&key), value) {
+            (Some(Value::Table(peers)), Value::Table(mut moved)) => {
+                for (node, address) in peers.iter_mut() {
+                    moved.remove(node).into_iter().for_each(|moved| *address = moved);
+                }
+            }
+            (_, value) => drop(self.table.insert(key, value)),
+        }
+    }
+
+    /// The keys that one part of the configuration reads.
+    pub(super) fn part<T: serde::de::DeserializeOwned>(&self) -> Result<T, ConfigError> {
+        let syntax = |e: toml::de::Error| ConfigError::Syntax {
+            file: self.file.clone(),
+            message: e.to_string().replace('\n', " "),
+        };
+        self.table.clone().try_into().map_err(syntax)
+    }
+
+    /// Makes an error name the source of its key.
+    pub(super) fn blame(&self, error: ConfigError) -> ConfigError {
+        let origin = |key: &str, file| self.origins.get(key).cloned().unwrap_or(file);
+        match error {
+            ConfigError::Value { file, key, why } => ConfigError::Value { file: origin(key, file), key, why },
+            ConfigError::Exposed { file, listen } => {
+                ConfigError::Exposed { file: origin("listen", file), listen }
+            }
+            other => other,
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The trials that a node's settings passed at its last start. A start is refused for one that has passed before. One that
+//! never has is only warned of, because a node that an earlier release has served must go on after the upgrade.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use palisade_wal::{BOOT_FILE, read_boot};
+
+use crate::directory::{self, DirectoryError, write_new};
+
+/// A line for each trial. Deleting it makes the next start lenient.
+pub const FILE: &str = "PASSED";
+/// All variables count.
+pub const VARIABLES: &str = "variables";
+
+#[derive(Debug)]
+pub struct Passed {
+    trials: BTreeSet<String>,
+    /// No node has been started on the directory.
+    is_new: bool,
+}
+
+impl Passed {
+    pub fn read(dir: &Path) -> Passed {
+        let trials =
+            std::fs::read_to_string(dir.join(FILE)).unwrap_or_default().lines().map(str::to_owned).collect();
+        let starts = || {
+            let boot =
+                read_boot(&directory::peek_identity(dir).ok()?, &std::fs::read(dir.join(BOOT_FILE)).ok()?);
+            Some(boot.ok()?.value().starts.number)
+        };
+        Passed { trials, is_new: starts().unwrap_or(0) == 0 }
+    }
+
+    /// Whether a trial was passed at the last start.
+    pub fn has(&self, trial: &str) -> bool {
+        self.trials.contains(trial)
+    }
+
+    /// The same, or there has been no start.
+    pub fn demands(&self, trial: &str) -> bool {
+        self.is_new || self.has(trial)
+    }
+
+    /// Records the trials of this start.
+    ///
+    /// # Errors
+    /// When the system refuses.
+    pub fn replace(&self, dir: &Path, trials: &BTreeSet<String>) -> Result<(), DirectoryError> {
+        if *trials == self.trials {
+            return Ok(());
+        }
+        write_new(dir, FILE, trials.iter().map(|trial| format!("{trial}\n")).collect::<String>().as_bytes())
+    }
+}

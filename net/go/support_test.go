@@ -58,7 +58,7 @@ func writeFile(t *testing.T, text string) string {
 }
 
 func clearEnvironment(t *testing.T) {
-	for _, name := range []string{"PALISADE_URL", "PALISADE_TOKEN_FILE", "PALISADE_AUTHORITIES"} {
+	for _, name := range []string{"PALISADE_URL", "PALISADE_TOKEN_FILE", "PALISADE_TOKEN", "PALISADE_AUTHORITIES"} {
 		t.Setenv(name, "")
 	}
 }

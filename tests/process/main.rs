@@ -71,6 +71,7 @@ mod tls_doors;
 mod tls_files;
 mod tls_kit;
 mod tls_move;
+mod tls_trials;
 mod tour;
 mod transfer;
 mod two_clusters;

@@ -128,7 +128,9 @@ fn a_client_with_bad_credentials_is_told_the_cause_and_so_is_the_log() {
     s.ends("--credentials ca --token-file token lock --advisory job -- echo held", 0, "held");
     s.ends("--credentials alice status", 0, "tls require (a certificate expires in ");
     assert!(!s.metrics().contains("\npalisade_credentials_refused_total 0"));
-    certify(cluster, &s.ca, 2, 10);
+    // It is valid from an hour ago, so this is the last seventh of its life.
+    let subject = Subject::node(Some(NodeId(2)), &["127.0.0.1"]).unwrap();
+    s.ca.issue(&subject, Validity::seconds(600), &cluster.node_dir(2).join("tls")).unwrap();
     until_logged(cluster, 2, "a certificate expires in ");
     s.ends(
         "--credentials alice status",
@@ -181,9 +183,10 @@ fn only_a_member_s_own_certificate_speaks_for_it_on_either_side_of_a_link() {
     }
 
     configure(&s.cluster, 3, "tls", "off");
+    crate::tls_trials::as_if_released(&mut s.cluster, 2);
     (2..=3).for_each(|node| s.cluster.start_node(node));
     until_logged(&s.cluster, 1, "(no name) is a client's, not that of node 2");
-    until_logged(&s.cluster, 2, "peers will refuse this node's certificate");
+    until_logged(&s.cluster, 2, "others will refuse this node's certificate");
     until_logged(&s.cluster, 2, "the server says that the certificate is not meant for a client");
     until_logged(&s.cluster, 1, "the server does not speak TLS");
     until_logged(&s.cluster, 3, "it refused this node: TLS is required here");

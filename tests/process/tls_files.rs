@@ -194,6 +194,7 @@ fn members_need_no_mark_if_their_authority_is_one_for_peers() {
     if !openssl(&cluster.path(""), script) {
         return;
     }
+    crate::tls_trials::as_if_released(&mut cluster, 3);
     cluster.start_all();
     until_logged(&cluster, 3, "it refused this node: the certificate (cn:program) is a client's");
     openssl(&cluster.path(""), "leaf node-3/tls peers /CN=three subjectAltName=IP:127.0.0.1");

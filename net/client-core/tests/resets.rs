@@ -137,7 +137,7 @@ fn who_means_an_identity_uses_only_a_node_that_shows_it_or_a_released_one_of_tha
     ] {
         let mut w =
             World::with(CoreConfig { cluster, identity: meant, ..CoreConfig::new(vec![endpoint(1)]) });
-        w.call(read());
+        w.core.call(w.now, read());
         let node = w.await_dial();
         w.accept();
         let mut bytes = Vec::new();

@@ -91,7 +91,7 @@ pub use palisade_types::access::{
 };
 pub use palisade_types::health::{Health, Reason, Trouble};
 pub use palisade_types::reply::{
-    ClusterReport, Consistency, HostStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
+    ClusterReport, Consistency, HostStatus, LinkStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
 };
 pub use palisade_types::{
     Actor, AuditRow, BackupPlan, Caller, Cause, Class, ClusterId, ClusterIdentity, ClusterLimit,

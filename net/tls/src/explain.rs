@@ -179,6 +179,12 @@ fn refusal(alert: Alert, this: &str, other: &str) -> Option<String> {
     })
 }
 
+/// "expires in …" or "expired … ago", for a certificate with so many seconds left.
+pub fn expiry(seconds: i64) -> String {
+    let time = span(seconds.unsigned_abs());
+    if seconds < 0 { format!("expired {time} ago") } else { format!("expires in {time}") }
+}
+
 /// So many seconds in the largest unit of which there are at least two, rounded down.
 pub fn span(seconds: u64) -> String {
     let units = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];

@@ -37,6 +37,12 @@ pub enum NotMember {
          certificate with the URI {NODE_URI}:{0}"
     )]
     NoAddress(NodeId),
+    /// Members are limited to authorities of their own, and it is from another.
+    #[error(
+        "the certificate is not from an authority in `tls_peer_authorities`, and `tls_peer_authorities_only` is set: \
+         issue that of node {0} from one"
+    )]
+    Foreign(NodeId),
 }
 
 /// Checks that a trusted certificate is that of this member, which is known at these addresses.

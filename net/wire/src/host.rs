@@ -1,10 +1,12 @@
-//! The status of a host. Before version 6 it ends behind the way to the disk.
+//! The status of a host. Before version 6 it ends behind the way to the disk, and before version 7 behind TLS.
 
-use palisade_types::reply::{HostStatus, TlsStatus};
-use palisade_types::{DecodeError, Reader, Writer};
+use alloc::string::String;
+use alloc::vec::Vec;
+use palisade_types::reply::{HostStatus, LinkStatus, TlsStatus};
+use palisade_types::{DecodeError, NodeId, Reader, Writer};
 
-use crate::VERSION_ACCESS;
 use crate::parts::{put_text, text};
+use crate::{LISTED_NODES_MAX, VERSION_ACCESS, VERSION_STANDBYS};
 
 pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     put_text(w, &host.io);
@@ -17,6 +19,42 @@ pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
         put_text(w, which);
         w.u64(seconds.cast_unsigned());
     }
+    let (Some(links), VERSION_STANDBYS..) = (&host.links, version) else { return };
+    put_rows(w, links, |w, link| {
+        w.u32(link.node.0);
+        w.bool(link.has_tls);
+        w.optional(link.down.as_deref(), put_text);
+    });
+    put_rows(w, &tls.due, |w, (which, seconds)| {
+        put_text(w, which);
+        w.u64(seconds.cast_unsigned());
+    });
+}
+
+fn put_rows<T>(w: &mut Writer<'_>, rows: &[T], put: impl Fn(&mut Writer<'_>, &T)) {
+    let rows = &rows[..rows.len().min(LISTED_NODES_MAX)];
+    w.u8(rows.len() as u8);
+    rows.iter().for_each(|row| put(w, row));
+}
+
+fn rows<T>(
+    r: &mut Reader<'_>,
+    row: fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    match usize::from(r.u8()?) {
+        count @ ..=LISTED_NODES_MAX => (0..count).map(|_| row(r)).collect(),
+        _ => Err(DecodeError::TooLong { what: "a list of a host", max: LISTED_NODES_MAX }),
+    }
+}
+
+fn link(r: &mut Reader<'_>) -> Result<LinkStatus, DecodeError> {
+    let mut link = LinkStatus::up(NodeId(r.u32()?), r.bool("TLS")?);
+    link.down = r.bool("presence")?.then(|| text(r)).transpose()?;
+    Ok(link)
+}
+
+fn expiry(r: &mut Reader<'_>) -> Result<(String, i64), DecodeError> {
+    Ok((text(r)?, r.u64()?.cast_signed()))
 }
 
 pub(crate) fn host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
@@ -25,6 +63,11 @@ pub(crate) fn host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
         return Ok(host);
     }
     let (mode, plain_clients) = (text(r)?, r.u64()?);
-    let soonest = if r.bool("presence")? { Some((text(r)?, r.u64()?.cast_signed())) } else { None };
-    Ok(host.with_tls(Some(TlsStatus::new(mode, plain_clients, soonest))))
+    let mut tls = TlsStatus::new(mode, plain_clients, r.bool("presence")?.then(|| expiry(r)).transpose()?);
+    if r.remaining() == 0 {
+        return Ok(host.with_tls(Some(tls)));
+    }
+    let links = rows(r, link)?;
+    tls.due = rows(r, expiry)?;
+    Ok(host.with_tls(Some(tls)).with_links(links))
 }

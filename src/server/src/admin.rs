@@ -143,7 +143,7 @@ async fn ask(core: &CoreView) -> Result<Report, (StatusCode, Trouble)> {
 pub(super) async fn verdict(core: &CoreView) -> (StatusCode, Health) {
     match ask(core).await {
         Ok(report) => (StatusCode::SERVICE_UNAVAILABLE, report.health),
-        Err((status, why)) => (status, health::unready(health::expired(&core.guard()).unwrap_or(why))),
+        Err((status, why)) => (status, health::unready(health::unusable(&core.guard()).unwrap_or(why))),
     }
 }
 
@@ -252,15 +252,24 @@ fn credentials(guard: &Guard, out: &mut String) {
         let _ = writeln!(out, "{name} {}", count.get());
     }
     let Some(set) = guard.certificates() else { return };
-    let name = "palisade_certificate_expires_seconds";
-    metrics::header(out, name, "gauge", "Seconds until a certificate in use expires.");
     // A bundle may hold a certificate twice, and a series must appear once.
-    let ends: BTreeMap<_, _> =
-        set.all().map(|(role, one)| ((role, one.label(), one.serial()), one.not_after())).collect();
-    for ((role, label, serial), end) in ends {
-        let (label, left) = (escaped(label), end - palisade_tls::unix_now());
-        let _ = writeln!(out, r#"{name}{{role="{role}",name="{label}",serial="{serial}"}} {left}"#);
-    }
+    let needed: BTreeMap<_, _> =
+        set.needed().map(|(role, one)| ((role, one.label(), one.serial()), one)).collect();
+    let mut series = |name: &str, help: &str, from: &dyn Fn(&palisade_tls::Certificate) -> i64| {
+        metrics::header(out, name, "gauge", help);
+        for ((role, label, serial), one) in &needed {
+            let (label, seconds) = (escaped(label), one.not_after() - from(one));
+            let _ = writeln!(out, r#"{name}{{role="{role}",name="{label}",serial="{serial}"}} {seconds}"#);
+        }
+    };
+    series("palisade_certificate_expires_seconds", "Seconds until a certificate in use expires.", &|_| {
+        palisade_tls::unix_now()
+    });
+    series(
+        "palisade_certificate_lifetime_seconds",
+        "Seconds for which it was issued.",
+        &palisade_tls::Certificate::not_before,
+    );
     let name = "palisade_certificate_connections";
     metrics::header(out, name, "gauge", "Connections of clients with a certificate from this issuer.");
     for one in guard.issuers.in_use() {

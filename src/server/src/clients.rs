@@ -9,6 +9,7 @@ use std::sync::Arc;
 use palisade_shard::admission_queue::AdmissionQueue;
 use palisade_shard::{Actions, Input};
 use palisade_types::access::Document;
+use palisade_types::reply::LinkStatus;
 use palisade_types::{Class, ConnId, Fence, Name, Reply, RequestId, Time};
 use palisade_wire::{Push, Query, Request, ServerHello};
 
@@ -32,6 +33,8 @@ pub(crate) struct Clients {
     document: Option<Arc<Document>>,
     /// These wait for the verdict, which only the node can make.
     asks_health: Vec<(ConnId, RequestId)>,
+    /// Those to the other members, for whoever asks.
+    pub(crate) links: Vec<LinkStatus>,
     metrics: Arc<Metrics>,
 }
 
@@ -53,6 +56,7 @@ impl Clients {
             telling_members: None,
             document: None,
             asks_health: Vec::new(),
+            links: Vec::new(),
             metrics,
         }
     }
@@ -62,7 +66,7 @@ impl Clients {
         for news in news.drain(..) {
             match news {
                 News::Request(conn, id, Request::Read { query: Query::Host, .. }) => {
-                    group.reply(conn, id, rights::host_reply(conn, sockets, group));
+                    group.reply(conn, id, rights::host_reply(conn, sockets, group, &self.links));
                 }
                 News::Request(conn, id, Request::Read { query: Query::Health, .. }) => {
                     self.asks_health.push((conn, id));

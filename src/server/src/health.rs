@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use palisade_datadir::config::TlsMode;
 use palisade_shard::Shard;
 use palisade_types::health::{Health, Reason, Trouble};
 use palisade_types::{NodeId, Time};
@@ -14,6 +15,8 @@ pub(crate) struct Facts {
     /// Why clients could not use this node as their leader.
     pub(crate) unfit: Option<Trouble>,
     pub(crate) requires_tls: bool,
+    /// Why some members or clients would refuse its certificate.
+    pub(crate) flaw: Option<String>,
     /// What the start still waits for.
     pub(crate) pending: Option<String>,
     /// The founders that have not been met.
@@ -22,10 +25,11 @@ pub(crate) struct Facts {
 
 /// The verdict of a node whose core runs. It has no shard until its cluster is formed.
 pub(crate) fn verdict(shard: Option<&Shard>, facts: Facts) -> Health {
-    let Facts { unfit, requires_tls, pending, missing } = facts;
+    let Facts { unfit, requires_tls, flaw, pending, missing } = facts;
     let forming = || Reason::Forming.because(format!("forming: nodes {missing:?} have not been met"));
     let mut health = shard.map_or_else(|| unready(forming()), Shard::health);
     health.node = pending.map(|why| Reason::Starting.because(why)).or(health.node);
+    health.warning = health.warning.or(flaw.map(|why| Reason::Certificate.because(why)));
     match unfit {
         // It serves, though slowly, or only clients without TLS.
         Some(unfit) if unfit.reason == Reason::Starved || !requires_tls => health.warning = Some(unfit),
@@ -48,10 +52,9 @@ pub(crate) fn unready(trouble: Trouble) -> Health {
     health
 }
 
-/// That the node's certificate has expired, if so.
-pub(crate) fn expired(guard: &Guard) -> Option<Trouble> {
-    let text = "this node's certificate has expired: replace it in its file";
-    guard.has_expired().then(|| Reason::Certificate.because(text))
+/// That nobody can connect, because TLS is required and no client accepts the node's certificate.
+pub(crate) fn unusable(guard: &Guard) -> Option<Trouble> {
+    guard.unusable().filter(|_| guard.mode() == TlsMode::Require).map(|why| Reason::Certificate.because(why))
 }
 
 /// Logs the changes of the verdict.

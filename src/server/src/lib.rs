@@ -7,6 +7,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod admin;
+mod check;
 mod clients;
 mod cluster;
 mod disk;
@@ -36,6 +37,7 @@ mod tls;
 mod vitals;
 mod warnings;
 
+pub use self::check::{check, check_new};
 pub use self::error::{CoreError, ServeError};
 pub use self::serve::{ServeOptions, serve};
 pub use self::startup::{Pending, Startup};

@@ -28,6 +28,7 @@ use crate::signing;
 use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
 use crate::startup::Pending;
+use crate::tls::trials::Place;
 use crate::vitals::Vitals;
 
 /// A loop that did not run for so long was held up.
@@ -143,6 +144,9 @@ impl Node {
         }
         self.follow_members(now);
         self.take_closed(now);
+        if let Some(links) = self.cluster.peers.take_news(self.sockets.guard().mode()) {
+            self.clients.links = links;
+        }
         self.clients.admit(now, &mut self.sockets, &mut self.group);
         self.clients.cores.watch(now);
         self.publish(now);
@@ -359,6 +363,10 @@ impl Node {
     fn follow_members(&mut self, now: Time) {
         if let Some(members) = self.cluster.follow_members(now, &mut self.sockets, &mut self.group) {
             self.clients.on_members(members);
+            if let Some(own) = members.iter().find(|member| member.node == self.group.node()) {
+                let (node, address) = (own.node, own.address.clone());
+                self.sockets.guard().serve(Place { node, address, has_peers: members.len() > 1 });
+            }
         }
     }
 
@@ -382,8 +390,9 @@ impl Node {
 
     fn health(&self) -> Health {
         let facts = Facts {
-            unfit: health::expired(self.sockets.guard()).or_else(|| self.group.shard()?.unfit()?.trouble()),
+            unfit: health::unusable(self.sockets.guard()).or_else(|| self.group.shard()?.unfit()?.trouble()),
             requires_tls: self.sockets.guard().mode() == TlsMode::Require,
+            flaw: self.sockets.guard().flaw(),
             pending: self.context.pending.get(),
             missing: self.cluster.members.missing(),
         };
@@ -394,7 +403,7 @@ impl Node {
         Report {
             status: self.group.status(),
             health: self.health(),
-            host: host_status(&self.sockets, &self.group),
+            host: host_status(&self.sockets, &self.group, &self.clients.links),
             missing: self.cluster.members.missing(),
             formed: self.cluster.members.is_formed(),
             serving: self.group.shard().is_some_and(Shard::is_serving),

@@ -1,7 +1,7 @@
 //! From a formatted directory to a node that serves.
 //!
-//! In this order: handle signals, lock the directory, read its configuration and identity, check the host, bind the
-//! ports, start the threads for administration and HTTP, recover the log, raise the boot counter durably, and run the cores.
+//! In this order: handle signals, lock the directory, read its configuration and identity, check the host, try the
+//! credentials, bind the ports, start the threads for administration and HTTP, recover the log, raise the boot counter durably, and run the cores.
 
 use std::io;
 use std::net::TcpListener;
@@ -20,6 +20,7 @@ use palisade_wal::{Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
 use crate::admin::CoreView;
+use crate::check::{check_members, pass_trials, place};
 use crate::clients::Clients;
 use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::Cluster;
@@ -77,6 +78,8 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     host::check(dir)?;
     let plan = host::plan(*io)?;
     startup.secure(dir, security)?;
+    all.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    pass_trials(dir, &all, identity.node, &startup.view.guard())?;
     startup.view.guard().set_joining(!identity.is_founder());
     let taken = if startup.view.guard().has_files() { tls::DESCRIPTORS } else { 0 };
     let for_http = if all.http.is_empty() { 0 } else { host::files_for_http()? };
@@ -213,7 +216,8 @@ fn hello(config: &Config, identity: &Identity) -> ServerHello {
 
 fn secure(config: &Config, node: NodeId, view: &CoreView) -> Result<Secure, ServeError> {
     let guard = view.guard();
-    guard.serve(node, &config.peers[&node]);
+    guard.announce();
+    guard.serve(place(config, node));
     let handshakes =
         guard.certificates().map(|_| Handshakes::start(&guard, &view.inbox, config.hello_timeout));
     let refused = |error| ServeError::Host { what: "starting the threads for handshakes", error };
@@ -243,24 +247,6 @@ fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView
         metrics: Arc::clone(&view.metrics),
     };
     scrub::start(scrubbed).map_err(|error| ServeError::Host { what: "starting the scrub", error })
-}
-
-fn check_members(dir: &Path, config: &Config, identity: &Identity) -> Result<(), ServeError> {
-    let found: Vec<NodeId> = config.peers.keys().copied().collect();
-    // Of a node that joined later they are those it was to look for: who belongs to the cluster is in the log.
-    let fits = found == identity.voters || (!identity.is_founder() && found.contains(&identity.node));
-    let file = dir.join(palisade_datadir::config::FILE).display().to_string();
-    if fits {
-        let node = identity.node;
-        let at = |address: &String| address.parse() == Ok(config.listen);
-        return match config.peers.iter().find(|(other, address)| **other != node && at(address)) {
-            None => Ok(()),
-            Some((other, _)) => {
-                Err(ServeError::AnothersAddress { file, address: config.listen, node, other: *other })
-            }
-        };
-    }
-    Err(ServeError::Members { file, found, expected: identity.voters.clone() })
 }
 
 /// The state that the newest snapshot holds, if there is one.

@@ -16,6 +16,7 @@ use crate::process::log;
 use crate::process::notify::Notifier;
 use crate::process::signals::Stops;
 use crate::sockets;
+use crate::tls::trials::{MEMBER, Place};
 use crate::tls::{Guard, start_renewal};
 
 /// See [`Startup::start_again_if_rejected`].
@@ -62,7 +63,8 @@ impl Startup {
 
     /// Why peers would refuse this process's certificate as that of this member. `None` without TLS.
     pub fn certificate_flaw(&self, node: NodeId, address: &str) -> Option<String> {
-        self.view.guard().flaw(node, address)
+        let trials = self.view.guard().trials(&Place { node, address: address.to_owned(), has_peers: true });
+        trials.into_iter().find(|trial| trial.name == MEMBER)?.flaw
     }
 
     /// Starts the log with this filter, and the administration of a node that will listen at `address`.

@@ -1,7 +1,7 @@
 //! What a node says of itself, as JSON: for its administration port and for `palisade status`.
 
 use palisade_types::health::{Health, Trouble};
-use palisade_types::reply::{HostStatus, NodeStatus};
+use palisade_types::reply::{HostStatus, LinkStatus, NodeStatus};
 use serde_json::{Map, Value, json};
 
 /// The fields that say how a node uses its host.
@@ -15,6 +15,8 @@ pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
             ("certificate_expires_seconds", json!(seconds)),
         ]);
     }
+    let link = |link: &LinkStatus| json!({ "node": link.node.0, "tls": link.has_tls, "down": link.down });
+    fields.extend(host.links.as_ref().map(|links| ("links", links.iter().map(link).collect())));
     fields.into_iter().map(|(name, value)| (name.into(), value)).collect()
 }
 

@@ -20,7 +20,7 @@ use crate::note::{Note, NoteRow, NotedGrant};
 use crate::once::SlotRun;
 use crate::operator::OperatorRow;
 use crate::refusal::Refusal;
-pub use crate::status::{HostStatus, NodeStatus, REPAIR_ROLE, TlsStatus};
+pub use crate::status::{HostStatus, LinkStatus, NodeStatus, REPAIR_ROLE, TlsStatus};
 use crate::value::Value;
 use crate::watch::ClusterIdentity;
 

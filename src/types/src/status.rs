@@ -1,6 +1,7 @@
 //! What a node says of itself.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use crate::ids::{LogIndex, NodeId, Term};
 use crate::limits::BEHIND_MAX;
@@ -76,6 +77,32 @@ pub struct HostStatus {
     pub io_why: String,
     /// How its connections are protected. A node of an earlier build does not say.
     pub tls: Option<TlsStatus>,
+    /// Its links to the other members. Nor does it say those.
+    pub links: Option<Vec<LinkStatus>>,
+}
+
+/// The link on which a node sends to another member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkStatus {
+    /// The other member.
+    pub node: NodeId,
+    /// Whether it stands, and has TLS.
+    pub has_tls: bool,
+    /// Why it does not stand, for people.
+    pub down: Option<String>,
+}
+
+impl LinkStatus {
+    /// One that stands.
+    pub fn up(node: NodeId, has_tls: bool) -> LinkStatus {
+        LinkStatus { node, has_tls, down: None }
+    }
+
+    /// One that does not.
+    pub fn down(node: NodeId, why: String) -> LinkStatus {
+        LinkStatus { node, has_tls: false, down: Some(why) }
+    }
 }
 
 /// How a node's connections are protected. Read it to learn whether TLS can be required, or a certificate ends soon.
@@ -88,12 +115,14 @@ pub struct TlsStatus {
     pub plain_clients: u64,
     /// The certificate or authority that ends first, for people, and the seconds until then. They are negative after it.
     pub soonest_expiry: Option<(String, i64)>,
+    /// The same for each that is near its end, for its lifetime. Only a node that tells its links tells these.
+    pub due: Vec<(String, i64)>,
 }
 
 impl TlsStatus {
     /// Of these fields.
     pub fn new(mode: String, plain_clients: u64, soonest_expiry: Option<(String, i64)>) -> TlsStatus {
-        TlsStatus { mode, plain_clients, soonest_expiry }
+        TlsStatus { mode, plain_clients, soonest_expiry, due: Vec::new() }
     }
 
     /// Whether the node speaks TLS.
@@ -110,13 +139,19 @@ impl TlsStatus {
 impl HostStatus {
     /// Of these fields. Servers and their stand-ins in tests need it.
     pub fn new(io: String, io_why: String) -> HostStatus {
-        HostStatus { io, io_why, tls: None }
+        HostStatus { io, io_why, tls: None, links: None }
     }
 
     /// The same with this state of TLS.
     #[must_use]
     pub fn with_tls(self, tls: Option<TlsStatus>) -> HostStatus {
         HostStatus { tls, ..self }
+    }
+
+    /// The same with these links.
+    #[must_use]
+    pub fn with_links(self, links: Vec<LinkStatus>) -> HostStatus {
+        HostStatus { links: Some(links), ..self }
     }
 }
 

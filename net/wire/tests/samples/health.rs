@@ -1,8 +1,8 @@
 //! What version 7 adds: a node's verdict.
 
 use palisade_types::health::{Health, Reason};
-use palisade_types::reply::Consistency;
-use palisade_types::{Reply, RequestId};
+use palisade_types::reply::{Consistency, HostStatus, LinkStatus, TlsStatus};
+use palisade_types::{NodeId, Reply, RequestId};
 use palisade_wire::{Query, Request};
 
 use super::Message;
@@ -12,7 +12,12 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     bad.node = Some(Reason::DiskStalled.because("stalled"));
     bad.warning = Some(Reason::Degraded.because("node 2"));
     let ask = Request::Read { consistency: Consistency::Stale, query: Query::Health };
+    let mut tls = TlsStatus::new("accept".into(), 0, None);
+    tls.due = vec![("node certificate".into(), -1)];
+    let links = vec![LinkStatus::up(NodeId(2), true), LinkStatus::down(NodeId(3), "refused".into())];
+    let host = HostStatus::new("threads".into(), "why".into()).with_tls(Some(tls)).with_links(links);
     vec![
+        ("reply host, with links".into(), Message::Reply(id, Reply::Host(Box::new(host)))),
         ("request health".into(), Message::Request(id, ask)),
         ("reply health".into(), Message::Reply(id, Reply::Health(Box::default()))),
         ("reply health, bad".into(), Message::Reply(id, Reply::Health(bad))),

@@ -66,6 +66,17 @@ pub(crate) struct FormatArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ServeArgs {
+    /// Only judge the configuration and the credentials, as a start would.
+    ///
+    /// It changes nothing, and the node may run meanwhile. It exits with 78 if the node could not serve.
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// The node's data directory.
+    pub(crate) dir: PathBuf,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DirArgs {
     /// The node's data directory.
     pub(crate) dir: PathBuf,
 }
@@ -82,13 +93,13 @@ pub(crate) enum LogVerb {
     ///
     /// It exits with 1 if the node would need a repair from the other nodes, and with 78 if it would refuse
     /// to start.
-    Inspect(ServeArgs),
+    Inspect(DirArgs),
     /// Read and check every file.
     ///
     /// It exits with 0 if there is nothing to repair. It exits with 1 if the next start would repair damage,
     /// alone or with the other nodes, or if a file that is not needed now is damaged. It exits with 78 if the
     /// node would refuse to start.
-    Verify(ServeArgs),
+    Verify(DirArgs),
 }
 
 #[derive(Args, Debug)]

@@ -171,11 +171,12 @@ const OPERATE: &[Topic] = &[
             "palisade certs token nightly nightly.token >> tokens",
         ],
     ),
-    topic("serve", LOG, &["palisade serve /var/lib/palisade"]).exits(&[
-        "74  the disk failed, or the node did not stop in time",
-        "75  start the node again: it then repairs damage, or asks to join",
-        "78  the configuration is wrong, or the directory must not be used",
-    ]),
+    topic("serve", LOG, &["palisade serve /var/lib/palisade", "palisade serve --check /var/lib/palisade"])
+        .exits(&[
+            "74  the disk failed, or the node did not stop in time",
+            "75  start the node again: it then repairs damage, or asks to join",
+            "78  the configuration is wrong, or the directory must not be used",
+        ]),
     topic(
         "member",
         ALL,

@@ -1,10 +1,9 @@
 //! `format` and `serve`: thin fronts of the server.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use palisade_datadir::config::NodeConfig;
+use palisade_datadir::config::{self, NodeConfig};
 use palisade_datadir::format::FormatSpec;
 use palisade_server::{ServeError, ServeOptions, Startup};
 use palisade_types::{Name, NodeId};
@@ -31,7 +30,7 @@ pub(crate) fn format(global: &Global, args: &FormatArgs) -> Result<u8, Failure> 
 /// The node that the arguments mean.
 pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
     let cluster = Name::new(&args.cluster).map_err(|e| Failure::usage(format!("--cluster: {e}")))?;
-    let peers = peers(&args.peers).map_err(|e| Failure::usage(format!("--peers: {e}")))?;
+    let peers = config::peers(&args.peers).map_err(|e| Failure::usage(format!("--peers: {e}")))?;
     if let Some(said) = advice::even(peers.len()) {
         remark(&said);
     }
@@ -79,23 +78,11 @@ pub(crate) fn said(out: &mut Output, args: &FormatArgs, identity: &Identity) -> 
     )
 }
 
-/// Reads `1=HOST:PORT,2=HOST:PORT`.
-pub(crate) fn peers(text: &str) -> Result<BTreeMap<NodeId, String>, String> {
-    let mut peers = BTreeMap::new();
-    // As people write lists: with blanks, an end of line, a comma too many.
-    for part in text.trim_matches(|c: char| c == ',' || c.is_whitespace()).split(',') {
-        let (id, address) =
-            part.split_once('=').ok_or_else(|| format!("{part:?} does not read ID=HOST:PORT"))?;
-        let id: u32 = id.trim().parse().map_err(|_| format!("{id:?} is no node id"))?;
-        if peers.insert(NodeId(id), address.trim().to_owned()).is_some() {
-            return Err(format!("node {id} is named twice"));
-        }
-    }
-    Ok(peers)
-}
-
 /// Runs one node until a signal ends it.
 pub(crate) fn serve(global: &Global, args: &ServeArgs) -> Result<u8, Failure> {
+    if args.check {
+        return check(global, &args.dir);
+    }
     // Whatever a node writes is for its owner alone.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let options = ServeOptions { log: global.log.clone() };
@@ -104,23 +91,24 @@ pub(crate) fn serve(global: &Global, args: &ServeArgs) -> Result<u8, Failure> {
     startup.serve(&args.dir, &options).map(|()| 0).map_err(serve_failure)
 }
 
+/// Judges what a start would, and changes nothing. The node may run meanwhile.
+fn check(global: &Global, dir: &Path) -> Result<u8, Failure> {
+    let checked = match crate::forming::planned(dir)? {
+        Some((config, node)) => palisade_server::check_new(dir, &config, node),
+        None => palisade_server::check(dir),
+    };
+    let warnings = checked.map_err(serve_failure)?;
+    warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
+    let mut out = Output::new(global.json);
+    out.line(
+        || json!({ "dir": dir.display().to_string(), "warnings": warnings }),
+        || format!("{}: the node can start with this configuration and these credentials", dir.display()),
+    )?;
+    out.flush()?;
+    Ok(0)
+}
+
 /// Why a node did not start, with its exit status.
 pub(crate) fn serve_failure(error: ServeError) -> Failure {
     Failure::new(error.exit_code(), error.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn peers_read_as_a_list() {
-        for list in ["1=a:1, 2=b:2", "1=a:1,2=b:2,\n", " 1 = a:1,2=b:2 ,"] {
-            let read = peers(list).unwrap();
-            assert_eq!(read, BTreeMap::from([(NodeId(1), "a:1".to_owned()), (NodeId(2), "b:2".to_owned())]));
-        }
-        for bad in ["", "1", "x=a:1", "1=a:1,1=b:2"] {
-            assert!(peers(bad).is_err(), "{bad}");
-        }
-    }
 }

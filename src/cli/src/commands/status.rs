@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, ClusterReport, HostStatus, NodeStatus, Trouble};
+use palisade_client::{CallError, Client, ClusterReport, HostStatus, NodeStatus, TlsStatus, Trouble};
 use palisade_server::status;
-use palisade_tls::{EXPIRY_WARNING, span};
+use palisade_tls::{EXPIRY_WARNING, expiry};
 use palisade_types::time::Span;
 use serde_json::{Value, json};
 
@@ -28,7 +28,7 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let whole = tokio::spawn(ask_leader(connect::quiet_client(global, time)?));
     let survey = endpoint_status::take(&global.endpoints, time).await?;
     print(global, &survey)?;
-    survey.seen.iter().filter_map(expiry_warning).for_each(|warning| remark(&warning));
+    survey.seen.iter().flat_map(expiry_warnings).for_each(|warning| remark(&warning));
     let in_repair = survey.answers().filter(|status| status.repair().is_some()).count();
     if in_repair * 2 >= global.endpoints.len().max(2) {
         remark(&format!(
@@ -82,7 +82,7 @@ fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
         let EndpointStatus { endpoint, node, cluster_id, host, access, health, answer } = seen;
         match answer {
             Ok(status) if as_table => out.line(|| json!(null), || {
-                seen.troubles().fold(as_row(endpoint, status), |row, text| format!("{row}\n{:23}{text}", ""))
+                seen.troubles().chain(link_texts(seen)).fold(as_row(endpoint, status), |row, text| format!("{row}\n{:23}{text}", ""))
             })?,
             Ok(status) => out.line(
                 || {
@@ -100,6 +100,7 @@ fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
                         .flat_map(host_texts)
                         .chain(access.map(access::in_force))
                         .chain(seen.troubles())
+                        .chain(link_texts(seen))
                         .fold(as_text(endpoint, status), |line, text| line + "  " + &text)
                 },
             )?,
@@ -142,16 +143,28 @@ fn host_texts(host: &HostStatus) -> impl Iterator<Item = String> {
     [format!("io {} ({})", host.io, host.io_why)].into_iter().chain(tls)
 }
 
-fn expiry(seconds: i64) -> String {
-    let time = span(seconds.unsigned_abs());
-    if seconds < 0 { format!("expired {time} ago") } else { format!("expires in {time}") }
+fn expiry_warnings(seen: &EndpointStatus) -> Vec<String> {
+    let Some((HostStatus { tls: Some(tls), links, .. }, node)) = seen.host.as_ref().zip(seen.node) else {
+        return Vec::new();
+    };
+    // A released node does not know lifetimes.
+    let is_near =
+        |(_, seconds): &&(String, i64)| links.is_none() && *seconds <= EXPIRY_WARNING.as_secs().cast_signed();
+    let warning = |(which, seconds): &(String, i64)| {
+        format!(
+            "warning: on node {node}, the {which} {}: replace it in its file; no restart is needed",
+            expiry(*seconds)
+        )
+    };
+    tls.due.iter().chain(tls.soonest_expiry.iter().filter(is_near)).map(warning).collect()
 }
 
-fn expiry_warning(seen: &EndpointStatus) -> Option<String> {
-    let (which, seconds) = seen.host.as_ref()?.tls.as_ref()?.soonest_expiry.as_ref()?;
-    let (node, end) = (seen.node?, expiry(*seconds));
-    (*seconds <= EXPIRY_WARNING.as_secs().cast_signed()).then(|| {
-        format!("warning: on node {node}, the {which} {end}: replace it in its file; no restart is needed")
+/// The links of a node that are down, or plain although it speaks TLS.
+fn link_texts(seen: &EndpointStatus) -> impl Iterator<Item = String> {
+    let speaks_tls = seen.host.as_ref().and_then(|host| host.tls.as_ref()).is_some_and(TlsStatus::is_on);
+    seen.host.iter().flat_map(|host| host.links.iter().flatten()).filter_map(move |link| match &link.down {
+        Some(why) => Some(format!("no link to node {}: {why}", link.node)),
+        None => (speaks_tls && !link.has_tls).then(|| format!("plain link to node {}", link.node)),
     })
 }
 

@@ -219,6 +219,7 @@ impl NodeRunner {
         // These are meant for the process that they were given to.
         command
             .env_remove(crate::forming::PEERS)
+            .env_remove(crate::forming::LISTEN)
             .env_remove("NOTIFY_SOCKET")
             .env_remove(HttpAddress::VARIABLE);
         // Not in the file, so that an older build can still serve the directory.

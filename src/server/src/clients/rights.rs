@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use palisade_shard::{Input, Shard};
 use palisade_types::health::Health;
-use palisade_types::reply::HostStatus;
+use palisade_types::reply::{HostStatus, LinkStatus};
 use palisade_types::{ConnId, Refusal, Reply, Time};
 
 use super::Clients;
@@ -53,13 +53,13 @@ pub(super) fn identify(conn: ConnId, now: Time, sockets: &Sockets, group: &mut G
 }
 
 /// How this node uses its host.
-pub(crate) fn host_status(sockets: &Sockets, group: &Group) -> HostStatus {
-    group.disk.status().with_tls(Some(sockets.tls_status()))
+pub(crate) fn host_status(sockets: &Sockets, group: &Group, links: &[LinkStatus]) -> HostStatus {
+    group.disk.status().with_tls(Some(sockets.tls_status())).with_links(links.to_vec())
 }
 
 /// The answer to [`palisade_wire::Query::Host`].
-pub(super) fn host_reply(conn: ConnId, sockets: &Sockets, group: &Group) -> Reply {
-    let host = || Reply::Host(Box::new(host_status(sockets, group)));
+pub(super) fn host_reply(conn: ConnId, sockets: &Sockets, group: &Group, links: &[LinkStatus]) -> Reply {
+    let host = || Reply::Host(Box::new(host_status(sockets, group, links)));
     status_refusal(conn, sockets).map_or_else(host, Reply::Refused)
 }
 

@@ -8,6 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_datadir::config::TlsMode;
+use palisade_types::reply::LinkStatus;
 use palisade_types::{ConnId, NodeId, Rng, Time};
 
 use super::names::Names;
@@ -39,6 +41,8 @@ pub(crate) struct Peers {
     configured: BTreeMap<NodeId, String>,
     /// The newest connection each peer has dialled.
     incoming: BTreeMap<NodeId, ConnId>,
+    /// A link has changed since [`Peers::take_news`].
+    has_news: bool,
 }
 
 struct Link {
@@ -53,6 +57,8 @@ struct Link {
     reported: BTreeSet<String>,
     /// The attempt that is made without TLS. The next one tries TLS again.
     fallback: Option<ConnId>,
+    /// Why it does not stand.
+    why_down: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,12 +81,14 @@ impl Peers {
             rng: Rng::new(seed),
             names: Names::new(inbox),
             incoming: BTreeMap::new(),
+            has_news: true,
         }
     }
 
     /// Links to exactly these from here on, at the addresses that the log has or else at the configured ones; what is lost is
     /// dialled anew. Returns the connections that this node has dialled to others, which are to be closed.
     pub(crate) fn link_these(&mut self, addresses: BTreeMap<NodeId, String>) -> Vec<ConnId> {
+        self.has_news = true;
         let mut before = std::mem::take(&mut self.links);
         for (node, address) in addresses {
             let configured = self.configured.get(&node).filter(|other| **other != address).cloned();
@@ -201,6 +209,7 @@ impl Peers {
             link.state = State::Linked { conn };
             link.pause = PAUSE_MIN;
             link.reported.clear();
+            (link.why_down, self.has_news) = ("it was lost".to_owned(), true);
         }
     }
 
@@ -279,6 +288,17 @@ impl Peers {
         self.links.keys().copied().filter(|n| self.conn(*n).is_some()).collect()
     }
 
+    /// The state of each link, if one has changed since the last call.
+    pub(crate) fn take_news(&mut self, tls: TlsMode) -> Option<Vec<LinkStatus>> {
+        let status = |(node, link): (&NodeId, &Link)| match link.state {
+            State::Linked { conn } => {
+                LinkStatus::up(*node, tls != TlsMode::Off && link.fallback != Some(conn))
+            }
+            _ => LinkStatus::down(*node, link.why_down.clone()),
+        };
+        std::mem::take(&mut self.has_news).then(|| self.links.iter().map(status).collect())
+    }
+
     fn set(&mut self, node: NodeId, state: State) {
         if let Some(link) = self.links.get_mut(&node) {
             link.state = state;
@@ -292,6 +312,7 @@ impl Peers {
 
     fn report(&mut self, node: NodeId, why: &str) {
         let Some(link) = self.links.get_mut(&node) else { return };
+        why.clone_into(&mut link.why_down);
         if link.reported.len() == REPORTED_MAX {
             link.reported.clear();
         }
@@ -303,6 +324,7 @@ impl Peers {
 
     fn pause(&mut self, node: NodeId, now: Time, at_least: Duration) {
         let Some(link) = self.links.get_mut(&node) else { return };
+        self.has_news = true;
         let was_linked = matches!(link.state, State::Linked { .. });
         // Who refuses at one address may be a stranger there, and the peer at the other.
         let at_least = if link.addresses.len() > 1 { PAUSE_MIN } else { at_least };
@@ -321,7 +343,15 @@ impl Peers {
 impl Link {
     fn new(addresses: VecDeque<String>) -> Link {
         let state = State::Pausing { until: Time::ZERO };
-        Link { addresses, state, pause: PAUSE_MIN, turn: 0, reported: BTreeSet::new(), fallback: None }
+        Link {
+            addresses,
+            state,
+            pause: PAUSE_MIN,
+            turn: 0,
+            reported: BTreeSet::new(),
+            fallback: None,
+            why_down: "it is being made".to_owned(),
+        }
     }
 
     /// The address that is tried, or has worked.

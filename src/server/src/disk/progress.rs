@@ -77,6 +77,6 @@ mod tests {
         assert_eq!(part.advance("f", 100), Err(stuck));
         assert!(!part.is_done());
         assert_eq!(part.advance("f", PAGE), Ok(Next::Done));
-        assert_eq!(part, Progress { at: 0, pages: 4, done: 4 });
+        assert_eq!(part, Progress { done: 4, ..Progress::new(0, 4) });
     }
 }

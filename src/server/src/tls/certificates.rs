@@ -9,8 +9,8 @@ use palisade_datadir::config::TlsFiles;
 use palisade_os::clock;
 use palisade_tls::rustls::{ClientConfig, ServerConfig};
 use palisade_tls::{
-    Authorities, Certificate, ClientCertificates, FileError, Files, Identity, NotMember, Side, check_member,
-    explain, member_config, server_config, unix_now,
+    Authorities, Certificate, ClientCertificates, FileError, Files, Identity, NotMember, check_member,
+    member_config, server_config, unix_now,
 };
 use palisade_types::{NodeId, Time};
 
@@ -21,10 +21,14 @@ pub(crate) struct Certificates {
     /// Those of peers included.
     pub(super) authorities: Authorities,
     peer_authorities: Option<Authorities>,
+    peer_authorities_only: bool,
     pub(crate) server: Arc<ServerConfig>,
     pub(super) member: Arc<ClientConfig>,
     /// The dates at which the identity is valid.
     pub(crate) validity: RangeInclusive<i64>,
+    pub(super) is_for_servers: bool,
+    /// The parts of its chain on which that rests.
+    intermediates: Vec<Certificate>,
 }
 
 impl Certificates {
@@ -36,39 +40,49 @@ impl Certificates {
         if let Some(peers) = &peer_authorities {
             authorities = authorities.and(peers);
         }
+        let identity = identity.completed_from(&authorities);
         // A missing certificate is refused at the hello, where the node can say what to do, and a token may stand in.
         let server = Arc::new(server_config(&identity, ClientCertificates::Optional(&authorities)));
         let member = Arc::new(member_config(&authorities, &identity));
         let validity = validity(&identity, &authorities);
-        Ok(Certificates { identity, authorities, peer_authorities, server, member, validity })
+        Ok(Certificates {
+            is_for_servers: identity.certificate().is_for_servers(),
+            intermediates: needed(identity.chain(), &authorities, *validity.end()),
+            peer_authorities_only: paths.peer_authorities_only,
+            identity,
+            authorities,
+            peer_authorities,
+            server,
+            member,
+            validity,
+        })
     }
 
     pub(super) fn log_warnings(&self) {
         self.authorities.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     }
 
-    /// Every certificate with its role, as the metric's label has it.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, &Certificate)> {
-        let (own, chain) = self.identity.chain().split_at(1);
-        let roles = [("node", own), ("chain", chain), ("authority", self.authorities.certificates())];
-        roles.into_iter().flat_map(|(role, all)| all.iter().map(move |one| (role, one)))
+    /// Every certificate whose end matters, with its role as the metric's label has it.
+    pub(crate) fn needed(&self) -> impl Iterator<Item = (&'static str, &Certificate)> {
+        let chain = self.intermediates.iter().map(|one| ("chain", one));
+        let authorities = self.authorities.needed(unix_now()).map(|one| ("authority", one));
+        [("node", self.identity.certificate())].into_iter().chain(chain).chain(authorities)
     }
 
-    /// Why peers with the same authorities would not take this node for that member.
-    pub(super) fn flaw(&self, node: NodeId, address: &str) -> Option<String> {
-        if let Err(error) = self.authorities.verify_client(self.identity.chain(), unix_now()) {
-            return Some(explain(&error, Side::Server).text);
-        }
-        let proof = self.proof(self.identity.chain().to_vec(), true);
-        proof.check_member(node, &[address]).err().map(|why| why.to_string())
+    /// Those of them that are to be renewed, for people, with the seconds that they have left.
+    pub(super) fn due(&self) -> Vec<(String, i64)> {
+        let now = unix_now();
+        let due = self.needed().filter(|(_, one)| one.is_due(now));
+        due.map(|(role, one)| (format!("{role} certificate {}", one.label()), one.not_after() - now))
+            .collect()
     }
 
-    /// The proof of a chain that was verified just now.
-    pub(super) fn proof(&self, chain: Vec<Certificate>, may_be_member: bool) -> Proof {
-        let at = unix_now();
+    /// The proof of a chain that was verified at this date.
+    pub(super) fn proof(&self, chain: Vec<Certificate>, may_be_member: bool, at: i64) -> Proof {
         let peers = self.peer_authorities.as_ref().filter(|_| may_be_member);
         Proof {
             is_of_peer_authority: peers.is_some_and(|peers| peers.verify_client(&chain, at).is_ok()),
+            needs_peer_authority: self.peer_authorities_only,
             ends: clock::now() + Certificate::time_left(&chain, at),
             is_distrusted: AtomicBool::new(false),
             chain,
@@ -81,11 +95,20 @@ impl Certificates {
 /// cross-signature, does not count.
 fn validity(identity: &Identity, authorities: &Authorities) -> RangeInclusive<i64> {
     let (own, chain) = (identity.certificate(), identity.chain());
-    let fails = |at| authorities.verify_client(chain, at).is_err();
+    let fails = |at| authorities.verify_server(chain, at).is_err();
     let starts = chain.iter().map(Certificate::not_before).filter(|from| *from > own.not_before());
     let from = starts.filter(|from| fails((from - 1).min(own.not_after()))).fold(own.not_before(), i64::max);
     let ends = chain.iter().map(Certificate::not_after).filter(|until| *until < own.not_after());
     from..=ends.filter(|until| fails((until + 1).max(from))).fold(own.not_after(), i64::min)
+}
+
+/// The parts of a chain without which it fails at this date.
+fn needed(chain: &[Certificate], authorities: &Authorities, at: i64) -> Vec<Certificate> {
+    let is_needed = |link: &&Certificate| {
+        let others: Vec<Certificate> = chain.iter().filter(|one| one != link).cloned().collect();
+        authorities.verify_server(&others, at).is_err()
+    };
+    chain[1..].iter().filter(is_needed).cloned().collect()
 }
 
 /// The certificate of the other side of a connection.
@@ -97,12 +120,16 @@ pub(crate) struct Proof {
     pub(super) at: i64,
     pub(super) ends: Time,
     is_of_peer_authority: bool,
+    needs_peer_authority: bool,
     is_distrusted: AtomicBool,
 }
 
 impl Proof {
     /// See [`check_member`].
     pub(crate) fn check_member(&self, node: NodeId, addresses: &[&str]) -> Result<(), NotMember> {
+        if self.needs_peer_authority && !self.is_of_peer_authority {
+            return Err(NotMember::Foreign(node));
+        }
         check_member(&self.chain[0], self.is_of_peer_authority, node, addresses)
     }
 

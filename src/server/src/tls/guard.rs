@@ -4,20 +4,21 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use palisade_datadir::config::{ConfigError, Security, TlsMode};
 use palisade_os::clock;
 use palisade_tls::rustls::{self, CertificateError, CommonState};
-use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, unix_now};
+use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, expiry, unix_now};
 use palisade_types::access::{Document, Need};
 use palisade_types::reply::TlsStatus;
-use palisade_types::{Caller, Name, NodeId, Refusal, Time};
+use palisade_types::{Caller, Name, Refusal, Time};
 
 use super::certificates::{Certificates, Proof};
 use super::issuers::{Issuers, Listed};
 use super::lock;
+use super::trials::{Place, Trial};
 use crate::metrics::Metric;
 
 /// Refusals logged in a second.
@@ -51,11 +52,13 @@ impl Pass {
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
     settings: Security,
-    pub(super) certificate_file: PathBuf,
+    pub(crate) certificate_file: PathBuf,
     pub(super) certificates: Option<Reloading<Certificates>>,
     pub(super) tokens: Option<Reloading<Tokens>>,
-    /// This node and its address, once it has a directory.
-    pub(super) member: OnceLock<(NodeId, String)>,
+    /// Known once the node has a directory.
+    pub(super) place: Mutex<Option<Place>>,
+    /// The first trial that matters and that the set in use fails.
+    flaw: Mutex<Option<String>>,
     /// Proofs that the renewal has not seen yet, each with the set that verified it.
     pub(super) proofs: Mutex<Vec<(Weak<Proof>, Arc<Certificates>)>>,
     /// How often a token or an authority was taken out. Each core compares it before it reads from a client.
@@ -115,34 +118,55 @@ impl Guard {
         self.certificates.as_ref().map(Reloading::current)
     }
 
-    /// Why peers would not take this node for that member.
-    pub(crate) fn flaw(&self, node: NodeId, address: &str) -> Option<String> {
-        self.certificates()?.flaw(node, address)
+    /// How the set in use would fare in a place. There are none without TLS.
+    pub(crate) fn trials(&self, place: &Place) -> Vec<Trial> {
+        self.certificates().map(|set| set.trials(place)).unwrap_or_default()
     }
 
-    /// Whether nobody can connect any more, because TLS is required and this node's certificate has ended.
-    pub(crate) fn has_expired(&self) -> bool {
-        self.mode() == TlsMode::Require
-            && self.certificates().is_some_and(|set| set.identity.certificate().not_after() < unix_now())
+    /// Why no client accepts this node's certificate.
+    pub(crate) fn unusable(&self) -> Option<&'static str> {
+        self.certificates()?.unusable()
     }
 
-    /// Tells the guard which member it serves. A flaw does not stop the start: the clock may be wrong, a node may
-    /// have no peers, and a better certificate needs no restart.
-    pub(crate) fn serve(&self, node: NodeId, address: &str) {
-        self.member.get_or_init(|| (node, address.to_owned()));
+    /// Why some may not.
+    pub(crate) fn flaw(&self) -> Option<String> {
+        lock(&self.flaw).clone()
+    }
+
+    /// What is to be said of the files, other than the outcome of trials.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let Some(set) = self.certificates() else { return Vec::new() };
+        let due = set
+            .due()
+            .into_iter()
+            .map(|(which, left)| format!("the {which} {}: replace it in its file", expiry(left)));
+        set.authorities.warnings().iter().cloned().chain(due).collect()
+    }
+
+    /// Logs the set with which the node starts.
+    pub(crate) fn announce(&self) {
         let Some(set) = self.certificates() else { return };
         let own = set.identity.certificate();
         tracing::info!(tls = self.mode().as_str(), name = own.label(), serial = own.serial(), "TLS is on");
         set.log_warnings();
-        if let Some(why) = set.flaw(node, address) {
-            tracing::warn!(why, "peers will refuse this node's certificate");
+    }
+
+    /// Tells the guard where its node stands.
+    pub(crate) fn serve(&self, place: Place) {
+        if lock(&self.place).replace(place.clone()) != Some(place) {
+            self.try_again();
         }
-        if !own.is_valid_for(address) {
-            tracing::warn!(
-                address,
-                "this node's certificate does not name its host: clients that dial it there will refuse it"
-            );
+    }
+
+    /// The set or the place has changed.
+    pub(super) fn try_again(&self) {
+        let place = lock(&self.place);
+        let trials = place.iter().flat_map(|place| self.trials(place));
+        let flaw = trials.filter(|trial| trial.matters).find_map(|trial| trial.flaw);
+        if let Some(why) = &flaw {
+            tracing::warn!(why, "others will refuse this node's certificate");
         }
+        *lock(&self.flaw) = flaw;
     }
 
     /// What a finished handshake under this set has proved.
@@ -159,7 +183,7 @@ impl Guard {
         let Some(shown @ [_, ..]) = tls.peer_certificates() else { return Ok(Channel::Tls(None)) };
         let chain: Option<Vec<Certificate>> = shown.iter().map(|der| Certificate::parse(der)).collect();
         let chain = chain.ok_or("a certificate of the chain is malformed: issue it again")?;
-        let proof = Arc::new(set.proof(chain, may_be_member));
+        let proof = Arc::new(set.proof(chain, may_be_member, unix_now()));
         // The authority may have been taken out during the handshake.
         let newer = self.certificates().filter(|current| !Arc::ptr_eq(current, set));
         if newer.is_some_and(|newer| newer.authorities.verify_client(&proof.chain, proof.at).is_err()) {
@@ -286,10 +310,12 @@ impl Guard {
     /// For `palisade status`.
     pub(crate) fn status(&self, plain_clients: usize) -> TlsStatus {
         let soonest = self.certificates().and_then(|set| {
-            let (role, first) = set.all().min_by_key(|(_, one)| one.not_after())?;
+            let (role, first) = set.needed().min_by_key(|(_, one)| one.not_after())?;
             Some((format!("{role} certificate {}", first.label()), first.not_after() - unix_now()))
         });
-        TlsStatus::new(self.mode().as_str().to_owned(), plain_clients as u64, soonest)
+        let mut status = TlsStatus::new(self.mode().as_str().to_owned(), plain_clients as u64, soonest);
+        status.due = self.certificates().map(|set| set.due()).unwrap_or_default();
+        status
     }
 }
 

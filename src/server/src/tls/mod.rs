@@ -12,6 +12,7 @@ mod handshakes;
 mod issuers;
 mod renewal;
 mod session;
+pub(crate) mod trials;
 
 pub(crate) use certificates::Proof;
 pub(crate) use guard::{Channel, Guard, Pass};

@@ -2,6 +2,7 @@
 //! certificates that end soon.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
@@ -9,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use palisade_os::clock;
-use palisade_tls::{EXPIRY_WARNING, FileError, Problem, RELOAD_INTERVAL, Reloading, span, unix_now};
+use palisade_tls::{FileError, Problem, RELOAD_INTERVAL, Reloading, expiry, unix_now};
 use palisade_types::Time;
 
 use super::certificates::{Certificates, Proof};
@@ -30,7 +31,7 @@ pub(crate) fn start_renewal(guard: Arc<Guard>, inbox: Arc<Inbox>) -> io::Result<
     let (mut hangups, bell) = UnixStream::pair()?;
     hangups.set_read_timeout(Some(RELOAD_INTERVAL))?;
     signal_hook::low_level::pipe::register(libc::SIGHUP, bell)?;
-    let mut renewal = Renewal { guard, proofs: Vec::new(), warns_at: Time::ZERO };
+    let mut renewal = Renewal { guard, proofs: Vec::new(), warned: BTreeMap::new() };
     let run = move || {
         lower_priority();
         loop {
@@ -50,14 +51,15 @@ pub(crate) fn start_renewal(guard: Arc<Guard>, inbox: Arc<Inbox>) -> io::Result<
 /// What the thread does at one look. Returns whether a pass may have lapsed.
 #[cfg(test)]
 pub(crate) fn renew_once(guard: &Arc<Guard>) -> bool {
-    Renewal { guard: Arc::clone(guard), proofs: Vec::new(), warns_at: Time::ZERO }.renew()
+    Renewal { guard: Arc::clone(guard), proofs: Vec::new(), warned: BTreeMap::new() }.renew()
 }
 
 struct Renewal {
     guard: Arc<Guard>,
     /// Those of open connections, each with the set that verified it last.
     proofs: Vec<(Weak<Proof>, Arc<Certificates>)>,
-    warns_at: Time,
+    /// When each end was last warned of, by name and serial number, and by whether it has passed.
+    warned: BTreeMap<(String, bool), Time>,
 }
 
 impl Renewal {
@@ -70,7 +72,8 @@ impl Renewal {
             let authorities = set.authorities.certificates().len();
             tracing::info!(serial, authorities, "new certificates are in use");
             set.log_warnings();
-            self.warns_at = Time::ZERO;
+            self.guard.try_again();
+            self.warned.clear();
         }
         let has_new_tokens = self.reload("tokens", self.guard.tokens.as_ref(), |_| Ok(())).is_some();
         if has_new_tokens {
@@ -101,16 +104,11 @@ impl Renewal {
         (result == Ok(true)).then(|| files.current())
     }
 
-    /// A set that works is not replaced by one that would cut this node off at its next handshake.
+    /// A set that works is not replaced by one that members or clients would refuse at their next handshake.
     fn check(&self, new: &Certificates) -> Result<(), FileError> {
-        let Some((node, address)) = self.guard.member.get() else { return Ok(()) };
-        match (new.flaw(*node, address), self.guard.flaw(*node, address)) {
-            (Some(why), None) => {
-                let why = format!("a peer with these authorities would refuse it: {why}");
-                Err(Problem::Unfit(why).of(&self.guard.certificate_file))
-            }
-            _ => Ok(()),
-        }
+        let both = self.guard.certificates().zip(lock(&self.guard.place).clone());
+        let why = both.and_then(|(old, place)| new.worse_than(&old, &place));
+        why.map_or(Ok(()), |why| Err(Problem::Unfit(why).of(&self.guard.certificate_file)))
     }
 
     /// Verifies the certificates of open connections again if an authority is gone. Returns whether one has failed.
@@ -136,20 +134,18 @@ impl Renewal {
     }
 
     fn warn(&mut self, now: Time) {
-        let Some(set) = self.guard.certificates().filter(|_| now >= self.warns_at) else { return };
-        self.warns_at = now + WARN_EVERY;
-        for (role, one) in set.all() {
-            let (name, serial, left) = (one.label(), one.serial(), one.not_after() - unix_now());
-            let time = span(left.unsigned_abs());
+        let (Some(set), today) = (self.guard.certificates(), unix_now()) else { return };
+        self.warned.retain(|_, at| now < *at + WARN_EVERY);
+        for (role, one) in set.needed().filter(|(_, one)| one.is_due(today)) {
+            let (name, serial, left) = (one.label(), one.serial(), one.not_after() - today);
+            let Entry::Vacant(entry) = self.warned.entry((format!("{name} {serial}"), left < 0)) else {
+                continue;
+            };
+            entry.insert(now);
             if left < 0 {
-                tracing::error!(
-                    role,
-                    name,
-                    serial,
-                    "a certificate expired {time} ago: replace it in its file"
-                );
-            } else if left.unsigned_abs() <= EXPIRY_WARNING.as_secs() {
-                tracing::warn!(role, name, serial, "a certificate expires in {time}: replace it in its file");
+                tracing::error!(role, name, serial, "a certificate {}: replace it in its file", expiry(left));
+            } else {
+                tracing::warn!(role, name, serial, "a certificate {}: replace it in its file", expiry(left));
             }
         }
     }

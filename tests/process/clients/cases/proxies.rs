@@ -66,6 +66,10 @@ fn a_token_gives_its_rights_and_no_others(scene: &Scene) {
         scene.stage.cluster().object(&format!("describe {allowed}"))["holders"][0]["name"],
         "token:narrow"
     );
+
+    let by_variable = scene.start(scene.driver().env("PALISADE_TOKEN", &token), HOUR, false);
+    by_variable.wait_for(&scene.key("k")).fails("not_allowed");
+    by_variable.lock(&format!("{allowed}/2")).release();
 }
 
 fn tls_trusts_only_the_given_authorities(scene: &Scene) {

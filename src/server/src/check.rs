@@ -1,0 +1,108 @@
+//! What a start judges before it touches the log: the configuration and the credentials.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use palisade_datadir::config::{Config, ConfigError, NodeConfig};
+use palisade_datadir::directory;
+use palisade_datadir::passed::{self, Passed};
+use palisade_types::NodeId;
+use palisade_wal::Identity;
+
+use crate::error::ServeError;
+use crate::tls::Guard;
+use crate::tls::trials::{MEMBER, Place, Trial};
+use crate::{health, signing};
+
+/// Judges a directory as a start would, and returns the warnings. It changes nothing, and the node may run meanwhile.
+///
+/// # Errors
+/// When the node would not start, or no client could use it.
+pub fn check(dir: &Path) -> Result<Vec<String>, ServeError> {
+    let identity = directory::peek_identity(dir)?;
+    let all = NodeConfig::read(dir)?;
+    check_members(dir, &all.base, &identity)?;
+    check_new(dir, &all, identity.node)
+}
+
+/// The same for a node that is yet to be formatted.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<String>, ServeError> {
+    all.base.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
+    let guard = Guard::new(dir, &all.security)?;
+    let trials = guard.trials(&place(&all.base, node));
+    refuse_setbacks(dir, &guard, &trials, &Passed::read(dir))?;
+    if let Some(trouble) = health::unusable(&guard) {
+        return Err(refusal(&guard, &trouble.text));
+    }
+    let flaws = trials.into_iter().filter(|trial| trial.matters).filter_map(|trial| trial.flaw);
+    Ok(all.warnings.iter().cloned().chain(guard.warnings()).chain(flaws).collect())
+}
+
+pub(crate) fn place(config: &Config, node: NodeId) -> Place {
+    Place { node, address: config.peers[&node].clone(), has_peers: config.peers.len() > 1 }
+}
+
+/// Refuses a start that would harm, and records what this one has passed.
+pub(crate) fn pass_trials(
+    dir: &Path,
+    all: &NodeConfig,
+    node: NodeId,
+    guard: &Guard,
+) -> Result<(), ServeError> {
+    let (place, before) = (place(&all.base, node), Passed::read(dir));
+    let trials = guard.trials(&place);
+    refuse_setbacks(dir, guard, &trials, &before)?;
+    // A member without TLS has nothing that peers refuse, so its first certificate must pass.
+    let as_plain = (trials.is_empty() && place.has_peers).then(|| MEMBER.to_owned());
+    let mut passed: BTreeSet<String> =
+        trials.into_iter().filter(|trial| trial.flaw.is_none()).map(|trial| trial.name).collect();
+    passed.extend(as_plain.into_iter().chain(all.has_all_variables.then(|| passed::VARIABLES.to_owned())));
+    if let Err(error) = before.replace(dir, &passed) {
+        tracing::warn!(%error, "the next start will not know which trials this one has passed");
+    }
+    Ok(())
+}
+
+/// A trial must pass if it has before. That as a member must also at the first start.
+fn refuse_setbacks(dir: &Path, guard: &Guard, trials: &[Trial], before: &Passed) -> Result<(), ServeError> {
+    for Trial { name, flaw, matters } in trials {
+        let Some(flaw) = flaw else { continue };
+        if name == MEMBER && *matters && before.demands(name) {
+            return Err(refusal(guard, flaw));
+        }
+        if before.has(name) {
+            let record = dir.join(passed::FILE);
+            return Err(refusal(
+                guard,
+                &format!("{flaw}. The last one could do that: if this is meant, delete {}", record.display()),
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn refusal(guard: &Guard, why: &str) -> ServeError {
+    let (file, why) = (guard.certificate_file.clone(), format!("cannot be used: {why}"));
+    ConfigError::Value { file, key: "tls_certificate", why }.into()
+}
+
+pub(crate) fn check_members(dir: &Path, config: &Config, identity: &Identity) -> Result<(), ServeError> {
+    let found: Vec<NodeId> = config.peers.keys().copied().collect();
+    // Of a node that joined later they are those it was to look for: who belongs to the cluster is in the log.
+    let fits = found == identity.voters || (!identity.is_founder() && found.contains(&identity.node));
+    let file = dir.join(palisade_datadir::config::FILE).display().to_string();
+    if fits {
+        let node = identity.node;
+        let at = |address: &String| address.parse() == Ok(config.listen);
+        return match config.peers.iter().find(|(other, address)| **other != node && at(address)) {
+            None => Ok(()),
+            Some((other, _)) => {
+                Err(ServeError::AnothersAddress { file, address: config.listen, node, other: *other })
+            }
+        };
+    }
+    Err(ServeError::Members { file, found, expected: identity.voters.clone() })
+}

@@ -1,0 +1,112 @@
+//! A node tries its certificates as others will see them.
+
+use palisade_tls::rustls::{self, CertificateError};
+use palisade_tls::{Side, explain, host_of, unix_now};
+use palisade_types::NodeId;
+
+use super::certificates::Certificates;
+
+/// The name of the trial as a member.
+pub(crate) const MEMBER: &str = "member";
+
+/// A node in its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub(crate) node: NodeId,
+    /// Where members and clients are sent.
+    pub(crate) address: String,
+    pub(crate) has_peers: bool,
+}
+
+/// The outcome of one way to look at a set.
+#[derive(Debug)]
+pub(crate) struct Trial {
+    /// It is recorded in the directory, so it never changes.
+    pub(crate) name: String,
+    /// The cause and the next step, if it has failed.
+    pub(crate) flaw: Option<String>,
+    /// Whether a failure harms in this place, as far as the node can know.
+    pub(crate) matters: bool,
+}
+
+impl Certificates {
+    /// Dates are left out: the clock may be wrong, and a renewal needs no restart.
+    pub(super) fn trials(&self, place: &Place) -> Vec<Trial> {
+        let (chain, host) = (self.identity.chain(), host_of(&place.address));
+        let at = unix_now().min(*self.validity.end()).max(*self.validity.start());
+        let why = |error: &rustls::Error, side| match self.authorities.doubt(chain, at) {
+            Some(doubt) if is_unknown(error) => format!("the certificate {doubt}"),
+            _ => explain(error, side).text,
+        };
+        let as_server = self.authorities.verify_server(chain, at).err();
+        let as_member =
+            self.authorities.verify_client(chain, at).err().map(|error| why(&error, Side::Server));
+        let as_member =
+            as_member.or_else(|| as_server.as_ref().map(|error| why(error, Side::Client))).or_else(|| {
+                Some(
+                    self.proof(chain.to_vec(), true, at)
+                        .check_member(place.node, &[&place.address])
+                        .err()?
+                        .to_string(),
+                )
+            });
+        let unnamed = format!(
+            "the certificate is not valid for {host}, where clients are sent to this node: issue one that names it"
+        );
+        vec![
+            Trial {
+                name: MEMBER.to_owned(),
+                flaw: as_member.map(|why| format!("a peer with these authorities would refuse it: {why}")),
+                matters: place.has_peers,
+            },
+            Trial {
+                name: "server".to_owned(),
+                // Clients may trust other authorities than those of their own certificates.
+                matters: !as_server.as_ref().is_some_and(is_unknown),
+                flaw: as_server.map(|error| {
+                    format!("a client with these authorities would refuse it: {}", why(&error, Side::Client))
+                }),
+            },
+            Trial {
+                name: format!("host {host}"),
+                flaw: (!chain[0].is_valid_for(host)).then_some(unnamed),
+                matters: true,
+            },
+        ]
+    }
+
+    /// Why no client accepts it now, whatever that trusts.
+    pub(crate) fn unusable(&self) -> Option<&'static str> {
+        match unix_now() {
+            _ if !self.is_for_servers => Some(
+                "this node's certificate is not meant for a server: issue one with the extended key usage serverAuth",
+            ),
+            now if now > self.identity.certificate().not_after() => {
+                Some("this node's certificate has expired: replace it in its file")
+            }
+            now if now > *self.validity.end() => {
+                Some("an intermediate of this node's certificate has expired: replace it in its file")
+            }
+            _ => None,
+        }
+    }
+
+    /// Why it must not replace `old`: it fails where that works.
+    pub(super) fn worse_than(&self, old: &Certificates, place: &Place) -> Option<String> {
+        let now = unix_now();
+        if !old.validity.contains(&now) {
+            return None;
+        }
+        if !self.validity.contains(&now) {
+            return Some("it has expired or is not valid yet, or a part of its chain is: renew it, or correct this host's clock".to_owned());
+        }
+        self.trials(place)
+            .into_iter()
+            .zip(old.trials(place))
+            .find_map(|(new, old)| new.flaw.filter(|_| old.flaw.is_none()))
+    }
+}
+
+fn is_unknown(error: &rustls::Error) -> bool {
+    *error == CertificateError::UnknownIssuer.into()
+}

@@ -6,10 +6,10 @@ spec:
   serviceName: palisade-nodes
   # One for each of PALISADE_PEERS. Scaling does not change the members.
   replicas: 3
-  # No node becomes ready alone, so all must start together. Updates still go one by one.
+  # No node becomes ready alone, so all must start together.
   podManagementPolicy: Parallel
-  # Cached DNS answers with the old address of a pod should expire before the next pod stops.
-  minReadySeconds: 30
+  # Under that policy a rolling update would take a second pod while one is down. Run `roll` after a change.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels:
       app.kubernetes.io/name: palisade
@@ -86,7 +86,6 @@ spec:
         - name: fence-key
           secret:
             secretName: palisade-fence
-            # A node refuses a key that everybody may read.
             defaultMode: 0440
             # A node does not start if its settings name a key that is missing.
             optional: true

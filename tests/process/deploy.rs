@@ -110,7 +110,13 @@ fn has_the_files_of_the_package(host: &Container) {
     host.output("bash -c '. /usr/share/bash-completion/completions/palisade && complete -p palisade'");
     host.output("grep '^palisade.*nofile' /etc/security/limits.d/palisade.conf");
     let settings = host.output("/lib/systemd/systemd-sysctl --cat-config | grep -v '^#'");
-    assert!(settings.contains("somaxconn") && !settings.contains("io_uring"), "{settings}");
+    assert!(!settings.contains("somaxconn") && !settings.contains("swappiness"), "{settings}");
+    let notices = host.output("zcat /usr/share/doc/palisade/NOTICES.gz");
+    for wanted in
+        ["== ring ", "== bitmaps ", "Mozilla Public License", "== ed25519-dalek ", "Redistribution and use"]
+    {
+        assert!(notices.contains(wanted), "{wanted}");
+    }
 }
 
 /// Takes a host whose package was removed through purge and a new installation.
@@ -132,6 +138,11 @@ fn the_page_gives_a_cluster_whose_data_outlasts_crashes_an_upgrade_and_the_packa
     let _half = half_the_host();
     let out = disk_directory();
     let [first, second] = ["1", "2"].map(|revision| package(revision, out.path()));
+    if crate::containers::installed(&["lintian"]) {
+        output_of(
+            std::process::Command::new("lintian").args(["--allow-root", "--fail-on", "error"]).arg(&first),
+        );
+    }
     let switch = Switch::make().unwrap();
     let hosts = ADDRESSES.map(|address| Container::boot(&rootfs, &switch, address, &[&first, &second]));
     for host in &hosts {

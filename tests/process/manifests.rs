@@ -88,3 +88,38 @@ fn the_manifests_name_the_image_of_this_version() {
         assert!(text.contains(&format!("{before}{}\n", env!("CARGO_PKG_VERSION"))), "{file}");
     }
 }
+
+/// Stands in for `kubectl`. The file of a pod holds its revision, and for how many more looks it is not ready.
+const PODS: &str = r#"#!/bin/sh
+pod=${4#pod/}
+case $3$* in
+  delete*) grep -qv ' 0$' $(ls palisade-? | grep -v $pod) && [ "$(cut -d ' ' -f 2 $pod)" = 0 ] && echo "too early" >> deleted
+    echo $pod >> deleted; echo new 1 > $pod ;;
+  *replicas*) echo 3 ;;
+  *eneration*) echo 1 ;;
+  *updateRevision*) echo new ;;
+  *revision-hash*) cut -d ' ' -f 1 $pod ;;
+  *) read revision left < $pod; if [ $left = 0 ]; then echo True; else echo $revision $((left - 1)) > $pod; fi ;;
+esac
+"#;
+
+#[test]
+fn a_rollout_takes_no_pod_that_serves_while_another_is_down() {
+    let manifest = std::fs::read_to_string(format!("{PACKAGING}/kubernetes/statefulset.yaml")).unwrap();
+    assert!(manifest.contains("updateStrategy: { type: OnDelete }"));
+    for (pods, option, deleted) in [
+        ("old 0,old 0,old 0", "", "palisade-0 palisade-1 palisade-2"),
+        ("old 0,new 0,old 99", "", "palisade-2 palisade-0"),
+        ("new 4,old 0,new 0", "", "palisade-1"),
+        ("new 0,new 0,new 0", "--all", "palisade-0 palisade-1 palisade-2"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        for (n, pod) in pods.split(',').enumerate() {
+            std::fs::write(dir.path().join(format!("palisade-{n}")), format!("{pod}\n")).unwrap();
+        }
+        let script = "echo \"$1\" > kubectl; echo > sleep; chmod +x kubectl sleep; PATH=$PWD:$PATH \"$0/kubernetes/roll\" $2 >&2; xargs < deleted";
+        let said =
+            output_of(Command::new("sh").args(["-ec", script, PACKAGING, PODS, option]).current_dir(&dir));
+        assert_eq!(said.trim(), deleted, "{pods}");
+    }
+}

@@ -179,7 +179,8 @@ fn empty_volumes_form_a_cluster_once() {
     assert_eq!(pods.voters(), [1, 2, 3]);
 
     pods.take(1).kill();
-    let _again = Process::start(pods.serve(1).env("PALISADE_PEERS", "no longer read"));
+    refused(pods.serve(1).env("PALISADE_PEERS", "read at every start"), "PALISADE_PEERS");
+    pods.start(1);
     pods.until_ready(1);
     assert_eq!(fs::read(pods.volume(1).join("IDENTITY")).unwrap(), identity);
 }

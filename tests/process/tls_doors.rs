@@ -107,7 +107,7 @@ fn a_client_with_bad_credentials_is_told_the_cause_and_so_is_the_log() {
         (
             "--credentials ca --certificate ca/ca.crt --certificate-key ca/ca.key locks",
             "CA:TRUE",
-            "CaUsedAsEndEntity",
+            "is an authority's (CA:TRUE)",
         ),
         ("--credentials ca locks", "or a token (--token-file", "requires a client certificate"),
         ("--credentials expired locks", "renew it", "expired 10 minutes ago"),

@@ -22,6 +22,12 @@ leaf() {
     openssl req -newkey ${5:-$EC} -nodes -subj "$3" -keyout $1/tls.key |
         openssl x509 -req -CA $2/tls.crt -CAkey $2/tls.key -set_serial 0x8A01 -days 30 -extfile extensions -out $1/tls.crt
 }
+# again DIRECTORY AUTHORITY OPTION...: prints the certificate, issued anew.
+again() {
+    dir=$1 by=$2; shift 2
+    openssl x509 -x509toreq -copy_extensions copy -in $dir/tls.crt -key $dir/tls.key |
+        openssl x509 -req -copy_extensions copy -CA $by/tls.crt -CAkey $by/tls.key "$@"
+}
 "#;
 
 /// Returns whether OpenSSL is there.
@@ -100,15 +106,14 @@ fn what_company_authorities_issue_works_or_both_sides_name_the_obstacle() {
     let script = r#"
         CA=basicConstraints=CA:TRUE CLIENT=subjectAltName=URI:spiffe://corp/job
         root ca; (EC='ec -pkeyopt ec_paramgen_curve:P-521'; root big); (EC=rsa:2048; root rsa)
-        again() { by=$1; name=$2; shift 2; leaf $name $by /CN=$name $CLIENT
-            openssl x509 -in $name/tls.crt -CA $by/tls.crt -CAkey $by/tls.key -out $name/tls.crt "$@"; }
+        signed() { by=$1 name=$2; shift 2; leaf $name $by /CN=$name $CLIENT; again $name $by "$@" > new; mv new $name/tls.crt; }
         under() { leaf $1-ca ca /CN=$1-ca "$2"; leaf $1 $1-ca /CN=$1 $CLIENT; }
         leaf node-1/tls ca /CN=1 subjectAltName=IP:127.0.0.1,URI:palisade:node:1
-        again ca sha512 -sha512; again rsa sha1 -sha1; again rsa pss -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max
+        signed ca sha512 -sha512; signed rsa sha1 -sha1; signed rsa pss -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max
         leaf p521 big /CN=p521 $CLIENT
         under uri "$(printf "$CA\\nnameConstraints=critical,permitted;URI:corp")"; cat uri-ca/tls.crt >> uri/tls.crt
         under lacks $CA; under beside $CA; under late $CA
-        openssl x509 -in late-ca/tls.crt -CA ca/tls.crt -CAkey ca/tls.key -days -1 >> late/tls.crt
+        again late-ca ca -days -1 >> late/tls.crt
         root old; leaf orphan old /CN=orphan $CLIENT; openssl x509 -in old/tls.crt -key old/tls.key -days -1 -out old/tls.crt
         leaf java ca /CN=java $CLIENT; leaf wide ca /CN=wide $CLIENT 'ec -pkeyopt ec_paramgen_curve:P-384'
         for name in java wide; do

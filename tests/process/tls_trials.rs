@@ -138,10 +138,10 @@ fn with_members_limited_to_their_own_authority_that_of_the_clients_makes_none() 
 fn only_the_end_of_a_certificate_that_is_needed_is_warned_of_and_not_long_before() {
     let _one = one_cluster();
     let mut cluster = Cluster::format(&format!("tls = \"require\"\n{FILES}"));
-    let script = "again() { openssl x509 -in $1/tls.crt -CA $2/tls.crt -CAkey $2/tls.key -days $3; }
-        { again node-1/tls middle 1; again middle ca -1; cat middle/tls.crt; } > chain; mv chain node-1/tls/tls.crt
+    let script = "
+        { again node-1/tls middle -days 1; again middle ca -days -1; cat middle/tls.crt; } > chain; mv chain node-1/tls/tls.crt
         openssl x509 -in ca/tls.crt -key ca/tls.key -days -1 >> node-1/tls/ca.crt
-        { again node-2/tls middle 9; again middle ca -1; } > chain; mv chain node-2/tls/tls.crt";
+        { again node-2/tls middle; again middle ca -days -1; } > chain; mv chain node-2/tls/tls.crt";
     if !issue(&cluster, script) {
         return;
     }
@@ -165,8 +165,9 @@ fn the_recipe_for_openssl_gives_a_node_and_a_client() {
     }
     let _one = one_cluster();
     let mut cluster = Cluster::format(&format!("tls = \"require\"\n{FILES}"));
-    let recipe: Vec<String> =
-        crate::readme::examples("docs/own-ca.md", &["sh"]).into_iter().map(|it| it.command).collect();
+    let all = crate::readme::examples("docs/own-ca.md", &["sh"]).into_iter().map(|it| it.command);
+    // What follows is for an authority without marks.
+    let recipe: Vec<String> = all.take_while(|command| !command.contains(">marks")).collect();
     cluster.prints(&format!("{}\npalisade serve --check node-1", recipe.join("\n")));
     cluster.start_node(1);
     until_logged(&cluster, 1, "waiting to meet");

@@ -28,6 +28,9 @@ again() {
     openssl x509 -x509toreq -copy_extensions copy -in $dir/tls.crt -key $dir/tls.key |
         openssl x509 -req -copy_extensions copy -CA $by/tls.crt -CAkey $by/tls.key "$@"
 }
+# Passes a certificate on that was issued for 0 days, once it has ended.
+ended() { pem=$(cat); end=$(date +%s -d "$(echo "$pem" | openssl x509 -noout -enddate | cut -d= -f2)")
+    until [ "$(date +%s)" -gt $end ]; do sleep 0.1; done; echo "$pem"; }
 "#;
 
 /// Returns whether OpenSSL is there.
@@ -113,7 +116,7 @@ fn what_company_authorities_issue_works_or_both_sides_name_the_obstacle() {
         leaf p521 big /CN=p521 $CLIENT
         under uri "$(printf "$CA\\nnameConstraints=critical,permitted;URI:corp")"; cat uri-ca/tls.crt >> uri/tls.crt
         under lacks $CA; under beside $CA; under late $CA
-        again late-ca ca -days -1 >> late/tls.crt
+        again late-ca ca -days 0 | ended >> late/tls.crt
         root old; leaf orphan old /CN=orphan $CLIENT; openssl x509 -in old/tls.crt -key old/tls.key -days -1 -out old/tls.crt
         leaf java ca /CN=java $CLIENT; leaf wide ca /CN=wide $CLIENT 'ec -pkeyopt ec_paramgen_curve:P-384'
         for name in java wide; do

@@ -88,7 +88,18 @@ fn a_certificate_that_others_would_refuse_replaces_none_that_works_with_or_witho
     fs::remove_file(cluster.node_dir(1).join("PASSED")).unwrap();
     issue(&cluster, FLAWS[0].0);
     cluster.start_node(1);
-    until("status warns", || run(&cluster, &status).stdout.contains("is a client's").then_some(()));
+    let warns = |text| until(text, || run(&cluster, &status).stdout.contains(text).then_some(()));
+    warns("is a client's");
+    assert_eq!(run(&cluster, "serve --check node-1").code, Some(78));
+    // What a reload has passed counts as much as what a start has.
+    issue(&cluster, GOOD);
+    until("the record", || {
+        fs::read_to_string(cluster.node_dir(1).join("PASSED")).ok()?.contains("member").then_some(())
+    });
+    issue(&cluster, FLAWS[1].0);
+    warns("new certificates are refused");
+    cluster.kill_node(1);
+    assert_eq!(run(&cluster, "serve node-1").code, Some(78));
 }
 
 #[test]
@@ -106,7 +117,10 @@ fn a_move_to_tls_stops_at_its_first_bad_certificate_and_status_shows_the_links()
     link_of_first(&cluster, "leader node");
     cluster.stop_node(1);
     configure(&cluster, 1, "tls", "accept");
-    assert_eq!(run(&cluster, "serve node-1").code, Some(78));
+    for (script, _) in FLAWS {
+        issue(&cluster, script);
+        assert_eq!(run(&cluster, "serve node-1").code, Some(78), "{script}");
+    }
     issue(&cluster, GOOD);
     cluster.start_node(1);
     link_of_first(&cluster, "plain link to node 2  plain link to node 3");
@@ -139,9 +153,9 @@ fn only_the_end_of_a_certificate_that_is_needed_is_warned_of_and_not_long_before
     let _one = one_cluster();
     let mut cluster = Cluster::format(&format!("tls = \"require\"\n{FILES}"));
     let script = "
-        { again node-1/tls middle -days 1; again middle ca -days -1; cat middle/tls.crt; } > chain; mv chain node-1/tls/tls.crt
+        { again node-1/tls middle -days 1; again middle ca -days 0 | ended; cat middle/tls.crt; } > chain; mv chain node-1/tls/tls.crt
         openssl x509 -in ca/tls.crt -key ca/tls.key -days -1 >> node-1/tls/ca.crt
-        { again node-2/tls middle; again middle ca -days -1; } > chain; mv chain node-2/tls/tls.crt";
+        { again node-2/tls middle; again middle ca -days 0 | ended; } > chain; mv chain node-2/tls/tls.crt";
     if !issue(&cluster, script) {
         return;
     }

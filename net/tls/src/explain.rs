@@ -104,6 +104,7 @@ pub(crate) fn flaw(error: &CertificateError, this: &str, other: &str) -> String 
             let ago = span(time.as_secs().saturating_sub(not_after.as_secs()));
             format!("expired {ago} ago: renew it, or correct this host's clock")
         }
+        CertificateError::Expired => "ends before it begins, or an intermediate does: issue it again".to_owned(),
         CertificateError::NotValidYetContext { time, not_before } => {
             let wait = span(not_before.as_secs().saturating_sub(time.as_secs()));
             format!("is not valid for another {wait}: check the clocks of this host and of the issuer")

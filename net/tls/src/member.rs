@@ -19,7 +19,8 @@ pub const MEMBER_PROTOCOL: &[u8] = b"palisade-member";
 pub enum NotMember {
     /// The node claimed, and the number in the certificate.
     #[error(
-        "the certificate is that of node {1}, not of node {0}: issue one with `palisade certs node --id {0}`"
+        "the certificate is that of node {1}, not of node {0}: issue one with `palisade certs node --id {0}`, \
+         or with the URI {NODE_URI}:{0}"
     )]
     Another(NodeId, String),
     /// The node claimed, and the name in the certificate.

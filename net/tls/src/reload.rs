@@ -16,12 +16,8 @@ pub struct Reloading<T> {
     load: Loader<T>,
     /// Has a lock of its own, so that no user of the value waits for a disk.
     current: Mutex<Arc<T>>,
-    source: Mutex<Source>,
-}
-
-struct Source {
-    files: Files,
-    reported: Option<FileError>,
+    source: Mutex<Files>,
+    refusal: Mutex<Option<FileError>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -38,13 +34,18 @@ impl<T> Reloading<T> {
     ) -> Result<Reloading<T>, FileError> {
         let mut files = Files::default();
         let current = Mutex::new(Arc::new(load(&mut files)?));
-        let source = Mutex::new(Source { files, reported: None });
-        Ok(Reloading { load: Box::new(load), current, source })
+        let source = Mutex::new(files);
+        Ok(Reloading { load: Box::new(load), current, source, refusal: Mutex::default() })
     }
 
     /// The value in use. This reads no file.
     pub fn current(&self) -> Arc<T> {
         Arc::clone(&lock(&self.current))
+    }
+
+    /// Why the files were refused when they were last read. This reads no file.
+    pub fn refusal(&self) -> Option<FileError> {
+        lock(&self.refusal).clone()
     }
 
     /// Reads the files, and returns whether the value was replaced.
@@ -61,23 +62,28 @@ impl<T> Reloading<T> {
     /// As there, and those of `check`.
     pub fn reload_checked(&self, check: impl FnOnce(&T) -> Result<(), FileError>) -> Result<bool, FileError> {
         let mut source = lock(&self.source);
-        let reported = source.reported.take();
-        if !source.files.have_changed() {
+        let result = self.replace(&mut source, check);
+        let before = std::mem::replace(&mut *lock(&self.refusal), result.clone().err());
+        result.or_else(|error| if before.as_ref() == Some(&error) { Ok(false) } else { Err(error) })
+    }
+
+    fn replace(
+        &self,
+        source: &mut Files,
+        check: impl FnOnce(&T) -> Result<(), FileError>,
+    ) -> Result<bool, FileError> {
+        if !source.have_changed() {
             return Ok(false);
         }
         let mut files = Files::default();
-        match (self.load)(&mut files).and_then(|value| check(&value).map(|()| value)) {
-            Ok(_) if files.have_changed() => Ok(false),
-            Ok(value) => {
-                source.files = files;
-                *lock(&self.current) = Arc::new(value);
-                Ok(true)
-            }
-            Err(error) => {
-                source.reported = Some(error.clone());
-                if source.reported == reported { Ok(false) } else { Err(error) }
-            }
+        let value = (self.load)(&mut files)?;
+        check(&value)?;
+        if files.have_changed() {
+            return Ok(false);
         }
+        *source = files;
+        *lock(&self.current) = Arc::new(value);
+        Ok(true)
     }
 }
 

@@ -42,6 +42,14 @@ impl Passed {
         self.is_new || self.has(trial)
     }
 
+    /// Records more trials, which new files have passed while the node runs.
+    ///
+    /// # Errors
+    /// When the system refuses.
+    pub fn add(&self, dir: &Path, trials: impl IntoIterator<Item = String>) -> Result<(), DirectoryError> {
+        self.replace(dir, &self.trials.iter().cloned().chain(trials).collect())
+    }
+
     /// Records the trials of this start.
     ///
     /// # Errors

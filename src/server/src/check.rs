@@ -11,13 +11,13 @@ use palisade_wal::Identity;
 
 use crate::error::ServeError;
 use crate::tls::Guard;
-use crate::tls::trials::{MEMBER, Place, Trial};
+use crate::tls::trials::{MEMBER, Place, Trial, names_passed};
 use crate::{health, signing};
 
 /// Judges a directory as a start would, and returns the warnings. It changes nothing, and the node may run meanwhile.
 ///
 /// # Errors
-/// When the node would not start, or no client could use it.
+/// When the node would not start, or members or clients would refuse it.
 pub fn check(dir: &Path) -> Result<Vec<String>, ServeError> {
     let identity = directory::peek_identity(dir)?;
     let all = NodeConfig::read(dir)?;
@@ -34,11 +34,11 @@ pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<Strin
     let guard = Guard::new(dir, &all.security)?;
     let trials = guard.trials(&place(&all.base, node));
     refuse_setbacks(dir, &guard, &trials, &Passed::read(dir))?;
-    if let Some(trouble) = health::unusable(&guard) {
-        return Err(refusal(&guard, &trouble.text));
+    let flaw = trials.into_iter().filter(|trial| trial.matters).find_map(|trial| trial.flaw);
+    if let Some(why) = health::unusable(&guard).map(|trouble| trouble.text).or(flaw) {
+        return Err(refusal(&guard, &why));
     }
-    let flaws = trials.into_iter().filter(|trial| trial.matters).filter_map(|trial| trial.flaw);
-    Ok(all.warnings.iter().cloned().chain(guard.warnings()).chain(flaws).collect())
+    Ok(all.warnings.iter().cloned().chain(guard.warnings()).collect())
 }
 
 pub(crate) fn place(config: &Config, node: NodeId) -> Place {
@@ -55,11 +55,10 @@ pub(crate) fn pass_trials(
     let (place, before) = (place(&all.base, node), Passed::read(dir));
     let trials = guard.trials(&place);
     refuse_setbacks(dir, guard, &trials, &before)?;
-    // A member without TLS has nothing that peers refuse, so its first certificate must pass.
-    let as_plain = (trials.is_empty() && place.has_peers).then(|| MEMBER.to_owned());
-    let mut passed: BTreeSet<String> =
-        trials.into_iter().filter(|trial| trial.flaw.is_none()).map(|trial| trial.name).collect();
-    passed.extend(as_plain.into_iter().chain(all.has_all_variables.then(|| passed::VARIABLES.to_owned())));
+    // Peers and clients reach a member without TLS, so its first certificate must not end that.
+    let as_plain = (trials.is_empty() && place.has_peers).then(|| [MEMBER.to_owned(), place.host_trial()]);
+    let mut passed: BTreeSet<String> = names_passed(trials).chain(as_plain.into_iter().flatten()).collect();
+    passed.extend(all.has_all_variables.then(|| passed::VARIABLES.to_owned()));
     if let Err(error) = before.replace(dir, &passed) {
         tracing::warn!(%error, "the next start will not know which trials this one has passed");
     }
@@ -77,7 +76,10 @@ fn refuse_setbacks(dir: &Path, guard: &Guard, trials: &[Trial], before: &Passed)
             let record = dir.join(passed::FILE);
             return Err(refusal(
                 guard,
-                &format!("{flaw}. The last one could do that: if this is meant, delete {}", record.display()),
+                &format!(
+                    "{flaw}. The last start had no such flaw: if this is meant, delete {}",
+                    record.display()
+                ),
             ));
         }
     }

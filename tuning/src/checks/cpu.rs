@@ -279,7 +279,9 @@ mod tests {
         let nodes = |text| Fixture::new(&[("/sys/devices/system/node/online", text)]);
         assert_eq!(numa(&nodes("0\n").root()).verdict, Verdict::Good);
         assert_eq!(numa(&nodes("strange\n").root()).verdict, Verdict::Advice);
-        assert_eq!(numa(&Fixture::new(&[]).root()).verdict, Verdict::NotApplicable);
+        let without = Fixture::new(&[("/sys/devices/system/cpu/online", "0\n")]);
+        assert_eq!(numa(&without.root()).verdict, Verdict::NotApplicable);
+        assert_eq!(numa(&Fixture::new(&[]).root()).verdict, Verdict::Advice);
         let two = nodes("0-1\n");
         two.write("/sys/devices/system/node/node0/cpulist", "0-7\n");
         let check = numa(&two.root());

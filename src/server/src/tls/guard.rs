@@ -52,6 +52,7 @@ impl Pass {
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
     settings: Security,
+    pub(super) dir: PathBuf,
     pub(crate) certificate_file: PathBuf,
     pub(super) certificates: Option<Reloading<Certificates>>,
     pub(super) tokens: Option<Reloading<Tokens>>,
@@ -90,7 +91,7 @@ impl Guard {
             key,
             why: format!("cannot use this file: {problem}"),
         };
-        let mut guard = Guard { settings: settings.clone(), ..Guard::default() };
+        let mut guard = Guard { settings: settings.clone(), dir: dir.to_owned(), ..Guard::default() };
         if let Some(paths) = settings.files.clone() {
             guard.certificate_file = dir.join(&paths.certificate);
             let dir = dir.to_owned();
@@ -128,9 +129,11 @@ impl Guard {
         self.certificates()?.unusable()
     }
 
-    /// Why some may not.
+    /// Why some may not, or why the files are not those in use.
     pub(crate) fn flaw(&self) -> Option<String> {
-        lock(&self.flaw).clone()
+        let refused =
+            || Some(format!("the new certificates are refused: {}", self.certificates.as_ref()?.refusal()?));
+        lock(&self.flaw).clone().or_else(refused)
     }
 
     /// What is to be said of the files, other than the outcome of trials.

@@ -9,11 +9,13 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use palisade_datadir::passed::Passed;
 use palisade_os::clock;
 use palisade_tls::{FileError, Problem, RELOAD_INTERVAL, Reloading, expiry, unix_now};
 use palisade_types::Time;
 
 use super::certificates::{Certificates, Proof};
+use super::trials::names_passed;
 use super::{Guard, lock, lower_priority};
 use crate::inbox::{Event, Inbox};
 
@@ -73,6 +75,7 @@ impl Renewal {
             tracing::info!(serial, authorities, "new certificates are in use");
             set.log_warnings();
             self.guard.try_again();
+            self.record(&set);
             self.warned.clear();
         }
         let has_new_tokens = self.reload("tokens", self.guard.tokens.as_ref(), |_| Ok(())).is_some();
@@ -82,6 +85,15 @@ impl Renewal {
         let may_lapse = has_new_tokens | self.review();
         self.guard.withdrawals.fetch_add(u64::from(may_lapse), Ordering::Release);
         may_lapse
+    }
+
+    /// The next start must not fall behind this set either.
+    fn record(&self, set: &Certificates) {
+        let Some(place) = lock(&self.guard.place).clone() else { return };
+        let dir = &self.guard.dir;
+        if let Err(error) = Passed::read(dir).add(dir, names_passed(set.trials(&place))) {
+            tracing::warn!(%error, "the next start will not know which trials the new certificates have passed");
+        }
     }
 
     /// Returns the contents if they are new and in use.

@@ -18,6 +18,17 @@ pub(crate) struct Place {
     pub(crate) has_peers: bool,
 }
 
+impl Place {
+    /// The name of the trial for its host.
+    pub(crate) fn host_trial(&self) -> String {
+        format!("host {}", host_of(&self.address))
+    }
+}
+
+pub(crate) fn names_passed(trials: Vec<Trial>) -> impl Iterator<Item = String> {
+    trials.into_iter().filter(|trial| trial.flaw.is_none()).map(|trial| trial.name)
+}
+
 /// The outcome of one way to look at a set.
 #[derive(Debug)]
 pub(crate) struct Trial {
@@ -68,7 +79,7 @@ impl Certificates {
                 }),
             },
             Trial {
-                name: format!("host {host}"),
+                name: place.host_trial(),
                 flaw: (!chain[0].is_valid_for(host)).then_some(unnamed),
                 matters: true,
             },

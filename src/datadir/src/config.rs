@@ -7,9 +7,10 @@ mod keys;
 mod security;
 mod sources;
 mod template;
+mod upgrade;
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ pub use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterVersion, NodeId, address};
 use serde::Deserialize;
 
-use self::keys::{KEYS, variable_of};
+use self::keys::KEYS;
 pub use self::keys::{environment, flag, peers};
 pub use self::security::{Security, TlsFiles, TlsMode};
 pub(crate) use self::sources::FORMED_FILE;
@@ -259,37 +260,12 @@ impl NodeConfig {
 
     fn read_with(dir: &Path, variables: Variables<'_>) -> Result<NodeConfig, ConfigError> {
         let files = Sources::of_directory(dir)?;
-        let without =
-            |keys: &[&str]| {
-                let counts = |name: &str| keys.iter().all(|key| variable_of(key) != name);
-                // The founders say which cluster this is. That they were never changed does not undo a move.
-                let is_news = |name: &str, text: &str| {
-                    name != variable_of("peers") || !crate::format::are_founders(dir, text)
-                };
-                NodeConfig::of(&files.clone().and_variables(&|name| {
-                    variables(name).filter(|text| counts(name) && is_news(name, text))
-                })?)
-            };
-        let all = without(&[]);
-        if Passed::read(dir).demands(passed::VARIABLES) {
-            return all;
-        }
-        // Earlier releases read these only into a new file, so they may have been out of date for long.
-        let Ok(mut before) = without(&["listen", "insecure", "peers"]) else { return all };
-        let why = match all {
-            Ok(all)
-                if all.base.listen == before.base.listen
-                    || UdpSocket::bind((all.base.listen.ip(), 0)).is_ok() =>
-            {
-                return Ok(all);
-            }
-            Ok(all) => format!("PALISADE_LISTEN: {} is no address of this host", all.base.listen),
-            Err(error) => error.to_string(),
+        let read = |counts: &dyn Fn(&str) -> bool| {
+            let chosen = |name: &str| variables(name).filter(|_| counts(name));
+            NodeConfig::of(&files.clone().and_variables_of(dir, &chosen)?)
         };
-        before.warnings.push(format!(
-            "{why}. Until that is corrected, `listen`, `insecure` and `peers` come from the file alone"
-        ));
-        Ok(NodeConfig { has_all_variables: false, ..before })
+        let all = read(&|_| true);
+        if Passed::read(dir).demands(passed::VARIABLES) { all } else { upgrade::as_before(all, &read) }
     }
 
     /// What [`NodeConfig::read`] will give once the directory is formatted so.

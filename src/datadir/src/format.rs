@@ -116,21 +116,22 @@ impl FormatSpec {
     }
 
     fn listen(&self) -> Result<SocketAddr, FormatError> {
-        let own = &self.peers[&self.node];
-        if let Some(listen) = self.listen {
-            return Ok(listen);
-        }
-        if let Ok(address) = own.parse() {
-            return Ok(address);
-        }
-        let (host, port) = own
-            .rsplit_once(':')
-            .and_then(|(host, port)| Some((host, port.parse().ok()?)))
-            .ok_or_else(|| FormatError::Spec(format!("the address \"{own}\" has no port")))?;
-        // Which interfaces another name means is not ours to guess, nor whether by IPv6 or IPv4.
-        let ip = loopback(host).filter(|_| !self.insecure).unwrap_or(Ipv6Addr::UNSPECIFIED.into());
-        Ok(SocketAddr::new(ip, port))
+        self.listen.map_or_else(|| listen_at(&self.peers[&self.node], self.insecure), Ok)
     }
+}
+
+/// Where a node with this address listens, unless it is told.
+pub(crate) fn listen_at(own: &str, insecure: bool) -> Result<SocketAddr, FormatError> {
+    if let Ok(address) = own.parse() {
+        return Ok(address);
+    }
+    let (host, port) = own
+        .rsplit_once(':')
+        .and_then(|(host, port)| Some((host, port.parse().ok()?)))
+        .ok_or_else(|| FormatError::Spec(format!("the address \"{own}\" has no port")))?;
+    // Which interfaces another name means is not ours to guess, nor whether by IPv6 or IPv4.
+    let ip = loopback(host).filter(|_| !insecure).unwrap_or(Ipv6Addr::UNSPECIFIED.into());
+    Ok(SocketAddr::new(ip, port))
 }
 
 /// The address of a name that means loopback on every host that knows it.

@@ -8,6 +8,7 @@ use toml::{Table, Value};
 
 use super::keys::{KEYS, variable_of};
 use super::{ConfigError, FILE, Raw, cores, http, security};
+use crate::{directory, format};
 
 /// Has what a format would have written into [`FILE`], if that was there already.
 pub(crate) const FORMED_FILE: &str = "formed.toml";
@@ -80,6 +81,36 @@ impl Sources {
             self.set(key.to_owned(), kind.read(&text).map_err(refuse)?, name.as_ref());
         }
         Ok(self)
+    }
+
+    /// The same for a formatted directory, whose node listens at its own address unless a source says otherwise.
+    pub(super) fn and_variables_of(
+        self,
+        dir: &Path,
+        variables: Variables<'_>,
+    ) -> Result<Sources, ConfigError> {
+        let identity = directory::peek_identity(dir).ok();
+        let own = |sources: &Sources| {
+            let address = sources.table.get("peers")?.get(identity.as_ref()?.node.to_string())?;
+            address.as_str().map(str::to_owned)
+        };
+        let listen = self.table.get("listen").and_then(Value::as_str);
+        let follows = listen.is_none() || listen == own(&self).as_deref();
+        // The founders say which cluster this is. That they were never changed does not undo a move.
+        let has_peers = self.table.contains_key("peers");
+        let is_news = |name: &str, text: &str| {
+            name != variable_of("peers") || !has_peers || !format::are_founders(dir, text)
+        };
+        let mut all = self.and_variables(&|name| variables(name).filter(|text| is_news(name, text)))?;
+        let insecure = all.table.get("insecure").and_then(Value::as_bool) == Some(true);
+        if let Some(listen) = own(&all).and_then(|own| format::listen_at(&own, insecure).ok())
+            && follows
+            && variables(&variable_of("listen")).is_none()
+            && (!all.table.contains_key("listen") || !listen.ip().is_unspecified())
+        {
+            all.table.insert("listen".to_owned(), listen.to_string().into());
+        }
+        Ok(all)
     }
 
     /// The first source says who the peers are. Later ones only move them: all nodes may share those, while a

@@ -1,3 +1,4 @@
+use super::keys::variable_of;
 use super::*;
 
 const GOOD: &str = "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"127.0.0.1:7401\"\n2 = \"db2.example:7401\"\n";
@@ -239,13 +240,34 @@ fn the_variables_of_forming_count_at_every_start_and_stale_ones_stop_no_upgraded
     let second = |list| with("peers", list).unwrap().base.peers[&NodeId(2)].clone();
     assert_eq!(["1=127.0.0.1:7401,2=b:1", "1=127.0.0.1:7401,2=c:1"].map(second), ["moved:1", "c:1"]);
     assert!(with("listen", "nowhere").is_err());
+    assert_eq!(with("peers", "1=127.0.0.2:9,2=b:1").unwrap().base.listen.to_string(), "127.0.0.2:9");
 
     crate::directory::raise_boot(dir, crate::directory::boot(dir, &identity).unwrap()).unwrap();
-    assert_eq!(with("listen", "127.0.0.2:9").unwrap().base.listen.port(), 9);
-    for stale in ["nowhere", "192.0.2.1:9"] {
-        let all = with("listen", stale).unwrap();
-        assert_eq!((all.base.listen.port(), all.warnings.len(), all.has_all_variables), (7401, 1, false));
+    for (key, stale) in [
+        ("listen", "nowhere"),
+        ("listen", "127.0.0.2:9"),
+        ("peers", "1=127.0.0.1:7401,2=c:1"),
+        ("election_min_ms", "5s"),
+        ("heartbeat_ms", "500"),
+    ] {
+        let all = with(key, stale).unwrap();
+        assert_eq!(
+            (&all.base, all.warnings.len(), all.has_all_variables),
+            (&with("", "").unwrap().base, 1, false)
+        );
     }
+    assert!(with("listen", "127.0.0.1:7401").unwrap().has_all_variables);
+    assert!(with("heartbeat_ms", "50").unwrap().has_all_variables);
     Passed::read(dir).replace(dir, &[passed::VARIABLES.to_owned()].into()).unwrap();
     assert!(with("listen", "nowhere").is_err());
+}
+
+#[test]
+fn a_file_that_is_mounted_after_the_format_needs_only_what_the_variables_lack() {
+    let dir = tempfile::tempdir().unwrap();
+    crate::format::format(dir.path(), &founder()).unwrap();
+    std::fs::write(dir.path().join(FILE), "io = \"threads\"").unwrap();
+    let founders = |name: &str| (name == variable_of("peers")).then(|| "1=127.0.0.1:7401,2=b:1".to_owned());
+    let all = NodeConfig::read_with(dir.path(), &founders).unwrap();
+    assert_eq!((all.io, all.base.listen.port(), all.base.peers.len()), (Io::Threads, 7401, 2));
 }

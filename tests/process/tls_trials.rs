@@ -121,8 +121,16 @@ fn a_move_to_tls_stops_at_its_first_bad_certificate_and_status_shows_the_links()
         issue(&cluster, script);
         assert_eq!(run(&cluster, "serve node-1").code, Some(78), "{script}");
     }
-    issue(&cluster, GOOD);
+    issue(
+        &cluster,
+        &format!("{GOOD}; {{ again new middle -days 0 | ended; cat middle/tls.crt; }} > node-1/tls/tls.crt"),
+    );
+    assert!(run(&cluster, "serve node-1").stderr.contains("has expired"));
+    issue(&cluster, "node 1 subjectAltName=IP:127.0.0.1,DNS:service,URI:palisade:node:1");
     cluster.start_node(1);
+    link_of_first(&cluster, "tls accept");
+    issue(&cluster, GOOD);
+    until_logged(&cluster, 1, "lacks a name of the old one");
     link_of_first(&cluster, "plain link to node 2  plain link to node 3");
     cluster.stop_node(3);
     link_of_first(&cluster, "no link to node 3: Connection refused");

@@ -74,7 +74,7 @@ impl fmt::Display for TokenHash {
 
 /// `token:NAME`, if NAME can stand in a list of tokens: it is one word without `#`. It may have its kind already.
 pub fn token_name(name: &str) -> Option<Name> {
-    let name = name.strip_prefix("token:").unwrap_or(name);
+    let name = name.strip_prefix("token:").filter(|rest| !rest.is_empty()).unwrap_or(name);
     let is_word = !name.is_empty() && !name.contains(|c: char| c == '#' || c.is_whitespace());
     Name::new(&format!("token:{name}")).ok().filter(|_| is_word)
 }

@@ -10,9 +10,12 @@ use palisade_types::NodeId;
 use palisade_wal::Identity;
 
 use crate::error::ServeError;
+use crate::signing;
 use crate::tls::Guard;
 use crate::tls::trials::{MEMBER, Place, Trial, names_passed};
-use crate::{health, signing};
+
+/// Recorded by a member that runs without TLS.
+const PLAIN: &str = "plain";
 
 /// Judges a directory as a start would, and returns the warnings. It changes nothing, and the node may run meanwhile.
 ///
@@ -35,7 +38,7 @@ pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<Strin
     let trials = guard.trials(&place(&all.base, node));
     refuse_setbacks(dir, &guard, &trials, &Passed::read(dir))?;
     let flaw = trials.into_iter().filter(|trial| trial.matters).find_map(|trial| trial.flaw);
-    if let Some(why) = health::unusable(&guard).map(|trouble| trouble.text).or(flaw) {
+    if let Some(why) = guard.unusable().map(str::to_owned).or(flaw) {
         return Err(refusal(&guard, &why));
     }
     Ok(all.warnings.iter().cloned().chain(guard.warnings()).collect())
@@ -56,7 +59,8 @@ pub(crate) fn pass_trials(
     let trials = guard.trials(&place);
     refuse_setbacks(dir, guard, &trials, &before)?;
     // Peers and clients reach a member without TLS, so its first certificate must not end that.
-    let as_plain = (trials.is_empty() && place.has_peers).then(|| [MEMBER.to_owned(), place.host_trial()]);
+    let as_plain = (trials.is_empty() && place.has_peers)
+        .then(|| [MEMBER.to_owned(), place.host_trial(), PLAIN.to_owned()]);
     let mut passed: BTreeSet<String> = names_passed(trials).chain(as_plain.into_iter().flatten()).collect();
     passed.extend(all.has_all_variables.then(|| passed::VARIABLES.to_owned()));
     if let Err(error) = before.replace(dir, &passed) {
@@ -83,7 +87,8 @@ fn refuse_setbacks(dir: &Path, guard: &Guard, trials: &[Trial], before: &Passed)
             ));
         }
     }
-    Ok(())
+    // Dates stop no other start, but this node can go on without TLS until clock or certificate is right.
+    guard.unusable().filter(|_| before.has(PLAIN)).map_or(Ok(()), |why| Err(refusal(guard, why)))
 }
 
 fn refusal(guard: &Guard, why: &str) -> ServeError {

@@ -50,8 +50,11 @@ pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
 }
 
 fn explanation(survey: &Survey, last: &str, next: &str) -> String {
+    // The client may have been sent on to a leader that is none of the endpoints.
+    let is_of_another = last.contains(": ") && !survey.seen.iter().any(|one| last.contains(&one.endpoint));
+    let other = if is_of_another { format!("\n  {last}") } else { String::new() };
     match survey.trouble() {
-        Some(trouble) => format!("; {trouble}\n{}{}", survey.told(), next.replacen("; ", "\n", 1)),
+        Some(trouble) => format!("; {trouble}\n{}{other}{}", survey.told(), next.replacen("; ", "\n", 1)),
         // They have found each other meanwhile, or it was something else.
         None => format!(" ({last})\n{}\nnow they answer: try again once that cause is gone", survey.told()),
     }
@@ -94,6 +97,8 @@ mod tests {
             "{told}"
         );
         let (global, survey) = nobody("db1:7401,db2:7401");
+        assert!(explanation(&survey, "db3:7401: DNS fails", "").ends_with("\n  db3:7401: DNS fails"));
+        assert!(!explanation(&survey, "db2:7401: DNS fails", "").contains("DNS"));
         assert!(!next_step(&global, &survey).contains("palisade dev"));
     }
 }

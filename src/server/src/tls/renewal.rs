@@ -67,6 +67,7 @@ struct Renewal {
 impl Renewal {
     /// Returns whether a pass may have lapsed.
     fn renew(&mut self) -> bool {
+        let old = self.guard.certificates();
         if let Some(set) =
             self.reload("certificates", self.guard.certificates.as_ref(), |new| self.check(new))
         {
@@ -74,6 +75,12 @@ impl Renewal {
             let authorities = set.authorities.certificates().len();
             tracing::info!(serial, authorities, "new certificates are in use");
             set.log_warnings();
+            for host in old.iter().flat_map(|old| set.hosts_dropped(old)) {
+                tracing::warn!(
+                    host,
+                    "the new certificate lacks a name of the old one: clients that dial it will fail"
+                );
+            }
             self.guard.try_again();
             self.record(&set);
             self.warned.clear();

@@ -95,11 +95,20 @@ impl Certificates {
             now if now > self.identity.certificate().not_after() => {
                 Some("this node's certificate has expired: replace it in its file")
             }
+            now if now < *self.validity.start() => Some(
+                "this node's certificate is not valid yet: check the clocks of this host and of the issuer",
+            ),
             now if now > *self.validity.end() => {
                 Some("an intermediate of this node's certificate has expired: replace it in its file")
             }
             _ => None,
         }
+    }
+
+    /// The names of hosts that `old` is valid for, and this is not.
+    pub(super) fn hosts_dropped<'a>(&self, old: &'a Certificates) -> Vec<&'a str> {
+        let hosts = old.identity.certificate().names().iter().filter_map(|name| name.strip_prefix("dns:"));
+        hosts.filter(|host| !self.identity.certificate().is_valid_for(&host.replace('*', "any"))).collect()
     }
 
     /// Why it must not replace `old`: it fails where that works.

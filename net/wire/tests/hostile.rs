@@ -131,6 +131,9 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             // The errand of a standby is that of a visit, and a byte.
             let stands_by = matches!(message, Message::ClientHello(_, Some(Errand::StandBy)));
             let early = early || (stands_by && cut == frame.body.len() - 2);
+            // A host has grown twice.
+            let is_host = matches!(message, Message::Reply(_, Reply::Host(_)));
+            let early = early || (is_host && cut == message.encode_in(6).len() - HEADER_BYTES);
             let fits = peer || early || Some(cut) == earlier_end(&message, frame.body);
             assert!(fits != read.is_err(), "{:?} cut at {cut}: {read:?}", frame.kind);
         }
@@ -165,8 +168,9 @@ fn a_body_with_something_behind_it_is_refused() {
         let mut body = frame.body.to_vec();
         body.push(0);
         let read = Message::decode(&Frame { body: &body, ..frame });
-        // Behind a host of version 5, the byte is the beginning of what version 6 adds.
-        let error = if name == "reply host" { DecodeError::Short } else { DecodeError::Trailing(1) };
+        // Behind a host of an earlier version, the byte is the beginning of what the next one adds.
+        let is_early = matches!(&message, Message::Reply(_, Reply::Host(host)) if host.links.is_none());
+        let error = if is_early { DecodeError::Short } else { DecodeError::Trailing(1) };
         assert_eq!(read, Err(MessageError::Body { kind: frame.kind, error }), "{name}");
     }
 }

@@ -78,7 +78,8 @@ fn parts_of_the_page() -> [Vec<Example>; 4] {
 
 fn package(revision: &str, out: &Path) -> PathBuf {
     let mut build = packaging("build-deb", out);
-    output_of(build.env("DEB_REVISION", revision).env("DPKG_DEB_COMPRESSOR_TYPE", "none")).into()
+    build.env("DPKG_DEB_COMPRESSOR_TYPE", "gzip").env("DPKG_DEB_COMPRESSOR_LEVEL", "1");
+    output_of(build.env("DEB_REVISION", revision)).into()
 }
 
 fn unit(host: &Container, property: &str) -> String {

@@ -88,6 +88,7 @@ fn confined_nodes_form_a_cluster_that_outlasts_a_lost_volume_and_new_addresses()
     pods.iter_mut().for_each(Pod::await_ready);
     pods[0].output("grep '^Uid:.65532' /proc/1/status && grep 'locked memory *65536 *65536' /proc/1/limits");
     pods[0].output("grep '^== ring ' /usr/share/doc/palisade/NOTICES");
+    pods[0].output("TZ=Asia/Tokyo palisade once j --slot hour -- env | grep 'SLOT=.*+0900'");
     assert!(pods[0].run("touch /tmp/file").stderr.contains("Read-only file system"));
     let status = pods[0].output("palisade --json status");
     assert_eq!(status.matches("\"threads\"").count(), 3, "{status}");

@@ -39,6 +39,7 @@ mod observe;
 mod once;
 mod once_client;
 mod once_ledger;
+mod once_times;
 mod operator;
 mod pods;
 mod proxy;

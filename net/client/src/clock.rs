@@ -7,7 +7,7 @@
 use std::io;
 use std::os::fd::OwnedFd;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use palisade_types::lease_clock::nap;
 use palisade_types::time::nanos;
@@ -33,6 +33,11 @@ pub(crate) fn now() -> Time {
         });
         Time(ORIGIN.wrapping_add_signed(t.tv_sec * NANOS.cast_signed() + t.tv_nsec))
     }))
+}
+
+/// The time of day. It names slots, and no lease depends on it.
+pub(crate) fn wall() -> SystemTime {
+    SystemTime::now()
 }
 
 /// A time of the clock of leases as CLOCK_BOOTTIME will show it, if it is slewed no more.

@@ -233,9 +233,8 @@ impl Driver {
                 self.session_opened(Opened { handle, session, ttl, gone_within, short_ttl });
             }
             Event::Renewed { handle, deadline } => self.session_renewed(handle, deadline),
-            Event::SessionDelayed { refusal, .. } | Event::ClaimDelayed { refusal, .. } => {
-                self.trouble.note(refusal.to_string());
-            }
+            Event::SessionDelayed { refusal, .. } => self.trouble.note(refusal.to_string()),
+            Event::ClaimDelayed { claim, refusal } => self.claim_delayed(claim, refusal),
             Event::SessionFailed { handle, reason } | Event::SessionLost { handle, reason } => {
                 self.session_over(handle, LostReason::of_core(reason));
             }

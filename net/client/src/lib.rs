@@ -61,6 +61,7 @@ mod protect;
 mod reads;
 mod rejections;
 mod renewals;
+mod schedule;
 mod session;
 mod set;
 mod shutdown;
@@ -105,6 +106,7 @@ pub use palisade_types::{
 pub use reads::{LeaseReader, Reader, StaleReader};
 pub use rejections::{AuthenticationCause, AuthenticationError};
 pub use renewals::{LeaseTimes, Renewals};
+pub use schedule::{Period, Schedule, ScheduleError};
 pub use session::{Session, SessionBuilder};
 pub use set::{SetError, SetGuard, SetRequest};
 pub use shutdown::Termination;

@@ -32,7 +32,7 @@ type OnQueued = Box<dyn FnMut(Queued) + Send>;
 
 /// What both kinds of acquire have in common.
 pub(crate) struct Request {
-    handle: Arc<Handle>,
+    pub(crate) handle: Arc<Handle>,
     pub(crate) key: String,
     class: Class,
     pub(crate) resource: Option<String>,

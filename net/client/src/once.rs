@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU16;
 use std::ops::Deref;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_client_core::OnceSpec;
@@ -9,9 +10,10 @@ use palisade_types::{Class, Epoch, Refusal, RunState, SlotRun};
 use palisade_wire::Wait;
 
 use crate::client::{Client, Page};
+use crate::clock;
 use crate::command::{ClaimSpec, HolderWrite};
 use crate::error::{AcquireError, CallError, LostReason, name};
-use crate::lock::{Claimed, Guard, Queued, Request, waiting_methods};
+use crate::lock::{Claimed, Guard, Queued, Request, wait_of, waiting_methods};
 use crate::session::Session;
 
 const WAIT: Duration = Duration::from_secs(3600);
@@ -55,14 +57,19 @@ impl Session {
     /// Prepares what [`Session::once`] does. Use it to set the wait or the tries, or to report an exit status.
     pub fn job(&self, key: impl Into<String>, slot: impl Into<String>) -> JobRequest {
         let request = Request::new(self.handle.clone(), key.into(), Class::Fenced);
-        JobRequest(request, Slot { name: slot.into(), tries: TRIES }).wait(WAIT)
+        JobRequest(request, Slot { name: slot.into(), tries: TRIES, pause: Duration::ZERO, on_pause: None })
+            .wait(WAIT)
     }
 }
 
 struct Slot {
     name: String,
     tries: u16,
+    pause: Duration,
+    on_pause: Option<OnPause>,
 }
+
+type OnPause = Box<dyn FnMut(&SlotRun, Duration) + Send>;
 
 /// Sets the wait and the tries of a slot, then runs it. Made by [`Session::job`].
 #[must_use = "nothing is asked before `run` or `begin` is awaited"]
@@ -75,6 +82,20 @@ impl JobRequest {
     /// must not be repeated after a crash, and a higher number to run a slot that was given up. 0 is refused.
     pub fn tries(mut self, tries: u16) -> JobRequest {
         self.1.tries = tries;
+        self
+    }
+
+    /// Begins a try no sooner than this after the last one has ended. Use it if the cause of a failure needs time to
+    /// pass. If the wait would end first, the slot is over for this caller.
+    pub fn retry_after(mut self, pause: Duration) -> JobRequest {
+        self.1.pause = pause;
+        self
+    }
+
+    /// Calls `tell` with the run that has failed and the rest of the pause behind it. Use it to log why the program
+    /// waits.
+    pub fn on_pause(mut self, tell: impl FnMut(&SlotRun, Duration) + Send + 'static) -> JobRequest {
+        self.1.on_pause = Some(Box::new(tell));
         self
     }
 
@@ -103,21 +124,46 @@ impl JobRequest {
     ///
     /// # Errors
     /// As [`crate::FencedRequest::acquire`]. [`CallError::Refused`] with `ClassMismatch` when the key is a lock or an
-    /// election, and with `NotYet` while a node runs an older release.
+    /// election, with `NotYet` while a node runs an older release, and at once when the cluster is full.
     pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
-        let JobRequest(request, slot) = self;
+        let JobRequest(mut request, mut slot) = self;
         let no_tries =
             || CallError::Refused(Refusal::BadRequest { reason: "a slot needs at least one try".into() });
-        let spec = OnceSpec {
+        let most = NonZeroU16::new(slot.tries).ok_or_else(no_tries)?;
+        // The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
+        let mut spec = OnceSpec {
             key: name("key", &request.key)?,
             slot: name("slot", &slot.name)?,
-            tries: NonZeroU16::new(slot.tries).ok_or_else(no_tries)?,
+            tries: if slot.pause.is_zero() { most } else { NonZeroU16::MIN },
             wait: request.wait,
         };
-        Ok(match request.claim(ClaimSpec::Once(spec)).await? {
-            Claimed::Granted(guard) => Turn::Run(Run { guard }),
-            Claimed::SlotOver(last) => Turn::Over(*last),
-        })
+        let (began, wait) = (clock::now(), request.wait);
+        let left = || match wait {
+            Wait::No => Duration::ZERO,
+            Wait::Millis(ms) => Duration::from_millis(ms.into()).saturating_sub(clock::now().since(began)),
+            Wait::Forever => Duration::MAX,
+        };
+        let on_queued = request.on_queued.take().map(|tell| Arc::new(Mutex::new(tell)));
+        loop {
+            let mut asking = Request::new(request.handle.clone(), String::new(), Class::Fenced);
+            if let Some(tell) = on_queued.clone() {
+                asking.on_queued =
+                    Some(Box::new(move |queued| tell.lock().unwrap_or_else(PoisonError::into_inner)(queued)));
+            }
+            let last = match asking.claim(ClaimSpec::Once(spec.clone())).await? {
+                Claimed::Granted(guard) => return Ok(Turn::Run(Run { guard })),
+                Claimed::SlotOver(last) => *last,
+            };
+            let rest = slot.pause.saturating_sub(Duration::from_millis(last.ago_ms));
+            if last.state == RunState::Done || last.tries >= most.get() || rest > left() {
+                return Ok(Turn::Over(last));
+            }
+            if let Some(tell) = slot.on_pause.as_mut().filter(|_| !rest.is_zero()) {
+                tell(&last, rest);
+            }
+            request.handle.rest(rest).await?;
+            (spec.tries, spec.wait) = (NonZeroU16::MIN.saturating_add(last.tries), wait_of(left()));
+        }
     }
 }
 
@@ -126,7 +172,7 @@ impl JobRequest {
 pub enum Turn<R> {
     /// Do the work, then call [`Run::finish`].
     Run(R),
-    /// Do nothing: the slot is done, or has had its tries. This was its last run.
+    /// Do nothing: the slot is done, or has had the tries that this caller waits for. This was its last run.
     Over(SlotRun),
 }
 
@@ -189,7 +235,7 @@ pub enum OnceError<E> {
     /// Nothing ran here: the wait ended, or the call failed.
     #[error(transparent)]
     NotStarted(#[from] AcquireError),
-    /// Nothing ran here: the slot has had its tries. This was the last.
+    /// Nothing ran here: the slot has had the tries that this caller waits for. This was the last.
     #[error("slot {} is given up: try {} {}", .0.slot, .0.tries, .0.state)]
     GivenUp(SlotRun),
     /// The work ran here, and returned this error.

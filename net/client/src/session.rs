@@ -99,6 +99,21 @@ impl Handle {
         let seen = self.lost.borrow().clone();
         seen.or_else(|| self.lost.has_changed().is_err().then_some(LostReason::Stopped))
     }
+
+    fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
+        let mut lost = self.lost.clone();
+        async move {
+            let reason = lost.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+            reason.unwrap_or(LostReason::Stopped)
+        }
+    }
+
+    /// Sleeps, unless the session is lost first.
+    pub(crate) async fn rest(&self, time: Duration) -> Result<(), CallError> {
+        tokio::time::timeout(time, self.lost())
+            .await
+            .map_or(Ok(()), |reason| Err(CallError::SessionLost(reason)))
+    }
 }
 
 impl Drop for Handle {
@@ -169,11 +184,7 @@ impl Session {
     /// If renewals fail, it completes a tenth of the TTL (at most 1 s) before the cluster can expire the
     /// lease. It may be awaited any number of times.
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
-        let mut lost = self.handle.lost.clone();
-        async move {
-            let reason = lost.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
-            reason.unwrap_or(LostReason::Stopped)
-        }
+        self.handle.lost()
     }
 
     /// Follows the acknowledged renewals. Use it to feed a watchdog process that must enforce the lease even

@@ -155,6 +155,8 @@ pub(crate) enum Verb {
     ///
     /// A free lock is listed too while the cluster keeps its record.
     Locks(LocksArgs),
+    /// List jobs, each with its last run.
+    Jobs(LsArgs),
     /// List live sessions.
     Sessions(SessionsArgs),
     /// List protected resources and their conflicts.

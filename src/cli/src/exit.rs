@@ -18,6 +18,8 @@ pub(crate) const NOT_ALLOWED: u8 = 77;
 pub(crate) const CONFIG: u8 = 78;
 /// The lock was lost while it was held.
 pub(crate) const LOST: u8 = 84;
+/// The command took too long, as timeout(1) says it.
+pub(crate) const TOO_LONG: u8 = 124;
 /// The command exists and cannot be run.
 pub(crate) const CANNOT_RUN: u8 = 126;
 /// There is no such command.

@@ -104,6 +104,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Ls(args) => reads::ls(&global, &args).await,
                     Verb::Describe(args) => reads::describe(&global, &args).await,
                     Verb::Locks(args) => reads::locks(&global, &args).await,
+                    Verb::Jobs(args) => reads::jobs(&global, &args).await,
                     Verb::Sessions(args) => reads::sessions(&global, &args).await,
                     Verb::Resources(args) => reads::resources(&global, &args).await,
                     Verb::Watch(args) => watch::run(&global, &args).await,

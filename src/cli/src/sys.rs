@@ -2,7 +2,6 @@
 //! descriptor that was handed down, and the local calendar: the only unsafe code of the command line.
 #![allow(unsafe_code)]
 
-use std::ffi::CStr;
 use std::io::{self, Read, Write};
 use std::mem::offset_of;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
@@ -135,21 +134,6 @@ pub(crate) fn stop_for_terminal(command: &mut Command, stops: bool) {
     // SAFETY: the closure runs between fork and exec and makes system calls only; it allocates nothing and takes no
     // lock.
     unsafe { command.pre_exec(set_up) };
-}
-
-/// Formats seconds since 1970 as date(1) does: by strftime(3), in the zone of `TZ` or of the host.
-pub(crate) fn local_time(seconds: u64, format: &CStr) -> Option<String> {
-    let seconds = seconds.try_into().ok()?;
-    let (mut fields, mut text) = (std::mem::MaybeUninit::<libc::tm>::uninit(), [0_u8; 64]);
-    // SAFETY: `fields` is read only after localtime_r has filled it, and strftime writes within the given length.
-    // Nothing in this process changes the environment, which both read.
-    let length = unsafe {
-        if libc::localtime_r(&raw const seconds, fields.as_mut_ptr()).is_null() {
-            return None;
-        }
-        libc::strftime(text.as_mut_ptr().cast(), text.len(), format.as_ptr(), fields.as_ptr())
-    };
-    (length > 0).then(|| String::from_utf8_lossy(&text[..length]).into_owned())
 }
 
 /// The signals a process had blocked.

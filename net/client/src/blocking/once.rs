@@ -1,10 +1,11 @@
 //! Jobs that run once, on the caller's thread.
 
 use std::ops::Deref;
+use std::time::Duration;
 
 use super::{Guard, JobRequest, Session, Thread, Watchers};
 use crate::once::skipped;
-use crate::{AcquireError, CallError, Once, OnceError, Turn};
+use crate::{AcquireError, CallError, Once, OnceError, SlotRun, Turn};
 
 impl Session {
     /// Runs `work` unless a success of this slot of the job is on record. Call it on every host that could run
@@ -41,6 +42,17 @@ impl JobRequest {
     /// Sets how often the slot may begin. Use 1 for work that must not be repeated. See [`crate::JobRequest::tries`].
     pub fn tries(self, tries: u16) -> JobRequest {
         JobRequest { inner: self.inner.tries(tries), ..self }
+    }
+
+    /// Puts a pause between tries, for a cause of failure that needs time to pass. See
+    /// [`crate::JobRequest::retry_after`].
+    pub fn retry_after(self, pause: Duration) -> JobRequest {
+        JobRequest { inner: self.inner.retry_after(pause), ..self }
+    }
+
+    /// Calls `tell` before such a pause, to log why the program waits. See [`crate::JobRequest::on_pause`].
+    pub fn on_pause(self, tell: impl FnMut(&SlotRun, Duration) + Send + 'static) -> JobRequest {
+        JobRequest { inner: self.inner.on_pause(tell), ..self }
     }
 
     /// Runs `work` as [`Session::once`] does. An error of `work` is recorded as status 1.

@@ -6,6 +6,7 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::claim::{End, Report, Reporter, Shown};
+use crate::clock;
 use crate::command::ClaimSpec;
 use crate::error::{AcquireError, CallError, LostReason};
 
@@ -15,6 +16,7 @@ pub(super) struct ClaimEntry {
     pub(super) session: SessionHandle,
     pub(super) reporter: Reporter,
     pub(super) is_granted: bool,
+    is_job: bool,
     downgrading: Option<Downgraded>,
 }
 
@@ -30,11 +32,13 @@ impl Driver {
         if let Err(refused) = self.admit(session) {
             return reporter.end(End::failed(refused));
         }
+        let is_job = matches!(spec, ClaimSpec::Once(_));
         let claim = *reporter.id.get_or_init(|| match spec {
             ClaimSpec::Acquire(spec) => self.core.acquire(now, session, spec),
             ClaimSpec::Once(spec) => self.core.once(now, session, spec),
         });
-        self.claims.insert(claim, ClaimEntry { session, reporter, is_granted: false, downgrading: None });
+        self.claims
+            .insert(claim, ClaimEntry { session, reporter, is_granted: false, is_job, downgrading: None });
     }
 
     /// The claim that a handle means, unless it is over. Then its report says why.
@@ -68,6 +72,15 @@ impl Driver {
             entry.is_granted = true;
             // Nobody waits any more? Then the claim's abandoning is already on its way to us.
             entry.reporter.grant((fence, self.core.signature(claim)), self.core.note(claim).cloned());
+        }
+    }
+
+    /// The cluster is full. A job does not wait for room: the end of its wait would say that it runs elsewhere.
+    pub(super) fn claim_delayed(&mut self, claim: ClaimId, refusal: Refusal) {
+        self.trouble.note(refusal.to_string());
+        if self.claims.get(&claim).is_some_and(|entry| entry.is_job && !entry.is_granted) {
+            self.core.abandon(clock::now(), claim);
+            self.end_claim(claim, End::failed(CallError::Refused(refusal)));
         }
     }
 

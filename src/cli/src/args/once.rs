@@ -11,20 +11,33 @@ use super::keep::{KeyArg, SessionArgs};
 const WAITING: &str = "Waiting while the job runs elsewhere";
 
 #[derive(Args, Debug)]
-#[command(override_usage = "palisade once [OPTIONS] <KEY> --slot <SLOT> -- <COMMAND>...")]
+#[command(override_usage = "palisade once [OPTIONS] <KEY> --schedule <CRON> -- <COMMAND>...
+       palisade once [OPTIONS] <KEY> --slot <SLOT> -- <COMMAND>...")]
+#[command(group = clap::ArgGroup::new("which").args(["schedule", "slot"]).required(true))]
 #[command(mut_arg("with_stdin", |arg| arg.hide(true)))]
 pub(crate) struct OnceArgs {
+    /// When the job is due, as in a crontab: '0 4 * * *'.
+    ///
+    /// The slot is the scheduled instant that is nearest to now, by this host's time zone. `once` does not wait for it.
+    #[arg(long, value_name = "CRON")]
+    pub(crate) schedule: Option<String>,
     /// What runs once: `day`, `hour`, `week`, or a name such as a version.
     ///
     /// The three words stand for the present period by this host's clock and time zone. The command finds the
     /// slot in PALISADE_SLOT.
     #[arg(long, value_name = "SLOT")]
-    pub(crate) slot: String,
+    pub(crate) slot: Option<String>,
     /// How often the slot may start, on all hosts together.
     ///
     /// A higher number runs a slot that was given up.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) tries: u16,
+    /// Begin a try no sooner than this after the last one has ended.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) retry_after: Option<Duration>,
+    /// End the command after this time. That is a failed try with status 124.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) max_time: Option<Duration>,
     /// Say on stderr whether the slot runs here, is awaited, or is done.
     #[arg(short = 'v', long)]
     pub(crate) verbose: bool,

@@ -76,8 +76,9 @@ const USE: &[Topic] = &[
         "once",
         NO_JSON,
         &[
-            "palisade once nightly --slot day -- ./backup",
-            "palisade once migrate --slot v42 --tries 1 -- ./migrate",
+            "palisade once nightly --schedule '0 4 * * *' -- ./backup",
+            "palisade once report --slot day --retry-after 5m -- ./make-report",
+            "palisade once migrate --slot v42 --tries 1 --max-time 1h -- ./migrate",
         ],
     )
     .exits(&[
@@ -87,7 +88,9 @@ const USE: &[Topic] = &[
         "64  wrong usage",
         NO_CLUSTER,
         NOT_ALLOWED,
+        "78  the time zone cannot be loaded",
         "84  the run lost its lock, or its success could not be recorded",
+        "124 the run took longer than --max-time",
     ]),
     topic("elect", NO_JSON, &["palisade elect scheduler --value 10.0.0.7:9000 -- ./scheduler"])
         .exits(HOLDING),
@@ -125,6 +128,7 @@ const INSPECT: &[Topic] = &[
     topic("status", ALL, &["palisade status --endpoints 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400"])
         .exits(&["0   the cluster works", NO_CLUSTER, "78  the endpoints belong to several clusters"]),
     topic("locks", ALL, &["palisade locks jobs/ --held", "palisade locks --notes"]),
+    topic("jobs", ALL, &["palisade jobs", "palisade jobs reports/ --json"]),
     topic("describe", ALL, &["palisade describe report"]),
     topic("sessions", ALL, &["palisade sessions --limit 20"]),
     topic("resources", ALL, &["palisade resources --conflicts"]),

@@ -1,7 +1,7 @@
 //! `palisade once`: runs a command unless a success of its slot is on record, and records how it ended.
 
 use std::cell::Cell;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use palisade_client::{
     AcquireError, CallError, Cause, Client, Guard, LostReason, Refusal, Renewals, Run, RunState, Session,
@@ -17,6 +17,7 @@ use crate::exec::keep::{
 };
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
+use crate::output::span;
 use crate::output::stored::run_text;
 
 /// The pause before a waiter opens a new session.
@@ -25,7 +26,14 @@ const REST: Duration = Duration::from_millis(200);
 /// Waits for its turn, runs, records.
 pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> {
     args.session.check("KEY", &args.key)?;
-    let slot = slot::resolve(&args.slot, clock::wall_ms() / 1_000)?;
+    if args.max_time == Some(Duration::ZERO) {
+        return Err(Failure::usage("--max-time 0 would end every run at once: leave it out for no limit"));
+    }
+    let now = SystemTime::UNIX_EPOCH + Duration::from_millis(clock::wall_ms());
+    let slot = match &args.schedule {
+        Some(expression) => slot::scheduled(expression, now)?,
+        None => slot::resolve(args.slot.as_deref().unwrap_or_default(), now)?,
+    };
     let OnceArgs { no_wait, quiet, conflict_code, .. } = args;
     let longest = if no_wait { Duration::ZERO } else { args.wait };
     let began = clock::moment();
@@ -38,9 +46,17 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
             if let Some(old) = abandoned.get() {
                 end_session(&client, old).await;
             }
-            let job = session.job(&*args.key, &slot).tries(args.tries).wait(left());
-            let turn = job.on_queued(move |now| queued.note(now)).begin().await;
+            let turn = ask(session, &args, &slot, left(), &queued).await;
             abandoned.set(turn.as_ref().is_err_and(is_expiry).then(|| session.id()));
+            if turn.as_ref().is_err_and(|error| *error == AcquireError::TimedOut)
+                && !queued.has_waited()
+                && !is_held(global, &client, &args.key).await
+            {
+                return Ok(Got::End(Err(nowhere(
+                    &args.key,
+                    "the wait ended before the cluster took the request",
+                ))));
+            }
             judge(&args, &slot, turn)
         };
         let (key, session, command) = (&*args.key, &args.session, &*args.command);
@@ -58,6 +74,35 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
             return Ok(code);
         }
     }
+}
+
+async fn ask(
+    session: &Session,
+    args: &OnceArgs,
+    slot: &str,
+    wait: Duration,
+    queued: &LastHolder,
+) -> Result<Turn<Run>, AcquireError> {
+    let (queued, paused, verbose) = (queued.clone(), queued.clone(), args.verbose);
+    let on_pause = move |last: &SlotRun, rest| {
+        paused.note_pause();
+        if verbose {
+            stdio::say(format_args!("palisade: {}", next_try(last, rest)));
+        }
+    };
+    let job =
+        session.job(&*args.key, slot).tries(args.tries).retry_after(args.retry_after.unwrap_or_default());
+    job.wait(wait).on_queued(move |now| queued.note(now)).on_pause(on_pause).begin().await
+}
+
+async fn is_held(global: &Global, client: &Client, key: &str) -> bool {
+    let asked = tokio::time::timeout(GOODBYE.min(global.timeout), client.describe(key)).await;
+    matches!(asked, Ok(Ok(answer)) if !answer.value.holders.is_empty())
+}
+
+/// Such an end never gets the status of `-E`, which may be 0.
+fn nowhere(key: &str, why: &str) -> Failure {
+    Failure::new(exit::UNAVAILABLE, format!("{key}: the job may run nowhere: {why}"))
 }
 
 /// Whether silence ended the session. A waiter that an operator has evicted stays away.
@@ -91,13 +136,20 @@ fn judge(
     match turn {
         Ok(Turn::Run(run)) => {
             tell(args, format_args!("running slot {slot} under {}", run.fence()));
-            Ok(Got::Grant(Running { run, slot: slot.to_owned() }))
+            Ok(Got::Grant(Running { run, slot: slot.to_owned(), max_time: args.max_time }))
         }
         Ok(Turn::Over(last)) if last.state == RunState::Done => {
             tell(args, format_args!("slot {slot} is {}", run_text(&last)));
             Ok(Got::End(Ok(0)))
         }
+        Ok(Turn::Over(last)) if last.tries < args.tries => {
+            let rest =
+                args.retry_after.unwrap_or_default().saturating_sub(Duration::from_millis(last.ago_ms));
+            let message = format!("{}, which is after the end of --wait", next_try(&last, rest));
+            Ok(Got::End(Err(Failure::new(status_of(&last), message))))
+        }
         Ok(Turn::Over(last)) => Ok(Got::End(Err(given_up(&last)))),
+        Err(error @ AcquireError::Taken) => Ok(Got::End(Err(nowhere(key, &error.to_string())))),
         Err(AcquireError::Call(CallError::Refused(Refusal::ClassMismatch { has }))) => {
             Ok(Got::End(Err(Failure::usage(format!(
                 "{key} is not a job: its class is {has}. Use another key, or run `palisade retire {key}` when no \
@@ -108,18 +160,28 @@ fn judge(
     }
 }
 
+/// What a run that did not succeed makes of those who do not repeat it.
+fn status_of(last: &SlotRun) -> u8 {
+    if let RunState::Failed(status) = last.state { status.get() } else { exit::LOST }
+}
+
+fn next_try(last: &SlotRun, rest: Duration) -> String {
+    let (run, rest) = (run_text(last), span(rest.as_millis() as u64));
+    format!("{}: slot {} {run}; its next try is due in {rest}", last.key, last.slot)
+}
+
 fn given_up(last: &SlotRun) -> Failure {
-    let SlotRun { key, slot, state, tries, .. } = last;
-    let code = if let RunState::Failed(status) = state { status.get() } else { exit::LOST };
+    let SlotRun { key, slot, tries, .. } = last;
     let (run, more) = (run_text(last), tries.saturating_add(1));
     let again = format!("To run it again, use --slot '{}' --tries {more}", slot.replace('\'', r"'\''"));
-    Failure::new(code, format!("{key}: slot {slot} is given up: its last run {run}. {again}"))
+    Failure::new(status_of(last), format!("{key}: slot {slot} is given up: its last run {run}. {again}"))
 }
 
 /// A slot that runs here.
 struct Running {
     run: Run,
     slot: String,
+    max_time: Option<Duration>,
 }
 
 impl Kept for Running {
@@ -143,6 +205,10 @@ impl Kept for Running {
         self.run.renewals()
     }
 
+    fn max_time(&self) -> Option<Duration> {
+        self.max_time
+    }
+
     fn failure(&self, reason: LostReason) -> Failure {
         Failure::new(exit::LOST, format!("{}; slot {} may run again", self.run.failure(reason), self.slot))
     }
@@ -160,7 +226,7 @@ impl Granted for Running {
     }
 
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {
-        let Running { run, slot } = self;
+        let Running { run, slot, .. } = self;
         let key = run.fence().key().clone();
         let mut recording = std::pin::pin!(run.finish(status));
         if status != 0 {

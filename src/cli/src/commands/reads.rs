@@ -1,4 +1,4 @@
-//! The verbs that only look: `describe`, `locks`, `sessions`, `resources`, `get`, `ls`.
+//! The verbs that only look: `describe`, `locks`, `jobs`, `sessions`, `resources`, `get`, `ls`.
 
 use palisade_client::{Consistency, LockRow, Page, ReadMark, SessionId};
 use serde_json::json;
@@ -172,6 +172,25 @@ async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
             return listing.say_if_none(global, "a holder writes a note with `palisade note set`");
         }
         after = page.rows.last().map(|row| row.key.to_string());
+    }
+    listing.say_next(after)
+}
+
+/// The jobs, each with its newest run.
+pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let mut listing = Listing::new(global, args.paging, stored::JOBS_HEADING);
+    let mut after = args.after.clone();
+    while let Some(rows) = listing.ask() {
+        let page = ask!(args.how, client, jobs(&args.prefix, after.as_deref(), rows));
+        let Some(page) = stored::if_supported(page)? else {
+            return listing.say_if_none(global, "the node runs a release without jobs");
+        };
+        if !listing.show(&page, stored::job_json, stored::job_text)? {
+            return listing
+                .say_if_none(global, "a job is listed from its first `palisade once` until it is retired");
+        }
+        after = page.rows.last().map(|run| run.key.to_string());
     }
     listing.say_next(after)
 }

@@ -1,24 +1,42 @@
-//! What `--slot` means: a period of the host's calendar, or a name.
+//! What `--schedule` and `--slot` mean: a scheduled instant, a period of the host's calendar, or a name.
 
-use std::ffi::CStr;
+use std::time::SystemTime;
+
+use palisade_client::{Period, Schedule, ScheduleError};
 
 use crate::exec::keep::check_name;
 use crate::exit::{self, Failure};
-use crate::sys;
 
-/// An hour has its offset, because cron starts an hourly job twice in the hour that ends summer time.
-const PERIODS: [(&str, &CStr); 3] = [("day", c"%F"), ("hour", c"%FT%H%z"), ("week", c"%G-W%V")];
+const PERIODS: [(&str, Period); 3] = [("day", Period::Day), ("hour", Period::Hour), ("week", Period::Week)];
 
 /// Words that look like a period. As names they would run the job once and never again.
 const NEAR_MISSES: &str = "second sec minute min minutely hour hourly hr h day daily d date today yesterday now \
                            night nightly midnight weekday week weekly w month monthly quarter quarterly year \
                            yearly annually";
 
-/// The slot's name at this time, in seconds since 1970.
-pub(crate) fn resolve(given: &str, now: u64) -> Result<String, Failure> {
-    if let Some((_, format)) = PERIODS.iter().find(|(period, _)| *period == given) {
-        return sys::local_time(now, format)
-            .ok_or_else(|| Failure::new(exit::OS, "cannot read the local time"));
+/// What programs print for a value that is missing.
+const NOTHING: [&str; 6] = ["null", "undefined", "None", "nil", "<nil>", "<no value>"];
+
+/// What templates and formats of dates leave behind.
+const UNFILLED: [&str; 4] = ["{{", "#{", "{date}", "YYYY"];
+
+/// The slot of a schedule at this time.
+pub(crate) fn scheduled(expression: &str, now: SystemTime) -> Result<String, Failure> {
+    Schedule::local(expression).and_then(|schedule| schedule.slot_at(now)).map_err(failure)
+}
+
+fn failure(error: ScheduleError) -> Failure {
+    match error {
+        ScheduleError::Expression(_) => Failure::usage(format!("--schedule: {error}")),
+        ScheduleError::Zone(_) => Failure::new(exit::CONFIG, format!("TZ: {error}")),
+        _ => Failure::new(exit::OS, error.to_string()),
+    }
+}
+
+/// The slot's name at this time.
+pub(crate) fn resolve(given: &str, now: SystemTime) -> Result<String, Failure> {
+    if let Some((_, period)) = PERIODS.iter().find(|(word, _)| *word == given) {
+        return period.slot_at(now).map_err(failure);
     }
     if given.trim().is_empty() {
         return Err(Failure::usage(
@@ -28,12 +46,23 @@ pub(crate) fn resolve(given: &str, now: u64) -> Result<String, Failure> {
     check_name("--slot", given)?;
     let advice = if given.contains(['%', '$', '`']) {
         "no shell has expanded it. Use day, hour or week, or start `palisade` from `sh -c`"
+    } else if UNFILLED.iter().any(|mark| given.contains(mark)) || NOTHING.contains(&given.trim()) {
+        "a template has not filled in its value"
+    } else if looks_like_a_schedule(given) {
+        "give a schedule with --schedule, in the place of --slot"
     } else if looks_like_a_period(given) {
-        "the periods are day, hour and week. For others, give a name that changes, such as \"$(date +%Y-%m)\""
+        "the periods are day, hour and week. For others, use --schedule, such as --schedule '0 4 1 * *'"
     } else {
         return Ok(given.to_owned());
     };
     Err(Failure::usage(format!("--slot {given:?} would run the job once and never again: {advice}")))
+}
+
+/// A line of cron, a calendar event of systemd such as `*-*-* 04:00`, or an interval of another scheduler.
+fn looks_like_a_schedule(given: &str) -> bool {
+    ["@every", "rate(", "cron("].iter().any(|word| given.starts_with(word))
+        || given.contains("*-*")
+        || (given.contains('*') && given.split_whitespace().count() >= 5)
 }
 
 /// Also finds `Day`, `@daily`, `days` and `24h`.
@@ -53,37 +82,16 @@ mod tests {
 
     #[test]
     fn a_name_that_was_meant_to_change_is_refused() {
-        for miss in
-            ["", " ", "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "$(date)", "%F"]
-        {
-            assert_eq!(resolve(miss, 0).unwrap_err().code, exit::USAGE, "{miss:?}");
+        let periods = ["", " ", "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m"];
+        let schedules =
+            ["0 2 * * *", "*/5 * * * *", "0 0 4 ? * MON", "Mon *-*-* 04:00", "@every 1h", "rate(1 day)"];
+        let templates =
+            ["$(date)", "%F", "{{ds}}", "run-{{ .Date }}", "#{day}", "YYYY-MM-DD", "null", "<no value>"];
+        for miss in [&periods[..], &schedules, &templates].concat() {
+            assert_eq!(resolve(miss, SystemTime::UNIX_EPOCH).unwrap_err().code, exit::USAGE, "{miss:?}");
         }
-        for name in ["2026-03-01", "7", "v1.4", "add-index", "day-1", "123456d"] {
-            assert_eq!(resolve(name, 0).unwrap(), name);
-        }
-    }
-
-    #[test]
-    fn periods_follow_the_local_calendar() {
-        const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
-        // The time zone belongs to the whole process.
-        if std::env::var("TZ").as_deref() != Ok(BERLIN) {
-            let mut again = std::process::Command::new(std::env::current_exe().unwrap());
-            let end = again.arg("periods_follow_the_local_calendar").env("TZ", BERLIN).output().unwrap();
-            let said = String::from_utf8_lossy(&end.stdout);
-            assert!(said.contains("1 passed"), "{said}");
-            return;
-        }
-        let (new_year, end_of_summer) = (1_798_758_000, 1_792_890_000);
-        for (period, at, slot) in [
-            ("day", new_year - 1, "2026-12-31"),
-            ("day", new_year, "2027-01-01"),
-            ("week", new_year, "2026-W53"),
-            ("week", new_year + 3 * 86_400, "2027-W01"),
-            ("hour", end_of_summer - 1, "2026-10-25T02+0200"),
-            ("hour", end_of_summer, "2026-10-25T02+0100"),
-        ] {
-            assert_eq!(resolve(period, at).unwrap(), slot);
+        for name in ["2026-03-01", "7", "v1.4", "add-index", "day-1", "123456d", "2026 03 01 04 00", "{a}"] {
+            assert_eq!(resolve(name, SystemTime::UNIX_EPOCH).unwrap(), name);
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::ffi::OsString;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -46,6 +47,10 @@ pub(crate) trait Kept {
     fn grace(&self) -> Duration;
     /// The renewals as they are acknowledged.
     fn renewals(&self) -> Renewals;
+    /// How long a command may run under it.
+    fn max_time(&self) -> Option<Duration> {
+        None
+    }
     /// Says that it is lost.
     fn failure(&self, reason: LostReason) -> Failure;
 }
@@ -266,20 +271,33 @@ enum NotHeld {
 
 /// Who was last said to hold the key that we stand in the queue for, and when that was said.
 #[derive(Clone, Default)]
-pub(crate) struct LastHolder(Arc<Mutex<Option<(HolderInfo, Time)>>>);
+pub(crate) struct LastHolder {
+    said: Arc<Mutex<Option<(HolderInfo, Time)>>>,
+    /// A job has waited for its next try, outside the queue.
+    has_paused: Arc<AtomicBool>,
+}
 
 impl LastHolder {
     pub(crate) fn note(&self, queued: Queued) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((queued.holder, clock::now()));
+        *self.said.lock().unwrap_or_else(PoisonError::into_inner) = Some((queued.holder, clock::now()));
+    }
+
+    pub(crate) fn note_pause(&self) {
+        self.has_paused.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the cluster has answered with a reason to wait.
+    pub(crate) fn has_waited(&self) -> bool {
+        self.has_paused.load(Ordering::Relaxed) || self.get().is_some()
     }
 
     fn get(&self) -> Option<HolderInfo> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone().map(|(holder, _)| holder)
+        self.said.lock().unwrap_or_else(PoisonError::into_inner).clone().map(|(holder, _)| holder)
     }
 
     /// As it is now, if that one still holds it.
     fn by_now(&self) -> Option<HolderInfo> {
-        let (holder, said) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let (holder, said) = self.said.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
         let since = u64::try_from(clock::now().since(said).as_millis()).unwrap_or(u64::MAX);
         Some(HolderInfo { held_ms: holder.held_ms.saturating_add(since), ..holder })
     }
@@ -355,7 +373,7 @@ async fn patient<T>(
     let asked = clock::now().since(began);
     let end = match (tokio::time::timeout(left(usable), &mut acquiring).await, wait.time()) {
         (Ok(end), _) => end,
-        (Err(elapsed), _) if queued.get().is_none() => return Err(outage(elapsed)),
+        (Err(elapsed), _) if !queued.has_waited() => return Err(outage(elapsed)),
         (Err(_), None) => acquiring.await,
         (Err(_), Some(wait)) => {
             let longest = wait.saturating_add(usable).saturating_add(asked);

@@ -30,6 +30,8 @@ enum Over {
     Unsupervised,
     /// It is stopped for a keyboard that it cannot get.
     NoKeyboard,
+    /// It has had its time.
+    TooLong,
 }
 
 /// Runs a command to its end, or to the loss of what is kept; nothing of it is left then, but what may be at its own
@@ -55,7 +57,7 @@ pub(crate) async fn run_command(
         Over::Ended(code) if kept.is_valid() => return Ok(*code),
         Over::CannotRun(error) => return Err(job.cannot_run(*error)),
         Over::Ended(_) | Over::Overdue => true,
-        Over::Lost(_) | Over::NoKeyboard => job.end(kill_at(kept, kill_after)).await,
+        Over::Lost(_) | Over::NoKeyboard | Over::TooLong => job.end(kill_at(kept, kill_after)).await,
         Over::Unsupervised => job.end_alone(kill_at(kept, kill_after)).await,
     };
     if !all_gone {
@@ -63,6 +65,9 @@ pub(crate) async fn run_command(
     }
     Err(match over {
         Over::Lost(reason) => kept.failure(reason),
+        Over::TooLong => {
+            Failure::new(exit::TOO_LONG, "the command was ended: it ran for longer than --max-time")
+        }
         Over::Unsupervised => {
             Failure::new(exit::OS, "the command's supervisor was killed, so the command was ended as well")
         }
@@ -80,6 +85,7 @@ pub(crate) async fn run_command(
 async fn follow(kept: &impl Kept, job: &mut Job<'_>, answers: &Answers, signals: &mut Signals) -> Over {
     let mut renewals = kept.renewals();
     let (mut code, mut overdue, mut stuck) = (None, false, false);
+    let mut too_long = std::pin::pin!(tokio::time::sleep(kept.max_time().unwrap_or_default()));
     loop {
         tokio::select! {
             biased;
@@ -117,6 +123,7 @@ async fn follow(kept: &impl Kept, job: &mut Job<'_>, answers: &Answers, signals:
                     job.order(if typed { Order::Interrupt } else { Order::Signal(n.0) });
                 }
             },
+            () = &mut too_long, if kept.max_time().is_some() && code.is_none() => return Over::TooLong,
             never = answers.serve(|| kept.remaining()) => match never {},
         }
     }

@@ -123,6 +123,19 @@ pub(crate) fn note_text(row: &NoteRow) -> String {
     format!("{:<32} epoch {:<8} {}", row.key.as_str(), row.note.epoch.0, bytes_text(&row.note.value))
 }
 
+/// Over the rows of [`job_text`].
+pub(crate) const JOBS_HEADING: &str = "KEY                      LAST SLOT            RUN";
+
+pub(crate) fn job_text(run: &SlotRun) -> String {
+    format!("{:<24} {:<20} {}", run.key.as_str(), word(&run.slot), run_text(run))
+}
+
+pub(crate) fn job_json(run: &SlotRun) -> Value {
+    let mut object = run_json(run);
+    object["key"] = run.key.as_str().into();
+    object
+}
+
 fn run_json(run: &SlotRun) -> Value {
     let (state, status) = match run.state {
         RunState::Running => ("running", None),

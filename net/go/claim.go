@@ -34,7 +34,7 @@ type claimAnswer struct {
 	Signature string   `json:"signature"`
 	Note      wireNote `json:"note"`
 	Holder    Holder   `json:"holder"`
-	Run       SlotRun  `json:"run"`
+	Run       lastRun  `json:"run"`
 }
 
 // A wish is a claim that is not granted yet.
@@ -128,6 +128,5 @@ func (a claimAnswer) slotOver(key string) error {
 	if a.State == "done" {
 		return nil
 	}
-	return fmt.Errorf("%w: slot %q of %q has had %d tries: ask with more to run it again",
-		ErrGivenUp, a.Run.Slot, key, a.Run.Tries)
+	return &givenUp{key, a.Run}
 }

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 )
 
@@ -15,8 +13,14 @@ type Job struct {
 	Key string
 	// Slot is "day", "hour" or "week" of this host's calendar, or any name such as "v42".
 	Slot string
+	// Schedule is a line of cron, in the place of Slot. The slot is its instant that is nearest to now.
+	Schedule string
+	// Zone is the time zone of Schedule, such as "Europe/Berlin".
+	Zone string
 	// Tries is how often all hosts together may begin the slot. The default is 2.
 	Tries uint16
+	// RetryAfter is how long after the end of a try the next may begin. The default is at once.
+	RetryAfter time.Duration
 	// Wait is how long to wait while the job runs elsewhere. The default is an hour.
 	Wait time.Duration
 	// NoWait returns a [*BusyError] at once if the job runs elsewhere.
@@ -36,7 +40,7 @@ type Run struct {
 // The error matches [ErrGivenUp] if the slot has had its tries. With true and [ErrLost], the result may not be on
 // record, and the slot may run again.
 func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *Run) error) (ran bool, err error) {
-	slot, err := resolveSlot(job.Slot, time.Now())
+	slot, err := c.slotOf(ctx, job)
 	if err != nil {
 		return false, err
 	}
@@ -75,9 +79,48 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot string) (*Grant, e
 		ctx, cancel = context.WithTimeout(ctx, cmp.Or(job.Wait, time.Hour))
 		defer cancel()
 	}
-	request := fields{"slot": slot, "tries": cmp.Or(job.Tries, 2)}
-	return c.obtain(ctx, wish{path: "/v1/jobs/once", key: job.Key, request: request, queues: !job.NoWait})
+	// The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
+	most := int(cmp.Or(job.Tries, 2))
+	tries := most
+	if job.RetryAfter > 0 {
+		tries = 1
+	}
+	for {
+		request := fields{"slot": slot, "tries": tries}
+		grant, err := c.obtain(ctx, wish{path: "/v1/jobs/once", key: job.Key, request: request, queues: !job.NoWait})
+		var over *givenUp
+		if !errors.As(err, &over) || over.last.Tries >= most {
+			return grant, err
+		}
+		if rest := job.RetryAfter - time.Duration(over.last.AgoMs)*time.Millisecond; rest > 0 {
+			if deadline, _ := ctx.Deadline(); job.NoWait || rest > time.Until(deadline) {
+				return nil, err
+			}
+			if !sleep(ctx, rest) {
+				return nil, context.Cause(ctx)
+			}
+		}
+		tries = over.last.Tries + 1
+	}
 }
+
+// givenUp is [ErrGivenUp] with the run behind it.
+type givenUp struct {
+	key  string
+	last lastRun
+}
+
+type lastRun struct {
+	SlotRun
+	AgoMs int64 `json:"ago_ms"`
+}
+
+func (e *givenUp) Error() string {
+	return fmt.Sprintf("%v: slot %q of %q has had %d tries, and this call waits for no more",
+		ErrGivenUp, e.last.Slot, e.key, e.last.Tries)
+}
+
+func (e *givenUp) Unwrap() error { return ErrGivenUp }
 
 // finish records the result of a run, which also releases the job. It tries for as long as the session lives.
 func (g *Grant) finish(status int) error {
@@ -99,40 +142,4 @@ func (g *Grant) finish(status int) error {
 		return fmt.Errorf("%w: the run had ended before its result came: %s", ErrLost, finished.Outcome)
 	}
 	return err
-}
-
-// Words that look like a period. As names they would run the job once and never again.
-var nearMisses = strings.Fields(`second sec minute min minutely hour hourly hr h day daily d date today yesterday now
-	night nightly midnight weekday week weekly w month monthly quarter quarterly year yearly annually`)
-
-// resolveSlot names a slot as `palisade once` does.
-func resolveSlot(given string, now time.Time) (string, error) {
-	const never = "palisade: the slot %q would run the job once and never again: "
-	switch {
-	case given == "day":
-		return now.Format(time.DateOnly), nil
-	case given == "hour":
-		// With its offset, because an hour repeats at the end of summer time.
-		return now.Format("2006-01-02T15-0700"), nil
-	case given == "week":
-		year, week := now.ISOWeek()
-		return fmt.Sprintf("%d-W%02d", year, week), nil
-	case strings.TrimSpace(given) == "":
-		return "", errors.New("palisade: the slot is empty: give day, hour, week or a name")
-	case strings.ContainsAny(given, "%$`"):
-		return "", fmt.Errorf(never+"nothing has expanded it. Use day, hour or week, or format the name first", given)
-	case looksLikeAPeriod(given):
-		return "", fmt.Errorf(never+"the periods are day, hour and week. "+
-			`For others, give a name that changes, such as time.Now().Format("2006-01")`, given)
-	}
-	return given, nil
-}
-
-// looksLikeAPeriod also finds Day, @daily, days and 24h.
-func looksLikeAPeriod(given string) bool {
-	lower := strings.ToLower(strings.TrimSpace(given))
-	unit := strings.TrimLeft(lower, "0123456789")
-	isCount := len(lower)-len(unit) <= 2 // More digits are a date or a commit's hash.
-	word := strings.TrimSuffix(strings.TrimLeft(unit, "@ "), "s")
-	return isCount && (unit == "m" || slices.Contains(nearMisses, word))
 }

@@ -91,11 +91,19 @@ func TestSlotsAreThoseOfTheCommandLine(t *testing.T) {
 		check(t, err)
 		equal(t, slot, name)
 	}
-	for _, miss := range []string{"", " ", "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "$(date)", "%F"} {
+	periods := []string{"", " ", "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m"}
+	for _, miss := range append(periods, "$(date)", "%F", "0 2 * * *", "@every 1h", "{{ds}}", "<no value>") {
 		if slot, err := resolveSlot(miss, time.Time{}); err == nil {
 			t.Errorf("%q is taken as %q", miss, slot)
 		}
 	}
+}
+
+func TestAZoneThatCannotBeLoadedIsNotTakenForUTC(t *testing.T) {
+	equal(t, checkZone("day", "Europe/Berln", "UTC") != nil, true)
+	check(t, checkZone("v42", "Europe/Berln", "UTC"))
+	check(t, checkZone("day", "Europe/Berlin", "Europe/Berlin"))
+	check(t, checkZone("day", ":Etc/UTC", "UTC"))
 }
 
 func TestTheSteppedClockCountsASuspendAndNeverGoesBack(t *testing.T) {

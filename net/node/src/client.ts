@@ -9,11 +9,10 @@ import { BRIEF_MS } from "./session.js";
 import { Sessions } from "./sessions.js";
 import { checkOptions, resolveSettings } from "./settings.js";
 import { resolveSlot } from "./slots.js";
+import { claimTurn } from "./turn.js";
 import type * as types from "./types.js";
 import { atMost, ignore, pending } from "./waiting.js";
 import { batches, members } from "./watch.js";
-
-const ONCE_TIMEOUT_MS = 3_600_000;
 
 function checkWork(work: unknown): void {
   if (typeof work !== "function") throw new TypeError("the work must be a function, and come after the options");
@@ -90,18 +89,10 @@ export class Client implements AsyncDisposable {
    * If `work` throws, that is a failed try, and is thrown on. `LostError` means that a success may not be on record.
    */
   async once<T>(key: string, options: types.OnceOptions, work: (run: Run) => T): Promise<types.Once<Awaited<T>>> {
-    checkOptions(options, "slot", "tries", "timeoutMs", "signal");
+    checkOptions(options, "slot", "schedule", "zone", "tries", "retryAfterMs", "timeoutMs", "signal");
     checkWork(work);
-    const { tries, signal, timeoutMs = ONCE_TIMEOUT_MS } = options;
-    const slot = resolveSlot(options.slot, new Date());
-    const asked = claim(
-      this.#sessions,
-      "/v1/jobs/once",
-      { key, slot, tries },
-      { timeoutMs, signal },
-      this.#closed.signal,
-    );
-    const turn = await pending(asked);
+    const slot = await this.#slot(options);
+    const turn = await pending(claimTurn(this.#sessions, key, slot, options, this.#closed.signal));
     if (turn.answer.state === "done") return { ran: false, record: turn.answer.run };
     if (turn.answer.state === "given_up") throw new GivenUpError(key, slot, turn.answer.run);
     const run = new Run(turn, slot);
@@ -174,6 +165,15 @@ export class Client implements AsyncDisposable {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  async #slot({ slot, schedule, zone, signal }: types.OnceOptions): Promise<string> {
+    if (schedule === undefined && zone === undefined) return resolveSlot(slot, new Date());
+    if (slot !== undefined || schedule === undefined || zone === undefined) {
+      throw new TypeError("give either `slot`, or `schedule` and its `zone`, such as Europe/Berlin or UTC");
+    }
+    const fields = { schedule, zone, time: Math.floor(Date.now() / 1000) };
+    return (await this.#read<{ slot: string }>("/v1/jobs/slot", fields, { signal })).slot;
   }
 
   async #read<T>(path: string, fields: object, options: types.ReadOptions = {}): Promise<T> {

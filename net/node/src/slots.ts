@@ -1,5 +1,8 @@
 // What a slot means: a period of the host's calendar, or a name. Both are as in `palisade once`.
 
+import { existsSync } from "node:fs";
+import process from "node:process";
+
 const DAY_MS = 86_400_000;
 
 /** Words that look like a period. As names they would run the job once and never again. */
@@ -8,10 +11,16 @@ const NEAR_MISSES = new Set(
    weekday week weekly w month monthly quarter quarterly year yearly annually`.split(/\s+/),
 );
 
-export function resolveSlot(given: string, at: Date): string {
-  if (given === "day") return day(at);
-  if (given === "hour") return hour(at);
-  if (given === "week") return week(at);
+/** What programs print for a value that is missing. */
+const NOTHING = new Set(["null", "undefined", "None", "nil", "<nil>", "<no value>"]);
+const PERIODS = new Map(Object.entries({ day, hour, week }));
+
+export function resolveSlot(given: string | undefined, at: Date): string {
+  const period = PERIODS.get(given ?? "");
+  if (period) {
+    checkZone();
+    return period(at);
+  }
   if (typeof given !== "string" || given.trim() === "") {
     throw new TypeError("slot must be day, hour, week or a name. Is a variable not set?");
   }
@@ -19,8 +28,24 @@ export function resolveSlot(given: string, at: Date): string {
     throw new TypeError(`the slot "${given}" would run the job once and never again: ${advice}`);
   };
   if (/[%$`]/.test(given)) refuse("nothing has expanded it. Use day, hour or week, or compute the name");
+  if (/\{\{|#\{|\{date\}|YYYY/.test(given) || NOTHING.has(given.trim())) {
+    refuse("a template has not filled in its value");
+  }
+  if (/^(@every|rate\(|cron\()|\*-\*/.test(given) || (given.includes("*") && given.trim().split(/\s+/).length >= 5)) {
+    refuse("give a schedule as the option `schedule`, with its `zone`");
+  }
   if (looksLikePeriod(given)) refuse("the periods are day, hour and week. For others, give a name that changes");
   return given;
+}
+
+/** Node takes UTC for a zone that it does not know, and for a rule of POSIX with summer time. */
+function checkZone(): void {
+  const zone = (process.env.TZ ?? "").replace(/^:/, "");
+  const isNamed = Boolean(Intl.DateTimeFormat().resolvedOptions().timeZone) && !zone.includes(",");
+  const isFile = zone.startsWith("/") && existsSync(zone);
+  if (!isNamed && !isFile && !/^(|\/etc\/localtime|[A-Za-z]{3,}[+-]?\d+)$/.test(zone)) {
+    throw new TypeError(`Node cannot load the time zone TZ=${zone}: use a name such as Europe/Berlin or UTC`);
+  }
 }
 
 /** Also finds `Day`, `@daily`, `days` and `24h`. More than two digits are a date or a commit's hash. */

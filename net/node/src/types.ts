@@ -38,9 +38,15 @@ export interface ElectOptions extends WaitOptions {
 
 export interface OnceOptions extends WaitOptions {
   /** `day`, `hour` or `week` of the local calendar, or a name for the piece of work. */
-  slot: string;
+  slot?: string;
+  /** In the place of `slot`, a line of cron. The slot is its instant that is nearest to now. */
+  schedule?: string;
+  /** The time zone of `schedule`, such as Europe/Berlin. */
+  zone?: string;
   /** How often all hosts together may begin the slot. By default 2. */
   tries?: number;
+  /** How long after the end of a try the next may begin. By default at once. */
+  retryAfterMs?: number;
 }
 
 export interface ReadOptions extends CallOptions {

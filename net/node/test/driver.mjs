@@ -63,10 +63,11 @@ const operations = {
     if (earlier?.valid && earlier.key === key) await earlier.set(value);
     else held.set(name, await client.register(key, value));
   },
-  async once({ key, slot, fail }) {
+  async once({ key, slot, schedule, zone, retry_after_ms: retryAfterMs, fail }) {
+    const options = { slot, schedule, zone, retryAfterMs };
     const failure = new Error("the body fails");
     try {
-      const { ran } = await client.once(key, { slot }, () => (fail ? Promise.reject(failure) : undefined));
+      const { ran } = await client.once(key, options, () => (fail ? Promise.reject(failure) : undefined));
       return { ran };
     } catch (error) {
       if (error !== failure && !(error instanceof GivenUpError)) throw error;

@@ -6,6 +6,7 @@ import { resolveSlot } from "../dist/slots.js";
 
 test("a name that was meant to change is refused", () => {
   const misses = ["", " ", undefined, "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "${date}", "%F"];
+  misses.push("0 2 * * *", "Mon *-*-* 04:00", "@every 1h", "{{ds}}", "{date}", "undefined");
   for (const miss of misses) assert.throws(() => resolveSlot(miss, new Date()), TypeError, miss);
   for (const name of ["2026-03-01", "7", "v1.4", "add-index", "day-1", "123456d"]) {
     assert.equal(resolveSlot(name, new Date()), name);
@@ -28,5 +29,16 @@ test("periods follow the local calendar", () => {
   ]) {
     process.env.TZ = zone;
     assert.equal(resolveSlot(period, new Date(seconds * 1000)), slot);
+  }
+});
+
+test("a zone that cannot be loaded is not taken for UTC", () => {
+  for (const zone of ["Europe/Berln", "/no/such/file", "CET-1CEST,M3.5.0,M10.5.0/3"]) {
+    process.env.TZ = zone;
+    assert.throws(() => resolveSlot("day", new Date()), /cannot load/, zone);
+  }
+  for (const zone of ["UTC0", ":/etc/localtime", ":Asia/Tokyo"]) {
+    process.env.TZ = zone;
+    assert.match(resolveSlot("week", new Date()), /-W/);
   }
 });

@@ -4,6 +4,7 @@ mod claims;
 mod health;
 mod reads;
 mod sessions;
+mod slots;
 pub(crate) mod tie;
 mod writes;
 
@@ -23,6 +24,7 @@ pub(crate) fn table() -> Vec<Operation> {
         sessions::operations(),
         tie::operations(),
         claims::operations(),
+        slots::operations(),
         writes::operations(),
         reads::operations(),
         crate::watch::operations(),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import functools
+import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, TypeVar
@@ -12,7 +13,7 @@ from . import _slots
 from ._claim import PUT, Claim
 from ._core import Core, PerProcess
 from ._errors import Error, GivenUp, LockLost, NotRecorded
-from ._io import Io, log
+from ._io import NEVER, Io, log, now
 from ._records import Fence, Json, run_of, value_field, value_of
 from ._settings import Path, Settings
 
@@ -214,12 +215,21 @@ class Granted(Handle):
 class BaseRun(Granted):
     slot: str
 
-    async def _begin(self, claim: Claim) -> bool:
+    async def _begin(self, claim: Claim, pause: float) -> bool:
         """Says whether the slot is to run here."""
-        self.slot = self._fields["slot"]
+        self.slot, most = self._fields["slot"], self._fields["tries"]
+        deadline = NEVER if self._timeout is None else now() + self._timeout
+        # The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
+        self._fields["tries"] = 1 if pause else most
         answer = await self._take(claim, self._timeout)
+        while answer["state"] == "given_up" and (last := answer["run"])["tries"] < most:
+            if (due := now() + pause - last["ago_ms"] / 1000) > max(deadline, now()):
+                break
+            await self._io.wait(claim.core.closed, due)
+            self._fields["tries"] = last["tries"] + 1
+            answer = await self._take(claim, None if self._timeout is None else max(deadline - now(), 0.0))
         if answer["state"] == "given_up":
-            error = GivenUp(f"slot {self.slot!r} of {self.key!r} has had its tries. Ask with more to run it again")
+            error = GivenUp(f"slot {self.slot!r} of {self.key!r} has had the tries that this call waits for")
             error.last = run_of(answer["run"]) if answer.get("run") else None
             raise error
         return bool(claim.grant)
@@ -251,24 +261,36 @@ class BaseJob:
         core: Callable[[], Core],
         io: Io,
         key: str,
-        slot: str | Callable[[], str],
+        slot: str | Callable[[], str] | None,
+        schedule: str | None,
+        zone: str | None,
         tries: int,
+        retry_after: float,
         timeout: float | None,
         on_lost: Callable[[Any], object] | None,
     ) -> None:
-        if not callable(slot):
+        if (slot is None) == (schedule is None) or (schedule is None) != (zone is None):
+            raise TypeError('give either slot=, or schedule= and its zone=, such as "Europe/Berlin" or "UTC"')
+        if slot is not None and not callable(slot):
             _slots.check(slot)
         if tries < 1:
             raise ValueError(f"tries is at least 1, not {tries}")
+        if not retry_after >= 0:
+            raise ValueError(f"retry_after is a number of seconds, 0 or more, not {retry_after}")
         self.key = key
         self._core = core
         self._io = io
         self._slot = slot
+        self._schedule = {"schedule": schedule, "zone": zone}
         self._tries = tries
+        self._retry_after = retry_after
         self._timeout = checked_timeout(timeout)
         self._on_lost = on_lost
 
-    def _fields(self) -> Json:
+    async def _fields(self) -> Json:
+        if self._slot is None:
+            named = await self._core().read(self._io, "/v1/jobs/slot", {**self._schedule, "time": int(time.time())})
+            return {"slot": named["slot"], "tries": self._tries}
         return {"slot": _slots.resolve(self._slot() if callable(self._slot) else self._slot), "tries": self._tries}
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import time
 
@@ -13,6 +14,10 @@ _NEAR_MISS = (
     r"[0-9]{0,2}(m|[@ ]*(second|sec|minute|min|minutely|hour|hourly|hr|h|day|daily|d|date|today|yesterday|now"
     r"|night|nightly|midnight|weekday|week|weekly|w|month|monthly|quarter|quarterly|year|yearly|annually)s?)"
 )
+# What programs print for a value that is missing.
+_NOTHING = ("null", "undefined", "None", "nil", "<nil>", "<no value>")
+# Values of TZ that need no file: UTC, the host's zone, and a rule of POSIX.
+_FILELESS = r"(Etc/)?(UTC|GMT)|/etc/localtime|(<[^>]+>|[A-Za-z]{3,})[+-]?[0-9].*|"
 
 
 def check(slot: str) -> None:
@@ -24,6 +29,10 @@ def check(slot: str) -> None:
         raise ValueError("the slot is empty: give day, hour, week or a name")
     if re.search(r"[%$`]", slot):
         advice = "nothing has expanded it. Give day, hour or week, or a function such as lambda: time.strftime('%Y-%m')"
+    elif re.search(r"\{\{|#\{|\{date\}|YYYY", slot) or slot.strip() in _NOTHING:
+        advice = "a template has not filled in its value"
+    elif re.search(r"^(@every|rate\(|cron\()|\*-\*", slot) or ("*" in slot and len(slot.split()) >= 5):
+        advice = "give a schedule as schedule=, with its zone="
     elif re.fullmatch(_NEAR_MISS, slot.strip().lower()):
         advice = "the periods are day, hour and week. For others, give a function: lambda: time.strftime('%Y-%m')"
     else:
@@ -33,4 +42,15 @@ def check(slot: str) -> None:
 
 def resolve(slot: str, at: float | None = None) -> str:
     check(slot)
-    return time.strftime(_PERIODS[slot], time.localtime(at)) if slot in _PERIODS else slot
+    if slot not in _PERIODS:
+        return slot
+    _check_zone()
+    return time.strftime(_PERIODS[slot], time.localtime(at))
+
+
+def _check_zone() -> None:
+    """The C library takes UTC for a zone that it cannot load, and this host would then have slots of its own."""
+    zone = os.environ.get("TZ", "").removeprefix(":")
+    file = os.path.join(os.environ.get("TZDIR") or "/usr/share/zoneinfo", zone)
+    if not (re.fullmatch(_FILELESS, zone) or os.path.isfile(file)):
+        raise ValueError(f"the time zone TZ={zone} cannot be loaded: correct it, or install the package tzdata")

@@ -167,10 +167,10 @@ class Job(BaseJob):
         return posing_as(function, once)
 
     def _run(self, function: Callable[[Run], T]) -> list[T]:
-        this = Run(self._core, BLOCKING, ONCE, self.key, self._fields(), self._timeout, self._on_lost)
+        this = Run(self._core, BLOCKING, ONCE, self.key, run(self._fields()), self._timeout, self._on_lost)
         claim = this._new_claim(is_block=True)
         try:
-            if not run(this._begin(claim)):
+            if not run(this._begin(claim, self._retry_after)):
                 return []
             try:
                 result = function(this)
@@ -261,8 +261,11 @@ class Client(BaseClient):
         self,
         key: str,
         *,
-        slot: str | Callable[[], str],
+        slot: str | Callable[[], str] | None = None,
+        schedule: str | None = None,
+        zone: str | None = None,
         tries: int = 2,
+        retry_after: float = 0.0,
         timeout: float | None = 3600.0,
         on_lost: Callable[[Run], object] | None = None,
     ) -> Job:
@@ -271,11 +274,14 @@ class Client(BaseClient):
         Args:
             key: The job's name.
             slot: What runs once: "day", "hour" or "week" in local time, a name, or a function that returns a name.
+            schedule: In the place of `slot`, a line of cron. The slot is its instant that is nearest to now.
+            zone: The time zone of `schedule`, such as "Europe/Berlin".
             tries: How often the slot may start, on all hosts together, before `GivenUp`.
+            retry_after: How many seconds must lie between the end of a try and the next.
             timeout: How many seconds to wait while the job runs elsewhere, before `Busy`.
             on_lost: Is called with the run, on a thread of the client, if it is lost.
         """
-        return Job(self._core, BLOCKING, key, slot, tries, timeout, on_lost)
+        return Job(self._core, BLOCKING, key, slot, schedule, zone, tries, retry_after, timeout, on_lost)
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
         """The ephemeral keys with this prefix and their values: now, and anew after each change."""

@@ -240,10 +240,10 @@ class Job(BaseJob):
         return posing_as(function, once)
 
     async def _run(self, function: Callable[[Run], Awaitable[T]]) -> list[T]:
-        this = Run(self._core, self._io, ONCE, self.key, self._fields(), self._timeout, self._on_lost)
+        this = Run(self._core, self._io, ONCE, self.key, await self._fields(), self._timeout, self._on_lost)
         claim = this._new_claim(is_block=True)
         try:
-            if not await this._begin(claim):
+            if not await this._begin(claim, self._retry_after):
                 return []
             guard = _Guard(claim)
             try:
@@ -332,13 +332,16 @@ class Client(BaseClient):
         self,
         key: str,
         *,
-        slot: str | Callable[[], str],
+        slot: str | Callable[[], str] | None = None,
+        schedule: str | None = None,
+        zone: str | None = None,
         tries: int = 2,
+        retry_after: float = 0.0,
         timeout: float | None = 3600.0,
         on_lost: Callable[[Run], object] | None = None,
     ) -> Job:
-        """A job, to decorate a function with or to `run` one. `slot` is "day", "hour", "week" or a name."""
-        return Job(self._core, self._io, key, slot, tries, timeout, on_lost)
+        """A job, to decorate a function with or to `run` one. The arguments are those of `palisade.once`."""
+        return Job(self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost)
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
         """The ephemeral keys with this prefix and their values: now, and anew after each change."""

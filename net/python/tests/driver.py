@@ -85,9 +85,10 @@ class Driver:
     async def op_get(self, key):
         return {"value": await self.call(self.client.get, key)}
 
-    async def op_once(self, key, slot, fail=False):
+    async def op_once(self, key, fail=False, retry_after_ms=0, **which):
+        job = self.client.once(key, retry_after=retry_after_ms / 1000, **which)
         try:
-            return {"ran": await self.call(self.client.once(key, slot=slot).run, self.body, fail)}
+            return {"ran": await self.call(job.run, self.body, fail)}
         except Failed:
             return {"ran": True}
         except palisade.GivenUp:

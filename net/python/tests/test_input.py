@@ -77,8 +77,22 @@ class Slots(unittest.TestCase):
         for miss in ["", " ", "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "$(date)", "%F"]:
             with self.assertRaises(ValueError):
                 palisade.once("job", slot=miss)
+        for miss in ["0 2 * * *", "Mon *-*-* 04:00", "@every 1h", "{{ds}}", "{date}", "None"]:
+            with self.assertRaises(ValueError):
+                palisade.once("job", slot=miss)
+        for wrong in [{}, {"schedule": "@daily"}, {"slot": "day", "zone": "UTC"}, {"slot": "a", "schedule": "@daily"}]:
+            with self.assertRaises(TypeError):
+                palisade.once("job", **wrong)
         for name in ["2026-03-01", "7", "v1.4", "add-index", "day-1", "123456d"]:
             self.assertEqual(_slots.resolve(name), name)
+
+    def test_a_zone_that_cannot_be_loaded_is_not_taken_for_utc(self):
+        for zone in ["Europe/Berln", ":Europe", "/no/such/file"]:
+            with mock.patch.dict(os.environ, TZ=zone), self.assertRaisesRegex(ValueError, "tzdata"):
+                _slots.resolve("day")
+        for zone in ["", "UTC", ":/etc/localtime", "<+03>-3"]:
+            with mock.patch.dict(os.environ, TZ=zone, TZDIR="/no/such/directory"):
+                self.assertRegex(_slots.resolve("week"), "-W")
 
     def test_periods_are_those_of_the_command_line(self):
         new_year, end_of_summer = 1_798_758_000, 1_792_890_000

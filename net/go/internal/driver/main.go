@@ -30,6 +30,9 @@ type command struct {
 	TimeoutMs *int64            `json:"timeout_ms"`
 	Value     string            `json:"value"`
 	Slot      string            `json:"slot"`
+	Schedule  string            `json:"schedule"`
+	Zone      string            `json:"zone"`
+	PauseMs   int64             `json:"retry_after_ms"`
 	Fail      bool              `json:"fail"`
 	Prefix    string            `json:"prefix"`
 	Equal     map[string]string `json:"equal"`
@@ -173,7 +176,8 @@ func value(text string, err error) (result, error) {
 
 func once(client *palisade.Client, c command) (result, error) {
 	failure := errors.New("the body fails")
-	job := palisade.Job{Key: c.Key, Slot: c.Slot}
+	job := palisade.Job{Key: c.Key, Slot: c.Slot, Schedule: c.Schedule, Zone: c.Zone}
+	job.RetryAfter = time.Duration(c.PauseMs) * time.Millisecond
 	ran, err := client.Once(context.Background(), job, func(context.Context, *palisade.Run) error {
 		if c.Fail {
 			return failure

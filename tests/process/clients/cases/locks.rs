@@ -20,6 +20,7 @@ for_each_client!(
     a_leader_is_seen_with_its_value_until_it_resigns,
     a_note_reaches_the_next_holder_as_it_was_written,
     a_slot_runs_until_it_is_done_or_has_had_its_tries,
+    a_schedule_names_the_slot_and_a_pause_lies_between_tries,
 );
 
 fn a_lock_is_held_until_it_is_released_and_its_fences_rise(scene: &Scene) {
@@ -179,4 +180,23 @@ fn a_slot_runs_until_it_is_done_or_has_had_its_tries(scene: &Scene) {
     }
     assert_eq!(newest(), json!(["c", "failed", 2]));
     assert_eq!(scene.describe(&key)["holding"], 0);
+}
+
+fn a_schedule_names_the_slot_and_a_pause_lies_between_tries(scene: &Scene) {
+    let (client, key) = (scene.client(HOUR), scene.key("k"));
+    let once = |zone: &str, pause_ms: u64, fails: bool| {
+        let job = json!({ "key": key, "schedule": "0 0 29 2 *", "zone": zone, "retry_after_ms": pause_ms, "fail": fails });
+        client.ask("once", job)
+    };
+    once("Asia/Tokio", 0, false).fails("other");
+    assert_eq!(once("Asia/Tokyo", 0, true).done().answer["ran"], true);
+    // This pause ends after the wait.
+    match once("Asia/Tokyo", 7_200_000, false).outcome() {
+        Ok(answer) => assert_eq!(answer["ran"], false),
+        Err(kind) => assert_eq!(kind, "other"),
+    }
+    assert_eq!(once("Asia/Tokyo", 500, false).done().answer["ran"], true);
+    let run = &scene.post("/v1/jobs/runs", json!({ "key": key }))["items"][0];
+    assert!(run["slot"].as_str().is_some_and(|slot| slot.ends_with("-02-28T15:00Z")), "{run}");
+    assert_eq!(json!([run["state"], run["tries"]]), json!(["done", 2]));
 }

@@ -1,0 +1,92 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+func (c *Client) slotOf(ctx context.Context, job Job) (string, error) {
+	if job.Schedule == "" && job.Zone == "" {
+		if err := checkZone(job.Slot, os.Getenv("TZ"), time.Local.String()); err != nil {
+			return "", err
+		}
+		return resolveSlot(job.Slot, time.Now())
+	}
+	if job.Slot != "" || job.Schedule == "" || job.Zone == "" {
+		return "", errors.New("palisade: give either Slot, or Schedule and its Zone, such as Europe/Berlin or UTC")
+	}
+	ctx, cancel := c.patient(ctx)
+	defer cancel()
+	ctx, stop := within(ctx, c.open)
+	defer stop()
+	request := fields{"schedule": job.Schedule, "zone": job.Zone, "time": time.Now().Unix()}
+	answer, err := ask[struct {
+		Slot string `json:"slot"`
+	}](ctx, c.proxies, "/v1/jobs/slot", request, 0)
+	return answer.Slot, err
+}
+
+// checkZone refuses a period if Go has taken UTC for a zone that it cannot load: this host would have slots of its own.
+func checkZone(slot, wanted, loaded string) error {
+	meansUTC := []string{"", "UTC", "UTC0", "GMT", "GMT0", "Etc/UTC", "Etc/GMT", "/etc/localtime"}
+	isPeriod := slot == "day" || slot == "hour" || slot == "week"
+	if !isPeriod || loaded != "UTC" || slices.Contains(meansUTC, strings.TrimPrefix(wanted, ":")) {
+		return nil
+	}
+	return fmt.Errorf("palisade: the time zone TZ=%s cannot be loaded: "+
+		"use a name such as Europe/Berlin, and install the package tzdata or import time/tzdata", wanted)
+}
+
+// What programs print for a value that is missing.
+var nothing = []string{"null", "undefined", "None", "nil", "<nil>", "<no value>"}
+
+// Words that look like a period. As names they would run the job once and never again.
+var nearMisses = strings.Fields(`second sec minute min minutely hour hourly hr h day daily d date today yesterday now
+	night nightly midnight weekday week weekly w month monthly quarter quarterly year yearly annually`)
+
+// resolveSlot names a slot as `palisade once` does.
+func resolveSlot(given string, now time.Time) (string, error) {
+	const never = "palisade: the slot %q would run the job once and never again: "
+	switch {
+	case given == "day":
+		return now.Format(time.DateOnly), nil
+	case given == "hour":
+		// With its offset, because an hour repeats at the end of summer time.
+		return now.Format("2006-01-02T15-0700"), nil
+	case given == "week":
+		year, week := now.ISOWeek()
+		return fmt.Sprintf("%d-W%02d", year, week), nil
+	case strings.TrimSpace(given) == "":
+		return "", errors.New("palisade: the slot is empty: give day, hour, week or a name")
+	case strings.ContainsAny(given, "%$`"):
+		return "", fmt.Errorf(never+"nothing has expanded it. Use day, hour or week, or format the name first", given)
+	case matches(`\{\{|#\{|\{date\}|YYYY`, given) || slices.Contains(nothing, strings.TrimSpace(given)):
+		return "", fmt.Errorf(never+"a template has not filled in its value", given)
+	case matches(`^(@every|rate\(|cron\()|\*-\*`, given),
+		strings.Contains(given, "*") && len(strings.Fields(given)) >= 5:
+		return "", fmt.Errorf(never+"give a schedule as Schedule, with its Zone", given)
+	case looksLikeAPeriod(given):
+		return "", fmt.Errorf(never+"the periods are day, hour and week. "+
+			`For others, give a name that changes, such as time.Now().Format("2006-01")`, given)
+	}
+	return given, nil
+}
+
+func matches(pattern, text string) bool {
+	return regexp.MustCompile(pattern).MatchString(text)
+}
+
+// looksLikeAPeriod also finds Day, @daily, days and 24h.
+func looksLikeAPeriod(given string) bool {
+	lower := strings.ToLower(strings.TrimSpace(given))
+	unit := strings.TrimLeft(lower, "0123456789")
+	isCount := len(lower)-len(unit) <= 2 // More digits are a date or a commit's hash.
+	word := strings.TrimSuffix(strings.TrimLeft(unit, "@ "), "s")
+	return isCount && (unit == "m" || slices.Contains(nearMisses, word))
+}

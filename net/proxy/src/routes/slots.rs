@@ -1,0 +1,51 @@
+//! Names the slot of a schedule, so that no client has to read cron's expressions.
+
+use std::time::{Duration, SystemTime};
+
+use palisade_client::{Schedule, ScheduleError};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::answer::Json;
+use crate::call::Call;
+use crate::fields::{Name, Whole};
+use crate::operation::Operation;
+use crate::problem::Problem;
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![Operation::post("/v1/jobs/slot", "Name the scheduled instant that is nearest to a time.", slot)]
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Scheduled {
+    /// The five fields of a crontab.
+    schedule: Name,
+    /// Such as Europe/Berlin or UTC.
+    zone: Name,
+    /// Seconds since 1970, up to the year 3000. The default is the proxy's clock.
+    time: Option<Whole<0, 32_503_680_000>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Slot {
+    /// The instant in UTC, such as 2026-10-25T22:59Z.
+    slot: String,
+}
+
+async fn slot(_: Call, request: Scheduled) -> Result<Json<Slot>, Problem> {
+    let time = request
+        .time
+        .map_or_else(SystemTime::now, |time| SystemTime::UNIX_EPOCH + Duration::from_secs(time.0));
+    // It reads files, and a schedule that is never due is searched to the end of the calendar.
+    let find = move || Schedule::in_zone(&request.schedule.0, &request.zone.0)?.slot_at(time);
+    let found = tokio::task::spawn_blocking(find).await.map_err(|_| Problem::unexpected())?;
+    found.map(|slot| Json(Slot { slot })).map_err(|error| {
+        let field = match error {
+            ScheduleError::Expression(_) => "schedule",
+            ScheduleError::Zone(_) => "zone",
+            _ => "time",
+        };
+        Problem::bad_field(field, error.to_string())
+    })
+}

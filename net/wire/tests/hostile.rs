@@ -141,7 +141,9 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             let mut body = frame.body.to_vec();
             body[bit / 8] ^= 1 << (bit % 8);
             let Ok(read) = Message::decode(&Frame { body: &body, ..frame }) else { continue };
-            let again = read.encode_in(version);
+            // A shorter text can leave bytes that read as what the newest version adds to a host.
+            let has_links = matches!(&read, Message::Reply(_, Reply::Host(host)) if host.links.is_some());
+            let again = read.encode_in(if has_links { VERSION_MAX } else { version });
             // A hello may have fields of a later version behind those known.
             let known = if grows(&message) { &body[..again.len() - HEADER_BYTES] } else { &body };
             // A limit of 0 is read as the default: it was written before there was one. And where the number

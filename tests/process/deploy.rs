@@ -140,9 +140,10 @@ fn the_page_gives_a_cluster_whose_data_outlasts_crashes_an_upgrade_and_the_packa
     let out = disk_directory();
     let [first, second] = ["1", "2"].map(|revision| package(revision, out.path()));
     if crate::containers::installed(&["lintian"]) {
-        output_of(
-            std::process::Command::new("lintian").args(["--allow-root", "--fail-on", "error"]).arg(&first),
-        );
+        // On a busy machine it takes longer than the tests wait for any other process.
+        let mut lintian = std::process::Command::new("lintian");
+        let end = lintian.args(["--allow-root", "--fail-on", "error"]).arg(&first).output().unwrap();
+        assert!(end.status.success(), "{}", String::from_utf8_lossy(&[end.stdout, end.stderr].concat()));
     }
     let switch = Switch::make().unwrap();
     let hosts = ADDRESSES.map(|address| Container::boot(&rootfs, &switch, address, &[&first, &second]));

@@ -14,21 +14,19 @@ pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     let (Some(tls), VERSION_ACCESS..) = (&host.tls, version) else { return };
     put_text(w, &tls.mode);
     w.u64(tls.plain_clients);
-    w.bool(tls.soonest_expiry.is_some());
-    if let Some((which, seconds)) = &tls.soonest_expiry {
-        put_text(w, which);
-        w.u64(seconds.cast_unsigned());
-    }
+    w.optional(tls.soonest_expiry.as_ref(), put_expiry);
     let (Some(links), VERSION_STANDBYS..) = (&host.links, version) else { return };
     put_rows(w, links, |w, link| {
         w.u32(link.node.0);
         w.bool(link.has_tls);
         w.optional(link.down.as_deref(), put_text);
     });
-    put_rows(w, &tls.due, |w, (which, seconds)| {
-        put_text(w, which);
-        w.u64(seconds.cast_unsigned());
-    });
+    put_rows(w, &tls.due, put_expiry);
+}
+
+fn put_expiry(w: &mut Writer<'_>, (which, seconds): &(String, i64)) {
+    put_text(w, which);
+    w.u64(seconds.cast_unsigned());
 }
 
 fn put_rows<T>(w: &mut Writer<'_>, rows: &[T], put: impl Fn(&mut Writer<'_>, &T)) {
@@ -49,7 +47,7 @@ fn rows<T>(
 
 fn link(r: &mut Reader<'_>) -> Result<LinkStatus, DecodeError> {
     let mut link = LinkStatus::up(NodeId(r.u32()?), r.bool("TLS")?);
-    link.down = r.bool("presence")?.then(|| text(r)).transpose()?;
+    link.down = r.optional(text)?;
     Ok(link)
 }
 
@@ -63,7 +61,7 @@ pub(crate) fn host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
         return Ok(host);
     }
     let (mode, plain_clients) = (text(r)?, r.u64()?);
-    let mut tls = TlsStatus::new(mode, plain_clients, r.bool("presence")?.then(|| expiry(r)).transpose()?);
+    let mut tls = TlsStatus::new(mode, plain_clients, r.optional(expiry)?);
     if r.remaining() == 0 {
         return Ok(host.with_tls(Some(tls)));
     }

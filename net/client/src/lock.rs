@@ -75,7 +75,7 @@ impl Request {
         })
     }
 
-    pub(crate) async fn acquire(self) -> Result<Guard, AcquireError> {
+    pub(crate) async fn acquire(mut self) -> Result<Guard, AcquireError> {
         let spec = ClaimSpec::Acquire(self.spec()?);
         match self.claim(spec).await? {
             Claimed::Granted(guard) => Ok(guard),
@@ -86,11 +86,12 @@ impl Request {
         }
     }
 
-    pub(crate) async fn claim(self, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
-        let Request { handle, key, class, resource, mode, value, mut on_queued, .. } = self;
-        let names_resource = resource.is_some();
+    /// A job asks several times through one request.
+    pub(crate) async fn claim(&mut self, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
+        let (handle, class, mode) = (self.handle.clone(), self.class, self.mode);
+        let names_resource = self.resource.is_some();
         // The spec has copies, and the wait may be long.
-        drop((key, resource, value));
+        (self.key, self.resource, self.value) = Default::default();
         let report = Arc::new(Report::default());
         let reporter = Reporter::of(report.clone());
         handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, reporter })?;
@@ -99,7 +100,7 @@ impl Request {
         let end = loop {
             match claim.report.progress().await {
                 Progress::Queued { place, holder } => {
-                    if let Some(tell) = &mut on_queued {
+                    if let Some(tell) = &mut self.on_queued {
                         tell(Queued { place, holder: *holder });
                     }
                 }

@@ -2,7 +2,6 @@
 
 use std::num::NonZeroU16;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_client_core::OnceSpec;
@@ -143,14 +142,8 @@ impl JobRequest {
             Wait::Millis(ms) => Duration::from_millis(ms.into()).saturating_sub(clock::now().since(began)),
             Wait::Forever => Duration::MAX,
         };
-        let on_queued = request.on_queued.take().map(|tell| Arc::new(Mutex::new(tell)));
         loop {
-            let mut asking = Request::new(request.handle.clone(), String::new(), Class::Fenced);
-            if let Some(tell) = on_queued.clone() {
-                asking.on_queued =
-                    Some(Box::new(move |queued| tell.lock().unwrap_or_else(PoisonError::into_inner)(queued)));
-            }
-            let last = match asking.claim(ClaimSpec::Once(spec.clone())).await? {
+            let last = match request.claim(ClaimSpec::Once(spec.clone())).await? {
                 Claimed::Granted(guard) => return Ok(Turn::Run(Run { guard })),
                 Claimed::SlotOver(last) => *last,
             };

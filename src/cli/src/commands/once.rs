@@ -13,7 +13,7 @@ use super::slot;
 use crate::args::{Global, OnceArgs, WaitArgs};
 use crate::connect;
 use crate::exec::keep::{
-    GOODBYE, Got, Granted, Kept, LastHolder, Wanted, farewell, in_session, unless_ended,
+    GOODBYE, Got, Granted, Kept, LastHolder, Wanted, farewell, holder_now, in_session, unless_ended,
 };
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
@@ -50,7 +50,7 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
             abandoned.set(turn.as_ref().is_err_and(is_expiry).then(|| session.id()));
             if turn.as_ref().is_err_and(|error| *error == AcquireError::TimedOut)
                 && !queued.has_waited()
-                && !is_held(global, &client, &args.key).await
+                && holder_now(global, &client, &args.key).await.is_none()
             {
                 return Ok(Got::End(Err(nowhere(
                     &args.key,
@@ -93,11 +93,6 @@ async fn ask(
     let job =
         session.job(&*args.key, slot).tries(args.tries).retry_after(args.retry_after.unwrap_or_default());
     job.wait(wait).on_queued(move |now| queued.note(now)).on_pause(on_pause).begin().await
-}
-
-async fn is_held(global: &Global, client: &Client, key: &str) -> bool {
-    let asked = tokio::time::timeout(GOODBYE.min(global.timeout), client.describe(key)).await;
-    matches!(asked, Ok(Ok(answer)) if !answer.value.holders.is_empty())
 }
 
 /// Such an end never gets the status of `-E`, which may be 0.

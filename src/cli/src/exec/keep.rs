@@ -337,16 +337,19 @@ async fn who_holds(
     if !matches!(why, AcquireError::TimedOut | AcquireError::Held { holder: None, .. }) {
         return String::new();
     }
-    let asked = tokio::time::timeout(GOODBYE.min(global.timeout), client.describe(key)).await;
-    if let Ok(Ok(answer)) = asked
-        && let Some(holder) = answer.value.holders.first()
-    {
-        return format!("; held by {}", holder_text(holder));
+    if let Some(holder) = holder_now(global, client, key).await {
+        return format!("; held by {}", holder_text(&holder));
     }
     match queued.get() {
         Some(holder) => format!("; it was held by {} when the wait began", holder_text(&holder)),
         None => String::new(),
     }
+}
+
+/// The first holder of a key, if the cluster names one within a bounded time.
+pub(crate) async fn holder_now(global: &Global, client: &Client, key: &str) -> Option<HolderInfo> {
+    let asked = tokio::time::timeout(GOODBYE.min(global.timeout), client.describe(key)).await;
+    asked.ok()?.ok()?.value.holders.into_iter().next()
 }
 
 /// Whether what we did not get is kept by what runs this command.

@@ -183,12 +183,17 @@ func notFound(err error, what, key string) error {
 }
 
 func read[T any](ctx context.Context, r Reader, path string, request fields) (T, error) {
-	ctx, cancel := r.client.patient(ctx)
-	defer cancel()
-	ctx, stop := within(ctx, r.client.open)
-	defer stop()
 	request["consistency"] = r.consistency
-	return ask[T](ctx, r.client.proxies, path, request, 0)
+	return query[T](ctx, r.client, path, request)
+}
+
+// query makes a request that needs no session.
+func query[T any](ctx context.Context, c *Client, path string, request fields) (T, error) {
+	ctx, cancel := c.patient(ctx)
+	defer cancel()
+	ctx, stop := within(ctx, c.open)
+	defer stop()
+	return ask[T](ctx, c.proxies, path, request, 0)
 }
 
 // pages yields the items of a list that one field selects. convert also returns the name that the next page follows.

@@ -21,14 +21,10 @@ func (c *Client) slotOf(ctx context.Context, job Job) (string, error) {
 	if job.Slot != "" || job.Schedule == "" || job.Zone == "" {
 		return "", errors.New("palisade: give either Slot, or Schedule and its Zone, such as Europe/Berlin or UTC")
 	}
-	ctx, cancel := c.patient(ctx)
-	defer cancel()
-	ctx, stop := within(ctx, c.open)
-	defer stop()
 	request := fields{"schedule": job.Schedule, "zone": job.Zone, "time": time.Now().Unix()}
-	answer, err := ask[struct {
+	answer, err := query[struct {
 		Slot string `json:"slot"`
-	}](ctx, c.proxies, "/v1/jobs/slot", request, 0)
+	}](ctx, c, "/v1/jobs/slot", request)
 	return answer.Slot, err
 }
 
@@ -45,6 +41,11 @@ func checkZone(slot, wanted, loaded string) error {
 
 // What programs print for a value that is missing.
 var nothing = []string{"null", "undefined", "None", "nil", "<nil>", "<no value>"}
+
+var (
+	unfilled      = regexp.MustCompile(`\{\{|#\{|\{date\}|YYYY`)
+	otherSchedule = regexp.MustCompile(`^(@every|rate\(|cron\()|\*-\*`)
+)
 
 // Words that look like a period. As names they would run the job once and never again.
 var nearMisses = strings.Fields(`second sec minute min minutely hour hourly hr h day daily d date today yesterday now
@@ -66,20 +67,15 @@ func resolveSlot(given string, now time.Time) (string, error) {
 		return "", errors.New("palisade: the slot is empty: give day, hour, week or a name")
 	case strings.ContainsAny(given, "%$`"):
 		return "", fmt.Errorf(never+"nothing has expanded it. Use day, hour or week, or format the name first", given)
-	case matches(`\{\{|#\{|\{date\}|YYYY`, given) || slices.Contains(nothing, strings.TrimSpace(given)):
+	case unfilled.MatchString(given) || slices.Contains(nothing, strings.TrimSpace(given)):
 		return "", fmt.Errorf(never+"a template has not filled in its value", given)
-	case matches(`^(@every|rate\(|cron\()|\*-\*`, given),
-		strings.Contains(given, "*") && len(strings.Fields(given)) >= 5:
+	case otherSchedule.MatchString(given), strings.Contains(given, "*") && len(strings.Fields(given)) >= 5:
 		return "", fmt.Errorf(never+"give a schedule as Schedule, with its Zone", given)
 	case looksLikeAPeriod(given):
 		return "", fmt.Errorf(never+"the periods are day, hour and week. "+
 			`For others, give a name that changes, such as time.Now().Format("2006-01")`, given)
 	}
 	return given, nil
-}
-
-func matches(pattern, text string) bool {
-	return regexp.MustCompile(pattern).MatchString(text)
 }
 
 // looksLikeAPeriod also finds Day, @daily, days and 24h.

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use palisade_types::access::Document;
 use palisade_types::{
     Cause, Class, Fence, HolderInfo, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct,
-    Outcome, Refusal, Reply, SessionId, SlotRun, Ticket, Time, Value,
+    Outcome, PoolSize, Refusal, Reply, SessionId, SlotRun, Ticket, Time, Value,
 };
 use palisade_wire::{Query, RefusedReason, Wait};
 
@@ -157,7 +157,7 @@ pub struct OnceSpec {
     /// The job.
     pub key: Key,
     pub slot: Name,
-    /// The slot runs only if it was granted fewer times than this.
+    /// The slot runs only if it has had fewer tries than this.
     pub tries: NonZeroU16,
     /// Whether to stand in the queue while the job runs, and how long, counted from the call.
     pub wait: Wait,
@@ -192,6 +192,13 @@ pub enum WriteSpec {
     },
     /// Record the result of a run, and release the key of its job.
     FinishRun {
+        /// The ticket of the grant.
+        holds: Ticket,
+        /// 0 is a success.
+        status: u8,
+    },
+    /// The same for a run that was told to stop from outside.
+    StopRun {
         /// The ticket of the grant.
         holds: Ticket,
         /// 0 is a success.
@@ -248,6 +255,13 @@ pub enum CallRequest {
         changes: LimitChanges,
         /// Only if their last change has this revision; 0 if there must have been none.
         if_revision: LogIndex,
+    },
+    /// Changes the size of a pool.
+    ResizePool {
+        key: Key,
+        /// Only if it has this size.
+        from: PoolSize,
+        to: PoolSize,
     },
 }
 

@@ -36,6 +36,7 @@ impl Call {
         match &self.request_body {
             Request::SetAccess { .. }
             | Request::SetLimits { .. }
+            | Request::ResizePool { .. }
             | Request::Operate { .. }
             | Request::Status => true,
             Request::Read { query, .. } => match query {
@@ -45,6 +46,8 @@ impl Call {
                 | Query::ListNotes { .. }
                 | Query::ListRuns { .. }
                 | Query::ListJobs { .. }
+                | Query::Pool { .. }
+                | Query::ListPools { .. }
                 | Query::ListValues { .. }
                 | Query::Describe { .. }
                 | Query::KeyActors { .. }
@@ -88,6 +91,7 @@ impl Core {
             CallRequest::ReadStale { query } => (read(Consistency::Stale, query), false),
             CallRequest::Status => (Request::Status, false),
             CallRequest::Operate { by, reason, act } => (Request::Operate { by, reason, act }, true),
+            CallRequest::ResizePool { key, from, to } => (Request::ResizePool { key, from, to }, true),
             CallRequest::SetLimits { changes, if_revision } => {
                 (Request::SetLimits { changes, if_revision }, true)
             }
@@ -143,7 +147,10 @@ impl Core {
             (Request::Read { consistency, query }, reply) => answers(*consistency, query, reply),
             (Request::Status, Reply::Status(_))
             | (
-                Request::Operate { .. } | Request::SetAccess { .. } | Request::SetLimits { .. },
+                Request::Operate { .. }
+                | Request::SetAccess { .. }
+                | Request::SetLimits { .. }
+                | Request::ResizePool { .. },
                 Reply::OperatorDone { .. },
             ) => true,
             _ => false,
@@ -196,6 +203,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::GetNote { .. }, Reply::Note { read, .. })
         | (Query::ListNotes { .. }, Reply::Notes { read, .. })
         | (Query::ListRuns { .. } | Query::ListJobs { .. }, Reply::Runs { read, .. })
+        | (Query::Pool { .. } | Query::ListPools { .. }, Reply::Pools { read, .. })
         | (Query::Access | Query::WhoAmI, Reply::Access { read, .. })
         | (Query::KeyActors { .. } | Query::SessionActors { .. }, Reply::Actors { read, .. })
         | (Query::Audit { .. }, Reply::Audit { read, .. })

@@ -6,8 +6,8 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use palisade_types::time::millis;
 use palisade_types::{
-    Class, Fence, HolderInfo, Name, Note, Outcome, Refusal, Reply, RequestId, SessionId, Signature, SlotRun,
-    Ticket, Time,
+    Class, Fence, HolderInfo, Name, Note, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId, Signature,
+    SlotRun, Ticket, Time,
 };
 use palisade_wire::{Request, Wait};
 
@@ -48,6 +48,8 @@ pub(crate) struct Claim {
     note: Option<Note>,
     /// Of a job: the slot, and its tries.
     once: Option<(Name, NonZeroU16)>,
+    /// Of a claim to a place: the size of a new pool.
+    pool: Option<PoolSize>,
     /// The request that counts, on its way on the present connection.
     pub(crate) request: Option<RequestId>,
     pub(crate) retry_at: Time,
@@ -70,6 +72,7 @@ impl Claim {
             signature: None,
             note: None,
             once: None,
+            pool: None,
             request: None,
             retry_at: Time::ZERO,
             attempts: 0,
@@ -84,7 +87,10 @@ impl Claim {
         let AcquireSpec { key, class, resource, mode, on_death, value, .. } = self.spec.clone();
         let wait = self.wait(now);
         if let Some((slot, tries)) = self.once.clone() {
-            return Request::Once { session, ticket, key, slot, tries, wait };
+            return Request::OnceOnOffer { session, ticket, key, slot, tries, wait };
+        }
+        if let Some(size) = self.pool {
+            return Request::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death };
         }
         match value {
             Some(value) if class == Class::Election => {
@@ -139,6 +145,25 @@ impl Core {
         let OnceSpec { key, slot, tries, wait } = spec;
         let claim = Claim::new(session, AcquireSpec { wait, ..AcquireSpec::new(key, Class::Fenced) });
         self.begin_claim(now, Claim { once: Some((slot, tries)), ..claim })
+    }
+
+    /// Makes an exclusive claim to any free place of the pool that `spec` names. A new pool gets this size.
+    pub fn acquire_place(
+        &mut self,
+        now: Time,
+        session: SessionHandle,
+        spec: AcquireSpec,
+        size: PoolSize,
+    ) -> ClaimId {
+        self.begin_claim(now, Claim { pool: Some(size), ..Claim::new(session, spec) })
+    }
+
+    /// It is the turn of a claim to a job. Asking again shows that this process is still there, and starts the run.
+    pub(crate) fn claim_offered(&mut self, id: ClaimId) {
+        if let Some(claim) = self.claims.get_mut(&id).filter(|claim| claim.phase == Phase::Queued) {
+            claim.turn_to(Phase::Asking);
+            self.wanting.push_back(Item::Claim(id));
+        }
     }
 
     fn begin_claim(&mut self, now: Time, mut claim: Claim) -> ClaimId {
@@ -286,10 +311,14 @@ impl Core {
             }
             Phase::Asking | Phase::Queued | Phase::Held => claim.ask(now, session_id, ticket),
         };
-        if let Some(refusal) = self.too_new(&request) {
-            return self.claim_hopeless(now, id, refusal);
-        }
-        let posts = matches!(request, Request::Acquire { resource: Some(_), .. });
+        let request = match self.understood(request) {
+            Ok(request) => request,
+            Err(refusal) => return self.claim_hopeless(now, id, refusal),
+        };
+        let posts = matches!(
+            request,
+            Request::Acquire { resource: Some(_), .. } | Request::AcquirePlace { resource: Some(_), .. }
+        );
         let sent = self.connection.send(now, What::Claim(id), &request);
         if let Some(claim) = self.claims.get_mut(&id) {
             claim.request = Some(sent);

@@ -338,6 +338,11 @@ impl Core {
                     self.claim_granted(now, claim, grant.fence, signature, Some(grant.note));
                 }
             }
+            Push::Offered { session, ticket } => {
+                if let Some(claim) = self.find_grantee(session, ticket) {
+                    self.claim_offered(claim);
+                }
+            }
             Push::SlotOver { session, ticket, run } => {
                 if let Some(claim) = self.find_claim(session, ticket) {
                     self.slot_over(claim, run);
@@ -375,6 +380,16 @@ impl Core {
     /// The refusal of a request that the connected node would not understand.
     pub(crate) fn too_new(&self, request: &Request) -> Option<Refusal> {
         self.connection.peer()?.too_new(request)
+    }
+
+    /// A request in the terms of the connected node, or else that refusal.
+    #[inline]
+    pub(crate) fn understood(&self, request: Request) -> Result<Request, Refusal> {
+        let Some(peer) = self.connection.peer().filter(|peer| peer.too_new(&request).is_some()) else {
+            return Ok(request);
+        };
+        let request = request.in_version(peer.version);
+        peer.too_new(&request).map_or(Ok(request), Err)
     }
 
     /// After every input and call: connects, moves on, or sends what is to be sent.

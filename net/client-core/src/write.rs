@@ -50,6 +50,9 @@ impl Write {
             (&WriteSpec::FinishRun { holds, status }, Phase::Asking) => {
                 Request::FinishRun { session, ticket, holds, status }
             }
+            (&WriteSpec::StopRun { holds, status }, Phase::Asking) => {
+                Request::StopRun { session, ticket, holds, status }
+            }
             (WriteSpec::Delete { key }, Phase::Asking) => {
                 Request::Delete { session, ticket, key: key.clone() }
             }
@@ -102,6 +105,11 @@ impl Core {
     /// Records the result of a run that [`Core::once`] began. It ends the claim as a note with a release does.
     pub fn finish_run(&mut self, now: Time, claim: ClaimId, status: u8) -> WriteId {
         self.write_as_holder(now, claim, |holds| WriteSpec::FinishRun { holds, status })
+    }
+
+    /// The same for a run that was told to stop from outside. Its failure is no try, within a bound.
+    pub fn stop_run(&mut self, now: Time, claim: ClaimId, status: u8) -> WriteId {
+        self.write_as_holder(now, claim, |holds| WriteSpec::StopRun { holds, status })
     }
 
     fn write_as_holder(
@@ -163,9 +171,10 @@ impl Core {
         }
         let ticket = *write.ticket.get_or_insert_with(|| session.next_ticket());
         let request = write.request(session_id, ticket);
-        if let Some(refusal) = self.too_new(&request) {
-            return self.write_hopeless(id, refusal);
-        }
+        let request = match self.understood(request) {
+            Ok(request) => request,
+            Err(refusal) => return self.write_hopeless(id, refusal),
+        };
         let sent = self.connection.send(now, What::Write(id), &request);
         if let Some(write) = self.writes.get_mut(&id) {
             write.request = Some(sent);
@@ -235,7 +244,9 @@ impl Core {
         if write.phase != Phase::Asking {
             return;
         }
-        if let WriteSpec::Note { holds, release: true, .. } | WriteSpec::FinishRun { holds, .. } = write.spec
+        if let WriteSpec::Note { holds, release: true, .. }
+        | WriteSpec::FinishRun { holds, .. }
+        | WriteSpec::StopRun { holds, .. } = write.spec
         {
             self.released_by_write(write.session, holds);
         }

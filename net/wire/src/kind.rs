@@ -173,6 +173,18 @@ kinds! {
     StandBy = 0x01e0, Request, since 7;
     /// [`crate::Request::Unreached`].
     Unreached = 0x01e1, Request, since 7;
+    /// [`crate::Request::OnceOnOffer`].
+    OnceOnOffer = 0x01f0, Request, since 7;
+    /// [`crate::Request::StopRun`].
+    StopRun = 0x01f1, Request, since 7;
+    /// [`crate::Request::AcquirePlace`].
+    AcquirePlace = 0x01f2, Request, since 7;
+    /// [`crate::Request::ResizePool`].
+    ResizePool = 0x01f3, Request, since 7;
+    /// [`crate::Query::Pool`].
+    Pool = 0x01f4, Request, since 7;
+    /// [`crate::Query::ListPools`].
+    ListPools = 0x01f5, Request, since 7;
 
     /// `Reply::Opened`.
     Opened = 0x0201, Reply, since 1;
@@ -254,6 +266,10 @@ kinds! {
     LimitsAre = 0x02d0, Reply, since 7;
     /// `Reply::Leader`.
     LeaderIs = 0x02e0, Reply, since 7;
+    /// `Reply::Pools`.
+    Pools = 0x02f0, Reply, since 7;
+    /// `Reply::Audit`, with times.
+    DatedAuditRows = 0x02f1, Reply, since 7;
     /// `Reply::Refused`.
     Refused = 0x02ff, Reply, since 1;
 
@@ -273,6 +289,8 @@ kinds! {
     PushSlotOver = 0x0307, Push, since 5;
     /// [`crate::Push::Dismissed`].
     PushDismissed = 0x0308, Push, since 7;
+    /// [`crate::Push::Offered`].
+    PushOffered = 0x0309, Push, since 7;
     /// [`crate::Push::Events`].
     PushEvents = 0x0310, Push, since 1;
     /// [`crate::Push::Progress`].
@@ -308,6 +326,9 @@ impl Kind {
                 | Kind::SetNote
                 | Kind::Once
                 | Kind::FinishRun
+                | Kind::OnceOnOffer
+                | Kind::StopRun
+                | Kind::AcquirePlace
         )
     }
 

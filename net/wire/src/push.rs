@@ -44,6 +44,8 @@ pub enum Push {
     },
     /// The same for a key that has a note.
     GrantedWithNote(Box<NotedGrant>),
+    /// It is the turn of a [`crate::Request::OnceOnOffer`]. Repeat that to get the grant, or give the claim up.
+    Offered { session: SessionId, ticket: Ticket },
     /// A claim that waited does not run its slot: the slot is done, or has had its tries.
     SlotOver {
         session: SessionId,
@@ -133,6 +135,7 @@ impl Push {
         let kind = match self {
             Push::Granted { .. } => Kind::PushGranted,
             Push::GrantedWithNote(_) => Kind::PushGrantedWithNote,
+            Push::Offered { .. } => Kind::PushOffered,
             Push::SlotOver { .. } => Kind::PushSlotOver,
             Push::Finished { .. } => Kind::PushFinished,
             Push::SessionEnded { .. } => Kind::PushSessionEnded,
@@ -155,6 +158,7 @@ impl Push {
                 put_noted_grant(&mut w, grant);
                 put_signature(&mut w, signature);
             }
+            Push::Offered { session, ticket } => put_claim(&mut w, *session, *ticket),
             Push::SlotOver { session, ticket, run } => {
                 put_claim(&mut w, *session, *ticket);
                 put_run(&mut w, run);
@@ -222,6 +226,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Push, DecodeError> {
             Push::Granted { session, ticket, fence }
         }
         Kind::PushGrantedWithNote => Push::GrantedWithNote(noted_grant(&mut r)?),
+        Kind::PushOffered => claim(&mut r).map(|(session, ticket)| Push::Offered { session, ticket })?,
         Kind::PushSlotOver => {
             let (session, ticket) = claim(&mut r)?;
             Push::SlotOver { session, ticket, run: Box::new(run(&mut r)?) }

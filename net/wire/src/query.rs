@@ -84,6 +84,17 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
+    /// One pool, or no row. The right to lock it is enough.
+    Pool { key: Key },
+    /// A page of pools.
+    ListPools {
+        /// What the keys begin with; `None` for all.
+        prefix: Option<Name>,
+        /// The last key of the page before.
+        after: Option<Key>,
+        /// The most rows wanted.
+        rows: u32,
+    },
     /// Who belongs to the cluster.
     Members,
     /// How the node uses its host. It answers for itself and at once, whatever the consistency.
@@ -136,6 +147,7 @@ impl Query {
             Query::Describe { .. }
             | Query::Get { .. }
             | Query::GetNote { .. }
+            | Query::Pool { .. }
             | Query::Members
             | Query::Limits
             | Query::Access
@@ -153,6 +165,7 @@ impl Query {
             | Query::ListNotes { rows, .. }
             | Query::ListRuns { rows, .. }
             | Query::ListJobs { rows, .. }
+            | Query::ListPools { rows, .. }
             | Query::Audit { rows, .. }
             | Query::ListResources { rows, .. } => Some(*rows),
             Query::SessionActors { sessions } => Some(sessions.len() as u32),
@@ -173,6 +186,8 @@ impl Query {
             Query::ListNotes { .. } => Kind::ListNotes,
             Query::ListRuns { .. } => Kind::ListRuns,
             Query::ListJobs { .. } => Kind::ListJobs,
+            Query::Pool { .. } => Kind::Pool,
+            Query::ListPools { .. } => Kind::ListPools,
             Query::Host => Kind::Host,
             Query::Health => Kind::Health,
             Query::Limits => Kind::Limits,
@@ -204,7 +219,9 @@ impl Query {
                 w.u64(after.0);
                 w.u32(*rows);
             }
-            Query::Get { key } | Query::KeyActors { key } | Query::GetNote { key } => w.name(key),
+            Query::Get { key } | Query::KeyActors { key } | Query::GetNote { key } | Query::Pool { key } => {
+                w.name(key)
+            }
             Query::SessionActors { sessions } => put_sessions(w, sessions),
             Query::Audit { after, skip, rows } => {
                 w.u64(after.0);
@@ -218,6 +235,7 @@ impl Query {
             }
             Query::ListValues { prefix, after, rows }
             | Query::ListNotes { prefix, after, rows }
+            | Query::ListPools { prefix, after, rows }
             | Query::ListJobs { prefix, after, rows } => {
                 w.opt_name(prefix.as_deref());
                 w.opt_name(after.as_deref());
@@ -272,6 +290,10 @@ impl Query {
             Kind::ListRuns => {
                 let (key, before) = (r.name()?, r.u64()?);
                 Query::ListRuns { key, before: (before > 0).then_some(Epoch(before)), rows: r.u32()? }
+            }
+            Kind::Pool => Query::Pool { key: r.name()? },
+            Kind::ListPools => {
+                Query::ListPools { prefix: r.opt_name()?, after: r.opt_name()?, rows: r.u32()? }
             }
             Kind::Host => Query::Host,
             Kind::Health => Query::Health,

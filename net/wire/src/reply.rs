@@ -7,8 +7,8 @@ use palisade_types::access::AccessReport;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
     Actor, AuditRow, BackupPlan, ClusterIdentity, DecodeError, LimitsReport, LogIndex, Note, NotedGrant,
-    Reader, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, ShardId, Signature, Term, Ticket,
-    Writer, block,
+    PoolRow, Reader, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, ShardId, Signature, Term,
+    Ticket, Writer, block,
 };
 
 use crate::frame::{Frame, begin};
@@ -26,7 +26,7 @@ use crate::rows::{
 use crate::signed::{put_signature, signature};
 use crate::{Group, Kind, MessageError, VERSION_MAX, VERSION_NOTES, VERSION_SIGNED};
 
-fn kind_of(reply: &Reply) -> Kind {
+fn kind_of(version: u16, reply: &Reply) -> Kind {
     match reply {
         Reply::Opened { .. } => Kind::Opened,
         Reply::Attached { .. } => Kind::Attached,
@@ -66,10 +66,27 @@ fn kind_of(reply: &Reply) -> Kind {
         Reply::Limits { .. } => Kind::LimitsAre,
         Reply::Access { .. } => Kind::AccessIs,
         Reply::Actors { .. } => Kind::Actors,
+        Reply::Audit { rows, .. } if has_times(version, rows) => Kind::DatedAuditRows,
         Reply::Audit { .. } => Kind::AuditRows,
+        Reply::Pools { .. } => Kind::Pools,
         Reply::Leader { .. } => Kind::LeaderIs,
         Reply::Refused(_) => Kind::Refused,
     }
+}
+
+fn has_times(version: u16, rows: &[AuditRow]) -> bool {
+    version >= Kind::DatedAuditRows.min_version() && rows.iter().any(|row| row.time.is_some())
+}
+
+fn put_dated_row(w: &mut Writer<'_>, row: &AuditRow) {
+    row.encode(w);
+    w.optional(row.time, Writer::u64);
+}
+
+fn dated_row(r: &mut Reader<'_>) -> Result<AuditRow, DecodeError> {
+    let mut row = AuditRow::decode(r)?;
+    row.time = r.optional(Reader::u64)?;
+    Ok(row)
 }
 
 /// Appends a reply as one frame that answers request `id`, for a connection of a version: what the version does not know
@@ -86,7 +103,7 @@ pub fn encode_reply_in(
         let NotedGrant { session, ticket, fence, .. } = NotedGrant::clone(grant);
         return encode_reply_in(version, &Reply::Granted { session, ticket, fence }, signature, id, out);
     }
-    let open = begin(out, kind_of(reply), id);
+    let open = begin(out, kind_of(version, reply), id);
     let mut w = Writer(out);
     encode_body(version, reply, &mut w);
     if let (Reply::Granted { .. } | Reply::GrantedWithNote(_), VERSION_SIGNED..) = (reply, version) {
@@ -190,6 +207,10 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Resources { read, rows, more } => put_rows(w, *read, rows, *more, put_resource_row),
         Reply::Notes { read, rows, more } => put_rows(w, *read, rows, *more, put_note_row),
         Reply::Runs { read, rows, more } => put_rows(w, *read, rows, *more, put_run),
+        Reply::Pools { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
+        Reply::Audit { read, rows, more } if has_times(version, rows) => {
+            put_rows(w, *read, rows, *more, put_dated_row)
+        }
         Reply::Audit { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
         Reply::Limits { read, report } => report.encode(after_read(w, *read)),
         Reply::Access { read, report } => report.encode(after_read(w, *read)),
@@ -363,6 +384,8 @@ fn decode_page(kind: Kind, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {
         Kind::Resources => Reply::Resources { read, more, rows: list(r, resource_row)? },
         Kind::Notes => Reply::Notes { read, more, rows: list(r, note_row)? },
         Kind::Runs => Reply::Runs { read, more, rows: list(r, run)? },
+        Kind::Pools => Reply::Pools { read, more, rows: list(r, PoolRow::decode)? },
+        Kind::DatedAuditRows => Reply::Audit { read, more, rows: list(r, dated_row)? },
         Kind::AuditRows => Reply::Audit { read, more, rows: list(r, AuditRow::decode)? },
         _ => return Err(DecodeError::Unknown { what: "reply kind", value: kind.number().into() }),
     })

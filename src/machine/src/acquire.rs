@@ -9,7 +9,6 @@ use palisade_types::{Class, HolderInfo, LimitKind, Mutant, Outcome, Refusal, Rep
 use crate::access::Use;
 use crate::account::cost_of_new;
 use crate::claims::{Claim, State, flag};
-use crate::locks::Lock;
 use crate::machine::{Applied, Effect, Machine, Wanted, Wish};
 use crate::once::key_is_a_job;
 use crate::slab::{NONE, Slot};
@@ -34,6 +33,9 @@ impl Machine {
         let record = &self.sessions.records[owner];
         if let Some(claim) = record.open.find(ticket) {
             let reply = self.repeat_acquire(at, session, ticket, claim, &wish);
+            if matches!(reply, Reply::Granted { .. }) {
+                self.start_run(at, claim);
+            }
             return effects.push(Effect::Reply(reply));
         }
         if record.tickets.is_finished(ticket) {
@@ -70,9 +72,11 @@ impl Machine {
         wish: &Wish<'_>,
     ) -> Reply {
         let record = &self.claims.records[claim];
-        let same = matches!(wish.key, Wanted::Known(lock) if lock == record.lock)
+        let key = &self.locks.records[record.lock].key;
+        let pool = || self.pool_of(key).filter(|_| wish.pool.is_some()).map(|(pool, _)| pool);
+        let same = matches!(wish.key, Wanted::Known(lock) if lock == pool().unwrap_or(record.lock))
             && self.locks.records[record.lock].class == wish.class
-            && record.flags == wish.flags
+            && record.flags | flag::ON_OFFER == wish.flags | flag::ON_OFFER
             && record.resource == wish.resource
             && self.campaigns_alike(claim, wish)
             && self.bids_alike(claim, wish.once.as_deref());
@@ -89,6 +93,11 @@ impl Machine {
     /// Why a new claim gets neither its key nor a place in the queue, and how that finishes its ticket.
     fn refusal(&self, at: Applied, owner: Slot, ticket: Ticket, wish: &Wish<'_>) -> Option<(Outcome, Reply)> {
         let refuse = |refusal| Some((Outcome::Refused, Reply::Refused(refusal)));
+        if (wish.pool.is_some() || !self.pools.sizes.is_empty())
+            && let Some(refusal) = self.no_place(wish)
+        {
+            return refuse(refusal);
+        }
         if let Some(once) = &wish.once {
             if let Some(answer) = self.no_run(at, owner, ticket, &wish.key, once) {
                 return Some(answer);
@@ -104,13 +113,13 @@ impl Machine {
             }
         };
         let lock = &self.locks.records[slot];
-        if lock.is_job && wish.once.is_none() {
+        if lock.is_job() && wish.once.is_none() {
             return refuse(key_is_a_job());
         }
         if lock.class != wish.class {
             return refuse(Refusal::ClassMismatch { has: lock.class });
         }
-        if self.may_enter(lock, wish.flags) {
+        if self.may_enter(slot, wish.flags) {
             return self.over_limit(owner, None).or_else(|| self.over_value(wish)).and_then(refuse);
         }
         if wish.flags & flag::WAIT != 0 {
@@ -127,10 +136,12 @@ impl Machine {
     fn over_bounds(&mut self, owner: Slot, wish: &Wish<'_>) -> Option<Refusal> {
         let key = wish.key.name(&self.locks);
         self.access.over_bounds(owner, key, Use::Key).or_else(|| match wish.key {
-            Wanted::Known(lock) if !self.may_enter(&self.locks.records[lock], wish.flags) => {
+            Wanted::Known(lock) if !self.may_enter(lock, wish.flags) => {
                 self.access.over_bounds(owner, wish.key.name(&self.locks), Use::Waiter)
             }
-            Wanted::New(ref key) if wish.once.is_some() => self.access.over_prefix(key, Use::NoteOrJob),
+            Wanted::New(ref key) if wish.once.is_some() || wish.pool.is_some() => {
+                self.access.over_prefix(key, Use::NoteOrJob)
+            }
             _ => None,
         })
     }
@@ -151,11 +162,14 @@ impl Machine {
         ticket: Ticket,
         wish: Wish<'_>,
     ) -> Reply {
-        let Wish { key, class, resource, flags, value, once, .. } = wish;
+        let Wish { key, class, resource, flags, value, once, pool, .. } = wish;
         let (lock, is_known) = match key {
             Wanted::Known(lock) => (lock, true),
             Wanted::New(key) => (self.locks.create(key, class), false),
         };
+        if let Some(size) = pool.filter(|_| !is_known) {
+            self.found_pool(lock, size);
+        }
         let claim = Claim::new(owner, lock, ticket, flags, resource, at.when());
         let claim = self.claims.insert(claim);
         self.sessions.records[owner].open.add(ticket, claim);
@@ -163,24 +177,36 @@ impl Machine {
         if let Some(value) = value {
             self.candidates.insert(claim, value);
         }
+        let is_run = once.is_some();
         if let Some(once) = once {
             self.place_bid(at, lock, claim, *once);
         }
-        if !self.may_enter(&self.locks.records[lock], flags) {
+        if !self.may_enter(lock, flags) {
             let place = self.join_queue(lock, claim);
             self.count_claim(owner, lock, Use::Waiter, 1);
             return Reply::Queued { session, ticket, place, holder: self.holder_box(lock, at.clock_ms) };
         }
+        if pool.is_some() {
+            return Reply::Granted { session, ticket, fence: self.grant_place(at, lock, claim) };
+        }
         if is_known && self.locks.records[lock].holder == NONE {
             self.locks.wake(lock);
         }
-        Reply::Granted { session, ticket, fence: self.grant(at, lock, claim) }
+        let fence = self.grant(at, lock, claim);
+        if is_run {
+            self.start_run(at, claim);
+        }
+        Reply::Granted { session, ticket, fence }
     }
 
     /// Whether a claim that arrives now would be granted at once: nobody holds the key, or those who do
     /// share it, as it would, and nobody waits ahead of it.
     #[inline]
-    fn may_enter(&self, lock: &Lock, flags: u8) -> bool {
+    fn may_enter(&self, slot: Slot, flags: u8) -> bool {
+        let lock = &self.locks.records[slot];
+        if flags & flag::PLACE != 0 {
+            return lock.queue.len == 0 && self.has_room(slot);
+        }
         let joins = || {
             let alike = flags & flag::SHARED != 0 && self.claims.records[lock.holder].is_shared();
             alike && (lock.queue.len == 0 || self.mutants.has(Mutant::SharedOvertakesExclusive))

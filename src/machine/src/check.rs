@@ -5,7 +5,7 @@ use palisade_types::limits::TICKET_RANGES_MAX;
 use palisade_types::{Class, Epoch};
 
 use crate::claims::{Claim, State};
-use crate::locks::Lock;
+use crate::locks::{Lock, Role};
 use crate::machine::Machine;
 use crate::slab::{NONE, Slot};
 
@@ -33,6 +33,7 @@ impl Machine {
         self.candidates.check();
         self.check_notes();
         self.check_jobs();
+        self.check_pools();
         self.check_roll();
     }
 
@@ -52,7 +53,11 @@ impl Machine {
             }
             queued += lock.queue.len as usize;
             if lock.holder == NONE {
-                assert!(lock.queue.len == 0, "S4: {} is free and awaited", lock.key);
+                assert!(
+                    lock.queue.len == 0 || lock.role == Role::Pool,
+                    "S4: {} is free and awaited",
+                    lock.key
+                );
                 continue;
             }
             held += self.check_holders(slot);

@@ -39,6 +39,11 @@ pub(crate) mod flag {
     pub(crate) const QUARANTINE: u8 = 4;
     /// It came from an exclusive grant; no acquire has this.
     pub(crate) const DOWNGRADED: u8 = 8;
+    /// It waits in a pool, or holds a place of one.
+    pub(crate) const PLACE: u8 = 16;
+    /// If it has to wait for its job, its run starts only when it asks again. A repetition need not say the same.
+    pub(crate) const ON_OFFER: u8 = 32;
+    pub(crate) const ALL: u8 = 63;
 }
 
 /// One ticket's claim to one key: one cache line.

@@ -10,7 +10,9 @@ mod owned;
 
 use core::num::NonZeroU16;
 
-use palisade_types::{ActRef, Cause, Class, ClusterVersion, Mode, OnDeath, SessionId, SessionToken, Ticket};
+use palisade_types::{
+    ActRef, Cause, Class, ClusterVersion, Mode, OnDeath, PoolSize, SessionId, SessionToken, Ticket,
+};
 
 pub use owned::Command;
 
@@ -166,10 +168,12 @@ pub enum CommandRef<'a> {
         /// The job.
         key: &'a str,
         slot: &'a str,
-        /// The slot runs only if it was granted fewer times than this.
+        /// The slot runs only if it has had fewer tries than this.
         tries: NonZeroU16,
         /// Whether to stand in the queue while the job runs.
         wait: bool,
+        /// A grant from the queue is only an offer, which a repetition of this command takes.
+        on_offer: bool,
     },
     /// See [`Command::FinishRun`].
     FinishRun {
@@ -180,6 +184,31 @@ pub enum CommandRef<'a> {
         holds: Ticket,
         /// 0 is a success.
         status: u8,
+        /// It was told to stop from outside.
+        stopped: bool,
+    },
+    /// See [`Command::AcquirePlace`].
+    AcquirePlace {
+        session: SessionId,
+        /// The number of the claim.
+        ticket: Ticket,
+        /// The pool.
+        key: &'a str,
+        /// What the lock is for.
+        class: Class,
+        /// What it protects.
+        resource: Option<&'a str>,
+        /// That of a new pool.
+        size: PoolSize,
+        /// Whether to stand in the queue.
+        wait: bool,
+        /// What becomes of the place should the session die with it.
+        on_death: OnDeath,
+    },
+    /// See [`Command::Date`].
+    Date {
+        /// Since 1970.
+        ms: u64,
     },
     /// See [`Command::Named`].
     Named {

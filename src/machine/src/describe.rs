@@ -35,7 +35,7 @@ impl Machine {
         self.locks.find(key).is_some_and(|slot| self.locks.records[slot].queue.len > 0)
     }
 
-    /// All about a key; `clock_ms` is the cluster's clock at the moment of asking.
+    /// All about a key; `clock_ms` is the [stamp](Machine::stamp) of the moment of asking.
     pub fn describe(&self, key: &Key, clock_ms: u64) -> Description {
         let Some(slot) = self.locks.find(key.as_bytes()) else {
             return Description {
@@ -58,7 +58,7 @@ impl Machine {
                 session: self.id(session.opened),
                 owner: session.owner.clone(),
                 mode: claim.mode(),
-                waited_ms: clock_ms.saturating_sub(claim.since.clock_ms),
+                waited_ms: self.calendar.ago(clock_ms, claim.since.clock_ms),
             }
         });
         let transitions = self.transitions(slot).into_iter().map(|happened| Transition {
@@ -66,7 +66,7 @@ impl Machine {
             kind: happened.kind,
             session: self.id(happened.session),
             epoch: happened.epoch,
-            ago_ms: clock_ms.saturating_sub(happened.clock_ms),
+            ago_ms: self.calendar.ago(clock_ms, happened.clock_ms),
         });
         let info = |claim| self.claim_info(claim, clock_ms);
         Description {
@@ -74,8 +74,8 @@ impl Machine {
             class: Some(lock.class),
             resource: lock.resource.clone(),
             epoch: lock.epoch,
-            holding: self.holding(slot),
-            holders: self.holders_of(slot).take(DESCRIBE_WAITERS_MAX).map(info).collect(),
+            holding: self.shown_holding(slot),
+            holders: self.shown_holders(slot).take(DESCRIBE_WAITERS_MAX).map(info).collect(),
             value: self.leader_value(lock).cloned(),
             waiting: lock.queue.len,
             waiters: waiters.collect(),
@@ -103,7 +103,7 @@ impl Machine {
                 key: lock.key.clone(),
                 class: lock.class,
                 epoch: lock.epoch,
-                holding: self.holding(slot),
+                holding: self.shown_holding(slot),
                 holder: self.holder_info(slot, clock_ms),
                 waiting: lock.queue.len,
             }
@@ -183,10 +183,19 @@ impl Machine {
         }
     }
 
-    /// Of those that hold a key, the one with the lowest epoch.
+    /// The holders of a key, or those of a pool's places.
+    pub(crate) fn shown_holders(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+        self.holders_of(slot).chain(self.pools.holders(slot))
+    }
+
+    pub(crate) fn shown_holding(&self, slot: Slot) -> u32 {
+        self.holding(slot) + u32::from(self.pools.held(slot))
+    }
+
+    /// Of those that hold a key, the one with the lowest epoch; of a pool, that of the lowest place.
     pub(crate) fn holder_info(&self, lock: Slot, clock_ms: u64) -> Option<HolderInfo> {
-        let holder = self.locks.records[lock].holder;
-        (holder != NONE).then(|| self.claim_info(holder, clock_ms))
+        let holder = Some(self.locks.records[lock].holder).filter(|holder| *holder != NONE);
+        holder.or_else(|| self.pools.holders(lock).next()).map(|claim| self.claim_info(claim, clock_ms))
     }
 
     fn claim_info(&self, claim: Slot, clock_ms: u64) -> HolderInfo {
@@ -199,7 +208,7 @@ impl Machine {
             incarnation: session.incarnation.clone(),
             epoch,
             mode: claim.mode(),
-            held_ms: clock_ms.saturating_sub(claim.since.clock_ms),
+            held_ms: self.calendar.ago(clock_ms, claim.since.clock_ms),
             standing: match claim.state {
                 State::Ending => Standing::Ending,
                 State::Quarantined => Standing::Quarantined,

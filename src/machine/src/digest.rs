@@ -170,7 +170,7 @@ impl Machine {
         d.0.digest128()
     }
 
-    /// Adds nothing while there are no notes and no jobs, so states of earlier versions keep their digests.
+    /// Adds nothing while there are no notes, jobs, pools or dates, so states of earlier versions keep their digests.
     fn digest_notes_and_jobs(&self, d: &mut Digest) {
         for (key, note) in self.notes.by_key.iter() {
             d.name(Some(key));
@@ -181,7 +181,16 @@ impl Machine {
             [Some(key), Some(&run.slot), run.owner.as_ref()].into_iter().for_each(|name| d.name(name));
             [epoch.0, run.state.number().into(), run.tries.into(), run.clock_ms]
                 .into_iter()
+                .chain((run.stops > 0).then_some(run.stops.into()))
                 .for_each(|n| d.u64(n));
+        }
+        for (key, size) in self.pools.sizes.iter() {
+            d.name(Some(key));
+            d.u64(size.get().into());
+        }
+        if self.calendar.first != 0 {
+            d.u64(self.calendar.first);
+            d.u64(self.calendar.offset);
         }
     }
 

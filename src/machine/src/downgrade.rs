@@ -93,8 +93,11 @@ impl Machine {
         if self.locks.records[record.lock].class == Class::Election {
             return Err(Refusal::BadRequest { reason: "an election has one leader".into() });
         }
-        if self.locks.records[record.lock].is_job {
+        if self.locks.records[record.lock].is_job() {
             return Err(Refusal::BadRequest { reason: "a job has one run at a time".into() });
+        }
+        if record.flags & flag::PLACE != 0 {
+            return Err(Refusal::BadRequest { reason: "a place has one holder".into() });
         }
         Ok(claim)
     }

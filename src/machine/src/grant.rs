@@ -6,8 +6,8 @@ use palisade_types::limits::SHARED_GRANTS_PER_ENTRY;
 use palisade_types::{Class, Epoch, Fence, Happened, Mutant, SessionId, TransitionKind};
 
 use crate::access::Use;
-use crate::claims::{Claim, State};
-use crate::locks::{Tenure, bytes_of};
+use crate::claims::{Claim, State, flag};
+use crate::locks::{Role, Tenure, bytes_of};
 use crate::machine::{Applied, Effect, Machine};
 use crate::news::of_grant;
 use crate::slab::{NONE, Slot};
@@ -29,7 +29,7 @@ impl Machine {
         let held = &mut self.locks.records[lock];
         assert!(held.epoch < Epoch::MAX, "epochs stay below 2^63");
         held.epoch.0 += 1;
-        let (epoch, is_job) = (held.epoch, held.is_job);
+        let epoch = held.epoch;
         if held.resource != record.resource {
             self.locks.name_bytes += bytes_of(record.resource.as_ref());
             self.locks.name_bytes -= bytes_of(held.resource.as_ref());
@@ -42,9 +42,6 @@ impl Machine {
             held.holder = claim;
             epoch
         };
-        if is_job {
-            self.begin_run(at, claim);
-        }
         let (held, owner) = (&self.locks.records[lock], &self.sessions.records[by]);
         let session = SessionId { shard: self.shard, opened: owner.opened };
         let what = match held.class {
@@ -109,7 +106,7 @@ impl Machine {
         let id = SessionId { shard: self.shard, opened: session };
         let what = Happened::Released { epoch, barrier, how };
         let lock = &self.locks.records[ended.lock];
-        let has_note_or_job = lock.has_note_or_job();
+        let is_kept = lock.is_kept();
         self.access.sign(self.news.len(), ended.session);
         self.news.push(of_grant(at.index, lock, id, owner.owner.as_ref(), what));
         if !owner.is_live() && owner.open.is_empty() {
@@ -119,8 +116,11 @@ impl Machine {
         self.leave_holders(&ended);
         let tenure = Tenure { session, epoch, granted: ended.since, ended: at.when(), how };
         self.locks.history_mut(ended.lock).record(tenure);
-        if has_note_or_job {
+        if is_kept {
             self.leave_note_or_job(at, ended.lock, how, effects);
+        }
+        if ended.flags & flag::PLACE != 0 {
+            return self.leave_place(at, ended.lock, tenure, effects);
         }
         self.admit(at, ended.lock, effects);
     }
@@ -128,7 +128,7 @@ impl Machine {
     /// A holder has left a key that has a note or is a job.
     #[cold]
     fn leave_note_or_job(&mut self, at: Applied, lock: Slot, how: TransitionKind, effects: &mut Vec<Effect>) {
-        if self.locks.records[lock].is_job {
+        if self.locks.records[lock].is_job() {
             self.end_run(at, lock, effects);
         }
         if matches!(how, TransitionKind::SessionEnded(_)) && self.mutants.has(Mutant::NoteDiesWithSession) {
@@ -164,6 +164,9 @@ impl Machine {
                 self.set_due(lock, false);
                 break;
             }
+            if record.role == Role::Pool {
+                return self.admit_to_pool(at, lock, effects);
+            }
             if is_held {
                 if self.shared_grants == SHARED_GRANTS_PER_ENTRY {
                     self.set_due(lock, true);
@@ -178,8 +181,13 @@ impl Machine {
             self.count_claim(self.claims.records[next].session, lock, Use::Waiter, -1);
             let fence = self.grant(at, lock, next);
             let record = &self.claims.records[next];
-            let session = self.id(self.sessions.records[record.session].opened);
-            effects.push(Effect::Granted { session, ticket: record.ticket, fence });
+            let (session, ticket) = (self.id(self.sessions.records[record.session].opened), record.ticket);
+            if record.flags & flag::ON_OFFER != 0 {
+                effects.push(Effect::Offered { session, ticket });
+            } else {
+                self.start_run(at, next);
+                effects.push(Effect::Granted { session, ticket, fence });
+            }
         }
         let record = &self.locks.records[lock];
         if record.holder == NONE {
@@ -196,7 +204,7 @@ impl Machine {
     }
 
     /// Puts a key at the end of those whose waiters wait for room in an entry, or takes it off.
-    fn set_due(&mut self, lock: Slot, is_due: bool) {
+    pub(crate) fn set_due(&mut self, lock: Slot, is_due: bool) {
         let record = &mut self.locks.records[lock];
         if record.is_due == is_due {
             return;
@@ -213,6 +221,9 @@ impl Machine {
     /// `unwanted`. Call this when a key's queue becomes empty or non-empty: it moves the key's claims over.
     pub(crate) fn sort_backlog(&mut self, lock: Slot) {
         let record = &self.locks.records[lock];
+        if record.role == Role::Pool {
+            return;
+        }
         let state = |claim: Slot| self.claims.records[claim].state;
         let ending: Vec<Slot> = if !self.claims.records[record.holder].is_shared() {
             [record.holder].into_iter().filter(|&claim| state(claim) == State::Ending).collect()
@@ -253,7 +264,7 @@ impl Machine {
         let lock = &self.locks.records[record.lock];
         if lock.class == Class::Election {
             self.candidates.remove(claim);
-        } else if lock.is_job {
+        } else if lock.is_job() {
             self.jobs.remove_bid(claim);
         }
         record

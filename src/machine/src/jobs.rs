@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use palisade_types::limits::{JOB_COST, KEY_COST, SLOT_COST, SLOTS_KEPT};
 use palisade_types::{Epoch, Key, LogIndex, Name, RunState, SlotRun};
 
+use crate::calendar::Calendar;
 use crate::locks::bytes_of;
 use crate::page::with_prefix;
 use crate::remains::Remains;
@@ -20,6 +21,8 @@ pub(crate) struct Run {
     pub(crate) slot: Name,
     pub(crate) state: RunState,
     pub(crate) tries: u16,
+    /// Starts that are no tries, because they were stopped from outside.
+    pub(crate) stops: u8,
     pub(crate) owner: Option<Name>,
     /// When it came into this state.
     pub(crate) clock_ms: u64,
@@ -39,9 +42,9 @@ impl Run {
         }
     }
 
-    pub(crate) fn row(&self, key: &Key, epoch: Epoch, clock_ms: u64) -> SlotRun {
-        let Run { slot, state, tries, owner, clock_ms: since } = self.clone();
-        SlotRun { key: key.clone(), slot, state, tries, epoch, owner, ago_ms: clock_ms.saturating_sub(since) }
+    pub(crate) fn row(&self, key: &Key, epoch: Epoch, calendar: Calendar, now: u64) -> SlotRun {
+        let Run { slot, state, tries, owner, clock_ms, .. } = self.clone();
+        SlotRun { key: key.clone(), slot, state, tries, epoch, owner, ago_ms: calendar.ago(now, clock_ms) }
     }
 }
 
@@ -65,7 +68,7 @@ impl Job {
 pub(crate) struct Bid {
     pub(crate) lock: Slot,
     pub(crate) slot: Name,
-    /// The claim runs the slot only if that was granted fewer times than this.
+    /// The claim runs the slot only if that has had fewer tries than this.
     pub(crate) tries: u16,
     pub(crate) asked: LogIndex,
 }

@@ -37,9 +37,17 @@ pub(crate) struct Lock {
     /// The first of its queue may enter, but the entry had no room: a sweep goes on.
     pub(crate) is_due: bool,
     pub(crate) has_note: bool,
-    /// It is a job that runs once. That is a class of its own, but reads show it as [`Class::Fenced`]: clients match on
-    /// classes exhaustively.
-    pub(crate) is_job: bool,
+    pub(crate) role: Role,
+}
+
+/// What a key is beside its class. Reads show only the class, because clients match on classes exhaustively.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Lock,
+    /// It runs once for each slot.
+    Job,
+    /// It has the queue for its places, and no holder.
+    Pool,
 }
 
 const _: () = assert!(size_of::<Option<Lock>>() == 64);
@@ -47,8 +55,13 @@ const _: () = assert!(size_of::<Option<Lock>>() == 64);
 impl Lock {
     /// Whether the record must stay while nobody holds the key. It is not among the idle ones then.
     #[inline]
-    pub(crate) fn has_note_or_job(&self) -> bool {
-        self.has_note | self.is_job
+    pub(crate) fn is_kept(&self) -> bool {
+        self.has_note | (self.role != Role::Lock)
+    }
+
+    #[inline]
+    pub(crate) fn is_job(&self) -> bool {
+        self.role == Role::Job
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -274,13 +287,24 @@ impl Locks {
             class,
             is_due: false,
             has_note: false,
-            is_job: false,
+            role: Role::Lock,
         });
         let history = self.histories.insert(History::EMPTY);
         assert_eq!(history, slot, "records and histories come and go together");
         let is_new = self.list(slot);
         assert!(is_new, "a key has one record");
         slot
+    }
+
+    /// Notes the resource of a key's last grant.
+    #[inline]
+    pub(crate) fn set_resource(&mut self, slot: Slot, resource: &Option<Name>) {
+        let record = &mut self.records[slot];
+        if record.resource != *resource {
+            self.name_bytes += bytes_of(resource.as_ref());
+            self.name_bytes -= bytes_of(record.resource.as_ref());
+            record.resource.clone_from(resource);
+        }
     }
 
     /// Puts a record into the indexes; says whether its key had none.
@@ -298,7 +322,7 @@ impl Locks {
     pub(crate) fn make_idle(&mut self, slot: Slot, idle_max: u32) {
         let lock = &mut self.records[slot];
         assert!(lock.holder == NONE && lock.queue.len == 0 && !lock.is_due, "idle is free and not awaited");
-        if lock.has_note_or_job() {
+        if lock.is_kept() {
             return;
         }
         lock.chunk_or_group = self.idle.push(slot);
@@ -359,13 +383,9 @@ impl Locks {
         assert_eq!(self.name_bytes, self.records.iter().map(|(_, lock)| names(lock)).sum::<u64>());
         self.idle.check();
         for lock in self.idle() {
-            assert!(
-                lock.is_idle() && lock.queue.len == 0 && !lock.has_note_or_job(),
-                "nobody needs an idle key"
-            );
+            assert!(lock.is_idle() && lock.queue.len == 0 && !lock.is_kept(), "nobody needs an idle key");
         }
-        let free =
-            self.records.iter().filter(|(_, lock)| lock.holder == NONE && !lock.has_note_or_job()).count();
+        let free = self.records.iter().filter(|(_, lock)| lock.holder == NONE && !lock.is_kept()).count();
         assert_eq!(free, self.idle.len() as usize, "every free key is idle or kept");
     }
 }

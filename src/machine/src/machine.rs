@@ -7,11 +7,12 @@ use alloc::vec::Vec;
 use foldhash::fast::FixedState;
 use palisade_types::{
     Cause, Class, ClusterLimits, ClusterVersion, DecodeError, Epoch, Event, Fence, Key, LogIndex, Members,
-    Mode, Mutants, Name, NoteEvent, OnDeath, Refusal, Reply, SessionId, SessionToken, ShardId, SlotRun,
-    Ticket, Value,
+    Mode, Mutants, Name, NoteEvent, OnDeath, PoolSize, Refusal, Reply, SessionId, SessionToken, ShardId,
+    SlotRun, Ticket, Value,
 };
 
 use crate::access::{Access, Deed, Named};
+use crate::calendar::Calendar;
 use crate::claims::{Claims, List, State, flag};
 use crate::command::CommandRef;
 use crate::election::Candidates;
@@ -24,6 +25,7 @@ use crate::lost::Lost;
 use crate::notes::{ByHolder, Notes};
 use crate::once::SlotWish;
 use crate::operate::Acts;
+use crate::places::Pools;
 use crate::remains::Remains;
 use crate::resources::Resources;
 use crate::roll::Roll;
@@ -45,7 +47,7 @@ pub struct Applied {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// The answer to the command itself. Comes first; exactly one for every command but the empty
-    /// one, the sweep, the raise of the version and those of roll calls, which nobody asked for.
+    /// one, the sweep, the raise of the version, the date and those of roll calls, which nobody asked for.
     Reply(Reply),
     /// A waiter now holds the key, by another's release or end.
     Granted {
@@ -54,6 +56,8 @@ pub enum Effect {
         /// What to show the resource.
         fence: Fence,
     },
+    /// A waiter holds the key of its job. Its run starts, and counts as a try, when it repeats its request.
+    Offered { session: SessionId, ticket: Ticket },
     /// An operator took a claim's key away; its session lives on.
     Forced { session: SessionId, ticket: Ticket },
     /// A waiter has lost the right to its key. The ticket is finished as refused.
@@ -186,9 +190,16 @@ pub(crate) struct Wish<'a> {
     pub(crate) value: Option<Value>,
     /// Of a job that runs once.
     pub(crate) once: Option<Box<SlotWish>>,
+    /// Of a claim to a place: the size that the pool gets if it is new.
+    pub(crate) pool: Option<PoolSize>,
 }
 
-impl Wish<'_> {
+impl<'a> Wish<'a> {
+    #[inline]
+    fn new(key: Wanted, spelled: &'a [u8], class: Class, flags: u8) -> Wish<'a> {
+        Wish { key, spelled, class, resource: None, flags, value: None, once: None, pool: None }
+    }
+
     pub(crate) fn value_bytes(&self) -> u64 {
         self.value.as_ref().map_or(0, |value| value.len() as u64)
     }
@@ -243,6 +254,8 @@ pub struct Machine {
     pub(crate) values: Values,
     pub(crate) notes: Notes,
     pub(crate) jobs: Jobs,
+    pub(crate) pools: Pools,
+    pub(crate) calendar: Calendar,
     pub(crate) access: Access,
     /// Which keys claim to protect which resources.
     pub(crate) resources: Resources,
@@ -286,6 +299,8 @@ impl Machine {
             values: Values::default(),
             notes: Notes::default(),
             jobs: Jobs::default(),
+            pools: Pools::default(),
+            calendar: Calendar::default(),
             access: Access::new(),
             resources: Resources::default(),
             roll: Roll::default(),
@@ -312,6 +327,7 @@ impl Machine {
     ) -> Result<(), ApplyError> {
         assert!(at.index > self.applied, "commands are applied once, in order");
         self.applied = at.index;
+        let at = Applied { clock_ms: self.stamp(at.clock_ms), ..at };
         self.shared_grants = 0;
         self.clear_news();
         if command.is_empty() {
@@ -331,7 +347,7 @@ impl Machine {
             CommandRef::Acquire { session, ticket, key: spelled, class, resource, mode, wait, on_death } => {
                 let (key, resource) = self.wanted(spelled, resource).map_err(refuse)?;
                 let flags = flags(mode, wait, on_death);
-                let wish = Wish { key, spelled, class, resource, flags, value: None, once: None };
+                let wish = Wish { resource, ..Wish::new(key, spelled, class, flags) };
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Release { session, ticket } => self.release(at, session, ticket, effects),
@@ -345,37 +361,43 @@ impl Machine {
             CommandRef::Campaign { session, ticket, key: spelled, value, wait } => {
                 let (key, _) = self.wanted(spelled, None).map_err(refuse)?;
                 let flags = flags(Mode::Exclusive, wait, OnDeath::Release);
-                let value = Some(Value::from(value));
-                let wish =
-                    Wish { key, spelled, class: Class::Election, resource: None, flags, value, once: None };
+                let wish = Wish {
+                    value: Some(Value::from(value)),
+                    ..Wish::new(key, spelled, Class::Election, flags)
+                };
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Proclaim { session, ticket, leads, value } => {
                 effects.push(Effect::Reply(self.proclaim(session, ticket, leads, Value::from(value))));
             }
-            CommandRef::Once { session, ticket, key, slot, tries, wait } => {
-                let spelled = key.as_bytes();
-                let (key, _) = self.wanted(spelled, None).map_err(refuse)?;
-                let flags = flags(Mode::Exclusive, wait, OnDeath::Release);
-                let slot = Name::new(slot).map_err(|e| refuse(e.into()))?;
-                let once = Some(Box::new(SlotWish { slot, tries: tries.get() }));
+            CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death } => {
+                let (wanted, resource) =
+                    self.wanted(key.as_bytes(), resource.map(str::as_bytes)).map_err(refuse)?;
+                let flags = flags(Mode::Exclusive, wait, on_death) | flag::PLACE;
                 let wish =
-                    Wish { key, spelled, class: Class::Fenced, resource: None, flags, value: None, once };
+                    Wish { resource, pool: Some(size), ..Wish::new(wanted, key.as_bytes(), class, flags) };
                 self.acquire(at, session, ticket, wish, effects);
             }
-            CommandRef::FinishRun { session, ticket, holds, status } => {
-                self.finish_run(at, ByHolder { session, ticket, holds }, status, effects);
+            CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer } => {
+                let (wanted, _) = self.wanted(key.as_bytes(), None).map_err(refuse)?;
+                let flags = flags(Mode::Exclusive, wait, OnDeath::Release)
+                    | if on_offer { flag::ON_OFFER } else { 0 };
+                let slot = Name::new(slot).map_err(|e| refuse(e.into()))?;
+                let once = Some(Box::new(SlotWish { slot, tries: tries.get() }));
+                let wish = Wish { once, ..Wish::new(wanted, key.as_bytes(), Class::Fenced, flags) };
+                self.acquire(at, session, ticket, wish, effects);
+            }
+            CommandRef::FinishRun { session, ticket, holds, status, stopped } => {
+                self.finish_run(at, ByHolder { session, ticket, holds }, (status, stopped), effects);
             }
             CommandRef::SetNote { session, ticket, holds, value, release } => {
                 self.set_note(at, ByHolder { session, ticket, holds }, value, release, effects);
             }
             CommandRef::Put { session, ticket, key, value } => {
-                let reply = self.put(at, session, ticket, key, value);
-                effects.push(Effect::Reply(reply));
+                effects.push(Effect::Reply(self.put(at, session, ticket, key, value)));
             }
             CommandRef::Delete { session, ticket, key } => {
-                let reply = self.delete(session, ticket, key);
-                effects.push(Effect::Reply(reply));
+                effects.push(Effect::Reply(self.delete(session, ticket, key)))
             }
             command @ (CommandRef::OpenSession { .. }
             | CommandRef::Operator { .. }
@@ -390,6 +412,7 @@ impl Machine {
                 return Err(ApplyError::Newer { index: at.index, version });
             }
             CommandRef::RaiseVersion { version } => self.raise_version(version),
+            CommandRef::Date { ms } => self.calendar.set(at.clock_ms, ms),
             CommandRef::Heard { sessions } => self.hear(sessions),
             CommandRef::Leaderships { began } => self.learn_leaderships(began, effects),
         }

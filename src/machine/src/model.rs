@@ -17,12 +17,12 @@ use palisade_types::{
 
 use crate::{Applied, ApplyError, Command, Deed, Effect, InForce, Named};
 use account::len;
-use reads::holder;
 pub use rights::allows;
 
 mod access;
 mod account;
 mod bounds;
+mod calendar;
 mod convert;
 mod ending;
 mod limits;
@@ -30,6 +30,7 @@ mod news;
 mod no_claim;
 mod notes_and_jobs;
 mod operate;
+mod pools;
 mod reads;
 mod resources;
 mod rights;
@@ -68,6 +69,10 @@ struct Claim {
     proclaimed: Option<Value>,
     /// The slot that it is to run, and the tries that it allows.
     once: Option<(Name, u16)>,
+    /// A grant from the queue is only an offer to it.
+    on_offer: bool,
+    /// It is for a place: the size that it would give a new pool.
+    pool: Option<u16>,
     /// When it was queued or granted.
     since: (LogIndex, u64),
     /// Once granted.
@@ -91,6 +96,17 @@ struct Lock {
     note: Option<Note>,
     /// Of a job, oldest first; the clock in place of the time since.
     runs: Vec<SlotRun>,
+    /// How often each slot among those was stopped without that counting.
+    stops: BTreeMap<Name, u8>,
+    /// Of a pool.
+    size: Option<u16>,
+}
+
+impl Lock {
+    fn new(class: Class, epoch: u64) -> Lock {
+        let (holders, queue, tenures, runs, stops) = Default::default();
+        Lock { class, resource: None, epoch, holders, queue, tenures, note: None, runs, stops, size: None }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -147,6 +163,8 @@ pub struct Model {
     /// Of every session that ever had a name.
     callers: BTreeMap<SessionId, Caller>,
     nobody: Caller,
+    /// From the cluster clock to the date, once that was told.
+    to_date: Option<i64>,
 }
 
 impl Model {
@@ -177,6 +195,7 @@ impl Model {
             in_force: None,
             callers: BTreeMap::new(),
             nobody: Caller::anonymous(),
+            to_date: None,
         }
     }
 
@@ -196,6 +215,7 @@ impl Model {
         effects: &mut Vec<Effect>,
     ) -> Result<(), ApplyError> {
         self.now = at.index;
+        let at = Applied { clock_ms: self.stamp(at.clock_ms), ..at };
         self.news.clear();
         self.noted = None;
         if command.is_empty() {
@@ -249,16 +269,10 @@ impl Model {
                 effects.push(Effect::Reply(reply));
             }
             Command::Release { session, ticket } => self.release(at, session, ticket, effects),
-            Command::Cancel { session, ticket, timeout } => match self.held_by(session, ticket) {
-                Some((key, claim)) => {
-                    let fence = fence(&key, &claim);
-                    effects.push(Effect::Reply(Reply::Granted { session, ticket, fence }));
-                }
-                None => {
-                    let outcome = if timeout { Outcome::TimedOut } else { Outcome::Cancelled };
-                    self.withdraw(at, session, ticket, outcome, effects);
-                }
-            },
+            Command::Cancel { session, ticket, timeout } => {
+                let outcome = if timeout { Outcome::TimedOut } else { Outcome::Cancelled };
+                self.cancel(at, session, ticket, outcome, effects);
+            }
             Command::Downgrade { session, ticket, holds } => {
                 self.downgrade(at, session, ticket, holds, effects);
             }
@@ -266,27 +280,32 @@ impl Model {
                 effects.push(Effect::Reply(self.proclaim(session, ticket, leads, value)));
             }
             Command::Operator { by, reason, act, release_now } => {
-                let place = effects.len();
                 let row = OperatorRow { revision: at.index, act, by, reason, ago_ms: at.clock_ms };
-                let reply = match self.operate(at, &row.act, release_now, effects) {
-                    Ok(action) => {
-                        if action == at.index {
-                            self.operators.push(row);
-                        }
-                        Reply::OperatorDone { action }
-                    }
-                    Err(refusal) => Reply::Refused(refusal),
-                };
-                effects.insert(place, Effect::Reply(reply));
+                self.order(at, row, release_now, effects);
             }
-            Command::Once { session, ticket, key, slot, tries, wait } => {
-                let claim =
-                    Claim { once: Some((slot, tries.get())), wait, ..self.claim(at, session, ticket) };
+            Command::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death } => {
+                let claim = Claim {
+                    resource,
+                    pool: Some(size.get()),
+                    wait,
+                    on_death,
+                    ..self.claim(at, session, ticket)
+                };
+                effects.push(Effect::Reply(self.acquire(at, key, class, claim)));
+            }
+            Command::Once { session, ticket, key, slot, tries, wait, on_offer } => {
+                let claim = Claim {
+                    once: Some((slot, tries.get())),
+                    wait,
+                    on_offer,
+                    ..self.claim(at, session, ticket)
+                };
                 effects.push(Effect::Reply(self.acquire(at, key, Class::Fenced, claim)));
             }
-            Command::FinishRun { session, ticket, holds, status } => {
-                self.finish_run(at, (session, ticket, holds), status, effects);
+            Command::FinishRun { session, ticket, holds, status, stopped } => {
+                self.finish_run(at, (session, ticket, holds), (status, stopped), effects);
             }
+            Command::Date { ms } => self.set_date(at, ms),
             Command::SetNote { session, ticket, holds, value, release } => {
                 self.set_note(at, (session, ticket, holds), value, release, effects);
             }
@@ -323,6 +342,27 @@ impl Model {
             self.free(at, &key, claim.epoch, TransitionKind::Released, effects);
         } else {
             self.withdraw(at, session, ticket, Outcome::Cancelled, effects);
+        }
+    }
+
+    fn cancel(
+        &mut self,
+        at: Applied,
+        session: SessionId,
+        ticket: Ticket,
+        outcome: Outcome,
+        effects: &mut Vec<Effect>,
+    ) {
+        match self.held_by(session, ticket) {
+            Some((key, claim)) if self.locks[&key].is_offered() => {
+                self.finish(session, ticket, outcome);
+                effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
+                self.free(at, &key, claim.epoch, TransitionKind::Released, effects);
+            }
+            Some((key, claim)) => {
+                effects.push(Effect::Reply(Reply::Granted { session, ticket, fence: fence(&key, &claim) }))
+            }
+            None => self.withdraw(at, session, ticket, outcome, effects),
         }
     }
 
@@ -394,6 +434,8 @@ impl Model {
             value: None,
             proclaimed: None,
             once: None,
+            on_offer: false,
+            pool: None,
             since: (at.index, at.clock_ms),
             epoch: 0,
             barrier: 0,
@@ -453,9 +495,12 @@ impl Model {
         let (session, ticket) = (claim.session, claim.ticket);
         let Some(s) = self.live(session) else { return self.gone(session) };
         if let Some(reply) = self.old_or_bad_ticket(at, s, &key, class, &claim) {
+            if let (Reply::Granted { .. }, Some(lock)) = (&reply, self.locks.get_mut(&key)) {
+                lock.start_run(at, &key);
+            }
             return reply;
         }
-        if let Some(refusal) = self.may_not_lock(session, &key) {
+        if let Some(refusal) = self.may_not_lock(session, &key).or_else(|| self.no_place(&key, &claim)) {
             self.finish(session, ticket, Outcome::Refused);
             return Reply::Refused(refusal);
         }
@@ -468,27 +513,33 @@ impl Model {
             self.finish(session, ticket, if denied { Outcome::Denied } else { Outcome::Refused });
             return reply;
         }
-        let floor = self.epoch_floor;
-        let lock = self.locks.entry(key.clone()).or_insert(Lock {
-            class,
-            resource: None,
-            epoch: floor,
-            holders: Vec::new(),
-            queue: Vec::new(),
-            tenures: Vec::new(),
-            note: None,
-            runs: Vec::new(),
-        });
-        let enters = may_enter(lock, claim.mode);
+        let enters = self.may_enter(&key, claim.mode);
+        let new = Lock { size: claim.pool, ..Lock::new(class, self.epoch_floor) };
+        let lock = self.locks.entry(key.clone()).or_insert(new);
         lock.queue.push(claim);
+        if enters && lock.size.is_some() {
+            return Reply::Granted { session, ticket, fence: self.grant_place(at, &key) };
+        }
         if enters {
             self.idle.retain(|k| *k != key);
-            return Reply::Granted { session, ticket, fence: self.grant(at, &key) };
+            let fence = self.grant(at, &key);
+            self.locks.get_mut(&key).expect("granted").start_run(at, &key);
+            return Reply::Granted { session, ticket, fence };
         }
         let place = lock.queue.len() as u32 - 1;
         self.sort_backlog();
-        let holder = holder(&self.locks[&key], at.clock_ms).expect("held");
+        let holder = self.holder(&key, at.clock_ms).expect("held");
         Reply::Queued { session, ticket, place, holder: Box::new(holder) }
+    }
+
+    /// Whether a claim that comes now is granted at once.
+    fn may_enter(&self, key: &Key, mode: Mode) -> bool {
+        let Some(lock) = self.locks.get(key) else { return true };
+        if lock.size.is_some() {
+            return lock.queue.is_empty() && self.has_room(key);
+        }
+        let joins = lock.queue.is_empty() && mode == Mode::Shared;
+        lock.holders.first().is_none_or(|holder| joins && holder.mode == Mode::Shared)
     }
 
     /// Makes the first of a key's queue a holder.
@@ -502,7 +553,6 @@ impl Model {
         claim.barrier = lock.holders.first().map_or(lock.epoch, |first| first.epoch);
         let fence = fence(key, &claim);
         lock.holders.push(claim.clone());
-        lock.begin_run(key, &claim);
         self.tell_grant(key, &claim);
         fence
     }
@@ -513,21 +563,29 @@ impl Model {
         let place = lock.holders.iter().position(|c| c.epoch == epoch).expect("a grant that holds");
         let old = lock.holders.remove(place);
         let ended = (at.index, at.clock_ms);
-        keep(lock, Tenure { session: old.session, epoch, granted: old.since, ended, how });
+        let tenure = Tenure { session: old.session, epoch, granted: old.since, ended, how };
+        keep(lock, tenure.clone());
         self.tell_release(key, &old, how);
         self.end_run(at, key, effects);
         self.admit(at, key, effects);
+        if let Some(pool) = self.pool_of(key) {
+            keep(self.locks.get_mut(&pool).expect("a pool"), tenure);
+            self.admit(at, &pool, effects);
+        }
     }
 
     /// Lets in whoever may enter from the head of the queue.
     fn admit(&mut self, at: Applied, key: &Key, effects: &mut Vec<Effect>) {
+        let mut has_granted = false;
         loop {
             let lock = &self.locks[key];
             let Some(next) = lock.queue.first() else { break };
-            let joins = !lock.holders.is_empty();
-            if joins && (next.mode, lock.holders[0].mode) != (Mode::Shared, Mode::Shared) {
+            let (is_pool, on_offer) = (lock.size.is_some(), next.on_offer);
+            let excludes = |holder: &Claim| (next.mode, holder.mode) != (Mode::Shared, Mode::Shared);
+            if lock.holders.first().is_some_and(excludes) || (is_pool && !self.has_room(key)) {
                 break;
             }
+            let joins = !lock.holders.is_empty() || has_granted;
             if joins && self.shared_grants == 950 {
                 if !self.due.contains(key) {
                     self.due.push(key.clone());
@@ -542,13 +600,19 @@ impl Model {
                 effects.push(Effect::Dismissed { session, ticket });
                 continue;
             }
-            let fence = self.grant(at, key);
-            effects.push(Effect::Granted { session, ticket, fence });
+            let fence = if is_pool { self.grant_place(at, key) } else { self.grant(at, key) };
+            has_granted = true;
+            if on_offer {
+                effects.push(Effect::Offered { session, ticket });
+            } else {
+                self.locks.get_mut(key).expect("found").start_run(at, key);
+                effects.push(Effect::Granted { session, ticket, fence });
+            }
         }
         self.due.retain(|k| k != key);
         self.sort_backlog();
         let lock = &self.locks[key];
-        if !lock.holders.is_empty() || lock.note.is_some() || !lock.runs.is_empty() {
+        if !lock.holders.is_empty() || lock.note.is_some() || !lock.runs.is_empty() || lock.size.is_some() {
             return;
         }
         self.idle.push(key.clone());
@@ -591,12 +655,6 @@ impl Model {
         };
         effects.push(Effect::Reply(reply));
     }
-}
-
-/// Whether a claim that comes now is granted at once.
-fn may_enter(lock: &Lock, mode: Mode) -> bool {
-    let joins = lock.queue.is_empty() && mode == Mode::Shared;
-    lock.holders.first().is_none_or(|holder| joins && holder.mode == Mode::Shared)
 }
 
 fn fence(key: &Key, claim: &Claim) -> Fence {

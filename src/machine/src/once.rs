@@ -5,22 +5,22 @@
 //!
 //! ```text
 //! request     the slot is done, or has had its tries    -> answered at once, no claim
-//! grant       counts a try, whatever becomes of the run
+//! grant       counts a try. One from the queue may only be an offer: then the repeated request counts it
 //! end of run  waiters for the slot that it exhausts     -> answered in the same step, before anyone is granted
 //! ```
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST};
+use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST, STOPS_MAX};
 use palisade_types::{
     Epoch, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState, SlotRun, Ticket,
 };
 
 use crate::access::Use;
-use crate::claims::{Claim, State};
+use crate::claims::{Claim, State, flag};
 use crate::jobs::{Bid, Run};
-use crate::locks::Lock;
+use crate::locks::{Lock, Role};
 use crate::machine::{Applied, Effect, Machine, Wanted};
 use crate::notes::ByHolder;
 use crate::page::page;
@@ -65,7 +65,7 @@ impl Machine {
             }
             Wanted::New(key) => return over(JOB_COST + KEY_COST + key.len() as u64).and_then(refuse),
         };
-        if !lock.is_job {
+        if !lock.is_job() {
             return refuse(Refusal::ClassMismatch { has: lock.class });
         }
         let Some((epoch, run)) = self.jobs.run_of(&lock.key, &wish.slot) else {
@@ -77,7 +77,7 @@ impl Machine {
             return None;
         }
         let session = self.id(self.sessions.records[owner].opened);
-        let row = Box::new(run.row(&lock.key, epoch, at.clock_ms));
+        let row = Box::new(run.row(&lock.key, epoch, self.calendar, at.clock_ms));
         Some((outcome_after(run), Reply::SlotOver { session, ticket, run: row }))
     }
 
@@ -97,47 +97,71 @@ impl Machine {
         SlotWish { slot, tries }: SlotWish,
     ) {
         let record = &mut self.locks.records[lock];
-        self.access.count(None, &record.key, Use::NoteOrJob, i32::from(!record.is_job));
-        record.is_job = true;
+        self.access.count(None, &record.key, Use::NoteOrJob, i32::from(!record.is_job()));
+        record.role = Role::Job;
         let is_new = self.jobs.add_bid(claim, Bid { lock, slot, tries, asked: at.index });
         assert!(is_new, "a command makes one claim");
     }
 
-    /// A job's key was granted. The try counts from here, because a host that dies reports nothing.
+    /// Whether a claim that holds its key is that of a job whose run has not started.
+    #[inline]
+    pub(crate) fn is_offered(&self, claim: Slot) -> bool {
+        let lock = &self.locks.records[self.claims.records[claim].lock];
+        lock.is_job() && self.jobs.newest(&lock.key).is_none_or(|(_, run)| run.state != RunState::Running)
+    }
+
+    /// A holder is told of its grant. If that is news of a run, the try counts from here: a host that dies reports nothing.
+    #[inline]
+    pub(crate) fn start_run(&mut self, at: Applied, claim: Slot) {
+        if self.is_offered(claim) {
+            self.count_try(at, claim);
+        }
+    }
+
     #[cold]
-    pub(crate) fn begin_run(&mut self, at: Applied, claim: Slot) {
+    fn count_try(&mut self, at: Applied, claim: Slot) {
         let Bid { lock, slot, .. } = self.jobs.bids[&claim].clone();
         let Lock { key, epoch, .. } = &self.locks.records[lock];
-        let tries = self.jobs.run_of(key, &slot).map_or(0, |(_, run)| run.tries).saturating_add(1);
+        let (tries, stops) = self.jobs.run_of(key, &slot).map_or((0, 0), |(_, run)| (run.tries, run.stops));
         let owner = self.sessions.records[self.claims.records[claim].session].owner.clone();
-        self.jobs.record(
-            key,
-            *epoch,
-            Run { slot, state: RunState::Running, tries, owner, clock_ms: at.clock_ms },
-        );
+        let (state, tries) = (RunState::Running, tries.saturating_add(1));
+        self.jobs.record(key, *epoch, Run { slot, state, tries, stops, owner, clock_ms: at.clock_ms });
     }
 
     /// Records the result of a run and releases its key, in one step.
-    pub(crate) fn finish_run(&mut self, at: Applied, by: ByHolder, status: u8, effects: &mut Vec<Effect>) {
+    pub(crate) fn finish_run(
+        &mut self,
+        at: Applied,
+        by: ByHolder,
+        (status, stopped): (u8, bool),
+        effects: &mut Vec<Effect>,
+    ) {
         let is_no_run = |m: &Machine, claim: Slot| {
             let lock = &m.locks.records[m.claims.records[claim].lock];
-            (!lock.is_job).then_some(Refusal::ClassMismatch { has: lock.class })
+            (!lock.is_job()).then_some(Refusal::ClassMismatch { has: lock.class })
         };
         let Some(claim) = self.accept_from_holder(by, is_no_run, effects) else { return };
-        self.settle_run(at, self.claims.records[claim].lock, RunState::of_status(status));
+        self.start_run(at, claim);
+        self.settle_run(
+            at,
+            self.claims.records[claim].lock,
+            RunState::of_status(status),
+            stopped && status != 0,
+        );
         self.release_held(at, claim, effects);
     }
 
-    /// Gives a job's newest run its result, unless it has one.
-    fn settle_run(&mut self, at: Applied, lock: Slot, state: RunState) -> (Epoch, Run) {
+    /// Gives a job's newest run its result, unless it has one. One that was `stopped` is no try, so many times.
+    fn settle_run(&mut self, at: Applied, lock: Slot, state: RunState, stopped: bool) -> (Epoch, Run) {
         let key = &self.locks.records[lock].key;
         let (epoch, run) = self.jobs.newest(key).expect("a job was granted once, at least");
         if run.state != RunState::Running {
             return (epoch, run.clone());
         }
-        let tries =
-            run.tries - u16::from(state == RunState::Lost && self.mutants.has(Mutant::LostRunIsNoTry));
-        let run = Run { state, tries, clock_ms: at.clock_ms, ..run.clone() };
+        let is_excused = stopped && run.stops < STOPS_MAX;
+        let is_no_try = is_excused || (state == RunState::Lost && self.mutants.has(Mutant::LostRunIsNoTry));
+        let (tries, stops) = (run.tries.saturating_sub(is_no_try.into()), run.stops + u8::from(is_excused));
+        let run = Run { state, tries, stops, clock_ms: at.clock_ms, ..run.clone() };
         self.jobs.record(key, epoch, run.clone());
         (epoch, run)
     }
@@ -147,11 +171,11 @@ impl Machine {
     pub(crate) fn end_run(&mut self, at: Applied, lock: Slot, effects: &mut Vec<Effect>) {
         let unreported =
             if self.mutants.has(Mutant::LostRunIsDone) { RunState::Done } else { RunState::Lost };
-        let (epoch, run) = self.settle_run(at, lock, unreported);
+        let (epoch, run) = self.settle_run(at, lock, unreported, false);
         if run.state == RunState::Done && self.mutants.has(Mutant::WaitersRunAgain) {
             return;
         }
-        let row = Box::new(run.row(&self.locks.records[lock].key, epoch, at.clock_ms));
+        let row = Box::new(run.row(&self.locks.records[lock].key, epoch, self.calendar, at.clock_ms));
         for claim in self.jobs.bidders(lock, &run.slot, run.exhausts()) {
             self.claims.dequeue(&mut self.locks.records[lock].queue, claim);
             let (session, ticket) = self.finish_waiter(claim, outcome_after(&run));
@@ -168,7 +192,7 @@ impl Machine {
         clock_ms: u64,
     ) -> (Vec<SlotRun>, bool) {
         let runs = self.jobs.runs_before(key, before.unwrap_or(Epoch(u64::MAX)));
-        page(runs, rows, |(epoch, run)| run.row(key, epoch, clock_ms))
+        page(runs, rows, |(epoch, run)| run.row(key, epoch, self.calendar, clock_ms))
     }
 
     /// A page of the jobs with a prefix, from behind `after`, each with its newest run, and whether more follow.
@@ -180,21 +204,25 @@ impl Machine {
         clock_ms: u64,
     ) -> (Vec<SlotRun>, bool) {
         let jobs = self.jobs.keys(prefix, after).filter_map(|key| Some((key, self.jobs.newest(key)?)));
-        page(jobs, rows, |(key, (epoch, run))| run.row(key, epoch, clock_ms))
+        page(jobs, rows, |(key, (epoch, run))| run.row(key, epoch, self.calendar, clock_ms))
     }
 
-    /// Whether a key is held exactly while its newest run is under way, if it is a job.
+    /// Whether a job has a run, and is held while that is under way.
     pub(crate) fn runs_fit(&self, lock: &Lock) -> bool {
-        let fits = |(_, run): (_, &Run)| (run.state == RunState::Running) == (lock.holder != NONE);
-        !lock.is_job || self.jobs.newest(&lock.key).is_some_and(fits)
+        let fits = |(_, run): (_, &Run)| run.state != RunState::Running || lock.holder != NONE;
+        !lock.is_job() || self.jobs.newest(&lock.key).is_some_and(fits)
     }
 
-    /// Whether a claim has a bid exactly if its key is a job, and a holder's bid is for the slot that runs.
+    /// Whether a claim has a bid exactly if its key is a job, and a holder runs its slot or may still take its offer.
     pub(crate) fn bid_fits(&self, slot: Slot, claim: &Claim) -> bool {
-        let lock = &self.locks.records[claim.lock];
-        let Some(bid) = self.jobs.bids.get(&slot) else { return !lock.is_job };
-        let runs = || self.jobs.newest(&lock.key).is_some_and(|(_, run)| run.slot == bid.slot);
-        lock.is_job && !claim.is_shared() && (claim.state == State::Queued || runs())
+        let (lock, on_offer) = (&self.locks.records[claim.lock], claim.flags & flag::ON_OFFER != 0);
+        let Some(bid) = self.jobs.bids.get(&slot) else { return !lock.is_job() && !on_offer };
+        let fits = |(_, run): (_, &Run)| {
+            if run.state == RunState::Running { run.slot == bid.slot } else { on_offer }
+        };
+        lock.is_job()
+            && !claim.is_shared()
+            && (claim.state == State::Queued || self.jobs.newest(&lock.key).is_some_and(fits))
     }
 
     pub(crate) fn check_jobs(&self) {
@@ -202,7 +230,7 @@ impl Machine {
         assert!(self.locks.records.iter().all(|(_, lock)| self.runs_fit(lock)));
         assert!(self.claims.records.iter().all(|(slot, claim)| self.bid_fits(slot, claim)));
         assert!(self.jobs.bids.iter().all(|(claim, bid)| self.claims.records[*claim].lock == bid.lock));
-        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.is_job).count(), self.jobs.len());
+        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.is_job()).count(), self.jobs.len());
         assert!(self.jobs.len() <= JOBS_MAX);
     }
 }

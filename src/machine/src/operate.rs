@@ -13,6 +13,7 @@ use palisade_types::{
 
 use crate::access::Use;
 use crate::claims::State;
+use crate::locks::Role;
 use crate::machine::{Applied, Effect, Machine};
 use crate::remains::Remains;
 use crate::slab::{NONE, Slot};
@@ -200,6 +201,12 @@ impl Machine {
         let Some(slot) = self.locks.find(key.as_bytes()) else {
             return Err(Refusal::NotHeld { asked: epoch, last: self.locks.epoch_floor });
         };
+        // After a restore several places may be in quarantine under one epoch. A repetition must not take the next.
+        if self.locks.records[slot].role == Role::Pool
+            && let Some(action) = self.acts.before(&OperatorAct::ForceRelease { key: key.clone(), epoch })
+        {
+            return Ok(action);
+        }
         let Some(claim) = self.holder_at(slot, epoch) else {
             return self.forced_before(slot, epoch);
         };
@@ -207,7 +214,7 @@ impl Machine {
         let (owner, ticket) = (record.session, record.ticket);
         match record.state {
             State::Ending => {
-                let awaited = self.locks.records[slot].queue.len > 0;
+                let awaited = self.locks.records[record.lock].queue.len > 0;
                 let list = if awaited { &mut self.wanted } else { &mut self.unwanted };
                 self.claims.unlink(list, claim);
             }
@@ -223,11 +230,11 @@ impl Machine {
         Ok(at.index)
     }
 
-    /// The claim that holds a key under this epoch.
+    /// The claim that holds a key, or a place of that pool, under this epoch.
     fn holder_at(&self, slot: Slot, epoch: Epoch) -> Option<Slot> {
         let lock = &self.locks.records[slot];
         if lock.holder == NONE {
-            return None;
+            return self.pools.holders(slot).find(|claim| self.tenure_of(*claim).0 == epoch);
         }
         if self.mutants.has(Mutant::ForceIgnoresEpoch) {
             return Some(lock.holder);
@@ -274,14 +281,15 @@ impl Machine {
             }
             return Err(Refusal::NotAtEpoch { asked: epoch, last });
         };
-        if self.locks.records[slot].holder != NONE {
+        if self.shown_holding(slot) > 0 {
             return Err(Refusal::InUse);
         }
         let floor = self.locks.epoch_floor;
         self.tell_retired(key, self.locks.records[slot].epoch);
         self.write_note(slot, None, &[]);
         self.jobs.forget(key);
-        self.access.count(None, key, Use::NoteOrJob, -i32::from(self.locks.records[slot].is_job));
+        self.pools.sizes.remove(key);
+        self.access.count(None, key, Use::NoteOrJob, -i32::from(self.locks.records[slot].role != Role::Lock));
         self.locks.reclaim(slot);
         self.withdraw_claims(key);
         if self.mutants.has(Mutant::RetiredKeyReusesEpoch) {
@@ -304,10 +312,7 @@ impl Machine {
             | OperatorAct::AddMember { .. }
             | OperatorAct::ChangeVoters { .. } => false,
             OperatorAct::Retire { key, epoch } => match find(key) {
-                Some(slot) => {
-                    let lock = &self.locks.records[slot];
-                    lock.epoch == *epoch && lock.holder == NONE
-                }
+                Some(slot) => self.locks.records[slot].epoch == *epoch && self.shown_holding(slot) == 0,
                 None => self.locks.epoch_floor == *epoch && self.resources.is_claimant(key),
             },
         }
@@ -361,7 +366,7 @@ impl Machine {
             act: record.act.clone(),
             by: record.by.clone(),
             reason: record.reason.clone(),
-            ago_ms: clock_ms.saturating_sub(record.clock_ms),
+            ago_ms: self.calendar.ago(clock_ms, record.clock_ms),
         });
         (page.collect(), all.len() - from > rows)
     }

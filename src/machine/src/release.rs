@@ -47,7 +47,7 @@ impl Machine {
         self.end_hold(at, claim, TransitionKind::Released, effects);
     }
 
-    /// Gives a claim up unless it holds: if the grant came first, the answer is the grant.
+    /// Gives a claim up unless it holds: if the grant came first, the answer is the grant. An offer is turned down.
     pub(crate) fn cancel(
         &mut self,
         at: Applied,
@@ -56,16 +56,20 @@ impl Machine {
         timeout: bool,
         effects: &mut Vec<Effect>,
     ) {
-        let (_, claim) = match self.open_claim(session, ticket) {
+        let (owner, claim) = match self.open_claim(session, ticket) {
             Ok(open) => open,
             Err(reply) => return effects.push(Effect::Reply(reply)),
         };
-        if self.claims.records[claim].state != State::Queued {
-            let fence = self.fence(claim);
-            return effects.push(Effect::Reply(Reply::Granted { session, ticket, fence }));
-        }
         let outcome = if timeout { Outcome::TimedOut } else { Outcome::Cancelled };
-        self.withdraw(at, claim, outcome, effects);
+        if self.claims.records[claim].state == State::Queued {
+            self.withdraw(at, claim, outcome, effects);
+        } else if self.is_offered(claim) {
+            self.sessions.records[owner].tickets.finish(ticket, outcome);
+            effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
+            self.end_hold(at, claim, TransitionKind::Released, effects);
+        } else {
+            effects.push(Effect::Reply(Reply::Granted { session, ticket, fence: self.fence(claim) }));
+        }
     }
 
     /// The open claim of a ticket, or the answer to whoever gives up a ticket that is not open. One

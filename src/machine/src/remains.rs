@@ -88,6 +88,7 @@ impl Machine {
         self.resources.discard(remains);
         self.notes.by_key.discard(remains);
         self.jobs.discard(remains);
+        self.pools.discard(remains);
         self.lost.discard(remains);
         self.roll.discard(remains);
         remains.0.extend(self.remains.0);

@@ -48,7 +48,7 @@ impl Machine {
     /// Makes this the first state of a new cluster, as of the next index: ends all sessions, which empties all
     /// queues, releases all holds that did not ask for quarantine, and removes all ephemeral keys; raises
     /// every epoch to the highest of `floor` and of all there are; and puts that on record. Keeps records of
-    /// keys with their classes, pasts, notes and slots, the registry of resources, the access document, the limits, and what
+    /// keys with their classes, pasts, notes, slots and sizes, the registry of resources, the access document, the limits, and what
     /// operators did. Equal states and arguments give equal states. Unlike a command it does as much work as there is state.
     ///
     /// # Errors
@@ -69,6 +69,7 @@ impl Machine {
             return Err(FloorError::TooHigh(floor));
         }
         self.applied = at.index;
+        let at = Applied { clock_ms: self.stamp(at.clock_ms), ..at };
         // They are those of the old cluster.
         self.members = None;
         self.roll = Roll::default();

@@ -128,6 +128,10 @@ impl Echo {
             | Request::Proclaim { .. }
             | Request::SetNote { .. }
             | Request::Once { .. }
+            | Request::OnceOnOffer { .. }
+            | Request::StopRun { .. }
+            | Request::AcquirePlace { .. }
+            | Request::ResizePool { .. }
             | Request::FinishRun { .. }
             | Request::Put { .. }
             | Request::Delete { .. }

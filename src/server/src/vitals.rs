@@ -14,7 +14,7 @@ use crate::sockets::Sockets;
 
 /// A busy host has shorter delays all the time.
 const DELAY_MIN: Duration = Duration::from_millis(50);
-/// How often a node with TLS looks at the date, and tells its peers.
+/// How often a node looks at the date, and with TLS tells its peers.
 const DATES_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -45,6 +45,7 @@ impl Vitals {
     ) {
         if now >= self.next_dates {
             self.next_dates = now + DATES_EVERY;
+            group.handle(now, Input::Date { ms: clock::wall_ms() });
             if let Some(set) = sockets.guard().certificates() {
                 let today = unix_now();
                 self.facts.push(Fact::Dates { today, certificate: set.validity.clone() });

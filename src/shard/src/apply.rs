@@ -20,6 +20,7 @@ impl Shard {
         );
         self.replica.clock.observe(now, block.clock_ms());
         self.apply_commands(now, block, out);
+        self.watches.date(block.first(), self.replica.machine.date(block.clock_ms()));
         if let Some(members) = block.members() {
             out.notes.push(Note::Members(members));
             if let Some(lead) = &mut self.lead {
@@ -92,7 +93,7 @@ impl Shard {
                 lead.act_on_effect(&mut self.replica, now, origin, effect, out);
             }
             if let Some(origin) = origin {
-                lead.on_applied(origin);
+                lead.on_applied(now, origin);
             }
         }
         self.effects = effects;

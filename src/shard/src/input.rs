@@ -58,6 +58,8 @@ pub enum Input {
     /// This node is about to stop: if it leads, it hands over. [`crate::Shard::is_handing_over`] tells how long
     /// that goes on.
     HandOver,
+    /// What this node's wall clock shows, in milliseconds since 1970. It dates records, and decides nothing.
+    Date { ms: u64 },
     /// Something that bears on whether this node is fit to lead.
     Fact(Fact),
     /// The disk is done with an operation.

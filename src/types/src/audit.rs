@@ -76,6 +76,8 @@ pub struct AuditRow {
     pub epoch: Option<Epoch>,
     /// More about it, for people. It may be empty.
     pub detail: String,
+    /// The leader's wall clock, in seconds since 1970. `None` below version 6 of the cluster.
+    pub time: Option<u64>,
 }
 
 impl AuditRow {
@@ -98,10 +100,10 @@ impl AuditRow {
             }
         };
         let session = Some(session).filter(|session| *session != SessionId::default());
-        AuditRow { revision, what: what.into(), by, key, session, epoch, detail }
+        AuditRow { revision, what: what.into(), by, key, session, epoch, detail, time: None }
     }
 
-    /// Appends the row.
+    /// Appends the row, without its time.
     pub fn encode(&self, w: &mut Writer<'_>) {
         w.u64(self.revision.0);
         w.name(&self.what);
@@ -127,6 +129,7 @@ impl AuditRow {
             detail: str::from_utf8(r.bytes("detail", TEXT_BYTES_MAX)?)
                 .map_err(|_| NameError::NotUtf8)?
                 .into(),
+            time: None,
         })
     }
 

@@ -30,6 +30,7 @@ pub mod name;
 pub mod note;
 pub mod once;
 pub mod operator;
+pub mod pool;
 pub mod random;
 pub mod refusal;
 pub mod reply;
@@ -67,6 +68,7 @@ pub use name::{Key, Name, NameError};
 pub use note::{Note, NoteEvent, NoteRow, NotedGrant};
 pub use once::{RunState, SlotRun};
 pub use operator::{ActRef, OperatorAct, OperatorRow};
+pub use pool::{PoolRow, PoolSize};
 pub use random::Rng;
 pub use refusal::Refusal;
 pub use reply::{

@@ -70,6 +70,8 @@ limit_kinds! {
     KeysPerSession = 14, "keys held, awaited or put";
     /// The open tickets of one session, and its ranges of finished ones.
     TicketsPerSession = 15, "open tickets and ranges of finished ones";
+    /// The number of pools.
+    Pools = 16, "the number of pools";
 }
 
 impl LimitKind {

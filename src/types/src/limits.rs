@@ -48,6 +48,10 @@ pub const RESOURCE_KEYS_SHOWN: usize = 16;
 pub const NOTES_MAX: usize = 100_000;
 /// The most jobs that run once.
 pub const JOBS_MAX: usize = 100_000;
+/// The most pools.
+pub const POOLS_MAX: usize = 100_000;
+/// How many runs of a slot may be stopped from outside before each further one counts as a try.
+pub const STOPS_MAX: u8 = 10;
 /// How many slots of a job are remembered as done, and how many others beside them.
 pub const SLOTS_KEPT: usize = 1_000;
 /// Notes with their keys may fill one part in this many of [`ClusterLimits::state_bytes`], and jobs another. Nothing

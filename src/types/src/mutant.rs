@@ -240,6 +240,12 @@ mutants! {
     /// A run that reports no result counts as a success.
     J8: LostRunIsDone = 98,
 
+    // Pools.
+    /// A pool that shrinks forgets who holds the places that it loses, so that they get a second holder when it grows.
+    PL1: ShrunkPoolFreesPlaces = 200,
+    /// A pool counts its epochs anew when its size changes.
+    PL2: ResizedPoolCountsAnew = 201,
+
     // Socket cores.
     /// The first core that has read its sockets answers for all.
     Y1: FirstCoreEndsDrain = 108,

@@ -64,12 +64,12 @@ pub struct SlotRun {
     pub slot: Name,
     /// How the run went.
     pub state: RunState,
-    /// How often the slot was granted, this run included.
+    /// How many starts of the slot count as tries, this run included. One that was stopped from outside may not count.
     pub tries: u16,
     /// The epoch of the run's grant.
     pub epoch: Epoch,
     /// The owner tag of the session that ran it.
     pub owner: Option<Name>,
-    /// Milliseconds since it ended, or since it began if it still runs. Time without a leader is not counted.
+    /// Milliseconds since it ended, or since it began if it still runs. The nodes' wall clocks say so.
     pub ago_ms: u64,
 }

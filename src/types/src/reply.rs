@@ -19,6 +19,7 @@ use crate::name::{Key, Name};
 use crate::note::{Note, NoteRow, NotedGrant};
 use crate::once::SlotRun;
 use crate::operator::OperatorRow;
+use crate::pool::PoolRow;
 use crate::refusal::Refusal;
 pub use crate::status::{HostStatus, LinkStatus, NodeStatus, REPAIR_ROLE, TlsStatus};
 use crate::value::Value;
@@ -562,6 +563,15 @@ pub enum Reply {
         read: ReadMark,
         rows: Vec<SlotRun>,
         /// There are more, after the last of these.
+        more: bool,
+    },
+    /// One pool, or a page of them.
+    Pools {
+        /// How new the answer is.
+        read: ReadMark,
+        /// In the order of their keys.
+        rows: Vec<PoolRow>,
+        /// More rows follow.
         more: bool,
     },
     /// How this node uses its host.

@@ -15,7 +15,7 @@ use core::fmt;
 /// | 3 | roll calls: the log says who was heard under which leadership |
 /// | 4 | notes, jobs that run once, and snapshots of format 2 |
 /// | 5 | names of clients, the access document, and snapshots of format 3 |
-/// | 6 | lost claims that are kept until released, changes of the limits, and snapshots of format 4 |
+/// | 6 | lost claims that are kept until released, changes of the limits, pools, offers and stops of runs, dates, and snapshots of format 4 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -33,6 +33,8 @@ impl ClusterVersion {
     /// From here on the limits may change, a session keeps its lost claims until it releases them, and a name in the
     /// access document may have several holes.
     pub const LIMITS: ClusterVersion = ClusterVersion(6);
+    /// From here on there are pools, a try counts when it starts, and records have dates.
+    pub const POOLS: ClusterVersion = ClusterVersion::LIMITS;
     /// The highest that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::LIMITS;
 }

@@ -56,9 +56,12 @@ impl Call {
             Request::Release { .. }
             | Request::CloseSession { .. }
             | Request::Delete { .. }
+            | Request::StopRun { .. }
             | Request::FinishRun { .. } => (Rank::Frees, None),
             Request::Acquire { session, ticket, .. }
             | Request::Campaign { session, ticket, .. }
+            | Request::AcquirePlace { session, ticket, .. }
+            | Request::OnceOnOffer { session, ticket, .. }
             | Request::Once { session, ticket, .. } => (Rank::Usual, Some((session, ticket))),
             _ => (Rank::Usual, None),
         };
@@ -170,6 +173,7 @@ impl Upstream {
     pub(super) fn claim_pushed(&mut self, push: Push, signature: Option<Signature>) {
         let (answer, refusal) = (|reply| Ok(Answer { reply, signature }), |why| Err(Failure::Refused(why)));
         let (session, ticket, end) = match push {
+            Push::Offered { session, ticket } => return self.claim_offered(session, ticket),
             Push::Granted { session, ticket, fence } => {
                 (session, Some(ticket), answer(Reply::Granted { session, ticket, fence }))
             }
@@ -192,6 +196,18 @@ impl Upstream {
                 Some(Stage::Queued(_)) => self.end_call(id, end.clone()),
                 Some(Stage::Sent(early)) => *early = Some(Box::new(end.clone())),
                 _ => {}
+            }
+        }
+    }
+
+    /// Only the caller may take an offer, because it may be gone. So its wait ends, and it asks again.
+    fn claim_offered(&mut self, session: SessionId, ticket: Ticket) {
+        for id in self.calls.of(session, Some(ticket)) {
+            let Some(call) = self.calls.all.get_mut(&id) else { continue };
+            call.wait_until = Time::ZERO;
+            if let Stage::Queued(answer) = &call.stage {
+                let answer = Answer::clone(answer);
+                self.end_call(id, Ok(answer));
             }
         }
     }

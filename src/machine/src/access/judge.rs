@@ -126,6 +126,6 @@ impl Machine {
         let record = &self.sessions.records[slot];
         let (_, claim) = record.open.iter().next().filter(|_| record.keys() == 1)?;
         let lock = &self.locks.records[self.claims.records[claim].lock];
-        lock.is_job.then_some(lock.key.as_str())
+        lock.is_job().then_some(lock.key.as_str())
     }
 }

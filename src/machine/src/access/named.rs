@@ -5,6 +5,7 @@
 //!                        2 take over: session, token u128
 //!                        3 set access: optional revision u64, document
 //!                        4 set limits: revision u64, changes
+//!                        5 resize pool: from u16, to u16, key name
 //! ```
 
 use alloc::format;
@@ -13,8 +14,8 @@ use alloc::vec::Vec;
 
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::{
-    Actor, Caller, DecodeError, LimitChanges, LogIndex, Reader, Refusal, Reply, SessionId, SessionToken,
-    Writer,
+    Actor, Caller, DecodeError, Key, LimitChanges, LogIndex, PoolSize, Reader, Refusal, Reply, SessionId,
+    SessionToken, Writer,
 };
 
 use super::InForce;
@@ -52,6 +53,13 @@ pub enum Deed<'a> {
         /// Only if the last change has this revision; 0 if there must have been none.
         if_revision: LogIndex,
     },
+    /// Changes the size of a pool.
+    ResizePool {
+        key: Key,
+        /// Only if it has this size.
+        from: PoolSize,
+        to: PoolSize,
+    },
 }
 
 impl<'a> Named<'a> {
@@ -80,6 +88,12 @@ impl<'a> Named<'a> {
                 w.u64(if_revision.0);
                 changes.encode(w);
             }
+            Deed::ResizePool { key, from, to } => {
+                w.u8(5);
+                w.u16(from.get());
+                w.u16(to.get());
+                w.name(key);
+            }
         }
         bytes
     }
@@ -104,6 +118,11 @@ impl<'a> Named<'a> {
                 document: Arc::new(Document::decode(&mut r)?),
             },
             4 => Deed::SetLimits { if_revision: LogIndex(r.u64()?), changes: LimitChanges::decode(&mut r)? },
+            5 => Deed::ResizePool {
+                from: PoolSize::decode(&mut r)?,
+                to: PoolSize::decode(&mut r)?,
+                key: r.name()?,
+            },
             other => return Err(DecodeError::Unknown { what: "deed", value: other.into() }),
         };
         r.finish()?;
@@ -119,7 +138,7 @@ impl Machine {
         named: Named<'_>,
         effects: &mut Vec<Effect>,
     ) -> Result<(), DecodeError> {
-        let Named { caller, deed } = named;
+        let (Named { caller, deed }, first) = (named, effects.len());
         let reply = match deed {
             Deed::Plain(CommandRef::OpenSession { token, ttl_ms, owner, incarnation }) => {
                 self.open_session(at, caller, token, ttl_ms, [owner, incarnation], effects);
@@ -140,8 +159,11 @@ impl Machine {
             Deed::SetLimits { changes, if_revision } => self
                 .set_limits(at, &caller, &changes, if_revision)
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
+            Deed::ResizePool { key, from, to } => self
+                .resize(at, &caller, &key, [from, to], effects)
+                .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
         };
-        effects.push(Effect::Reply(reply));
+        effects.insert(first, Effect::Reply(reply));
         Ok(())
     }
 

@@ -94,7 +94,7 @@ impl Machine {
                 Actor::of(self.access.owner(session)?.party.caller()),
             ))
         };
-        self.holders_of(lock)
+        self.shown_holders(lock)
             .take(DESCRIBE_WAITERS_MAX)
             .chain(waiters.take(DESCRIBE_WAITERS_MAX))
             .filter_map(row)

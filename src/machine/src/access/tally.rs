@@ -10,6 +10,7 @@ use palisade_types::access::{Bounds, Document};
 use palisade_types::{LimitKind, Name, Refusal};
 
 use super::Access;
+use crate::locks::Role;
 use crate::machine::Machine;
 use crate::session::Session;
 use crate::slab::Slot;
@@ -183,7 +184,7 @@ impl Machine {
             let lock = &self.locks.records[slot];
             usage[Use::Key as usize] += (self.holding(slot) + lock.queue.len) as i32;
             usage[Use::Waiter as usize] += lock.queue.len as i32;
-            usage[Use::NoteOrJob as usize] += i32::from(lock.has_note) + i32::from(lock.is_job);
+            usage[Use::NoteOrJob as usize] += i32::from(lock.has_note) + i32::from(lock.role != Role::Lock);
         }
         for _ in self.values.after(prefix, None) {
             budget.one().await;

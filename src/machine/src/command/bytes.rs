@@ -25,6 +25,10 @@
 //! 19 once         session, ticket u64, wait u8 (0 or 1), tries u16 (not 0), key name, slot name
 //! 20 finish run   session, ticket u64, holds u64, status u8
 //! 21 named        as in `access/named.rs`
+//! 22 once, on offer  as 19
+//! 23 stop run     as 20
+//! 24 acquire place   session, ticket u64, flags u8 (as of an acquire, never shared), size u16, key name, resource name?
+//! 25 date         ms u64
 //! session: shard u32, opened u64
 //! ```
 
@@ -33,8 +37,8 @@ use alloc::vec::Vec;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
 use palisade_types::{
-    ActRef, Cause, Class, ClusterVersion, DecodeError, LogIndex, Mode, NameError, OnDeath, Reader, SessionId,
-    SessionToken, ShardId, Ticket, Writer,
+    ActRef, Cause, Class, ClusterVersion, DecodeError, LogIndex, Mode, NameError, OnDeath, PoolSize, Reader,
+    SessionId, SessionToken, ShardId, Ticket, Writer,
 };
 
 use super::CommandRef;
@@ -60,6 +64,10 @@ const SET_NOTE: u8 = 18;
 const ONCE: u8 = 19;
 const FINISH_RUN: u8 = 20;
 const NAMED: u8 = 21;
+const ONCE_ON_OFFER: u8 = 22;
+const STOP_RUN: u8 = 23;
+const ACQUIRE_PLACE: u8 = 24;
+const DATE: u8 = 25;
 
 const CAUSE_CLOSED: u8 = 1;
 const CAUSE_EXPIRED: u8 = 2;
@@ -74,7 +82,7 @@ const NAME_FIELD_MAX: usize = 2 + NAME_BYTES_MAX;
 const SESSION_BYTES: usize = 12;
 const CLAIM_BYTES: usize = SESSION_BYTES + 8;
 const OPEN_BYTES_MAX: usize = 1 + 16 + 4 + 2 * NAME_FIELD_MAX;
-const ACQUIRE_BYTES_MAX: usize = 1 + SESSION_BYTES + 8 + 1 + 2 * NAME_FIELD_MAX;
+const ACQUIRE_BYTES_MAX: usize = 1 + SESSION_BYTES + 8 + 1 + 2 + 2 * NAME_FIELD_MAX;
 pub(super) const OPERATOR_BYTES_MAX: usize = 1 + 2 * NAME_FIELD_MAX + ActRef::BYTES_MAX;
 const PUT_BYTES_MAX: usize = 1 + CLAIM_BYTES + NAME_FIELD_MAX + 4 + VALUE_BYTES_MAX;
 pub(super) const CAMPAIGN_BYTES_MAX: usize = PUT_BYTES_MAX + 1;
@@ -178,18 +186,29 @@ impl<'a> CommandRef<'a> {
                 w.bool(release);
                 w.bytes(value);
             }
-            CommandRef::Once { session, ticket, key, slot, tries, wait } => {
-                put_claim(&mut w, ONCE, session, ticket);
+            CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer } => {
+                put_claim(&mut w, if on_offer { ONCE_ON_OFFER } else { ONCE }, session, ticket);
                 w.bool(wait);
                 w.u16(tries.get());
                 w.name(key);
                 w.name(slot);
             }
-            CommandRef::FinishRun { session, ticket, holds, status } => {
-                put_claim(&mut w, FINISH_RUN, session, ticket);
+            CommandRef::FinishRun { session, ticket, holds, status, stopped } => {
+                put_claim(&mut w, if stopped { STOP_RUN } else { FINISH_RUN }, session, ticket);
                 w.u64(holds.0);
                 w.u8(status);
             }
+            CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death } => {
+                put_claim(&mut w, ACQUIRE_PLACE, session, ticket);
+                put_place(
+                    &mut w,
+                    flags_of_acquire(class, Mode::Exclusive, wait, on_death),
+                    size,
+                    key,
+                    resource,
+                );
+            }
+            CommandRef::Date { ms } => w.0.extend([DATE].into_iter().chain(ms.to_le_bytes())),
             CommandRef::Named { bytes } => w.0.extend([NAMED].iter().chain(bytes)),
             CommandRef::Heard { sessions } => put_list(&mut w, HEARD, sessions),
             CommandRef::Leaderships { began } => put_list(&mut w, LEADERSHIPS, began),
@@ -273,15 +292,25 @@ impl<'a> CommandRef<'a> {
                 let (holds, release) = (Ticket(r.u64()?), r.bool("release")?);
                 CommandRef::SetNote { session, ticket, holds, value: get_value(&mut r)?, release }
             }
-            ONCE => {
-                let (session, ticket) = get_claim(&mut r)?;
+            kind @ (ONCE | ONCE_ON_OFFER) => {
+                let ((session, ticket), on_offer) = (get_claim(&mut r)?, kind == ONCE_ON_OFFER);
                 let (wait, tries) = (r.bool("wait")?, r.non_zero_u16("tries")?);
-                CommandRef::Once { session, ticket, key: r.name_str()?, slot: r.name_str()?, tries, wait }
+                CommandRef::Once {
+                    session,
+                    ticket,
+                    key: r.name_str()?,
+                    slot: r.name_str()?,
+                    tries,
+                    wait,
+                    on_offer,
+                }
             }
-            FINISH_RUN => {
-                let (session, ticket) = get_claim(&mut r)?;
-                CommandRef::FinishRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? }
+            kind @ (FINISH_RUN | STOP_RUN) => {
+                let ((session, ticket), stopped) = (get_claim(&mut r)?, kind == STOP_RUN);
+                CommandRef::FinishRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()?, stopped }
             }
+            ACQUIRE_PLACE => get_place(&mut r)?,
+            DATE => CommandRef::Date { ms: r.u64()? },
             CLAIM_RESOURCE => CommandRef::ClaimResource { resource: r.name_str()?, key: r.name_str()? },
             RAISE_VERSION => CommandRef::RaiseVersion { version: ClusterVersion(r.u16()?) },
             NAMED => CommandRef::Named { bytes: r.take(r.remaining())? },
@@ -304,6 +333,31 @@ pub(super) fn raises_to(bytes: &[u8]) -> Option<ClusterVersion> {
 fn put_bytes(w: &mut Writer<'_>, bytes: &[u8]) {
     w.u16(bytes.len() as u16);
     w.0.extend_from_slice(bytes);
+}
+
+fn put_place(w: &mut Writer<'_>, flags: u8, size: PoolSize, key: &str, resource: Option<&str>) {
+    w.u8(flags);
+    w.u16(size.get());
+    w.name(key);
+    w.opt_name(resource);
+}
+
+fn get_place<'a>(r: &mut Reader<'a>) -> Result<CommandRef<'a>, DecodeError> {
+    let ((session, ticket), flags) = (get_claim(r)?, r.u8()?);
+    let (class, wait, on_death) = of_flags(flags, FLAGS & !FLAG_SHARED)?;
+    let (size, key, resource) = (PoolSize::decode(r)?, r.name_str()?, r.opt_name_str()?);
+    Ok(CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death })
+}
+
+/// What the flags of an acquire say beside its mode.
+#[inline(always)]
+fn of_flags(flags: u8, known: u8) -> Result<(Class, bool, OnDeath), DecodeError> {
+    if flags & !known != 0 {
+        return Err(DecodeError::Unknown { what: "flags of an acquire", value: flags.into() });
+    }
+    let class = if flags & FLAG_FENCED != 0 { Class::Fenced } else { Class::Advisory };
+    let on_death = if flags & FLAG_QUARANTINE != 0 { OnDeath::Quarantine } else { OnDeath::Release };
+    Ok((class, flags & FLAG_WAIT != 0, on_death))
 }
 
 fn put_list<const N: usize>(w: &mut Writer<'_>, kind: u8, items: &[[u8; N]]) {
@@ -376,13 +430,8 @@ fn get_acquire(bytes: &[u8]) -> Result<CommandRef<'_>, DecodeError> {
     let (claim, rest) = bytes.split_first_chunk().ok_or(DecodeError::Short)?;
     let (session, ticket) = claim_of(claim);
     let (&flags, rest) = rest.split_first().ok_or(DecodeError::Short)?;
-    if flags & !FLAGS != 0 {
-        return Err(DecodeError::Unknown { what: "flags of an acquire", value: flags.into() });
-    }
-    let class = if flags & FLAG_FENCED != 0 { Class::Fenced } else { Class::Advisory };
-    let wait = flags & FLAG_WAIT != 0;
+    let (class, wait, on_death) = of_flags(flags, FLAGS)?;
     let mode = if flags & FLAG_SHARED != 0 { Mode::Shared } else { Mode::Exclusive };
-    let on_death = if flags & FLAG_QUARANTINE != 0 { OnDeath::Quarantine } else { OnDeath::Release };
     let (key, rest) = get_name(rest)?;
     if key.is_empty() {
         return Err(DecodeError::Name(NameError::Empty));

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::num::NonZeroU16;
 
 use palisade_types::{
-    Cause, Class, ClusterVersion, DecodeError, Key, Mode, Name, OnDeath, OperatorAct, SessionId,
+    Cause, Class, ClusterVersion, DecodeError, Key, Mode, Name, OnDeath, OperatorAct, PoolSize, SessionId,
     SessionToken, Ticket, Value,
 };
 
@@ -163,10 +163,12 @@ pub enum Command {
         /// The job.
         key: Key,
         slot: Name,
-        /// The slot runs only if it was granted fewer times than this.
+        /// The slot runs only if it has had fewer tries than this.
         tries: NonZeroU16,
         /// Whether to stand in the queue while the job runs.
         wait: bool,
+        /// A grant from the queue is only an offer, which a repetition of this command takes.
+        on_offer: bool,
     },
     /// Records the result of a run, and releases the key of its job.
     FinishRun {
@@ -177,6 +179,31 @@ pub enum Command {
         holds: Ticket,
         /// 0 is a success.
         status: u8,
+        /// It was told to stop from outside.
+        stopped: bool,
+    },
+    /// Claims any free place of a pool.
+    AcquirePlace {
+        session: SessionId,
+        /// The number of the claim.
+        ticket: Ticket,
+        /// The pool.
+        key: Key,
+        /// What the lock is for.
+        class: Class,
+        /// What it protects; a fenced claim must say.
+        resource: Option<Name>,
+        /// That of a new pool. One that exists keeps its own.
+        size: PoolSize,
+        /// Whether to stand in the queue when no place is free.
+        wait: bool,
+        /// What becomes of the place should the session die with it.
+        on_death: OnDeath,
+    },
+    /// Says what the leader's wall clock shows. It dates records, and decides nothing.
+    Date {
+        /// Since 1970.
+        ms: u64,
     },
     /// A command that names its caller.
     Named {
@@ -253,12 +280,17 @@ impl Command {
             Command::SetNote { session, ticket, holds, ref value, release } => {
                 CommandRef::SetNote { session, ticket, holds, value, release }
             }
-            Command::Once { session, ticket, ref key, ref slot, tries, wait } => {
-                CommandRef::Once { session, ticket, key, slot, tries, wait }
+            Command::Once { session, ticket, ref key, ref slot, tries, wait, on_offer } => {
+                CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer }
             }
-            Command::FinishRun { session, ticket, holds, status } => {
-                CommandRef::FinishRun { session, ticket, holds, status }
+            Command::FinishRun { session, ticket, holds, status, stopped } => {
+                CommandRef::FinishRun { session, ticket, holds, status, stopped }
             }
+            Command::AcquirePlace { session, ticket, ref key, class, ref resource, size, wait, on_death } => {
+                let resource = resource.as_deref();
+                CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death }
+            }
+            Command::Date { ms } => CommandRef::Date { ms },
             Command::Named { ref bytes } => CommandRef::Named { bytes },
             Command::Heard { ref sessions } => CommandRef::Heard { sessions },
             Command::Leaderships { ref began } => CommandRef::Leaderships { began },
@@ -319,12 +351,23 @@ impl CommandRef<'_> {
             CommandRef::SetNote { session, ticket, holds, value, release } => {
                 Command::SetNote { session, ticket, holds, value: Value::from(value), release }
             }
-            CommandRef::Once { session, ticket, key, slot, tries, wait } => {
-                Command::Once { session, ticket, key: Key::new(key)?, slot: Name::new(slot)?, tries, wait }
+            CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer } => Command::Once {
+                session,
+                ticket,
+                key: Key::new(key)?,
+                slot: Name::new(slot)?,
+                tries,
+                wait,
+                on_offer,
+            },
+            CommandRef::FinishRun { session, ticket, holds, status, stopped } => {
+                Command::FinishRun { session, ticket, holds, status, stopped }
             }
-            CommandRef::FinishRun { session, ticket, holds, status } => {
-                Command::FinishRun { session, ticket, holds, status }
+            CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death } => {
+                let (key, resource) = (Key::new(key)?, resource.map(Name::new).transpose()?);
+                Command::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death }
             }
+            CommandRef::Date { ms } => Command::Date { ms },
             CommandRef::Named { bytes } => Command::Named { bytes: crate::Named::decode(bytes)?.to_bytes() },
             CommandRef::Heard { sessions } => Command::Heard { sessions: sessions.to_vec() },
             CommandRef::Leaderships { began } => Command::Leaderships { began: began.to_vec() },

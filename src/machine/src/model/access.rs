@@ -148,6 +148,7 @@ impl Model {
     ) -> Result<(), ApplyError> {
         let malformed = |error| ApplyError::Malformed { index: at.index, error };
         let Named { caller, deed } = Named::decode(bytes).map_err(malformed)?;
+        let first = effects.len();
         let reply = match deed {
             Deed::Plain(command) => {
                 return self.carry_out(at, &caller, command.to_command().map_err(malformed)?, effects);
@@ -157,8 +158,9 @@ impl Model {
                 .map_or_else(|no| no, |ttl_ms| Reply::Attached { session, ttl_ms }),
             Deed::SetAccess { document, if_revision } => self.set_access(&caller, document, if_revision),
             Deed::SetLimits { changes, if_revision } => self.set_limits(&caller, &changes, if_revision),
+            Deed::ResizePool { key, from, to } => self.resize(at, &caller, &key, [from, to], effects),
         };
-        effects.push(Effect::Reply(reply));
+        effects.insert(first, Effect::Reply(reply));
         Ok(())
     }
 }

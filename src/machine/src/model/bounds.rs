@@ -77,15 +77,17 @@ impl Model {
 
     pub(super) fn too_many_notes_and_jobs(&self, key: &Key) -> Option<Refusal> {
         let notes = self.locks.iter().filter(|(_, lock)| lock.note.is_some());
-        let jobs = self.locks.iter().filter(|(_, lock)| !lock.runs.is_empty());
+        let jobs = self.locks.iter().filter(|(_, lock)| !lock.runs.is_empty() || lock.size.is_some());
         self.over_prefix(key, "notes and jobs", |b| b.keys, notes.chain(jobs).map(|(key, _)| key))
     }
 
     /// The limit that a claim would exceed.
     pub(super) fn too_many_for(&self, key: &Key, claim: &Claim) -> Option<Refusal> {
         let further = match self.locks.get(key) {
-            Some(lock) => self.too_many_waiters(claim.session, key).filter(|_| !may_enter(lock, claim.mode)),
-            None => self.too_many_notes_and_jobs(key).filter(|_| claim.once.is_some()),
+            Some(_) => self.too_many_waiters(claim.session, key).filter(|_| !self.may_enter(key, claim.mode)),
+            None => {
+                self.too_many_notes_and_jobs(key).filter(|_| claim.once.is_some() || claim.pool.is_some())
+            }
         };
         self.too_many_keys(claim.session, key).or(further)
     }

@@ -31,6 +31,9 @@ impl Model {
             if claim.once.is_some() {
                 return Err(bad("a job has one run at a time"));
             }
+            if claim.pool.is_some() {
+                return Err(bad("a place has one holder"));
+            }
             Ok((key, claim))
         });
         let (key, claim) = match held {

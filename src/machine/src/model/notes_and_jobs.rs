@@ -30,12 +30,19 @@ impl Lock {
         if self.runs.is_empty() { 0 } else { 640 + runs.sum::<u64>() }
     }
 
-    /// Counts a try, if this new holder runs a slot.
-    pub(super) fn begin_run(&mut self, key: &Key, claim: &Claim) {
+    /// Whether its holder is that of a job, and has not started.
+    pub(super) fn is_offered(&self) -> bool {
+        let has_started = |claim: &Claim| self.runs.iter().any(|run| run.epoch.0 == claim.epoch);
+        self.holders.iter().any(|claim| claim.once.is_some() && !has_started(claim))
+    }
+
+    /// Counts a try, if that is so.
+    pub(super) fn start_run(&mut self, at: Applied, key: &Key) {
+        let Some(claim) = self.holders.first().filter(|_| self.is_offered()).cloned() else { return };
         let Some((slot, _)) = claim.once.clone() else { return };
         let tries = 1 + self.runs.iter().find(|run| run.slot == slot).map_or(0, |run| run.tries);
         self.runs.retain(|run| run.slot != slot);
-        let (epoch, owner, ago_ms) = (Epoch(claim.epoch), claim.owner.clone(), claim.since.1);
+        let (epoch, owner, ago_ms) = (Epoch(claim.epoch), claim.owner.clone(), at.clock_ms);
         self.runs.push(SlotRun {
             key: key.clone(),
             slot,
@@ -59,7 +66,7 @@ impl Lock {
         for is_done in [true, false] {
             let alike = |run: &SlotRun| (run.state == RunState::Done) == is_done;
             if self.runs.iter().filter(|run| alike(run)).count() > 1_000 {
-                self.runs.remove(self.runs.iter().position(alike).expect("counted"));
+                self.stops.remove(&self.runs.remove(self.runs.iter().position(alike).expect("counted")).slot);
             }
         }
     }
@@ -181,14 +188,21 @@ impl Model {
         &mut self,
         at: Applied,
         by: (SessionId, Ticket, Ticket),
-        status: u8,
+        (status, stopped): (u8, bool),
         effects: &mut Vec<Effect>,
     ) {
         let objection = |model: &Model, key: &Key, claim: &Claim| {
             claim.once.is_none().then(|| Refusal::ClassMismatch { has: model.locks[key].class })
         };
         let Some((key, claim)) = self.as_holder(by, objection, effects) else { return };
-        self.locks.get_mut(&key).expect("held").settle(at, RunState::of_status(status));
+        let lock = self.locks.get_mut(&key).expect("held");
+        lock.start_run(at, &key);
+        let run = lock.runs.last_mut().expect("it has started");
+        let stops = lock.stops.entry(run.slot.clone()).or_default();
+        if stopped && status != 0 && *stops < 10 {
+            (*stops, run.tries) = (*stops + 1, run.tries - 1);
+        }
+        lock.settle(at, RunState::of_status(status));
         self.let_go(at, &key, &claim, effects);
     }
 

@@ -3,7 +3,17 @@
 use super::*;
 
 impl Model {
-    pub(super) fn operate(
+    pub(super) fn order(&mut self, at: Applied, row: OperatorRow, now: u32, effects: &mut Vec<Effect>) {
+        let place = effects.len();
+        let done = self.operate(at, &row.act, now, effects);
+        self.operators.extend((done == Ok(at.index)).then_some(row));
+        effects.insert(
+            place,
+            Effect::Reply(done.map_or_else(Reply::Refused, |action| Reply::OperatorDone { action })),
+        );
+    }
+
+    fn operate(
         &mut self,
         at: Applied,
         act: &OperatorAct,
@@ -63,8 +73,11 @@ impl Model {
                 let last = Epoch(self.locks.get(key).map_or(self.epoch_floor, |lock| lock.epoch));
                 let refusal = Refusal::NotHeld { asked: *epoch, last };
                 let Some(lock) = self.locks.get(key) else { return Err(refusal) };
-                let holders = lock.holders.clone();
-                let Some(holder) = holders.iter().find(|c| c.epoch == epoch.0) else {
+                if let Some(action) = self.done_before(act).filter(|_| lock.size.is_some()) {
+                    return Ok(action);
+                }
+                let found = self.holders(key).into_iter().find(|(_, c)| c.epoch == epoch.0);
+                let Some((key, holder)) = &found.map(|(key, claim)| (key.clone(), claim.clone())) else {
                     let forced = |t: &&Tenure| t.how == TransitionKind::Forced && t.epoch == epoch.0;
                     return lock.tenures.iter().find(forced).map(|t| t.ended.0).ok_or(refusal);
                 };
@@ -109,7 +122,7 @@ impl Model {
             }
             return Err(refusal);
         };
-        if !lock.holders.is_empty() {
+        if !self.holders(key).is_empty() {
             return Err(Refusal::InUse);
         }
         let (session, epoch) = (SessionId::default(), Epoch(lock.epoch));

@@ -21,8 +21,9 @@ impl Model {
         description.class = Some(lock.class);
         description.resource = lock.resource.clone();
         description.epoch = Epoch(lock.epoch);
-        description.holding = lock.holders.len() as u32;
-        description.holders = lock.holders.iter().take(100).map(|claim| info(claim, clock_ms)).collect();
+        description.holding = self.holders(key).len() as u32;
+        description.holders =
+            self.holders(key).iter().take(100).map(|(_, claim)| info(claim, clock_ms)).collect();
         let leader = lock.holders.first();
         description.value = leader.and_then(|c| c.proclaimed.clone().or(c.value.clone()));
         description.waiting = lock.queue.len() as u32;
@@ -51,6 +52,10 @@ impl Model {
         description
     }
 
+    pub(super) fn holder(&self, key: &Key, clock_ms: u64) -> Option<HolderInfo> {
+        self.holders(key).first().map(|(_, claim)| info(claim, clock_ms))
+    }
+
     /// See `Machine::list_locks`.
     pub fn list_locks(&self, after: Option<&str>, rows: u32, clock_ms: u64) -> (Vec<LockRow>, bool) {
         let mut all: Vec<LockRow> = Vec::new();
@@ -60,8 +65,8 @@ impl Model {
                     key: key.clone(),
                     class: lock.class,
                     epoch: Epoch(lock.epoch),
-                    holding: lock.holders.len() as u32,
-                    holder: holder(lock, clock_ms),
+                    holding: self.holders(key).len() as u32,
+                    holder: self.holder(key, clock_ms),
                     waiting: lock.queue.len() as u32,
                 });
             }
@@ -108,8 +113,4 @@ fn info(claim: &Claim, clock_ms: u64) -> HolderInfo {
         held_ms: clock_ms.saturating_sub(claim.since.1),
         standing: claim.standing,
     }
-}
-
-pub(super) fn holder(lock: &Lock, clock_ms: u64) -> Option<HolderInfo> {
-    lock.holders.first().map(|claim| info(claim, clock_ms))
 }

@@ -76,6 +76,7 @@ impl Machine {
         self.jobs.freeze();
         self.access.callers.freeze();
         self.lost.freeze();
+        self.pools.sizes.freeze();
     }
 
     /// Whether a snapshot is being taken.
@@ -101,6 +102,7 @@ impl Machine {
         self.jobs.thaw(remains);
         self.access.callers.thaw(remains);
         self.lost.thaw(remains);
+        self.pools.sizes.thaw(remains);
     }
 
     /// The next chunk of the state as it was at the freeze: at most
@@ -213,6 +215,7 @@ impl Machine {
             section::OWNERS => self.owner_chunk(BYTES),
             section::LIMITS => freeze.limits.take().map(|limits| chunk(at, &Vec::from([limits]))),
             section::LOST => self.lost_chunk(BYTES),
+            section::POOLS => self.pool_chunk(BYTES),
             _ => self.plain_chunk(at),
         }
     }

@@ -4,6 +4,7 @@
 use super::SnapshotFault;
 use super::restore::Seen;
 use crate::claims::{Claim, List, State};
+use crate::locks::Role;
 use crate::machine::Machine;
 use crate::session::Life;
 use crate::slab::{NONE, Slot};
@@ -35,6 +36,7 @@ impl Machine {
         require(self.resources.restore_last(seen.resources_last), "a claim to a resource is of later")?;
         self.link_claims(budget).await?;
         self.link_holders(budget).await?;
+        self.link_places(budget).await;
         self.link_queues(budget).await?;
         self.link_backlog(budget).await?;
         self.link_due(budget).await?;
@@ -82,7 +84,7 @@ impl Machine {
         for (slot, lock) in self.locks.records.iter() {
             budget.one().await;
             if lock.holder == NONE {
-                free += u32::from(!lock.has_note_or_job());
+                free += u32::from(!lock.is_kept());
                 continue;
             }
             let first = found(self.claims.records.get(lock.holder), "a key's holder is no claim")?;
@@ -103,6 +105,16 @@ impl Machine {
         require(held == self.holders.holds().len(), "a holder is in no group")?;
         let waiting = self.waiting(budget).await;
         require(holders + held + waiting == self.claims.records.len(), "a claim neither holds nor waits")
+    }
+
+    /// Pools learn who holds their places.
+    async fn link_places(&mut self, budget: &mut StepBudget) {
+        for (_, lock) in self.locks.records.iter() {
+            budget.one().await;
+            if let Some((pool, place)) = self.pool_of(&lock.key).filter(|_| lock.holder != NONE) {
+                self.pools.take(pool, place, lock.holder);
+            }
+        }
     }
 
     /// How many claims stand in queues.
@@ -148,7 +160,10 @@ impl Machine {
         let mut queued = 0;
         for (slot, lock) in locks.records.iter() {
             budget.one().await;
-            require(lock.queue.len == 0 || lock.holder != NONE, "a key is free and awaited")?;
+            require(
+                lock.queue.len == 0 || lock.holder != NONE || lock.role == Role::Pool,
+                "a key is free and awaited",
+            )?;
             let belongs = |c: &Claim| c.lock == slot && c.state == State::Queued;
             require(claims.is_list(&lock.queue, belongs, budget).await, "a queue is broken")?;
             claims.restore_chunks(&lock.queue, budget).await;
@@ -181,7 +196,7 @@ impl Machine {
         for &slot in &self.due {
             budget.one().await;
             let lock = found(self.locks.records.get(slot), "a key that is due is not there")?;
-            require(lock.is_due && lock.holder != NONE, "a key on the list is not due")?;
+            require(lock.is_due, "a key on the list is not due")?;
         }
         let mut marked = 0;
         for (_, lock) in self.locks.records.iter() {

@@ -72,7 +72,8 @@ pub(crate) mod section {
     /// From here on only in format 4: see [`super::v4`].
     pub(crate) const LIMITS: u16 = 28;
     pub(crate) const LOST: u16 = 29;
-    pub(crate) const LAST: u16 = LOST;
+    pub(crate) const POOLS: u16 = 30;
+    pub(crate) const LAST: u16 = POOLS;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }

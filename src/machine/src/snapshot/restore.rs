@@ -16,10 +16,10 @@ use rkyv::vec::ArchivedVec;
 
 use super::{SnapshotFault, code, format_at, roll, section, unframe, v1, v2, v3, v4};
 use crate::TICKET_MAX;
-use crate::claims::{Claim, List};
+use crate::claims::{Claim, List, flag};
 use crate::ended::EndedSession;
 use crate::holders::{Group, Hold};
-use crate::locks::{History, Lock, Tenure, When};
+use crate::locks::{History, Lock, Role, Tenure, When};
 use crate::machine::Machine;
 use crate::open::Open;
 use crate::operate;
@@ -302,12 +302,11 @@ fn take_uncounted(
         section::OWNERS => {
             to.all("an owner does not fit its session", v3::owner, |owner| m.restore_owner(owner))
         }
-        section::LIMITS => {
-            to.all("the limits do not follow from the charter's", v4::limits, |(lost, changed, both)| {
-                missing[usize::from(section::LOST)] = lost;
-                m.restore_limits(changed, both)
-            })
-        }
+        section::LIMITS => to.all("the limits do not follow from the charter's", v4::limits, |said| {
+            missing[usize::from(section::LOST)..].copy_from_slice(&said.counts);
+            m.restore_limits(said)
+        }),
+        section::POOLS => to.all("a pool does not fit its key", v4::pool, |pool| m.restore_pool(pool)),
         _ => to.all("lost claims do not fit their session", v4::lost, |lost| m.restore_lost(lost)),
     }
 }
@@ -413,7 +412,7 @@ fn lock(l: &v1::ArchivedLock) -> Option<(Slot, Lock)> {
         class: code::to_class(l.class)?,
         is_due: l.is_due,
         has_note: false,
-        is_job: false,
+        role: Role::Lock,
     };
     (epoch > Epoch(0) && epoch <= Epoch::MAX).then_some((l.slot.to_native(), record))
 }
@@ -440,7 +439,7 @@ fn history(h: &v1::ArchivedHistory) -> Option<(Slot, History)> {
 
 fn claim(c: &v1::ArchivedClaim) -> Option<(Slot, Claim)> {
     let ticket = Ticket(c.ticket.to_native());
-    if ticket == Ticket(0) || ticket > TICKET_MAX || c.flags > 15 {
+    if ticket == Ticket(0) || ticket > TICKET_MAX || c.flags > flag::ALL {
         return None;
     }
     let record = Claim {

@@ -4,6 +4,7 @@ use palisade_types::Class;
 use palisade_types::limits::TICKET_RANGES_MAX;
 
 use super::links::{Checked, require};
+use crate::locks::Role;
 use crate::machine::Machine;
 use crate::slab::NONE;
 use crate::steps::StepBudget;
@@ -36,15 +37,19 @@ impl Machine {
     }
 
     async fn judge_locks(&self, budget: &mut StepBudget) -> Checked {
-        for (_, lock) in self.locks.records.iter() {
+        for (slot, lock) in self.locks.records.iter() {
             budget.one().await;
             require(lock.queue.len <= self.limits_past.highest.waiters_per_key, "a queue is too long")?;
+            require(self.pool_fits(slot, lock), "a pool has room and waiters, or a place is no plain key")?;
+            if lock.role == Role::Pool {
+                continue;
+            }
             let both = [lock.holder, lock.queue.head];
             let is_open =
                 lock.queue.len > 0 && both.into_iter().all(|claim| self.claims.records[claim].is_shared());
             require(!is_open || lock.is_due, "a waiter may enter and is not let in")?;
             require(!lock.is_due || lock.holder != NONE, "a key is due and free")?;
-            require(self.runs_fit(lock), "a job is held and does not run, or the reverse")?;
+            require(self.runs_fit(lock), "a job runs and is not held")?;
         }
         let mut candidates = 0;
         for (slot, claim) in self.claims.records.iter() {
@@ -53,6 +58,7 @@ impl Machine {
             let has_said = self.candidates.said(slot).is_some();
             require(is_candidate == has_said, "a candidate says nothing, or another says something")?;
             require(self.bid_fits(slot, claim), "the claim of a job is not for its slot")?;
+            require(self.place_fits(slot, claim), "a claim and its pool do not fit")?;
             candidates += usize::from(is_candidate);
         }
         require(candidates == self.candidates.len(), "a candidate has no claim")

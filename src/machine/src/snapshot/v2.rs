@@ -14,8 +14,11 @@ use super::restore::{maybe, name, value};
 use super::section;
 use super::v1::{Bytes, Text};
 use crate::jobs;
+use crate::locks::Role;
 use crate::machine::Machine;
 use crate::slab::Slot;
+
+const STOPS_AT: u32 = 12;
 
 #[derive(Archive, Serialize)]
 pub(crate) struct NoteRecord {
@@ -33,7 +36,7 @@ pub(crate) struct Run {
     epoch: u64,
     #[rkyv(with = Text)]
     slot: Name,
-    /// See [`RunState::number`].
+    /// See [`RunState::number`]. From format 4 on, the bits from [`STOPS_AT`] count the stops.
     state: u16,
     tries: u16,
     #[rkyv(with = Map<Text>)]
@@ -68,16 +71,17 @@ impl Machine {
 
     pub(super) fn run_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
         let runs = self.jobs.runs.give(bytes_max, |(key, _), run| key.len() + run.bytes() as usize)?;
-        let runs =
-            runs.into_iter().map(|((key, epoch), jobs::Run { slot, state, tries, owner, clock_ms })| Run {
+        let runs = runs.into_iter().map(
+            |((key, epoch), jobs::Run { slot, state, tries, stops, owner, clock_ms })| Run {
                 key,
                 epoch: epoch.0,
                 slot,
-                state: state.number(),
+                state: state.number() | u16::from(stops) << STOPS_AT,
                 tries,
                 owner,
                 clock_ms,
-            });
+            },
+        );
         Some(chunk(section::RUNS, &runs.collect()))
     }
 
@@ -119,7 +123,7 @@ impl Machine {
         });
         let Some(lock) = self.record_of_note_or_job(&id.0, id.1).filter(|_| follows) else { return false };
         let (lock, before) = (&mut self.locks.records[lock], self.jobs.runs.len());
-        lock.is_job = true;
+        lock.role = Role::Job;
         self.jobs.record(&lock.key, id.1, run);
         lock.class == Class::Fenced && self.jobs.runs.len() > before && self.jobs.len() <= JOBS_MAX
     }
@@ -144,7 +148,8 @@ pub(super) fn note(n: &ArchivedNoteRecord) -> Option<(Key, palisade_types::Note)
 pub(super) fn run(r: &ArchivedRun) -> Option<((Key, Epoch), jobs::Run)> {
     let run = jobs::Run {
         slot: name(&r.slot)?,
-        state: RunState::of_number(r.state.to_native())?,
+        state: RunState::of_number(r.state.to_native() % (1 << STOPS_AT))?,
+        stops: (r.state.to_native() >> STOPS_AT) as u8,
         tries: r.tries.to_native(),
         owner: maybe(&r.owner)?,
         clock_ms: r.clock_ms.to_native(),

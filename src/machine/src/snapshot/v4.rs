@@ -1,21 +1,32 @@
-//! What format 4 adds to format 3: the limits in force, and the lost claims of sessions.
+//! What format 4 adds to format 3: the limits in force, the calendar, the lost claims of sessions, and pools.
 
 use alloc::vec::Vec;
 
-use palisade_types::{ClusterLimit, ClusterLimits, LogIndex, Reader, Ticket};
+use palisade_types::limits::POOLS_MAX;
+use palisade_types::pool::place_key;
+use palisade_types::{Class, ClusterLimit, ClusterLimits, Key, LogIndex, PoolSize, Reader, Ticket};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
+use super::restore::name;
 use super::section;
+use super::v1::Text;
+use crate::calendar::Calendar;
 use crate::limits::LimitsPast;
+use crate::locks::Role;
 use crate::machine::Machine;
+use crate::slab::NONE;
 
 /// The one record of [`section::LIMITS`].
 #[derive(Archive, Serialize)]
 pub(crate) struct Limits {
     /// How many records [`section::LOST`] has.
     lost: u64,
+    /// How many [`section::POOLS`] has.
+    pools: u64,
     changed: u64,
+    /// The first offset, and the present one.
+    calendar: [u64; 2],
     /// Those in force, then the highest so far, each with the bytes that limits have in a charter.
     pub(crate) values: Vec<u8>,
 }
@@ -26,12 +37,46 @@ pub(crate) struct Lost {
     tickets: Vec<u64>,
 }
 
+#[derive(Archive, Serialize)]
+pub(crate) struct Pool {
+    #[rkyv(with = Text)]
+    key: Key,
+    size: u16,
+}
+
+/// What [`Limits`] says.
+pub(super) struct Said {
+    pub(super) counts: [u64; 2],
+    changed: LogIndex,
+    calendar: Calendar,
+    /// Those in force, and the highest.
+    limits: [ClusterLimits; 2],
+}
+
 impl Machine {
     pub(crate) fn limits_record(&self) -> Limits {
         let mut values = Vec::new();
         self.limits.encode(&mut values);
         self.limits_past.highest.encode(&mut values);
-        Limits { lost: self.lost.len() as u64, changed: self.limits_past.changed.0, values }
+        let (lost, pools) = (self.lost.len() as u64, self.pools.sizes.len() as u64);
+        let calendar = [self.calendar.first, self.calendar.offset];
+        Limits { lost, pools, changed: self.limits_past.changed.0, calendar, values }
+    }
+
+    pub(super) fn pool_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
+        let pools = self.pools.sizes.give(bytes_max, |key, _| 12 + key.len())?.into_iter();
+        Some(chunk(section::POOLS, &pools.map(|(key, size)| Pool { key, size: size.get() }).collect()))
+    }
+
+    /// False if the pool does not follow the last, or does not fit its key.
+    pub(super) fn restore_pool(&mut self, (key, size): (Key, PoolSize)) -> bool {
+        let follows = self.pools.sizes.last_key_value().is_none_or(|(last, _)| *last < key);
+        let Some(slot) = self.locks.find(key.as_bytes()).filter(|_| follows) else { return false };
+        let lock = &mut self.locks.records[slot];
+        let fits = lock.holder == NONE && !lock.is_idle() && !lock.is_kept() && lock.class != Class::Election;
+        lock.role = Role::Pool;
+        self.pools.sizes.insert(lock.key.clone(), size);
+        fits && place_key(&key, PoolSize::MAX.get() - 1).is_ok() && self.pools.sizes.len() <= POOLS_MAX
     }
 
     pub(super) fn lost_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
@@ -44,11 +89,9 @@ impl Machine {
     }
 
     /// False if no changes lead from the limits of the charter to these.
-    pub(super) fn restore_limits(
-        &mut self,
-        changed: LogIndex,
-        [limits, highest]: [ClusterLimits; 2],
-    ) -> bool {
+    pub(super) fn restore_limits(&mut self, said: Said) -> bool {
+        let Said { changed, calendar, limits: [limits, highest], .. } = said;
+        self.calendar = calendar;
         let formatted = self.limits_past.formatted;
         (self.limits, self.limits_past) = (limits, LimitsPast { formatted, highest, changed });
         let fits = |&limit: &ClusterLimit| {
@@ -66,10 +109,16 @@ impl Machine {
     }
 }
 
-pub(super) fn limits(l: &ArchivedLimits) -> Option<(u64, LogIndex, [ClusterLimits; 2])> {
+pub(super) fn limits(l: &ArchivedLimits) -> Option<Said> {
     let mut r = Reader::new(&l.values);
-    let both = [ClusterLimits::decode(&mut r).ok()?, ClusterLimits::decode(&mut r).ok()?];
-    (r.remaining() == 0).then_some((l.lost.to_native(), LogIndex(l.changed.to_native()), both))
+    let limits = [ClusterLimits::decode(&mut r).ok()?, ClusterLimits::decode(&mut r).ok()?];
+    let [first, offset] = l.calendar.map(|number| number.to_native());
+    let (counts, changed) = ([l.lost.to_native(), l.pools.to_native()], LogIndex(l.changed.to_native()));
+    (r.remaining() == 0).then_some(Said { counts, changed, calendar: Calendar { first, offset }, limits })
+}
+
+pub(super) fn pool(p: &ArchivedPool) -> Option<(Key, PoolSize)> {
+    Some((name(&p.key)?, PoolSize::new(p.size.to_native())?))
 }
 
 pub(super) fn lost(l: &ArchivedLost) -> Option<(LogIndex, Vec<Ticket>)> {

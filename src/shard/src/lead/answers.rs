@@ -15,6 +15,7 @@ use crate::lead::Lead;
 use crate::lead::pending::{Origin, Proof};
 use crate::lead::screen::hide_other_key;
 use crate::lead::session_clocks::{bound, span};
+use crate::lead::upkeep::DATE_EVERY;
 use crate::replica::Replica;
 
 impl Lead {
@@ -31,10 +32,11 @@ impl Lead {
     }
 
     /// A command of this leader is applied, with all its effects.
-    pub(crate) fn on_applied(&mut self, origin: Origin) {
+    pub(crate) fn on_applied(&mut self, now: Time, origin: Origin) {
         match origin {
             Origin::Sweep => self.sweeping = false,
             Origin::Raise => self.raising = false,
+            Origin::Date => self.date_due = now + DATE_EVERY,
             Origin::Ages => self.ages_logged(),
             Origin::Roll { is_last: true } => self.roll_called(),
             _ => {}
@@ -55,6 +57,11 @@ impl Lead {
                 if let Some(conn) = self.end_wait(session, ticket) {
                     out.pushes.push((conn, grant_push(replica, session, ticket, fence)));
                 }
+            }
+            Effect::Offered { session, ticket } => {
+                out.pushes.extend(
+                    self.end_wait(session, ticket).map(|conn| (conn, Push::Offered { session, ticket })),
+                );
             }
             Effect::SlotOver { session, ticket, run } => {
                 if let Some(conn) = self.end_wait(session, ticket) {
@@ -170,6 +177,7 @@ impl Lead {
                 | Origin::Expiry
                 | Origin::Sweep
                 | Origin::Raise
+                | Origin::Date
                 | Origin::Ages
                 | Origin::Roll { .. },
             )

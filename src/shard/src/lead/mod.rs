@@ -96,6 +96,8 @@ pub(crate) struct Lead {
     sweeping: bool,
     /// A raise of the cluster's version is on its way through the log.
     raising: bool,
+    /// When the date is looked at next; never while one is on its way through the log.
+    date_due: Time,
     /// This leader has appended an access document.
     has_set_access: bool,
 }
@@ -133,6 +135,7 @@ impl Lead {
             orders: Vec::new(),
             sweeping: false,
             raising: false,
+            date_due: Time::ZERO,
             has_set_access: false,
         }
     }
@@ -148,6 +151,7 @@ impl Lead {
         self.begin_clocks(replica, now);
         self.begin_roll(replica, now);
         self.raise_version(replica);
+        self.tell_date(replica, now);
         out.notes.push(Note::Serving { term: self.term, sessions: replica.machine.counts().sessions });
     }
 

@@ -57,6 +57,8 @@ pub(crate) enum Origin {
     Sweep,
     /// The leader's own: the cluster's version rises.
     Raise,
+    /// The leader's own: what its wall clock shows.
+    Date,
     /// The leader's own: how long ago leaderships began.
     Ages,
     /// The leader's own: who was heard.
@@ -89,6 +91,7 @@ impl Origin {
             | Origin::Expiry
             | Origin::Sweep
             | Origin::Raise
+            | Origin::Date
             | Origin::Ages
             | Origin::Roll { .. } => None,
         }

@@ -31,9 +31,15 @@ impl Lead {
         request: Request,
     ) -> Result<(), Refusal> {
         self.screen(replica, conn, proof, &request)?;
-        if let Request::SetNote { .. } | Request::Once { .. } | Request::FinishRun { .. } = request {
-            // Members of older builds could not apply its command.
-            replica.requires(ClusterVersion::NOTES)?;
+        // Members of older builds could not apply the command.
+        match request {
+            Request::SetNote { .. }
+            | Request::Once { .. }
+            | Request::OnceOnOffer { .. }
+            | Request::FinishRun { .. }
+            | Request::StopRun { .. } => replica.requires(ClusterVersion::NOTES)?,
+            Request::AcquirePlace { .. } => self.requires(replica, ClusterVersion::POOLS)?,
+            _ => {}
         }
         if let Some(session) = request.session() {
             self.must_own(replica, conn, proof, session)?;
@@ -100,8 +106,8 @@ impl Lead {
                 let command = CommandRef::Delete { session, ticket, key: &key };
                 self.submit(replica, command, origin, Priority::Release)
             }
-            Request::SetNote { .. } | Request::Once { .. } | Request::FinishRun { .. } => {
-                self.take_note_or_job(replica, now, (conn, id), proof, &request)
+            request if request.session().is_some() => {
+                self.take_kept(replica, now, (conn, id), proof, &request)
             }
             request => self.take_sessionless(replica, now, (conn, id), origin, request),
         }
@@ -165,6 +171,10 @@ impl Lead {
                     Priority::Release,
                 )
             }
+            Request::ResizePool { key, from, to } => {
+                self.requires(replica, ClusterVersion::POOLS)?;
+                self.submit_deed(replica, conn, Deed::ResizePool { key, from, to }, origin, Priority::Growth)
+            }
             Request::ClaimResource { resource, key } => self.take_claim(replica, conn, id, resource, key),
             Request::Operate { by, reason, act } => {
                 self.take_order(replica, now, (conn, id), by, reason, act)
@@ -173,8 +183,8 @@ impl Lead {
         }
     }
 
-    /// Takes a request about a note or a job.
-    fn take_note_or_job(
+    /// Takes a request about a note, a job or a pool.
+    fn take_kept(
         &mut self,
         replica: &Replica,
         now: Time,
@@ -182,20 +192,35 @@ impl Lead {
         proof: Proof,
         request: &Request,
     ) -> Result<(), Refusal> {
+        let is_new = replica.machine.version() >= ClusterVersion::POOLS;
         let (command, priority, wait_until) = match *request {
             Request::SetNote { session, ticket, holds, ref value, release } => {
                 (CommandRef::SetNote { session, ticket, holds, value, release }, Priority::Value, None)
             }
-            Request::Once { session, ticket, ref key, ref slot, tries, wait } => {
+            Request::Once { session, ticket, ref key, ref slot, tries, wait }
+            | Request::OnceOnOffer { session, ticket, ref key, ref slot, tries, wait } => {
                 let (wait, wait_until) = until(now, wait);
-                (CommandRef::Once { session, ticket, key, slot, tries, wait }, Priority::Growth, wait_until)
+                let on_offer = is_new && matches!(request, Request::OnceOnOffer { .. });
+                (
+                    CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer },
+                    Priority::Growth,
+                    wait_until,
+                )
             }
             // It passes like a release: a success that is refused makes the slot run again.
-            Request::FinishRun { session, ticket, holds, status } => {
+            Request::FinishRun { session, ticket, holds, status }
+            | Request::StopRun { session, ticket, holds, status } => {
                 let priority = priority_of_end(replica, session, holds);
-                (CommandRef::FinishRun { session, ticket, holds, status }, priority, None)
+                let stopped = is_new && matches!(request, Request::StopRun { .. });
+                (CommandRef::FinishRun { session, ticket, holds, status, stopped }, priority, None)
             }
-            _ => return Err(bad("that is no request about a note or a job")),
+            Request::AcquirePlace { session, ticket, ref key, class, ref resource, size, wait, on_death } => {
+                let ((wait, wait_until), resource) = (until(now, wait), resource.as_deref());
+                let command =
+                    CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death };
+                (command, Priority::Growth, wait_until)
+            }
+            _ => return Err(bad("that is no request about a note, a job or a pool")),
         };
         self.submit(replica, command, Origin::Client { conn, id, wait_until, proof }, priority)
     }

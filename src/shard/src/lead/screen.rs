@@ -52,6 +52,8 @@ impl Lead {
         let key = match *request {
             Request::Acquire { session, ticket, ref key, .. }
             | Request::Campaign { session, ticket, ref key, .. }
+            | Request::AcquirePlace { session, ticket, ref key, .. }
+            | Request::OnceOnOffer { session, ticket, ref key, .. }
             | Request::Once { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Lock(key))?,
             Request::Put { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Put(key))?,
             Request::Delete { session, ticket, ref key } => of_session(session, ticket, Ask::Delete(key))?,
@@ -62,6 +64,7 @@ impl Lead {
             }
             Request::Release { session, ticket }
             | Request::Cancel { session, ticket }
+            | Request::StopRun { session, holds: ticket, .. }
             | Request::FinishRun { session, holds: ticket, .. } => {
                 match replica.machine.claim(session, ticket) {
                     Some(_) => return Ok(()),
@@ -70,6 +73,9 @@ impl Lead {
             }
             Request::ClaimResource { ref key, .. } => {
                 replica.must(conn, Need::Key(Verb::Lock, key)).map(|()| Some(&**key))?
+            }
+            Request::ResizePool { ref key, .. } => {
+                replica.must(conn, Need::Key(Verb::Operate, key)).map(|()| None)?
             }
             Request::OpenSession { .. } | Request::OpenSessionFor { .. } | Request::Operate { .. } => {
                 screen_deed(replica, conn, request).map(|()| None)?

@@ -1,13 +1,18 @@
-//! What a leader proposes by itself: ends of waits, sweeps, raises of the version, and blocks that make room.
+//! What a leader proposes by itself: ends of waits, sweeps, raises of the version, dates, and blocks that make room.
+
+use core::time::Duration;
 
 use palisade_machine::CommandRef;
 use palisade_types::limits::RELEASES_PER_ENTRY;
-use palisade_types::{SessionId, Ticket, Time};
+use palisade_types::{ClusterVersion, SessionId, Ticket, Time};
 
 use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::pending::Origin;
 use crate::replica::Replica;
+
+/// How often a leader compares the date of records with its own.
+pub(super) const DATE_EVERY: Duration = Duration::from_secs(1);
 
 impl Lead {
     /// What the leader proposes by itself, when it is due: expiries, ends of waits, sweeps.
@@ -18,6 +23,7 @@ impl Lead {
         }
         self.call_roll(replica, now);
         self.raise_version(replica);
+        self.tell_date(replica, now);
         self.suspect_due(replica, now, out);
         self.end_silent(replica, now);
         while self.has_share(replica, self.own.waits) {
@@ -71,6 +77,19 @@ impl Lead {
         {
             self.raising = true;
             self.push(replica, CommandRef::RaiseVersion { version }, Origin::Raise);
+        }
+    }
+
+    /// Proposes this node's date, if records would get another.
+    pub(crate) fn tell_date(&mut self, replica: &Replica, now: Time) {
+        if now < self.date_due || replica.machine.version() < ClusterVersion::POOLS || !self.has_room() {
+            return;
+        }
+        let Some(ms) = replica.clock.date_ms(now) else { return };
+        self.date_due = now + DATE_EVERY;
+        if replica.machine.is_news(replica.clock.now_ms(now), ms) {
+            self.date_due = Time::FAR;
+            self.push(replica, CommandRef::Date { ms }, Origin::Date);
         }
     }
 

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_raft::{AskId, NotLeader, ReadAnswer, RoundId};
-use palisade_types::access::Need;
+use palisade_types::access::{Need, Verb};
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::{Mutant, NodeId, Refusal, Reply, Time};
 use palisade_wire::Query;
@@ -81,6 +81,10 @@ impl Shard {
         let mark = ReadMark { consistency, revision: self.replica.applied };
         let allowed = match need_of_query(&read.query) {
             _ if read.query == Query::Limits && self.replica.may_set_limits(read.conn) => Ok(()),
+            // Who asks for a place may learn that the pool has another size.
+            _ if matches!(&read.query, Query::Pool { key } if self.replica.may(read.conn, Need::Key(Verb::Lock, key))) => {
+                Ok(())
+            }
             Some(Need::Status) => self.replica.shows_status(read.conn),
             need => need.map_or(Ok(()), |need| self.replica.must(read.conn, need)),
         };

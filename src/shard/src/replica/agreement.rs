@@ -121,6 +121,7 @@ fn numbers(effect: &Effect) -> [u64; 5] {
         }
         // Refusals, for the most part: that one was refused is said, not why.
         Effect::Reply(_) => [11, 0, 0, 0, 0],
+        Effect::Offered { session, ticket } => of_claim(30, session, ticket, [0, 0]),
         Effect::Granted { session, ticket, fence } => {
             of_claim(12, session, ticket, [fence.epoch().0, fence.barrier().0])
         }

@@ -9,6 +9,8 @@ use palisade_types::Time;
 pub(crate) struct ClusterClock {
     base_ms: u64,
     base_at: Time,
+    /// When this node last looked at its wall clock, and what that showed.
+    wall: Option<(Time, u64)>,
 }
 
 impl ClusterClock {
@@ -17,11 +19,20 @@ impl ClusterClock {
         self.base_ms + now.since(self.base_at).as_millis() as u64
     }
 
+    pub(crate) fn note_date(&mut self, now: Time, ms: u64) {
+        self.wall = Some((now, ms));
+    }
+
+    /// What this node's wall clock shows.
+    pub(crate) fn date_ms(&self, now: Time) -> Option<u64> {
+        self.wall.map(|(at, ms)| ms + now.since(at).as_millis() as u64)
+    }
+
     /// A block was applied that showed this; the clock never goes back.
     pub(crate) fn observe(&mut self, now: Time, block_ms: u64) {
         let shown = self.now_ms(now);
         if block_ms > shown || self.base_at == Time::ZERO {
-            *self = ClusterClock { base_ms: block_ms.max(shown), base_at: now };
+            *self = ClusterClock { base_ms: block_ms.max(shown), base_at: now, ..*self };
         }
     }
 }

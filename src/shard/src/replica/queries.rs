@@ -59,7 +59,7 @@ impl Replica {
 
     /// The answer to a query. A page is bounded by [`PAGE_ROWS_MAX`].
     fn look_up(&mut self, now: Time, conn: ConnId, read: ReadMark, query: &Query) -> Reply {
-        let clock_ms = self.clock.now_ms(now);
+        let clock_ms = self.machine.stamp(self.clock.now_ms(now));
         let readable =
             self.machine.access().map(|in_force| self.clients.rights(conn, in_force).keys(Verb::Read));
         let page = |rows: u32| rows.min(PAGE_ROWS_MAX);
@@ -108,6 +108,15 @@ impl Replica {
                     self.machine.list_jobs(prefix, after.as_deref(), rows, clock_ms)
                 });
                 Reply::Runs { read, rows, more }
+            }
+            Query::Pool { key } => {
+                Reply::Pools { read, rows: self.machine.pool(key).into_iter().collect(), more: false }
+            }
+            Query::ListPools { prefix, after, rows } => {
+                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                    self.machine.list_pools(prefix, after.as_deref(), rows)
+                });
+                Reply::Pools { read, rows, more }
             }
             Query::Access | Query::WhoAmI => {
                 Reply::Access { read, report: self.access_report(conn, *query == Query::Access) }

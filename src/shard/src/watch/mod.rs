@@ -14,6 +14,7 @@
 //! Work is done in slices: a turn makes a bounded number of deliveries and looks at a bounded number
 //! of events, however many watch.
 
+mod dates;
 mod feed;
 mod groups;
 mod history;
@@ -166,6 +167,7 @@ pub(crate) struct Watches {
     overtaking: Option<ConnId>,
     /// Some wait for a revision that has been applied.
     has_waited: bool,
+    dates: dates::Dates,
     turn: u64,
     counters: WatchCounters,
 }
@@ -188,6 +190,7 @@ impl Watches {
             exchanged: 0,
             overtaking: None,
             has_waited: false,
+            dates: dates::Dates::default(),
             turn: 0,
             counters: WatchCounters::default(),
         }
@@ -238,6 +241,11 @@ impl Watches {
         self.history.push_with(record.len(), |w| w.0.extend_from_slice(&record));
     }
 
+    /// The block that begins at this revision is applied, and has this date.
+    pub(crate) fn date(&mut self, first: LogIndex, date_ms: Option<u64>) {
+        self.dates.note(first, date_ms.map(|ms| ms / 1_000), self.history.end(), self.history.floor());
+    }
+
     /// A page of the audit: all of the history behind a revision, nothing coalesced.
     pub(crate) fn audit(&self, read: ReadMark, after: LogIndex, skip: u32, rows: u32) -> Reply {
         let oldest = self.history.floor();
@@ -247,8 +255,9 @@ impl Watches {
         let first = self.history.after(after) + u64::from(skip);
         let end = self.history.end().min(first + u64::from(rows.min(PAGE_ROWS_MAX)));
         let records = (first..end).filter_map(|number| self.history.get(number));
-        let rows =
+        let mut rows: Vec<AuditRow> =
             records.map(|record| AuditRow::of_record(record).expect("the history holds records")).collect();
+        rows.iter_mut().for_each(|row| row.time = self.dates.of(row.revision));
         Reply::Audit { read, rows, more: end < self.history.end() }
     }
 

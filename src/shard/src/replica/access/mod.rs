@@ -129,11 +129,13 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
         Query::Describe { key }
         | Query::Get { key }
         | Query::GetNote { key }
+        | Query::Pool { key }
         | Query::ListRuns { key, .. }
         | Query::KeyActors { key } => Need::Key(Verb::Read, key),
         Query::ListLocks { .. } => Need::Some(Verb::Read, ""),
         Query::ListValues { prefix, .. }
         | Query::ListNotes { prefix, .. }
+        | Query::ListPools { prefix, .. }
         | Query::ListJobs { prefix, .. } => Need::Some(Verb::Read, prefix.as_deref().unwrap_or_default()),
         Query::ListSessions { .. }
         | Query::SessionActors { .. }

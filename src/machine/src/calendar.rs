@@ -1,0 +1,51 @@
+//! Dates of records. The cluster clock stands still while no node runs, so a leader writes into the log how it relates to
+//! its wall clock, and records are stamped with the sum. Nothing is decided by it.
+
+use crate::machine::Machine;
+
+/// A stamp below this, which is in 2001, is a reading of the cluster clock from before the first date.
+const DATE_MIN: u64 = 1_000_000_000_000;
+
+/// What is added to the cluster clock. Both are 0 until a leader has told the date.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Calendar {
+    /// To readings from before the first date.
+    pub(crate) first: u64,
+    /// To those from now on.
+    pub(crate) offset: u64,
+}
+
+impl Calendar {
+    /// What would have been stamped so is this date.
+    pub(crate) fn set(&mut self, stamp: u64, date_ms: u64) {
+        if date_ms >= DATE_MIN {
+            self.offset = self.offset.wrapping_add(date_ms.wrapping_sub(stamp));
+            self.first = if self.first == 0 { self.offset } else { self.first };
+        }
+    }
+
+    /// The time between two stamps.
+    pub(crate) fn ago(self, now: u64, since: u64) -> u64 {
+        let dated = |stamp: u64| if stamp < DATE_MIN { stamp.wrapping_add(self.first) } else { stamp };
+        dated(now).saturating_sub(dated(since))
+    }
+}
+
+impl Machine {
+    /// What a record would be stamped with at this reading of the cluster clock. Reads take it as their time.
+    #[inline]
+    pub fn stamp(&self, clock_ms: u64) -> u64 {
+        clock_ms.wrapping_add(self.calendar.offset)
+    }
+
+    /// The same, if it is a date: milliseconds since 1970.
+    pub fn date(&self, clock_ms: u64) -> Option<u64> {
+        Some(self.stamp(clock_ms)).filter(|stamp| *stamp >= DATE_MIN)
+    }
+
+    /// Whether a wall clock that shows this is to be written into the log.
+    pub fn is_news(&self, clock_ms: u64, date_ms: u64) -> bool {
+        const TOLERANCE_MS: u64 = 500;
+        date_ms >= DATE_MIN && self.stamp(clock_ms).abs_diff(date_ms) > TOLERANCE_MS
+    }
+}

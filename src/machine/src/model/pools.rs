@@ -1,0 +1,109 @@
+//! Pools, as plainly as the rest of the model: every question looks at all keys.
+
+use alloc::format;
+
+use palisade_types::access::Verb;
+use palisade_types::{PoolRow, PoolSize};
+
+use super::*;
+use crate::pools::{Misfit, other_size};
+
+fn is_place(key: &str, pool: &str) -> Option<u16> {
+    let number = key.strip_prefix(pool)?.strip_prefix('#')?;
+    number.parse().ok().filter(|place: &u16| *place < 10_000 && place.to_string() == number)
+}
+
+impl Model {
+    /// The pool that a key is a place of.
+    pub(super) fn pool_of(&self, key: &str) -> Option<Key> {
+        let mut pools = self.locks.iter().filter(|(_, lock)| lock.size.is_some());
+        pools.find(|(pool, _)| is_place(key, pool).is_some()).map(|(pool, _)| pool.clone())
+    }
+
+    /// The holders of a key, or those of a pool by their places, each with the key that it holds.
+    pub(super) fn holders(&self, key: &Key) -> Vec<(&Key, &Claim)> {
+        let Some((key, lock)) = self.locks.get_key_value(key) else { return Vec::new() };
+        if lock.size.is_none() {
+            return lock.holders.iter().map(|claim| (key, claim)).collect();
+        }
+        let places = self.locks.iter().filter(|(place, _)| is_place(place, key).is_some());
+        let mut all: Vec<_> =
+            places.flat_map(|(key, lock)| lock.holders.iter().map(move |claim| (key, claim))).collect();
+        all.sort_by_key(|(place, _)| is_place(place, key));
+        all
+    }
+
+    pub(super) fn has_room(&self, pool: &Key) -> bool {
+        self.locks[pool].size.is_some_and(|size| self.holders(pool).len() < usize::from(size))
+    }
+
+    pub(super) fn no_place(&self, key: &Key, claim: &Claim) -> Option<Refusal> {
+        let is_in_the_way = |(other, lock): &(&Key, &Lock)| {
+            let is_plain = lock.holders.is_empty() && lock.runs.is_empty() && lock.size.is_none();
+            other.starts_with(&format!("{key}#")) && !(is_plain && is_place(other, key).is_some())
+        };
+        let misfit = match (self.locks.get(key).map(|lock| lock.size), claim.pool) {
+            _ if self.pool_of(key).is_some() => Misfit::IsPlace,
+            (Some(Some(_)), None) => Misfit::IsPool,
+            (Some(None), Some(_)) => Misfit::IsNoPool,
+            (Some(_), _) | (None, None) => return None,
+            _ if key.len() > 507 => Misfit::TooLong,
+            _ if self.pools().len() == 100_000 => {
+                return Some(Refusal::QuotaExceeded {
+                    what: "the number of pools".to_string(),
+                    limit: 100_000,
+                });
+            }
+            _ => Misfit::InTheWay(self.locks.iter().find(is_in_the_way)?.0),
+        };
+        Some(misfit.refusal())
+    }
+
+    /// Gives the first of a pool's queue the lowest free place.
+    pub(super) fn grant_place(&mut self, at: Applied, pool: &Key) -> Fence {
+        let mut places = (0..).map(|place: u16| Key::new(&format!("{pool}#{place}")).expect("a name"));
+        let key =
+            places.find(|key| self.locks.get(key).is_none_or(|lock| lock.holders.is_empty())).expect("room");
+        let record = self.locks.get_mut(pool).expect("a pool");
+        let (claim, class, epoch) = (record.queue.remove(0), record.class, record.epoch);
+        record.resource = claim.resource.clone();
+        let place = self.locks.entry(key.clone()).or_insert(Lock::new(class, self.epoch_floor));
+        (place.class, place.epoch) = (class, place.epoch.max(epoch));
+        place.queue.push(claim);
+        self.idle.retain(|idle| *idle != key);
+        let fence = self.grant(at, &key);
+        self.locks.get_mut(pool).expect("a pool").epoch = fence.epoch().0;
+        fence
+    }
+
+    pub(super) fn resize(
+        &mut self,
+        at: Applied,
+        caller: &Caller,
+        key: &Key,
+        [from, to]: [PoolSize; 2],
+        effects: &mut Vec<Effect>,
+    ) -> Reply {
+        let size = self.locks.get(key).and_then(|lock| PoolSize::new(lock.size?));
+        match (self.lacks(caller, Need::Key(Verb::Operate, key)), size) {
+            (Some(refusal), _) => return Reply::Refused(refusal),
+            (_, None) => return Reply::Refused(Misfit::IsNoPool.refusal()),
+            (_, Some(has)) if has == to => {}
+            (_, Some(has)) if has != from => return Reply::Refused(other_size(has, from)),
+            _ => {
+                self.locks.get_mut(key).expect("a pool").size = Some(to.get());
+                self.admit(at, key, effects);
+            }
+        }
+        Reply::OperatorDone { action: at.index }
+    }
+
+    /// All pools, in the order of their keys.
+    pub fn pools(&self) -> Vec<PoolRow> {
+        let row = |(key, lock): (&Key, &Lock)| {
+            let size = PoolSize::new(lock.size?)?;
+            Some(PoolRow::new(key.clone(), size, self.holders(key).len() as u16, lock.queue.len() as u32))
+        };
+        self.locks.iter().filter_map(row).collect()
+    }
+}

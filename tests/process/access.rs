@@ -142,6 +142,10 @@ fn one_verb_is_enough(cluster: &Cluster) {
     let locks = objects(&cluster.prints("./as narrow --json locks"));
     let shown: Value = locks.iter().map(|row| json!([row["key"], row["class"]])).collect();
     assert_eq!(shown, json!([["a/1", "fenced"], ["c/1", "once"]]));
+    cluster.prints(
+        "./as lock lock --advisory --of 2 a/pool -- true; ./as operate pool resize a/pool 3 --from 2",
+    );
+    cluster.ends("./as lock pool resize a/pool 4", 77, "`operate`");
     cluster.ends("./as operate retire a/1", 77, "--epoch");
     cluster.prints(&format!("./as operate retire a/1 --by somebody --epoch {}", locks[0]["epoch"]));
     assert_eq!(cluster.object("--credentials read acts")["by"], "cn:operate");
@@ -159,7 +163,7 @@ fn without_a_right_everything_is_refused(cluster: &Cluster) {
     let lines = "lock --advisory k -- true, elect k --value v, once k --slot s -- true, put k v, note get k, get k, ls, \
         describe k, locks, sessions, resources, watch, observe k, acts, audit, audit --follow, evict 0-1 --reason r, \
         report-dead --owner o --evidence e, force-release k --epoch 1 --reason r, retire k --epoch 1, transfer, \
-        member list, member remove 3, backup no, access show, access apply access.toml";
+        lock --advisory --of 2 k -- true, pool list, pool resize k 2 --from 1, jobs, member list, member remove 3, backup no, access show, access apply access.toml";
     for line in lines.split(", ") {
         cluster.ends(&format!("./as put {line}"), 77, "not allowed: cn:put lacks the right");
     }

@@ -49,6 +49,17 @@ pub(crate) fn restore(cluster: &Cluster, file: &Path, node: u16, as_of: &str) ->
     finish(command.arg(cluster.node_dir(node)))
 }
 
+/// Replaces the cluster by a new one from a backup in its directory.
+pub(crate) fn restore_all(cluster: &mut Cluster, name: &str) {
+    cluster.kill_all();
+    let as_of = now().to_string();
+    for node in 1..=3 {
+        std::fs::remove_dir_all(cluster.node_dir(node)).expect("a directory");
+        lines(&restore(cluster, &cluster.path(name), node, &as_of));
+    }
+    cluster.start_all();
+}
+
 pub(crate) fn lines(end: &Finished) -> Vec<Value> {
     assert_eq!(end.code, Some(0), "{}", end.stderr);
     end.stdout.lines().map(|line| serde_json::from_str(line).expect("a line of JSON")).collect()

@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::backup::{lines, now, restore};
+use crate::backup::restore_all;
 use crate::shell::{UNTIL_GO, has};
 use crate::support::{Cluster, Process, one_cluster, until};
 
@@ -62,10 +62,10 @@ fn a_slot_that_has_had_its_tries_is_given_up_with_its_last_status() {
     cluster.until_waiting("j", 1);
     let mut third = cluster.spawn("palisade once j --slot s -- true");
     cluster.until_waiting("j", 2);
-    first.signal(Signal::TERM);
+    first.signal(Signal::USR1);
     assert_eq!(
         [&mut first, &mut second, &mut third].map(|host| host.wait().code()),
-        [143, 127, 127].map(Some)
+        [138, 127, 127].map(Some)
     );
     has(&third.last_words(), "--tries 3");
     let mut taken = running(&cluster, "--tries 3");
@@ -106,13 +106,7 @@ fn a_restore_keeps_the_notes_and_slots_of_its_backup() {
     let mut run = running(&cluster, "");
     cluster.prints("palisade backup saved; touch go");
     assert!(run.wait().success());
-    cluster.kill_all();
-    let as_of = now().to_string();
-    for node in 1..=3 {
-        std::fs::remove_dir_all(cluster.node_dir(node)).expect("a directory");
-        lines(&restore(&cluster, &cluster.path("saved"), node, &as_of));
-    }
-    cluster.start_all();
+    restore_all(&mut cluster, "saved");
     assert_eq!(cluster.prints("palisade once j --slot before -- echo again"), "");
     assert_eq!(cluster.prints("palisade once j --slot s -- palisade note get"), "kept");
 }

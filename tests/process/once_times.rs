@@ -1,11 +1,12 @@
-//! `palisade once` and the clock: schedules, zones, pauses and runs that hang. And a cluster that is full.
+//! `palisade once` and the clock: schedules, zones, pauses, runs that hang, and times of day. And a cluster that is full.
 
 use palisade_types::ClusterVersion;
 use serde_json::json;
 
+use crate::backup::now;
 use crate::shell::has;
 use crate::snapshots::run;
-use crate::support::{Cluster, one_cluster};
+use crate::support::{Cluster, one_cluster, until};
 use crate::upgrade::all_at;
 
 #[test]
@@ -29,7 +30,7 @@ fn a_schedule_names_the_slot_in_a_zone_that_is_never_guessed() {
     cluster.ends("palisade once j --slot day --schedule @daily -- true", 64, "cannot be used with");
 
     assert_eq!(
-        cluster.prints("palisade jobs --page 1 | awk '{print $1, $2, $3}'"),
+        cluster.prints("palisade jobs --page 1 | awk '{print $1, $2, $6}'"),
         format!("j {slot} done\nnamed v1 done")
     );
     let row = cluster.object("jobs na");
@@ -76,4 +77,35 @@ fn a_full_cluster_is_never_taken_for_a_run_elsewhere() {
             "quota exceeded",
         );
     }
+}
+
+#[test]
+fn runs_acts_and_the_audit_have_their_times_also_after_all_nodes_were_down() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start();
+    run(all_at(&cluster, ClusterVersion::NEWEST));
+    // The first records may come before the leader has told the date.
+    until("a dated row", || {
+        cluster
+            .prints("palisade lock --advisory k -- true; palisade audit")
+            .contains(r#""time":"2"#)
+            .then_some(())
+    });
+    let before = now();
+    cluster.prints("palisade once j --slot s -- true; palisade retire k");
+    let after = now();
+    let of = |cluster: &Cluster, rows: &str| {
+        let row: serde_json::Value =
+            serde_json::from_str(&cluster.prints(&format!("palisade --json {rows} | tail -1")))
+                .expect("JSON");
+        cluster.prints(&format!("date +%s -d {}", row["time"])).parse::<u64>().expect("seconds")
+    };
+    assert!((before - 1..=after + 1).contains(&of(&cluster, "audit")));
+    cluster.kill_all();
+    until("an outage that would show", || (now() > after + 3).then_some(()));
+    cluster.start_all();
+    for rows in ["jobs", "acts"] {
+        until(rows, || (before - 1..=after + 1).contains(&of(&cluster, rows)).then_some(()));
+    }
+    has(&cluster.prints("TZ=Asia/Tokyo palisade jobs"), " JST ");
 }

@@ -72,6 +72,7 @@ fn is_upgraded_node_by_node(commit: &str) {
         }
         if node < 3 {
             cluster.ends("palisade limits set sessions=1M", 1, "needs cluster version 6");
+            cluster.ends("palisade lock --advisory --of 2 pool -- true", 1, "version");
         }
         if node == 2 {
             run(installs_a_snapshot(&mut cluster, 3, &old));
@@ -79,6 +80,7 @@ fn is_upgraded_node_by_node(commit: &str) {
     }
     run(all_at(&cluster, ClusterVersion::NEWEST));
     cluster.prints("palisade limits set sessions=1M");
+    has(&cluster.prints("palisade lock --advisory --of 2 pool -- ./old describe pool"), "advisory");
     if commit != FIRST {
         has(&cluster.prints("./old audit; ./old acts"), "limits-changed");
     }

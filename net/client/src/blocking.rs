@@ -327,6 +327,16 @@ macro_rules! request {
                 $name { inner: self.inner.shared(), ..self }
             }
 
+            /// Asks for any free one of so many places of a pool. See [`crate::FencedRequest::of`].
+            pub fn of(self, places: u16) -> $name {
+                $name { inner: self.inner.of(places), ..self }
+            }
+
+            /// Calls `tell` if the pool has another size. See [`crate::FencedRequest::on_other_size`].
+            pub fn on_other_size(self, tell: impl FnOnce(u16) + Send + 'static) -> $name {
+                $name { inner: self.inner.on_other_size(tell), ..self }
+            }
+
             /// Keeps the key blocked if this session expires, for a resource that cannot check a fence. See
             /// [`crate::FencedRequest::quarantine`].
             pub fn quarantine(self) -> $name {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use palisade_client_core::{AcquireSpec, CallRequest, OnceSpec, SessionHandle, SessionSpec, WriteSpec};
-use palisade_types::{Refusal, Reply, SessionId, Time, Value};
+use palisade_types::{PoolSize, Refusal, Reply, SessionId, Time, Value};
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::claim::{Report, Reporter, Shown};
@@ -73,13 +73,15 @@ pub(crate) enum Command {
 pub(crate) enum ClaimSpec {
     Acquire(AcquireSpec),
     Once(OnceSpec),
+    /// Any free place of a pool, which gets this size if it is new.
+    Place(AcquireSpec, PoolSize),
 }
 
 /// What a holder writes.
 pub(crate) enum HolderWrite {
     Proclaim(Value),
     Note { value: Value, release: bool },
-    FinishRun { status: u8 },
+    FinishRun { status: u8, stopped: bool },
 }
 
 /// An open session, as the cluster granted it.

@@ -212,7 +212,8 @@ impl Driver {
         let write = match what {
             HolderWrite::Proclaim(value) => self.core.proclaim(now, claim, value),
             HolderWrite::Note { value, release } => self.core.set_note(now, claim, value, release),
-            HolderWrite::FinishRun { status } => self.core.finish_run(now, claim, status),
+            HolderWrite::FinishRun { status, stopped: false } => self.core.finish_run(now, claim, status),
+            HolderWrite::FinishRun { status, stopped: true } => self.core.stop_run(now, claim, status),
         };
         self.write_tags.insert(tag, write);
         self.writes.insert(write, (tag, reply));

@@ -57,6 +57,7 @@ mod notes;
 mod observe;
 mod once;
 mod operator;
+mod pool;
 mod protect;
 mod reads;
 mod rejections;
@@ -99,7 +100,7 @@ pub use palisade_types::{
     ClusterVersion, Cursor, CursorError, Description, Epoch, Event, Fence, FenceError, Floor, Happened,
     HolderInfo, Incarnation, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow, LogIndex,
     MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow, OperatorAct, OperatorRow,
-    OutOfBounds, Outcome, Refusal, Refused, ResourceRow, RunState, Selector, SessionId, SessionRow,
+    OutOfBounds, Outcome, PoolRow, Refusal, Refused, ResourceRow, RunState, Selector, SessionId, SessionRow,
     Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind, Value,
     ValueRow, WaiterInfo,
 };

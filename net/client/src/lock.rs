@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use palisade_client_core::{AcquireSpec, Conflict};
+use palisade_types::pool::place_of;
 use palisade_types::{
     Class, Fence, HolderInfo, Mode, Note, OnDeath, Refusal, SessionId, Signature, SignedFence, SlotRun,
 };
@@ -13,6 +14,7 @@ use tokio::sync::oneshot;
 use crate::claim::{End, Progress, Report, Reporter, Shown};
 use crate::command::{ClaimSpec, Command};
 use crate::error::{AcquireError, CallError, LostReason, NotDowngraded, name};
+use crate::pool::Place;
 use crate::renewals::Renewals;
 use crate::session::Handle;
 use crate::values::value;
@@ -41,6 +43,8 @@ pub(crate) struct Request {
     on_death: OnDeath,
     value: Option<Vec<u8>>,
     pub(crate) on_queued: Option<OnQueued>,
+    /// Of a claim to a place of a pool.
+    place: Option<Box<Place>>,
 }
 
 impl Request {
@@ -56,6 +60,7 @@ impl Request {
             on_death: OnDeath::Release,
             value: None,
             on_queued: None,
+            place: None,
         }
     }
 
@@ -76,8 +81,12 @@ impl Request {
     }
 
     pub(crate) async fn acquire(mut self) -> Result<Guard, AcquireError> {
-        let spec = ClaimSpec::Acquire(self.spec()?);
-        match self.claim(spec).await? {
+        let spec = self.spec()?;
+        let claimed = match self.place.take() {
+            None => self.claim(ClaimSpec::Acquire(spec)).await,
+            Some(place) => Box::pin(place.claim(&mut self, spec)).await,
+        };
+        match claimed? {
             Claimed::Granted(guard) => Ok(guard),
             Claimed::SlotOver(_) => {
                 let reason = "the server answered a lock as if it were a job".to_owned();
@@ -89,7 +98,7 @@ impl Request {
     /// A job asks several times through one request.
     pub(crate) async fn claim(&mut self, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
         let (handle, class, mode) = (self.handle.clone(), self.class, self.mode);
-        let names_resource = self.resource.is_some();
+        let (names_resource, is_place) = (self.resource.is_some(), matches!(spec, ClaimSpec::Place(..)));
         // The spec has copies, and the wait may be long.
         (self.key, self.resource, self.value) = Default::default();
         let report = Arc::new(Report::default());
@@ -106,7 +115,8 @@ impl Request {
                 }
                 Progress::Granted(shown, note) => {
                     let note = Mutex::new(note);
-                    return Ok(Claimed::Granted(Guard { claim, class, mode, shown, note, names_resource }));
+                    let guard = Guard { claim, class, mode, shown, note, names_resource, is_place };
+                    return Ok(Claimed::Granted(guard));
                 }
                 Progress::Over(end) => break end,
             }
@@ -201,6 +211,29 @@ macro_rules! request_methods {
             /// cannot be upgraded, because two upgrades would deadlock. Release it and acquire again.
             pub fn shared(mut self) -> $name {
                 self.0.mode = Mode::Shared;
+                self
+            }
+
+            /// Asks for any free one of so many places, 1 to 10,000, such as one of eight GPUs. The key then names a pool,
+            /// and [`Guard::place`] says which place was granted. Each place has a fence of its own, and is never shared.
+            ///
+            /// A pool that exists keeps its size. If that is another, a warning is logged.
+            ///
+            /// ```no_run
+            /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
+            /// let guard = session.fenced("gpus", "gpus").of(8).acquire().await?;
+            /// println!("use GPU {:?} under {}", guard.place(), guard.fence());
+            /// # Ok(())
+            /// # }
+            /// ```
+            pub fn of(mut self, places: u16) -> $name {
+                self.0.place.get_or_insert_default().size = places;
+                self
+            }
+
+            /// Calls `tell` with the pool's size, in the place of that warning. It needs [`Self::of`].
+            pub fn on_other_size(mut self, tell: impl FnOnce(u16) + Send + 'static) -> $name {
+                self.0.place.get_or_insert_default().on_other_size = Some(Box::new(tell));
                 self
             }
 
@@ -331,6 +364,7 @@ pub struct Guard {
     /// What came with the grant, or was written since.
     pub(crate) note: Mutex<Option<Note>>,
     names_resource: bool,
+    is_place: bool,
 }
 
 impl Guard {
@@ -371,6 +405,12 @@ impl Guard {
     /// Whether it is held alone or with others. Check it before a write if the guard may be shared.
     pub fn mode(&self) -> Mode {
         self.mode
+    }
+
+    /// Which place of its pool this is, from 0; `None` if it was not asked for with [`FencedRequest::of`]. Use it to
+    /// choose the device, port or directory that is yours.
+    pub fn place(&self) -> Option<u16> {
+        self.is_place.then(|| place_of(self.fence().key())).flatten().map(|(_, place)| place)
     }
 
     /// The session that holds it. Log it, so that an operator can find the holder in `palisade sessions`.

@@ -144,7 +144,7 @@ impl JobRequest {
         };
         loop {
             let last = match request.claim(ClaimSpec::Once(spec.clone())).await? {
-                Claimed::Granted(guard) => return Ok(Turn::Run(Run { guard })),
+                Claimed::Granted(guard) => return Ok(Turn::Run(Run { guard, may_repeat: most.get() > 1 })),
                 Claimed::SlotOver(last) => *last,
             };
             let rest = slot.pause.saturating_sub(Duration::from_millis(last.ago_ms));
@@ -176,6 +176,8 @@ pub enum Turn<R> {
 #[derive(Debug)]
 pub struct Run {
     pub(crate) guard: Guard,
+    /// It was asked for with more than one try.
+    pub(crate) may_repeat: bool,
 }
 
 impl Deref for Run {
@@ -193,7 +195,17 @@ impl Run {
     /// # Errors
     /// [`CallError::SessionLost`] when the lock was lost before the cluster confirmed the result. The slot may run again.
     pub async fn finish(self, status: u8) -> Result<(), CallError> {
-        self.guard.write(HolderWrite::FinishRun { status }).await
+        self.guard.write(HolderWrite::FinishRun { status, stopped: false }).await
+    }
+
+    /// Records the status of a run that was told to stop from outside, as when its host shuts down, and releases the job.
+    /// The first ten such runs of a slot are no tries. With [`JobRequest::tries`] of 1 this is [`Run::finish`], because
+    /// such work must not begin twice.
+    ///
+    /// # Errors
+    /// As [`Run::finish`].
+    pub async fn stopped(self, status: u8) -> Result<(), CallError> {
+        self.guard.write(HolderWrite::FinishRun { status, stopped: self.may_repeat }).await
     }
 
     pub(crate) async fn conclude<T, E>(self, result: Result<T, E>) -> Result<Once<T>, OnceError<E>> {

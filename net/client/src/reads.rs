@@ -5,8 +5,8 @@ use palisade_client_core::{CallRequest, Query, ReadFrom};
 use palisade_types::access::AccessReport;
 use palisade_types::reply::ClusterReport;
 use palisade_types::{
-    Actor, Description, Epoch, Key, LimitsReport, LockRow, LogIndex, Name, Note, NoteRow, OperatorRow, Reply,
-    ResourceRow, SessionId, SessionRow, SlotRun, ValueRow,
+    Actor, Description, Epoch, Key, LimitsReport, LockRow, LogIndex, Name, Note, NoteRow, OperatorRow,
+    PoolRow, Reply, ResourceRow, SessionId, SessionRow, SlotRun, ValueRow,
 };
 
 use crate::client::{Answer, Client, Page, unexpected};
@@ -264,6 +264,34 @@ macro_rules! reader {
                 let query = Query::ListJobs { prefix, after, rows };
                 match self.client.call((self.ask)(query)).await? {
                     Reply::Runs { read, rows, more } => Ok(Page { rows, more, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Reads the size and use of a pool. See [`Client::pool`].
+            ///
+            /// # Errors
+            /// As [`Client::note`].
+            pub async fn pool(&self, key: &str) -> Result<Answer<Option<PoolRow>>, CallError> {
+                match self.client.call((self.ask)(Query::Pool { key: name("key", key)? })).await? {
+                    Reply::Pools { read, mut rows, .. } => Ok(Answer { value: rows.pop(), read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
+            /// Lists pools, to find those that are too small. See [`Client::pools`].
+            ///
+            /// # Errors
+            /// As [`Client::note`].
+            pub async fn pools(
+                &self,
+                prefix: &str,
+                after: Option<&str>,
+                rows: u32,
+            ) -> Result<Page<PoolRow>, CallError> {
+                let (prefix, after) = range(prefix, after)?;
+                match self.client.call((self.ask)(Query::ListPools { prefix, after, rows })).await? {
+                    Reply::Pools { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
             }

@@ -1,5 +1,7 @@
 //! The records that several answers share.
 
+use std::time::Duration;
+
 use palisade_types::{HolderInfo, Mode, RunState, SlotRun};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -112,13 +114,15 @@ pub(crate) struct Run {
     /// The result of a run that is done or has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<u8>,
-    /// How often the slot was granted.
+    /// How many starts of the slot count as tries.
     tries: u16,
     epoch: Digits,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
     /// Since it ended, or since it began if it still runs.
     ago_ms: u64,
+    /// The same as a time of day in UTC, such as 2026-10-25T04:00:07Z.
+    time: String,
 }
 
 impl From<SlotRun> for Run {
@@ -131,6 +135,7 @@ impl From<SlotRun> for Run {
         };
         let SlotRun { key, slot, tries, epoch, owner, ago_ms, .. } = run;
         let (key, slot, epoch, owner) = (Name(key), Name(slot), Digits(epoch.0), owner.map(Name));
-        Run { key, slot, state, status, tries, epoch, owner, ago_ms }
+        let time = jiff::Timestamp::now().checked_sub(Duration::from_millis(ago_ms)).unwrap_or_default();
+        Run { key, slot, state, status, tries, epoch, owner, ago_ms, time: format!("{time:.0}") }
     }
 }

@@ -43,6 +43,10 @@ pub(crate) fn resource_or_advisory(schema: &mut Schema) {
     either(schema, [&fenced, &advisory]);
 }
 
+pub(crate) fn shared_or_place(schema: &mut Schema) {
+    either(schema, [&[lacks("of")], &[json!({"properties": {"shared": {"enum": [false, null]}}})]]);
+}
+
 pub(crate) fn key_or_prefix(schema: &mut Schema) {
     either(schema, [&[has("key", "string"), lacks("prefix")], &[has("prefix", "string"), lacks("key")]]);
 }

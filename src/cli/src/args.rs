@@ -11,6 +11,7 @@ mod limits;
 mod node;
 mod once;
 mod operator;
+mod pool;
 mod reads;
 mod short;
 mod topics;
@@ -35,6 +36,7 @@ pub(crate) use once::{NoteArgs, NoteVerb, OnceArgs};
 pub(crate) use operator::{
     ActsArgs, By, EvictArgs, ForceReleaseArgs, ReportDeadArgs, RetireArgs, TransferArgs, Why,
 };
+pub(crate) use pool::{PoolArgs, PoolVerb, ResizeArgs};
 pub(crate) use reads::{
     CheckArgs, DescribeArgs, GetArgs, How, LocksArgs, LsArgs, ObserveArgs, Paging, ResourcesArgs,
     SessionsArgs, WatchArgs,
@@ -157,6 +159,10 @@ pub(crate) enum Verb {
     Locks(LocksArgs),
     /// List jobs, each with its last run.
     Jobs(LsArgs),
+    /// List pools, or change the size of one.
+    ///
+    /// `lock --of N` makes a pool, and takes any free one of its places.
+    Pool(PoolArgs),
     /// List live sessions.
     Sessions(SessionsArgs),
     /// List protected resources and their conflicts.

@@ -18,6 +18,7 @@ pub(crate) mod note;
 pub(crate) mod observe;
 pub(crate) mod once;
 pub(crate) mod operator;
+pub(crate) mod pool;
 pub(crate) mod proxy;
 pub(crate) mod put;
 pub(crate) mod reads;

@@ -24,7 +24,7 @@ use palisade_os::stdio;
 use args::{Cli, Verb};
 use commands::{
     access, audit, backup, certs, check, doctor, elect, gate, generate, limits, lock, log, member, node,
-    note, observe, once, operator, proxy, put, reads, status, watch,
+    note, observe, once, operator, pool, proxy, put, reads, status, watch,
 };
 use connect::{credentials, outage};
 use exec::{interrupt, supervisor};
@@ -105,6 +105,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Describe(args) => reads::describe(&global, &args).await,
                     Verb::Locks(args) => reads::locks(&global, &args).await,
                     Verb::Jobs(args) => reads::jobs(&global, &args).await,
+                    Verb::Pool(args) => pool::run(&global, &args).await,
                     Verb::Sessions(args) => reads::sessions(&global, &args).await,
                     Verb::Resources(args) => reads::resources(&global, &args).await,
                     Verb::Watch(args) => watch::run(&global, &args).await,

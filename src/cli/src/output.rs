@@ -2,6 +2,7 @@
 
 pub(crate) mod names;
 pub(crate) mod stored;
+pub(crate) mod time;
 
 use std::borrow::Cow;
 use std::io::{self, BufWriter, Write};
@@ -15,7 +16,8 @@ use palisade_types::time::Span;
 use serde_json::{Value, json};
 
 use self::names::Names;
-use self::stored::{Stored, class_name};
+use self::stored::{Role, Stored, class_name};
+use self::time::TimeOfDay;
 use crate::args::Global;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -177,6 +179,7 @@ fn transition_json(t: &Transition) -> Value {
         "session": t.session.to_string(),
         "epoch": t.epoch.0,
         "ago_ms": t.ago_ms,
+        "time": TimeOfDay::ago(t.ago_ms).utc(),
     })
 }
 
@@ -215,11 +218,17 @@ pub(crate) fn mark_text(read: ReadMark) -> String {
 
 /// A description as an object.
 pub(crate) fn description_json(d: &Description, stored: &Stored, names: &Names, read: ReadMark) -> Value {
-    let holders = d.holders.iter().map(|h| names::add_to(holder_json(h), names.get(&h.session)));
+    let holders = d.holders.iter().map(|h| {
+        let mut holder = names::add_to(holder_json(h), names.get(&h.session));
+        if let Some(place) = stored.place_of(h) {
+            holder["place"] = place.into();
+        }
+        holder
+    });
     let waiters = d.waiters.iter().map(|w| names::add_to(waiter_json(w), names.get(&w.session)));
     stored.add_to(json!({
         "key": d.key.as_str(),
-        "class": d.class.map(|class| class_name(class, stored.is_job())),
+        "class": d.class.map(|class| class_name(class, stored.role())),
         "resource": d.resource.as_deref(),
         "epoch": d.epoch.0,
         "holding": d.holding,
@@ -238,14 +247,18 @@ pub(crate) fn description_json(d: &Description, stored: &Stored, names: &Names, 
 pub(crate) fn description_text(d: &Description, stored: &Stored, names: &Names, read: ReadMark) -> String {
     let mut lines = vec![format!("key       {}", d.key)];
     match d.class {
-        Some(class) => lines.push(format!("class     {}", class_name(class, stored.is_job()))),
+        Some(class) => lines.push(format!("class     {}", class_name(class, stored.role()))),
         None => lines.push("class     none: the key has no record".to_owned()),
     }
     if let Some(resource) = &d.resource {
         lines.push(format!("resource  {resource}"));
     }
+    lines.extend(stored.pool.iter().map(|pool| format!("places    {}", pool.size)));
     lines.push(format!("epoch     {}", d.epoch));
-    let named = |h: &HolderInfo| holder_text(h) + &names::text(names.get(&h.session));
+    let named = |h: &HolderInfo| {
+        let place = stored.place_of(h).map(|place| format!("place {place}: ")).unwrap_or_default();
+        place + &holder_text(h) + &names::text(names.get(&h.session))
+    };
     match &d.holders[..] {
         [] => lines.push("holder    nobody".to_owned()),
         [holder] => lines.push(format!("holder    {}", named(holder))),
@@ -283,10 +296,10 @@ pub(crate) const LOCKS_HEADING: &str =
     "KEY                              CLASS    EPOCH          WAITING      HOLDER";
 
 /// A key of a listing as an object.
-pub(crate) fn lock_json(row: &LockRow, is_job: bool) -> Value {
+pub(crate) fn lock_json(row: &LockRow, role: Role) -> Value {
     json!({
         "key": row.key.as_str(),
-        "class": class_name(row.class, is_job),
+        "class": class_name(row.class, role),
         "epoch": row.epoch.0,
         "holding": row.holding,
         "holder": row.holder.as_ref().map(holder_json),
@@ -295,7 +308,7 @@ pub(crate) fn lock_json(row: &LockRow, is_job: bool) -> Value {
 }
 
 /// A key of a listing for people.
-pub(crate) fn lock_text(row: &LockRow, is_job: bool) -> String {
+pub(crate) fn lock_text(row: &LockRow, role: Role) -> String {
     let holder = match &row.holder {
         None => "free".to_owned(),
         Some(h) if row.holding > 1 => format!("held by {}, first {}", row.holding, holder_text(h)),
@@ -304,7 +317,7 @@ pub(crate) fn lock_text(row: &LockRow, is_job: bool) -> String {
     format!(
         "{:<32} {:<8} epoch {:<8} waiting {:<4} {holder}",
         row.key.as_str(),
-        class_name(row.class, is_job),
+        class_name(row.class, role),
         row.epoch,
         row.waiting
     )
@@ -448,6 +461,7 @@ pub(crate) fn act_json(row: &OperatorRow) -> Value {
         "by": row.by.as_str(),
         "reason": row.reason.as_str(),
         "ago_ms": row.ago_ms,
+        "time": TimeOfDay::ago(row.ago_ms).utc(),
     })
 }
 
@@ -578,7 +592,9 @@ mod tests {
             holder: Some(holder),
             waiting: 2,
         };
-        assert_eq!(lock_json(&row, false)["holder"]["session"], "0-17");
-        assert!(lock_text(&row, false).ends_with("held by host:1, session 0-17, epoch 9, for 1 min 1 s"));
+        assert_eq!(lock_json(&row, Role::Lock)["holder"]["session"], "0-17");
+        assert!(
+            lock_text(&row, Role::Lock).ends_with("held by host:1, session 0-17, epoch 9, for 1 min 1 s")
+        );
     }
 }

@@ -63,6 +63,14 @@ impl Client {
         self.thread.block_on(self.inner.set_limits(changes, if_revision))
     }
 
+    /// Changes the size of a pool. See [`crate::Client::resize_pool`].
+    ///
+    /// # Errors
+    /// As [`crate::Client::resize_pool`].
+    pub fn resize_pool(&self, key: &str, from: u16, to: u16) -> Result<LogIndex, CallError> {
+        self.thread.block_on(self.inner.resize_pool(key, from, to))
+    }
+
     /// Prepares an [`Audit`]. See [`crate::Client::audit`].
     pub fn audit(&self, from: Option<AuditCursor>) -> Audit {
         Audit { inner: self.inner.audit(from), thread: self.thread.clone(), has_failed: false }

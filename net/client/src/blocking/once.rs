@@ -78,7 +78,8 @@ impl JobRequest {
         let JobRequest { inner, thread } = self;
         Ok(match thread.block_on(inner.begin())? {
             Turn::Run(run) => {
-                Turn::Run(Run(Guard { watchers: Watchers::default(), inner: run.guard, thread }))
+                let guard = Guard { watchers: Watchers::default(), inner: run.guard, thread };
+                Turn::Run(Run { guard, may_repeat: run.may_repeat })
             }
             Turn::Over(last) => Turn::Over(last),
         })
@@ -88,13 +89,16 @@ impl JobRequest {
 /// The right to run a slot. It dereferences to a [`Guard`], for the fence and the job's note. See [`crate::Run`].
 #[must_use = "a run that is dropped has no result, and the slot may run again"]
 #[derive(Debug)]
-pub struct Run(Guard);
+pub struct Run {
+    guard: Guard,
+    may_repeat: bool,
+}
 
 impl Deref for Run {
     type Target = Guard;
 
     fn deref(&self) -> &Guard {
-        &self.0
+        &self.guard
     }
 }
 
@@ -108,8 +112,17 @@ impl Run {
         thread.block_on(run.finish(status))
     }
 
+    /// Records the status of a run that was told to stop from outside, which is no try. See [`crate::Run::stopped`].
+    ///
+    /// # Errors
+    /// As [`crate::Run::finish`].
+    pub fn stopped(self, status: u8) -> Result<(), CallError> {
+        let (thread, run) = self.into_async();
+        thread.block_on(run.stopped(status))
+    }
+
     /// This also cancels the callbacks of [`Guard::on_lost`].
     fn into_async(self) -> (Thread, crate::Run) {
-        (self.0.thread, crate::Run { guard: self.0.inner })
+        (self.guard.thread, crate::Run { guard: self.guard.inner, may_repeat: self.may_repeat })
     }
 }

@@ -3,8 +3,8 @@
 use palisade_types::access::AccessReport;
 use palisade_types::reply::ClusterReport;
 use palisade_types::{
-    Actor, Description, Epoch, LimitsReport, LockRow, LogIndex, Note, NoteRow, OperatorRow, ResourceRow,
-    SessionId, SessionRow, SlotRun, ValueRow,
+    Actor, Description, Epoch, LimitsReport, LockRow, LogIndex, Note, NoteRow, OperatorRow, PoolRow,
+    ResourceRow, SessionId, SessionRow, SlotRun, ValueRow,
 };
 
 use super::{Client, Thread};
@@ -178,6 +178,27 @@ macro_rules! reads {
                 rows: u32,
             ) -> Result<Page<SlotRun>, CallError> {
                 self.thread.block_on(self.inner.jobs(prefix, after, rows))
+            }
+
+            /// Reads the size and use of a pool. See [`crate::Client::pool`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::note`].
+            pub fn pool(&self, key: &str) -> Result<Answer<Option<PoolRow>>, CallError> {
+                self.thread.block_on(self.inner.pool(key))
+            }
+
+            /// Lists pools, to find those that are too small. See [`crate::Client::pools`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::note`].
+            pub fn pools(
+                &self,
+                prefix: &str,
+                after: Option<&str>,
+                rows: u32,
+            ) -> Result<Page<PoolRow>, CallError> {
+                self.thread.block_on(self.inner.pools(prefix, after, rows))
             }
 
             /// Looks up an election's current leader. See [`crate::Client::leader`].

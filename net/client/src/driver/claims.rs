@@ -35,6 +35,7 @@ impl Driver {
         let is_job = matches!(spec, ClaimSpec::Once(_));
         let claim = *reporter.id.get_or_init(|| match spec {
             ClaimSpec::Acquire(spec) => self.core.acquire(now, session, spec),
+            ClaimSpec::Place(spec, size) => self.core.acquire_place(now, session, spec, size),
             ClaimSpec::Once(spec) => self.core.once(now, session, spec),
         });
         self.claims

@@ -7,8 +7,10 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::response::Response;
 use palisade_client::upstream;
-use palisade_types::{Class, Fence, Mode, OnDeath, Reply, RunState, SessionId};
-use palisade_wire::{Request, Wait};
+use palisade_types::pool::place_of;
+use palisade_types::reply::Consistency;
+use palisade_types::{Class, Fence, Key, Mode, OnDeath, PoolSize, Reply, RunState, SessionId};
+use palisade_wire::{Query, Request, Wait};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +36,8 @@ const REFUSALS: &[Code] = &[
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::post("/v1/locks/acquire", "Ask for a lock.", acquire).refuses(REFUSALS),
+        Operation::post("/v1/locks/acquire", "Ask for a lock, or a place of a pool.", acquire)
+            .refuses(REFUSALS),
         Operation::post("/v1/elections/campaign", "Ask to lead an election.", campaign).refuses(REFUSALS),
         Operation::post("/v1/jobs/once", "Ask to run a slot of a job.", once).refuses(REFUSALS),
     ]
@@ -69,7 +72,7 @@ macro_rules! claim_request {
 }
 
 claim_request! {
-    #[schemars(transform = rules::resource_or_advisory)]
+    #[schemars(transform = rules::resource_or_advisory, transform = rules::shared_or_place)]
     struct Acquire {
         /// What the lock protects. Show it the fence with every write.
         resource: Option<Name>,
@@ -77,6 +80,8 @@ claim_request! {
         advisory: Option<bool>,
         /// Hold the key together with others that ask the same.
         shared: Option<bool>,
+        /// The key is a pool: ask for any free one of so many places. A pool that exists keeps its size.
+        of: Option<Whole<1, { PoolSize::MAX.get() as u64 }>>,
     }
 }
 
@@ -93,7 +98,7 @@ claim_request! {
     struct Once {
         /// Which run of the job is meant, such as a date.
         slot: Name,
-        /// The slot runs only if it was granted fewer times than this. The default is 2.
+        /// The slot runs only if it has had fewer tries than this. The default is 2.
         tries: Option<Whole<1, { u16::MAX as u64 }>>,
     }
 }
@@ -115,15 +120,46 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
         }
     };
     let mode = if request.shared == Some(true) { Mode::Shared } else { Mode::Exclusive };
+    let size = request.of.and_then(|of| PoolSize::new(of.0 as u16));
+    if size.is_some() && mode == Mode::Shared {
+        return Err(Problem::bad_field("shared", "a place of a pool cannot be shared: remove it, or `of`"));
+    }
     // No quarantine: the close of a tie would lift it.
     let on_death = OnDeath::Release;
+    let pool = size.map(|size| (key.clone(), size));
     let asked = claim.send(&call, |session, ticket, wait| {
         if let Some(resource) = &resource {
             call.shared.resources.claim(&call.entry, resource, &key);
         }
-        Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death }
+        match size {
+            None => Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death },
+            Some(size) => {
+                Request::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death }
+            }
+        }
     });
-    asked.await
+    let Some((pool, size)) = pool else { return asked.await };
+    let mut has = None;
+    // A stale read needs no quorum, so its answer comes before that of the claim, which never waits for it.
+    let compare = async {
+        has = size_of_pool(&call, pool).await.filter(|has| *has != size.get());
+        std::future::pending().await
+    };
+    let mut claimed = tokio::select! {
+        biased;
+        never = compare => never,
+        claimed = asked => claimed?,
+    };
+    if let State::Granted { key, place, .. } = &mut claimed.state {
+        *place = place_of(&key.0).map(|(_, place)| place);
+    }
+    Ok(Claimed { of: has, ..claimed })
+}
+
+async fn size_of_pool(call: &Call, key: Key) -> Option<u16> {
+    let read = Request::Read { consistency: Consistency::Stale, query: Query::Pool { key } };
+    let Reply::Pools { rows, .. } = call.entry.call(read).await.ok()?.reply else { return None };
+    rows.first().map(|pool| pool.size)
 }
 
 async fn campaign(call: Call, mut request: Campaign) -> Result<Claimed, Problem> {
@@ -136,7 +172,9 @@ async fn once(call: Call, mut request: Once) -> Result<Claimed, Problem> {
     let claim = request.claim()?;
     let (key, slot) = (request.key.0, request.slot.0);
     let tries = request.tries.and_then(|tries| NonZeroU16::new(tries.0 as u16)).unwrap_or(TRIES_DEFAULT);
-    claim.send(&call, |session, ticket, wait| Request::Once { session, ticket, key, slot, tries, wait }).await
+    claim
+        .send(&call, |session, ticket, wait| Request::OnceOnOffer { session, ticket, key, slot, tries, wait })
+        .await
 }
 
 enum Owner {
@@ -191,7 +229,7 @@ impl Claim {
             }
         };
         let request = request(id, ticket, if wait.is_zero() { Wait::No } else { Wait::Forever });
-        let is_job = matches!(request, Request::Once { .. });
+        let is_job = matches!(request, Request::OnceOnOffer { .. });
         let answer = tokio::select! {
             biased;
             answer = call.entry.upstream.claim(with_token(token, request), wait) => answer,
@@ -199,14 +237,14 @@ impl Claim {
         };
         let state = match answer.map_err(|failure| call.entry.problem(failure)) {
             Err(problem) if is_job && problem.is_done(ticket) => State::Done { run: None },
-            // The fields are checked, so this is how the cluster says that the key is a job's.
+            // The fields are checked, so this is how the cluster says that the key is a job's, or is or is not a pool.
             Err(problem) if problem.code == Code::BadRequest => {
                 return Err(problem.conflict(Code::ClassMismatch));
             }
             answer => State::of(answer?)?,
         };
         untold.0 = None;
-        Ok(Claimed { state, opened, ticket: ticket.0 })
+        Ok(Claimed { state, opened, ticket: ticket.0, of: None })
     }
 }
 
@@ -229,6 +267,9 @@ struct Claimed {
     #[serde(flatten)]
     state: State,
     ticket: u64,
+    /// The size of the pool, if it is not the one that was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    of: Option<u16>,
     #[serde(flatten)]
     opened: Option<Opened>,
 }
@@ -243,6 +284,9 @@ enum State {
         key: Name,
         epoch: Digits,
         barrier: Digits,
+        /// Which place of the pool is yours, from 0.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        place: Option<u16>,
         /// Of the fence, if the cluster signs fences.
         #[serde(skip_serializing_if = "Option::is_none")]
         signature: Option<String>,
@@ -271,6 +315,7 @@ impl State {
             key: Name(fence.key().clone()),
             epoch: Digits(fence.epoch().0),
             barrier: Digits(fence.barrier().0),
+            place: None,
             signature: signature.map(|signature| signature.to_string()),
             note,
         };

@@ -1,9 +1,9 @@
-//! Reads of locks, elections, ephemeral keys, notes, jobs and sessions.
+//! Reads of locks, elections, ephemeral keys, notes, jobs, pools and sessions.
 
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::{self, ReadMark};
 use palisade_types::{
-    Description, Epoch, LockRow, Mode, NoteRow, Refusal, Reply, SessionRow, ValueRow, WaiterInfo,
+    Description, Epoch, LockRow, Mode, NoteRow, PoolRow, Refusal, Reply, SessionRow, ValueRow, WaiterInfo,
 };
 use palisade_wire::{Query, Request};
 use schemars::JsonSchema;
@@ -31,6 +31,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::post("/v1/jobs/list", "List the newest run of each job.", list_jobs),
         Operation::post("/v1/jobs/runs", "List the runs of a job, newest first.", list_runs)
             .refuses(&[Code::ClassMismatch]),
+        Operation::post("/v1/pools/list", "List pools.", list_pools),
         Operation::post("/v1/sessions/list", "List sessions.", list_sessions),
     ]
 }
@@ -343,6 +344,30 @@ async fn list_jobs(call: Call, request: ListPrefix) -> Found<Page<Run>> {
 async fn list_runs(call: Call, request: ListRuns) -> Found<Page<Run>> {
     let (key, before) = (request.key.0, request.after.map(|epoch| Epoch(epoch.0)));
     runs(call, request.consistency, Query::ListRuns { key, before, rows: rows(request.limit) }).await
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Pool {
+    key: Name,
+    /// How many places it has.
+    size: u16,
+    /// How many are held. After the pool has shrunk, these may be more.
+    held: u16,
+    waiting: u32,
+}
+
+impl From<PoolRow> for Pool {
+    fn from(PoolRow { key, size, held, waiting, .. }: PoolRow) -> Pool {
+        Pool { key: Name(key), size, held, waiting }
+    }
+}
+
+async fn list_pools(call: Call, request: ListPrefix) -> Found<Page<Pool>> {
+    let (prefix, after, rows) = request.range();
+    match read(call, request.consistency, Query::ListPools { prefix, after, rows }).await? {
+        Reply::Pools { read, rows, more } => page(read, rows, more),
+        _ => Err(Problem::unexpected()),
+    }
 }
 
 #[derive(Serialize, JsonSchema)]

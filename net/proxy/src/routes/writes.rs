@@ -155,11 +155,16 @@ struct Finish {
     holds: Ticket,
     /// 0 is success.
     status: Whole<0, 255>,
+    /// The run was told to stop from outside. The first ten such failures of a slot are no tries.
+    stopped: Option<bool>,
 }
 
 async fn finish(call: Call, request: Finish) -> Written {
     let (holds, status) = (palisade_types::Ticket(request.holds.0), request.status.0 as u8);
-    let command = |session, ticket| Request::FinishRun { session, ticket, holds, status };
+    let command = |session, ticket| match request.stopped {
+        Some(true) => Request::StopRun { session, ticket, holds, status },
+        _ => Request::FinishRun { session, ticket, holds, status },
+    };
     under(holds, write(call, request.session, request.ticket, command).await)
 }
 

@@ -105,6 +105,11 @@ pub(crate) struct LockArgs {
     /// Shared lock: conflicts only with exclusive locks.
     #[arg(short = 's', long, conflicts_with = "exclusive", help_heading = "Kind of lock")]
     pub(crate) shared: bool,
+    /// Any free one of N places: the key is a pool. The command finds its place, from 0, in PALISADE_PLACE.
+    ///
+    /// Each place has a fence of its own. A pool that exists keeps its size: see `palisade pool`.
+    #[arg(long, value_name = "N", conflicts_with = "shared", value_parser = super::pool::size, help_heading = "Kind of lock")]
+    pub(crate) of: Option<u16>,
     /// If the holder's session expires, keep the key locked until an operator frees it.
     ///
     /// `report-dead` and `force-release` do that.

@@ -68,6 +68,7 @@ const USE: &[Topic] = &[
             "palisade lock --resource s3://reports/daily report -- ./make-report",
             "palisade lock -n -q -E 0 --advisory sync -- ./sync-mirror",
             "palisade lock -w 2m --advisory deploy -- sh -c './build && ./deploy'",
+            "palisade lock --resource gpus --of 8 gpus -- sh -c 'CUDA_VISIBLE_DEVICES=$PALISADE_PLACE ./train'",
             "palisade lock --advisory maintenance --hold",
         ],
     )
@@ -129,6 +130,7 @@ const INSPECT: &[Topic] = &[
         .exits(&["0   the cluster works", NO_CLUSTER, "78  the endpoints belong to several clusters"]),
     topic("locks", ALL, &["palisade locks jobs/ --held", "palisade locks --notes"]),
     topic("jobs", ALL, &["palisade jobs", "palisade jobs reports/ --json"]),
+    topic("pool", ALL, &["palisade pool list", "palisade pool resize gpus 12"]),
     topic("describe", ALL, &["palisade describe report"]),
     topic("sessions", ALL, &["palisade sessions --limit 20"]),
     topic("resources", ALL, &["palisade resources --conflicts"]),

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::args::{AuditArgs, Global};
 use crate::connect;
 use crate::exit::{self, Failure};
+use crate::output::time::TimeOfDay;
 use crate::output::{self, Output};
 
 /// Prints up to the present, or until signalled or until nobody reads it any more.
@@ -44,6 +45,7 @@ fn failure(error: &AuditError) -> Failure {
 fn row_json(row: &AuditRow, cursor: AuditCursor) -> Value {
     json!({
         "revision": row.revision.0,
+        "time": row.time.map(|seconds| TimeOfDay::of_seconds(seconds).utc()),
         "what": row.what,
         "name": row.by.as_ref().map(|by| by.name.as_str()),
         "from": row.by.as_ref().and_then(|by| by.from.as_deref()),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use palisade_client::{AcquireError, Guard, LostReason, Renewals, Session};
+use palisade_os::stdio;
 
 use crate::args::{Global, LockArgs};
 use crate::exec::keep::{Granted, Kept, LastHolder, Wanted, check_name, farewell, get_and_keep};
@@ -82,6 +83,10 @@ async fn acquire(session: &Session, args: &LockArgs, queued: LastHolder) -> Resu
             if args.shared {
                 request = request.shared();
             }
+            if let Some(size) = args.of {
+                let key = args.key.to_owned();
+                request = request.of(size).on_other_size(move |has| warn_of_size(&key, has, size));
+            }
             if args.quarantine {
                 request = request.quarantine();
             }
@@ -95,4 +100,11 @@ async fn acquire(session: &Session, args: &LockArgs, queued: LastHolder) -> Resu
         Some(resource) => asked!(session.fenced(&*args.key, resource)),
         None => asked!(session.advisory(&*args.key)),
     }
+}
+
+fn warn_of_size(key: &str, has: u16, asked: u16) {
+    stdio::say(format_args!(
+        "palisade: warning: the pool {key} has the size {has}, which --of {asked} does not change; `palisade pool \
+         resize` does"
+    ));
 }

@@ -107,7 +107,7 @@ fn is_expiry(error: &AcquireError) -> bool {
 }
 
 /// Ends a session under which this process waited and ran nothing. After an outage the cluster keeps it for another TTL,
-/// and a grant to it would use up a try. The client cannot close a session that it has given up.
+/// and its turn would hold up the job for that long. The client cannot close a session that it has given up.
 async fn end_session(client: &Client, session: SessionId) {
     if let Ok(operator) = client.operator("palisade-once") {
         // It is refused if the session has expired already.
@@ -223,6 +223,10 @@ impl Granted for Running {
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {
         let Running { run, slot, .. } = self;
         let key = run.fence().key().clone();
+        if status != 0 && signals.was_told_to_stop() {
+            farewell(global, "record that the run was stopped", run.stopped(status)).await;
+            return Ok(());
+        }
         let mut recording = std::pin::pin!(run.finish(status));
         if status != 0 {
             // The try counts whether this arrives or not.

@@ -13,8 +13,10 @@ use crate::args::{
 };
 use crate::connect;
 use crate::connect::advice;
+use crate::exec::terminal;
 use crate::exit::{self, Failure};
 use crate::output::stored::{self, Stored};
+use crate::output::time::TimeOfDay;
 use crate::output::{self, Output, remark};
 
 const PAGE_ROWS: u32 = 1_000;
@@ -278,7 +280,9 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
         reads::say_how(&mut out, page.read, &mut said)?;
         shown += page.rows.len();
         for row in &page.rows {
-            out.line(|| output::act_json(row), || output::act_text(row))?;
+            // Scripts may read the line, so it begins with the time only at a terminal.
+            let time = terminal::shows_stdout().then(|| TimeOfDay::ago(row.ago_ms).local() + "  ");
+            out.line(|| output::act_json(row), || time.unwrap_or_default() + &output::act_text(row))?;
         }
         out.flush()?;
         match page.rows.last() {

@@ -1,6 +1,8 @@
-//! The verbs that only look: `describe`, `locks`, `jobs`, `sessions`, `resources`, `get`, `ls`.
+//! The verbs that only look: `describe`, `locks`, `jobs`, `pool list`, `sessions`, `resources`, `get`, `ls`.
 
-use palisade_client::{Consistency, LockRow, Page, ReadMark, SessionId};
+use palisade_client::{
+    CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionId, SlotRun,
+};
 use serde_json::json;
 
 use crate::args::{DescribeArgs, GetArgs, Global, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs};
@@ -140,11 +142,12 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
             rows.truncate(most);
             after = rows.last().map(|row| row.key.to_string());
         }
-        let jobs = stored::jobs_among(&client, args.how, start, &rows).await?;
+        let roles = stored::roles_among(&client, args.how, start, &rows).await?;
+        let role = |row: &LockRow| roles.get(row.key.as_str()).copied().unwrap_or_default();
         listing.show(
             &Page { rows, more, read },
-            |row| output::lock_json(row, jobs.contains(row.key.as_str())),
-            |row| output::lock_text(row, jobs.contains(row.key.as_str())),
+            |row| output::lock_json(row, role(row)),
+            |row| output::lock_text(row, role(row)),
         )?;
         if most.is_none() && (!more || is_over) {
             return listing
@@ -154,45 +157,86 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
     listing.say_next(after)
 }
 
+/// A listing of something that a node of an older release may not have.
+struct Kind<T> {
+    plural: &'static str,
+    heading: &'static str,
+    /// Why there may be none.
+    origin: &'static str,
+    key: fn(&T) -> &str,
+    json: fn(&T) -> serde_json::Value,
+    text: fn(&T) -> String,
+}
+
+impl<T> Kind<T> {
+    async fn list(
+        self,
+        global: &Global,
+        (paging, mut after): (Paging, Option<String>),
+        read: impl AsyncFn(&Client, Option<&str>, u32) -> Result<Page<T>, CallError>,
+    ) -> Result<u8, Failure> {
+        let client = connect::client(global)?;
+        let mut listing = Listing::new(global, paging, self.heading);
+        while let Some(rows) = listing.ask() {
+            let Some(page) = stored::if_supported(read(&client, after.as_deref(), rows).await)? else {
+                return listing
+                    .say_if_none(global, &format!("the node runs a release without {}", self.plural));
+            };
+            if !listing.show(&page, self.json, self.text)? {
+                return listing.say_if_none(global, self.origin);
+            }
+            after = page.rows.last().map(|row| (self.key)(row).to_owned());
+        }
+        listing.say_next(after)
+    }
+}
+
 /// The keys that have a note.
 async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
-    let mut listing = Listing::new(global, args.paging, stored::NOTES_HEADING);
-    let mut after = args.after.clone();
-    while let Some(rows) = listing.ask() {
-        let page = ask!(args.how, client, notes(&args.prefix, after.as_deref(), rows));
-        let Some(page) = stored::if_supported(page)? else {
-            return listing.say_if_none(global, "the node runs a release without notes");
-        };
-        if !listing.show(
-            &page,
-            |row| stored::keyed_note_json(&row.key, Some(&row.note)),
-            stored::note_text,
-        )? {
-            return listing.say_if_none(global, "a holder writes a note with `palisade note set`");
-        }
-        after = page.rows.last().map(|row| row.key.to_string());
-    }
-    listing.say_next(after)
+    let kind = Kind::<NoteRow> {
+        plural: "notes",
+        heading: stored::NOTES_HEADING,
+        origin: "a holder writes a note with `palisade note set`",
+        key: |row| &row.key,
+        json: |row| stored::keyed_note_json(&row.key, Some(&row.note)),
+        text: stored::note_text,
+    };
+    let read = async |client: &Client, after: Option<&str>, rows| {
+        ask!(args.how, client, notes(&args.prefix, after, rows))
+    };
+    kind.list(global, (args.paging, args.after.clone()), read).await
 }
 
 /// The jobs, each with its newest run.
 pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
-    let mut listing = Listing::new(global, args.paging, stored::JOBS_HEADING);
-    let mut after = args.after.clone();
-    while let Some(rows) = listing.ask() {
-        let page = ask!(args.how, client, jobs(&args.prefix, after.as_deref(), rows));
-        let Some(page) = stored::if_supported(page)? else {
-            return listing.say_if_none(global, "the node runs a release without jobs");
-        };
-        if !listing.show(&page, stored::job_json, stored::job_text)? {
-            return listing
-                .say_if_none(global, "a job is listed from its first `palisade once` until it is retired");
-        }
-        after = page.rows.last().map(|run| run.key.to_string());
-    }
-    listing.say_next(after)
+    let kind = Kind {
+        plural: "jobs",
+        heading: stored::JOBS_HEADING,
+        origin: "a job is listed from its first `palisade once` until it is retired",
+        key: |run: &SlotRun| &run.key,
+        json: stored::job_json,
+        text: stored::job_text,
+    };
+    let read = async |client: &Client, after: Option<&str>, rows| {
+        ask!(args.how, client, jobs(&args.prefix, after, rows))
+    };
+    kind.list(global, (args.paging, args.after.clone()), read).await
+}
+
+/// The pools, and how much of each is in use.
+pub(crate) async fn pools(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
+    let kind = Kind {
+        plural: "pools",
+        heading: stored::POOLS_HEADING,
+        origin: "a pool is listed from its first `palisade lock --of N` until it is retired",
+        key: |pool: &PoolRow| &pool.key,
+        json: stored::pool_json,
+        text: stored::pool_text,
+    };
+    let read = async |client: &Client, after: Option<&str>, rows| {
+        ask!(args.how, client, pools(&args.prefix, after, rows))
+    };
+    kind.list(global, (args.paging, args.after.clone()), read).await
 }
 
 /// A key such that all keys with this prefix are behind it, and few others; none where there is none.

@@ -67,6 +67,11 @@ pub(crate) fn reached_command() {
     with_record(|record| record.reached_command = true);
 }
 
+/// Whether that has happened.
+pub(crate) fn has_reached_command() -> bool {
+    with_record(|record| record.reached_command) == Some(true)
+}
+
 /// Dies of SIGINT, instead of the exit with `code`, if Ctrl-C interrupted the wait or the command. Everything is
 /// released by now.
 pub(crate) fn pass_on(code: u8) {

@@ -413,8 +413,11 @@ fn grant_json(guard: &Guard) -> String {
         "fence": fence.to_string(),
         "session": guard.session().to_string(),
     });
-    if let (Some(line), Some(signature)) = (line.as_object_mut(), guard.signature()) {
-        line.insert("signature".to_owned(), signature.to_string().into());
+    if let Some(signature) = guard.signature() {
+        line["signature"] = signature.to_string().into();
+    }
+    if let Some(place) = guard.place() {
+        line["place"] = place.into();
     }
     line.to_string()
 }
@@ -460,6 +463,7 @@ pub(crate) async fn hold(
 fn environment(global: &Global, guard: &Guard) -> Vec<(&'static str, String)> {
     let fence = guard.fence();
     let signature = guard.signature().map(|signature| ("PALISADE_SIGNATURE", signature.to_string()));
+    let place = guard.place().map(|place| ("PALISADE_PLACE", place.to_string()));
     let always = [
         ("PALISADE_KEY", fence.key().to_string()),
         ("PALISADE_EPOCH", fence.epoch().to_string()),
@@ -469,5 +473,5 @@ fn environment(global: &Global, guard: &Guard) -> Vec<(&'static str, String)> {
         (within::VARIABLE, within::and(guard.session())),
         ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
     ];
-    always.into_iter().chain(signature).chain(global.credentials.environment()).collect()
+    always.into_iter().chain(signature).chain(place).chain(global.credentials.environment()).collect()
 }

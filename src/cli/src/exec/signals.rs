@@ -1,8 +1,8 @@
 //! The signals that `lock` catches: those that end it, and those it hands on to the command. And those that end
 //! `dev`, `demo` and `gate`. What was ignored when we were started stays so, here and in the command.
 
-use std::pin::Pin;
-use std::task::Poll;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
 
 use palisade_os::sys::is_ignored;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -31,6 +31,9 @@ const CAUGHT: [i32; 17] = [
     libc::SIGTTOU,
     libc::SIGCONT,
 ];
+
+/// What tells a program to stop.
+const ENDS: [i32; 3] = [libc::SIGINT, libc::SIGTERM, libc::SIGHUP];
 
 /// The number of a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +78,8 @@ pub(crate) struct Signals {
     ends: Vec<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// Of a helper, until what it is bound to has ended.
     senders: Option<Senders>,
+    /// One of [`ENDS`] was caught.
+    has_ended: bool,
 }
 
 impl Signals {
@@ -102,7 +107,12 @@ impl Signals {
         let caught = numbers.into_iter().filter(|n| !is_ignored(*n));
         let streams = caught.map(|n| Ok((n, signal(SignalKind::from_raw(n))?)));
         let streams: std::io::Result<Vec<_>> = streams.collect();
-        Ok(Signals { streams: streams.map_err(unwatched)?, ends: Vec::new(), senders: None })
+        Ok(Signals {
+            streams: streams.map_err(unwatched)?,
+            ends: Vec::new(),
+            senders: None,
+            has_ended: false,
+        })
     }
 
     /// When this completes, it is as if SIGTERM had come.
@@ -125,7 +135,15 @@ impl Signals {
             Poll::Pending
         })
         .await;
+        self.has_ended |= ENDS.contains(&number);
         Caught::of(number)
+    }
+
+    /// Whether this process was told to stop, or its command by Ctrl-C. It takes the signals that are pending: one that
+    /// went to all processes of a service may end the command before it is seen here.
+    pub(crate) fn was_told_to_stop(&mut self) -> bool {
+        while pin!(self.next()).poll(&mut Context::from_waker(Waker::noop())).is_ready() {}
+        self.has_ended || super::interrupt::has_reached_command()
     }
 }
 
@@ -143,7 +161,7 @@ pub(crate) struct Ends(Signals);
 impl Ends {
     /// Starts catching.
     pub(crate) fn listen() -> Result<Ends, Failure> {
-        Signals::catch([libc::SIGINT, libc::SIGTERM, libc::SIGHUP]).map(Ends)
+        Signals::catch(ENDS).map(Ends)
     }
 
     /// The same without SIGHUP.

@@ -1,20 +1,23 @@
-//! What a key stores beyond its holders, a note and the slots of a job: how both are read and shown.
+//! What a key stores beyond its holders, a note, the slots of a job, the places of a pool: how they are read and shown.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use palisade_client::{
-    CallError, Class, Client, Description, LockRow, Note, NoteRow, Refusal, RunState, SlotRun,
+    CallError, Class, Client, Description, Epoch, HolderInfo, LockRow, Note, NoteRow, Page, PoolRow, Refusal,
+    RunState, SessionId, SlotRun,
 };
 use palisade_types::limits::PAGE_ROWS_MAX;
+use palisade_types::pool::{PLACE_MARK, place_of};
 use serde_json::{Value, json};
 
 use crate::args::How;
 use crate::commands::reads::ask;
 use crate::connect;
 use crate::exit::Failure;
+use crate::output::time::TimeOfDay;
 use crate::output::{bytes_text, hex_unless_text, span, word};
 
-/// The answer, or none from a node of an older release. Its cluster has neither notes nor jobs.
+/// The answer, or none from a node of an older release. Its cluster has nothing of the kind.
 pub(crate) fn if_supported<T>(answer: Result<T, CallError>) -> Result<Option<T>, Failure> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
@@ -23,12 +26,24 @@ pub(crate) fn if_supported<T>(answer: Result<T, CallError>) -> Result<Option<T>,
     }
 }
 
-/// The note and the slots of one key.
+/// What a key is beside its class, which is all that the cluster lists.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum Role {
+    #[default]
+    Lock,
+    Job,
+    Pool,
+}
+
+/// The note, the slots and the places of one key.
 #[derive(Default)]
 pub(crate) struct Stored {
     pub(crate) note: Option<Note>,
     /// Newest first. A job has at least one.
     pub(crate) runs: Vec<SlotRun>,
+    pub(crate) pool: Option<PoolRow>,
+    /// Of a pool: which grant holds which place.
+    places: BTreeMap<(SessionId, Epoch), u16>,
 }
 
 impl Stored {
@@ -50,7 +65,26 @@ impl Stored {
             left = if page.more { left.saturating_sub(page.rows.len() as u32) } else { 0 };
             stored.runs.extend(page.rows);
         }
+        if class != Class::Election && !stored.is_job() {
+            stored.pool = if_supported(ask!(how, client, pool(&of.key)))?.and_then(|answer| answer.value);
+        }
+        if stored.pool.is_some() && !of.holders.is_empty() {
+            stored.places = held_places(client, how, &of.key).await?;
+        }
         Ok(stored)
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        match self.pool {
+            Some(_) => Role::Pool,
+            None if self.is_job() => Role::Job,
+            None => Role::Lock,
+        }
+    }
+
+    /// Which place a holder of a pool has, unless it has left since.
+    pub(crate) fn place_of(&self, holder: &HolderInfo) -> Option<u16> {
+        self.places.get(&(holder.session, holder.epoch)).copied()
     }
 
     pub(crate) fn is_job(&self) -> bool {
@@ -61,6 +95,9 @@ impl Stored {
     pub(crate) fn add_to(&self, mut description: Value) -> Value {
         if let Some(note) = &self.note {
             description["note"] = note_json(note);
+        }
+        if let Some(pool) = &self.pool {
+            description["size"] = pool.size.into();
         }
         if self.is_job() {
             description["slots"] = self.runs.iter().map(run_json).collect();
@@ -75,33 +112,78 @@ impl Stored {
             .iter()
             .map(|note| format!("note      epoch {}: {}", note.epoch, bytes_text(&note.value)));
         let heading = self.is_job().then(|| "last slots, newest first".to_owned());
-        note.chain(heading).chain(self.runs.iter().map(|run| format!("  {} {}", run.slot, run_text(run))))
+        let run = |run: &SlotRun| {
+            format!("  {} {} {}", run.slot, run_text(run), TimeOfDay::ago(run.ago_ms).local())
+        };
+        note.chain(heading).chain(self.runs.iter().map(run))
     }
 }
 
-/// The jobs among rows that follow the key `after`. The cluster lists a job as a fenced lock.
-pub(crate) async fn jobs_among(
+/// The grants that hold places of a pool. Places are keys, which stand together behind `POOL#`.
+async fn held_places(
     client: &Client,
     how: How,
-    mut after: Option<String>,
+    pool: &str,
+) -> Result<BTreeMap<(SessionId, Epoch), u16>, Failure> {
+    let (prefix, mut places) = (format!("{pool}{PLACE_MARK}"), BTreeMap::new());
+    let mut after = Some(prefix.clone());
+    while let Some(key) = after {
+        let page = ask!(how, client, locks(Some(&key), PAGE_ROWS_MAX)).map_err(|e| connect::failure(&e))?;
+        places.extend(page.rows.iter().filter_map(|row| {
+            let (holder, (_, place)) =
+                (row.holder.as_ref()?, place_of(&row.key).filter(|(of, _)| *of == pool)?);
+            Some(((holder.session, holder.epoch), place))
+        }));
+        after = page
+            .rows
+            .last()
+            .map(|row| row.key.to_string())
+            .filter(|key| page.more && key.starts_with(&prefix));
+    }
+    Ok(places)
+}
+
+/// The jobs and pools among rows that follow the key `after`.
+pub(crate) async fn roles_among(
+    client: &Client,
+    how: How,
+    after: Option<String>,
     rows: &[LockRow],
-) -> Result<BTreeSet<String>, Failure> {
-    let last = rows.iter().rfind(|row| row.class == Class::Fenced).map(|row| row.key.as_str());
-    let mut jobs = BTreeSet::new();
+) -> Result<BTreeMap<String, Role>, Failure> {
+    let last = rows.iter().rfind(|row| row.class != Class::Election).map(|row| row.key.as_str());
+    let jobs = async |after: Option<&str>| ask!(how, client, jobs("", after, PAGE_ROWS_MAX));
+    let pools = async |after: Option<&str>| ask!(how, client, pools("", after, PAGE_ROWS_MAX));
+    let jobs = keys_up_to(after.clone(), last, jobs, |run| &run.key).await?;
+    let pools = keys_up_to(after, last, pools, |pool| &pool.key).await?;
+    let jobs = jobs.into_iter().map(|key| (key, Role::Job));
+    Ok(jobs.chain(pools.into_iter().map(|key| (key, Role::Pool))).collect())
+}
+
+/// The keys of a listing, from behind `after` up to `last` at least.
+async fn keys_up_to<T>(
+    mut after: Option<String>,
+    last: Option<&str>,
+    list: impl AsyncFn(Option<&str>) -> Result<Page<T>, CallError>,
+    key: fn(&T) -> &str,
+) -> Result<Vec<String>, Failure> {
+    let mut keys = Vec::new();
     while after.as_deref() < last {
-        let page = ask!(how, client, jobs("", after.as_deref(), PAGE_ROWS_MAX));
-        let Some(page) = if_supported(page)? else { break };
-        jobs.extend(page.rows.iter().map(|run| run.key.to_string()));
+        let Some(page) = if_supported(list(after.as_deref()).await)? else { break };
+        keys.extend(page.rows.iter().map(|row| key(row).to_owned()));
         if !page.more {
             break;
         }
-        after = jobs.last().cloned();
+        after = keys.last().cloned();
     }
-    Ok(jobs)
+    Ok(keys)
 }
 
-pub(crate) fn class_name(class: Class, is_job: bool) -> String {
-    if is_job { "once".to_owned() } else { class.to_string() }
+pub(crate) fn class_name(class: Class, role: Role) -> String {
+    match role {
+        Role::Lock => class.to_string(),
+        Role::Job => "once".to_owned(),
+        Role::Pool => "pool".to_owned(),
+    }
 }
 
 /// A note as an object. Bytes that are no text are given in hexadecimal.
@@ -124,10 +206,12 @@ pub(crate) fn note_text(row: &NoteRow) -> String {
 }
 
 /// Over the rows of [`job_text`].
-pub(crate) const JOBS_HEADING: &str = "KEY                      LAST SLOT            RUN";
+pub(crate) const JOBS_HEADING: &str =
+    "KEY                      LAST SLOT            TIME                      RUN";
 
 pub(crate) fn job_text(run: &SlotRun) -> String {
-    format!("{:<24} {:<20} {}", run.key.as_str(), word(&run.slot), run_text(run))
+    let time = TimeOfDay::ago(run.ago_ms).local();
+    format!("{:<24} {:<20} {time:<25} {}", run.key.as_str(), word(&run.slot), run_text(run))
 }
 
 pub(crate) fn job_json(run: &SlotRun) -> Value {
@@ -151,6 +235,7 @@ fn run_json(run: &SlotRun) -> Value {
         "epoch": run.epoch.0,
         "owner": run.owner.as_deref(),
         "ago_ms": run.ago_ms,
+        "time": TimeOfDay::ago(run.ago_ms).utc(),
     })
 }
 
@@ -162,4 +247,16 @@ pub(crate) fn run_text(run: &SlotRun) -> String {
         _ => format!("{} ago", span(run.ago_ms)),
     };
     format!("{} ({when}, {owner}try {}, epoch {})", run.state, run.tries, run.epoch)
+}
+
+/// Over the rows of [`pool_text`].
+pub(crate) const POOLS_HEADING: &str = "KEY                              PLACES                WAITING";
+
+pub(crate) fn pool_text(pool: &PoolRow) -> String {
+    let places = format!("{} of {} held", pool.held, pool.size);
+    format!("{:<32} {places:<21} waiting {}", pool.key.as_str(), pool.waiting)
+}
+
+pub(crate) fn pool_json(pool: &PoolRow) -> Value {
+    json!({ "key": pool.key.as_str(), "size": pool.size, "held": pool.held, "waiting": pool.waiting })
 }

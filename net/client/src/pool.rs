@@ -1,0 +1,94 @@
+//! Pools: any free one of so many places.
+
+use palisade_client_core::{AcquireSpec, CallRequest};
+use palisade_types::{LogIndex, Mode, PoolRow, PoolSize, Refusal, Reply};
+
+use crate::client::{Answer, Client, Page, unexpected};
+use crate::command::ClaimSpec;
+use crate::error::{AcquireError, CallError, name};
+use crate::lock::{Claimed, Request};
+
+/// What a request for a place has beside that for a lock.
+#[derive(Default)]
+pub(crate) struct Place {
+    pub(crate) size: u16,
+    pub(crate) on_other_size: Option<Box<dyn FnOnce(u16) + Send>>,
+}
+
+impl Place {
+    pub(crate) async fn claim(
+        self,
+        request: &mut Request,
+        spec: AcquireSpec,
+    ) -> Result<Claimed, AcquireError> {
+        let size = size(self.size)?;
+        if spec.mode == Mode::Shared {
+            return Err(bad("a place of a pool cannot be shared").into());
+        }
+        let (reader, key) = (Client { shared: request.handle.shared.clone() }.read_stale(), spec.key.clone());
+        // A stale read needs no quorum, so its answer comes before that of the claim, which never waits for it.
+        let compare = async {
+            let pool = reader.pool(&key).await.ok().and_then(|answer| answer.value);
+            match (pool.map(|pool| pool.size).filter(|has| *has != self.size), self.on_other_size) {
+                (Some(has), Some(tell)) => tell(has),
+                (Some(has), None) => tracing::warn!(%key, "the pool has {has} places, not {}", self.size),
+                (None, _) => (),
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            never = compare => never,
+            claimed = request.claim(ClaimSpec::Place(spec, size)) => claimed,
+        }
+    }
+}
+
+fn bad(reason: &str) -> CallError {
+    CallError::Refused(Refusal::BadRequest { reason: reason.to_owned() })
+}
+
+fn size(places: u16) -> Result<PoolSize, CallError> {
+    PoolSize::new(places)
+        .ok_or_else(|| bad(&format!("a pool has 1 to {} places, not {places}", PoolSize::MAX.get())))
+}
+
+impl Client {
+    /// Reads the size of a pool, and how much of it is in use; `None` if the key is no pool. The right to lock it is
+    /// enough.
+    ///
+    /// # Errors
+    /// As [`Client::note`].
+    pub async fn pool(&self, key: &str) -> Result<Answer<Option<PoolRow>>, CallError> {
+        self.read().pool(key).await
+    }
+
+    /// Reads one page of the pools under `prefix`, from behind the key `after`. Use it to find pools that are too small.
+    ///
+    /// # Errors
+    /// As [`Client::note`].
+    pub async fn pools(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        rows: u32,
+    ) -> Result<Page<PoolRow>, CallError> {
+        self.read().pools(prefix, after, rows).await
+    }
+
+    /// Changes the size of a pool, and returns the revision of the change. It needs the right `operate`. Holders of places
+    /// that the pool loses keep them to their end.
+    ///
+    /// `from` is the present size. It keeps a delayed repetition from undoing a later change. If the pool has the size
+    /// `to` already, the call succeeds.
+    ///
+    /// # Errors
+    /// [`CallError::Refused`] with `BadRequest` when the key is no pool or has another size; as [`Client::note`].
+    pub async fn resize_pool(&self, key: &str, from: u16, to: u16) -> Result<LogIndex, CallError> {
+        let request = CallRequest::ResizePool { key: name("key", key)?, from: size(from)?, to: size(to)? };
+        match self.call(request).await? {
+            Reply::OperatorDone { action } => Ok(action),
+            other => Err(unexpected(&other)),
+        }
+    }
+}

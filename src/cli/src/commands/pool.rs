@@ -1,0 +1,54 @@
+//! `palisade pool`: lists pools, and changes their sizes.
+
+use palisade_client::{CallError, Client, Refusal};
+use serde_json::json;
+
+use super::reads;
+use crate::args::{Global, PoolArgs, PoolVerb, ResizeArgs};
+use crate::connect::{self, advice};
+use crate::exit::{self, Failure};
+use crate::output::Output;
+
+pub(crate) async fn run(global: &Global, args: &PoolArgs) -> Result<u8, Failure> {
+    match &args.verb {
+        PoolVerb::List(args) => reads::pools(global, args).await,
+        PoolVerb::Resize(args) => resize(global, args).await,
+    }
+}
+
+async fn resize(global: &Global, ResizeArgs { key, to, from }: &ResizeArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let from = match from {
+        Some(from) => *from,
+        None => present_size(&client, key).await?,
+    };
+    let revision = client.resize_pool(key, from, *to).await.map_err(|error| match &error {
+        CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
+            Failure::new(exit::REFUSED, format!("{key}: {reason}"))
+        }
+        _ if error.is_final() => connect::failure(&error),
+        _ => {
+            let again = format!("It may have been changed: repeat it with --from {from}");
+            connect::failure_saying(&error, format!("{}. {again}", advice::text(&error)))
+        }
+    })?;
+    let mut out = Output::new(global.json);
+    out.line(
+        || json!({ "key": key, "size": to, "from": from, "revision": revision.0 }),
+        || format!("{key} has the size {to}, which was {from} (revision {revision})"),
+    )?;
+    out.flush()?;
+    Ok(0)
+}
+
+async fn present_size(client: &Client, key: &str) -> Result<u16, Failure> {
+    match client.pool(key).await {
+        Ok(answer) => answer.value.map(|pool| pool.size).ok_or_else(|| {
+            Failure::new(exit::REFUSED, format!("{key} is no pool: `palisade lock --of N` makes one"))
+        }),
+        Err(error) if error.is_not_allowed() => {
+            Err(connect::failure_saying(&error, format!("{error}. With --from, `operate` is enough")))
+        }
+        Err(error) => Err(connect::failure(&error)),
+    }
+}

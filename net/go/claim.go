@@ -18,7 +18,8 @@ type Grant struct {
 	// Note is what an earlier holder has left, or empty. It is that of the time of the grant.
 	Note string
 
-	ticket uint64
+	ticket          uint64
+	place, poolSize int
 }
 
 // SetNote leaves up to 16 KiB for later holders. An empty note removes it. A shared lock cannot write it.
@@ -32,6 +33,8 @@ type claimAnswer struct {
 	Epoch     uint64   `json:"epoch,string"`
 	Barrier   uint64   `json:"barrier,string"`
 	Signature string   `json:"signature"`
+	Place     int      `json:"place"`
+	Of        int      `json:"of"`
 	Note      wireNote `json:"note"`
 	Holder    Holder   `json:"holder"`
 	Run       lastRun  `json:"run"`
@@ -120,7 +123,7 @@ func (w *wish) pursue(ctx context.Context, h *Hold, ticket uint64) (claimAnswer,
 func (a claimAnswer) grant(h *Hold, key string, ticket uint64) *Grant {
 	return &Grant{
 		Hold: h, Key: key, Fence: a.Fence, Epoch: a.Epoch, Barrier: a.Barrier, Signature: a.Signature,
-		Note: a.Note.public().Value, ticket: ticket,
+		Note: a.Note.public().Value, ticket: ticket, place: a.Place, poolSize: a.Of,
 	}
 }
 

@@ -3,6 +3,7 @@ package palisade
 import (
 	"context"
 	"errors"
+	"log/slog"
 )
 
 // LockOptions say what a lock is for. Set either Resource or Advisory.
@@ -13,10 +14,17 @@ type LockOptions struct {
 	Advisory bool
 	// Shared admits other shared holders at the same time.
 	Shared bool
+	// Of asks for any free one of so many places of the pool with this key. A pool that exists keeps its size: if that
+	// is another, a warning goes to [slog.Default].
+	Of int
 }
 
 // A Lock is held until Unlock, or until it is lost.
-type Lock struct{ *Grant }
+type Lock struct {
+	*Grant
+	// Place says which place of the pool this is, from 0, if it was asked for with [LockOptions.Of].
+	Place int
+}
 
 // Lock waits in the key's queue until the lock is granted or ctx ends. If its deadline passes while another holds the
 // key, the error is a [*BusyError]. Like a [sync.Mutex], a lock is not re-entrant.
@@ -39,11 +47,17 @@ func (c *Client) lock(ctx context.Context, key string, options LockOptions, queu
 	} else {
 		request["resource"] = options.Resource
 	}
+	if options.Of != 0 {
+		request["of"] = options.Of
+	}
 	grant, err := c.obtain(ctx, wish{path: "/v1/locks/acquire", key: key, request: request, queues: queues})
 	if err != nil {
 		return nil, err
 	}
-	return &Lock{grant}, nil
+	if grant.poolSize != 0 {
+		slog.WarnContext(ctx, "palisade: the pool has another size", "key", key, "size", grant.poolSize, "of", options.Of)
+	}
+	return &Lock{grant, grant.place}, nil
 }
 
 // Unlock ends the lock's context and releases the key. ctx bounds only the wait for the cluster's answer: the release

@@ -35,7 +35,8 @@ type Run struct {
 }
 
 // Once calls work unless a success of the slot is on record, and tells whether it did. The context of work ends with
-// ctx and with the job's lock. An error or a panic of work is recorded as a failed try, and passed on.
+// ctx and with the job's lock. An error or a panic of work is recorded as a failed try, and passed on. If
+// ctx was cancelled, the run was stopped, which is no try.
 //
 // The error matches [ErrGivenUp] if the slot has had its tries. With true and [ErrLost], the result may not be on
 // record, and the slot may run again.
@@ -48,6 +49,7 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 	if grant == nil {
 		return false, err
 	}
+	callers := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(ErrReleased)
 	check := func() {
@@ -59,7 +61,8 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 
 	status := 1
 	defer func() {
-		if unrecorded := grant.finish(status); unrecorded != nil && !errors.Is(err, unrecorded) {
+		stopped := callers.Err() == context.Canceled && job.Tries != 1
+		if unrecorded := grant.finish(status, stopped); unrecorded != nil && !errors.Is(err, unrecorded) {
 			err = errors.Join(err, unrecorded)
 		}
 	}()
@@ -123,14 +126,14 @@ func (e *givenUp) Error() string {
 func (e *givenUp) Unwrap() error { return ErrGivenUp }
 
 // finish records the result of a run, which also releases the job. It tries for as long as the session lives.
-func (g *Grant) finish(status int) error {
+func (g *Grant) finish(status int, stopped bool) error {
 	s := g.session
 	s.remaining()
 	g.end(ErrReleased)
 	if err := g.Err(); !errors.Is(err, ErrReleased) {
 		return err
 	}
-	err := g.write(s.ctx, "/v1/jobs/finish", fields{"holds": g.ticket, "status": status})
+	err := g.write(s.ctx, "/v1/jobs/finish", fields{"holds": g.ticket, "status": status, "stopped": stopped})
 	finished := refused(err, "ticket_finished")
 	// Nothing but an earlier try of this write can have released the grant.
 	if err == nil || (finished != nil && finished.Outcome == "released") {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"strconv"
+	"time"
 )
 
 // Consistency says how new the answer to a read must be.
@@ -91,6 +92,8 @@ type SlotRun struct {
 	Tries  int    `json:"tries"`
 	Epoch  uint64 `json:"epoch,string"`
 	Owner  string `json:"owner"`
+	// Time is when it ended, or when it began if it still runs.
+	Time time.Time `json:"time"`
 }
 
 type wireNote struct {

@@ -18,6 +18,10 @@ export interface Answer {
   epoch: bigint;
   barrier: bigint;
   signature?: string;
+  /** Of a grant, its place in the pool. */
+  place?: number;
+  /** The size of the pool, if it is not the one that was asked for. */
+  of?: number;
   note?: Note;
   holder?: Holder;
   run?: RunRecord;

@@ -1,3 +1,5 @@
+import process from "node:process";
+
 import { claim } from "./claim.js";
 import { now } from "./clock.js";
 import { GivenUpError, PalisadeError } from "./errors.js";
@@ -40,13 +42,14 @@ export class Client implements AsyncDisposable {
   /** Runs `work` under a lock, and releases it. Throws `LostError` if the lock did not last to the end. */
   lock<T>(key: string, options: types.LockOptions, work: (lock: Lock) => T): Promise<Awaited<T>>;
   async lock(key: string, options: types.LockOptions, work?: (lock: Lock) => unknown): Promise<unknown> {
-    checkOptions(options ?? {}, "resource", "advisory", "shared", "timeoutMs", "signal");
-    const { resource, advisory, shared } = options ?? {};
+    checkOptions(options ?? {}, "resource", "advisory", "shared", "of", "timeoutMs", "signal");
+    const { resource, advisory, shared, of } = options ?? {};
     if ((resource === undefined) === !advisory) {
       throw new TypeError("give a lock either the `resource` that its fence protects, or `advisory: true`");
     }
-    const fields = { key, resource, advisory: advisory || undefined, shared };
+    const fields = { key, resource, advisory: advisory || undefined, shared, of };
     const granted = await pending(claim(this.#sessions, "/v1/locks/acquire", fields, options, this.#closed.signal));
+    if (granted.answer.of) process.emitWarning(`the pool ${key} has the size ${granted.answer.of}, not ${of}`);
     return holding(new Lock(granted), work);
   }
 
@@ -86,7 +89,8 @@ export class Client implements AsyncDisposable {
 
   /**
    * Runs `work` unless a success of the slot is on record, and waits while it runs elsewhere, by default for an hour.
-   * If `work` throws, that is a failed try, and is thrown on. `LostError` means that a success may not be on record.
+   * If `work` throws, that is thrown on. It is a failed try, unless `signal` has aborted: the run was then stopped.
+   * `LostError` means that a success may not be on record.
    */
   async once<T>(key: string, options: types.OnceOptions, work: (run: Run) => T): Promise<types.Once<Awaited<T>>> {
     checkOptions(options, "slot", "schedule", "zone", "tries", "retryAfterMs", "timeoutMs", "signal");
@@ -100,7 +104,8 @@ export class Client implements AsyncDisposable {
     try {
       value = await work(run);
     } catch (error) {
-      await pending(atMost(BRIEF_MS, run.finish(1).catch(ignore)));
+      const stopped = options.signal?.aborted && options.tries !== 1;
+      await pending(atMost(BRIEF_MS, run.finish(1, stopped).catch(ignore)));
       throw error;
     }
     await pending(run.finish(0));

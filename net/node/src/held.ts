@@ -115,6 +115,8 @@ export class Lock extends Held {
   readonly barrier: bigint;
   /** Of the fence, if the cluster signs them. */
   readonly signature?: string;
+  /** Which place of its pool this is, from 0, if it was asked for with `of`. */
+  readonly place?: number;
   readonly #claim: Claim;
   #note?: Note;
 
@@ -122,6 +124,7 @@ export class Lock extends Held {
   constructor(claim: Claim) {
     super(claim.key, claim.session, claim.taken.signal);
     this.#claim = claim;
+    this.place = claim.answer.place;
     ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, note: this.#note } = claim.answer);
   }
 
@@ -188,12 +191,12 @@ export class Run extends Lock {
   }
 
   /** @internal Records the result, which also releases the job. */
-  async finish(status: number): Promise<void> {
+  async finish(status: number, stopped?: boolean): Promise<void> {
     const { session, ticket } = this.#claim;
     let recorded = false;
     await this.leave(async () => {
       try {
-        await this.writeAsHolder("/v1/jobs/finish", { status });
+        await this.writeAsHolder("/v1/jobs/finish", { status, stopped });
         recorded = true;
       } finally {
         if (recorded) session.forget(ticket);

@@ -27,9 +27,11 @@ export interface WaitOptions extends CallOptions {
 }
 
 /** A lock names the resource that its fence protects, or says that it is only advisory. */
-export type LockOptions = WaitOptions & { shared?: boolean } & (
-    { resource: string; advisory?: false } | { resource?: undefined; advisory: true }
-  );
+export type LockOptions = WaitOptions & {
+  shared?: boolean;
+  /** Asks for any free one of so many places of the pool `key`. `lock.place` says which. */
+  of?: number;
+} & ({ resource: string; advisory?: false } | { resource?: undefined; advisory: true });
 
 export interface ElectOptions extends WaitOptions {
   /** What others read of the leader, such as its address. */
@@ -117,6 +119,8 @@ export interface RunRecord {
   epoch: bigint;
   owner?: string;
   agoMs: number;
+  /** The same as a time of day in UTC, such as 2026-10-25T04:00:07Z. */
+  time: string;
 }
 
 export type Once<T> = { ran: true; value: T } | { ran: false; record?: RunRecord };

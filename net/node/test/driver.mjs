@@ -21,7 +21,7 @@ function stoppable(name) {
 
 function granted(name, lock) {
   held.set(name, lock);
-  return { fence: lock.fence, epoch: String(lock.epoch), note: lock.note?.value ?? null };
+  return { fence: lock.fence, epoch: String(lock.epoch), note: lock.note?.value ?? null, place: lock.place ?? null };
 }
 
 async function follow(prefix, signal, view) {
@@ -37,8 +37,8 @@ const operations = {
   client({ ttl_ms, owner, tied }) {
     client = new Client({ ttlMs: ttl_ms, owner, tied });
   },
-  async lock({ name, key, shared, timeout_ms }) {
-    const options = { resource: `test://${key}`, shared, timeoutMs: timeout_ms, signal: stoppable(name) };
+  async lock({ name, key, shared, of, timeout_ms }) {
+    const options = { resource: `test://${key}`, shared, of, timeoutMs: timeout_ms, signal: stoppable(name) };
     return granted(name, await client.lock(key, options));
   },
   async elect({ name, key, value, timeout_ms }) {
@@ -63,11 +63,15 @@ const operations = {
     if (earlier?.valid && earlier.key === key) await earlier.set(value);
     else held.set(name, await client.register(key, value));
   },
-  async once({ key, slot, schedule, zone, retry_after_ms: retryAfterMs, fail }) {
-    const options = { slot, schedule, zone, retryAfterMs };
+  async once({ key, slot, schedule, zone, tries, retry_after_ms: retryAfterMs, fail, stop }) {
+    const shutdown = new AbortController();
+    const options = { slot, schedule, zone, tries, retryAfterMs, signal: shutdown.signal };
     const failure = new Error("the body fails");
     try {
-      const { ran } = await client.once(key, options, () => (fail ? Promise.reject(failure) : undefined));
+      const { ran } = await client.once(key, options, () => {
+        if (stop) shutdown.abort();
+        if (fail || stop) throw failure;
+      });
       return { ran };
     } catch (error) {
       if (error !== failure && !(error instanceof GivenUpError)) throw error;

@@ -61,6 +61,9 @@ class Claim:
 
     async def take(self, io: Io, fields: Json, timeout: float | None) -> Json:
         """Returns the grant, or the answer that a job's slot is over."""
+        if "of" in fields:
+            # One thread may hold several places.
+            self._name = (self, False, self.key)
         earlier = self.core.claims.get(self._name)
         if earlier and earlier.ticket and earlier.ticket.remaining():
             raise RuntimeError(f"{self.key!r} is not re-entrant, and this thread or task has it already")
@@ -235,13 +238,12 @@ class Claim:
                 raise self._lost(held.session.end_reason) from None
             raise
 
-    async def finish_run(self, io: Io, status: int) -> None:
+    async def finish_run(self, io: Io, status: int, stopped: bool) -> None:
         """Records the result of a job and releases it, trying for as long as the session lasts."""
         held = self.check()
         held.given_up = True
-        await self._write_under(
-            io, held, "/v1/jobs/finish", {"status": status}, NEVER if status == 0 else self.core.patience()
-        )
+        patience = NEVER if status == 0 else self.core.patience()
+        await self._write_under(io, held, "/v1/jobs/finish", {"status": status, "stopped": stopped}, patience)
         held.finish()
         self._forget()
 

@@ -22,6 +22,8 @@ F = TypeVar("F", bound=Callable[..., object])
 ACQUIRE = "/v1/locks/acquire"
 CAMPAIGN = "/v1/elections/campaign"
 ONCE = "/v1/jobs/once"
+# How a process ends that was told to by SIGHUP, SIGINT or SIGTERM.
+STOPS = (129, 130, 143)
 
 
 class Default(enum.Enum):
@@ -34,10 +36,11 @@ def checked_timeout(timeout: float | None) -> float | None:
     return timeout
 
 
-def lock_fields(resource: str | None, advisory: bool, shared: bool) -> Json:
+def lock_fields(resource: str | None, advisory: bool, shared: bool, of: int | None) -> Json:
     if (resource is None) != bool(advisory):
         raise ValueError("give either resource=, the name of what the lock protects, or advisory=True")
-    return {"advisory": True, "shared": bool(shared)} if advisory else {"resource": resource, "shared": bool(shared)}
+    purpose: Json = {"advisory": True} if advisory else {"resource": resource}
+    return {**purpose, "shared": bool(shared), **({} if of is None else {"of": of})}
 
 
 class BaseClient:
@@ -144,6 +147,8 @@ class Handle:
 
     async def _take(self, claim: Claim, timeout: float | None) -> Json:
         answer = await claim.take(self._io, self._fields, timeout)
+        if size := answer.get("of"):
+            log().warning("the pool %r has the size %d, not %d", self.key, size, self._fields["of"])
         if claim.grant and claim.ticket:
             self._claims.append(claim)
             self._last = claim
@@ -212,12 +217,21 @@ class Granted(Handle):
         return value_of(self._claim().grant.get("note"))
 
 
+class BaseLock(Granted):
+    @property
+    def place(self) -> int | None:
+        """Which place of its pool this is, from 0. None unless it was asked for with `of`."""
+        return self._claim().grant.get("place")
+
+
 class BaseRun(Granted):
     slot: str
+    _may_repeat: bool
 
     async def _begin(self, claim: Claim, pause: float) -> bool:
         """Says whether the slot is to run here."""
         self.slot, most = self._fields["slot"], self._fields["tries"]
+        self._may_repeat = most > 1
         deadline = NEVER if self._timeout is None else now() + self._timeout
         # The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
         self._fields["tries"] = 1 if pause else most
@@ -236,13 +250,13 @@ class BaseRun(Granted):
 
     async def _succeed(self, claim: Claim, result: object) -> None:
         try:
-            await claim.finish_run(self._io, 0)
+            await claim.finish_run(self._io, 0, stopped=False)
         except Error as cause:
             error = NotRecorded(f"slot {self.slot!r} has succeeded, but may not be on record and run again: {cause}")
             error.result = result
             raise error from cause
 
-    async def _fail(self, claim: Claim, error: BaseException) -> None:
+    async def _fail(self, claim: Claim, error: BaseException, is_cancelled: bool = False) -> None:
         """The status is the one that the process would end with."""
         status = 130 if isinstance(error, KeyboardInterrupt) else 1
         if isinstance(error, SystemExit):
@@ -250,7 +264,7 @@ class BaseRun(Granted):
                 return await self._succeed(claim, None)
             status = error.code if isinstance(error.code, int) and 0 < error.code < 256 else 1
         try:
-            await claim.finish_run(self._io, status)
+            await claim.finish_run(self._io, status, stopped=self._may_repeat and (is_cancelled or status in STOPS))
         except Error as cause:
             log().info("the failure of %r is not on record: %s", self.key, cause)
 

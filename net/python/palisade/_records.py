@@ -72,7 +72,7 @@ class Leader(NamedTuple):
 
 
 class RunRecord(NamedTuple):
-    """The last run of a slot, `ago` seconds old."""
+    """The last run of a slot, `ago` seconds old. `time` is that in UTC, such as 2026-10-25T04:00:07Z."""
 
     slot: str
     state: Literal["running", "done", "failed", "lost"]
@@ -81,6 +81,7 @@ class RunRecord(NamedTuple):
     epoch: int
     owner: str | None
     ago: float
+    time: str
 
 
 class Event(NamedTuple):
@@ -126,5 +127,5 @@ def holder_of(item: Json) -> Holder:
 
 
 def run_of(item: Json) -> RunRecord:
-    epoch, ago = int(item["epoch"]), item["ago_ms"] / 1000
-    return RunRecord(item["slot"], item["state"], item.get("status"), item["tries"], epoch, item.get("owner"), ago)
+    epoch, owner, ago = int(item["epoch"]), item.get("owner"), item["ago_ms"] / 1000
+    return RunRecord(item["slot"], item["state"], item.get("status"), item["tries"], epoch, owner, ago, item["time"])

@@ -18,6 +18,7 @@ from ._handles import (
     ONCE,
     BaseClient,
     BaseJob,
+    BaseLock,
     BaseRun,
     Default,
     Granted,
@@ -123,7 +124,7 @@ class _Noting(Granted):
         run(self._set("/v1/notes/set", value))
 
 
-class Lock(_Held, _Noting):
+class Lock(_Held, _Noting, BaseLock):
     """A lock: a context manager, a decorator, or `acquire` and `release`. See `Client.lock`."""
 
 
@@ -220,6 +221,7 @@ class Client(BaseClient):
         resource: str | None = None,
         advisory: bool = False,
         shared: bool = False,
+        of: int | None = None,
         timeout: float | None = None,
         on_lost: Callable[[Lock], object] | None = None,
     ) -> Lock:
@@ -230,10 +232,11 @@ class Client(BaseClient):
             resource: What it protects. That resource should check `lock.fence` at each write.
             advisory: In the place of `resource`, if nothing checks the fence.
             shared: Hold it together with other shared holders.
+            of: Hold any free one of so many places of the pool `key`. `lock.place` says which.
             timeout: How many seconds to wait before `with` raises `Busy`. None is for ever.
             on_lost: Is called with the lock, on a thread of the client, if it is lost.
         """
-        return Lock(self._core, BLOCKING, ACQUIRE, key, lock_fields(resource, advisory, shared), timeout, on_lost)
+        return Lock(self._core, BLOCKING, ACQUIRE, key, lock_fields(resource, advisory, shared, of), timeout, on_lost)
 
     def elect(
         self,

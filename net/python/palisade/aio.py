@@ -28,6 +28,7 @@ from ._handles import (
     ONCE,
     BaseClient,
     BaseJob,
+    BaseLock,
     BaseRun,
     Default,
     Granted,
@@ -192,7 +193,7 @@ class _Noting(Granted):
         await self._set("/v1/notes/set", value)
 
 
-class Lock(_Held, _Noting):
+class Lock(_Held, _Noting, BaseLock):
     """A lock: a context manager, a decorator, or `acquire` and `release`."""
 
 
@@ -251,7 +252,7 @@ class Job(BaseJob):
             except BaseException as error:
                 guard.end(error)
                 if not isinstance(error, GeneratorExit):
-                    await this._fail(claim, error)
+                    await this._fail(claim, error, isinstance(error, asyncio.CancelledError))
                 raise
             guard.end(None)
             await this._succeed(claim, result)
@@ -300,11 +301,12 @@ class Client(BaseClient):
         resource: str | None = None,
         advisory: bool = False,
         shared: bool = False,
+        of: int | None = None,
         timeout: float | None = None,
         on_lost: Callable[[Lock], object] | None = None,
     ) -> Lock:
         """A lock that is not yet acquired. It protects a `resource`, or is `advisory`."""
-        return Lock(self._core, self._io, ACQUIRE, key, lock_fields(resource, advisory, shared), timeout, on_lost)
+        return Lock(self._core, self._io, ACQUIRE, key, lock_fields(resource, advisory, shared, of), timeout, on_lost)
 
     def elect(
         self,

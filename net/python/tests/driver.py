@@ -41,9 +41,10 @@ class Driver:
     async def op_client(self, ttl_ms=None, owner=None, tied=False):
         self.client = self.api.Client(ttl=(ttl_ms or 30_000) / 1000, owner=owner, tied=bool(tied))
 
-    async def op_lock(self, name, key, shared=False, timeout_ms=None):
+    async def op_lock(self, name, key, shared=False, timeout_ms=None, of=None):
         timeout = None if timeout_ms is None else timeout_ms / 1000
-        return await self.take(name, self.client.lock(key, resource=f"test://{key}", shared=shared, timeout=timeout))
+        lock = self.client.lock(key, resource=f"test://{key}", shared=shared, of=of, timeout=timeout)
+        return {**await self.take(name, lock), "place": lock.place}
 
     async def op_elect(self, name, key, value, timeout_ms=None):
         timeout = None if timeout_ms is None else timeout_ms / 1000
@@ -85,11 +86,11 @@ class Driver:
     async def op_get(self, key):
         return {"value": await self.call(self.client.get, key)}
 
-    async def op_once(self, key, fail=False, retry_after_ms=0, **which):
+    async def op_once(self, key, fail=False, stop=False, retry_after_ms=0, **which):
         job = self.client.once(key, retry_after=retry_after_ms / 1000, **which)
         try:
-            return {"ran": await self.call(job.run, self.body, fail)}
-        except Failed:
+            return {"ran": await self.call(job.run, self.body, fail, stop)}
+        except (Failed, asyncio.CancelledError, SystemExit):
             return {"ran": True}
         except palisade.GivenUp:
             return {"ran": False}
@@ -148,7 +149,10 @@ class Asyncio(Driver):
     async def next(self, views):
         return await anext(views, None)
 
-    async def body(self, run, fail):
+    async def body(self, run, fail, stop):
+        if stop:
+            asyncio.current_task().cancel()
+            await asyncio.Event().wait()
         if fail:
             raise Failed
 
@@ -203,7 +207,9 @@ class Blocking(Driver):
     async def next(self, views):
         return await in_thread(next, views, None)
 
-    def body(self, run, fail):
+    def body(self, run, fail, stop):
+        if stop:
+            sys.exit(128 + signal.SIGTERM)
         if fail:
             raise Failed
 

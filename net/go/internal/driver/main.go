@@ -27,6 +27,7 @@ type command struct {
 	Name      string            `json:"name"`
 	Key       string            `json:"key"`
 	Shared    bool              `json:"shared"`
+	Of        int               `json:"of"`
 	TimeoutMs *int64            `json:"timeout_ms"`
 	Value     string            `json:"value"`
 	Slot      string            `json:"slot"`
@@ -34,6 +35,8 @@ type command struct {
 	Zone      string            `json:"zone"`
 	PauseMs   int64             `json:"retry_after_ms"`
 	Fail      bool              `json:"fail"`
+	Stop      bool              `json:"stop"`
+	Tries     uint16            `json:"tries"`
 	Prefix    string            `json:"prefix"`
 	Equal     map[string]string `json:"equal"`
 }
@@ -176,10 +179,15 @@ func value(text string, err error) (result, error) {
 
 func once(client *palisade.Client, c command) (result, error) {
 	failure := errors.New("the body fails")
-	job := palisade.Job{Key: c.Key, Slot: c.Slot, Schedule: c.Schedule, Zone: c.Zone}
+	job := palisade.Job{Key: c.Key, Slot: c.Slot, Schedule: c.Schedule, Zone: c.Zone, Tries: c.Tries}
 	job.RetryAfter = time.Duration(c.PauseMs) * time.Millisecond
-	ran, err := client.Once(context.Background(), job, func(context.Context, *palisade.Run) error {
-		if c.Fail {
+	ctx, shutDown := context.WithCancel(context.Background())
+	defer shutDown()
+	ran, err := client.Once(ctx, job, func(context.Context, *palisade.Run) error {
+		if c.Stop {
+			shutDown()
+		}
+		if c.Fail || c.Stop {
 			return failure
 		}
 		return nil
@@ -200,6 +208,7 @@ func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
 		defer cancel()
 	}
 	var grant *palisade.Grant
+	r := result{"note": nil, "place": nil}
 	switch c.Op {
 	case "put":
 		registration, err := client.Register(ctx, c.Key, c.Value)
@@ -214,14 +223,17 @@ func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
 		}
 		grant, t.release, t.publish = leadership.Grant, leadership.Resign, leadership.Proclaim
 	default:
-		lock, err := take(ctx, c.Key, palisade.LockOptions{Resource: "test://" + c.Key, Shared: c.Shared})
+		lock, err := take(ctx, c.Key, palisade.LockOptions{Resource: "test://" + c.Key, Shared: c.Shared, Of: c.Of})
 		if err != nil {
 			return nil, err
 		}
 		grant, t.release = lock.Grant, lock.Unlock
+		if c.Of != 0 {
+			r["place"] = lock.Place
+		}
 	}
 	t.hold, t.setNote = grant.Hold, grant.SetNote
-	r := result{"fence": grant.Fence, "epoch": strconv.FormatUint(grant.Epoch, 10), "note": nil}
+	r["fence"], r["epoch"] = grant.Fence, strconv.FormatUint(grant.Epoch, 10)
 	if grant.Note != "" {
 		r["note"] = grant.Note
 	}

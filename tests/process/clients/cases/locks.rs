@@ -1,4 +1,4 @@
-//! Locks, elections, notes and jobs, where nothing fails.
+//! Locks, pools, elections, notes and jobs, where nothing fails.
 
 use std::time::Duration;
 
@@ -15,12 +15,15 @@ for_each_client!(
     a_held_key_is_busy,
     a_waiter_keeps_its_place_in_the_queue,
     shared_holders_keep_an_exclusive_one_waiting,
+    a_pool_gives_each_holder_a_place_and_keeps_its_size,
     one_session_keeps_all_locks,
     two_waiters_of_one_client_take_turns,
     a_leader_is_seen_with_its_value_until_it_resigns,
     a_note_reaches_the_next_holder_as_it_was_written,
     a_slot_runs_until_it_is_done_or_has_had_its_tries,
     a_schedule_names_the_slot_and_a_pause_lies_between_tries,
+    a_stopped_run_is_no_try_unless_there_is_only_one,
+    only_a_waiter_that_takes_its_turn_uses_a_try,
 );
 
 fn a_lock_is_held_until_it_is_released_and_its_fences_rise(scene: &Scene) {
@@ -98,6 +101,36 @@ fn shared_holders_keep_an_exclusive_one_waiting(scene: &Scene) {
     assert!(readers[1].is_valid());
     readers[1].release();
     assert!(writer.done().epoch() > readers[1].epoch());
+}
+
+fn a_pool_gives_each_holder_a_place_and_keeps_its_size(scene: &Scene) {
+    let (client, key) = (scene.client(HOUR), scene.key("k"));
+    let ask = |of: u16, timeout_ms: Option<u64>| {
+        client.ask("lock", json!({ "key": key, "of": of, "timeout_ms": timeout_ms }))
+    };
+    let held = [2, 5].map(|of| ask(of, None).done());
+    for (place, lock) in held.iter().enumerate() {
+        let fence: Fence = lock.answer["fence"].as_str().expect("a fence").parse().expect("a fence");
+        assert_eq!(
+            (&lock.answer["place"], fence.key().as_str()),
+            (&json!(place), &*format!("{key}#{place}"))
+        );
+    }
+    ask(5, Some(0)).fails("busy");
+    client.ask_lock(&key, false, Some(0)).fails("other");
+    let waiter = ask(2, None);
+    scene.until_claims(&key, 2, 1);
+    let pools = scene.post("/v1/pools/list", json!({ "prefix": key }));
+    assert_eq!(pools["items"], json!([{ "key": key, "size": 2, "held": 2, "waiting": 1 }]));
+    held[1].ask("set_note", json!({ "value": "warm" })).done();
+    held[1].release();
+    let next = waiter.done();
+    assert_eq!(json!([next.answer["place"], next.answer["note"]]), json!([1, "warm"]));
+    assert!(next.epoch() > held[1].epoch() && held[0].is_valid());
+    next.release();
+    let other = scene.post(ACQUIRE, json!({ "key": key, "resource": format!("test://{key}"), "of": 9 }));
+    assert_eq!(json!([other["place"], other["of"]]), json!([1, 2]));
+    assert_eq!(client.lock(&scene.key("plain#0")).answer["place"], Value::Null);
 }
 
 fn one_session_keeps_all_locks(scene: &Scene) {
@@ -199,4 +232,39 @@ fn a_schedule_names_the_slot_and_a_pause_lies_between_tries(scene: &Scene) {
     let run = &scene.post("/v1/jobs/runs", json!({ "key": key }))["items"][0];
     assert!(run["slot"].as_str().is_some_and(|slot| slot.ends_with("-02-28T15:00Z")), "{run}");
     assert_eq!(json!([run["state"], run["tries"]]), json!(["done", 2]));
+}
+
+fn newest_run(scene: &Scene, key: &str) -> Value {
+    let run = &scene.post("/v1/jobs/runs", json!({ "key": key }))["items"][0];
+    json!([run["state"], run["tries"]])
+}
+
+fn a_stopped_run_is_no_try_unless_there_is_only_one(scene: &Scene) {
+    let (client, key) = (scene.client(HOUR), scene.key("k"));
+    let once = |slot: &str, tries: u16, stop: bool| {
+        let answer = client.run("once", json!({ "key": key, "slot": slot, "tries": tries, "stop": stop }));
+        assert_eq!(answer["ran"], true);
+        newest_run(scene, &key)
+    };
+    for _ in 0..3 {
+        assert_eq!(once("a", 2, true), json!(["failed", 0]));
+    }
+    assert_eq!(once("a", 2, false), json!(["done", 1]));
+    assert_eq!(once("b", 1, true), json!(["failed", 1]));
+}
+
+fn only_a_waiter_that_takes_its_turn_uses_a_try(scene: &Scene) {
+    let (client, key) = (scene.client(HOUR), scene.key("k"));
+    let [runner, gone] =
+        [(); 2].map(|()| scene.post("/v1/jobs/once", json!({ "key": key, "slot": "a", "wait_ms": 1 })));
+    assert_eq!(json!([runner["state"], gone["state"]]), json!(["granted", "queued"]));
+    let waiter = client.ask("once", json!({ "key": key, "slot": "a" }));
+    scene.until_claims(&key, 1, 2);
+    scene.post(
+        "/v1/jobs/finish",
+        json!({ "session": runner["session"], "ticket": 2, "holds": 1, "status": 1 }),
+    );
+    scene.post("/v1/sessions/close", json!({ "session": gone["session"] }));
+    assert_eq!(waiter.done().answer["ran"], true);
+    assert_eq!(newest_run(scene, &key), json!(["done", 2]));
 }

@@ -193,3 +193,12 @@ fn the_term_of_a_leader_is_told_from_version_7_on() {
     news.encode_in(6, None, &mut out);
     assert_eq!(out, sample("push leader changed").encode());
 }
+
+#[test]
+fn versions_before_7_get_audit_rows_without_times() {
+    let mut audit = sample("reply audit, with times");
+    let old = sent(6, &audit);
+    let Message::Reply(_, Reply::Audit { rows, .. }) = &mut audit else { panic!("no audit") };
+    rows.iter_mut().for_each(|row| row.time = None);
+    assert_eq!(old, audit);
+}

@@ -24,6 +24,7 @@ mod news;
 mod notes;
 mod once;
 mod operators;
+mod pools;
 mod quarantine;
 mod random;
 mod resources;
@@ -90,6 +91,7 @@ impl World {
             command,
             Command::Sweep { .. }
                 | Command::RaiseVersion { .. }
+                | Command::Date { .. }
                 | Command::Heard { .. }
                 | Command::Leaderships { .. }
         );
@@ -139,6 +141,12 @@ impl World {
         );
     }
 
+    /// The time of a read.
+    fn now(&self) -> u64 {
+        assert_eq!(self.machine.stamp(self.clock_ms), self.model.stamp(self.clock_ms));
+        self.machine.stamp(self.clock_ms)
+    }
+
     /// Asserts that machine and model look the same from every side.
     pub(crate) fn compare(&self, keys: &[Key]) {
         self.machine.check();
@@ -158,13 +166,16 @@ impl World {
         }
         self.watcher.compare(&self.model, &self.machine);
         self.compare_notes_and_jobs(keys);
+        let pools = self.model.pools();
+        assert_pages(&pools, |last| self.machine.list_pools("", last.map(|row| row.key.as_str()), 1));
         for key in keys {
-            let description = self.machine.describe(key, self.clock_ms);
-            assert_eq!(description, self.model.describe(key, self.clock_ms));
+            let description = self.machine.describe(key, self.now());
+            assert_eq!(description, self.model.describe(key, self.now()));
             if description.class.is_none() {
                 assert_eq!(self.machine.epoch_floor(), description.epoch);
             }
             assert_eq!(self.machine.get(key), self.model.get(key));
+            assert_eq!(self.machine.pool(key).as_ref(), pools.iter().find(|row| row.key == *key));
         }
         for (prefix, after, rows) in
             [("", None, 5_000), ("", Some("key 2"), 2), ("key 1", None, 3), ("key 1", Some("a"), 0)]
@@ -180,14 +191,14 @@ impl World {
         }
         assert_eq!(self.machine.backlog_len(), self.model.backlog_len());
         for (after, rows) in [(0, 2), (self.index / 2, 5_000)] {
-            let page = self.machine.list_operator_acts(LogIndex(after), rows, self.clock_ms);
-            assert_eq!(page, self.model.list_operator_acts(LogIndex(after), rows, self.clock_ms));
+            let page = self.machine.list_operator_acts(LogIndex(after), rows, self.now());
+            assert_eq!(page, self.model.list_operator_acts(LogIndex(after), rows, self.now()));
         }
         for rows in [0, 1, 3, 5_000] {
             let (mut after, mut last) = (None, None);
             loop {
-                let page = self.machine.list_locks(after.as_deref(), rows, self.clock_ms);
-                assert_eq!(page, self.model.list_locks(after.as_deref(), rows, self.clock_ms));
+                let page = self.machine.list_locks(after.as_deref(), rows, self.now());
+                assert_eq!(page, self.model.list_locks(after.as_deref(), rows, self.now()));
                 let sessions = self.machine.list_sessions(last, rows);
                 assert_eq!(sessions, self.model.list_sessions(last, rows));
                 if let Some(row) = sessions.0.last() {
@@ -201,7 +212,7 @@ impl World {
 
     /// The same for notes and jobs, which are read in small pages.
     fn compare_notes_and_jobs(&self, keys: &[Key]) {
-        let (machine, now, notes) = (&self.machine, self.clock_ms, self.model.notes());
+        let (machine, now, notes) = (&self.machine, self.now(), self.model.notes());
         assert_pages(&notes, |last| machine.list_notes("", last.map(|row| row.key.as_str()), 2));
         for key in keys {
             assert_eq!(machine.note(key), notes.iter().find(|row| row.key == *key).map(|row| &row.note));
@@ -273,7 +284,7 @@ impl World {
 
     pub(crate) fn describe(&self, key: &str) -> Description {
         self.machine.check();
-        self.machine.describe(&name(key), self.clock_ms)
+        self.machine.describe(&name(key), self.now())
     }
 
     pub(crate) fn holder(&self, key: &str) -> Option<SessionId> {

@@ -124,7 +124,11 @@ impl Server {
             | Request::Unwatch { .. }
             | Request::SetNote { .. }
             | Request::Once { .. }
+            | Request::OnceOnOffer { .. }
             | Request::FinishRun { .. }
+            | Request::StopRun { .. }
+            | Request::AcquirePlace { .. }
+            | Request::ResizePool { .. }
             | Request::OpenSessionFor { .. }
             | Request::AttachMany { .. }
             | Request::WithToken { .. }

@@ -9,6 +9,7 @@ mod hellos;
 mod limits;
 mod members;
 pub(crate) mod notes;
+mod pools;
 mod set_limits;
 mod standbys;
 mod tokens;
@@ -642,5 +643,5 @@ fn cursor() -> Cursor {
 }
 
 pub(crate) fn version_7() -> Vec<(String, Message)> {
-    [limits::all(), tokens::all(), set_limits::all(), health::all(), standbys::all()].concat()
+    [limits::all(), tokens::all(), set_limits::all(), health::all(), standbys::all(), pools::all()].concat()
 }

@@ -9,11 +9,21 @@ use palisade_types::{Epoch, OperatorAct, RunState};
 
 pub(super) fn once(session: SessionId, ticket: u64, key: &str, slot: &str, tries: u16) -> Command {
     let (ticket, tries) = (Ticket(ticket), tries.try_into().unwrap());
-    Command::Once { session, ticket, key: name(key), slot: name(slot), tries, wait: true }
+    Command::Once { session, ticket, key: name(key), slot: name(slot), tries, wait: true, on_offer: false }
 }
 
 pub(super) fn finish(session: SessionId, ticket: u64, holds: u64, status: u8) -> Command {
-    Command::FinishRun { session, ticket: Ticket(ticket), holds: Ticket(holds), status }
+    Command::FinishRun { session, ticket: Ticket(ticket), holds: Ticket(holds), status, stopped: false }
+}
+
+/// As [`once`] for `job`, by a waiter that must take its turn.
+pub(super) fn on_offer(session: SessionId, ticket: u64, slot: &str, tries: u16) -> Command {
+    let (ticket, tries) = (Ticket(ticket), tries.try_into().unwrap());
+    Command::Once { session, ticket, key: name("job"), slot: name(slot), tries, wait: true, on_offer: true }
+}
+
+pub(super) fn stop(session: SessionId, ticket: u64, holds: u64, status: u8) -> Command {
+    Command::FinishRun { session, ticket: Ticket(ticket), holds: Ticket(holds), status, stopped: true }
 }
 
 /// The sessions that are told not to run, with the state and the tries of their slot.

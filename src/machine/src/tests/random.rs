@@ -159,7 +159,8 @@ impl Run {
                 let key = self.keys[rng.below(shape.keys) as usize / 3 * 3].clone();
                 let slot = name(&std::format!("day {}", self.world.index / 100 + rng.below(2)));
                 let tries = (rng.between(1, 3) as u16).try_into().unwrap();
-                Command::Once { session, ticket: Ticket(ticket), key, slot, tries, wait: rng.per_mille(850) }
+                let (ticket, wait) = (Ticket(ticket), rng.per_mille(850));
+                Command::Once { session, ticket, key, slot, tries, wait, on_offer: false }
             }
         }
     }

@@ -162,6 +162,11 @@ fn what_is_wrong_with_a_chunk_is_said() {
 }
 
 #[test]
+fn any_flipped_bit_of_pools_offers_and_dates_is_refused_or_gives_a_machine_that_goes_on() {
+    flip_each_bit(pools::some_of_everything().machine);
+}
+
+#[test]
 fn a_freeze_that_is_given_up_leaves_nothing_behind() {
     let (_, mut machine) = machine_at(3, 6);
     let (digest, whole) = (machine.digest(), chunks(&mut machine));
@@ -177,7 +182,7 @@ fn a_freeze_that_is_given_up_leaves_nothing_behind() {
 #[test]
 #[ignore = "prints bytes"]
 fn print_the_golden_file() {
-    let mut machine = set_limits::some_of_everything().machine;
+    let mut machine = pools::some_of_everything().machine;
     let member = |n| (NodeId(n), Incarnation(n.into()), Name::new("host:7400").unwrap());
     let mut members = alloc::vec![MEMBERS_COMMAND];
     members.extend(Members::initial((1..=3).map(member).collect()).to_bytes());
@@ -216,7 +221,14 @@ fn the_bytes_of_format_3_are_those_of_the_golden_file() {
 #[test]
 fn the_bytes_of_format_4_are_those_of_the_golden_file() {
     let machine = read_and_write_again(include_bytes!("snapshot_v4.golden"));
-    assert_eq!(machine.limits(), set_limits::some_of_everything().model.limits());
+    let w = pools::some_of_everything();
+    assert_eq!(machine.limits(), w.model.limits());
+    assert_eq!(machine.list_pools("", None, 9).0, w.model.pools());
+    assert_eq!(machine.date(w.clock_ms), Some(pools::DATE + 60_000));
+    for key in ["gpus", "gpus#2", "job", "a/k"].map(name) {
+        assert_eq!(machine.describe(&key, w.now()), w.model.describe(&key, w.now()));
+    }
+    assert_eq!(machine.jobs.newest(&name("job")).map(|(_, run)| (run.tries, run.stops)), Some((0, 1)));
     let session = machine.session_by_token(SessionToken(1)).unwrap().session;
     assert!(machine.lost(session).eq([Ticket(11), Ticket(10)]));
 }

@@ -17,7 +17,10 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::Proclaim { session, .. }
         | Request::SetNote { session, .. }
         | Request::Once { session, .. }
+        | Request::OnceOnOffer { session, .. }
         | Request::FinishRun { session, .. }
+        | Request::StopRun { session, .. }
+        | Request::AcquirePlace { session, .. }
         | Request::Put { session, .. }
         | Request::Delete { session, .. } => Some(*session),
         // The token itself; what belongs to no session; and operators, who act on those of others and are put on record.
@@ -31,6 +34,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::RenewWithTokens { .. }
         | Request::SetAccess { .. }
         | Request::SetLimits { .. }
+        | Request::ResizePool { .. }
         | Request::StandBy
         | Request::Unreached { .. }
         | Request::Operate { .. }

@@ -30,6 +30,7 @@ fn ends(push: &Push, session: SessionId, ticket: Ticket) -> bool {
     match *push {
         Push::SessionEnded { session: ended, .. } => ended == session,
         Push::Finished { session: of, ticket: finished, .. }
+        | Push::Offered { session: of, ticket: finished }
         | Push::SlotOver { session: of, ticket: finished, .. } => (of, finished) == (session, ticket),
         _ => Grant::of_push(push).is_some_and(|grant| (grant.session, grant.ticket) == (session, ticket)),
     }

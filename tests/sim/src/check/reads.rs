@@ -47,6 +47,7 @@ pub fn mark_of(reply: &Reply) -> Option<ReadMark> {
         | Reply::Actors { read, .. }
         | Reply::Audit { read, .. }
         | Reply::Runs { read, .. }
+        | Reply::Pools { read, .. }
         | Reply::Resources { read, .. }
         | Reply::BackupPlanned { read, .. }
         | Reply::SnapshotChunk { read, .. }

@@ -1,10 +1,12 @@
 //! The rules of slots, judged by what nodes say to clients. O1: no slot is granted after its acknowledged success.
-//! O2: no slot is granted more often than the asker allows. O3: a slot is called done only if a run reported success.
+//! O2: no slot starts more often than the asker allows, but for stops within their bound. An offer is no start.
+//! O3: a slot is called done only if a run reported success.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_machine::Command;
 use palisade_machine::model::Model;
+use palisade_types::limits::STOPS_MAX;
 use palisade_types::{Epoch, Fence, Key, Name, Reply, RunState, SessionId, SlotRun, Ticket};
 use palisade_wire::Query;
 
@@ -16,13 +18,15 @@ type Claim = (SessionId, Ticket);
 /// What was asked and said about slots.
 #[derive(Debug, Default)]
 pub struct SlotsCheck {
-    /// The slot and the limit of tries of each request in the log.
-    bids: BTreeMap<Claim, (Name, u16)>,
+    /// The job, the slot and the limit of tries of each request in the log.
+    bids: BTreeMap<Claim, (Key, Name, u16)>,
     /// The grants that nodes have reported, by job and slot.
     runs: BTreeMap<(Key, Name), BTreeMap<Epoch, Claim>>,
     /// Runs whose report of a success is in the log.
     reported: BTreeSet<Claim>,
     acknowledged: BTreeSet<Claim>,
+    /// Runs that the log says were stopped from outside.
+    stopped: BTreeSet<Claim>,
     /// The epochs at which keys were retired. A retired job forgets its slots.
     retired: BTreeSet<(Key, Epoch)>,
 }
@@ -31,14 +35,22 @@ impl SlotsCheck {
     /// A command is committed.
     pub fn on_command(&mut self, command: &Command) {
         match command {
-            Command::Once { session, ticket, slot, tries, .. } => {
-                self.bids.insert((*session, *ticket), (slot.clone(), tries.get()));
+            Command::Once { session, ticket, key, slot, tries, .. } => {
+                self.bids.insert((*session, *ticket), (key.clone(), slot.clone(), tries.get()));
             }
             Command::FinishRun { session, holds, status: 0, .. } => {
                 self.reported.insert((*session, *holds));
             }
+            Command::FinishRun { session, holds, stopped: true, .. } => {
+                self.stopped.insert((*session, *holds));
+            }
             _ => {}
         }
+    }
+
+    /// The job that a claim asks for.
+    pub fn job_of(&self, session: SessionId, ticket: Ticket) -> Option<&Key> {
+        self.bids.get(&(session, ticket)).map(|(job, ..)| job)
     }
 
     /// The log retires a key.
@@ -56,7 +68,7 @@ impl SlotsCheck {
     /// # Errors
     /// O1, O2.
     pub fn on_granted(&mut self, session: SessionId, ticket: Ticket, fence: &Fence) -> Checked {
-        let Some((slot, tries)) = self.bids.get(&(session, ticket)) else { return Ok(()) };
+        let Some((_, slot, tries)) = self.bids.get(&(session, ticket)) else { return Ok(()) };
         let (key, epoch) = (fence.key(), fence.epoch());
         let retired = self.retired.range((key.clone(), Epoch(0))..(key.clone(), epoch)).next_back();
         let first = Epoch(retired.map_or(0, |(_, last)| last.0 + 1));
@@ -66,9 +78,10 @@ impl SlotsCheck {
         demand(success.is_none(), "O1", || {
             format!("{slot} is granted as {fence} after the success of {success:?}")
         })?;
-        let granted = runs.range(first..=epoch).count();
-        demand(granted <= usize::from(*tries), "O2", || {
-            format!("{fence} is grant {granted} of {slot}, and its asker allows {tries}")
+        let stops = runs.range(first..epoch).filter(|(_, claim)| self.stopped.contains(claim)).count();
+        let tried = runs.range(first..=epoch).count() - stops.min(STOPS_MAX.into());
+        demand(tried <= usize::from(*tries), "O2", || {
+            format!("{fence} is try {tried} of {slot}, and its asker allows {tries}")
         })
     }
 

@@ -52,6 +52,8 @@ enum Subject {
     Resource(Name, Key),
     /// The access document.
     Access,
+    /// The size of a pool.
+    Pool(Key),
 }
 
 pub struct Witness {
@@ -61,6 +63,8 @@ pub struct Witness {
     /// The naive machine's answers, with their indexes.
     said: BTreeMap<Subject, Vec<(LogIndex, Reply)>>,
     granted: BTreeMap<(SessionId, Ticket), Fence>,
+    /// Those of them that the log made as offers.
+    offered: BTreeSet<(SessionId, Ticket)>,
     /// Grants that an operator ended, of which their holders may not know yet.
     ousted: BTreeSet<(Key, Epoch)>,
     /// Claims whose key an operator took away.
@@ -99,6 +103,7 @@ impl Witness {
             index: LogIndex(0),
             said: BTreeMap::new(),
             granted: BTreeMap::new(),
+            offered: BTreeSet::new(),
             ousted: BTreeSet::new(),
             forced: BTreeSet::new(),
             epochs: BTreeMap::new(),
@@ -220,6 +225,7 @@ impl Witness {
                     }
                 }
                 Effect::Granted { session, ticket, fence } => self.on_grant(session, ticket, &fence)?,
+                Effect::Offered { session, ticket } => self.on_offer(session, ticket)?,
                 Effect::SlotOver { session, ticket, run } => {
                     self.slots_over.insert((session, ticket), run);
                 }
@@ -380,7 +386,8 @@ impl Witness {
                 *ttl_ms > 0 && !(TTL_MIN..=TTL_MAX).contains(&ttl(*ttl_ms))
             }
             Request::Attach { session, token } => self.opened.get(session).is_some_and(|own| own != token),
-            Request::Acquire { session, class, resource, .. } => {
+            Request::Acquire { session, class, resource, .. }
+            | Request::AcquirePlace { session, class, resource, .. } => {
                 elsewhere(session) || (*class == Class::Fenced && resource.is_none())
             }
             Request::Read { query, .. } => query.rows() == Some(0),
@@ -474,6 +481,11 @@ impl Witness {
             }
             Push::GrantedWithNote(grant) => {
                 demand(self.granted.get(&(grant.session, grant.ticket)) == Some(&grant.fence), "S8", || {
+                    format!("{push:?} is in no committed log")
+                })
+            }
+            Push::Offered { session, ticket } => {
+                demand(self.offered.contains(&(*session, *ticket)), "S8", || {
                     format!("{push:?} is in no committed log")
                 })
             }
@@ -571,6 +583,7 @@ fn subject_of_command(command: Command) -> Option<Subject> {
         Command::OpenSession { token, .. } => Some(Subject::Token(token)),
         Command::EndSession { session, .. } => Some(Subject::Session(session)),
         Command::Acquire { session, ticket, .. }
+        | Command::AcquirePlace { session, ticket, .. }
         | Command::Release { session, ticket }
         | Command::Cancel { session, ticket, .. }
         | Command::Downgrade { session, ticket, .. }
@@ -583,10 +596,13 @@ fn subject_of_command(command: Command) -> Option<Subject> {
         | Command::Delete { session, ticket, .. } => Some(Subject::Claim(session, ticket)),
         Command::Operator { act, .. } => Some(Subject::Act(act.to_string())),
         Command::ClaimResource { resource, key } => Some(Subject::Resource(resource, key)),
-        Command::Named { bytes } => {
-            matches!(Named::decode(&bytes).ok()?.deed, Deed::SetAccess { .. }).then_some(Subject::Access)
-        }
+        Command::Named { bytes } => match Named::decode(&bytes).ok()?.deed {
+            Deed::SetAccess { .. } => Some(Subject::Access),
+            Deed::ResizePool { key, .. } => Some(Subject::Pool(key)),
+            _ => None,
+        },
         Command::Sweep { .. }
+        | Command::Date { .. }
         | Command::RaiseVersion { .. }
         | Command::Heard { .. }
         | Command::Leaderships { .. } => None,
@@ -596,6 +612,7 @@ fn subject_of_command(command: Command) -> Option<Subject> {
 fn subject_of_request(request: &Request) -> Option<Subject> {
     match request {
         Request::SetAccess { .. } => Some(Subject::Access),
+        Request::ResizePool { key, .. } => Some(Subject::Pool(key.clone())),
         Request::OpenSession { token, .. } | Request::OpenSessionFor { token, .. } => {
             Some(Subject::Token(*token))
         }
@@ -608,7 +625,10 @@ fn subject_of_request(request: &Request) -> Option<Subject> {
         | Request::Proclaim { session, ticket, .. }
         | Request::Put { session, ticket, .. }
         | Request::SetNote { session, ticket, .. }
+        | Request::AcquirePlace { session, ticket, .. }
         | Request::Once { session, ticket, .. }
+        | Request::OnceOnOffer { session, ticket, .. }
+        | Request::StopRun { session, ticket, .. }
         | Request::FinishRun { session, ticket, .. }
         | Request::Delete { session, ticket, .. } => Some(Subject::Claim(*session, *ticket)),
         Request::Operate { act, .. } => Some(Subject::Act(act.to_string())),

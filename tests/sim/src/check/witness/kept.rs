@@ -5,7 +5,7 @@ use palisade_types::{Fence, Happened, LogIndex, Note, Outcome, Reply, SessionId,
 use palisade_wire::{Push, Request};
 
 use super::Witness;
-use crate::check::Checked;
+use crate::check::{Checked, Violation, demand};
 use crate::links::Asked;
 
 /// A grant as a node reports it.
@@ -64,13 +64,30 @@ impl Witness {
         }
     }
 
+    /// The log offers a run. Its claim holds the job from here on, though nobody is told the fence yet.
+    pub(super) fn on_offer(&mut self, session: SessionId, ticket: Ticket) -> Checked {
+        let fence = self.slots.job_of(session, ticket).and_then(|job| {
+            let epoch = self.model.describe(job, 0).epoch;
+            Fence::new(job.clone(), epoch, epoch).ok()
+        });
+        let fence =
+            fence.ok_or_else(|| Violation::new("S8", format!("{session}/{ticket} asked for no slot")))?;
+        self.offered.insert((session, ticket));
+        *self.outcomes.entry(("wait", "offered")).or_default() += 1;
+        self.on_grant(session, ticket, &fence)
+    }
+
     pub(super) fn kept_reply(&mut self, asked: &Asked, reply: &Reply) -> Checked {
         let is_done = matches!(reply, Reply::Finished { outcome: Outcome::Done, .. });
         match (&asked.request, reply) {
             (Request::SetNote { session, ticket, .. }, _) if is_done => {
                 self.notes.on_written(*session, *ticket)
             }
-            (Request::FinishRun { session, holds, status: 0, .. }, _) if is_done => {
+            (
+                Request::FinishRun { session, holds, status: 0, .. }
+                | Request::StopRun { session, holds, status: 0, .. },
+                _,
+            ) if is_done => {
                 self.slots.on_success(*session, *holds);
                 Ok(())
             }
@@ -82,7 +99,13 @@ impl Witness {
     pub(super) fn kept_push(&mut self, push: &Push) -> Checked {
         match push {
             Push::SlotOver { run, .. } => self.slots.on_over(run),
-            _ => self.kept_grant(Grant::of_push(push), LogIndex(0)),
+            _ => {
+                let grant = Grant::of_push(push);
+                let is_offer =
+                    grant.as_ref().is_some_and(|it| self.offered.contains(&(it.session, it.ticket)));
+                demand(!is_offer, "S8", || format!("{push:?} starts a run that is only offered"))?;
+                self.kept_grant(grant, LogIndex(0))
+            }
         }
     }
 

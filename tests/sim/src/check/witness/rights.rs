@@ -157,6 +157,7 @@ impl Witness {
             Request::Acquire { key, .. }
             | Request::Campaign { key, .. }
             | Request::Once { key, .. }
+            | Request::OnceOnOffer { key, .. }
             | Request::ClaimResource { key, .. } => Need::Key(Verb::Lock, key),
             Request::Put { key, .. } | Request::Delete { key, .. } => Need::Key(Verb::Put, key),
             Request::Downgrade { session, holds, .. }

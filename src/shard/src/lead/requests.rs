@@ -20,6 +20,8 @@ use crate::lead::pending::{Origin, Proof};
 use crate::refusals::bad;
 use crate::replica::Replica;
 
+const NO_RESOURCE: &str = "a fenced acquire names the resource it protects";
+
 impl Lead {
     pub(crate) fn take_request(
         &mut self,
@@ -60,7 +62,7 @@ impl Lead {
             }
             Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
                 if class == Class::Fenced && resource.is_none() {
-                    return Err(bad("a fenced acquire names the resource it protects"));
+                    return Err(bad(NO_RESOURCE));
                 }
                 let (wait, wait_until) = until(now, wait);
                 let origin = Origin::Client { conn, id, wait_until, proof };
@@ -213,6 +215,9 @@ impl Lead {
                 let priority = priority_of_end(replica, session, holds);
                 let stopped = is_new && matches!(request, Request::StopRun { .. });
                 (CommandRef::FinishRun { session, ticket, holds, status, stopped }, priority, None)
+            }
+            Request::AcquirePlace { class: Class::Fenced, resource: None, .. } => {
+                return Err(bad(NO_RESOURCE));
             }
             Request::AcquirePlace { session, ticket, ref key, class, ref resource, size, wait, on_death } => {
                 let ((wait, wait_until), resource) = (until(now, wait), resource.as_deref());

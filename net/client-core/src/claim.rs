@@ -48,6 +48,8 @@ pub(crate) struct Claim {
     note: Option<Note>,
     /// Of a job: the slot, and its tries.
     once: Option<(Name, NonZeroU16)>,
+    /// An offer came while its request was not answered. A place in the queue that comes next is out of date.
+    is_offered: bool,
     /// Of a claim to a place: the size of a new pool.
     pool: Option<PoolSize>,
     /// The request that counts, on its way on the present connection.
@@ -72,6 +74,7 @@ impl Claim {
             signature: None,
             note: None,
             once: None,
+            is_offered: false,
             pool: None,
             request: None,
             retry_at: Time::ZERO,
@@ -160,7 +163,9 @@ impl Core {
 
     /// It is the turn of a claim to a job. Asking again shows that this process is still there, and starts the run.
     pub(crate) fn claim_offered(&mut self, id: ClaimId) {
-        if let Some(claim) = self.claims.get_mut(&id).filter(|claim| claim.phase == Phase::Queued) {
+        let Some(claim) = self.claims.get_mut(&id) else { return };
+        claim.is_offered = claim.phase == Phase::Asking;
+        if claim.phase == Phase::Queued {
             claim.turn_to(Phase::Asking);
             self.wanting.push_back(Item::Claim(id));
         }
@@ -366,7 +371,9 @@ impl Core {
 
     fn claim_queued(&mut self, now: Time, id: ClaimId, place: u32, holder: Box<HolderInfo>) {
         let Some(claim) = self.claims.get_mut(&id) else { return };
-        if claim.phase == Phase::Asking {
+        if claim.phase == Phase::Asking && core::mem::take(&mut claim.is_offered) {
+            self.wanting.push_back(Item::Claim(id));
+        } else if claim.phase == Phase::Asking {
             claim.phase = Phase::Queued;
             claim.attempts = 0;
             self.connection.expect_push(now);

@@ -4,12 +4,12 @@ use palisade_client_core::{
     CallRequest, ClaimId, ClaimResult, Event, LostReason, OnceSpec, Query, ReadFrom, SessionHandle,
 };
 use palisade_types::{
-    ClusterVersion, Epoch, NodeId, Note, NotedGrant, Outcome, Refusal, Reply, RequestId, RunState, SessionId,
-    SlotRun, Ticket,
+    ClusterVersion, Epoch, NodeId, Note, NotedGrant, Outcome, PoolSize, Refusal, Reply, RequestId, RunState,
+    SessionId, SlotRun, Ticket,
 };
-use palisade_wire::{Push, Request, VERSION_NOTES, Wait};
+use palisade_wire::{Push, Request, VERSION_ACCESS, VERSION_MAX, VERSION_NOTES, Wait};
 
-use crate::kit::{World, fence, holder, key, refused};
+use crate::kit::{World, fence, holder, key, refused, spec};
 
 fn open(version: u16) -> (World, SessionHandle, SessionId) {
     let mut w = World::new();
@@ -26,7 +26,11 @@ fn once(w: &mut World, handle: SessionHandle) -> ClaimId {
 
 fn once_request(w: &mut World) -> (RequestId, Ticket) {
     match w.request() {
-        (id, Request::Once { ticket, slot, .. }) if slot == key("mon") => (id, ticket),
+        (id, Request::Once { ticket, slot, .. } | Request::OnceOnOffer { ticket, slot, .. })
+            if slot == key("mon") =>
+        {
+            (id, ticket)
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -162,5 +166,85 @@ fn a_request_waits_for_the_raise_only_if_no_node_holds_it_back() {
         w.reply(id, refused(not_yet(3, held_by)));
     }
     let result = ClaimResult::Refused(not_yet(3, vec![NodeId(3)]));
+    assert_eq!(w.take_events(), [Event::ClaimDone { claim, result }]);
+}
+
+/// A claim to a job that stands in the queue, and its request.
+fn waiting(version: u16) -> (World, ClaimId, SessionId, Request) {
+    let (mut w, handle, session) = open(version);
+    let claim = once(&mut w, handle);
+    let (id, request) = w.request();
+    w.reply(id, Reply::Queued { session, ticket: Ticket(1), place: 0, holder: holder() });
+    w.take_events();
+    (w, claim, session, request)
+}
+
+#[test]
+fn an_offer_is_taken_by_asking_again_even_if_it_or_the_answer_got_lost() {
+    for (is_pushed, is_cut) in [(true, false), (true, true), (false, true)] {
+        let ((mut w, claim, session, first), ticket) = (waiting(VERSION_MAX), Ticket(1));
+        assert!(matches!(first, Request::OnceOnOffer { .. }));
+        if is_pushed {
+            w.push(Push::Offered { session, ticket });
+            w.no_event();
+        }
+        if is_cut {
+            fail_over(&mut w, session);
+        }
+        let (id, again) = w.request();
+        assert_eq!(again, first);
+        w.reply(id, Reply::Granted { session, ticket, fence: fence(3) });
+        // The push of a turn comes behind its replies.
+        w.push(Push::Offered { session, ticket });
+        assert_eq!(w.take_events(), [Event::ClaimGranted { claim, fence: fence(3) }]);
+        w.no_request();
+        w.core.stop_run(w.now, claim, 143);
+        assert_eq!(
+            w.request().1,
+            Request::StopRun { session, ticket: Ticket(2), holds: ticket, status: 143 }
+        );
+    }
+}
+
+#[test]
+fn an_offer_that_overtakes_the_place_in_the_queue_is_taken() {
+    let (mut w, handle, session) = open(VERSION_MAX);
+    once(&mut w, handle);
+    let (id, ticket) = once_request(&mut w);
+    w.push(Push::Offered { session, ticket });
+    w.reply(id, Reply::Queued { session, ticket, place: 0, holder: holder() });
+    assert_eq!(once_request(&mut w).1, ticket);
+    w.no_request();
+}
+
+#[test]
+fn an_offer_to_a_claim_that_is_given_up_is_not_taken() {
+    let ((mut w, claim, session, _), ticket) = (waiting(VERSION_MAX), Ticket(1));
+    w.core.release(w.now, claim);
+    assert_eq!(w.request().1, Request::Release { session, ticket });
+    w.push(Push::Offered { session, ticket });
+    w.no_request();
+}
+
+#[test]
+fn a_waiter_takes_a_plain_grant_from_a_cluster_at_version_5() {
+    let (mut w, claim, session, _) = waiting(VERSION_MAX);
+    w.push(Push::Granted { session, ticket: Ticket(1), fence: fence(3) });
+    assert_eq!(w.take_events(), [Event::ClaimGranted { claim, fence: fence(3) }]);
+    w.no_request();
+}
+
+#[test]
+fn a_node_of_protocol_6_is_asked_for_runs_in_its_own_terms_and_for_no_place() {
+    let ((mut w, claim, session, first), holds) = (waiting(VERSION_ACCESS), Ticket(1));
+    assert!(matches!(first, Request::Once { .. }));
+    w.push(Push::Granted { session, ticket: holds, fence: fence(3) });
+    w.core.stop_run(w.now, claim, 143);
+    assert_eq!(w.request().1, Request::FinishRun { session, ticket: Ticket(2), holds, status: 143 });
+
+    let (mut w, handle, _) = open(VERSION_ACCESS);
+    let claim = w.core.acquire_place(w.now, handle, spec(Wait::Forever), PoolSize::MAX);
+    let (needed, present) = (ClusterVersion::POOLS, ClusterVersion::ACCESS);
+    let result = ClaimResult::Refused(Refusal::NotYet { needed, present, held_by: vec![NodeId(1)] });
     assert_eq!(w.take_events(), [Event::ClaimDone { claim, result }]);
 }

@@ -8,9 +8,9 @@ use palisade_client_core::{CoreConfig, Input, LinkId};
 use palisade_types::{
     Cause, NodeId, Outcome, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Term, Ticket, Time,
 };
-use palisade_wire::{Frames, Kind, Push, Request, ServerHello, VERSION_MAX, encode_reply};
+use palisade_wire::{Frames, Kind, Push, Request, ServerHello, VERSION_MAX, Wait, encode_reply};
 
-use crate::kit::{World, acquire_of, endpoint, fence, holder, session_id};
+use crate::kit::{World, acquire_of, endpoint, fence, holder, key, session_id};
 
 const POLL: Duration = Duration::from_secs(10);
 
@@ -346,5 +346,30 @@ fn each_caller_gets_the_leaders_word_on_each_of_his_sessions() {
             let lost = right.iter().map(|(_, session)| *session).filter(has_lost).map(|s| (s, Ticket(3)));
             assert_eq!(got, Renewal { refused, lost: lost.collect() }, "seed {seed}, call {call}");
         }
+    }
+}
+
+#[test]
+fn an_offer_ends_the_wait_and_only_the_caller_takes_it() {
+    let (session, ticket, tries) = (session_id(7), Ticket(1), 2.try_into().unwrap());
+    let once =
+        Request::OnceOnOffer { session, ticket, key: key("k"), slot: key("mon"), tries, wait: Wait::Forever };
+    let request = Request::WithToken { token: SessionToken(7), request: Box::new(once) };
+    for overtakes in [false, true] {
+        let mut p = Proxy::new();
+        p.upstream.call(p.now, CallId(1), request.clone(), POLL);
+        p.run();
+        if overtakes {
+            p.push(&Push::Offered { session, ticket });
+        }
+        p.answer(&queued());
+        if !overtakes {
+            p.push(&Push::Offered { session, ticket });
+        }
+        p.advance(Duration::ZERO);
+        assert_eq!((&p.answers[&1], p.requests.len()), (&Ok(queued()), 0));
+        p.upstream.call(p.now, CallId(2), request.clone(), POLL);
+        assert_eq!(p.answer(&granted().1), request);
+        assert_eq!(p.answers[&2], Ok(granted().1));
     }
 }

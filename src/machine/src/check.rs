@@ -148,7 +148,7 @@ impl Machine {
             self.claims.check_list(list, false);
             for (_, claim) in self.claims.iter(list) {
                 assert!(claim.state == State::Ending);
-                assert_eq!(self.locks.records[claim.lock].queue.len > 0, is_wanted, "wanted keys go first");
+                assert_eq!(self.is_wanted(claim), is_wanted, "wanted keys go first");
             }
         }
         let ending = self.claims.records.iter().filter(|(_, c)| c.state == State::Ending).count();

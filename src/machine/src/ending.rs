@@ -219,10 +219,7 @@ impl Machine {
             self.access.forget(slot);
             return budget;
         }
-        let is_wanted = |&claim: &Slot| {
-            let lock = &self.locks.records[self.claims.records[claim].lock];
-            lock.queue.len > 0
-        };
+        let is_wanted = |&claim: &Slot| self.is_wanted(&self.claims.records[claim]);
         let (wanted, unwanted): (Vec<Slot>, Vec<Slot>) = keys.into_iter().partition(is_wanted);
         for claim in wanted.into_iter().chain(unwanted) {
             if budget > 0 {

@@ -217,6 +217,12 @@ impl Machine {
         }
     }
 
+    /// Whether somebody may wait for what a claim holds. Of a place that is assumed, so that no change of its pool's queue
+    /// has to move all places.
+    pub(crate) fn is_wanted(&self, claim: &Claim) -> bool {
+        self.locks.records[claim.lock].queue.len > 0 || claim.flags & flag::PLACE != 0
+    }
+
     /// Keys of ended sessions are on one of two lists: `wanted` if somebody queues for the key, else
     /// `unwanted`. Call this when a key's queue becomes empty or non-empty: it moves the key's claims over.
     pub(crate) fn sort_backlog(&mut self, lock: Slot) {
@@ -250,7 +256,8 @@ impl Machine {
         if is_shared {
             self.holders.group_mut(lock.holder_group()).ending += 1;
         }
-        let list = if lock.queue.len > 0 { &mut self.wanted } else { &mut self.unwanted };
+        let list =
+            if self.is_wanted(&self.claims.records[claim]) { &mut self.wanted } else { &mut self.unwanted };
         self.claims.link(list, claim);
     }
 

@@ -214,7 +214,7 @@ impl Machine {
         let (owner, ticket) = (record.session, record.ticket);
         match record.state {
             State::Ending => {
-                let awaited = self.locks.records[record.lock].queue.len > 0;
+                let awaited = self.is_wanted(record);
                 let list = if awaited { &mut self.wanted } else { &mut self.unwanted };
                 self.claims.unlink(list, claim);
             }

@@ -3,10 +3,14 @@
 use super::*;
 
 impl Model {
+    fn is_wanted(&self, key: &Key) -> bool {
+        !self.locks[key].queue.is_empty() || self.pool_of(key).is_some()
+    }
+
     /// Keys of the dead that somebody waits for stand before those nobody waits for; what changes sides
     /// goes to the end, of one key in the order of the epochs.
     pub(super) fn sort_backlog(&mut self) {
-        let awaited = |left: &Left| !self.locks[&left.key].queue.is_empty();
+        let awaited = |left: &Left| self.is_wanted(&left.key);
         let mut up: Vec<_> = self.unwanted.iter().filter(|l| awaited(l)).cloned().collect();
         let mut down: Vec<_> = self.wanted.iter().filter(|l| !awaited(l)).cloned().collect();
         self.unwanted.retain(|left| !up.contains(left));
@@ -92,7 +96,7 @@ impl Model {
             let mut holders = self.locks[key].holders.iter();
             holders.any(|c| c.epoch == *epoch && c.standing == Standing::Live)
         });
-        keys.sort_by_key(|(ticket, key, _)| (self.locks[key].queue.is_empty(), *ticket));
+        keys.sort_by_key(|(ticket, key, _)| (!self.is_wanted(key), *ticket));
         let left = (now.min(50) as usize).saturating_sub(keys.len());
         for (i, (_, key, epoch)) in keys.into_iter().enumerate() {
             if i < now.min(50) as usize {
@@ -101,7 +105,7 @@ impl Model {
             }
             let lock = self.locks.get_mut(&key).expect("a held key");
             lock.holders.iter_mut().filter(|c| c.epoch == epoch).for_each(|c| c.standing = Standing::Ending);
-            let list = if lock.queue.is_empty() { &mut self.unwanted } else { &mut self.wanted };
+            let list = if self.is_wanted(&key) { &mut self.wanted } else { &mut self.unwanted };
             list.push(Left { key, epoch, cause });
         }
         left

@@ -175,8 +175,7 @@ impl Machine {
     /// The backlog is of the keys of the dead, and who is on no list has no neighbours.
     async fn link_backlog(&self, budget: &mut StepBudget) -> Checked {
         for (list, is_wanted) in [(&self.wanted, true), (&self.unwanted, false)] {
-            let awaited = |lock: Slot| self.locks.records[lock].queue.len > 0;
-            let fits = |c: &Claim| c.state == State::Ending && awaited(c.lock) == is_wanted;
+            let fits = |c: &Claim| c.state == State::Ending && self.is_wanted(c) == is_wanted;
             require(self.claims.is_list(list, fits, budget).await, "the backlog is broken")?;
         }
         let mut ending = 0;

@@ -22,6 +22,8 @@ mod disks;
 mod golden;
 #[path = "one_node/once.rs"]
 mod once;
+#[path = "one_node/pools.rs"]
+mod pools;
 #[path = "one_node/roaming.rs"]
 mod roaming;
 #[path = "one_node/silence.rs"]

@@ -88,7 +88,8 @@ impl Watcher {
     pub(crate) fn compare(&self, model: &Model, machine: &Machine) {
         let (rows, _) = model.list_locks(None, 1_000, 0);
         let mut listed = BTreeMap::new();
-        for row in rows {
+        // A pool shows the holders of its places, whose keys the events have.
+        for row in rows.into_iter().filter(|row| machine.pool(&row.key).is_none()) {
             for holder in model.describe(&row.key, 0).holders {
                 listed.insert((row.key.clone(), holder.epoch), holder.session);
             }

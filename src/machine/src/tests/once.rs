@@ -4,7 +4,7 @@ use super::notes::{EXPIRED, alone, note, order, quota, retire, set, world};
 use super::snapshot::{chunks, restore};
 use super::*;
 use alloc::format;
-use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST, SLOTS_KEPT};
+use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST, SLOTS_KEPT, STOPS_MAX};
 use palisade_types::{Epoch, OperatorAct, RunState};
 
 pub(super) fn once(session: SessionId, ticket: u64, key: &str, slot: &str, tries: u16) -> Command {
@@ -191,4 +191,40 @@ fn a_restore_from_a_backup_keeps_notes_and_slots_and_ends_the_run_under_way() {
     assert_eq!([note(&m, "noted"), note(&m, "job")], [Some((&b"row 17 of 40"[..], 1)), Some((b"half", 3))]);
     let states: Vec<_> = m.list_runs(&name("job"), None, 9, 0).0.iter().map(|run| run.state).collect();
     assert_eq!(states, [RunState::Lost, RunState::of_status(3), RunState::Done]);
+}
+
+#[test]
+fn an_offer_to_a_waiter_that_has_gone_is_no_try() {
+    let (mut w, [first, dead, impatient, last]) = world(ClusterLimits::default());
+    [first, dead, impatient, last].into_iter().for_each(|host| w.does(&on_offer(host, 1, "mon", 2)));
+    let offered = |session| Effect::Offered { session, ticket: Ticket(1) };
+    let tries = |w: &World| w.machine.list_runs(&name("job"), None, 1, 0).0[0].tries;
+    assert!(w.apply(&finish(first, 2, 1, 1)).contains(&offered(dead)));
+    assert!(w.end(dead, EXPIRED, 50).contains(&offered(impatient)));
+    let cancel = Command::Cancel { session: impatient, ticket: Ticket(1), timeout: true };
+    assert!(w.apply(&cancel).contains(&offered(last)));
+    assert_eq!(tries(&w), 1);
+    for _ in 0..2 {
+        assert!(matches!(w.reply(&on_offer(last, 1, "mon", 2)), Reply::Granted { .. }));
+        assert_eq!(tries(&w), 2);
+    }
+    w.end(last, EXPIRED, 50);
+    assert_eq!(over(&w.apply(&on_offer(first, 3, "mon", 2))), [(first, RunState::Lost, 2)]);
+}
+
+#[test]
+fn a_run_that_is_stopped_from_outside_is_no_try_within_a_bound() {
+    let (mut w, [a]) = world(ClusterLimits::default());
+    for ticket in (1..).step_by(2).take(usize::from(STOPS_MAX) + 1) {
+        assert!(matches!(w.reply(&on_offer(a, ticket, "mon", 1)), Reply::Granted { .. }));
+        w.does(&stop(a, ticket + 1, ticket, 143));
+    }
+    assert_eq!(over(&w.apply(&on_offer(a, 50, "mon", 1))), [(a, RunState::of_status(143), 1)]);
+    w.does(&on_offer(a, 51, "tue", 1));
+    w.does(&stop(a, 52, 51, 0));
+    assert_eq!(
+        over(&w.apply(&on_offer(a, 53, "tue", 9))),
+        [(a, RunState::Done, 1)],
+        "it succeeded all the same"
+    );
 }

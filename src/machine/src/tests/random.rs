@@ -1,10 +1,11 @@
 //! Random sequences of commands: machine, twin and model must agree on every effect and every read.
 
 mod named;
+mod pooled;
 
 use super::*;
 use palisade_types::{ClusterLimit, Epoch, NodeId, OperatorAct, Rng, Term, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::string::String;
 
 /// What a world is like: how many of everything, and how often what is done.
@@ -25,6 +26,8 @@ struct Shape {
     named: bool,
     /// Whether the cluster rises to the newest version on the way, and its limits change from then on.
     changing: bool,
+    /// Of a thousand commands, how many are about pools. With any, runs are offered and stopped, and leaders tell dates.
+    pooled: u64,
 }
 
 struct Run {
@@ -33,6 +36,8 @@ struct Run {
     keys: Vec<Key>,
     /// Every session ever opened, with the next ticket it would draw.
     sessions: Vec<(SessionId, u64)>,
+    /// The claims that were offered their runs, and have not asked again.
+    offers: BTreeSet<(SessionId, Ticket)>,
     reached: BTreeMap<String, u64>,
 }
 
@@ -263,13 +268,20 @@ pub(super) fn log(seed: u64, world: usize) -> (ClusterLimits, Log) {
 
 fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     let key = |n| if shape.named { std::format!("key {}/{n}", n % 4) } else { std::format!("key {n}") };
-    let keys: Vec<Key> = (0..shape.keys).map(|n| name(&key(n))).collect();
+    let mut keys: Vec<Key> = (0..shape.keys).map(|n| name(&key(n))).collect();
+    if shape.pooled > 0 {
+        pooled::name_like_places(&mut keys);
+    }
     let world = World::with(shape.limits);
-    let mut run = Run { world, rng: Rng::new(seed), keys, sessions: Vec::new(), reached: BTreeMap::new() };
+    let (sessions, offers, reached) = Default::default();
+    let mut run = Run { world, rng: Rng::new(seed), keys, sessions, offers, reached };
     let mut leaders = Rng::new(seed ^ 0x1ead);
     if shape.kept > 0 {
         let version = if shape.named { ClusterVersion::ACCESS } else { ClusterVersion::NOTES };
         run.world.apply(&Command::RaiseVersion { version });
+    }
+    if shape.pooled > 0 {
+        run.world.apply(&Command::RaiseVersion { version: ClusterVersion::POOLS });
     }
     for n in 0..shape.commands {
         if leaders.per_mille(60) {
@@ -283,6 +295,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         }
         let is_kept = shape.kept > 0 && !run.sessions.is_empty() && run.rng.per_mille(shape.kept);
         let command = if is_kept { run.note_or_job_command(shape) } else { run.command(shape) };
+        let command = if shape.pooled > 0 { run.pooled(shape, command) } else { command };
         let command = if shape.named { run.named(command) } else { command };
         run.world.clock_ms += run.rng.below(50);
         let is_unknown = match &command {
@@ -291,7 +304,9 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
             }
             _ => false,
         };
+        let pools = run.world.model.pools();
         let effects = run.world.apply(&command);
+        run.note_pools(&pools, &command, &effects);
         run.note(&effects);
         run.note_access(&effects);
         let done = match (&command, &effects[..]) {
@@ -374,7 +389,7 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 9] {
+fn shapes() -> [Shape; 12] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     let usual = Shape {
         limits: small(),
@@ -387,6 +402,7 @@ fn shapes() -> [Shape; 9] {
         kept: 0,
         named: false,
         changing: false,
+        pooled: 0,
     };
     [
         Shape { tokens: 30, keys: 7, ends: 30, fresh: false, ..usual },
@@ -398,6 +414,9 @@ fn shapes() -> [Shape; 9] {
         Shape { commands: 1_500, ends: 25, shared: 500, kept: 200, named: true, ..usual },
         Shape { limits: roomy, keys: 12, commands: 1_500, kept: 350, named: true, ..usual },
         Shape { keys: 9, commands: 1_500, kept: 100, changing: true, ..usual },
+        Shape { keys: 12, ends: 40, kept: 150, pooled: 450, changing: true, ..usual },
+        Shape { limits: roomy, keys: 12, commands: 1_500, kept: 450, pooled: 300, ..usual },
+        Shape { limits: roomy, keys: 10, commands: 1_500, kept: 150, pooled: 400, named: true, ..usual },
     ]
 }
 
@@ -460,7 +479,10 @@ fn random_commands_have_the_same_effects_as_in_the_model() {
         "notes and jobs under",
         "above a limit",
         "lost claim released",
-    ] {
+    ]
+    .into_iter()
+    .chain(pooled::CASES)
+    {
         let count: u64 = reached.get(kind).copied().unwrap_or(0);
         assert!(count >= 60, "{kind} was reached {count} times only: {reached:#?}");
     }

@@ -6,6 +6,7 @@ use alloc::collections::BTreeSet;
 use super::snapshot::{chunks, new, restore};
 use super::*;
 use crate::{FloorError, RESTORE_FLOOR_MAX, Restored};
+use palisade_types::pool::place_key;
 use palisade_types::{Epoch, Mutant, OperatorAct, Rng};
 
 const FLOOR: Epoch = Epoch(1 << 50);
@@ -20,7 +21,8 @@ fn holders(machine: &Machine) -> BTreeMap<Key, Description> {
     let (mut all, mut after) = (BTreeMap::new(), None::<Key>);
     loop {
         let (rows, more) = machine.list_locks(after.as_deref(), 1_000, 0);
-        for row in &rows {
+        // A pool shows the holders of its places once more.
+        for row in rows.iter().filter(|row| machine.pool(&row.key).is_none()) {
             all.insert(row.key.clone(), machine.describe(&row.key, 0));
         }
         after = rows.last().map(|row| row.key.clone());
@@ -38,6 +40,11 @@ fn closed(log: &[(Applied, Vec<u8>)], machine: &Machine) -> BTreeSet<(Key, Sessi
             crate::CommandRef::decode(bytes)
         {
             asked.insert((Key::from_bytes(key).unwrap(), session));
+        }
+        if let Ok(Command::AcquirePlace { session, key, on_death: OnDeath::Quarantine, .. }) =
+            Command::decode(bytes)
+        {
+            asked.extend((0..4).map(|place| (place_key(&key, place).unwrap(), session)));
         }
     }
     let now = holders(machine);
@@ -63,7 +70,11 @@ fn is_right(mutants: Mutants) -> bool {
         }
         let (before, acts) = (holders(&machine), machine.list_operator_acts(LogIndex(0), 1_000, 0).0);
         let (surely, resources) = (closed(&log[..upto], &machine), machine.counts().resource_claims);
+        let sizes =
+            |machine: &Machine| machine.list_pools("", None, 99).0.into_iter().map(|row| (row.key, row.size));
+        let pools: Vec<_> = sizes(&machine).collect();
         let Ok(done) = restored(&mut machine, FLOOR) else { return false };
+        assert!(sizes(&machine).eq(pools));
         machine.check();
         let counts = machine.counts();
         let nobody = counts.sessions + counts.values + counts.backlog == 0;

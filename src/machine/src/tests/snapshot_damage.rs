@@ -31,7 +31,7 @@ fn machine_at(world: usize, share: usize) -> (ClusterLimits, Machine) {
 fn a_changed_archive_is_refused_or_gives_a_sound_machine() {
     let mut rng = Rng::new(21);
     let (mut refused, mut sound) = (0, 0);
-    for (world, share) in [(0, 4), (1, 7), (2, 3), (3, 6), (4, 5), (7, 5), (8, 6)] {
+    for (world, share) in [(0, 4), (1, 7), (2, 3), (3, 6), (4, 5), (7, 5), (8, 6), (9, 6), (10, 5)] {
         let (limits, mut machine) = machine_at(world, share);
         let whole = chunks(&mut machine);
         for _ in 0..1_500 {

@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 
 use palisade_types::access::{Rule, Verb};
-use palisade_types::{Epoch, Selector, SnapshotId, Value};
+use palisade_types::{Epoch, PoolSize, Selector, SnapshotId, Value};
 use palisade_wire::{Group, Kind};
 
 use super::access::{is_not_allowed, name, set_access, watch};
@@ -49,6 +49,15 @@ fn request(what: &str, session: SessionId) -> Request {
         "Acquire" => acquire(session, 2),
         "Campaign" => Request::Campaign { session, ticket, key, value, wait },
         "Once" => Request::Once { session, ticket, key, slot: name("s"), tries: NonZeroU16::MIN, wait },
+        "OnceOnOffer" => {
+            Request::OnceOnOffer { session, ticket, key, slot: name("s"), tries: NonZeroU16::MIN, wait }
+        }
+        "StopRun" => Request::StopRun { session, ticket, holds, status: 1 },
+        "AcquirePlace" => {
+            let (class, size, on_death) = (Class::Advisory, PoolSize::MAX, OnDeath::Release);
+            Request::AcquirePlace { session, ticket, key, class, resource: None, size, wait, on_death }
+        }
+        "ResizePool" => Request::ResizePool { key, from: PoolSize::MAX, to: PoolSize::MAX },
         "Downgrade" => Request::Downgrade { session, ticket, holds },
         "Proclaim" => Request::Proclaim { session, ticket, leads: holds, value },
         "SetNote" => Request::SetNote { session, ticket, holds, value, release: false },
@@ -91,6 +100,8 @@ fn query(what: &str, session: SessionId) -> Query {
         "ListValues" => Query::ListValues { prefix, after: None, rows },
         "ListNotes" => Query::ListNotes { prefix, after: None, rows },
         "ListJobs" => Query::ListJobs { prefix, after: None, rows },
+        "Pool" => Query::Pool { key },
+        "ListPools" => Query::ListPools { prefix, after: None, rows },
         "ListLocks" => Query::ListLocks { after: None, rows },
         "ListSessions" => Query::ListSessions { after: None, rows },
         "SessionActors" => Query::SessionActors { sessions: vec![session] },

@@ -385,6 +385,9 @@ impl World {
         demand(known.fence.is_none() || known.fence.as_ref() == Some(fence), "S8", || {
             format!("one claim got {:?}, then {fence}", known.fence)
         })?;
+        if crate::pools::is_place_of(fence.key(), &known.key) {
+            known.key = fence.key().clone();
+        }
         demand(*fence.key() == known.key, "S8", || format!("a claim of {} got {fence}", known.key))?;
         known.fence = Some(fence.clone());
         known.since = now;

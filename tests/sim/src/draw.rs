@@ -13,7 +13,7 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{cores, disks, http, kept, proxies, relays, tenants, upgrades};
+use crate::{cores, disks, http, kept, pools, proxies, relays, tenants, upgrades};
 
 impl Options {
     /// Draws a run.
@@ -96,8 +96,11 @@ impl Options {
             // Nobody but the plan takes copies away while a node is made whole; nor do leaders here go otherwise.
             options.upgrades.clear();
         }
-        if matches!(profile, Profile::Notes | Profile::Rights) {
+        if matches!(profile, Profile::Notes | Profile::Rights | Profile::Pools) {
             kept::aim(&mut options, &mut apart);
+        }
+        if profile == Profile::Pools {
+            pools::aim(&mut options, &mut apart);
         }
         if profile == Profile::Rights {
             tenants::aim(&mut options, &mut apart);
@@ -182,7 +185,7 @@ impl Options {
                 self.workload.ttl_max = Duration::from_secs(3);
                 self.clocks_ppm = 5_000;
             }
-            Profile::Watches | Profile::Notes | Profile::Rights => {
+            Profile::Watches | Profile::Notes | Profile::Rights | Profile::Pools => {
                 self.workload.watchers = rng.between(1, 4) as usize;
                 if rng.per_mille(700) {
                     self.shard.watch_history = rng.between(16, 400) as usize;
@@ -343,6 +346,7 @@ fn draw_workload(rng: &mut Rng) -> WorkloadOptions {
         watchers: 0,
         roughs: 0,
         notes: false,
+        pools: false,
         schedule: None,
         sessions: rng.between(1, 2) as usize,
         hot_keys: rng.between(1, 4),

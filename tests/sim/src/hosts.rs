@@ -29,7 +29,7 @@ pub struct Schedule {
     pub period: Duration,
     /// How late a host comes at most.
     pub late_max: Duration,
-    /// How often a slot may be granted.
+    /// How many tries a slot has.
     pub tries: NonZeroU16,
 }
 
@@ -102,7 +102,7 @@ impl World {
             (Some(Attempt { claim, stage: Stage::Running { until }, .. }), _) if until <= now => {
                 let status = if c.rng.per_mille(250) { c.rng.between(1, 255) as u8 } else { 0 };
                 self.ledger.on_exit(slot, status);
-                let write = self.end_by_write(client, claim, |core, now| core.finish_run(now, claim, status));
+                let write = self.end_run(client, claim, status);
                 write.map(|write| Attempt { life, claim, stage: Stage::Reporting { write, status } })
             }
             _ => attempt,

@@ -96,6 +96,10 @@ fn draw_read(rng: &mut Rng, key: Key, epoch: Epoch) -> CallRequest {
         },
     ];
     let query = queries[rng.below(4) as usize].clone();
+    draw_consistency(rng, query)
+}
+
+pub(crate) fn draw_consistency(rng: &mut Rng, query: Query) -> CallRequest {
     match rng.below(3) {
         0 => CallRequest::ReadStale { query },
         1 => CallRequest::ReadByLease { query },
@@ -115,7 +119,7 @@ impl World {
         let (value, status, epoch) = (draw_note(rng), rng.below(2) as u8, self.witness.last_epoch(&key));
         match (rng.below(100), held, run) {
             (0..=29, _, Some(claim)) | (30, Some(claim), _) => {
-                self.end_by_write(client, claim, |core, now| core.finish_run(now, claim, status));
+                self.end_run(client, claim, status);
             }
             // The claim may be shared, downgraded, or taken by an operator.
             (0..=44, Some(claim), _) => {
@@ -168,6 +172,13 @@ impl World {
             Claim { session, key, mode: Mode::Exclusive, leads: false, fence: None, since, given_up: false },
         );
         Some(id)
+    }
+
+    /// Reports how a run has ended. In the profile `pools`, half of them were told to stop.
+    pub(crate) fn end_run(&mut self, client: usize, claim: ClaimId, status: u8) -> Option<WriteId> {
+        let is_stopped = self.options.workload.pools && self.clients[client].rng.per_mille(500);
+        let end = if is_stopped { Core::stop_run } else { Core::finish_run };
+        self.end_by_write(client, claim, |core, now| end(core, now, claim, status))
     }
 
     /// Makes a write that releases a claim: from this call on the application holds nothing.

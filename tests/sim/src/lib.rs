@@ -20,6 +20,7 @@ pub mod mutants;
 pub mod network;
 pub mod node;
 pub mod options;
+mod pools;
 pub mod proxies;
 pub mod queue;
 pub mod raft_cluster;

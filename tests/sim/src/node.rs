@@ -282,6 +282,9 @@ impl World {
         if self.options.leases {
             shard.lease_time(local);
         }
+        if let Some(ms) = self.wall_clock(node) {
+            shard.handle(local, Input::Date { ms }, &mut out);
+        }
         for input in inbox {
             self.hand_over(node, local, &mut shard, input, &mut out)?;
         }

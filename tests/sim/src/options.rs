@@ -52,11 +52,13 @@ pub enum Profile {
     Tokens,
     /// Disks that hang or are slow for long, often all at once, and leaders that die meanwhile.
     Stalls,
+    /// As `Notes`, with pools that change their sizes, runs that are stopped, and nodes whose wall clocks differ.
+    Pools,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 18] = [
+    pub const ALL: [Profile; 19] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -75,6 +77,7 @@ impl Profile {
         Profile::Invitations,
         Profile::Tokens,
         Profile::Stalls,
+        Profile::Pools,
     ];
 
     /// Its name on the command line.
@@ -98,6 +101,7 @@ impl Profile {
             Profile::Invitations => "invitations",
             Profile::Tokens => "tokens",
             Profile::Stalls => "stalls",
+            Profile::Pools => "pools",
         }
     }
 
@@ -332,6 +336,8 @@ pub struct WorkloadOptions {
     pub roughs: usize,
     /// Clients also write notes and ask for slots.
     pub notes: bool,
+    /// Clients also use pools and stop runs, and nodes know the date.
+    pub pools: bool,
     /// Some of the clients do nothing but run a scheduled job.
     pub schedule: Option<Schedule>,
     /// The mean time between two steps of a client.

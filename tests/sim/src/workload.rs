@@ -183,6 +183,11 @@ impl World {
             self.host_step(client);
             return self.after_client(client);
         }
+        if o.pools && c.rng.per_mille(500) {
+            self.pool_step(client);
+            self.release_old(client);
+            return self.after_client(client);
+        }
         if o.notes && c.rng.per_mille(500) {
             self.kept_step(client);
             return self.after_client(client);

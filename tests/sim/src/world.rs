@@ -14,6 +14,7 @@ use crate::check::ledger::Ledger;
 use crate::check::liveness::LivenessCheck;
 use crate::check::locks::LocksCheck;
 use crate::check::office::OfficeCheck;
+use crate::check::pools::PoolsCheck;
 use crate::check::raft::RaftCheck;
 use crate::check::readiness::ReadinessCheck;
 use crate::check::reads::ReadsCheck;
@@ -264,6 +265,7 @@ impl World {
         if options.profile == Profile::Rights {
             witness.judge_gains(options.mutants);
         }
+        witness.pools = options.workload.pools.then(|| PoolsCheck::new(options.limits, options.mutants));
         World {
             now: Time::ZERO,
             queue: Queue::default(),

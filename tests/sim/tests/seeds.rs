@@ -3,6 +3,8 @@
 
 #[path = "seeds/notes.rs"]
 mod notes;
+#[path = "seeds/pools.rs"]
+mod pools;
 #[path = "seeds/rights.rs"]
 mod rights;
 
@@ -28,7 +30,7 @@ fn seeds(profile: Profile) -> u64 {
         Profile::Swarm => 260,
         // Enough for each answer.
         Profile::Rough => 100,
-        Profile::Rights => 24,
+        Profile::Rights | Profile::Pools => 24,
         Profile::Tokens => 30,
         Profile::Stalls => 20,
         Profile::Invitations => 5,

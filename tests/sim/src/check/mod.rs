@@ -16,6 +16,7 @@ pub mod notes;
 pub mod observers;
 pub mod office;
 pub mod outcomes;
+pub(crate) mod pools;
 pub mod raft;
 pub mod readiness;
 pub mod reads;

@@ -31,6 +31,7 @@ use super::outcomes::{
     Counts, LOG_FULL, kind_of_command, kind_of_reply, kind_of_request, kind_of_service,
     kind_of_service_refusal,
 };
+use super::pools::PoolsCheck;
 use super::reads::mark_of;
 use super::sessions::SessionsCheck;
 use super::slots::SlotsCheck;
@@ -78,6 +79,7 @@ pub struct Witness {
     pub(crate) values: ValuesCheck,
     pub(crate) notes: NotesCheck,
     slots: SlotsCheck,
+    pub(crate) pools: Option<PoolsCheck>,
     rights: rights::Rights,
     /// Waiters that the end of a run has answered.
     slots_over: BTreeMap<(SessionId, Ticket), Box<SlotRun>>,
@@ -113,6 +115,7 @@ impl Witness {
             values: ValuesCheck::default(),
             notes: NotesCheck::default(),
             slots: SlotsCheck::default(),
+            pools: None,
             rights: rights::Rights::default(),
             slots_over: BTreeMap::new(),
             limits,
@@ -206,6 +209,7 @@ impl Witness {
         if let Some(machine) = &mut self.rights.machine {
             gains::judge(machine, &self.model, at, command)?;
         }
+        self.pools.iter_mut().try_for_each(|pools| pools.on_command(at, command))?;
         self.model.apply(at, command, &mut effects).map_err(|e| Violation::new("R5", e.to_string()))?;
         self.kept_after();
         self.rights.documents.extend(self.model.access().map(|it| (it.revision, it.document.clone())));

@@ -1,7 +1,9 @@
-//! The witness passes commands, answers and pushes to the rules of notes and slots.
+//! The witness passes commands, answers and pushes to the rules of notes and slots, and tells the workload of pools.
 
 use palisade_machine::Command;
-use palisade_types::{Fence, Happened, LogIndex, Note, Outcome, Reply, SessionId, Ticket};
+use palisade_types::{
+    Epoch, Fence, Happened, Key, LogIndex, Note, OperatorAct, Outcome, PoolSize, Reply, SessionId, Ticket,
+};
 use palisade_wire::{Push, Request};
 
 use super::Witness;
@@ -43,8 +45,28 @@ impl Grant<'_> {
 }
 
 impl Witness {
+    /// The size of a pool, as far as the log was taken in.
+    pub(crate) fn pool_size(&self, key: &Key) -> Option<PoolSize> {
+        PoolSize::new(self.model.pools().iter().find(|row| row.key == *key)?.size)
+    }
+
+    /// The epoch that an operator would see for a key or a pool.
+    pub(crate) fn epoch_of(&self, key: &Key) -> Epoch {
+        self.model.describe(key, 0).epoch
+    }
+
     pub(super) fn kept_before(&mut self, command: &Command) {
         self.slots.on_command(command);
+        match command {
+            Command::Date { .. } => *self.outcomes.entry(("date", "told")).or_default() += 1,
+            Command::Operator { act: OperatorAct::Retire { key, epoch }, .. }
+                if self.model.pools().iter().any(|row| row.key == *key && row.held == 0)
+                    && self.epoch_of(key) == *epoch =>
+            {
+                *self.outcomes.entry(("retire", "a pool")).or_default() += 1
+            }
+            _ => {}
+        }
         if let Command::SetNote { session, ticket, holds, .. } = *command
             && !self.ended.contains_key(&session)
             && let Some(fence) = self.granted.get(&(session, holds))

@@ -47,6 +47,14 @@ pub(super) fn shows(model: &Model, query: &Query, reply: &Reply) -> bool {
         }
         (Query::GetNote { .. } | Query::ListNotes { .. }, _) => notes::shows(model, query, reply),
         (Query::ListRuns { .. } | Query::ListJobs { .. }, _) => slots::shows(model, query, reply),
+        (Query::Pool { key }, Reply::Pools { rows, more, .. }) => {
+            notes::is_page(model.pools().into_iter().filter(|row| row.key == *key), 1, rows, *more)
+        }
+        (Query::ListPools { prefix, after, rows }, Reply::Pools { rows: shown, more, .. }) => {
+            let all = model.pools().into_iter();
+            let listed = all.filter(|row| notes::is_listed(&row.key, prefix.as_deref(), after.as_deref()));
+            notes::is_page(listed, *rows, shown, *more)
+        }
         (Query::Get { key }, Reply::Value { row, .. }) => model.get(key) == *row,
         (Query::ListValues { prefix, after, rows }, Reply::Values { rows: shown, more, .. }) => {
             let prefix = prefix.as_deref().unwrap_or_default();

@@ -11,6 +11,7 @@ mod overload;
 mod restarts;
 mod scenarios;
 mod slewed;
+mod year;
 
 use std::time::Duration;
 

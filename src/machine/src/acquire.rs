@@ -201,7 +201,7 @@ impl Machine {
 
     /// Whether a claim that arrives now would be granted at once: nobody holds the key, or those who do
     /// share it, as it would, and nobody waits ahead of it.
-    #[inline]
+    #[inline(always)]
     fn may_enter(&self, slot: Slot, flags: u8) -> bool {
         let lock = &self.locks.records[slot];
         if flags & flag::PLACE != 0 {

@@ -120,7 +120,7 @@ impl Machine {
             self.leave_note_or_job(at, ended.lock, how, effects);
         }
         if ended.flags & flag::PLACE != 0 {
-            return self.leave_place(at, ended.lock, tenure, effects);
+            return self.leave_place(at, ended.lock, epoch, effects);
         }
         self.admit(at, ended.lock, effects);
     }
@@ -204,12 +204,16 @@ impl Machine {
     }
 
     /// Puts a key at the end of those whose waiters wait for room in an entry, or takes it off.
+    #[inline(always)]
     pub(crate) fn set_due(&mut self, lock: Slot, is_due: bool) {
-        let record = &mut self.locks.records[lock];
-        if record.is_due == is_due {
-            return;
+        if self.locks.records[lock].is_due != is_due {
+            self.change_due(lock, is_due);
         }
-        record.is_due = is_due;
+    }
+
+    #[cold]
+    fn change_due(&mut self, lock: Slot, is_due: bool) {
+        self.locks.records[lock].is_due = is_due;
         if is_due {
             self.due.push_back(lock);
         } else {

@@ -15,7 +15,7 @@ use palisade_types::{Caller, Epoch, Fence, Key, LimitKind, LogIndex, Mutant, Poo
 
 use crate::access::Use;
 use crate::claims::{Claim, State, flag};
-use crate::locks::{Lock, Role, Tenure};
+use crate::locks::{Lock, Role};
 use crate::machine::{Applied, Effect, Machine, Wanted, Wish};
 use crate::page::{page, with_prefix};
 use crate::slab::{NONE, Slot};
@@ -68,6 +68,7 @@ impl Machine {
     }
 
     /// Why a claim is refused for a reason that only pools have.
+    #[cold]
     #[inline(never)]
     pub(crate) fn no_place(&self, wish: &Wish<'_>) -> Option<Refusal> {
         let key = wish.key.name(&self.locks);
@@ -112,6 +113,8 @@ impl Machine {
     }
 
     /// Holders of places that the pool has lost count too, so that no grant makes more holders than it has places.
+    #[cold]
+    #[inline(never)]
     pub(crate) fn has_room(&self, pool: Slot) -> bool {
         self.pools.held(pool) < self.pools.sizes[&self.locks.records[pool].key].get()
     }
@@ -140,16 +143,12 @@ impl Machine {
     }
 
     /// The holder of a place has left it. The next in the pool's queue enters.
+    #[cold]
     #[inline(never)]
-    pub(crate) fn leave_place(
-        &mut self,
-        at: Applied,
-        place: Slot,
-        tenure: Tenure,
-        effects: &mut Vec<Effect>,
-    ) {
+    pub(crate) fn leave_place(&mut self, at: Applied, place: Slot, epoch: Epoch, effects: &mut Vec<Effect>) {
         let (pool, number) = self.pool_of(&self.locks.records[place].key).expect("a place has its pool");
         self.pools.free(pool, number, &mut self.remains);
+        let tenure = *self.locks.history(place).tenure(epoch).expect("it has just ended");
         self.locks.history_mut(pool).record(tenure);
         self.admit(at, place, effects);
         self.admit_to_pool(at, pool, effects);

@@ -44,6 +44,7 @@ pub(crate) fn priority_of_end(replica: &Replica, session: SessionId, ticket: Tic
 
 impl Lead {
     /// Appends a command to the open block.
+    #[inline(always)]
     pub(crate) fn submit(
         &mut self,
         replica: &Replica,

@@ -1,4 +1,4 @@
-//! The commands of docs/deploy.md, run as they stand on three empty hosts with systemd.
+//! The commands of docs/deploy.md and docs/upgrade.md, run as they stand on three empty hosts with systemd.
 
 use std::path::{Path, PathBuf};
 
@@ -66,14 +66,14 @@ fn comes_to_show(host: &Container, line: &str, shows: &str) {
     });
 }
 
-/// The commands of the page: to deploy, to upgrade, to remove, and to install without the package.
+/// The commands of the pages: to deploy, to upgrade, to remove, and to install without the package.
 fn parts_of_the_page() -> [Vec<Example>; 4] {
     let mut rest = examples("docs/deploy.md", &["sh", "console"]);
-    let [by_hand, remove, upgrade] = ["## Without the package", "## Remove", "## Upgrade"].map(|heading| {
+    let [by_hand, remove] = ["## Without the package", "## Remove"].map(|heading| {
         let first = rest.iter().position(|example| example.introduction.contains(heading));
         rest.split_off(first.expect(heading))
     });
-    [rest, upgrade, remove, by_hand]
+    [rest, examples("docs/upgrade.md", &["sh"]), remove, by_hand]
 }
 
 fn package(revision: &str, out: &Path) -> PathBuf {

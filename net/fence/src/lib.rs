@@ -7,7 +7,7 @@
 //! floor to the barrier if that is higher. The number must be read, compared and raised in the same
 //! atomic and durable step as the write, or so that no other write comes between.
 //!
-//! - A resource that is a database does it in one statement: see `net/fence/recipes`.
+//! - A resource that is a database does it in one statement: see `docs/fencing.md`.
 //! - A resource that is a file: [`FencedFile`].
 //! - Anything that only one process writes to: a [`FenceGate`] in that process.
 //! - A resource that cannot take part: `palisade gate`, a process that is its only writer.

@@ -1,4 +1,4 @@
-//! The recipe for a file: `net/fence/recipes/file.md`.
+//! The recipe for a file: `docs/recipes.md`.
 
 use palisade_fence::{Failed, Fence, FencedFile, FileError, Key, OperationId, Written};
 

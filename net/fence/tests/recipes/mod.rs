@@ -1,4 +1,4 @@
-//! The recipes of `net/fence/recipes` against the real thing. In each a writer, a process of its own, is stopped by
+//! The recipes of the manual against the real thing. In each a writer, a process of its own, is stopped by
 //! SIGSTOP, superseded, continued, and refused; and each must be found wanting when it checks the fence before
 //! instead of with the write.
 //!

@@ -1,4 +1,4 @@
-//! The recipe for an object store with conditional puts: `net/fence/recipes/object_store.md`.
+//! The recipe for an object store with conditional puts: `docs/recipes.md`.
 
 use std::time::Duration;
 

@@ -116,7 +116,7 @@ run_simple('127.0.0.1', int(sys.argv[1]), DomainDispatcherApplication(create_bac
 
 impl ObjectStore {
     pub(crate) fn start() -> Option<ObjectStore> {
-        let program = find("moto_server", "net/fence/recipes/requirements.txt, by pip")?;
+        let program = find("moto_server", "net/fence/tests/recipes/requirements.txt, by pip")?;
         let python = Some(program.with_file_name("python3")).filter(|python| python.is_file());
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let child = Command::new("setpriv")

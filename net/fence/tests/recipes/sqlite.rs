@@ -1,4 +1,4 @@
-//! The recipe for SQLite: `net/fence/recipes/sqlite.md`.
+//! The recipe for SQLite: `docs/sqlite.md`.
 
 use std::time::Duration;
 

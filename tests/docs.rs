@@ -22,6 +22,8 @@ const PAGE_LINES_MAX: usize = 250;
 const LONG_PAGES: [&str; 1] = ["net/PROTOCOL.md"];
 /// The most characters of a line of prose.
 const LINE_CHARS_MAX: usize = 120;
+/// The most words of all guides together, as `wc -w` counts them.
+const GUIDE_WORDS_MAX: usize = 22_000;
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -139,6 +141,52 @@ fn every_page_is_in_a_table_of_contents() {
             );
         }
     }
+}
+
+/// The groups of the README's table of contents, each with its pages.
+fn groups() -> Vec<(String, Vec<String>)> {
+    let readme = read("README.md");
+    let (_, contents) = readme.split_once("\n## Documentation").expect("the table of contents");
+    let mut groups: Vec<(String, Vec<String>)> = Vec::new();
+    for cell in contents.lines().filter_map(|row| row.strip_prefix('|')?.split('|').next()) {
+        if let Some(name) = cell.trim().strip_prefix("**") {
+            groups.push((name.trim_end_matches('*').to_owned(), Vec::new()));
+        } else if let Some((_, pages)) = groups.last_mut() {
+            pages.extend(links(cell));
+        }
+    }
+    groups
+}
+
+#[test]
+fn the_guides_are_short_enough_to_be_read() {
+    let groups = groups();
+    let names: Vec<&str> = groups.iter().map(|(name, _)| name.as_str()).collect();
+    assert_eq!(names, ["Start", "Use", "Run", "Reference"]);
+    // The test of the links reports a page that is missing.
+    let guides = groups[..3].iter().flat_map(|(_, pages)| pages).filter(|page| root().join(page).exists());
+    let words: BTreeMap<_, _> = guides.map(|page| (page, read(page).split_whitespace().count())).collect();
+    assert!(words.len() >= 20, "{words:#?}");
+    let sum: usize = words.values().sum();
+    assert!(sum <= GUIDE_WORDS_MAX, "{sum} words: {words:#?}");
+}
+
+/// Whether the text has the word "version" before a number. Blocks of code may, because `status` prints that.
+fn names_a_version(text: &str) -> bool {
+    let words: Vec<&str> = prose(text).into_iter().flat_map(|(_, line)| line.split_whitespace()).collect();
+    words.windows(2).any(|pair| {
+        pair[0].to_lowercase().trim_end_matches('s').ends_with("version")
+            && pair[1].starts_with(|c: char| c.is_ascii_digit())
+    })
+}
+
+#[test]
+fn only_the_page_on_upgrades_names_a_cluster_version() {
+    assert!(names_a_version("It needs [cluster\nversion 6](upgrade.md)."));
+    let is_for_users = |page: &PathBuf| page.parent() == Some(&root().join("docs"));
+    let pages = manual().into_iter().filter(is_for_users).filter(|page| !page.ends_with("upgrade.md"));
+    let naming: Vec<_> = pages.filter(|page| names_a_version(&read(page))).collect();
+    assert!(naming.is_empty(), "{naming:#?}");
 }
 
 /// The name by which a heading is linked to.

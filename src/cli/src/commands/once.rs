@@ -221,9 +221,10 @@ impl Granted for Running {
     }
 
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {
-        let Running { run, slot, .. } = self;
+        let Running { run, slot, max_time } = self;
         let key = run.fence().key().clone();
-        if status != 0 && signals.was_told_to_stop() {
+        let has_hung = max_time.is_some() && status == exit::TOO_LONG;
+        if status != 0 && !has_hung && signals.was_told_to_stop(status).await {
             farewell(global, "record that the run was stopped", run.stopped(status)).await;
             return Ok(());
         }

@@ -44,7 +44,10 @@ async fn resize(global: &Global, ResizeArgs { key, to, from }: &ResizeArgs) -> R
 async fn present_size(client: &Client, key: &str) -> Result<u16, Failure> {
     match client.pool(key).await {
         Ok(answer) => answer.value.map(|pool| pool.size).ok_or_else(|| {
-            Failure::new(exit::REFUSED, format!("{key} is no pool: `palisade lock --of N` makes one"))
+            Failure::new(
+                exit::REFUSED,
+                format!("{key} is no pool: `palisade pool list` shows those that there are"),
+            )
         }),
         Err(error) if error.is_not_allowed() => {
             Err(connect::failure_saying(&error, format!("{error}. With --from, `operate` is enough")))

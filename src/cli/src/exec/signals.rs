@@ -1,8 +1,9 @@
 //! The signals that `lock` catches: those that end it, and those it hands on to the command. And those that end
 //! `dev`, `demo` and `gate`. What was ignored when we were started stays so, here and in the command.
 
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll, Waker};
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
 
 use palisade_os::sys::is_ignored;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -34,6 +35,8 @@ const CAUGHT: [i32; 17] = [
 
 /// What tells a program to stop.
 const ENDS: [i32; 3] = [libc::SIGINT, libc::SIGTERM, libc::SIGHUP];
+/// How much later than its command this process may get one of those.
+const LATE_SIGNAL: Duration = Duration::from_millis(200);
 
 /// The number of a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,11 +142,16 @@ impl Signals {
         Caught::of(number)
     }
 
-    /// Whether this process was told to stop, or its command by Ctrl-C. It takes the signals that are pending: one that
-    /// went to all processes of a service may end the command before it is seen here.
-    pub(crate) fn was_told_to_stop(&mut self) -> bool {
-        while pin!(self.next()).poll(&mut Context::from_waker(Waker::noop())).is_ready() {}
-        self.has_ended || super::interrupt::has_reached_command()
+    /// Whether this process was told to stop, or its command by Ctrl-C. A signal to all processes of a service may end the
+    /// command before it comes here, so one is awaited for a moment if the command's `status` says that it got one.
+    pub(crate) async fn was_told_to_stop(&mut self, status: u8) -> bool {
+        let patience = if ENDS.map(exit::of_signal).contains(&status) { LATE_SIGNAL } else { Duration::ZERO };
+        let told = async {
+            while !self.has_ended && !super::interrupt::has_reached_command() {
+                self.next().await;
+            }
+        };
+        tokio::time::timeout(patience, told).await.is_ok()
     }
 }
 

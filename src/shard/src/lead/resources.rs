@@ -15,6 +15,7 @@
 
 use palisade_machine::{CommandRef, Deed};
 use palisade_types::access::{Need, Verb};
+use palisade_types::pool::place_of;
 use palisade_types::{ConnId, Key, Name, Refusal, Reply, RequestId};
 
 use crate::action::Actions;
@@ -34,6 +35,9 @@ impl Lead {
         resource: Name,
         key: Key,
     ) -> Result<(), Refusal> {
+        // A lock of a place is refused, and must not leave the pool in conflict with it.
+        let pool = place_of(&key).and_then(|(pool, _)| replica.machine.pool(&Key::new(pool).ok()?));
+        let key = pool.map_or(key, |pool| pool.key);
         match replica.machine.fresh_claim(&resource, &key, None) {
             Some(_) if self.rounds.len() >= replica.config.in_hand_max => Err(BUSY),
             Some(_) => {

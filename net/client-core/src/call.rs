@@ -47,6 +47,10 @@ impl Call {
                 | Query::ListRuns { .. }
                 | Query::ListJobs { .. }
                 | Query::Pool { .. }
+                | Query::Overview
+                | Query::FindLocks { .. }
+                | Query::ListJobResults { .. }
+                | Query::DescribeSession { .. }
                 | Query::ListPools { .. }
                 | Query::ListValues { .. }
                 | Query::Describe { .. }
@@ -204,6 +208,9 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::ListNotes { .. }, Reply::Notes { read, .. })
         | (Query::ListRuns { .. } | Query::ListJobs { .. }, Reply::Runs { read, .. })
         | (Query::Pool { .. } | Query::ListPools { .. }, Reply::Pools { read, .. })
+        | (Query::FindLocks { .. }, Reply::FoundLocks { read, .. })
+        | (Query::ListJobResults { .. }, Reply::JobResults { read, .. })
+        | (Query::DescribeSession { .. }, Reply::SessionKeys { read, .. })
         | (Query::Access | Query::WhoAmI, Reply::Access { read, .. })
         | (Query::KeyActors { .. } | Query::SessionActors { .. }, Reply::Actors { read, .. })
         | (Query::Audit { .. }, Reply::Audit { read, .. })
@@ -212,7 +219,9 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::PlanBackup, Reply::BackupPlanned { read, .. })
         | (Query::ReadSnapshot { .. }, Reply::SnapshotChunk { read, .. })
         | (Query::ReadBlocks { .. }, Reply::Blocks { read, .. }) => *read,
-        (Query::Host, Reply::Host(_)) | (Query::Health, Reply::Health(_)) => return true,
+        (Query::Host, Reply::Host(_))
+        | (Query::Health, Reply::Health(_))
+        | (Query::Overview, Reply::Overview(_)) => return true,
         _ => return false,
     };
     match asked {

@@ -446,6 +446,18 @@ impl Client {
         }
     }
 
+    /// Asks the connected node for the cluster at a glance: the verdict, every member, and the load. Use it to learn
+    /// whether a node may be restarted. It works without a quorum, and is up to two seconds old.
+    ///
+    /// # Errors
+    /// As [`Client::host_status`].
+    pub async fn overview(&self) -> Result<crate::Overview, CallError> {
+        match self.call(CallRequest::ReadStale { query: palisade_wire::Query::Overview }).await? {
+            Reply::Overview(overview) => Ok(*overview),
+            other => Err(unexpected(&other)),
+        }
+    }
+
     /// Lists the operator actions after a revision, oldest first, for an audit. The last 1,000 are kept, and
     /// `LogIndex(0)` starts at the oldest. Paging works as in [`Client::locks`].
     ///

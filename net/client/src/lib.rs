@@ -91,7 +91,9 @@ pub use palisade_client_core::Conflict;
 pub use palisade_types::access::{
     AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, Verb,
 };
+pub use palisade_types::findings::{SessionClaim, SessionKeys};
 pub use palisade_types::health::{Health, Reason, Trouble};
+pub use palisade_types::overview::{Load, MemberState, Overview, Verdict};
 pub use palisade_types::reply::{
     ClusterReport, Consistency, HostStatus, LinkStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
 };

@@ -268,6 +268,17 @@ macro_rules! reader {
                 }
             }
 
+            /// Reads what a session holds, awaits and has put, or why it has ended. It needs `read` for all keys.
+            ///
+            /// # Errors
+            /// As [`Client::note`].
+            pub async fn session_keys(&self, session: SessionId) -> Result<Answer<crate::SessionKeys>, CallError> {
+                match self.client.call((self.ask)(Query::DescribeSession { session })).await? {
+                    Reply::SessionKeys { read, keys } => Ok(Answer { value: *keys, read }),
+                    other => Err(unexpected(&other)),
+                }
+            }
+
             /// Reads the size and use of a pool. See [`Client::pool`].
             ///
             /// # Errors

@@ -185,6 +185,14 @@ kinds! {
     Pool = 0x01f4, Request, since 7;
     /// [`crate::Query::ListPools`].
     ListPools = 0x01f5, Request, since 7;
+    /// [`crate::Query::Overview`].
+    Overview = 0x01f8, Request, since 7;
+    /// [`crate::Query::FindLocks`].
+    FindLocks = 0x01f9, Request, since 7;
+    /// [`crate::Query::ListJobResults`].
+    ListJobResults = 0x01fa, Request, since 7;
+    /// [`crate::Query::DescribeSession`].
+    DescribeSession = 0x01fb, Request, since 7;
 
     /// `Reply::Opened`.
     Opened = 0x0201, Reply, since 1;
@@ -270,6 +278,14 @@ kinds! {
     Pools = 0x02f0, Reply, since 7;
     /// `Reply::Audit`, with times.
     DatedAuditRows = 0x02f1, Reply, since 7;
+    /// `Reply::Overview`.
+    OverviewIs = 0x02f8, Reply, since 7;
+    /// `Reply::FoundLocks`.
+    FoundLocks = 0x02f9, Reply, since 7;
+    /// `Reply::JobResults`.
+    JobResults = 0x02fa, Reply, since 7;
+    /// `Reply::SessionKeys`.
+    SessionKeys = 0x02fb, Reply, since 7;
     /// `Reply::Refused`.
     Refused = 0x02ff, Reply, since 1;
 

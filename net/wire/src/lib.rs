@@ -7,6 +7,7 @@
 
 extern crate alloc;
 
+mod findings;
 mod frame;
 mod health;
 mod hello;
@@ -23,6 +24,7 @@ mod request;
 mod rows;
 mod signed;
 
+pub use findings::{overview, put_overview};
 pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
 pub use hello::{
     ClientHello, Errand, HelloRefused, MAGIC, Member, PeerHello, ProtocolError, RefusedReason, ServerHello,

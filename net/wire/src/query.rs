@@ -4,9 +4,11 @@
 
 use alloc::vec::Vec;
 
+use palisade_types::findings::LockState;
 use palisade_types::{DecodeError, Epoch, Key, LogIndex, Name, Reader, SessionId, SnapshotId, Writer};
 
 use crate::Kind;
+use crate::findings::lock_state;
 use crate::parts::{put_sessions, sessions};
 
 /// A read of the applied state.
@@ -95,6 +97,29 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
+    /// The cluster at a glance. It is up to two seconds old, whatever the consistency.
+    Overview,
+    /// The first locks that are in some state.
+    FindLocks {
+        state: LockState,
+        /// What the keys begin with; `None` for all.
+        prefix: Option<Name>,
+        /// The most rows wanted.
+        rows: u32,
+    },
+    /// A page of jobs, each with its newest run and its newest success.
+    ListJobResults {
+        /// Only those whose newest run has failed, or has ended without a result.
+        failed: bool,
+        /// What the keys begin with; `None` for all.
+        prefix: Option<Name>,
+        /// The last key of the page before.
+        after: Option<Key>,
+        /// The most rows wanted.
+        rows: u32,
+    },
+    /// A session and its keys.
+    DescribeSession { session: SessionId },
     /// Who belongs to the cluster.
     Members,
     /// How the node uses its host. It answers for itself and at once, whatever the consistency.
@@ -148,6 +173,8 @@ impl Query {
             | Query::Get { .. }
             | Query::GetNote { .. }
             | Query::Pool { .. }
+            | Query::Overview
+            | Query::DescribeSession { .. }
             | Query::Members
             | Query::Limits
             | Query::Access
@@ -166,6 +193,8 @@ impl Query {
             | Query::ListRuns { rows, .. }
             | Query::ListJobs { rows, .. }
             | Query::ListPools { rows, .. }
+            | Query::FindLocks { rows, .. }
+            | Query::ListJobResults { rows, .. }
             | Query::Audit { rows, .. }
             | Query::ListResources { rows, .. } => Some(*rows),
             Query::SessionActors { sessions } => Some(sessions.len() as u32),
@@ -188,6 +217,10 @@ impl Query {
             Query::ListJobs { .. } => Kind::ListJobs,
             Query::Pool { .. } => Kind::Pool,
             Query::ListPools { .. } => Kind::ListPools,
+            Query::Overview => Kind::Overview,
+            Query::FindLocks { .. } => Kind::FindLocks,
+            Query::ListJobResults { .. } => Kind::ListJobResults,
+            Query::DescribeSession { .. } => Kind::DescribeSession,
             Query::Host => Kind::Host,
             Query::Health => Kind::Health,
             Query::Limits => Kind::Limits,
@@ -222,6 +255,19 @@ impl Query {
             Query::Get { key } | Query::KeyActors { key } | Query::GetNote { key } | Query::Pool { key } => {
                 w.name(key)
             }
+            Query::Overview => {}
+            Query::FindLocks { state, prefix, rows } => {
+                w.u8(*state as u8);
+                w.opt_name(prefix.as_deref());
+                w.u32(*rows);
+            }
+            Query::ListJobResults { failed, prefix, after, rows } => {
+                w.bool(*failed);
+                w.opt_name(prefix.as_deref());
+                w.opt_name(after.as_deref());
+                w.u32(*rows);
+            }
+            Query::DescribeSession { session } => w.session(*session),
             Query::SessionActors { sessions } => put_sessions(w, sessions),
             Query::Audit { after, skip, rows } => {
                 w.u64(after.0);
@@ -295,6 +341,15 @@ impl Query {
             Kind::ListPools => {
                 Query::ListPools { prefix: r.opt_name()?, after: r.opt_name()?, rows: r.u32()? }
             }
+            Kind::Overview => Query::Overview,
+            Kind::FindLocks => {
+                Query::FindLocks { state: lock_state(r)?, prefix: r.opt_name()?, rows: r.u32()? }
+            }
+            Kind::ListJobResults => {
+                let failed = r.bool("failed")?;
+                Query::ListJobResults { failed, prefix: r.opt_name()?, after: r.opt_name()?, rows: r.u32()? }
+            }
+            Kind::DescribeSession => Query::DescribeSession { session: r.session()? },
             Kind::Host => Query::Host,
             Kind::Health => Query::Health,
             Kind::Limits => Query::Limits,

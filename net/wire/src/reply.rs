@@ -11,6 +11,10 @@ use palisade_types::{
     Ticket, Writer, block,
 };
 
+use crate::findings::{
+    found_lock, job_result, overview, put_found_lock, put_job_result, put_overview, put_session_keys,
+    session_keys,
+};
 use crate::frame::{Frame, begin};
 use crate::health::{health, put_health};
 use crate::host::{host, put_host};
@@ -69,6 +73,10 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::Audit { rows, .. } if has_times(version, rows) => Kind::DatedAuditRows,
         Reply::Audit { .. } => Kind::AuditRows,
         Reply::Pools { .. } => Kind::Pools,
+        Reply::Overview(_) => Kind::OverviewIs,
+        Reply::FoundLocks { .. } => Kind::FoundLocks,
+        Reply::JobResults { .. } => Kind::JobResults,
+        Reply::SessionKeys { .. } => Kind::SessionKeys,
         Reply::Leader { .. } => Kind::LeaderIs,
         Reply::Refused(_) => Kind::Refused,
     }
@@ -208,6 +216,10 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Notes { read, rows, more } => put_rows(w, *read, rows, *more, put_note_row),
         Reply::Runs { read, rows, more } => put_rows(w, *read, rows, *more, put_run),
         Reply::Pools { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
+        Reply::FoundLocks { read, rows, more } => put_rows(w, *read, rows, *more, put_found_lock),
+        Reply::JobResults { read, rows, more } => put_rows(w, *read, rows, *more, put_job_result),
+        Reply::SessionKeys { read, keys } => put_session_keys(after_read(w, *read), keys),
+        Reply::Overview(overview) => put_overview(w, overview),
         Reply::Audit { read, rows, more } if has_times(version, rows) => {
             put_rows(w, *read, rows, *more, put_dated_row)
         }
@@ -327,6 +339,10 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
         }
         Kind::Value => Reply::Value { read: read(&mut r)?, row: r.optional(value_row)?.map(Box::new) },
         Kind::HealthIs => Reply::Health(Box::new(health(&mut r)?)),
+        Kind::OverviewIs => Reply::Overview(Box::new(overview(&mut r)?)),
+        Kind::SessionKeys => {
+            Reply::SessionKeys { read: read(&mut r)?, keys: Box::new(session_keys(&mut r)?) }
+        }
         Kind::HostIs => Reply::Host(Box::new(host(&mut r)?)),
         Kind::StatusIs => Reply::Status(Box::new(status(&mut r)?)),
         Kind::ResourceClaimed => {
@@ -385,6 +401,8 @@ fn decode_page(kind: Kind, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {
         Kind::Notes => Reply::Notes { read, more, rows: list(r, note_row)? },
         Kind::Runs => Reply::Runs { read, more, rows: list(r, run)? },
         Kind::Pools => Reply::Pools { read, more, rows: list(r, PoolRow::decode)? },
+        Kind::FoundLocks => Reply::FoundLocks { read, more, rows: list(r, found_lock)? },
+        Kind::JobResults => Reply::JobResults { read, more, rows: list(r, job_result)? },
         Kind::DatedAuditRows => Reply::Audit { read, more, rows: list(r, dated_row)? },
         Kind::AuditRows => Reply::Audit { read, more, rows: list(r, AuditRow::decode)? },
         _ => return Err(DecodeError::Unknown { what: "reply kind", value: kind.number().into() }),

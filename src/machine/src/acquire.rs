@@ -9,6 +9,7 @@ use palisade_types::{Class, HolderInfo, LimitKind, Mutant, Outcome, Refusal, Rep
 use crate::access::Use;
 use crate::account::cost_of_new;
 use crate::claims::{Claim, State, flag};
+use crate::locks::Lock;
 use crate::machine::{Applied, Effect, Machine, Wanted, Wish};
 use crate::once::key_is_a_job;
 use crate::slab::{NONE, Slot};
@@ -232,8 +233,8 @@ impl Machine {
     /// Puts a claim at the end of its key's queue and returns its place. A key in the backlog that
     /// somebody waits for goes before those that nobody waits for.
     fn join_queue(&mut self, lock: Slot, claim: Slot) -> u32 {
-        let queue = &mut self.locks.records[lock].queue;
-        self.claims.enqueue(queue, claim);
+        let Lock { queue, class, .. } = &mut self.locks.records[lock];
+        self.claims.enqueue(queue, *class, claim);
         let place = queue.len - 1;
         if place == 0 {
             self.sort_backlog(lock);

@@ -6,7 +6,9 @@
 //! one's own. Chunks that shrink are merged with a neighbour, so there are at most about
 //! `4 * waiters / CHUNK_MAX`.
 
-use palisade_types::{Mode, Name, Ticket};
+use alloc::collections::BTreeSet;
+
+use palisade_types::{Class, LogIndex, Mode, Name, Ticket};
 
 use crate::locks::{When, bytes_of};
 use crate::remains::Remains;
@@ -54,6 +56,8 @@ pub(crate) struct Claim {
     pub(crate) ticket: Ticket,
     pub(crate) state: State,
     pub(crate) flags: u8,
+    /// It stands in the queue of an election. Standing by there is no wait that anybody should worry about.
+    pub(crate) stands_by: bool,
     /// Neighbours on the queue or on the list of the backlog.
     pub(crate) prev: Slot,
     pub(crate) next: Slot,
@@ -80,6 +84,7 @@ impl Claim {
             ticket,
             state: State::Queued,
             flags,
+            stands_by: false,
             prev: NONE,
             next: NONE,
             chunk_or_hold: NONE,
@@ -139,26 +144,47 @@ impl Record for Chunk {
     fn save(&self, _: Slot) {}
 }
 
+/// How many claims are in the states that people watch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ClaimCounts {
+    pub(crate) waiting: u64,
+    /// Candidates behind a leader.
+    pub(crate) standing_by: u64,
+    pub(crate) quarantined: u64,
+}
+
+impl ClaimCounts {
+    fn queued(&mut self, stands_by: bool) -> &mut u64 {
+        if stands_by { &mut self.standing_by } else { &mut self.waiting }
+    }
+}
+
 pub(crate) struct Claims {
     pub(crate) records: Slab<Claim>,
     chunks: Slab<Chunk>,
     /// Of the resources that claims name.
     resource_bytes: u64,
+    /// The first waiter of each queue, by when it came. Like the counts it is only read, and not archived.
+    heads: BTreeSet<(LogIndex, Slot)>,
+    counts: ClaimCounts,
 }
 
 impl Claims {
     pub(crate) fn new() -> Claims {
-        Claims { records: Slab::new(), chunks: Slab::new(), resource_bytes: 0 }
+        let (records, chunks, heads) = (Slab::new(), Slab::new(), BTreeSet::new());
+        Claims { records, chunks, resource_bytes: 0, heads, counts: ClaimCounts::default() }
     }
 
     pub(crate) fn discard(self, remains: &mut Remains) {
         self.records.discard(remains);
         self.chunks.discard(remains);
+        remains.add(self.heads);
     }
 
     /// Puts a record from a snapshot in its place, if that is free; its queue is still without chunks.
     pub(crate) fn restore(&mut self, slot: Slot, claim: Claim) -> bool {
         self.resource_bytes += bytes_of(claim.resource.as_ref());
+        self.counts.quarantined += u64::from(claim.state == State::Quarantined);
         self.records.restore(slot, claim)
     }
 
@@ -182,8 +208,9 @@ impl Claims {
     }
 
     /// Makes the chunks of a queue that is whole.
-    pub(crate) async fn restore_chunks(&mut self, queue: &List, budget: &mut StepBudget) {
+    pub(crate) async fn restore_chunks(&mut self, queue: &List, class: Class, budget: &mut StepBudget) {
         let (mut at, mut chunk) = (queue.head, NONE);
+        *self.counts.queued(class == Class::Election) += u64::from(queue.len);
         while at != NONE {
             budget.one().await;
             if chunk == NONE || self.chunks[chunk].count == CHUNK_MAX {
@@ -195,8 +222,10 @@ impl Claims {
             }
             self.chunks[chunk].count += 1;
             self.records[at].chunk_or_hold = chunk;
+            self.records[at].stands_by = class == Class::Election;
             at = self.records[at].next;
         }
+        self.heads.extend(self.head_of(queue));
     }
 
     /// A new claim, on no list.
@@ -215,6 +244,27 @@ impl Claims {
     /// Bytes of the resources that claims name.
     pub(crate) fn resource_bytes(&self) -> u64 {
         self.resource_bytes
+    }
+
+    /// Closes the key of a claim that holds it, or opens it again.
+    pub(crate) fn set_quarantined(&mut self, claim: Slot, is_closed: bool) {
+        self.records[claim].state = if is_closed { State::Quarantined } else { State::Held };
+        let count = &mut self.counts.quarantined;
+        *count = if is_closed { *count + 1 } else { *count - 1 };
+    }
+
+    pub(crate) fn counts(&self) -> ClaimCounts {
+        self.counts
+    }
+
+    /// The first waiter of each queue, the longest wait first.
+    pub(crate) fn heads(&self) -> impl Iterator<Item = Slot> {
+        self.heads.iter().map(|(_, claim)| *claim)
+    }
+
+    fn head_of(&self, queue: &List) -> Option<(LogIndex, Slot)> {
+        let head = (queue.head != NONE).then(|| &self.records[queue.head])?;
+        (!head.stands_by).then_some((head.since.revision, queue.head))
     }
 
     /// Puts a claim at the end of a list.
@@ -253,7 +303,7 @@ impl Claims {
     }
 
     /// Puts a claim at the end of a queue.
-    pub(crate) fn enqueue(&mut self, queue: &mut List, claim: Slot) {
+    pub(crate) fn enqueue(&mut self, queue: &mut List, class: Class, claim: Slot) {
         let last = match queue.tail {
             NONE => NONE,
             tail => self.records[tail].queue_chunk(),
@@ -270,6 +320,11 @@ impl Claims {
         self.chunks[chunk].count += 1;
         self.records[claim].chunk_or_hold = chunk;
         self.link(queue, claim);
+        self.records[claim].stands_by = class == Class::Election;
+        *self.counts.queued(class == Class::Election) += 1;
+        if queue.len == 1 {
+            self.heads.extend(self.head_of(queue));
+        }
     }
 
     /// Takes a claim out of a queue, wherever it stands.
@@ -278,7 +333,13 @@ impl Claims {
         let (chunk, before, after) = (record.queue_chunk(), record.prev, record.next);
         assert!(chunk != NONE, "who queues is in a chunk");
         record.chunk_or_hold = NONE;
+        let since = record.since.revision;
+        *self.counts.queued(record.stands_by) -= 1;
         self.unlink(queue, claim);
+        if before == NONE {
+            self.heads.remove(&(since, claim));
+            self.heads.extend(self.head_of(queue));
+        }
         self.chunks[chunk].count -= 1;
         let Chunk { count, prev, next } = self.chunks[chunk];
         if count == 0 {
@@ -378,6 +439,12 @@ impl Claims {
         let queued = self.records.iter().filter(|(_, c)| c.state == State::Queued).count();
         assert_eq!(members, queued, "every waiter is in one chunk");
         assert!(self.chunks.iter().all(|(_, c)| c.count > 0));
+        let quarantined = self.records.iter().filter(|(_, c)| c.state == State::Quarantined).count();
+        let counted = (self.counts.waiting + self.counts.standing_by, self.counts.quarantined);
+        assert_eq!(counted, (queued as u64, quarantined as u64));
+        let heads =
+            self.records.iter().filter(|(_, c)| c.state == State::Queued && c.prev == NONE && !c.stands_by);
+        assert_eq!(self.heads, heads.map(|(slot, claim)| (claim.since.revision, slot)).collect());
         let resources = self.records.iter().map(|(_, claim)| bytes_of(claim.resource.as_ref()));
         assert_eq!(self.resource_bytes, resources.sum::<u64>());
     }
@@ -387,7 +454,7 @@ impl Claims {
 mod tests {
     use super::*;
     use alloc::vec::Vec;
-    use palisade_types::{LogIndex, Rng};
+    use palisade_types::Rng;
 
     #[test]
     fn places_in_a_long_queue_are_those_of_a_plain_vector() {
@@ -399,7 +466,7 @@ mod tests {
                 let since = When { revision: LogIndex(round), clock_ms: 0 };
                 let claim =
                     claims.records.insert(Claim::new(0, 0, Ticket(round + 1), flag::WAIT, None, since));
-                claims.enqueue(&mut queue, claim);
+                claims.enqueue(&mut queue, Class::Fenced, claim);
                 plain.push(claim);
             } else {
                 let at = if rng.per_mille(300) { 0 } else { rng.below(plain.len() as u64) as usize };

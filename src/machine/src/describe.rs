@@ -97,17 +97,19 @@ impl Machine {
         rows: u32,
         clock_ms: u64,
     ) -> (Vec<LockRow>, bool) {
-        page(self.locks.walk(Some(prefix), after), rows, |slot| {
-            let lock = &self.locks.records[slot];
-            LockRow {
-                key: lock.key.clone(),
-                class: lock.class,
-                epoch: lock.epoch,
-                holding: self.shown_holding(slot),
-                holder: self.holder_info(slot, clock_ms),
-                waiting: lock.queue.len,
-            }
-        })
+        page(self.locks.walk(Some(prefix), after), rows, |slot| self.lock_row(slot, clock_ms))
+    }
+
+    pub(crate) fn lock_row(&self, slot: Slot, clock_ms: u64) -> LockRow {
+        let lock = &self.locks.records[slot];
+        LockRow {
+            key: lock.key.clone(),
+            class: lock.class,
+            epoch: lock.epoch,
+            holding: self.shown_holding(slot),
+            holder: self.holder_info(slot, clock_ms),
+            waiting: lock.queue.len,
+        }
     }
 
     /// A page of sessions in the order of their ids, from behind `after`, of at most `PAGE_ROWS_MAX`
@@ -198,7 +200,7 @@ impl Machine {
         holder.or_else(|| self.pools.holders(lock).next()).map(|claim| self.claim_info(claim, clock_ms))
     }
 
-    fn claim_info(&self, claim: Slot, clock_ms: u64) -> HolderInfo {
+    pub(crate) fn claim_info(&self, claim: Slot, clock_ms: u64) -> HolderInfo {
         let (epoch, _) = self.tenure_of(claim);
         let claim = &self.claims.records[claim];
         let session = &self.sessions.records[claim.session];
@@ -218,7 +220,7 @@ impl Machine {
     }
 }
 
-fn session_row(view: SessionView<'_>) -> SessionRow {
+pub(crate) fn session_row(view: SessionView<'_>) -> SessionRow {
     SessionRow {
         session: view.session,
         owner: view.owner.cloned(),

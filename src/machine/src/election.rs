@@ -39,7 +39,7 @@ impl Candidate {
 /// All candidates, by the places of their claims.
 #[derive(Default)]
 pub(crate) struct Candidates {
-    /// Never iterated in an order that shows: the order of places means nothing.
+    /// The order of places means nothing, so no command may depend on it.
     by_claim: FreezableMap<Slot, Candidate>,
     /// Of all values.
     bytes: u64,
@@ -62,6 +62,11 @@ impl Candidates {
         self.bytes -= candidate.bytes();
         candidate.proclaimed = Some(value);
         self.bytes += candidate.bytes();
+    }
+
+    /// Their claims, in no order that means anything.
+    pub(crate) fn claims(&self) -> impl Iterator<Item = Slot> {
+        self.by_claim.keys().copied()
     }
 
     pub(crate) fn freeze(&mut self) {

@@ -167,9 +167,9 @@ impl Machine {
         let Machine { sessions, claims, .. } = self;
         let mut closed = 0;
         for (_, claim) in sessions.records[slot].open.iter() {
-            let claim = &mut claims.records[claim];
-            if claim.state == State::Held && claim.flags & flag::QUARANTINE != 0 {
-                claim.state = State::Quarantined;
+            let record = &claims.records[claim];
+            if record.state == State::Held && record.flags & flag::QUARANTINE != 0 {
+                claims.set_quarantined(claim, true);
                 closed += 1;
             }
         }
@@ -193,9 +193,8 @@ impl Machine {
         let opened = session.opened;
         sessions.end_quarantine(opened);
         for (_, claim) in sessions.records[slot].open.iter() {
-            let claim = &mut claims.records[claim];
-            if claim.state == State::Quarantined {
-                claim.state = State::Held;
+            if claims.records[claim].state == State::Quarantined {
+                claims.set_quarantined(claim, false);
             }
         }
         self.release_some(at, slot, cause, release_now, effects);

@@ -33,6 +33,10 @@ impl Run {
         SLOT_COST + self.slot.len() as u64 + bytes_of(self.owner.as_ref())
     }
 
+    fn has_failed(&self) -> bool {
+        matches!(self.state, RunState::Failed(_) | RunState::Lost)
+    }
+
     /// Claims that allow at most this many tries have nothing left to wait for.
     pub(crate) fn exhausts(&self) -> u16 {
         match self.state {
@@ -84,6 +88,8 @@ impl Bid {
 pub(crate) struct Jobs {
     pub(crate) runs: FreezableMap<(Key, Epoch), Run>,
     by_key: BTreeMap<Key, Job>,
+    /// The jobs whose newest run has ended, and is no success.
+    failed: BTreeMap<Key, ()>,
     /// By their claims.
     pub(crate) bids: FreezableMap<Slot, Bid>,
     /// The reverse: the end of a run finds the waiters of its slot without walking the queue.
@@ -133,6 +139,15 @@ impl Jobs {
         self.runs_before(key, Epoch(u64::MAX)).next()
     }
 
+    pub(crate) fn newest_success(&self, key: &Key) -> Option<(Epoch, &Run)> {
+        let epoch = *self.by_key.get(key)?.done.last()?;
+        Some((epoch, &self.runs[&(key.clone(), epoch)]))
+    }
+
+    pub(crate) fn failed(&self) -> &BTreeMap<Key, ()> {
+        &self.failed
+    }
+
     pub(crate) fn keys<'a>(
         &'a self,
         prefix: &'a str,
@@ -155,6 +170,11 @@ impl Jobs {
         alike.insert(epoch);
         let oldest = alike.first().copied().filter(|_| alike.len() > SLOTS_KEPT);
         self.run_bytes += run.bytes();
+        if run.has_failed() {
+            self.failed.insert(key.clone(), ());
+        } else {
+            self.failed.remove(key);
+        }
         self.runs.insert((key.clone(), epoch), run);
         if let Some(oldest) = oldest {
             self.forget_run(key, oldest);
@@ -174,6 +194,7 @@ impl Jobs {
     pub(crate) fn forget(&mut self, key: &Key) {
         let Some(job) = self.by_key.remove(key) else { return };
         self.key_bytes -= key.len() as u64;
+        self.failed.remove(key);
         job.by_slot.into_values().for_each(|epoch| self.forget_run(key, epoch));
     }
 
@@ -210,6 +231,7 @@ impl Jobs {
         self.bids.discard(remains);
         remains.add(self.by_key.into_values().flat_map(|job| job.by_slot));
         remains.add(self.bidders);
+        remains.add(self.failed);
     }
 
     pub(crate) fn check(&self) {
@@ -223,6 +245,8 @@ impl Jobs {
             assert_eq!(job.done.len() + job.undone.len(), job.by_slot.len());
         }
         assert_eq!(self.by_key.values().map(|job| job.by_slot.len()).sum::<usize>(), self.runs.len());
+        let has_failed = |key: &&Key| self.newest(key).is_some_and(|(_, run)| run.has_failed());
+        assert!(self.failed.keys().eq(self.by_key.keys().filter(has_failed)));
         assert_eq!(self.bids.len(), self.bidders.len());
         assert!(self.bids.iter().all(|(claim, bid)| self.bidders[bid] == *claim));
         assert_eq!(self.run_bytes, self.runs.values().map(Run::bytes).sum::<u64>());

@@ -82,6 +82,7 @@ mod downgrade;
 mod election;
 mod ended;
 mod ending;
+mod findings;
 mod grant;
 mod holders;
 mod idle;

@@ -247,7 +247,7 @@ impl Machine {
 
     /// One claim of a dead session is no longer in quarantine; perhaps it was the last.
     fn leave_quarantine(&mut self, owner: Slot, claim: Slot) {
-        self.claims.records[claim].state = State::Held;
+        self.claims.set_quarantined(claim, false);
         let session = &self.sessions.records[owner];
         let opened = session.opened;
         let is_closed = |(_, claim): (_, Slot)| self.claims.records[claim].state == State::Quarantined;

@@ -110,6 +110,11 @@ impl Values {
         self.by_session.iter().map(|(&session, keys)| (session, keys.len() as u32))
     }
 
+    /// The keys of a live session.
+    pub(crate) fn keys_of(&self, session: LogIndex) -> impl Iterator<Item = &Key> {
+        self.by_session.get(&session).into_iter().flatten()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.by_key.len()
     }

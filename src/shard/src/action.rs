@@ -7,7 +7,8 @@ use core::time::Duration;
 
 use palisade_raft::{Contradiction, Message};
 use palisade_types::{
-    Cause, ClusterVersion, ConnId, LogIndex, Members, NodeId, Reply, RequestId, SessionId, SnapshotId, Term,
+    Cause, ClusterVersion, ConnId, Key, LogIndex, Members, Name, NodeId, Reply, RequestId, SessionId,
+    SnapshotId, Term,
 };
 use palisade_wal::DiskOp;
 use palisade_wire::Push;
@@ -97,6 +98,8 @@ pub enum Note {
     Members(Members),
     /// A session ended.
     SessionEnded { session: SessionId, cause: Cause },
+    /// That is news, and the session did not want it. `keys` are those that it lost at once, or keeps in quarantine.
+    SessionLost { session: SessionId, cause: Cause, owner: Option<Name>, keys: Vec<Key> },
     /// A snapshot of the own state is durable; the log may be cut behind it.
     SnapshotTaken(SnapshotId),
     /// A client was told what a backup is made of, and fetches that: it will hold all there is, the tokens of live

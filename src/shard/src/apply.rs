@@ -4,7 +4,7 @@
 use alloc::string::ToString;
 
 use palisade_machine::{Applied, ApplyError, Effect};
-use palisade_types::{Block, Edge, LogIndex, Mutants, Time};
+use palisade_types::{Block, Cause, Edge, LogIndex, Mutants, Time};
 
 use crate::action::{Actions, Note, Stop};
 use crate::shard::Shard;
@@ -83,7 +83,12 @@ impl Shard {
                 match *effect {
                     Effect::Leaderships => self.replica.learn_leaderships(now),
                     Effect::SessionEnded { session, cause } => {
-                        out.notes.push(Note::SessionEnded { session, cause })
+                        out.notes.push(Note::SessionEnded { session, cause });
+                        // What is replayed or caught up on is no news.
+                        if cause != Cause::Closed && self.replica.has_caught_up() {
+                            let (owner, keys) = self.replica.machine.losses(session);
+                            out.notes.push(Note::SessionLost { session, cause, owner, keys });
+                        }
                     }
                     _ => {}
                 }

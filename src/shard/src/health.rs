@@ -111,7 +111,7 @@ impl Replica {
 
     /// At the leader: the voters that would not help to commit now, and why. A disk that has failed to write an entry
     /// stays known for it while the cluster is idle.
-    fn absent_voters(&self, raft: &Status) -> Vec<(NodeId, String)> {
+    pub(crate) fn absent_voters(&self, raft: &Status) -> Vec<(NodeId, String)> {
         if !self.raft.leads() {
             return Vec::new();
         }

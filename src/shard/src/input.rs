@@ -1,8 +1,10 @@
 //! All that can happen to a shard.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use palisade_raft::Message;
+use palisade_types::overview::Overview;
 use palisade_types::{Caller, ClusterVersion, ConnId, NodeId, RequestId};
 use palisade_wal::{DiskResult, OpId};
 use palisade_wire::Request;
@@ -60,6 +62,8 @@ pub enum Input {
     HandOver,
     /// What this node's wall clock shows, in milliseconds since 1970. It dates records, and decides nothing.
     Date { ms: u64 },
+    /// How this node or its leader sees the cluster. It is only passed on to who asks.
+    Overview(Box<Overview>),
     /// Something that bears on whether this node is fit to lead.
     Fact(Fact),
     /// The disk is done with an operation.

@@ -36,6 +36,7 @@ pub mod formation;
 mod health;
 mod input;
 mod lead;
+mod overview;
 pub mod peer_codec;
 mod reads;
 mod refusals;

@@ -11,6 +11,7 @@ use palisade_raft::{
     VoteReply,
 };
 use palisade_types::block::{Block, BlockError};
+use palisade_types::overview::Overview;
 use palisade_types::time::nanos;
 use palisade_types::{
     DecodeError, LogIndex, NodeId, Reader, SNAPSHOT_CHUNK_MAX, ShardId, SnapshotId, Term, Writer,
@@ -43,6 +44,7 @@ const DOUBT: u8 = 26;
 const DOUBT_REPLY: u8 = 27;
 const REPORT: u8 = 32;
 const DATE: u8 = 33;
+const OVERVIEW: u8 = 34;
 
 /// From this version of the protocol on, an Append has the true commit index and asks for its promise, and the answer
 /// has the follower's whole condition.
@@ -219,18 +221,28 @@ pub fn encode_date(shard: ShardId, today: i64, out: &mut Vec<u8>) {
     w.u64(today.cast_unsigned());
 }
 
+/// Appends a leader's overview, for a peer that speaks version 7 of the protocol.
+pub fn encode_overview(shard: ShardId, overview: &Overview, out: &mut Vec<u8>) {
+    let mut w = Writer(out);
+    w.u32(shard.0);
+    w.u8(OVERVIEW);
+    palisade_wire::put_overview(&mut w, overview);
+}
+
 /// What a peer has sent, as an input of the shard that it names.
 ///
 /// # Errors
 /// When the bytes are no message of a shard, whatever they are instead.
 pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), PeerCodecError> {
-    if !matches!(bytes.get(4), Some(&(REPORT | DATE))) {
+    if !matches!(bytes.get(4), Some(&(REPORT | DATE | OVERVIEW))) {
         return decode(bytes).map(|(shard, message)| (shard, Input::Peer { from, message }));
     }
     let mut r = Reader::new(bytes);
     let (shard, kind) = (ShardId(r.u32()?), r.u8()?);
     let input = if kind == DATE {
         Input::Fact(Fact::PeerDate { from, today: r.u64()?.cast_signed() })
+    } else if kind == OVERVIEW {
+        Input::Overview(palisade_wire::overview(&mut r)?.into())
     } else {
         let what = if r.bool("boolean")? { Compared::Snapshot } else { Compared::Effects };
         Input::Report { from, report: StateReport { what, index: LogIndex(r.u64()?), hash: r.u128()? } }

@@ -86,6 +86,7 @@ impl Shard {
         self.pass_time(now, out);
         match input {
             Input::Request { conn, id, request } => self.handle_request(now, conn, id, request, out),
+            Input::Overview(overview) => self.replica.note_overview(now, overview),
             Input::Date { ms } => self.replica.clock.note_date(now, ms),
             Input::Identified { conn, caller } => self.replica.clients.open(conn, caller),
             Input::ConnClosed { conn } => {

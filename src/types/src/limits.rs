@@ -48,6 +48,8 @@ pub const RESOURCE_KEYS_SHOWN: usize = 16;
 pub const NOTES_MAX: usize = 100_000;
 /// The most jobs that run once.
 pub const JOBS_MAX: usize = 100_000;
+/// How many locks a search for those in some state looks at, so that it holds up no other request.
+pub const FIND_SCAN_MAX: usize = 10_000;
 /// The most pools.
 pub const POOLS_MAX: usize = 100_000;
 /// How many runs of a slot may be stopped from outside before each further one counts as a try.

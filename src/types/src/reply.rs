@@ -13,12 +13,14 @@ use crate::backup::BackupPlan;
 use crate::cause::TransitionKind;
 use crate::cluster_limit::LimitsReport;
 use crate::fence::Fence;
+use crate::findings::{FoundLock, JobResult, SessionKeys};
 use crate::ids::{Epoch, LogIndex, NodeId, SessionId, ShardId, Term, Ticket};
 use crate::members::{Charter, MemberRecord};
 use crate::name::{Key, Name};
 use crate::note::{Note, NoteRow, NotedGrant};
 use crate::once::SlotRun;
 use crate::operator::OperatorRow;
+use crate::overview::Overview;
 use crate::pool::PoolRow;
 use crate::refusal::Refusal;
 pub use crate::status::{HostStatus, LinkStatus, NodeStatus, REPAIR_ROLE, TlsStatus};
@@ -573,6 +575,31 @@ pub enum Reply {
         rows: Vec<PoolRow>,
         /// More rows follow.
         more: bool,
+    },
+    /// The cluster at a glance.
+    Overview(Box<Overview>),
+    /// The first locks in some state.
+    FoundLocks {
+        /// How new the answer is.
+        read: ReadMark,
+        rows: Vec<FoundLock>,
+        /// There may be more.
+        more: bool,
+    },
+    /// A page of jobs.
+    JobResults {
+        /// How new the answer is.
+        read: ReadMark,
+        /// In the order of their keys.
+        rows: Vec<JobResult>,
+        /// More rows follow.
+        more: bool,
+    },
+    /// A session and its keys.
+    SessionKeys {
+        /// How new the answer is.
+        read: ReadMark,
+        keys: Box<SessionKeys>,
     },
     /// How this node uses its host.
     Host(Box<HostStatus>),

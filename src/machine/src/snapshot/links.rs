@@ -166,7 +166,7 @@ impl Machine {
             )?;
             let belongs = |c: &Claim| c.lock == slot && c.state == State::Queued;
             require(claims.is_list(&lock.queue, belongs, budget).await, "a queue is broken")?;
-            claims.restore_chunks(&lock.queue, budget).await;
+            claims.restore_chunks(&lock.queue, lock.class, budget).await;
             queued += lock.queue.len as usize;
         }
         require(queued == waiting, "a waiter is in no queue")

@@ -443,6 +443,7 @@ fn claim(c: &v1::ArchivedClaim) -> Option<(Slot, Claim)> {
         return None;
     }
     let record = Claim {
+        stands_by: false,
         session: c.session.to_native(),
         lock: c.lock.to_native(),
         ticket,

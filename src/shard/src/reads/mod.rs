@@ -91,6 +91,13 @@ impl Shard {
         let reply = match (allowed, &read.query) {
             (Err(refusal), _) => Reply::Refused(refusal),
             (_, &Query::Audit { after, skip, rows }) => self.watches.audit(mark, after, skip, rows),
+            (_, &Query::DescribeSession { session }) => {
+                let machine = &self.replica.machine;
+                let mut keys =
+                    machine.describe_session(session, machine.stamp(self.replica.clock.now_ms(now)));
+                keys.owner = keys.owner.or_else(|| self.watches.owner_of(session));
+                Reply::SessionKeys { read: mark, keys: keys.into() }
+            }
             _ => return self.replica.answer_read(now, mark, read, out),
         };
         out.replies.push((read.conn, read.id, reply));

@@ -37,6 +37,7 @@ use self::versions::Versions;
 use crate::config::ShardConfig;
 use crate::counters::Counters;
 use crate::input::DrainId;
+use crate::overview::Overviews;
 
 /// Sessions that may expire in a second, which leaves the nodes most of their time for the living.
 const EXPIRIES_PER_SECOND: u64 = 20_000;
@@ -51,6 +52,7 @@ pub(crate) struct Replica {
     pub(crate) applied_chain: u128,
     pub(crate) applied_term: Term,
     pub(crate) clock: ClusterClock,
+    pub(crate) overviews: Overviews,
     pub(crate) leaderships: Leaderships,
     pub(crate) snapshots: Snapshots,
     pub(crate) space: Space,
@@ -118,6 +120,7 @@ impl Replica {
             applied_chain: start.chain,
             applied_term: start.term,
             clock: ClusterClock::default(),
+            overviews: Overviews::default(),
             leaderships: Leaderships::default(),
             snapshots: Snapshots::default(),
             space: Space::default(),

@@ -118,6 +118,19 @@ impl Replica {
                 });
                 Reply::Pools { read, rows, more }
             }
+            Query::Overview => self.overview_reply(now),
+            Query::FindLocks { state, prefix, rows } => {
+                let is_shown = |key: &str| readable.is_none_or(|readable| readable.covers(key));
+                let prefix = prefix.as_deref().unwrap_or_default();
+                let (rows, more) = self.machine.find_locks(*state, prefix, is_shown, *rows, clock_ms);
+                Reply::FoundLocks { read, rows, more }
+            }
+            Query::ListJobResults { failed, prefix, after, rows } => {
+                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                    self.machine.list_job_results(*failed, prefix, after.as_deref(), rows, clock_ms)
+                });
+                Reply::JobResults { read, rows, more }
+            }
             Query::Access | Query::WhoAmI => {
                 Reply::Access { read, report: self.access_report(conn, *query == Query::Access) }
             }
@@ -135,6 +148,7 @@ impl Replica {
             Query::PlanBackup
             | Query::ReadSnapshot { .. }
             | Query::ReadBlocks { .. }
+            | Query::DescribeSession { .. }
             | Query::Audit { .. } => {
                 unreachable!("the callers answer what is of a backup or of the history")
             }

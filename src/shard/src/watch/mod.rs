@@ -32,8 +32,8 @@ use palisade_machine::{Machine, Place};
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
-    AuditRow, ClusterIdentity, ConnId, Cursor, LimitKind, LogIndex, Mutant, Mutants, NoteEvent, Refusal,
-    Reply, Selector, ShardId, Time,
+    AuditRow, ClusterIdentity, ConnId, Cursor, Event, LimitKind, LogIndex, Mutant, Mutants, Name, NoteEvent,
+    Reader, Refusal, Reply, Selector, SessionId, ShardId, Time,
 };
 
 pub(crate) use feed::Turn;
@@ -244,6 +244,14 @@ impl Watches {
     /// The block that begins at this revision is applied, and has this date.
     pub(crate) fn date(&mut self, first: LogIndex, date_ms: Option<u64>) {
         self.dates.note(first, date_ms.map(|ms| ms / 1_000), self.history.end(), self.history.floor());
+    }
+
+    /// The owner tag of a session, if the history still has its opening.
+    pub(crate) fn owner_of(&self, session: SessionId) -> Option<Name> {
+        let before = LogIndex(session.opened.0.checked_sub(1)?);
+        let first = (before >= self.history.floor()).then(|| self.history.after(before))?;
+        let event = Event::decode(&mut Reader::new(self.history.get(first)?)).ok()?;
+        event.owner.filter(|_| event.session == session)
     }
 
     /// A page of the audit: all of the history behind a revision, nothing coalesced.

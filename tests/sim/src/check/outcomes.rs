@@ -364,7 +364,10 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::ListResources { .. } => "list resources",
             Query::Members => "list members",
             Query::Limits => "limits",
-            Query::Health => "health",
+            Query::Health | Query::Overview => "health",
+            Query::FindLocks { .. } | Query::ListJobResults { .. } | Query::DescribeSession { .. } => {
+                "findings"
+            }
             Query::Host => "host",
             Query::Access | Query::WhoAmI => "access",
             Query::KeyActors { .. } | Query::SessionActors { .. } => "actors",

@@ -136,13 +136,16 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
         Query::ListValues { prefix, .. }
         | Query::ListNotes { prefix, .. }
         | Query::ListPools { prefix, .. }
+        | Query::FindLocks { prefix, .. }
+        | Query::ListJobResults { prefix, .. }
         | Query::ListJobs { prefix, .. } => Need::Some(Verb::Read, prefix.as_deref().unwrap_or_default()),
         Query::ListSessions { .. }
         | Query::SessionActors { .. }
+        | Query::DescribeSession { .. }
         | Query::ListOperatorActs { .. }
         | Query::ListResources { .. }
         | Query::Audit { .. } => Need::All(Verb::Read),
-        Query::Members | Query::Host | Query::Limits => Need::Status,
+        Query::Members | Query::Overview | Query::Host | Query::Limits => Need::Status,
         Query::PlanBackup | Query::ReadSnapshot { .. } | Query::ReadBlocks { .. } => Need::All(Verb::Backup),
         Query::Access => Need::All(Verb::Access),
     })

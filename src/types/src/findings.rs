@@ -1,0 +1,75 @@
+//! What somebody on call looks for: locks in a certain state, the results of jobs, and the keys of a session.
+
+use alloc::vec::Vec;
+
+use crate::Cause;
+use crate::ids::{Epoch, SessionId};
+use crate::name::{Key, Name};
+use crate::once::SlotRun;
+use crate::reply::{LockRow, SessionRow};
+
+/// Which locks to find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LockState {
+    /// All that have a record, by key.
+    Any = 0,
+    /// Those with waiters, the longest wait first. No election is among them.
+    Awaited = 1,
+    /// Those in quarantine, the oldest session first.
+    Quarantined = 2,
+    /// Elections that have a leader, by key.
+    Led = 3,
+}
+
+impl LockState {
+    /// All of them.
+    pub const ALL: &[LockState] =
+        &[LockState::Any, LockState::Awaited, LockState::Quarantined, LockState::Led];
+}
+
+/// A lock that was found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FoundLock {
+    /// Of one in quarantine, `holder` is the grant that keeps it closed.
+    pub lock: LockRow,
+    /// For how long the first in its queue has waited.
+    pub waited_ms: Option<u64>,
+}
+
+/// How a job is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobResult {
+    pub newest: SlotRun,
+    /// The newest run that succeeded.
+    pub success: Option<SlotRun>,
+    /// How many hosts wait for it.
+    pub waiting: u32,
+}
+
+/// What is known of a session.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SessionKeys {
+    pub session: SessionId,
+    /// While it lives, or has keys in quarantine.
+    pub row: Option<SessionRow>,
+    /// Its owner tag. Of one that is gone, only while the node keeps the event of its opening.
+    pub owner: Option<Name>,
+    /// Why it has ended, while that is remembered.
+    pub cause: Option<Cause>,
+    /// What it holds and awaits, by key.
+    pub claims: Vec<SessionClaim>,
+    /// Its ephemeral keys, in order.
+    pub values: Vec<Key>,
+}
+
+/// A key that a session holds or awaits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionClaim {
+    pub key: Key,
+    /// That of the grant; `None` while it waits.
+    pub epoch: Option<Epoch>,
+    /// Since it was granted, or began to wait.
+    pub for_ms: u64,
+}

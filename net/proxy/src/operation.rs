@@ -4,6 +4,7 @@ use std::pin::Pin;
 
 use axum::http::Method;
 use axum::response::Response;
+use bytes::Bytes;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 
@@ -12,8 +13,10 @@ use crate::body;
 use crate::call::{Arrival, Call};
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
+use crate::reader::Reader;
 
 type Handling = Pin<Box<dyn Future<Output = Result<Response, Problem>> + Send>>;
+type Read = dyn Fn(Reader, Bytes) -> Handling + Send + Sync;
 
 pub(crate) struct Operation {
     pub(crate) method: Method,
@@ -29,6 +32,8 @@ pub(crate) struct Operation {
     pub(crate) request: Option<RequestBody>,
     pub(crate) shapes: fn(&mut SchemaGenerator) -> Vec<Shape>,
     pub(crate) handle: Box<dyn Fn(Arrival) -> Handling + Send + Sync>,
+    /// Of one that only reads: the same for any reader.
+    pub(crate) read: Option<Box<Read>>,
 }
 
 pub(crate) struct RequestBody {
@@ -41,7 +46,7 @@ impl Operation {
     pub(crate) fn post<R, A, F>(
         path: &'static str,
         summary: &'static str,
-        handler: fn(Call, R) -> F,
+        handler: impl Fn(Call, R) -> F + Copy + Send + Sync + 'static,
     ) -> Operation
     where
         R: DeserializeOwned + JsonSchema + Send + 'static,
@@ -65,6 +70,25 @@ impl Operation {
         }
     }
 
+    /// A call that only reads. The live page may make it.
+    pub(crate) fn read<R, A, F>(
+        path: &'static str,
+        summary: &'static str,
+        handler: fn(Reader, R) -> F,
+    ) -> Operation
+    where
+        R: DeserializeOwned + JsonSchema + Send + 'static,
+        A: Answer + 'static,
+        F: Future<Output = Result<A, Problem>> + Send + 'static,
+    {
+        let read = move |reader, body: Bytes| -> Handling {
+            Box::pin(async move { handler(reader, body::parse(&body)?).await.map(A::respond) })
+        };
+        let post =
+            Operation::post(path, summary, move |call, request| handler(Reader::Cluster(call), request));
+        Operation { read: Some(Box::new(read)), ..post }
+    }
+
     /// A page about the proxy itself.
     pub(crate) fn get<A, F>(
         path: &'static str,
@@ -84,6 +108,7 @@ impl Operation {
             refusals: Vec::new(),
             headers: Vec::new(),
             request: None,
+            read: None,
             shapes: A::shapes,
             handle: Box::new(move |arrival| Box::pin(async move { handler(arrival).await.map(A::respond) })),
         }

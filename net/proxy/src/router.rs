@@ -12,6 +12,7 @@ use crate::body;
 use crate::call::Arrival;
 use crate::link::Link;
 use crate::operation::Operation;
+use crate::page;
 use crate::problem::{Code, Problem};
 use crate::screen::Door;
 use crate::shared::Shared;
@@ -60,9 +61,16 @@ async fn handle(
     let serving = link.serve();
     // Before any refusal, so that the connection can carry the next request.
     let body = body::receive(body).await?;
-    door.screen(&head.headers)?;
+    let file = page::file(&head.method, head.uri.path());
+    door.screen(
+        &head.headers,
+        file.is_some() || operation.is_some_and(|operation| operation.read.is_some()),
+    )?;
     if door.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {
         return Err(Problem::new(Code::BadRequest, "this port requires TLS: use https://"));
+    }
+    if let Some(file) = file {
+        return Ok(file);
     }
     let no_path =
         || Problem::new(Code::NoPath, "this is the HTTP API of Palisade: GET /openapi.json lists its paths");

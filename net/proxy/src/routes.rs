@@ -1,6 +1,7 @@
 //! All operations, with one module for each family.
 
 mod claims;
+mod findings;
 mod health;
 mod reads;
 mod sessions;
@@ -27,6 +28,7 @@ pub(crate) fn table() -> Vec<Operation> {
         slots::operations(),
         writes::operations(),
         reads::operations(),
+        findings::operations(),
         crate::watch::operations(),
         health::operations(),
     ];

@@ -135,7 +135,11 @@ impl From<SlotRun> for Run {
         };
         let SlotRun { key, slot, tries, epoch, owner, ago_ms, .. } = run;
         let (key, slot, epoch, owner) = (Name(key), Name(slot), Digits(epoch.0), owner.map(Name));
-        let time = jiff::Timestamp::now().checked_sub(Duration::from_millis(ago_ms)).unwrap_or_default();
-        Run { key, slot, state, status, tries, epoch, owner, ago_ms, time: format!("{time:.0}") }
+        Run { key, slot, state, status, tries, epoch, owner, ago_ms, time: time_ago(ago_ms) }
     }
+}
+
+/// The time of day in UTC, by this host's clock.
+pub(crate) fn time_ago(ms: u64) -> String {
+    format!("{:.0}", jiff::Timestamp::now().checked_sub(Duration::from_millis(ms)).unwrap_or_default())
 }

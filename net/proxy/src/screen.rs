@@ -22,16 +22,29 @@ pub(crate) struct Door {
 }
 
 impl Door {
-    pub(crate) fn screen(self, headers: &HeaderMap) -> Result<(), Problem> {
+    /// `only_reads`: the live page may make this request.
+    pub(crate) fn screen(self, headers: &HeaderMap, only_reads: bool) -> Result<(), Problem> {
         let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         if bytes > HEADER_BYTES_MAX {
             let detail = format!("the headers have {bytes} bytes: send at most {HEADER_BYTES_MAX}");
             return Err(Problem::new(Code::HeadTooLarge, detail));
         }
-        // The proxy serves no page, so every origin is a foreign one.
-        if headers.contains_key(header::ORIGIN) {
-            let detail = "web pages may not call this API: send the request without the header Origin";
-            return Err(Problem::new(Code::ForeignOrigin, detail));
+        if let Some(origin) = headers.get(header::ORIGIN) {
+            let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+            let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+            match origin.filter(|(_, authority)| Some(*authority) == host) {
+                // Without TLS, the owner of a public name could point it here, and its page would have this origin.
+                Some(("http", authority)) if !is_own_name(authority) && !is_private_name(authority) => {
+                    let detail = "without TLS the page works only under an IP address or a private name: use one, or https";
+                    return Err(Problem::new(Code::ForeignOrigin, detail));
+                }
+                Some(_) if only_reads => {}
+                _ => {
+                    let detail =
+                        "web pages may not call this API: send the request without the header Origin";
+                    return Err(Problem::new(Code::ForeignOrigin, detail));
+                }
+            }
         }
         let host = headers.get(header::HOST).filter(|_| self.checks_host);
         if host.is_some_and(|host| !host.to_str().is_ok_and(is_own_name)) {
@@ -67,6 +80,12 @@ fn is_own_name(authority: &str) -> bool {
         || [host, bare].iter().any(|text| text.parse::<IpAddr>().is_ok())
 }
 
+/// Whether nobody can register this name: it has one label, or lies in a zone that is kept for private networks.
+fn is_private_name(authority: &str) -> bool {
+    let host = host_of(authority).to_ascii_lowercase();
+    !host.contains('.') || [".internal", ".local", ".home.arpa"].iter().any(|zone| host.ends_with(zone))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,13 +101,37 @@ mod tests {
         for own in
             ["localhost", "LocalHost.:7700", "a.localhost:1", "127.0.0.1", "127.0.0.1:1", "[::1]:1", "[::1]"]
         {
-            assert!(LOOPBACK.screen(&headers("host", &[own])).is_ok(), "{own}");
+            assert!(LOOPBACK.screen(&headers("host", &[own]), false).is_ok(), "{own}");
         }
         for foreign in ["example.org", "localhost.example.org:7700", "127.0.0.1.example.org", "notlocalhost"]
         {
             let headers = headers("host", &[foreign]);
-            assert!(LOOPBACK.screen(&headers).is_err(), "{foreign}");
-            assert!(Door { checks_host: false, ..LOOPBACK }.screen(&headers).is_ok());
+            assert!(LOOPBACK.screen(&headers, false).is_err(), "{foreign}");
+            assert!(Door { checks_host: false, ..LOOPBACK }.screen(&headers, false).is_ok());
+        }
+    }
+
+    #[test]
+    fn only_the_own_page_may_call_and_only_to_read() {
+        let passes = |origin: &str, host: &str, only_reads| {
+            let mut all = headers("origin", &[origin]);
+            all.extend(headers("host", &[host]));
+            Door { checks_host: false, ..LOOPBACK }.screen(&all, only_reads).is_ok()
+        };
+        for own in [
+            "http://10.0.0.1:7500",
+            "http://[::1]:1",
+            "http://db1:7500",
+            "http://a.internal",
+            "https://example.org",
+        ] {
+            let (_, host) = own.split_once("://").unwrap();
+            assert!(passes(own, host, true) && !passes(own, host, false), "{own}");
+        }
+        for (origin, host) in
+            [("http://example.org", "example.org"), ("http://db1:80", "db1:7500"), ("null", "null")]
+        {
+            assert!(!passes(origin, host, true), "{origin}");
         }
     }
 

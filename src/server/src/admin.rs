@@ -1,9 +1,10 @@
 //! Administration: a thread of its own with tokio and axum, which talks to the cores by message and
 //! reads their counters. `/healthz`: the process lives (its cores beat, once they have begun). `/readyz`, `/status` and
-//! `/metrics` show its verdict (`health.rs`). It answers from the start of the process on, also while the log is read,
+//! `/metrics` show its verdict (`health.rs`), and `/` is the live page. It answers from the start of the process on, also while the log is read,
 //! which may take minutes.
 
 mod connections;
+mod reads;
 mod tls;
 
 use std::collections::BTreeMap;
@@ -20,13 +21,14 @@ use axum::routing::get;
 use palisade_os::stdio;
 use palisade_types::NodeId;
 use palisade_types::health::{Health, Reason, Trouble};
+use tokio::sync::oneshot::Sender;
 
 use self::connections::Connections;
 use self::tls::{Admitted, HttpListener, Origin};
 use crate::health;
 use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
 use crate::inbox::{Event, Inbox, Report};
-use crate::metrics::{self, Metrics};
+use crate::metrics::{self, Metrics, escaped};
 use crate::startup::Pending;
 use crate::status;
 use crate::tls::Guard;
@@ -101,10 +103,7 @@ fn router(cores: Cores) -> Router {
         .route("/readyz/traffic", get(takes_traffic))
         .route("/status", get(status))
         .route("/metrics", get(render_metrics))
-        .fallback((
-            StatusCode::NOT_FOUND,
-            "this is the administration port of a node, and not its HTTP API\n",
-        ))
+        .fallback(reads::page)
         .with_state(cores)
 }
 
@@ -123,6 +122,14 @@ async fn healthz(State(cores): State<Cores>) -> Response {
 
 /// The report of a core, or why there is none.
 async fn ask(core: &CoreView) -> Result<Report, (StatusCode, Trouble)> {
+    request(core, Event::Status).await
+}
+
+/// The answer of a core to an event, or why there is none.
+async fn request<T>(
+    core: &CoreView,
+    event: impl FnOnce(Sender<T>) -> Event,
+) -> Result<T, (StatusCode, Trouble)> {
     if core.heartbeat.age().is_none() {
         let why = core.pending.get().unwrap_or_else(|| "recovering: this node is reading its log".to_owned());
         return Err((StatusCode::SERVICE_UNAVAILABLE, Reason::Starting.because(why)));
@@ -132,7 +139,7 @@ async fn ask(core: &CoreView) -> Result<Report, (StatusCode, Trouble)> {
         let why = Reason::Starved.because("the core has too much to do, or has ended");
         return Err((StatusCode::SERVICE_UNAVAILABLE, why));
     }
-    core.inbox.send(Event::Status(reply));
+    core.inbox.send(event(reply));
     match tokio::time::timeout(ANSWER_WITHIN, answer).await {
         Ok(Ok(report)) => Ok(report),
         _ => Err((StatusCode::GATEWAY_TIMEOUT, Reason::Starved.because("the core does not answer"))),
@@ -207,11 +214,12 @@ fn as_json(report: &Report) -> serde_json::Value {
     serde_json::Value::Object(all)
 }
 
-async fn render_metrics(State(cores): State<Cores>, _: Admitted) -> Response {
+async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) -> Response {
     let mut out = String::new();
     metrics::render_health(&verdict(&cores[0]).await.1, &mut out);
     let all: Vec<Arc<Metrics>> = cores.iter().map(|c| Arc::clone(&c.metrics)).collect();
     Metrics::render(&all, &mut out);
+    reads::render_jobs(&cores[0], caller, &mut out).await;
     heartbeats(&cores, &mut out);
     credentials(&cores[0].guard(), &mut out);
     metrics::render_build(&mut out);
@@ -275,11 +283,6 @@ fn credentials(guard: &Guard, out: &mut String) {
     for one in guard.issuers.in_use() {
         let _ = writeln!(out, r#"{name}{{issuer="{}"}} {}"#, escaped(&one.issuer), one.connections);
     }
-}
-
-/// A name as the value of a label. Names hold no line breaks.
-fn escaped(name: &str) -> String {
-    name.replace('\\', r"\\").replace('"', r#"\""#)
 }
 
 fn heartbeats(cores: &[CoreView], out: &mut String) {

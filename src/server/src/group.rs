@@ -9,15 +9,19 @@ pub(crate) mod stopping;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use palisade_os::clock;
 use palisade_shard::{Actions, Founding, Input, Machine, Shard, ShardConfig};
+use palisade_types::Caller;
+use palisade_types::overview::Overview;
 use palisade_types::reply::NodeStatus;
+use palisade_types::reply::{Consistency, LinkStatus};
 use palisade_types::{
     ClusterIdentity, ClusterVersion, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, ShardId, Term, Time,
 };
 use palisade_wal::{Identity, Recovered};
-use palisade_wire::Request;
+use palisade_wire::{Query, Request};
 
 use self::endings::Endings;
 use self::stages::Stages;
@@ -123,6 +127,24 @@ impl Group {
             }
             _ => self.reply(conn, id, Reply::Refused(Refusal::NotLeader { leader: None })),
         }
+    }
+
+    /// A stale read of somebody who has no connection. The shard judges it as any client's, and answers at once.
+    pub(crate) fn read(&mut self, now: Time, caller: Arc<Caller>, query: Query) -> Option<Reply> {
+        /// No socket gets this far.
+        const VISITOR: ConnId = ConnId(u64::MAX);
+        self.handle(now, Input::Identified { conn: VISITOR, caller });
+        self.request(now, VISITOR, RequestId(1), Request::Read { consistency: Consistency::Stale, query });
+        self.handle(now, Input::ConnClosed { conn: VISITOR });
+        let answer = self.actions.replies.iter().rposition(|(conn, ..)| *conn == VISITOR)?;
+        Some(self.actions.replies.remove(answer).2)
+    }
+
+    /// This node's overview of the cluster, without the verdict of the server.
+    pub(crate) fn overview(&self, now: Time, links: &[LinkStatus]) -> Option<Overview> {
+        let mut overview = self.shard()?.own_overview(now, links)?;
+        (overview.load.timed, overview.load.timed_us) = self.stages.totals();
+        Some(overview)
     }
 
     /// Adds an answer to those of this turn.

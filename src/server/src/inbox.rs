@@ -4,11 +4,13 @@
 //! shard must not see them before the turn has read its clocks.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-use palisade_types::NodeId;
 use palisade_types::health::Health;
 use palisade_types::reply::{HostStatus, NodeStatus};
+use palisade_types::{Caller, NodeId, Reply};
 use palisade_wal::{DiskResult, OpId};
+use palisade_wire::Query;
 
 use crate::mailbox::Mailbox;
 use crate::sockets::News;
@@ -40,6 +42,8 @@ pub(crate) enum Event {
     Clients(Vec<News>),
     /// The administration asks how the node is.
     Status(tokio::sync::oneshot::Sender<Report>),
+    /// The administration reads for a caller, from what this node has applied.
+    Read(Box<(Arc<Caller>, Query)>, tokio::sync::oneshot::Sender<Reply>),
     /// The name of a peer was looked up.
     Resolved {
         address: String,

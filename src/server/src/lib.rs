@@ -39,5 +39,6 @@ mod warnings;
 
 pub use self::check::{check, check_new};
 pub use self::error::{CoreError, ServeError};
+pub use self::process::log::log_as_json;
 pub use self::serve::{ServeOptions, serve};
 pub use self::startup::{Pending, Startup};

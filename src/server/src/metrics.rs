@@ -13,6 +13,8 @@ macro_rules! metrics {
         #[derive(Debug, Default)]
         pub(crate) struct Metrics {
             $($(#[doc = $doc])* pub(crate) $field: Metric,)*
+            /// For how long the oldest waiter has waited. It is shown only in seconds.
+            pub(crate) longest_wait_ms: Metric,
             /// Where an operation spends its time.
             pub(crate) stages: [StageMetrics; STAGES.len()],
             /// In the order of [`Unfit::ALL`].
@@ -29,7 +31,9 @@ macro_rules! metrics {
                         let _ = writeln!(out, "{}{{core=\"{core}\"}} {}", $name, metrics.$field.get());
                     }
                 )*
-                render_stages(cores, out);
+                render_seconds(cores, out);
+                render_stages(cores, "palisade_stage_microseconds", 1.0, out);
+                render_stages(cores, "palisade_stage_seconds", 1e6, out);
                 render_hand_overs(cores, out);
             }
         }
@@ -162,6 +166,20 @@ metrics! {
     ending_keys, "gauge", "palisade_ending_keys";
     /// Live sessions.
     sessions, "gauge", "palisade_sessions";
+    /// Grants that hold a lock, a leadership, a job or a place.
+    held, "gauge", "palisade_locks_held";
+    /// Claims that wait for one, without the candidates of elections.
+    waiters, "gauge", "palisade_waiters";
+    /// Grants in quarantine.
+    quarantined, "gauge", "palisade_locks_quarantined";
+    /// Jobs whose newest run has failed, or has ended without a result.
+    failed_jobs, "gauge", "palisade_jobs_failed";
+    /// Members that vote.
+    voters, "gauge", "palisade_voters";
+    /// Those of them that answer and keep up, by the word of the leader. Without one, those that this node reaches.
+    voters_up, "gauge", "palisade_voters_up";
+    /// The quota of the state.
+    state_limit, "gauge", "palisade_state_limit_bytes";
     /// Records of keys.
     keys, "gauge", "palisade_keys";
     /// Ephemeral keys.
@@ -205,7 +223,8 @@ pub(crate) fn render_build(out: &mut String) {
     let name = "palisade_build_info";
     header(out, name, "gauge", "The build that runs here, in the labels.");
     // Writing to a String cannot fail.
-    let _ = writeln!(out, "{name}{{version=\"{}\",protocol=\"{VERSION_MAX}\"}} 1", env!("CARGO_PKG_VERSION"));
+    let (version, build) = (env!("CARGO_PKG_VERSION"), palisade_os::build::version());
+    let _ = writeln!(out, "{name}{{version=\"{version}\",protocol=\"{VERSION_MAX}\",build=\"{build}\"}} 1");
 }
 
 /// Appends the verdict. Every reason has a series, so that an alert ends with its cause.
@@ -246,24 +265,47 @@ pub(crate) struct StageMetrics {
     pub(crate) count: Metric,
 }
 
-const STAGE_NAME: &str = "palisade_stage_microseconds";
+/// Times in the base unit. The released names of other units stay beside them.
+fn render_seconds(cores: &[std::sync::Arc<Metrics>], out: &mut String) {
+    let mut one = |name: &str, kind: &str, help: &str, per_second: f64, metric: fn(&Metrics) -> &Metric| {
+        header(out, name, kind, help);
+        for (core, metrics) in cores.iter().enumerate() {
+            // Writing to a String cannot fail.
+            let _ = writeln!(out, "{name}{{core=\"{core}\"}} {}", metric(metrics).get() as f64 / per_second);
+        }
+    };
+    one("palisade_longest_wait_seconds", "gauge", "For how long the oldest waiter has waited.", 1e3, |m| {
+        &m.longest_wait_ms
+    });
+    one("palisade_expiry_lag_seconds", "gauge", "How overdue the oldest silent session is.", 1e3, |m| {
+        &m.expiry_lag_ms
+    });
+    one("palisade_sync_seconds_total", "counter", "Time of writes and their syncs, summed.", 1e9, |m| {
+        &m.sync_ns
+    });
+    one("palisade_stalled_seconds_total", "counter", "Time for which this node was held up.", 1e3, |m| {
+        &m.stalled_ms
+    });
+}
 
-fn render_stages(cores: &[std::sync::Arc<Metrics>], out: &mut String) {
+/// `per_unit`: the microseconds of the unit that `name` has.
+fn render_stages(cores: &[std::sync::Arc<Metrics>], name: &str, per_unit: f64, out: &mut String) {
     header(
         out,
-        STAGE_NAME,
+        name,
         "summary",
         "Time of operations in each stage of a leader; quantiles of the last ten seconds.",
     );
+    let shown = |microseconds: &Metric| microseconds.get() as f64 / per_unit;
     for (core, metrics) in cores.iter().enumerate() {
         for (stage, numbers) in STAGES.iter().zip(&metrics.stages) {
             let labels = format!("core=\"{core}\",stage=\"{stage}\"");
             // Writing to a String cannot fail.
             for (quantile, value) in QUANTILES.iter().zip(&numbers.quantiles) {
-                let _ = writeln!(out, "{STAGE_NAME}{{{labels},quantile=\"{quantile}\"}} {}", value.get());
+                let _ = writeln!(out, "{name}{{{labels},quantile=\"{quantile}\"}} {}", shown(value));
             }
-            let _ = writeln!(out, "{STAGE_NAME}_sum{{{labels}}} {}", numbers.sum.get());
-            let _ = writeln!(out, "{STAGE_NAME}_count{{{labels}}} {}", numbers.count.get());
+            let _ = writeln!(out, "{name}_sum{{{labels}}} {}", shown(&numbers.sum));
+            let _ = writeln!(out, "{name}_count{{{labels}}} {}", numbers.count.get());
         }
     }
 }
@@ -308,6 +350,11 @@ impl Metric {
     pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
+}
+
+/// A name as the value of a label. Names hold no line breaks.
+pub(crate) fn escaped(name: &str) -> String {
+    name.replace('\\', r"\\").replace('"', r#"\""#)
 }
 
 /// Appends the two lines before a metric's values.

@@ -37,6 +37,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 const POLLS_AFTER_PAUSE_MAX: usize = 1_000;
 /// How old a gauge may be.
 const PUBLISH_EVERY: Duration = Duration::from_millis(20);
+/// How often the overview of the cluster is made.
+const OVERVIEW_EVERY: Duration = Duration::from_millis(500);
 /// Why a peer is none that answers as a web server does.
 const IN_HTTP: &str = "it answers in HTTP, as an administration port does: `peers` names the ports of `listen`, which are 100 below";
 
@@ -64,6 +66,7 @@ pub(crate) struct Node {
     /// When the sockets were last served.
     polled: Time,
     published: Time,
+    next_overview: Time,
     journal: Journal,
     stopping: Option<Stopping>,
     vitals: Vitals,
@@ -87,6 +90,7 @@ impl Node {
             news: Vec::new(),
             polled,
             published,
+            next_overview: Time::ZERO,
             journal: Journal::default(),
             stopping: None,
             vitals: Vitals::default(),
@@ -131,6 +135,7 @@ impl Node {
         self.cluster.peers.act(now, &mut self.sockets);
         self.start_group_if_ready(now);
         self.vitals.report(now, &mut self.sockets, &mut self.cluster, &mut self.group);
+        self.share_overview(now);
         self.group.finish_turn(now);
         self.carry_out(now);
         // Disks and peers have their work; now the answers.
@@ -212,6 +217,10 @@ impl Node {
             }
             // Whoever asked may have given up.
             Event::Status(reply) => drop(reply.send(self.report())),
+            Event::Read(asked, reply) => {
+                let (caller, query) = *asked;
+                drop(self.group.read(now, caller, query).map(|answer| reply.send(answer)));
+            }
             Event::Resolved { address, result } => self.cluster.peers.on_resolved(&address, result, now),
             Event::Handshakes(all) => {
                 for finished in all {
@@ -386,6 +395,20 @@ impl Node {
         if self.journal.is_due(now) {
             self.journal.note(&self.health(), self.group.node(), self.group.dir());
         }
+    }
+
+    /// Makes this node's overview now and then. That of a leader goes to all members.
+    fn share_overview(&mut self, now: Time) {
+        if now < self.next_overview {
+            return;
+        }
+        let Some(mut overview) = self.group.overview(now, &self.clients.links) else { return };
+        self.next_overview = now + OVERVIEW_EVERY;
+        overview.trouble = self.health().cluster.map(|trouble| trouble.text);
+        if overview.leader == Some(overview.node) {
+            self.cluster.tell_overview(self.group.id, &overview, &mut self.sockets);
+        }
+        self.group.handle(now, Input::Overview(Box::new(overview)));
     }
 
     fn health(&self) -> Health {

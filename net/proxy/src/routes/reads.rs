@@ -1,42 +1,43 @@
 //! Reads of locks, elections, ephemeral keys, notes, jobs, pools and sessions.
 
 use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::reply::{self, ReadMark};
+use palisade_types::reply::ReadMark;
 use palisade_types::{
-    Description, Epoch, LockRow, Mode, NoteRow, PoolRow, Refusal, Reply, SessionRow, ValueRow, WaiterInfo,
+    Description, Epoch, LockRow, Mode, NoteRow, PoolRow, Refusal, Reply, SessionRow, TransitionKind,
+    ValueRow, WaiterInfo,
 };
-use palisade_wire::{Query, Request};
+use palisade_wire::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::answer::Json;
-use crate::call::Call;
-use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shown, Whole};
+use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shown, Whole, cause_word};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
+use crate::reader::Reader;
 use crate::rows::{Class, Holder, Note, Run, Standing};
 
 const ROWS_DEFAULT: u32 = 100;
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::post("/v1/locks/describe", "Who holds and awaits a key.", describe),
-        Operation::post("/v1/locks/list", "List locks, elections and jobs.", list_locks),
-        Operation::post("/v1/elections/leader", "Who leads an election.", leader)
+        Operation::read("/v1/locks/describe", "Who holds and awaits a key.", describe),
+        Operation::read("/v1/locks/list", "List locks, elections and jobs.", list_locks),
+        Operation::read("/v1/elections/leader", "Who leads an election.", leader)
             .refuses(&[Code::ClassMismatch]),
-        Operation::post("/v1/keys/get", "Read an ephemeral key.", get_key),
-        Operation::post("/v1/keys/list", "List ephemeral keys.", list_keys),
-        Operation::post("/v1/notes/get", "Read the note of a key.", get_note),
-        Operation::post("/v1/notes/list", "List notes.", list_notes),
-        Operation::post("/v1/jobs/list", "List the newest run of each job.", list_jobs),
-        Operation::post("/v1/jobs/runs", "List the runs of a job, newest first.", list_runs)
+        Operation::read("/v1/keys/get", "Read an ephemeral key.", get_key),
+        Operation::read("/v1/keys/list", "List ephemeral keys.", list_keys),
+        Operation::read("/v1/notes/get", "Read the note of a key.", get_note),
+        Operation::read("/v1/notes/list", "List notes.", list_notes),
+        Operation::read("/v1/jobs/list", "List the newest run of each job.", list_jobs),
+        Operation::read("/v1/jobs/runs", "List the runs of a job, newest first.", list_runs)
             .refuses(&[Code::ClassMismatch]),
-        Operation::post("/v1/pools/list", "List pools.", list_pools),
-        Operation::post("/v1/sessions/list", "List sessions.", list_sessions),
+        Operation::read("/v1/pools/list", "List pools.", list_pools),
+        Operation::read("/v1/sessions/list", "List sessions.", list_sessions),
     ]
 }
 
-type Limit = Whole<1, { PAGE_ROWS_MAX as u64 }>;
+pub(super) type Limit = Whole<1, { PAGE_ROWS_MAX as u64 }>;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -88,18 +89,13 @@ impl ListPrefix {
     }
 }
 
-fn rows(limit: Option<Limit>) -> u32 {
+pub(super) fn rows(limit: Option<Limit>) -> u32 {
     limit.map_or(ROWS_DEFAULT, |limit| limit.0 as u32)
-}
-
-async fn read(call: Call, consistency: Option<Consistency>, query: Query) -> Result<Reply, Problem> {
-    let consistency = consistency.map_or(reply::Consistency::Linearizable, |asked| asked.0);
-    Ok(call.entry.call(Request::Read { consistency, query }).await?.reply)
 }
 
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "{T}")]
-struct Read<T> {
+pub(super) struct Read<T> {
     #[serde(flatten)]
     found: T,
     consistency: Consistency,
@@ -107,21 +103,21 @@ struct Read<T> {
     revision: Digits,
 }
 
-type Found<T> = Result<Json<Read<T>>, Problem>;
+pub(super) type Found<T> = Result<Json<Read<T>>, Problem>;
 
-fn found<T>(mark: ReadMark, found: T) -> Found<T> {
+pub(super) fn found<T>(mark: ReadMark, found: T) -> Found<T> {
     Ok(Json(Read { found, consistency: Consistency(mark.consistency), revision: Digits(mark.revision.0) }))
 }
 
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "{T}Page")]
-struct Page<T> {
+pub(super) struct Page<T> {
     items: Vec<T>,
     /// Whether another page follows.
     more: bool,
 }
 
-fn page<T>(mark: ReadMark, rows: Vec<impl Into<T>>, more: bool) -> Found<Page<T>> {
+pub(super) fn page<T>(mark: ReadMark, rows: Vec<impl Into<T>>, more: bool) -> Found<Page<T>> {
     found(mark, Page { items: rows.into_iter().map(Into::into).collect(), more })
 }
 
@@ -140,6 +136,43 @@ struct Described {
     waiting: u32,
     /// The first 100.
     waiters: Vec<Waiter>,
+    /// The last 8, newest first.
+    transitions: Vec<Transition>,
+    /// Of an election, what its leader says.
+    #[serde(flatten)]
+    value: Option<Shown>,
+}
+
+/// The beginning or the end of a grant.
+#[derive(Serialize, JsonSchema)]
+struct Transition {
+    #[schemars(extend("enum" = ["granted", "released", "downgraded", "forced", "session_ended"]))]
+    what: &'static str,
+    /// Why the session has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<&'static str>,
+    session_id: SessionName,
+    epoch: Digits,
+    ago_ms: u64,
+}
+
+impl From<palisade_types::Transition> for Transition {
+    fn from(it: palisade_types::Transition) -> Transition {
+        let (what, cause) = match it.kind {
+            TransitionKind::Granted => ("granted", None),
+            TransitionKind::Released => ("released", None),
+            TransitionKind::Downgraded => ("downgraded", None),
+            TransitionKind::Forced => ("forced", None),
+            TransitionKind::SessionEnded(cause) => ("session_ended", Some(cause_word(cause))),
+        };
+        Transition {
+            what,
+            cause,
+            session_id: SessionName(it.session),
+            epoch: Digits(it.epoch.0),
+            ago_ms: it.ago_ms,
+        }
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -162,15 +195,15 @@ impl From<WaiterInfo> for Waiter {
     }
 }
 
-async fn description(call: Call, request: OfKey) -> Result<(ReadMark, Description), Problem> {
-    match read(call, request.consistency, Query::Describe { key: request.key.0 }).await? {
+async fn description(reader: Reader, request: OfKey) -> Result<(ReadMark, Description), Problem> {
+    match reader.read(request.consistency, Query::Describe { key: request.key.0 }).await? {
         Reply::Described { read, description } => Ok((read, *description)),
         _ => Err(Problem::unexpected()),
     }
 }
 
-async fn describe(call: Call, request: OfKey) -> Found<Described> {
-    let (mark, key) = description(call, request).await?;
+async fn describe(reader: Reader, request: OfKey) -> Found<Described> {
+    let (mark, key) = description(reader, request).await?;
     let described = Described {
         class: key.class.map(Class),
         resource: key.resource.map(Name),
@@ -179,6 +212,8 @@ async fn describe(call: Call, request: OfKey) -> Found<Described> {
         holders: key.holders.into_iter().map(Into::into).collect(),
         waiting: key.waiting,
         waiters: key.waiters.into_iter().map(Into::into).collect(),
+        transitions: key.transitions.into_iter().map(Into::into).collect(),
+        value: key.value.map(Shown),
     };
     found(mark, described)
 }
@@ -200,8 +235,8 @@ struct Leader {
     value: Shown,
 }
 
-async fn leader(call: Call, request: OfKey) -> Found<Election> {
-    let (mark, key) = description(call, request).await?;
+async fn leader(reader: Reader, request: OfKey) -> Found<Election> {
+    let (mark, key) = description(reader, request).await?;
     if let Some(has) = key.class.filter(|class| *class != palisade_types::Class::Election) {
         return Err(Refusal::ClassMismatch { has }.into());
     }
@@ -216,7 +251,7 @@ async fn leader(call: Call, request: OfKey) -> Found<Election> {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Lock {
+pub(super) struct Lock {
     key: Name,
     class: Class,
     /// The last one granted.
@@ -235,9 +270,9 @@ impl From<LockRow> for Lock {
     }
 }
 
-async fn list_locks(call: Call, request: List<Name>) -> Found<Page<Lock>> {
+async fn list_locks(reader: Reader, request: List<Name>) -> Found<Page<Lock>> {
     let query = Query::ListLocks { after: request.after.map(|key| key.0), rows: rows(request.limit) };
-    match read(call, request.consistency, query).await? {
+    match reader.read(request.consistency, query).await? {
         Reply::Locks { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
@@ -280,16 +315,16 @@ struct GotItem {
     item: Option<Item>,
 }
 
-async fn get_key(call: Call, request: OfKey) -> Found<GotItem> {
-    match read(call, request.consistency, Query::Get { key: request.key.0 }).await? {
+async fn get_key(reader: Reader, request: OfKey) -> Found<GotItem> {
+    match reader.read(request.consistency, Query::Get { key: request.key.0 }).await? {
         Reply::Value { read, row } => found(read, GotItem { item: row.map(|row| (*row).into()) }),
         _ => Err(Problem::unexpected()),
     }
 }
 
-async fn list_keys(call: Call, request: ListPrefix) -> Found<Page<Item>> {
+async fn list_keys(reader: Reader, request: ListPrefix) -> Found<Page<Item>> {
     let (prefix, after, rows) = request.range();
-    match read(call, request.consistency, Query::ListValues { prefix, after, rows }).await? {
+    match reader.read(request.consistency, Query::ListValues { prefix, after, rows }).await? {
         Reply::Values { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
@@ -301,8 +336,8 @@ struct GotNote {
     note: Option<Note>,
 }
 
-async fn get_note(call: Call, request: OfKey) -> Found<GotNote> {
-    match read(call, request.consistency, Query::GetNote { key: request.key.0 }).await? {
+async fn get_note(reader: Reader, request: OfKey) -> Found<GotNote> {
+    match reader.read(request.consistency, Query::GetNote { key: request.key.0 }).await? {
         Reply::Note { read, note } => found(read, GotNote { note: note.map(Into::into) }),
         _ => Err(Problem::unexpected()),
     }
@@ -321,29 +356,29 @@ impl From<NoteRow> for KeyNote {
     }
 }
 
-async fn list_notes(call: Call, request: ListPrefix) -> Found<Page<KeyNote>> {
+async fn list_notes(reader: Reader, request: ListPrefix) -> Found<Page<KeyNote>> {
     let (prefix, after, rows) = request.range();
-    match read(call, request.consistency, Query::ListNotes { prefix, after, rows }).await? {
+    match reader.read(request.consistency, Query::ListNotes { prefix, after, rows }).await? {
         Reply::Notes { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
 }
 
-async fn runs(call: Call, consistency: Option<Consistency>, query: Query) -> Found<Page<Run>> {
-    match read(call, consistency, query).await? {
+async fn runs(reader: Reader, consistency: Option<Consistency>, query: Query) -> Found<Page<Run>> {
+    match reader.read(consistency, query).await? {
         Reply::Runs { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
 }
 
-async fn list_jobs(call: Call, request: ListPrefix) -> Found<Page<Run>> {
+async fn list_jobs(reader: Reader, request: ListPrefix) -> Found<Page<Run>> {
     let (prefix, after, rows) = request.range();
-    runs(call, request.consistency, Query::ListJobs { prefix, after, rows }).await
+    runs(reader, request.consistency, Query::ListJobs { prefix, after, rows }).await
 }
 
-async fn list_runs(call: Call, request: ListRuns) -> Found<Page<Run>> {
+async fn list_runs(reader: Reader, request: ListRuns) -> Found<Page<Run>> {
     let (key, before) = (request.key.0, request.after.map(|epoch| Epoch(epoch.0)));
-    runs(call, request.consistency, Query::ListRuns { key, before, rows: rows(request.limit) }).await
+    runs(reader, request.consistency, Query::ListRuns { key, before, rows: rows(request.limit) }).await
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -362,16 +397,16 @@ impl From<PoolRow> for Pool {
     }
 }
 
-async fn list_pools(call: Call, request: ListPrefix) -> Found<Page<Pool>> {
+async fn list_pools(reader: Reader, request: ListPrefix) -> Found<Page<Pool>> {
     let (prefix, after, rows) = request.range();
-    match read(call, request.consistency, Query::ListPools { prefix, after, rows }).await? {
+    match reader.read(request.consistency, Query::ListPools { prefix, after, rows }).await? {
         Reply::Pools { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
 }
 
 #[derive(Serialize, JsonSchema)]
-struct SessionInfo {
+pub(super) struct SessionInfo {
     session_id: SessionName,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
@@ -395,9 +430,9 @@ impl From<SessionRow> for SessionInfo {
     }
 }
 
-async fn list_sessions(call: Call, request: List<SessionName>) -> Found<Page<SessionInfo>> {
+async fn list_sessions(reader: Reader, request: List<SessionName>) -> Found<Page<SessionInfo>> {
     let query = Query::ListSessions { after: request.after.map(|id| id.0), rows: rows(request.limit) };
-    match read(call, request.consistency, query).await? {
+    match reader.read(request.consistency, query).await? {
         Reply::Sessions { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }

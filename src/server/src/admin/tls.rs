@@ -120,7 +120,7 @@ impl Connected<IncomingStream<'_, HttpListener>> for Origin {
 }
 
 /// As a handler's argument: the caller would be let in as a client (or 401), and may see the status (or 403).
-pub(super) struct Admitted;
+pub(super) struct Admitted(pub(super) Arc<Caller>);
 
 impl<S: Sync> FromRequestParts<S> for Admitted {
     type Rejection = Response;
@@ -136,7 +136,7 @@ impl<S: Sync> FromRequestParts<S> for Admitted {
             (StatusCode::UNAUTHORIZED, headers, text).into_response()
         })?;
         let guard = origin.view.guard();
-        guard.shows_status(&caller).map(|()| Admitted).map_err(|refusal| {
+        guard.shows_status(&caller).map(|()| Admitted(Arc::clone(&caller))).map_err(|refusal| {
             if !refusal.is_not_allowed() {
                 return (StatusCode::SERVICE_UNAVAILABLE, JOINING).into_response();
             }

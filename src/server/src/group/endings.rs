@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
-use palisade_types::{Cause, NodeId, SessionId, Time};
+use palisade_types::{Cause, Key, NodeId, SessionId, Time};
 
 /// Lines a second.
 const LINES: u64 = 100;
+/// Keys in a line.
+const KEYS_NAMED: usize = 10;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// What was logged in this second.
@@ -19,11 +21,19 @@ pub(crate) struct Endings {
 
 impl Endings {
     /// A session ended.
-    pub(crate) fn note(&mut self, now: Time, node: NodeId, session: SessionId, cause: Cause) {
+    pub(crate) fn note(
+        &mut self,
+        now: Time,
+        node: NodeId,
+        (session, cause): (SessionId, Cause),
+        owner: Option<&str>,
+        keys: &[Key],
+    ) {
         self.sum_up(now, node);
         if self.lines < LINES {
             self.lines += 1;
-            tracing::info!(%node, %session, %cause, "a session ended");
+            let keys: Vec<&str> = keys.iter().take(KEYS_NAMED).map(|key| key.as_str()).collect();
+            tracing::info!(%node, %session, %cause, owner, ?keys, "a session ended");
         } else {
             self.left_out += 1;
         }
@@ -49,7 +59,13 @@ mod tests {
     fn thousands_that_end_together_have_some_lines_and_the_rest_is_counted_once() {
         let mut endings = Endings::default();
         let end = |endings: &mut Endings, ms| {
-            endings.note(Time::from_millis(ms), NodeId(1), SessionId::default(), Cause::Forgotten);
+            endings.note(
+                Time::from_millis(ms),
+                NodeId(1),
+                (SessionId::default(), Cause::Forgotten),
+                None,
+                &[],
+            );
             (endings.lines, endings.left_out)
         };
         for n in 1..=LINES {

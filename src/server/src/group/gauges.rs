@@ -1,6 +1,7 @@
 //! Copies what the shard counts into the metrics.
 
 use palisade_types::Time;
+use palisade_types::overview::Overview;
 
 use super::{Group, State};
 use crate::metrics::Metrics;
@@ -53,6 +54,16 @@ impl Group {
         metrics.sessions.set(status.sessions);
         metrics.keys.set(status.keys);
         let counts = shard.machine().counts();
+        let load = shard.load(now);
+        metrics.held.set(load.held);
+        metrics.waiters.set(load.waiters);
+        metrics.longest_wait_ms.set(load.longest_wait_ms);
+        metrics.quarantined.set(load.quarantined);
+        metrics.failed_jobs.set(load.failed_jobs);
+        let (up, all) = shard.overview(now).map_or((0, 0), Overview::voters);
+        metrics.voters_up.set(up as u64);
+        metrics.voters.set(all as u64);
+        metrics.state_limit.set(shard.machine().state_bytes_max());
         metrics.ending_keys.set(counts.backlog);
         metrics.expiry_lag_ms.set(shard.expiry_lag().as_millis() as u64);
         metrics.values.set(counts.values);

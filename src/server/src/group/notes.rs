@@ -4,7 +4,6 @@ use std::path::Path;
 
 use palisade_os::clock;
 use palisade_shard::{Note, Stop};
-use palisade_types::Cause;
 
 use super::Group;
 use crate::disk::Shortage;
@@ -67,11 +66,11 @@ impl Group {
             Note::Following { leader, term } => {
                 tracing::info!(%node, %leader, %term, "following");
             }
-            Note::SessionEnded { session, cause } if *cause != Cause::Closed => {
-                self.endings.note(clock::now(), node, *session, *cause);
+            Note::SessionLost { session, cause, owner, keys } => {
+                self.endings.note(clock::now(), node, (*session, *cause), owner.as_deref(), keys);
             }
             Note::SessionEnded { session, cause } => {
-                tracing::debug!(%node, %session, %cause, "a session ended")
+                tracing::debug!(%node, %session, %cause, "a session is over")
             }
             Note::SnapshotTaken(id) => {
                 tracing::info!(%node, last = %id.last, bytes = id.bytes, "a snapshot is durable");

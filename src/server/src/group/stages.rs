@@ -78,6 +78,11 @@ impl Stages {
         self.counts[stage] += commands;
     }
 
+    /// How many commands have passed since the start, and their microseconds up to their answers.
+    pub(crate) fn totals(&self) -> (u64, u64) {
+        (self.counts[REPLY - 1], self.sums[..REPLY].iter().sum())
+    }
+
     /// States the quantiles for others to read, once a second.
     pub(crate) fn publish(&mut self, now: Time, metrics: &Metrics) {
         if now < self.published + PUBLISH_EVERY {

@@ -3,6 +3,7 @@
 //! logged and ends the process: with one thread of several gone, a node would be neither up nor down.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use palisade_os::stdio;
 use tracing::level_filters::LevelFilter;
@@ -10,6 +11,13 @@ use tracing_subscriber::EnvFilter;
 
 /// Warns where a user may lock little memory that the buffers of rings are not registered. They work all the same.
 const HARMLESS: &str = "glommio::sys::uring=error";
+
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// Makes each line of this process's log a JSON object. Call it before a node starts.
+pub fn log_as_json() {
+    IS_JSON.store(true, Ordering::Relaxed);
+}
 
 /// Starts logging with a filter such as `info` or `palisade=debug`; RUST_LOG wins. Does nothing when
 /// something else in the process has started it already.
@@ -28,7 +36,9 @@ pub(crate) fn start(filter: &str) {
         .with_ansi(false)
         .with_thread_names(true);
     // Fails only when a logger is there already: then that one is used.
-    let started = lines.try_init().is_ok();
+    let is_json = IS_JSON.load(Ordering::Relaxed);
+    let started =
+        if is_json { lines.json().flatten_event(true).try_init() } else { lines.try_init() }.is_ok();
     if let Some(error) = refused {
         tracing::warn!(%error, "the log filter is malformed; `info` is used");
     }

@@ -1,0 +1,83 @@
+// The reads of the HTTP API that the page makes. All are stale, so they work at any node, and without a quorum.
+
+/**
+ * @typedef {{ node: number, address: string, votes: boolean, leads: boolean, trouble?: string, may_restart: boolean }} Member
+ * @typedef {{
+ *   name: string, verdict: string, summary: string, trouble?: string, node: number, members: Member[],
+ *   clock_ms: number, revision: string, sessions: number, held: number, waiters: number, longest_wait_ms: number,
+ *   quarantined: number, failed_jobs: number, timed: number, timed_us: number,
+ * }} Overview
+ * @typedef {{ session_id: string, owner?: string }} Owned
+ * @typedef {Owned & { epoch: string, shared: boolean, held_ms: number, standing: string }} Holder
+ * @typedef {{ key: string, class: string, holding: number, holder?: Holder, waiting: number, waited_ms?: number }} Lock
+ * @typedef {{ slot: string, state: string, status?: number, tries: number, owner?: string, ago_ms: number }} Run
+ * @typedef {{ key: string, newest: Run, success?: Run, waiting: number }} Job
+ * @typedef {{ key: string, size: number, held: number, waiting: number }} Pool
+ * @typedef {{ action: string, what: string, key?: string, session_id?: string, nodes: number[], by: string,
+ *   reason: string, ago_ms: number }} Act
+ * @typedef {{ what: string, cause?: string, session_id: string, epoch: string, ago_ms: number }} Transition
+ * @typedef {{ value?: string, value_hex?: string }} Value
+ * @typedef {Value & {
+ *   class?: string, resource?: string, epoch: string, holding: number, holders: Holder[], waiting: number,
+ *   waiters: (Owned & { shared: boolean, waited_ms: number })[], transitions: Transition[],
+ * }} Description
+ * @typedef {{
+ *   details?: { ttl_ms: number, incarnation?: string }, owner?: string, cause?: string, quarantined: boolean,
+ *   claims: { key: string, epoch?: string, for_ms: number }[], keys: string[],
+ * }} Session
+ */
+
+/**
+ * @template T
+ * @typedef {{ items: T[], more: boolean }} Page
+ */
+
+/**
+ * @typedef {{
+ *   "cluster/overview": Overview, "locks/find": Page<Lock>, "locks/describe": Description, "jobs/results": Page<Job>,
+ *   "jobs/runs": Page<Run>, "pools/list": Page<Pool>, "acts/list": Page<Act>, "sessions/describe": Session,
+ *   "notes/get": { note?: Value }, "keys/get": { item?: Owned & Value },
+ * }} Answers
+ */
+
+const PATIENCE_MS = 4000;
+
+/** Why there is no answer. Its `code` is that of the API, or `silent`. */
+export class Problem extends Error {
+  /**
+   * @param {string} code
+   * @param {string} detail
+   */
+  constructor(code, detail) {
+    super(detail);
+    this.code = code;
+  }
+}
+
+/** @param {string} token It stays in this tab, until that is closed. */
+export function useToken(token) {
+  sessionStorage.setItem("token", token);
+}
+
+/**
+ * @template {keyof Answers} P
+ * @param {P} path
+ * @param {object} fields
+ * @returns {Promise<Answers[P] | Problem>}
+ */
+export async function read(path, fields = {}) {
+  const token = sessionStorage.getItem("token");
+  if (token && !/^[!-~]+$/.test(token)) return new Problem("unauthenticated", "A token has only characters of ASCII.");
+  try {
+    const response = await fetch(`v1/${path}`, {
+      method: "POST",
+      headers: token ? { Authorization: `Bearer ${token}` } : {},
+      body: JSON.stringify(path === "cluster/overview" ? fields : { ...fields, consistency: "stale" }),
+      signal: AbortSignal.timeout(PATIENCE_MS),
+    });
+    const body = await response.json();
+    return response.ok ? body : new Problem(body.code, body.detail);
+  } catch {
+    return new Problem("silent", `${location.host} does not answer.`);
+  }
+}

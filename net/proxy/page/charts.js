@@ -1,0 +1,63 @@
+// Rates and levels of the last two minutes, from the overviews that this page has seen.
+
+import { element, tag } from "./dom.js";
+import { count, span } from "./parts.js";
+
+/** @import { Overview } from "./api.js" */
+/** @typedef {{ at: number, rate: number, latency?: number, held: number, waiters: number, sessions: number }} Sample */
+
+const WINDOW_MS = 120_000;
+const SHORTEST_MS = 20_000;
+const [WIDTH, HEIGHT] = [240, 40];
+
+/** @type {Sample[]} */
+let samples = [];
+/** @type {Overview | undefined} */
+let before;
+
+/** @param {Overview} now */
+export function record(now) {
+  if (before?.clock_ms === now.clock_ms) return;
+  const { held, waiters, sessions } = now;
+  // The counters of two nodes cannot be compared, nor those of two starts of one.
+  if (before?.node === now.node && now.clock_ms > before.clock_ms && now.timed >= before.timed) {
+    const rate = (Number(BigInt(now.revision) - BigInt(before.revision)) * 1000) / (now.clock_ms - before.clock_ms);
+    const timed = now.timed - before.timed;
+    const latency = timed > 0 ? (now.timed_us - before.timed_us) / timed / 1000 : undefined;
+    samples = samples.filter(({ at }) => at > Date.now() - WINDOW_MS);
+    samples.push({ at: Date.now(), rate: Math.max(rate, 0), latency, held, waiters, sessions });
+  }
+  before = now;
+}
+
+/** @param {(sample: Sample) => number | undefined} of */
+function chart(of) {
+  const end = samples.at(-1)?.at ?? 0;
+  const length = Math.max(end - (samples[0]?.at ?? 0), SHORTEST_MS);
+  const known = samples.filter((sample) => of(sample) !== undefined);
+  const top = Math.max(...known.map((sample) => of(sample) ?? 0), Number.MIN_VALUE);
+  const xs = known.map(({ at }) => (WIDTH * (1 - (end - at) / length)).toFixed(1));
+  const line = known.map((it, n) => `${xs[n]},${(HEIGHT - 1 - ((of(it) ?? 0) / top) * (HEIGHT - 4)).toFixed(1)}`);
+  const paths = line.length > 1 && [
+    element("path.area", { d: `M${xs[0]},${HEIGHT}L${line.join("L")}V${HEIGHT}Z` }),
+    element("path.line", { d: `M${line.join("L")}` }),
+  ];
+  const box = { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" };
+  return element("svg.chart", box, paths);
+}
+
+/** @param {Overview} now */
+export function charts(now) {
+  const rate = samples.at(-1)?.rate;
+  const latency = samples.findLast((sample) => sample.latency !== undefined)?.latency;
+  const longest = now.waiters > 0 ? `, longest ${span(now.longest_wait_ms)}` : "";
+  /** @type {[string, string, (sample: Sample) => number | undefined][]} */
+  const all = [
+    ["Commands a second", rate === undefined ? "–" : count(Math.round(rate)), (it) => it.rate],
+    ["Mean time of one", latency === undefined ? "–" : `${latency.toFixed(1)} ms`, (it) => it.latency],
+    ["Sessions", count(now.sessions), (it) => it.sessions],
+    ["Held", count(now.held), (it) => it.held],
+    [`Waiting${longest}`, count(now.waiters), (it) => it.waiters],
+  ];
+  return tag("div.tiles", all.map(([name, value, of]) => tag("div", tag("div.aside", name), tag("b", value), chart(of))));
+}

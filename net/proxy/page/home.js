@@ -1,0 +1,125 @@
+// What needs somebody, first; and the keys that begin with something.
+
+import { Problem, read } from "./api.js";
+import { charts } from "./charts.js";
+import { members } from "./cluster.js";
+import { element, tag } from "./dom.js";
+import { address, clock, count, holderOf, keyLink, listing, result, since, span, stacked, when, who } from "./parts.js";
+
+/** @import { Act, Job, Lock, Overview, Page, Pool } from "./api.js" */
+/** @import { Columns } from "./parts.js" */
+
+const ROWS = 25;
+const FOUND = 100;
+const ACTS = 10;
+
+/** @type {Columns<Lock>} */
+const HELD = {
+  Key: (lock) => keyLink(lock.key),
+  Holder: (lock) => holderOf(lock.holder, lock.holding),
+  "Held for": ({ holder }) => holder && since(holder.held_ms),
+  Waiters: (lock) => count(lock.waiting),
+};
+
+/** @type {Columns<Job>} */
+const JOBS = {
+  Job: (job) => keyLink(job.key),
+  "Last slot": ({ newest }) => tag("span.name", newest.slot),
+  Result: ({ newest, waiting }) => stacked(result(newest), waiting > 0 && `${count(waiting)} waiting`),
+  Host: ({ newest }) => tag("span.name", newest.owner),
+  Time: ({ newest }) => (newest.state === "running" ? since : when)(newest.ago_ms),
+  "Last success": ({ success }) => (success ? stacked(clock(success.ago_ms), `slot ${success.slot}`) : "never"),
+};
+
+/** @param {Pool} pool */
+function places({ held, size }) {
+  const bar = element("svg.meter", { "aria-hidden": "true" }, [
+    element("rect", { width: `${Math.min(held / size, 1) * 100}%`, height: "100%" }),
+  ]);
+  return tag("div", `${count(held)} of ${count(size)} held`, bar);
+}
+
+/** @param {Act} act */
+function objectOf({ key, session_id, nodes }) {
+  if (key !== undefined) return keyLink(key);
+  return session_id === undefined ? nodes.map((node) => `node ${node}`).join(", ") : who({ session_id });
+}
+
+/**
+ * The newest acts, oldest first. The cluster lists them from the oldest, so only what is new is asked for.
+ * @type {Act[]}
+ */
+let acts = [];
+
+/** @returns {Promise<Page<Act> | Problem>} */
+async function newestActs() {
+  const before = acts.length === ACTS ? acts[0]?.action : undefined;
+  const page = await read("acts/list", { after: before && String(BigInt(before) - 1n), limit: 1000 });
+  if (page instanceof Problem) return page;
+  acts = page.items.slice(-ACTS);
+  return { items: acts.toReversed(), more: false };
+}
+
+/** @returns {Promise<Page<Job> | Problem>} Those that have failed come first. */
+async function jobs() {
+  const failed = await read("jobs/results", { failed: true, limit: ROWS });
+  const all = await read("jobs/results", { limit: ROWS });
+  if (failed instanceof Problem || all instanceof Problem) return failed instanceof Problem ? failed : all;
+  const others = all.items.filter((job) => !failed.items.some(({ key }) => key === job.key));
+  return { items: [...failed.items, ...others], more: all.more };
+}
+
+/**
+ * One read follows the other, so the page takes one of the few connections of an administration port.
+ * @param {Overview} cluster
+ */
+export async function home(cluster) {
+  const find = (/** @type {string} */ state) => read("locks/find", { state, limit: ROWS });
+  return [
+    members(cluster),
+    charts(cluster),
+    listing("Locks with waiters", await find("awaited"), "Nobody waits.", {
+      ...HELD,
+      "Longest wait": (lock) => tag("b", span(lock.waited_ms ?? 0)),
+    }),
+    listing("Quarantines", await find("quarantined"), "No lock is in quarantine.", {
+      ...HELD,
+      Holder: ({ holder }) => holder && who(holder),
+      "": ({ key }) => element("a", { href: address("key", key) }, "How to free it"),
+    }),
+    listing("Jobs", await jobs(), "No job has run.", JOBS),
+    tag(
+      "div.pair",
+      listing("Elections", await find("led"), "No election has a leader.", {
+        Election: (lock) => keyLink(lock.key),
+        Leader: (lock) => holderOf(lock.holder, 1),
+        "Leads for": ({ holder }) => holder && since(holder.held_ms),
+        Behind: (lock) => count(lock.waiting),
+      }),
+      listing("Pools", await read("pools/list", { limit: ROWS }), "There is no pool.", {
+        Pool: (pool) => keyLink(pool.key),
+        Places: places,
+        Waiters: (pool) => count(pool.waiting),
+      }),
+    ),
+    listing("What operators did", await newestActs(), "Nothing is on record.", {
+      Time: (act) => when(act.ago_ms),
+      Act: (act) => act.what,
+      To: objectOf,
+      By: (act) => tag("span.name", act.by),
+      Reason: (act) => act.reason,
+    }),
+  ];
+}
+
+/** @param {string} text */
+export async function found(text) {
+  const asked = { prefix: text || undefined, limit: FOUND };
+  const [locks, results] = [await read("locks/find", asked), await read("jobs/results", asked)];
+  const hasJobs = results instanceof Problem || results.items.length > 0;
+  return [
+    tag("h2.subject", text ? ["Keys that begin with ", tag("span.name", text)] : "All keys"),
+    ...(hasJobs ? [listing("Jobs", results, "", JOBS)] : []),
+    listing("Keys", locks, "No lock, election, job or pool has such a key.", HELD),
+  ];
+}

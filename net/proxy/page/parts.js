@@ -1,0 +1,190 @@
+// What the views are made of: times, links, tables, and commands to copy.
+
+import { Problem } from "./api.js";
+import { element, tag } from "./dom.js";
+
+/** @import { Holder, Overview, Owned, Page, Run, Value } from "./api.js" */
+/** @import { Child } from "./dom.js" */
+
+/** @type {Record<string, string>} */
+const CAUSES = {
+  closed: "its session was closed",
+  expired: "its session expired",
+  reported_dead: "it was reported dead",
+  evicted: "it was evicted",
+};
+
+/** @param {string | undefined} cause */
+export function causeText(cause) {
+  return CAUSES[cause ?? ""] ?? "its session ended";
+}
+
+/** @param {number} number */
+export function count(number) {
+  return number.toLocaleString("en");
+}
+
+/** @param {number} ms */
+export function span(ms) {
+  const [s, min, h] = [Math.floor(ms / 1000), Math.floor(ms / 60_000), Math.floor(ms / 3_600_000)];
+  if (s < 1) return `${ms} ms`;
+  if (min < 1) return `${s} s`;
+  if (h < 1) return `${min} min ${s % 60} s`;
+  return h < 48 ? `${h} h ${min % 60} min` : `${Math.floor(h / 24)} days`;
+}
+
+/**
+ * The time of day in the browser's zone, with the date unless it is today.
+ * @param {number} agoMs
+ */
+export function clock(agoMs) {
+  const then = new Date(Date.now() - agoMs);
+  const time = then.toLocaleTimeString("en-GB", { timeStyle: "short" });
+  const date = then.toLocaleDateString("en-GB", { weekday: "short", day: "numeric", month: "short" });
+  return then.toDateString() === new Date().toDateString() ? `today ${time}` : `${date}, ${time}`;
+}
+
+/**
+ * @param {Child} main
+ * @param {Child} aside
+ */
+export function stacked(main, aside) {
+  return tag("div", tag("div", main), tag("div.aside", aside));
+}
+
+/** @param {number} agoMs */
+export function when(agoMs) {
+  return stacked(clock(agoMs), `${span(agoMs)} ago`);
+}
+
+/** @param {number} ms */
+export function since(ms) {
+  return stacked(span(ms), `since ${clock(ms)}`);
+}
+
+/**
+ * @param {"good" | "warn" | "bad" | "plain"} tone
+ * @param {string} text
+ */
+export function badge(tone, text) {
+  return tag(`span.badge.${tone}`, text);
+}
+
+/**
+ * @param {"key" | "session" | "find"} view
+ * @param {string} name
+ */
+export function address(view, name) {
+  return `#/${view}/${encodeURIComponent(name)}`;
+}
+
+/** @param {string} key */
+export function keyLink(key) {
+  return element("a.name", { href: address("key", key) }, key);
+}
+
+/** @param {Owned} owned */
+export function who({ session_id, owner }) {
+  const link = element("a.name", { href: address("session", session_id) }, owner ?? `session ${session_id}`);
+  return owner === undefined ? link : stacked(link, `session ${session_id}`);
+}
+
+/**
+ * @param {Holder | undefined} holder
+ * @param {number} holding
+ */
+export function holderOf(holder, holding) {
+  if (!holder) return tag("span.aside", "free");
+  const closed = holder.standing === "quarantined" && badge("bad", "in quarantine");
+  return tag("div", who(holder), holding > 1 && tag("div.aside", `and ${count(holding - 1)} more`), closed);
+}
+
+/** @param {Run} run */
+export function result({ state, status, tries }) {
+  if (state === "done") return badge("good", "done");
+  if (state === "running") return badge("plain", `running, try ${tries}`);
+  if (tries === 0) return badge("warn", `stopped with ${status}`);
+  return badge("bad", state === "lost" ? `no result, try ${tries}` : `failed with ${status}, try ${tries}`);
+}
+
+/** @param {Value} given */
+export function valueOf({ value, value_hex }) {
+  return tag("span.name", value ?? `0x${value_hex ?? ""}`);
+}
+
+/** @param {string} word As a shell reads it back, whatever it has. */
+export function quoted(word) {
+  return /^[\w@%+:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}
+
+/**
+ * A command for this cluster, to copy.
+ * @param {Overview} cluster
+ * @param {string} purpose
+ * @param {string} words
+ */
+export function command(cluster, purpose, words) {
+  const member = cluster.members.find(({ node }) => node === cluster.node);
+  const line = `palisade ${member ? `--endpoints ${quoted(member.address)} ` : ""}${words}`;
+  const button = element("button", { type: "button", "data-copy": line, "aria-label": `Copy: ${purpose}` }, "Copy");
+  return tag("div.command", tag("p", purpose), tag("div", tag("code", line), button));
+}
+
+/**
+ * The words that end a command with a key, which may look like an option.
+ * @param {string} key
+ */
+export function keyWords(key) {
+  return `${key.startsWith("-") ? "-- " : ""}${quoted(key)}`;
+}
+
+/**
+ * @template T
+ * @typedef {Record<string, (item: T) => Child>} Columns
+ */
+
+/**
+ * @template T
+ * @param {T[]} items
+ * @param {Columns<T>} columns
+ */
+export function table(items, columns) {
+  const all = Object.entries(columns);
+  const row = (/** @type {T} */ item) =>
+    tag("tr", all.map(([label, cell]) => element("td", { "data-label": label }, cell(item))));
+  const head = tag("tr", all.map(([label]) => element("th", { scope: "col" }, label)));
+  return tag("table", tag("thead", head), tag("tbody", items.map(row)));
+}
+
+/**
+ * @param {string} title
+ * @param {(Child | Child[])[]} children
+ */
+export function section(title, ...children) {
+  return element("section", { "aria-label": title }, tag("h2", title), ...children);
+}
+
+/** @param {Problem} problem A missing right is never shown as an empty list. */
+export function trouble(problem) {
+  return tag("p.problem", problem.code === "not_allowed" ? problem.message : `Not known now: ${problem.message}`);
+}
+
+/**
+ * A section with a table, or with the reason why it has none.
+ * @template T
+ * @param {string} title
+ * @param {Page<T> | Problem} page
+ * @param {string} ifEmpty
+ * @param {Columns<T>} columns
+ */
+export function listing(title, page, ifEmpty, columns) {
+  if (page instanceof Problem) return section(title, trouble(page));
+  const more = page.more && tag("p.aside", "There are more than these. Find them by the beginning of their keys.");
+  return section(title, page.items.length > 0 ? table(page.items, columns) : !more && tag("p.aside", ifEmpty), more);
+}
+
+/** @param {Record<string, Child>} all Those without a value are left out. */
+export function facts(all) {
+  const known = Object.entries(all).filter(([, value]) => value !== undefined && value !== false);
+  return tag("dl", known.map(([name, value]) => tag("div", tag("dt", name), tag("dd", value))));
+}

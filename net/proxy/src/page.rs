@@ -1,0 +1,73 @@
+//! The live page (docs/monitoring.md): its files, and for a node's administration port the reads that it makes.
+
+use std::sync::LazyLock;
+
+use axum::extract::Request;
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::response::Response;
+use palisade_types::Reply;
+use palisade_wire::Query;
+
+use crate::answer::response;
+use crate::operation::Operation;
+use crate::problem::Problem;
+use crate::reader::Reader;
+pub use crate::reader::Unanswered;
+use crate::screen::Door;
+use crate::{body, routes};
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+const FILES: &[(&str, &str, &str)] = &[
+    ("/", "text/html; charset=utf-8", include_str!("../page/index.html")),
+    ("/page/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
+    ("/page/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
+    ("/page/api.js", SCRIPT, include_str!("../page/api.js")),
+    ("/page/charts.js", SCRIPT, include_str!("../page/charts.js")),
+    ("/page/cluster.js", SCRIPT, include_str!("../page/cluster.js")),
+    ("/page/dom.js", SCRIPT, include_str!("../page/dom.js")),
+    ("/page/home.js", SCRIPT, include_str!("../page/home.js")),
+    ("/page/key.js", SCRIPT, include_str!("../page/key.js")),
+    ("/page/main.js", SCRIPT, include_str!("../page/main.js")),
+    ("/page/parts.js", SCRIPT, include_str!("../page/parts.js")),
+    ("/page/session.js", SCRIPT, include_str!("../page/session.js")),
+];
+
+/// Nothing but the page's own files, and no way for a script to turn text into markup.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+    base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+
+/// The file that a request asks for. The files hold no data, so they need no credentials.
+pub(crate) fn file(method: &Method, path: &str) -> Option<Response> {
+    let is_get = matches!(*method, Method::GET | Method::HEAD);
+    let &(_, media_type, text) = FILES.iter().find(|(name, ..)| is_get && *name == path)?;
+    let mut response = response(StatusCode::OK, media_type, text);
+    let headers = [
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CACHE_CONTROL, "no-cache"),
+    ];
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    Some(response)
+}
+
+/// Answers a request to a node's administration port, if it is for a file of the page or a read of the API. `ask` gives
+/// the node's answer to the caller, from what it has applied.
+pub async fn answer<F>(request: Request, ask: impl FnOnce(Query) -> F + Send + 'static) -> Option<Response>
+where
+    F: Future<Output = Result<Reply, Unanswered>> + Send + 'static,
+{
+    static TABLE: LazyLock<Vec<Operation>> = LazyLock::new(routes::table);
+    let (head, body) = request.into_parts();
+    if head.method != Method::POST {
+        return file(&head.method, head.uri.path());
+    }
+    let read = TABLE.iter().find(|operation| operation.path == head.uri.path())?.read.as_ref()?;
+    let answered = async {
+        let body = body::receive(body).await?;
+        // The node judges tokens and TLS.
+        Door { is_private: false, lacks_tls: false, checks_host: false }.screen(&head.headers, true)?;
+        read(Reader::Node(Box::new(|query| Box::pin(ask(query)))), body).await
+    };
+    Some(answered.await.unwrap_or_else(|problem: Problem| problem.respond()))
+}

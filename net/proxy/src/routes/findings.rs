@@ -1,0 +1,328 @@
+//! Reads for somebody on call: the cluster at a glance, locks in some state, results of jobs, sessions, and acts.
+
+use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim};
+use palisade_types::reply::Consistency::Stale;
+use palisade_types::{LogIndex, OperatorAct, OperatorRow, Reply};
+use palisade_wire::Query;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::reads::{Found, Limit, Lock, Page, SessionInfo, found, page, rows};
+use crate::answer::Json;
+use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, cause_word};
+use crate::operation::Operation;
+use crate::problem::Problem;
+use crate::reader::Reader;
+use crate::rows::{Run, time_ago};
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::read(
+            "/v1/cluster/overview",
+            "The verdict on the cluster, its members and its load.",
+            overview,
+        ),
+        Operation::read("/v1/locks/find", "The first locks that are in some state.", find_locks),
+        Operation::read("/v1/jobs/results", "List jobs with their newest runs and successes.", job_results),
+        Operation::read("/v1/sessions/describe", "What a session holds and awaits.", describe_session),
+        Operation::read("/v1/acts/list", "List what operators did, oldest first.", list_acts),
+    ]
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Nothing {}
+
+#[derive(Serialize, JsonSchema)]
+struct Overview {
+    /// Of the cluster.
+    name: Name,
+    #[schemars(extend("enum" = ["healthy", "degraded", "down"]))]
+    verdict: &'static str,
+    /// The verdict in a line.
+    summary: String,
+    /// Why nothing can be locked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trouble: Option<String>,
+    /// Whose word this is: that of the leader, if there is one.
+    node: u32,
+    members: Vec<Member>,
+    /// The cluster's clock. Rates are differences by it.
+    clock_ms: u64,
+    /// The last command applied.
+    revision: Digits,
+    sessions: u64,
+    held: u64,
+    waiters: u64,
+    longest_wait_ms: u64,
+    quarantined: u64,
+    failed_jobs: u64,
+    /// Commands that `node` has timed as the leader.
+    timed: u64,
+    /// Their times from arrival to answer, summed.
+    timed_us: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Member {
+    node: u32,
+    address: Name,
+    votes: bool,
+    leads: bool,
+    /// Why it would not help to commit now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trouble: Option<String>,
+    /// Whether the cluster loses nothing if it stops now.
+    may_restart: bool,
+}
+
+async fn overview(reader: Reader, _: Nothing) -> Result<Json<Overview>, Problem> {
+    let Reply::Overview(it) = reader.read(Some(Consistency(Stale)), Query::Overview).await? else {
+        return Err(Problem::unexpected());
+    };
+    let members = it.members.iter().map(|member| Member {
+        node: member.node.0,
+        address: Name(member.address.clone()),
+        votes: member.votes,
+        leads: it.leader == Some(member.node),
+        trouble: member.trouble.clone(),
+        may_restart: it.can_spare(member),
+    });
+    Ok(Json(Overview {
+        name: Name(it.name.clone()),
+        verdict: it.verdict().word(),
+        summary: it.summary(),
+        trouble: it.trouble.clone(),
+        node: it.node.0,
+        members: members.collect(),
+        clock_ms: it.load.clock_ms,
+        revision: Digits(it.load.applied.0),
+        sessions: it.load.sessions,
+        held: it.load.held,
+        waiters: it.load.waiters,
+        longest_wait_ms: it.load.longest_wait_ms,
+        quarantined: it.load.quarantined,
+        failed_jobs: it.load.failed_jobs,
+        timed: it.load.timed,
+        timed_us: it.load.timed_us,
+    }))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct FindLocks {
+    /// Without it, all that have a record, by key.
+    state: Option<Sought>,
+    prefix: Option<Prefix>,
+    /// The most items. The default is 100.
+    limit: Option<Limit>,
+    consistency: Option<Consistency>,
+}
+
+/// `awaited` locks come with the longest wait first. `led` are elections that have a leader.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Sought {
+    Awaited,
+    Quarantined,
+    Led,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Finding {
+    #[serde(flatten)]
+    lock: Lock,
+    /// For how long the first in its queue has waited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waited_ms: Option<u64>,
+}
+
+impl From<FoundLock> for Finding {
+    fn from(FoundLock { lock, waited_ms }: FoundLock) -> Finding {
+        Finding { lock: lock.into(), waited_ms }
+    }
+}
+
+async fn find_locks(reader: Reader, request: FindLocks) -> Found<Page<Finding>> {
+    let state = match request.state {
+        None => LockState::Any,
+        Some(Sought::Awaited) => LockState::Awaited,
+        Some(Sought::Quarantined) => LockState::Quarantined,
+        Some(Sought::Led) => LockState::Led,
+    };
+    let (prefix, rows) = (request.prefix.and_then(|prefix| prefix.0), rows(request.limit));
+    match reader.read(request.consistency, Query::FindLocks { state, prefix, rows }).await? {
+        Reply::FoundLocks { read, rows, more } => page(read, rows, more),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ListResults {
+    /// Only jobs whose newest run has failed, or has ended without a result.
+    failed: Option<bool>,
+    prefix: Option<Prefix>,
+    /// The key of the last item of the page before.
+    after: Option<Name>,
+    /// The most items. The default is 100.
+    limit: Option<Limit>,
+    consistency: Option<Consistency>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Job {
+    key: Name,
+    newest: Run,
+    /// The newest run that succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    success: Option<Run>,
+    waiting: u32,
+}
+
+impl From<JobResult> for Job {
+    fn from(JobResult { newest, success, waiting }: JobResult) -> Job {
+        Job {
+            key: Name(newest.key.clone()),
+            newest: newest.into(),
+            success: success.map(Into::into),
+            waiting,
+        }
+    }
+}
+
+async fn job_results(reader: Reader, request: ListResults) -> Found<Page<Job>> {
+    let query = Query::ListJobResults {
+        failed: request.failed == Some(true),
+        prefix: request.prefix.and_then(|prefix| prefix.0),
+        after: request.after.map(|key| key.0),
+        rows: rows(request.limit),
+    };
+    match reader.read(request.consistency, query).await? {
+        Reply::JobResults { read, rows, more } => page(read, rows, more),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct OfSession {
+    session_id: SessionName,
+    consistency: Option<Consistency>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct SessionKeys {
+    /// While it lives, or has keys in quarantine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    details: Option<SessionInfo>,
+    /// Of one that is gone, only while the node keeps the event of its opening.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<Name>,
+    /// Why it has ended, while that is remembered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<&'static str>,
+    /// It has ended, and its claims stay closed.
+    quarantined: bool,
+    claims: Vec<Claim>,
+    /// Its ephemeral keys.
+    keys: Vec<Name>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Claim {
+    key: Name,
+    /// That of the grant. A claim without one waits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    epoch: Option<Digits>,
+    /// Since it was granted, or began to wait.
+    for_ms: u64,
+}
+
+async fn describe_session(reader: Reader, request: OfSession) -> Found<SessionKeys> {
+    let query = Query::DescribeSession { session: request.session_id.0 };
+    let Reply::SessionKeys { read, keys } = reader.read(request.consistency, query).await? else {
+        return Err(Problem::unexpected());
+    };
+    let claim = |SessionClaim { key, epoch, for_ms }| Claim {
+        key: Name(key),
+        epoch: epoch.map(|it| Digits(it.0)),
+        for_ms,
+    };
+    let described = SessionKeys {
+        quarantined: keys.row.as_ref().is_some_and(|row| row.quarantined),
+        details: keys.row.map(Into::into),
+        owner: keys.owner.map(Name),
+        cause: keys.cause.map(cause_word),
+        claims: keys.claims.into_iter().map(claim).collect(),
+        keys: keys.values.into_iter().map(Name).collect(),
+    };
+    found(read, described)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ListActs {
+    /// The `action` of the last item of the page before.
+    after: Option<Digits>,
+    /// The most items. The default is 100.
+    limit: Option<Limit>,
+    consistency: Option<Consistency>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Act {
+    /// Its revision.
+    action: Digits,
+    /// The command, such as `force-release`.
+    what: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<Name>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session_id: Option<SessionName>,
+    /// The nodes that it names.
+    nodes: Vec<u32>,
+    by: Name,
+    reason: Name,
+    ago_ms: u64,
+    /// The same as a time of day in UTC.
+    time: String,
+}
+
+impl From<OperatorRow> for Act {
+    fn from(OperatorRow { revision, act, by, reason, ago_ms }: OperatorRow) -> Act {
+        let what = act.verb();
+        let (key, session_id, nodes) = match act {
+            OperatorAct::ReportDead { session } | OperatorAct::Evict { session } => {
+                (None, Some(SessionName(session)), [None; 2])
+            }
+            OperatorAct::ForceRelease { key, .. } | OperatorAct::Retire { key, .. } => {
+                (Some(Name(key)), None, [None; 2])
+            }
+            OperatorAct::Transfer { to, .. } => (None, None, [to, None]),
+            OperatorAct::AddMember { node, .. } => (None, None, [Some(node), None]),
+            OperatorAct::ChangeVoters { come, go } => (None, None, [come, go]),
+            OperatorAct::Restore { .. } => (None, None, [None; 2]),
+        };
+        let (action, nodes) = (Digits(revision.0), nodes.into_iter().flatten().map(|node| node.0).collect());
+        Act {
+            action,
+            what,
+            key,
+            session_id,
+            nodes,
+            by: Name(by),
+            reason: Name(reason),
+            ago_ms,
+            time: time_ago(ago_ms),
+        }
+    }
+}
+
+async fn list_acts(reader: Reader, request: ListActs) -> Found<Page<Act>> {
+    let (after, rows) = (LogIndex(request.after.map_or(0, |after| after.0)), rows(request.limit));
+    match reader.read(request.consistency, Query::ListOperatorActs { after, rows }).await? {
+        Reply::OperatorActs { read, rows, more } => page(read, rows, more),
+        _ => Err(Problem::unexpected()),
+    }
+}

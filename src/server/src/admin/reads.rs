@@ -1,0 +1,75 @@
+//! What the administration port reads of the state, always with the rights of its caller: the live page, and the series
+//! of each job.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use palisade_os::clock;
+use palisade_proxy::page::{self, Unanswered};
+use palisade_types::findings::JobResult;
+use palisade_types::{Caller, Reply, RunState};
+use palisade_wire::Query;
+
+use super::tls::Origin;
+use super::{CoreView, Cores, request};
+use crate::inbox::Event;
+use crate::metrics::{self, escaped};
+
+/// So many jobs have series of their own, the first by key.
+const JOBS_WITH_SERIES: u32 = 500;
+
+async fn read(core: &CoreView, caller: Arc<Caller>, query: Query) -> Result<Reply, Unanswered> {
+    let answer = request(core, |reply| Event::Read(Box::new((caller, query)), reply)).await;
+    answer.map_err(|(_, why)| Unanswered::Unavailable(why.text))
+}
+
+pub(super) async fn page(
+    State(cores): State<Cores>,
+    ConnectInfo(origin): ConnectInfo<Origin>,
+    request: Request,
+) -> Response {
+    let headers = request.headers().clone();
+    let ask = async move |query| {
+        let caller = origin.caller(&headers).map_err(Unanswered::Unauthenticated)?;
+        read(&cores[0], caller, query).await
+    };
+    let other =
+        "this is the administration port of a node, and not its HTTP API: it has the live page at /\n";
+    page::answer(request, ask).await.unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
+}
+
+/// Appends the series of the jobs that the caller may read.
+pub(super) async fn render_jobs(core: &CoreView, caller: Arc<Caller>, out: &mut String) {
+    let mut jobs: Vec<JobResult> = Vec::new();
+    // A page ends with each prefix that may be read.
+    while let left @ 1.. = JOBS_WITH_SERIES - jobs.len() as u32 {
+        let after = jobs.last().map(|job| job.newest.key.clone());
+        let query = Query::ListJobResults { failed: false, prefix: None, after, rows: left };
+        let Ok(Reply::JobResults { rows, more, .. }) = read(core, Arc::clone(&caller), query).await else {
+            break;
+        };
+        jobs.extend(rows);
+        if !more {
+            break;
+        }
+    }
+    let mut series = |name: &str, help: &str, value: &dyn Fn(&JobResult) -> Option<u64>| {
+        metrics::header(out, name, "gauge", help);
+        for (job, value) in jobs.iter().filter_map(|job| Some((job, value(job)?))) {
+            // Writing to a String cannot fail.
+            let _ = writeln!(out, r#"{name}{{key="{}"}} {value}"#, escaped(&job.newest.key));
+        }
+    };
+    let now = clock::wall_ms();
+    series(
+        "palisade_job_failed",
+        "Whether the newest run of a job has failed, or has ended without a result.",
+        &|job| Some(matches!(job.newest.state, RunState::Failed(_) | RunState::Lost).into()),
+    );
+    series("palisade_job_last_success_timestamp_seconds", "When a job last succeeded.", &|job| {
+        Some(now.saturating_sub(job.success.as_ref()?.ago_ms) / 1_000)
+    });
+}

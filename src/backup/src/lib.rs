@@ -6,3 +6,4 @@
 
 pub mod restore;
 pub mod take;
+pub mod tally;

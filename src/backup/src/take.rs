@@ -170,6 +170,7 @@ pub(crate) fn pull_from(file: File) -> impl FnMut(&mut [u8]) -> Result<usize, St
                 Err(e) => return Err(e.to_string()),
             }
         }
+        crate::tally::READ.add(read);
         Ok(read)
     }
 }

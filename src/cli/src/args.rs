@@ -48,7 +48,7 @@ pub(crate) const DEFAULT_PORT: u16 = 7400;
 
 /// Distributed locks with fencing.
 #[derive(Parser, Debug)]
-#[command(name = "palisade", version, max_term_width = 100)]
+#[command(name = "palisade", version = palisade_os::build::version(), max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -85,8 +85,25 @@ pub(crate) struct Global {
     /// configuration.
     #[arg(long, global = true, env = "PALISADE_LOG", value_name = "FILTER")]
     pub(crate) log: Option<String>,
+    /// The form of the log: text, or json with one object a line.
+    #[arg(
+        long,
+        global = true,
+        env = "PALISADE_LOG_FORMAT",
+        value_name = "FORM",
+        default_value = "text",
+        ignore_case = true,
+        hide_possible_values = true
+    )]
+    pub(crate) log_format: LogFormat,
     #[command(flatten)]
     pub(crate) credentials: crate::connect::credentials::CredentialArgs,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogFormat {
+    Text,
+    Json,
 }
 
 #[derive(Subcommand, Debug)]
@@ -163,7 +180,7 @@ pub(crate) enum Verb {
     ///
     /// `lock --of N` makes a pool, and takes any free one of its places.
     Pool(PoolArgs),
-    /// List live sessions.
+    /// List live sessions, or the keys of one.
     Sessions(SessionsArgs),
     /// List protected resources and their conflicts.
     ///
@@ -177,7 +194,7 @@ pub(crate) enum Verb {
     ///
     /// It prints the leader and its value, and then every change until it is signalled.
     Observe(ObserveArgs),
-    /// Show the state of each node.
+    /// Show whether the cluster is healthy, and the state of each node.
     Status,
     /// End the sessions of a dead process.
     ///

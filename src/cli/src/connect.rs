@@ -13,6 +13,7 @@ use palisade_os::stdio;
 use palisade_types::time::Span;
 use tracing_subscriber::EnvFilter;
 
+use crate::args::LogFormat;
 use crate::args::{Global, variable};
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -35,7 +36,11 @@ const GLANCE: Duration = Duration::from_millis(500);
 pub(crate) fn start_log(global: &Global) {
     let filter = EnvFilter::builder().parse_lossy(global.log.as_deref().map_or("error", str::trim));
     // A second subscriber in one process is a test's business.
-    let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| stdio::Stderr).try_init();
+    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| stdio::Stderr);
+    let _ = match global.log_format {
+        LogFormat::Text => lines.try_init(),
+        LogFormat::Json => lines.json().flatten_event(true).try_init(),
+    };
 }
 
 /// A client for the endpoints of the flags; its calls give up after `--timeout`.

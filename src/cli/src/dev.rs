@@ -104,6 +104,8 @@ async fn announce(
         if !http.is_empty() {
             stdio::say(format_args!("palisade dev: by HTTP: export {}", http::assignments(http, client)));
         }
+        let scheme = if client.is_some() { "https" } else { "http" };
+        stdio::say(format_args!("palisade dev: the live page: {scheme}://{}/", layout.first_admin_address()));
         stdio::say(format_args!(
             "palisade dev: now try in another terminal: {}",
             first_command(layout, client)

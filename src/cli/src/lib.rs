@@ -30,8 +30,9 @@ use connect::{credentials, outage};
 use exec::{interrupt, supervisor};
 use exit::Failure;
 
-/// Parses the arguments, runs the verb, and turns its end into an exit status.
-pub fn main() -> ExitCode {
+/// Parses the arguments, runs the verb, and turns its end into an exit status. `version` tells builds apart.
+pub fn main(version: &'static str) -> ExitCode {
+    palisade_os::build::set_version(version);
     if let Some(code) = supervisor::run(std::env::args_os().skip(1)) {
         return ExitCode::from(code);
     }

@@ -1,10 +1,14 @@
 //! What the reading verbs print: lines for people, or JSON, one object a line.
 
+pub(crate) mod columns;
 pub(crate) mod names;
+pub(crate) mod progress;
 pub(crate) mod stored;
+pub(crate) mod table;
 pub(crate) mod time;
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 
 use palisade_client::{
@@ -45,6 +49,14 @@ impl Output {
     ) -> Result<(), Failure> {
         let line = if self.json { json().to_string() } else { text() };
         writeln!(self.out, "{line}").map_err(|e| write_failure(&e))
+    }
+
+    /// Prints lines for people.
+    ///
+    /// # Errors
+    /// As [`Output::line`].
+    pub(crate) fn lines(&mut self, lines: impl IntoIterator<Item = impl Display>) -> Result<(), Failure> {
+        lines.into_iter().try_for_each(|line| writeln!(self.out, "{line}")).map_err(|e| write_failure(&e))
     }
 
     /// Prints bytes as they are.
@@ -291,10 +303,6 @@ pub(crate) fn description_text(d: &Description, stored: &Stored, names: &Names, 
     lines.join("\n")
 }
 
-/// Over the rows of [`lock_text`].
-pub(crate) const LOCKS_HEADING: &str =
-    "KEY                              CLASS    EPOCH          WAITING      HOLDER";
-
 /// A key of a listing as an object.
 pub(crate) fn lock_json(row: &LockRow, role: Role) -> Value {
     json!({
@@ -322,10 +330,6 @@ pub(crate) fn lock_text(row: &LockRow, role: Role) -> String {
         row.waiting
     )
 }
-
-/// Over the rows of [`session_text`].
-pub(crate) const SESSIONS_HEADING: &str =
-    "SESSION        TIME TO LIVE   LOCKS       QUEUES          EPHEMERAL KEYS  OWNER";
 
 /// A session of a listing as an object.
 pub(crate) fn session_json(row: &SessionRow) -> Value {
@@ -358,9 +362,6 @@ pub(crate) fn session_text(row: &SessionRow) -> String {
     )
 }
 
-/// Over the rows of [`resource_text`].
-pub(crate) const RESOURCES_HEADING: &str = "RESOURCE                       KEYS";
-
 /// A resource of a listing as an object; of many keys it names the first.
 pub(crate) fn resource_json(row: &ResourceRow) -> Value {
     let keys: Vec<&str> = row.keys.iter().map(|key| key.as_str()).collect();
@@ -369,13 +370,17 @@ pub(crate) fn resource_json(row: &ResourceRow) -> Value {
 
 /// A resource of a listing for people.
 pub(crate) fn resource_text(row: &ResourceRow) -> String {
+    format!("{:<30} {}", word(&row.resource), protectors(row))
+}
+
+fn protectors(row: &ResourceRow) -> String {
     let keys: Vec<Cow<'_, str>> = row.keys.iter().map(|key| word(key)).collect();
     let more = match row.count as usize - keys.len().min(row.count as usize) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
     let conflict = if row.count > 1 { "CONFLICT: protected by " } else { "protected by " };
-    format!("{:<30} {conflict}{}{more}", word(&row.resource), keys.join(", "))
+    format!("{conflict}{}{more}", keys.join(", "))
 }
 
 /// Bytes that are no text, in hexadecimal.
@@ -391,9 +396,6 @@ pub(crate) fn bytes_text(bytes: &[u8]) -> String {
         Err(_) => bytes.escape_ascii().to_string(),
     }
 }
-
-/// Over the rows of [`value_text`].
-pub(crate) const VALUES_HEADING: &str = "KEY                              VALUE                    OWNER";
 
 /// An ephemeral key as an object. A value that is no text is given in hexadecimal.
 pub(crate) fn value_json(row: &ValueRow) -> Value {
@@ -474,7 +476,18 @@ pub(super) fn word(name: &str) -> Cow<'_, str> {
 /// An operator's action for people. Only the reason is free text, and it ends the line.
 pub(crate) fn act_text(row: &OperatorRow) -> String {
     let OperatorRow { revision, act, by, reason, ago_ms } = row;
-    let whom = match act {
+    format!(
+        "action {revision}, {} ago: {} {} by {}: {reason}",
+        span(*ago_ms),
+        act.verb(),
+        act_object(act),
+        word(by)
+    )
+}
+
+/// What an action was done to.
+fn act_object(act: &OperatorAct) -> String {
+    match act {
         OperatorAct::ReportDead { session } | OperatorAct::Evict { session } => session.to_string(),
         OperatorAct::ForceRelease { key, epoch } | OperatorAct::Retire { key, epoch } => {
             format!("{}@{epoch}", word(key))
@@ -488,8 +501,7 @@ pub(crate) fn act_text(row: &OperatorRow) -> String {
                 |node: &Option<palisade_client::NodeId>, verb| node.map(|node| format!("node {node} {verb}"));
             [said(come, "comes in"), said(go, "goes")].into_iter().flatten().collect::<Vec<_>>().join(", ")
         }
-    };
-    format!("action {revision}, {} ago: {} {whom} by {}: {reason}", span(*ago_ms), act.verb(), word(by))
+    }
 }
 
 #[cfg(test)]

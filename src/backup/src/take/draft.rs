@@ -129,6 +129,7 @@ impl<'a> Draft<'a> {
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), TakeError> {
         let name = self.beside.as_deref().unwrap_or(self.target.name());
         self.bytes += bytes.len() as u64;
+        crate::tally::WRITTEN.add(bytes.len());
         Ok(self.out.write_all(bytes).map_err(failed(name, "write"))?)
     }
 

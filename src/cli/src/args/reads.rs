@@ -84,8 +84,11 @@ pub(crate) struct LocksArgs {
     /// Only locks that are held.
     #[arg(long)]
     pub(crate) held: bool,
+    /// Only locks that somebody waits for.
+    #[arg(long)]
+    pub(crate) waiting: bool,
     /// List the keys that have a note, with their notes.
-    #[arg(long, conflicts_with = "held")]
+    #[arg(long, conflicts_with_all = ["held", "waiting"])]
     pub(crate) notes: bool,
     /// Start after this key.
     #[arg(long, value_name = "KEY")]
@@ -98,6 +101,9 @@ pub(crate) struct LocksArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct SessionsArgs {
+    /// Show what this session holds, awaits and has put.
+    #[arg(conflicts_with = "after")]
+    pub(crate) session: Option<String>,
     /// Start after this session.
     #[arg(long, value_name = "SESSION")]
     pub(crate) after: Option<String>,

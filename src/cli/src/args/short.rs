@@ -23,7 +23,7 @@ const VERBS: [(&str, AddArguments); 7] = [
 pub(super) fn tree(words: &[OsString]) -> Command {
     let named = VERBS.iter().filter(|(name, _)| words.iter().any(|word| word == name));
     Global::augment_args(Command::new("palisade"))
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(palisade_os::build::version())
         .subcommand_required(true)
         .subcommands(named.map(|(name, add_arguments)| add_arguments(Command::new(*name))))
 }

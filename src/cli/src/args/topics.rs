@@ -128,11 +128,15 @@ const USE: &[Topic] = &[
 const INSPECT: &[Topic] = &[
     topic("status", ALL, &["palisade status --endpoints 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400"])
         .exits(&["0   the cluster works", NO_CLUSTER, "78  the endpoints belong to several clusters"]),
-    topic("locks", ALL, &["palisade locks jobs/ --held", "palisade locks --notes"]),
+    topic(
+        "locks",
+        ALL,
+        &["palisade locks jobs/ --held", "palisade locks --waiting", "palisade locks --notes"],
+    ),
     topic("jobs", ALL, &["palisade jobs", "palisade jobs reports/ --json"]),
     topic("pool", ALL, &["palisade pool list", "palisade pool resize gpus 12"]),
     topic("describe", ALL, &["palisade describe report"]),
-    topic("sessions", ALL, &["palisade sessions --limit 20"]),
+    topic("sessions", ALL, &["palisade sessions --limit 20", "palisade sessions 0-27"]),
     topic("resources", ALL, &["palisade resources --conflicts"]),
     topic("audit", NO_JSON, &["palisade audit", "palisade audit --follow --from 44ffb3c7556fd973-52-0"])
         .exits(&[
@@ -177,12 +181,16 @@ const OPERATE: &[Topic] = &[
             "palisade certs token nightly nightly.token >> tokens",
         ],
     ),
-    topic("serve", LOG, &["palisade serve /var/lib/palisade", "palisade serve --check /var/lib/palisade"])
-        .exits(&[
-            "74  the disk failed, or the node did not stop in time",
-            "75  start the node again: it then repairs damage, or asks to join",
-            "78  the configuration is wrong, or the directory must not be used",
-        ]),
+    topic(
+        "serve",
+        &["log", "log_format"],
+        &["palisade serve /var/lib/palisade", "palisade serve --check /var/lib/palisade"],
+    )
+    .exits(&[
+        "74  the disk failed, or the node did not stop in time",
+        "75  start the node again: it then repairs damage, or asks to join",
+        "78  the configuration is wrong, or the directory must not be used",
+    ]),
     topic(
         "member",
         ALL,
@@ -232,7 +240,7 @@ const OPERATE: &[Topic] = &[
 const TOOLS: &[Topic] = &[
     topic(
         "proxy",
-        &["endpoints", "log"],
+        &["endpoints", "log", "log_format"],
         &[
             "palisade proxy --listen 127.0.0.1:7700 --listen unix:/run/palisade.sock",
             r"palisade proxy --listen 0.0.0.0:7700 --authorities ca.crt \
@@ -241,7 +249,7 @@ const TOOLS: &[Topic] = &[
     ),
     topic(
         "gate",
-        LOG,
+        &["log", "log_format"],
         &[r"palisade gate --upstream http://127.0.0.1:8080 \
     --dir /var/lib/palisade-gate --protect /reports=report"],
     ),

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use palisade_backup::restore::{self, MakeError, restore as make};
 use palisade_backup::take::{TakeError, Taken, take_offline, take_running};
+use palisade_backup::tally::{READ, WRITTEN};
 use palisade_datadir::directory::DirectoryError;
 use palisade_os::clock::wall_ms;
 use palisade_os::stdio;
@@ -19,6 +20,7 @@ use crate::connect;
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
 use crate::output::Output;
+use crate::output::progress::Progress;
 
 /// How many blocks are named that were not known to be committed.
 const NAMED: usize = 20;
@@ -29,10 +31,15 @@ pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Fai
     if args.verify {
         return verify(global, &args.file);
     }
+    let progress = Progress::show(|| match (WRITTEN.get(), READ.get()) {
+        (written, 0) => format!("backup: {} MiB written", written >> 20),
+        (written, read) => format!("backup: {} of {} MiB read again", read >> 20, written >> 20),
+    });
     let taken = match &args.offline {
         Some(dir) => take_offline(dir, &args.file, args.force),
         None => take_running(&connect::client(global)?, &args.file, args.force).await,
     };
+    drop(progress);
     let taken = taken.map_err(|e| failure(&e))?;
     let text = if args.offline.is_some() { taken_text } else { acknowledged_text };
     if taken.to_stdout {
@@ -48,7 +55,8 @@ pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Fai
 }
 
 fn verify(global: &Global, file: &Path) -> Result<u8, Failure> {
-    let FirstState { header: h, restored, .. } = restore::verify(file).map_err(|e| not_made(&e))?;
+    let FirstState { header: h, restored, .. } =
+        reading("verify", file, || restore::verify(file)).map_err(|e| not_made(&e))?;
     let (file, age) = (file.display().to_string(), span(wall_ms().saturating_sub(h.taken_ms) / 1_000));
     let mut out = Output::new(global.json);
     out.line(
@@ -67,6 +75,14 @@ fn verify(global: &Global, file: &Path) -> Result<u8, Failure> {
     )?;
     out.flush()?;
     Ok(0)
+}
+
+/// Does work that reads a backup, and shows how far that is.
+fn reading<T>(what: &'static str, file: &Path, work: impl FnOnce() -> T) -> T {
+    let size = std::fs::metadata(file).ok().filter(std::fs::Metadata::is_file).map(|file| file.len());
+    let of = size.map(|size| format!(" of {}", size >> 20)).unwrap_or_default();
+    let _progress = Progress::show(move || format!("{what}: {}{of} MiB read", READ.get() >> 20));
+    work()
 }
 
 fn not_made(error: &MakeError) -> Failure {
@@ -151,7 +167,8 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     let as_of = args.as_of.unwrap_or(now);
     let floor = Epoch(args.epoch_floor);
     let (identity, first) =
-        make(&args.file, &args.node.dir, &spec, as_of, floor, now).map_err(|e| not_made(&e))?;
+        reading("restore", &args.file, || make(&args.file, &args.node.dir, &spec, as_of, floor, now))
+            .map_err(|e| not_made(&e))?;
     let mut out = Output::new(global.json);
     node::said(&mut out, &args.node, &identity)?;
     out.line(|| made_json(&first, as_of), || made_text(&first, as_of, args.epoch_floor))?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -19,6 +20,7 @@ use crate::args::{Global, Why};
 use crate::connect;
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
+use crate::output::progress::Progress;
 use crate::output::{Output, remark};
 
 /// How often a learner that is behind is looked at …
@@ -289,19 +291,25 @@ async fn change(
         false => Duration::MAX,
     };
     let mut looks = 0;
+    let state = Arc::new(Mutex::new("asking the leader".to_owned()));
+    let shown = Arc::clone(&state);
+    let progress = Progress::show(move || shown.lock().unwrap_or_else(PoisonError::into_inner).clone());
     let action: LogIndex = loop {
         let asked = operator.change_voters(come.map(NodeId), go.map(NodeId), &why.reason);
         let answer = tokio::time::timeout(left().max(LAST_CALL), asked).await;
         match answer.map_err(|_| connect::outage(global.timeout))? {
             Ok(action) => break action,
-            Err(CallError::Refused(refusal @ Refusal::NotCaughtUp { .. })) => {
+            Err(CallError::Refused(refusal @ Refusal::NotCaughtUp { node, behind, answers })) => {
                 if left().is_zero() {
                     let waited = Span::from(global.timeout);
                     let message =
                         format!("{refusal}; gave up after {waited} (--timeout), and nothing has changed");
                     return Err(Failure::new(exit::REFUSED, message));
                 }
-                if looks % SAY_EVERY == 0 {
+                let how = if answers { "catches up" } else { "does not answer yet" };
+                *state.lock().unwrap_or_else(PoisonError::into_inner) =
+                    format!("node {node} {how}: {behind} commands behind; Ctrl-C changes nothing");
+                if looks % SAY_EVERY == 0 && !progress.is_shown() {
                     remark(&format!("{refusal}; waiting (Ctrl-C gives up, and nothing has changed)"));
                 }
                 looks += 1;
@@ -310,6 +318,7 @@ async fn change(
             Err(error) => return Err(connect::failure(&error)),
         }
     };
+    drop(progress);
     let mut out = Output::new(global.json);
     // The client has followed the change; one that starts later knows only what it is told. Without an answer that
     // is left out: what was asked for is done.

@@ -11,7 +11,7 @@ use palisade_wal::Identity;
 use rustix::fs::Mode;
 use serde_json::json;
 
-use crate::args::{FormatArgs, Global, ServeArgs};
+use crate::args::{FormatArgs, Global, LogFormat, ServeArgs};
 use crate::connect::advice;
 use crate::dev::layout::format_failure;
 use crate::exit::Failure;
@@ -85,6 +85,9 @@ pub(crate) fn serve(global: &Global, args: &ServeArgs) -> Result<u8, Failure> {
     }
     // Whatever a node writes is for its owner alone.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    if global.log_format == LogFormat::Json {
+        palisade_server::log_as_json();
+    }
     let options = ServeOptions { log: global.log.clone() };
     let mut startup = Startup::begin().map_err(serve_failure)?;
     crate::forming::prepare(global, &args.dir, &mut startup)?;

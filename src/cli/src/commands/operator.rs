@@ -15,8 +15,9 @@ use crate::connect;
 use crate::connect::advice;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
+use crate::output::columns;
 use crate::output::stored::{self, Stored};
-use crate::output::time::TimeOfDay;
+use crate::output::table::Table;
 use crate::output::{self, Output, remark};
 
 const PAGE_ROWS: u32 = 1_000;
@@ -273,16 +274,19 @@ pub(crate) async fn transfer(global: &Global, args: &TransferArgs) -> Result<u8,
 pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
     let mut out = Output::new(global.json);
+    let mut table = (!global.json && terminal::shows_stdout()).then(|| Table::new(columns::ACTS));
     let (mut after, mut shown, mut said) = (LogIndex(args.after), 0, None);
     loop {
         let page = reads::ask!(args.how, client, operator_acts(after, PAGE_ROWS));
         let page = page.map_err(|e| connect::failure(&e))?;
         reads::say_how(&mut out, page.read, &mut said)?;
         shown += page.rows.len();
-        for row in &page.rows {
-            // Scripts may read the line, so it begins with the time only at a terminal.
-            let time = terminal::shows_stdout().then(|| TimeOfDay::ago(row.ago_ms).local() + "  ");
-            out.line(|| output::act_json(row), || time.unwrap_or_default() + &output::act_text(row))?;
+        match &mut table {
+            Some(table) => out.lines(table.lines(page.rows.iter().map(columns::act).collect()))?,
+            None => page
+                .rows
+                .iter()
+                .try_for_each(|row| out.line(|| output::act_json(row), || output::act_text(row)))?,
         }
         out.flush()?;
         match page.rows.last() {

@@ -1,17 +1,21 @@
 //! The verbs that only look: `describe`, `locks`, `jobs`, `pool list`, `sessions`, `resources`, `get`, `ls`.
 
 use palisade_client::{
-    CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionId, SlotRun,
+    Answer, CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionClaim,
+    SessionId, SlotRun,
 };
 use serde_json::json;
 
-use crate::args::{DescribeArgs, GetArgs, Global, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs};
+use crate::args::{
+    DescribeArgs, GetArgs, Global, How, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs,
+};
 use crate::connect;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
 use crate::output::names;
 use crate::output::stored::{self, Stored};
-use crate::output::{self, Output, remark};
+use crate::output::table::Table;
+use crate::output::{self, Output, columns, remark};
 
 /// How many slots of a job `describe` shows.
 const SLOTS_SHOWN: u32 = 10;
@@ -51,17 +55,17 @@ pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8,
 /// A listing that is printed page by page.
 struct Listing {
     paging: Paging,
-    /// What stands over the columns at a terminal.
-    heading: Option<&'static str>,
+    /// At a terminal, in the place of the lines that scripts read.
+    table: Option<Table>,
     shown: u64,
     said: Option<ReadMark>,
     out: Output,
 }
 
 impl Listing {
-    fn new(global: &Global, paging: Paging, heading: &'static str) -> Listing {
-        let heading = (!global.json && terminal::shows_stdout()).then_some(heading);
-        Listing { paging, heading, shown: 0, said: None, out: Output::new(global.json) }
+    fn new(global: &Global, paging: Paging, headings: &'static [&'static str]) -> Listing {
+        let table = (!global.json && terminal::shows_stdout()).then(|| Table::new(headings));
+        Listing { paging, table, shown: 0, said: None, out: Output::new(global.json) }
     }
 
     /// Rows to ask for next; none when enough are shown.
@@ -82,13 +86,12 @@ impl Listing {
         page: &Page<T>,
         json: impl Fn(&T) -> serde_json::Value,
         text: impl Fn(&T) -> String,
+        cells: impl Fn(&T) -> Vec<String>,
     ) -> Result<bool, Failure> {
         say_how(&mut self.out, page.read, &mut self.said)?;
-        if let Some(heading) = self.heading.take_if(|_| !page.rows.is_empty()) {
-            self.out.line(|| json!(null), || heading.to_owned())?;
-        }
-        for row in &page.rows {
-            self.out.line(|| json(row), || text(row))?;
+        match &mut self.table {
+            Some(table) => self.out.lines(table.lines(page.rows.iter().map(cells).collect()))?,
+            None => page.rows.iter().try_for_each(|row| self.out.line(|| json(row), || text(row)))?,
         }
         self.out.flush()?;
         self.shown += page.rows.len() as u64;
@@ -125,17 +128,21 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
         return notes(global, args).await;
     }
     let client = connect::client(global)?;
-    let mut listing = Listing::new(global, args.paging, output::LOCKS_HEADING);
+    let mut listing = Listing::new(global, args.paging, columns::LOCKS);
     let mut after = args.after.clone().max(before(&args.prefix));
     while let Some(rows) = listing.ask() {
         // Of a page that is looked through few rows may be left.
-        let rows = if args.held { args.paging.page } else { rows };
+        let rows = if args.held || args.waiting { args.paging.page } else { rows };
         let page = ask!(args.how, client, locks(after.as_deref(), rows)).map_err(|e| connect::failure(&e))?;
         let Page { rows, more, read } = page;
         let start = after;
         after = rows.last().map(|row| row.key.to_string());
         let is_over = rows.last().is_some_and(|row| is_behind(&row.key, &args.prefix));
-        let wanted = |row: &LockRow| row.key.starts_with(&args.prefix) && (row.holding > 0 || !args.held);
+        let wanted = |row: &LockRow| {
+            row.key.starts_with(&args.prefix)
+                && (row.holding > 0 || !args.held)
+                && (row.waiting > 0 || !args.waiting)
+        };
         let mut rows: Vec<LockRow> = rows.into_iter().filter(wanted).collect();
         let most = listing.left().filter(|most| *most < rows.len());
         if let Some(most) = most {
@@ -148,8 +155,13 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
             &Page { rows, more, read },
             |row| output::lock_json(row, role(row)),
             |row| output::lock_text(row, role(row)),
+            |row| columns::lock(row, role(row)),
         )?;
         if most.is_none() && (!more || is_over) {
+            if listing.shown == 0 && !args.prefix.is_empty() {
+                // The cluster lists locks without a prefix, and leaves out those that may not be read. This read has one.
+                ask!(args.how, client, values(&args.prefix, None, 1)).map_err(|e| connect::failure(&e))?;
+            }
             return listing
                 .say_if_none(global, "a key is listed from its first lock until it is retired or reclaimed");
         }
@@ -160,7 +172,8 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
 /// A listing of something that a node of an older release may not have.
 struct Kind<T> {
     plural: &'static str,
-    heading: &'static str,
+    headings: &'static [&'static str],
+    cells: fn(&T) -> Vec<String>,
     /// Why there may be none.
     origin: &'static str,
     key: fn(&T) -> &str,
@@ -176,13 +189,13 @@ impl<T> Kind<T> {
         read: impl AsyncFn(&Client, Option<&str>, u32) -> Result<Page<T>, CallError>,
     ) -> Result<u8, Failure> {
         let client = connect::client(global)?;
-        let mut listing = Listing::new(global, paging, self.heading);
+        let mut listing = Listing::new(global, paging, self.headings);
         while let Some(rows) = listing.ask() {
             let Some(page) = stored::if_supported(read(&client, after.as_deref(), rows).await)? else {
                 return listing
                     .say_if_none(global, &format!("the node runs a release without {}", self.plural));
             };
-            if !listing.show(&page, self.json, self.text)? {
+            if !listing.show(&page, self.json, self.text, self.cells)? {
                 return listing.say_if_none(global, self.origin);
             }
             after = page.rows.last().map(|row| (self.key)(row).to_owned());
@@ -195,7 +208,8 @@ impl<T> Kind<T> {
 async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
     let kind = Kind::<NoteRow> {
         plural: "notes",
-        heading: stored::NOTES_HEADING,
+        headings: columns::NOTES,
+        cells: columns::note,
         origin: "a holder writes a note with `palisade note set`",
         key: |row| &row.key,
         json: |row| stored::keyed_note_json(&row.key, Some(&row.note)),
@@ -211,7 +225,8 @@ async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
 pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     let kind = Kind {
         plural: "jobs",
-        heading: stored::JOBS_HEADING,
+        headings: columns::JOBS,
+        cells: columns::job,
         origin: "a job is listed from its first `palisade once` until it is retired",
         key: |run: &SlotRun| &run.key,
         json: stored::job_json,
@@ -227,7 +242,8 @@ pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> 
 pub(crate) async fn pools(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     let kind = Kind {
         plural: "pools",
-        heading: stored::POOLS_HEADING,
+        headings: columns::POOLS,
+        cells: columns::pool,
         origin: "a pool is listed from its first `palisade lock --of N` until it is retired",
         key: |pool: &PoolRow| &pool.key,
         json: stored::pool_json,
@@ -255,10 +271,13 @@ fn is_behind(key: &str, prefix: &str) -> bool {
 /// The live sessions.
 pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8, Failure> {
     let parse =
-        |text: &String| text.parse::<SessionId>().map_err(|e| Failure::usage(format!("--after: {e}")));
-    let mut after = args.after.as_ref().map(parse).transpose()?;
+        |what, text: &String| text.parse::<SessionId>().map_err(|e| Failure::usage(format!("{what}: {e}")));
+    if let Some(session) = &args.session {
+        return session_keys(global, parse("SESSION", session)?, args.how).await;
+    }
+    let mut after = args.after.as_ref().map(|text| parse("--after", text)).transpose()?;
     let client = connect::client(global)?;
-    let mut listing = Listing::new(global, args.paging, output::SESSIONS_HEADING);
+    let mut listing = Listing::new(global, args.paging, columns::SESSIONS);
     while let Some(rows) = listing.ask() {
         let page = ask!(args.how, client, sessions(after, rows)).map_err(|e| connect::failure(&e))?;
         let sessions: Vec<SessionId> = page.rows.iter().map(|row| row.session).collect();
@@ -267,9 +286,10 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
             &page,
             |row| names::add_to(output::session_json(row), names.get(&row.session)),
             |row| output::session_text(row) + &names::text(names.get(&row.session)),
+            |row| columns::session(row, &names::text(names.get(&row.session))),
         )? {
             if listing.shown > 0 && !global.json && terminal::shows_stderr() {
-                remark("what they hold: `palisade locks --held`, and `palisade ls` for ephemeral keys");
+                remark("`palisade sessions SESSION` shows the keys of one");
             }
             return listing
                 .say_if_none(global, "a session lives as long as what has opened it, `palisade lock` say");
@@ -279,15 +299,48 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
     listing.say_next(after.map(|session| session.to_string()))
 }
 
+/// What one session holds, awaits and has put. Ends with 1 if it has no keys because it is gone.
+async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let Answer { value: keys, read } =
+        ask!(how, client, session_keys(session)).map_err(|e| connect::failure(&e))?;
+    let owner = keys.owner.as_deref().map(|owner| format!(" of {owner}")).unwrap_or_default();
+    let Some(row) = &keys.row else {
+        let why = keys
+            .cause
+            .map_or("is not known, or has long ended".to_owned(), |cause| format!("has ended: {cause}"));
+        return Err(Failure::new(exit::REFUSED, format!("session {session}{owner} {why}")));
+    };
+    let mut out = Output::new(global.json);
+    say_how(&mut out, read, &mut None)?;
+    let object = || {
+        let claim = |it: &SessionClaim| json!({ "key": it.key.as_str(), "epoch": it.epoch.map(|it| it.0), "for_ms": it.for_ms });
+        let mut object = output::session_json(row);
+        object["claims"] = keys.claims.iter().map(claim).collect();
+        object["keys"] = keys.values.iter().map(|key| key.as_str()).collect();
+        object
+    };
+    let text = || {
+        let life = if row.quarantined { "has ended, and its keys are in quarantine" } else { "lives" };
+        let put = keys.values.iter().map(|key| vec![key.to_string(), "put".to_owned(), String::new()]);
+        let table = Table::new(columns::SESSION_KEYS)
+            .lines(keys.claims.iter().map(columns::claim).chain(put).collect());
+        table.iter().fold(format!("session {session}{owner} {life}"), |text, line| text + "\n" + line)
+    };
+    out.line(object, text)?;
+    out.flush()?;
+    Ok(0)
+}
+
 /// The resources that locks name, and the keys that protect them.
 pub(crate) async fn resources(global: &Global, args: &ResourcesArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let mut listing = Listing::new(global, args.paging, output::RESOURCES_HEADING);
+    let mut listing = Listing::new(global, args.paging, columns::RESOURCES);
     let mut after = args.after.clone();
     while let Some(rows) = listing.ask() {
         let page = ask!(args.how, client, resources(args.conflicts, after.as_deref(), rows));
         let page = page.map_err(|e| connect::failure(&e))?;
-        if !listing.show(&page, output::resource_json, output::resource_text)? {
+        if !listing.show(&page, output::resource_json, output::resource_text, columns::resource)? {
             return listing
                 .say_if_none(global, "resources are those that locks were taken for with --resource");
         }
@@ -323,12 +376,12 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
 /// The ephemeral keys with a prefix.
 pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let mut listing = Listing::new(global, args.paging, output::VALUES_HEADING);
+    let mut listing = Listing::new(global, args.paging, columns::VALUES);
     let mut after = args.after.clone();
     while let Some(rows) = listing.ask() {
         let page = ask!(args.how, client, values(&args.prefix, after.as_deref(), rows));
         let page = page.map_err(|e| connect::failure(&e))?;
-        if !listing.show(&page, output::value_json, output::value_text)? {
+        if !listing.show(&page, output::value_json, output::value_text, columns::value)? {
             if terminal::shows_stderr() {
                 return listing.say_if_none(global, EPHEMERAL);
             }

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, ClusterReport, HostStatus, NodeStatus, TlsStatus, Trouble};
+use palisade_client::{
+    CallError, Client, ClusterReport, HostStatus, MemberState, NodeId, NodeStatus, Overview, TlsStatus,
+    Trouble, Verdict,
+};
 use palisade_server::status;
 use palisade_tls::{EXPIRY_WARNING, expiry};
 use palisade_types::time::Span;
@@ -16,6 +19,7 @@ use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
 use crate::connect::outage;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
+use crate::output::table::{Table, WIDTH, wrap};
 use crate::output::{Output, remark};
 
 /// How long `status` waits for a node that says nothing, if `--timeout` is not shorter.
@@ -27,7 +31,17 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     palisade_dial::look_up(&global.endpoints, global.timeout - time).await;
     let whole = tokio::spawn(ask_leader(connect::quiet_client(global, time)?));
     let survey = endpoint_status::take(&global.endpoints, time).await?;
-    print(global, &survey)?;
+    match (global.json || !terminal::shows_stdout(), &survey.overview) {
+        (false, _) => show(&survey)?,
+        (true, overview) => {
+            print(global, &survey)?;
+            // Stdout has a line for each endpoint, and these may be few.
+            if let Some(overview) = overview.as_ref().filter(|it| it.verdict() == Verdict::Degraded) {
+                let troubles = overview.members.iter().filter_map(|member| member.trouble.as_deref());
+                remark(&format!("{}: {}", overview.summary(), troubles.collect::<Vec<_>>().join(", ")));
+            }
+        }
+    }
     survey.seen.iter().flat_map(expiry_warnings).for_each(|warning| remark(&warning));
     let in_repair = survey.answers().filter(|status| status.repair().is_some()).count();
     if in_repair * 2 >= global.endpoints.len().max(2) {
@@ -72,18 +86,12 @@ async fn ask_leader(client: Client) -> Result<Option<Trouble>, CallError> {
     }
 }
 
+/// What scripts read.
 fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
     let mut out = Output::new(global.json);
-    let as_table = !global.json && terminal::shows_stdout();
-    if as_table {
-        out.line(|| json!(null), || HEADING.to_owned())?;
-    }
     for seen in &survey.seen {
-        let EndpointStatus { endpoint, node, cluster_id, host, access, health, answer } = seen;
+        let EndpointStatus { endpoint, cluster_id, host, access, health, answer, .. } = seen;
         match answer {
-            Ok(status) if as_table => out.line(|| json!(null), || {
-                seen.troubles().chain(link_texts(seen)).fold(as_row(endpoint, status), |row, text| format!("{row}\n{:23}{text}", ""))
-            })?,
             Ok(status) => out.line(
                 || {
                     let mut all = as_json(endpoint, status);
@@ -110,26 +118,53 @@ fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
             )?,
             Err(e) => out.line(
                 || json!({ "endpoint": endpoint, "reachable": false, "error": e.to_string() }),
-                || match (as_table, node) {
-                    (true, Some(node)) => {
-                        format!("{endpoint:<22} {node:>4}  unreachable: {}", endpoint_status::why(endpoint, e))
-                    }
-                    (true, None) => format!("{endpoint:<22}    ?  unreachable: {}", endpoint_status::why(endpoint, e)),
-                    (false, _) => format!("{endpoint:<22} unreachable: {}", endpoint_status::why(endpoint, e)),
-                },
+                || format!("{endpoint:<22} unreachable: {}", endpoint_status::why(endpoint, e)),
             )?,
         }
     }
-    if as_table {
-        let access = survey.seen.iter().filter_map(|seen| seen.access).max();
-        host_lines(survey)
-            .chain(access.map(access::in_force))
-            .try_for_each(|line| out.line(|| json!(null), || line))?;
-    }
-    if let Some(cluster) = survey.cluster.as_ref().filter(|_| as_table) {
-        out.line(|| json!(null), || cluster_text(cluster, survey.newest()))?;
-    }
     out.flush()
+}
+
+/// For people: the verdict, every member, and what is not as it should be.
+fn show(survey: &Survey) -> Result<(), Failure> {
+    let overview = survey.overview.as_ref();
+    let members = || overview.iter().flat_map(|it| &it.members);
+    let restart =
+        |node: Option<NodeId>| match overview.zip(members().find(|member| Some(member.node) == node)) {
+            Some((overview, member)) if overview.can_spare(member) => "yes",
+            Some(_) => "no",
+            None => "?",
+        };
+    let mut rows: Vec<(Option<NodeId>, Vec<String>)> =
+        survey.seen.iter().map(|seen| (seen.node, row_of(seen))).collect();
+    for member in members().filter(|member| survey.seen.iter().all(|seen| seen.node != Some(member.node))) {
+        let leads = overview.is_some_and(|it| it.leader == Some(member.node));
+        rows.push((Some(member.node), row_by_hearsay(member, leads)));
+    }
+    rows.sort_by_key(|(node, _)| (node.is_none(), *node));
+    let rows = rows.into_iter().map(|(node, row)| [row, vec![restart(node).to_owned()]].concat());
+
+    let answering = || format!("{} of {} endpoints answer", survey.answers().count(), survey.seen.len());
+    let verdict = overview.map_or_else(answering, Overview::summary);
+    let troubles =
+        overview.iter().flat_map(|it| &it.trouble).chain(members().flat_map(|member| &member.trouble));
+    let access = survey.seen.iter().filter_map(|seen| seen.access).max().map(access::in_force);
+    let cluster = survey.cluster.as_ref().map(|cluster| cluster_text(cluster, survey.newest()));
+    let above = [verdict].into_iter().chain(troubles.cloned());
+    let below = survey.seen.iter().flat_map(remarks).chain(host_lines(survey)).chain(access).chain(cluster);
+
+    let mut out = Output::new(false);
+    above.into_iter().try_for_each(|text| paragraph(&mut out, &text))?;
+    out.lines(
+        [String::new()].into_iter().chain(Table::new(HEADINGS).lines(rows.collect())).chain([String::new()]),
+    )?;
+    below.into_iter().try_for_each(|text| paragraph(&mut out, &text))?;
+    out.flush()
+}
+
+fn paragraph(out: &mut Output, text: &str) -> Result<(), Failure> {
+    let lines = wrap(text, WIDTH - 2).into_iter().enumerate();
+    out.lines(lines.map(|(n, line)| format!("{}{line}", if n == 0 { "" } else { "  " })))
 }
 
 /// How a node reaches its disk, and its TLS unless that is off.
@@ -214,34 +249,56 @@ fn as_text(endpoint: &str, s: &NodeStatus) -> String {
     )
 }
 
-/// Over the rows of [`as_row`].
-const HEADING: &str = "ENDPOINT               NODE  ROLE           TERM  LEADER      APPLIED  \
-                                         SESSIONS      KEYS   LOG MiB";
+const HEADINGS: &[&str] =
+    &["NODE", "ADDRESS", "ROLE", "TERM", "APPLIED", "SESSIONS", "KEYS", "LOG MiB", "MAY RESTART"];
 
-/// What a node says of itself, in a row of a table that fits a terminal; what is not as it should be, below.
-fn as_row(endpoint: &str, s: &NodeStatus) -> String {
-    let mut row = format!(
-        "{endpoint:<22} {:>4}  {:<13} {:>5}  {:>6}  {:>11}  {:>8}  {:>8}  {:>8}",
-        s.node.0,
-        s.repair().map_or(s.role.as_str(), |_| "repair"),
-        s.term.0,
-        s.leader.map_or("none".to_owned(), |leader| leader.to_string()),
-        s.applied.0,
-        s.sessions,
-        s.keys,
-        s.log_bytes >> 20
-    );
-    let mut below = |text: &str| row.push_str(&format!("\n{:23}{text}", ""));
-    if s.is_recovering() {
-        below("recovering: it is applying its log");
-    }
-    if let Some(what) = s.repair() {
-        below(&format!("it neither votes nor counts until a leader has brought it up to date: {what}"));
-    }
-    if s.supports > s.version {
-        below(&format!("it supports version {} of the cluster, which is at {}", s.supports, s.version));
-    }
-    row
+/// All cells but the last.
+fn cells(node: Option<NodeId>, address: &str, role: &str, status: Option<&NodeStatus>) -> Vec<String> {
+    let numbers =
+        status.map(|s| [s.term.0, s.applied.0, s.sessions, s.keys, s.log_bytes >> 20].map(|n| n.to_string()));
+    let words = [node.map_or("?".to_owned(), |node| node.to_string()), address.to_owned(), role.to_owned()];
+    words.into_iter().chain(numbers.unwrap_or_default()).collect()
+}
+
+fn row_of(seen: &EndpointStatus) -> Vec<String> {
+    let role = match &seen.answer {
+        Ok(status) => status.repair().map_or(status.role.as_str(), |_| "repair"),
+        Err(error) if error.is_not_allowed() => "not shown",
+        Err(_) => "unreachable",
+    };
+    cells(seen.node, &seen.endpoint, role, seen.answer.as_ref().ok())
+}
+
+/// A member that is no endpoint. This client may not be able to reach it, so it is not asked.
+fn row_by_hearsay(member: &MemberState, leads: bool) -> Vec<String> {
+    let role = match member {
+        MemberState { trouble: Some(_), .. } => "down",
+        _ if leads => "leader",
+        MemberState { votes: true, .. } => "follower",
+        _ => "learner",
+    };
+    cells(Some(member.node), &member.address, role, None)
+}
+
+/// What is not as it should be at an endpoint.
+fn remarks(seen: &EndpointStatus) -> impl Iterator<Item = String> {
+    let status = seen.answer.as_ref().ok();
+    let said = [
+        seen.answer.as_ref().err().map(|error| endpoint_status::why(&seen.endpoint, error)),
+        status.filter(|s| s.is_recovering()).map(|_| "recovering: it is applying its log".to_owned()),
+        status.and_then(NodeStatus::repair).map(|what| {
+            format!("it neither votes nor counts until a leader has brought it up to date: {what}")
+        }),
+        status
+            .filter(|s| s.supports > s.version)
+            .map(|s| format!("it supports version {} of the cluster, which is at {}", s.supports, s.version)),
+    ];
+    let who = seen.node.map_or(seen.endpoint.clone(), |node| format!("node {node}"));
+    said.into_iter()
+        .flatten()
+        .chain(seen.troubles())
+        .chain(link_texts(seen))
+        .map(move |text| format!("{who}: {text}"))
 }
 
 /// Which cluster it is, under that table.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_client::{
     CallError, Client, ClusterId, ClusterIdentity, ClusterReport, Health, HostStatus, LogIndex, NodeId,
-    NodeStatus, Reason, Suffrage,
+    NodeStatus, Overview, Reason, Suffrage,
 };
 use palisade_os::clock;
 use tokio::task::JoinSet;
@@ -37,6 +37,8 @@ pub(crate) struct EndpointStatus {
 pub(crate) struct Survey {
     pub(crate) seen: Vec<EndpointStatus>,
     pub(crate) cluster: Option<ClusterReport>,
+    /// That of a leader, if an endpoint has one. Older releases have none.
+    pub(crate) overview: Option<Overview>,
 }
 
 /// Asks every endpoint for itself, all at once. Whoever says nothing is given so much time.
@@ -60,7 +62,8 @@ pub(crate) async fn ask_all(endpoints: &[String], within: Duration) -> Result<Su
         asked.spawn(async move {
             let (health, answer, host, cluster) = ask(&client, &endpoint, within).await;
             let access = access_of(&client, answer.as_ref().ok()).await;
-            (place, endpoint, (host, health), access, answer, cluster)
+            let overview = overview_of(&client, answer.is_ok()).await;
+            (place, endpoint, (host, health, overview), access, answer, cluster)
         });
     }
     let mut answers = Vec::new();
@@ -72,8 +75,10 @@ pub(crate) async fn ask_all(endpoints: &[String], within: Duration) -> Result<Su
         |answer: &Result<NodeStatus, CallError>| answer.as_ref().map_or(0, |status| status.applied.0);
     let newest = answers.iter().filter(|(.., cluster)| cluster.is_some()).max_by_key(|(.., a, _)| applied(a));
     let cluster = newest.and_then(|(.., cluster)| cluster.clone());
+    let overviews = answers.iter().filter_map(|(_, _, (.., overview), ..)| overview.as_ref());
+    let overview = overviews.max_by_key(|it| (it.leader == Some(it.node), it.load.clock_ms)).cloned();
     let seen =
-        answers.into_iter().map(|(_, endpoint, (host, health), access, answer, report)| EndpointStatus {
+        answers.into_iter().map(|(_, endpoint, (host, health, _), access, answer, report)| EndpointStatus {
             access,
             health,
             host,
@@ -82,7 +87,7 @@ pub(crate) async fn ask_all(endpoints: &[String], within: Duration) -> Result<Su
             cluster_id: report.map(|report| report.charter.cluster),
             answer,
         });
-    Ok(Survey::new(seen.collect(), cluster))
+    Ok(Survey { overview, ..Survey::new(seen.collect(), cluster) })
 }
 
 async fn ask(
@@ -135,6 +140,10 @@ async fn access_of(client: &Client, status: Option<&NodeStatus>) -> Option<LogIn
     Some(tokio::time::timeout(MEMBERS_TIME, client.read_stale().whoami()).await.ok()?.ok()?.value.revision)
 }
 
+async fn overview_of(client: &Client, answers: bool) -> Option<Overview> {
+    tokio::time::timeout(MEMBERS_TIME, answers.then(|| client.overview())?).await.ok()?.ok()
+}
+
 impl Survey {
     fn new(mut seen: Vec<EndpointStatus>, cluster: Option<ClusterReport>) -> Survey {
         let at = |endpoint: &str| {
@@ -145,7 +154,7 @@ impl Survey {
             one.node = one.answer.as_ref().map_or_else(|_| at(&one.endpoint), |status| Some(status.node));
         }
         seen.sort_by_key(|one| (one.node.is_none(), one.node));
-        Survey { seen, cluster }
+        Survey { seen, cluster, overview: None }
     }
 
     /// Who votes, if anybody has said it.

@@ -53,8 +53,17 @@ fn explanation(survey: &Survey, last: &str, next: &str) -> String {
     // The client may have been sent on to a leader that is none of the endpoints.
     let is_of_another = last.contains(": ") && !survey.seen.iter().any(|one| last.contains(&one.endpoint));
     let other = if is_of_another { format!("\n  {last}") } else { String::new() };
+    let has_rights = survey.seen.iter().any(|one| one.access.is_some_and(|revision| revision.0 > 0));
+    let stale = match has_rights && survey.answers().all(|status| status.leader.is_none()) {
+        true => {
+            "\nunder an access document a node without a leader soon refuses --stale too: rights may have changed"
+        }
+        false => "",
+    };
     match survey.trouble() {
-        Some(trouble) => format!("; {trouble}\n{}{other}{}", survey.told(), next.replacen("; ", "\n", 1)),
+        Some(trouble) => {
+            format!("; {trouble}\n{}{other}{stale}{}", survey.told(), next.replacen("; ", "\n", 1))
+        }
         // They have found each other meanwhile, or it was something else.
         None => format!(" ({last})\n{}\nnow they answer: try again once that cause is gone", survey.told()),
     }
@@ -84,7 +93,7 @@ mod tests {
             }
         };
         let seen = global.endpoints.iter().map(refused).collect();
-        (global, Survey { seen, cluster: None })
+        (global, Survey { seen, cluster: None, overview: None })
     }
 
     #[test]

@@ -48,6 +48,11 @@ impl Layout {
         format!("127.0.0.1:{}", u32::from(self.port) + node)
     }
 
+    /// That of node 1.
+    pub(crate) fn first_admin_address(&self) -> String {
+        self.address(1 + u32::from(ADMIN_PORT_OFFSET))
+    }
+
     /// Every address the nodes listen on, administration included.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddrV4> {
         let first = u32::from(self.port);

@@ -198,16 +198,9 @@ pub(crate) fn keyed_note_json(key: &str, note: Option<&Note>) -> Value {
     object
 }
 
-/// Over the rows of [`note_text`].
-pub(crate) const NOTES_HEADING: &str = "KEY                              WRITTEN UNDER  NOTE";
-
 pub(crate) fn note_text(row: &NoteRow) -> String {
     format!("{:<32} epoch {:<8} {}", row.key.as_str(), row.note.epoch.0, bytes_text(&row.note.value))
 }
-
-/// Over the rows of [`job_text`].
-pub(crate) const JOBS_HEADING: &str =
-    "KEY                      LAST SLOT            TIME                      RUN";
 
 pub(crate) fn job_text(run: &SlotRun) -> String {
     let time = TimeOfDay::ago(run.ago_ms).local();
@@ -248,9 +241,6 @@ pub(crate) fn run_text(run: &SlotRun) -> String {
     };
     format!("{} ({when}, {owner}try {}, epoch {})", run.state, run.tries, run.epoch)
 }
-
-/// Over the rows of [`pool_text`].
-pub(crate) const POOLS_HEADING: &str = "KEY                              PLACES                WAITING";
 
 pub(crate) fn pool_text(pool: &PoolRow) -> String {
     let places = format!("{} of {} held", pool.held, pool.size);

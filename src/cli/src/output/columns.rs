@@ -1,0 +1,103 @@
+//! The listings as tables, for a terminal: the headings of each, and the cells of a row.
+
+use palisade_client::{
+    HolderInfo, LockRow, NoteRow, OperatorRow, PoolRow, ResourceRow, SessionClaim, SessionRow, SlotRun,
+    Standing, ValueRow,
+};
+
+use super::stored::{Role, class_name};
+use super::time::TimeOfDay;
+use super::{act_object, bytes_text, protectors, span};
+
+fn who(owner: Option<&str>) -> String {
+    owner.unwrap_or("-").to_owned()
+}
+
+pub(crate) const LOCKS: &[&str] = &["KEY", "CLASS", "EPOCH", "WAITING", "FOR", "HOLDER"];
+
+pub(crate) fn lock(row: &LockRow, role: Role) -> Vec<String> {
+    let holder = |it: &HolderInfo| {
+        let more = if row.holding > 1 { format!(" and {} more", row.holding - 1) } else { String::new() };
+        let standing =
+            if it.standing == Standing::Live { String::new() } else { format!(", {}", it.standing) };
+        format!("{} ({}){standing}{more}", who(it.owner.as_deref()), it.session)
+    };
+    let (time, holder) = row
+        .holder
+        .as_ref()
+        .map_or_else(|| (String::new(), "free".to_owned()), |it| (span(it.held_ms), holder(it)));
+    vec![
+        row.key.to_string(),
+        class_name(row.class, role),
+        row.epoch.to_string(),
+        row.waiting.to_string(),
+        time,
+        holder,
+    ]
+}
+
+pub(crate) const NOTES: &[&str] = &["KEY", "EPOCH", "NOTE"];
+
+pub(crate) fn note(row: &NoteRow) -> Vec<String> {
+    vec![row.key.to_string(), row.note.epoch.to_string(), bytes_text(&row.note.value)]
+}
+
+pub(crate) const JOBS: &[&str] = &["KEY", "LAST SLOT", "RESULT", "TRY", "TIME", "HOST"];
+
+pub(crate) fn job(run: &SlotRun) -> Vec<String> {
+    let (time, host) = (TimeOfDay::ago(run.ago_ms).local(), who(run.owner.as_deref()));
+    vec![run.key.to_string(), run.slot.to_string(), run.state.to_string(), run.tries.to_string(), time, host]
+}
+
+pub(crate) const POOLS: &[&str] = &["KEY", "PLACES", "HELD", "WAITING"];
+
+pub(crate) fn pool(row: &PoolRow) -> Vec<String> {
+    vec![row.key.to_string(), row.size.to_string(), row.held.to_string(), row.waiting.to_string()]
+}
+
+pub(crate) const SESSIONS: &[&str] = &["SESSION", "TTL", "HOLDS", "AWAITS", "HAS PUT", "OWNER"];
+
+/// `name`: what its client has proved, as it follows the owner.
+pub(crate) fn session(row: &SessionRow, name: &str) -> Vec<String> {
+    let ttl = if row.quarantined { "in quarantine".to_owned() } else { span(row.ttl_ms.into()) };
+    let counts = [row.held, row.waiting, row.values].map(|count| count.to_string());
+    let incarnation = row.incarnation.as_deref().map(|it| format!(" ({it})")).unwrap_or_default();
+    [row.session.to_string(), ttl]
+        .into_iter()
+        .chain(counts)
+        .chain([who(row.owner.as_deref()) + &incarnation + name])
+        .collect()
+}
+
+pub(crate) const SESSION_KEYS: &[&str] = &["KEY", "IS", "FOR"];
+
+pub(crate) fn claim(claim: &SessionClaim) -> Vec<String> {
+    let state = claim.epoch.map_or("awaited".to_owned(), |epoch| format!("held under epoch {epoch}"));
+    vec![claim.key.to_string(), state, span(claim.for_ms)]
+}
+
+pub(crate) const RESOURCES: &[&str] = &["RESOURCE", "KEYS"];
+
+pub(crate) fn resource(row: &ResourceRow) -> Vec<String> {
+    vec![row.resource.to_string(), protectors(row)]
+}
+
+pub(crate) const VALUES: &[&str] = &["KEY", "VALUE", "SESSION", "OWNER"];
+
+pub(crate) fn value(row: &ValueRow) -> Vec<String> {
+    let session = format!("{}{}", row.session, if row.ending { ", ended" } else { "" });
+    vec![row.key.to_string(), bytes_text(&row.value), session, who(row.owner.as_deref())]
+}
+
+pub(crate) const ACTS: &[&str] = &["ACTION", "TIME", "WHAT", "BY", "REASON"];
+
+pub(crate) fn act(row: &OperatorRow) -> Vec<String> {
+    let what = format!("{} {}", row.act.verb(), act_object(&row.act));
+    vec![
+        row.revision.to_string(),
+        TimeOfDay::ago(row.ago_ms).local(),
+        what,
+        row.by.to_string(),
+        row.reason.to_string(),
+    ]
+}

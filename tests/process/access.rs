@@ -146,6 +146,7 @@ fn one_verb_is_enough(cluster: &Cluster) {
         "./as lock lock --advisory --of 2 a/pool -- true; ./as operate pool resize a/pool 3 --from 2",
     );
     cluster.ends("./as lock pool resize a/pool 4", 77, "`operate`");
+    cluster.ends("./as narrow locks b/ --held", 77, "`read`");
     cluster.ends("./as operate retire a/1", 77, "--epoch");
     cluster.prints(&format!("./as operate retire a/1 --by somebody --epoch {}", locks[0]["epoch"]));
     assert_eq!(cluster.object("--credentials read acts")["by"], "cn:operate");

@@ -3,9 +3,11 @@
 //! [`sharing`] says how many run at a time.
 
 mod access;
+mod alerts;
 mod backup;
 mod backup_places;
 mod bound;
+mod browser;
 mod certs;
 mod check;
 mod clients;
@@ -34,14 +36,17 @@ mod members;
 mod modes;
 mod moves;
 mod network;
+mod night;
 mod notes;
 mod observe;
+mod on_call;
 mod once;
 mod once_client;
 mod once_ledger;
 mod once_times;
 mod once_tries;
 mod operator;
+mod page;
 mod pods;
 mod pools;
 mod proxy;

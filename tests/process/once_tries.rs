@@ -1,14 +1,12 @@
 //! What counts as a try of a slot: a start, unless it is stopped from outside.
 
-use palisade_types::ClusterVersion;
 use palisade_types::limits::STOPS_MAX;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::night::newest_cluster;
 use crate::shell::UNTIL_GO;
-use crate::snapshots::run;
 use crate::support::{Cluster, Process, one_cluster};
-use crate::upgrade::all_at;
 
 fn newest(cluster: &Cluster) -> Value {
     let run = cluster.object("jobs");
@@ -25,8 +23,7 @@ fn running(cluster: &Cluster, options: &str) -> Process {
 #[test]
 fn waiters_that_are_dead_or_stand_still_at_their_turn_use_no_try() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
-    run(all_at(&cluster, ClusterVersion::NEWEST));
+    let cluster = newest_cluster();
     let mut first = running(&cluster, "--slot s");
     let [dead, still, mut living] = [(1, "4s"), (2, "4s"), (3, "1m")].map(|(place, ttl)| {
         let waiter = cluster.spawn(&format!("palisade once j --slot s --ttl {ttl} -- echo ran"));
@@ -45,8 +42,7 @@ fn waiters_that_are_dead_or_stand_still_at_their_turn_use_no_try() {
 #[test]
 fn stops_are_no_tries_up_to_a_bound_and_never_for_work_that_must_not_begin_twice() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
-    run(all_at(&cluster, ClusterVersion::NEWEST));
+    let cluster = newest_cluster();
     let stopped = |options: &str, signal: Signal| {
         let mut host = running(&cluster, options);
         host.signal(signal);
@@ -58,6 +54,11 @@ fn stops_are_no_tries_up_to_a_bound_and_never_for_work_that_must_not_begin_twice
     }
     assert_eq!(stopped("--slot a", Signal::TERM), json!(["failed", 1]));
     assert_eq!(stopped("--slot b --tries 1", Signal::TERM), json!(["failed", 1]));
+    let line = "palisade once j --slot e --max-time 2s --kill-after 2s -- sh -c 'trap \"echo late\" TERM; while :; do sleep 0.02; done'";
+    let mut hung = cluster.spawn(line);
+    assert_eq!(hung.line(), "late");
+    hung.signal(Signal::TERM);
+    assert_eq!((hung.wait().code(), newest(&cluster)), (Some(124), json!(["failed", 1])));
     cluster.ends("palisade once j --slot c -- sh -c 'kill $$'", 143, "");
     assert_eq!(newest(&cluster), json!(["failed", 1]));
 }

@@ -3,22 +3,15 @@
 use std::collections::BTreeMap;
 
 use palisade_client::{AcquireError, CallError, ClientConfig, Refusal, blocking};
-use palisade_types::ClusterVersion;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::backup::restore_all;
 use crate::kill::leader;
+use crate::night::newest_cluster;
 use crate::shell::{has, line_with};
 use crate::snapshots::run;
 use crate::support::{Cluster, Process, half_the_host, one_cluster, until};
-use crate::upgrade::all_at;
-
-fn with_pools() -> Cluster {
-    let cluster = Cluster::start();
-    run(all_at(&cluster, ClusterVersion::POOLS));
-    cluster
-}
 
 fn asks(cluster: &Cluster, options: &str) -> Process {
     cluster.spawn(&format!("palisade lock --resource gpus {options} gpus --hold"))
@@ -39,7 +32,7 @@ fn lets_go(mut holder: Process) {
 #[test]
 fn a_pool_names_its_places_keeps_its_size_and_changes_it_for_an_operator() {
     let _one = one_cluster();
-    let cluster = with_pools();
+    let cluster = newest_cluster();
     let show = "sh -c 'palisade check && echo $PALISADE_PLACE $PALISADE_FENCE'";
     assert_eq!(
         cluster.prints(&format!("palisade lock --resource gpus --of 2 gpus -- {show}")),
@@ -56,6 +49,7 @@ fn a_pool_names_its_places_keeps_its_size_and_changes_it_for_an_operator() {
     cluster.ends("palisade lock -n --resource gpus --of 9 gpus -- true", 1, "has the size 2");
     cluster.ends("palisade lock --resource gpus gpus -- true", 64, "is a pool");
     cluster.ends("palisade lock --resource gpus 'gpus#7' -- true", 64, "place of a pool");
+    assert_eq!(cluster.prints("palisade resources --conflicts"), "");
     cluster.ends("palisade lock --advisory --of 2 -s other -- true", 64, "cannot be used with");
     cluster.ends("palisade lock --advisory --of 10001 other -- true", 64, "1 to 10,000");
     let mut third = asks(&cluster, "--of 2");
@@ -84,7 +78,7 @@ fn a_pool_names_its_places_keeps_its_size_and_changes_it_for_an_operator() {
 #[test]
 fn a_place_stays_in_quarantine_also_through_a_restore_until_it_is_forced() {
     let _one = one_cluster();
-    let mut cluster = with_pools();
+    let mut cluster = newest_cluster();
     let mut dead = asks(&cluster, "--of 2 --quarantine --ttl 2s");
     let (_, epoch) = grant(&mut dead);
     dead.kill();
@@ -105,7 +99,7 @@ fn a_place_stays_in_quarantine_also_through_a_restore_until_it_is_forced() {
 #[test]
 fn a_guard_knows_its_place_and_a_caller_learns_of_another_size() {
     let _one = one_cluster();
-    let cluster = with_pools();
+    let cluster = newest_cluster();
     let client = blocking::Client::connect(ClientConfig::new(cluster.endpoints())).expect("a client");
     let session = client.session().open().expect("a session");
     let (told, sizes) = std::sync::mpsc::channel();
@@ -140,7 +134,7 @@ echo "out $PALISADE_PLACE $PALISADE_EPOCH" >> ledger"#;
 fn five_hundred_processes_share_eight_places_while_leaders_are_killed() {
     const PROCESSES: usize = 500;
     let _half = half_the_host();
-    let mut cluster = with_pools();
+    let mut cluster = newest_cluster();
     std::fs::write(cluster.path("work"), WORK).expect("a file");
     let lock = "palisade lock --timeout 2m --ttl 2m --resource gpus --of 8 gpus -- sh work";
     let mut all = cluster.spawn(&format!("xargs -P {PROCESSES} -I % {lock} <<END\n$(seq {PROCESSES})\nEND"));

@@ -8,7 +8,8 @@ use std::sync::mpsc::{Receiver, channel};
 
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 
-use crate::support::{Cluster, PATIENCE, Process, one_cluster, the_demo};
+use crate::night::{followers, newest_cluster};
+use crate::support::{Cluster, PATIENCE, Process, one_cluster, the_demo, until};
 
 /// An interactive shell on a terminal of its own.
 struct Shell {
@@ -246,7 +247,7 @@ fn whoever_sits_at_a_terminal_is_told_what_is_waited_for_and_what_the_columns_ar
     shell.sees("first comer");
     shell.sees("ready> ");
     shell.types("$P sessions\n");
-    shell.sees("palisade locks --held");
+    shell.sees("palisade sessions SESSION");
     shell.sees("ready> ");
 
     shell.types("$P status; echo e''nd\n");
@@ -258,6 +259,57 @@ fn whoever_sits_at_a_terminal_is_told_what_is_waited_for_and_what_the_columns_ar
         cluster.prints("palisade status | grep -o 'cluster [0-9a-f]*' | head -1 | cut -c9-").trim()
     );
     assert!(id.len() == 25 && table.contains(&id), "{id} is not in: {table}");
+}
+
+#[test]
+fn status_begins_with_the_verdict_and_shows_all_members_and_every_list_fits() {
+    let _one = one_cluster();
+    let mut cluster = newest_cluster();
+    let long = "long".repeat(100);
+    let mut holder =
+        cluster.spawn(&format!("palisade lock --resource {long} --owner {long} --of 2 --hold {long}"));
+    holder.line();
+    let mut put = cluster.spawn(&format!("palisade put --owner {long} {long} {long}"));
+    put.line();
+    cluster.prints(&format!("palisade once j{long} --slot {long} -- palisade note set {long}"));
+    cluster.prints(&format!("palisade lock --advisory r -- true; palisade retire r --reason {long}"));
+    let [asked, dead] = followers(&cluster);
+    cluster.kill_node(dead);
+    until("the news", || (cluster.metric(asked, "palisade_voters_up") == 2).then_some(()));
+    let mut shell = Shell::start(&cluster);
+    let mut shown = |line: &str| {
+        shell.types(&format!("echo be''gin; $P {line}; echo e''nd\n"));
+        shell.sees("begin\r\n");
+        let text = shell.sees("end\r\n");
+        assert!(text.lines().all(|line| line.chars().count() <= 100), "{line}: {text}");
+        text
+    };
+    for list in ["locks", "locks --notes", "jobs", "pool list", "sessions", "resources", "ls", "acts"] {
+        assert!(shown(list).contains("longlong"), "{list}");
+    }
+    let status = shown(&format!("--endpoints {} status", cluster.endpoint(asked)));
+    assert!(status.starts_with("degraded: 2 of 3"), "{status}");
+    for node in 1..=3 {
+        let row = status.lines().find(|row| row.contains(&cluster.endpoint(node))).expect("a row");
+        assert_eq!((row.contains(" down "), row.ends_with(" no")), (node == dead, node != dead), "{status}");
+    }
+}
+
+#[test]
+fn a_backup_that_is_read_slowly_shows_its_progress() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    cluster.prints("palisade backup saved");
+    let mut shell = Shell::start(&cluster);
+    let (go, saved) = (cluster.path("go"), cluster.path("saved"));
+    shell.types(&format!(
+        "(until [ -e {} ]; do sleep 0.02; done; cat {}) | $P backup --verify -\n",
+        go.display(),
+        saved.display()
+    ));
+    shell.sees("verify: 0 MiB read (");
+    cluster.prints("touch go");
+    shell.sees("\x1b[K-: can be restored");
 }
 
 #[test]

@@ -1,0 +1,157 @@
+# Alerts for Palisade. The manual is in /usr/share/doc/palisade, and each rule names its section.
+groups:
+  - name: palisade
+    rules:
+      - alert: PalisadeNodeDown
+        expr: up{job=~"palisade.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+          runbook: docs/on-call.md#a-node-is-down
+
+      - alert: PalisadeVoterMissing
+        expr: max by (job) (palisade_voters - palisade_voters_up) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} of the voters do not answer or keep up. The cluster survives fewer failures."
+          runbook: docs/on-call.md#a-node-is-down
+
+      - alert: PalisadeCannotLock
+        expr: sum by (job) (palisade_leads * on (job, instance) palisade_cluster_ready) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "No leader serves, so nothing can be locked."
+          runbook: docs/on-call.md#nothing-can-be-locked
+
+      - alert: PalisadeNodeNotReady
+        expr: palisade_trouble{scope="node"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients cannot use {{ $labels.instance }}: {{ $labels.reason }}."
+          runbook: docs/on-call.md#a-node-is-down
+
+      - alert: PalisadeDiskTrouble
+        expr: palisade_trouble{scope="warning", reason=~"disk_.*"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} needs attention: {{ $labels.reason }}."
+          runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
+
+      - alert: PalisadeDiskDamaged
+        expr: increase(palisade_scrub_damaged_files_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has returned damaged data."
+          runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
+
+      # Raise it above your longest job. Candidates of elections do not count.
+      - alert: PalisadeLongWait
+        expr: max by (job) (palisade_longest_wait_seconds) > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Somebody has waited for a lock for {{ $value | humanizeDuration }}."
+          runbook: docs/on-call.md#a-job-or-a-lock-is-stuck
+
+      - alert: PalisadeQuarantine
+        expr: max by (job) (palisade_locks_quarantined) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} locks stay closed until an operator frees them."
+          runbook: docs/on-call.md#a-lock-is-in-quarantine
+
+      # Keep the time above the pause between tries.
+      - alert: PalisadeJobFailed
+        expr: max by (job, key) (palisade_job_failed) == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The last run of the job {{ $labels.key }} has failed, and no other has begun."
+          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
+
+      - alert: PalisadeOtherJobFailed
+        expr: >-
+          max by (job) (palisade_jobs_failed - on (job, instance) (sum by (job, instance)
+          (palisade_job_failed) or 0 * sum by (job, instance) (palisade_jobs_failed))) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} jobs have failed that have no series of their own."
+          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
+
+      # The cluster knows no schedules. Name your daily jobs here, and copy the rule for other periods.
+      - alert: PalisadeJobOverdue
+        expr: >-
+          time() - max by (job, key) (palisade_job_last_success_timestamp_seconds{key=~".*(nightly|daily).*"})
+          > 26 * 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "The job {{ $labels.key }} last succeeded {{ $value | humanizeDuration }} ago."
+          runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
+
+      - alert: PalisadeRequestsRefused
+        expr: rate(palisade_requests_turned_away_total[5m]) + rate(palisade_clients_told_to_come_again_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} turns requests or clients away."
+          runbook: docs/on-call.md#requests-are-refused-or-slow
+
+      - alert: PalisadeStateNearlyFull
+        expr: max by (job) (palisade_state_bytes / palisade_state_limit_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The state has {{ $value | humanizePercentage }} of its limit."
+          runbook: docs/on-call.md#requests-are-refused-or-slow
+
+      - alert: PalisadeExpiryLate
+        expr: max by (job) (palisade_expiry_lag_seconds) > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Locks of dead clients are freed {{ $value | humanizeDuration }} late."
+          runbook: docs/on-call.md#requests-are-refused-or-slow
+
+      - alert: PalisadeLeaderUnstable
+        expr: min by (job) (increase(palisade_leader_changes_total[15m])) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader keeps changing."
+          runbook: docs/on-call.md#the-leader-keeps-changing
+
+      - alert: PalisadeResourceConflict
+        expr: max by (job) (palisade_resource_conflicts) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} resources are protected by several keys, which do not exclude each other."
+          runbook: docs/on-call.md#two-keys-protect-one-resource
+
+      - alert: PalisadeCertificateExpiring
+        expr: palisade_certificate_expires_seconds < clamp_max(palisade_certificate_lifetime_seconds / 5, 14 * 86400)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.name }} at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
+          runbook: docs/on-call.md#a-certificate-ends-or-is-refused
+
+      - alert: PalisadeCredentialsRefused
+        expr: increase(palisade_credentials_reloads_failed_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses its changed certificates or tokens, and keeps the old ones."
+          runbook: docs/on-call.md#a-certificate-ends-or-is-refused
+
+      - alert: PalisadeLogLinesLost
+        expr: increase(palisade_stderr_lines_lost_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Nobody reads the log of {{ $labels.instance }}."
+          runbook: docs/on-call.md#log-lines-are-lost

@@ -1,0 +1,119 @@
+//! Headless Chromium, steered by its DevTools protocol over a pipe.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Stdio};
+
+use serde_json::{Value, json};
+
+use crate::support::{program, until};
+
+/// It resolves no name, so it reaches nothing but the addresses that a test gives it. Its certificates are a test's.
+const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-background-networking \
+    --no-proxy-server --host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --ignore-certificate-errors \
+    --user-data-dir=\"$1\" --remote-debugging-pipe about:blank 3<&0 4>&1 </dev/null >/dev/null 2>&1";
+
+/// One tab. The browser ends when its pipe closes.
+pub(crate) struct Browser {
+    child: Child,
+    answers: BufReader<ChildStdout>,
+    tab: Value,
+    calls: u64,
+    /// Exceptions of scripts, and what the content security policy has refused.
+    pub(crate) errors: Vec<Value>,
+}
+
+impl Browser {
+    pub(crate) fn start(profile: &Path) -> Browser {
+        let mut command = program("sh");
+        command.args(["-c", START, "sh"]).arg(profile).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().expect("a shell");
+        let answers = BufReader::new(child.stdout.take().expect("a pipe"));
+        let mut browser = Browser { child, answers, tab: Value::Null, calls: 0, errors: Vec::new() };
+        let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }))["targetId"].clone();
+        browser.tab = browser.call("Target.attachToTarget", json!({ "targetId": target, "flatten": true }))["sessionId"].clone();
+        browser.call("Runtime.enable", json!({}));
+        browser.call("Log.enable", json!({}));
+        browser
+    }
+
+    fn call(&mut self, method: &str, params: Value) -> Value {
+        self.calls += 1;
+        let mut call = json!({ "id": self.calls, "method": method, "params": params });
+        if !self.tab.is_null() {
+            call["sessionId"] = self.tab.clone();
+        }
+        self.child
+            .stdin
+            .as_mut()
+            .expect("a pipe")
+            .write_all(format!("{call}\0").as_bytes())
+            .expect("a browser");
+        loop {
+            let mut bytes = Vec::new();
+            self.answers.read_until(0, &mut bytes).expect("a browser");
+            bytes.pop().expect("the browser has ended");
+            let message: Value = serde_json::from_slice(&bytes).expect("JSON");
+            if message["id"] == self.calls {
+                return message["result"].clone();
+            }
+            if message["method"] == "Runtime.exceptionThrown"
+                || message["params"]["entry"]["source"] == "security"
+            {
+                self.errors.push(message);
+            }
+        }
+    }
+
+    pub(crate) fn open(&mut self, url: &str) {
+        self.call("Page.navigate", json!({ "url": url }));
+    }
+
+    pub(crate) fn value(&mut self, expression: &str) -> Value {
+        self.call("Runtime.evaluate", json!({ "expression": expression, "returnByValue": true }))["result"]["value"].clone()
+    }
+
+    /// Waits until the element has all these words, as a person reads them.
+    #[track_caller]
+    pub(crate) fn sees(&mut self, selector: &str, words: &[&str]) -> String {
+        let expression = format!("document.querySelector({})?.innerText", json!(selector));
+        until(&format!("{words:?} in {selector}"), || {
+            let text = self.value(&expression).as_str()?.to_owned();
+            words.iter().all(|word| text.contains(word)).then_some(text)
+        })
+    }
+
+    /// Presses `/`, `Tab` or `Enter`.
+    pub(crate) fn presses(&mut self, key: &str) {
+        let (code, text) = match key {
+            "Tab" => (9, ""),
+            "Enter" => (13, "\r"),
+            _ => (0, key),
+        };
+        for kind in ["keyDown", "keyUp"] {
+            self.call(
+                "Input.dispatchKeyEvent",
+                json!({ "type": kind, "key": key, "text": text, "windowsVirtualKeyCode": code }),
+            );
+        }
+    }
+
+    pub(crate) fn types(&mut self, text: &str) {
+        self.call("Input.insertText", json!({ "text": text }));
+    }
+
+    pub(crate) fn set_width(&mut self, width: u32) {
+        self.call(
+            "Emulation.setDeviceMetricsOverride",
+            json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false }),
+        );
+    }
+}
+
+impl Drop for Browser {
+    fn drop(&mut self) {
+        drop(self.child.stdin.take());
+        // It has nothing to report any more.
+        let _ = self.child.wait();
+    }
+}

@@ -1,0 +1,139 @@
+//! The live page in a browser, at the administration port and at a proxy.
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::browser::Browser;
+use crate::night::{followers, give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter};
+use crate::sharing::free_ports;
+use crate::shell::has;
+use crate::support::{Process, half_the_host, palisade, until};
+
+const MARKUP: &str = r#"-<img src=x onerror="document.title='taken'">'$(touch taken)</td>&amp;#/%zz"#;
+
+fn section(title: &str) -> String {
+    format!("section[aria-label='{title}']")
+}
+
+#[test]
+fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays_text() {
+    if !is_installed("chromium") {
+        return;
+    }
+    let _half = half_the_host();
+    let mut cluster = newest_cluster();
+    let [shown, dying] = followers(&cluster);
+    let first = holder(&cluster, "first", "k");
+    let _second = waiter(&cluster, "second", "k");
+    cluster.until_waiting("k", 1);
+    let _third = waiter(&cluster, "third", "k");
+    let mut browser = Browser::start(&cluster.path("browser"));
+    browser.open(&format!("http://127.0.0.1:{}/", cluster.base() + 100 + shown));
+    browser.sees("#verdict", &["Healthy: 3 of 3"]);
+    assert_eq!(browser.sees(".members", &["leader"]).matches("May restart now").count(), 3);
+    browser.value("window.isFirstLoad = true");
+
+    browser.sees(&section("Locks with waiters"), &["first"]);
+    first.signal(Signal::TERM);
+    browser.sees(&section("Locks with waiters"), &["second"]);
+    give_up_a_job(&cluster, "nightly");
+    browser.sees(&section("Jobs"), &["nightly", "tonight", "failed with 1", "never"]);
+    quarantine(&cluster, "q");
+    browser.sees(&section("Quarantines"), &["crashed"]);
+    let _others = ["elect e --value v --owner chief", "lock --advisory --of 8 gpus --hold"]
+        .map(|line| cluster.spawn(&format!("palisade {line}")));
+    browser.sees("main", &["chief", "1 of 8 held"]);
+    // A node that hangs keeps its connections, so only the leader knows.
+    cluster.signal_node(dying, Signal::STOP);
+    browser.sees("#verdict", &["Degraded: 2 of 3", "1 job has failed", "1 lock is in quarantine"]);
+    cluster.kill_node(dying);
+    assert_eq!(
+        browser
+            .sees(".members", &[&format!("Node {dying} does not answer")])
+            .matches("Do not restart")
+            .count(),
+        2
+    );
+
+    // By the keyboard alone: to the key, and on to its holder's session.
+    browser.presses("/");
+    browser.types("k");
+    browser.presses("Enter");
+    browser.sees(&section("Keys"), &["second"]);
+    ["Tab", "Enter"].into_iter().for_each(|key| browser.presses(key));
+    browser.sees(&section("Time line"), &["second", "not ended", "first", "released"]);
+    ["Tab", "Enter"].into_iter().for_each(|key| browser.presses(key));
+    browser.sees("main", &["Session", "second", "Holds"]);
+
+    let mut marked = Process::start(
+        cluster
+            .command(["lock", "--advisory", "--hold"])
+            .args([format!("--owner={MARKUP}"), format!("--key={MARKUP}")]),
+    );
+    marked.line();
+    browser.value(&format!("location.hash = '#/key/' + encodeURIComponent({})", json!(MARKUP)));
+    browser.sees(&section("Holders"), &[MARKUP]);
+    browser.set_width(360);
+    assert_eq!(browser.value("document.documentElement.scrollWidth <= innerWidth"), true);
+    let command = browser.value("document.querySelectorAll('button[data-copy]')[1].dataset.copy");
+    cluster.prints(command.as_str().expect("a command"));
+    assert_eq!(marked.wait().code(), Some(84));
+    browser.sees(&section("Time line"), &[MARKUP, "taken by an operator"]);
+    browser.value("location.hash = ''");
+    browser.sees(&section("What operators did"), &["force-release", MARKUP]);
+    assert_eq!(
+        browser.value("[isFirstLoad, document.images.length, document.title.includes('taken')]"),
+        json!([true, 1, false])
+    );
+    assert!(!cluster.path("taken").exists());
+    assert_eq!(browser.errors, [json!(0); 0]);
+
+    cluster.kill_node(shown);
+    browser.sees("#verdict", &["try another node"]);
+}
+
+#[test]
+fn under_tls_it_asks_for_a_token_and_shows_what_that_may_read() {
+    if !is_installed("chromium") {
+        return;
+    }
+    let _half = half_the_host();
+    let (dir, port) = (tempfile::tempdir().expect("a directory"), free_ports());
+    let mut dev = Process::start(
+        palisade()
+            .args(["dev", "--tls", "--nodes", "1", "--dir", "d", "--port", &port.to_string()])
+            .current_dir(&dir),
+    );
+    dev.line();
+    let said = until("what to try", || Some(dev.stderr()).filter(|said| said.contains("now try")));
+    let behind = |words: &str| {
+        said.split_once(words).expect(words).1.split_whitespace().next().expect("a word").trim_matches('\'')
+    };
+    let token = std::fs::read_to_string(behind("PALISADE_TOKEN_FILE=")).expect("a token");
+    let client = |line: &str| {
+        let mut command = palisade();
+        command
+            .env("PALISADE_CREDENTIALS", behind("PALISADE_CREDENTIALS="))
+            .env("PALISADE_ENDPOINTS", format!("127.0.0.1:{}", port + 1));
+        let mut process = Process::start(command.args(line.split(' ')).current_dir(&dir));
+        assert!(process.wait().success(), "{line}: {}", process.stderr());
+    };
+    client("once ours/job --slot s -- true");
+    client("once theirs/job --slot s -- true");
+    let rules = "[[allow]]\nwho = [\"token:*\"]\nmay = [\"read\"]\nkeys = [\"ours/\"]\n";
+    std::fs::write(dir.path().join("access.toml"), rules).expect("a file");
+    client("access apply access.toml");
+
+    let mut browser = Browser::start(&dir.path().join("browser"));
+    for url in [behind("the live page: "), behind("PALISADE_URL=")] {
+        browser.open(url);
+        browser.sees("#verdict", &["Not allowed"]);
+        browser.value("document.getElementById('token').focus()");
+        browser.types(token.trim());
+        browser.presses("Enter");
+        let page = browser.sees("main", &["ours/job"]);
+        assert!(!page.contains("theirs"), "{page}");
+        has(&browser.sees(&section("What operators did"), &[]), "lacks the right");
+    }
+    assert_eq!(browser.errors, [json!(0); 0]);
+}

@@ -2,7 +2,7 @@
 
 import { Problem } from "./api.js";
 import { tag } from "./dom.js";
-import { badge, command, count } from "./parts.js";
+import { badge, count } from "./parts.js";
 
 /** @import { Member, Overview } from "./api.js" */
 
@@ -54,6 +54,5 @@ export function members(cluster) {
     const title = tag("div.title", tag("b", `Node ${member.node}`), state);
     return tag("li", title, tag("div.name.aside", member.address), tag("div", advice(cluster, member)));
   };
-  const help = cluster.verdict !== "healthy" && command(cluster, "Ask each node for its own word:", "status");
-  return tag("div", tag("ul.members", cluster.members.map(card)), help);
+  return tag("ul.members", cluster.members.map(card));
 }

@@ -94,7 +94,7 @@ export async function home(cluster) {
         Election: (lock) => keyLink(lock.key),
         Leader: (lock) => holderOf(lock.holder, 1),
         "Leads for": ({ holder }) => holder && since(holder.held_ms),
-        Behind: (lock) => count(lock.waiting),
+        Candidates: (lock) => count(lock.waiting),
       }),
       listing("Pools", await read("pools/list", { limit: ROWS }), "There is no pool.", {
         Pool: (pool) => keyLink(pool.key),

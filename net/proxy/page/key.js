@@ -42,16 +42,20 @@ function tenures(transitions) {
   return [...all.values()].sort((a, b) => Number(BigInt(b.epoch) - BigInt(a.epoch)));
 }
 
-/** @param {Tenure} tenure */
-function ending({ end }) {
-  if (!end) return badge("good", "not ended");
+/**
+ * @param {Tenure} tenure
+ * @param {Description["holders"]} holders
+ */
+function ending({ end, epoch }, holders) {
+  const isKept = holders.some((it) => it.epoch === epoch && it.standing === "quarantined");
+  if (!end) return isKept ? badge("bad", "in quarantine") : badge("good", "still holds");
   if (end.what === "forced") return badge("bad", "taken by an operator");
   if (end.what !== "session_ended") return badge("plain", end.what);
   return badge(end.cause === "closed" ? "plain" : "bad", parts.causeText(end.cause));
 }
 
 /** @param {Description} key */
-function timeline({ transitions }) {
+function timeline({ transitions, holders }) {
   const whole = Math.max(...transitions.map((it) => it.ago_ms), 1);
   const bar = (/** @type {Tenure} */ { began = whole, end }) => {
     const width = Math.max(((began - (end?.ago_ms ?? 0)) / whole) * 100, 1);
@@ -63,8 +67,8 @@ function timeline({ transitions }) {
     Holder: ({ session_id }) => who({ session_id, owner: owners.get(session_id) }),
     Epoch: (tenure) => tenure.epoch,
     Granted: ({ began }) => (began === undefined ? "earlier" : parts.when(began)),
-    "Up to now": (it) => tag("div", it.began !== undefined && span(it.began - (it.end?.ago_ms ?? 0)), bar(it)),
-    End: ending,
+    "Held for": (it) => tag("div", it.began !== undefined && span(it.began - (it.end?.ago_ms ?? 0)), bar(it)),
+    End: (tenure) => ending(tenure, holders),
   });
 }
 
@@ -72,11 +76,19 @@ function timeline({ transitions }) {
  * @param {Overview} cluster
  * @param {string} name
  * @param {Description} key
+ * @param {Run | undefined} run The newest slot, if the key is a job's.
  */
-function interventions(cluster, name, { holders, epoch }) {
+function interventions(cluster, name, { holders, epoch }, run) {
   const [holder, words] = [holders.find((it) => it.standing === "quarantined") ?? holders[0], parts.keyWords(name)];
   const command = parts.command.bind(undefined, cluster);
-  if (!holder) return [command("If nobody uses it any more, forget it:", `retire --epoch ${epoch} ${words}`)];
+  if (!holder) {
+    const again = run && run.state !== "done" && `once --slot ${parts.quoted(run.slot)} --tries ${run.tries + 1} ${words}`;
+    const forget = run ? "If the job is no longer in use, forget it. Its slots could then run again:" : "If nobody uses it any more, forget it:";
+    return [
+      again && command("Once the cause is gone, give the slot another try, with the job's own options and command:", `${again} -- COMMAND`),
+      command(forget, `retire --epoch ${epoch} ${words}`),
+    ];
+  }
   const whom = holder.owner ?? `session ${holder.session_id}`;
   return [
     command(
@@ -165,14 +177,14 @@ export async function keyView(cluster, name) {
       Note: note && parts.valueOf(note),
     }),
     pool ? await placesOf(name) : holdersOf(key),
-    listing(`Queue of ${count(key.waiting)}`, { items: key.waiters, more: false }, "Nobody waits.", {
+    listing(key.waiting > 0 ? `Queue of ${count(key.waiting)}` : "Queue", { items: key.waiters, more: false }, "Nobody waits.", {
       Waiter: who,
       "Waits for": (waiter) => since(waiter.waited_ms),
     }),
     runs.length > 0 && runsOf(runs),
     !pool && timeline(key),
     ephemeral,
-    section("To intervene", resize ?? interventions(cluster, name, key)),
+    section("To intervene", resize ?? interventions(cluster, name, key, runs[0])),
   ];
   return views.filter((view) => view instanceof Element);
 }

@@ -25,7 +25,7 @@ export async function sessionView(cluster, id) {
   const about = facts({
     Owner: owner && tag("span.name", owner),
     State: stateOf(session),
-    TTL: details && span(details.ttl_ms),
+    TTL: details && !quarantined && span(details.ttl_ms),
     Incarnation: details?.incarnation && tag("span.name", details.incarnation),
   });
   if (!details) return [title, about];

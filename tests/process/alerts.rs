@@ -103,7 +103,7 @@ fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fir
     }
     let _half = half_the_host();
     let mut cluster = newest_cluster();
-    cluster.prints("palisade once nightly --slot yesterday -- true");
+    cluster.prints("palisade once nightly --slot 2026-01-01 -- true");
     let prometheus = Prometheus::start(&cluster);
     // A standby of an election waits for ever, and contenders all the time.
     let candidates = [(); 2].map(|()| cluster.spawn("palisade elect e --value v"));

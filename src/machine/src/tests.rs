@@ -16,6 +16,7 @@ mod bounds;
 mod command;
 mod elections;
 mod ends;
+mod findings;
 mod limits;
 mod locks;
 mod lost;

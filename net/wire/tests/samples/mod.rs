@@ -4,6 +4,7 @@
 
 pub(crate) mod access;
 mod backups;
+mod findings;
 mod health;
 mod hellos;
 mod limits;
@@ -643,5 +644,14 @@ fn cursor() -> Cursor {
 }
 
 pub(crate) fn version_7() -> Vec<(String, Message)> {
-    [limits::all(), tokens::all(), set_limits::all(), health::all(), standbys::all(), pools::all()].concat()
+    [
+        limits::all(),
+        tokens::all(),
+        set_limits::all(),
+        health::all(),
+        standbys::all(),
+        pools::all(),
+        findings::all(),
+    ]
+    .concat()
 }

@@ -163,8 +163,7 @@ fn the_guides_are_short_enough_to_be_read() {
     let groups = groups();
     let names: Vec<&str> = groups.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["Start", "Use", "Run", "Reference"]);
-    // The test of the links reports a page that is missing.
-    let guides = groups[..3].iter().flat_map(|(_, pages)| pages).filter(|page| root().join(page).exists());
+    let guides = groups[..3].iter().flat_map(|(_, pages)| pages);
     let words: BTreeMap<_, _> = guides.map(|page| (page, read(page).split_whitespace().count())).collect();
     assert!(words.len() >= 20, "{words:#?}");
     let sum: usize = words.values().sum();
@@ -252,9 +251,14 @@ fn every_key_of_the_configuration_has_its_row_with_its_default() {
 
 #[test]
 fn every_metric_has_its_row() {
-    let page = read("docs/monitoring.md");
+    let page = read("docs/metrics.md");
     let mut names = Vec::new();
-    for source in ["src/server/src/metrics.rs", "src/server/src/admin.rs", "net/proxy/src/metrics.rs"] {
+    for source in [
+        "src/server/src/metrics.rs",
+        "src/server/src/admin.rs",
+        "src/server/src/admin/reads.rs",
+        "net/proxy/src/metrics.rs",
+    ] {
         let text = read(source);
         let words = text.split('"').filter(|word| word.starts_with("palisade_"));
         let is_name = |word: &&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '_');

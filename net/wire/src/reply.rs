@@ -226,13 +226,15 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Audit { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
         Reply::Limits { read, report } => report.encode(after_read(w, *read)),
         Reply::Access { read, report } => report.encode(after_read(w, *read)),
-        Reply::Actors { read, rows } => {
-            after_read(w, *read).u32(rows.len() as u32);
-            for (session, actor) in rows {
-                w.session(*session);
-                actor.encode(w);
-            }
-        }
+        Reply::Actors { read, rows } => put_actors(after_read(w, *read), rows),
+    }
+}
+
+fn put_actors(w: &mut Writer<'_>, rows: &[(SessionId, Actor)]) {
+    w.u32(rows.len() as u32);
+    for (session, actor) in rows {
+        w.session(*session);
+        actor.encode(w);
     }
 }
 

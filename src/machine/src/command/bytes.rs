@@ -131,9 +131,7 @@ impl<'a> CommandRef<'a> {
                 put_bytes(&mut w, key);
                 put_bytes(&mut w, resource.unwrap_or_default());
             }
-            CommandRef::Release { session, ticket } => {
-                put_claim(&mut w, RELEASE, session, ticket);
-            }
+            CommandRef::Release { session, ticket } => put_claim(&mut w, RELEASE, session, ticket),
             CommandRef::Cancel { session, ticket, timeout } => {
                 put_claim(&mut w, CANCEL, session, ticket);
                 w.bool(timeout);
@@ -200,13 +198,8 @@ impl<'a> CommandRef<'a> {
             }
             CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death } => {
                 put_claim(&mut w, ACQUIRE_PLACE, session, ticket);
-                put_place(
-                    &mut w,
-                    flags_of_acquire(class, Mode::Exclusive, wait, on_death),
-                    size,
-                    key,
-                    resource,
-                );
+                let flags = flags_of_acquire(class, Mode::Exclusive, wait, on_death);
+                put_place(&mut w, flags, size, key, resource);
             }
             CommandRef::Date { ms } => w.0.extend([DATE].into_iter().chain(ms.to_le_bytes())),
             CommandRef::Named { bytes } => w.0.extend([NAMED].iter().chain(bytes)),

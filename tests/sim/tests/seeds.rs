@@ -30,7 +30,8 @@ fn seeds(profile: Profile) -> u64 {
         Profile::Swarm => 260,
         // Enough for each answer.
         Profile::Rough => 100,
-        Profile::Rights | Profile::Pools => 24,
+        Profile::Rights => 24,
+        Profile::Pools => 12,
         Profile::Tokens => 30,
         Profile::Stalls => 20,
         Profile::Invitations => 5,

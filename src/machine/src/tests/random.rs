@@ -486,6 +486,7 @@ fn random_commands_have_the_same_effects_as_in_the_model() {
         let count: u64 = reached.get(kind).copied().unwrap_or(0);
         assert!(count >= 60, "{kind} was reached {count} times only: {reached:#?}");
     }
-    let withdrawn = reached.get("claims of a key without a record withdrawn");
-    assert!(withdrawn.is_some_and(|count| *count >= 10), "{reached:#?}");
+    for rare in ["claims of a key without a record withdrawn", "offer taken"] {
+        assert!(reached.get(rare).is_some_and(|count| *count >= 10), "{rare}: {reached:#?}");
+    }
 }

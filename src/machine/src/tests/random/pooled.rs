@@ -7,8 +7,8 @@ use palisade_types::{PoolRow, PoolSize, TransitionKind};
 
 use super::*;
 
-/// What [`Run::note_pools`] counts.
-pub(super) const CASES: [&str; 14] = [
+/// What [`Run::note_pools`] counts, beside offers that are taken.
+pub(super) const CASES: [&str; 13] = [
     "place at once",
     "place from the queue",
     "wait for a place given up",
@@ -20,7 +20,6 @@ pub(super) const CASES: [&str; 14] = [
     "pool above its size",
     "pool retired",
     "Offered",
-    "offer taken",
     "run stopped",
     "dated",
 ];

@@ -61,7 +61,7 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     browser.presses("Enter");
     browser.sees(&section("Keys"), &["second"]);
     ["Tab", "Enter"].into_iter().for_each(|key| browser.presses(key));
-    browser.sees(&section("Time line"), &["second", "not ended", "first", "released"]);
+    browser.sees(&section("Time line"), &["second", "still holds", "first", "released"]);
     ["Tab", "Enter"].into_iter().for_each(|key| browser.presses(key));
     browser.sees("main", &["Session", "second", "Holds"]);
 

@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
+use rustix::process::Signal;
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 
 use crate::night::{followers, newest_cluster};
@@ -293,6 +294,20 @@ fn status_begins_with_the_verdict_and_shows_all_members_and_every_list_fits() {
         let row = status.lines().find(|row| row.contains(&cluster.endpoint(node))).expect("a row");
         assert_eq!((row.contains(" down "), row.ends_with(" no")), (node == dead, node != dead), "{status}");
     }
+}
+
+#[test]
+fn no_node_may_restart_while_another_hangs_though_the_leader_has_not_noticed() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    let [other, hung] = followers(&cluster);
+    let mut shell = Shell::start(&cluster);
+    cluster.signal_node(hung, Signal::STOP);
+    shell.types("$P status; echo e''nd\n");
+    let status = shell.sees("end\r\n");
+    let row =
+        status.lines().find(|row| row.contains(&format!("  {}  ", cluster.endpoint(other)))).expect("a row");
+    assert!(!row.ends_with(" yes"), "{status}");
 }
 
 #[test]

@@ -151,6 +151,8 @@ impl Node {
         self.take_closed(now);
         if let Some(links) = self.cluster.peers.take_news(self.sockets.guard().mode()) {
             self.clients.links = links;
+            // Whoever has stopped one node asks at once whether the next may follow.
+            self.next_overview = now;
         }
         self.clients.admit(now, &mut self.sockets, &mut self.group);
         self.clients.cores.watch(now);

@@ -129,12 +129,12 @@ fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
 fn show(survey: &Survey) -> Result<(), Failure> {
     let overview = survey.overview.as_ref();
     let members = || overview.iter().flat_map(|it| &it.members);
-    let restart =
-        |node: Option<NodeId>| match overview.zip(members().find(|member| Some(member.node) == node)) {
-            Some((overview, member)) if overview.can_spare(member) => "yes",
-            Some(_) => "no",
-            None => "?",
-        };
+    let restart = |node: Option<NodeId>| match overview.zip(node) {
+        Some((overview, node)) => {
+            may_restart(overview, node, survey).map_or("?", |may| if may { "yes" } else { "no" })
+        }
+        None => "?",
+    };
     let mut rows: Vec<(Option<NodeId>, Vec<String>)> =
         survey.seen.iter().map(|seen| (seen.node, row_of(seen))).collect();
     for member in members().filter(|member| survey.seen.iter().all(|seen| seen.node != Some(member.node))) {
@@ -160,6 +160,19 @@ fn show(survey: &Survey) -> Result<(), Failure> {
     )?;
     below.into_iter().try_for_each(|text| paragraph(&mut out, &text))?;
     out.flush()
+}
+
+/// The leader notices a node that hangs only after seconds. So no endpoint that has just been silent is counted on.
+fn may_restart(overview: &Overview, node: NodeId, survey: &Survey) -> Option<bool> {
+    let member = overview.members.iter().find(|member| member.node == node)?;
+    let is_silent = |seen: &&EndpointStatus| seen.answer.as_ref().is_err_and(|error| !error.is_not_allowed());
+    let silent: Vec<NodeId> = survey.seen.iter().filter(is_silent).filter_map(|seen| seen.node).collect();
+    let mut doubted = overview.clone();
+    for other in doubted.members.iter_mut().filter(|other| other.node != node && silent.contains(&other.node))
+    {
+        other.trouble.get_or_insert_default();
+    }
+    Some(doubted.can_spare(member))
 }
 
 fn paragraph(out: &mut Output, text: &str) -> Result<(), Failure> {

@@ -13,7 +13,7 @@ fn who(owner: Option<&str>) -> String {
     owner.unwrap_or("-").to_owned()
 }
 
-pub(crate) const LOCKS: &[&str] = &["KEY", "CLASS", "EPOCH", "WAITING", "FOR", "HOLDER"];
+pub(crate) const LOCKS: &[&str] = &["KEY", "CLASS", "EPOCH", "WAITING", "HELD FOR", "HOLDER"];
 
 pub(crate) fn lock(row: &LockRow, role: Role) -> Vec<String> {
     let holder = |it: &HolderInfo| {

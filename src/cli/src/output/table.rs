@@ -1,6 +1,8 @@
 //! Tables for a terminal. They fit its usual width, and lose nothing: a cell that is too long goes on in the next line.
 
-/// The most characters of a line.
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+/// The most columns of a line. Some characters take two.
 pub(crate) const WIDTH: usize = 100;
 const GAP: &str = "  ";
 
@@ -29,7 +31,7 @@ impl Table {
 }
 
 fn widths(rows: &[Vec<String>]) -> Vec<usize> {
-    let widest = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let widest = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
     let mut widths: Vec<usize> = (0..rows[0].len()).map(widest).collect();
     let room = WIDTH - GAP.len() * (widths.len() - 1);
     while widths.iter().sum::<usize>() > room
@@ -46,8 +48,10 @@ fn widths(rows: &[Vec<String>]) -> Vec<usize> {
 fn lines_of(row: &[String], widths: &[usize]) -> Vec<String> {
     let cells: Vec<Vec<&str>> = row.iter().zip(widths).map(|(cell, width)| wrap(cell, *width)).collect();
     let line = |n: usize| {
-        let parts =
-            cells.iter().zip(widths).map(|(cell, width)| format!("{:width$}", cell.get(n).unwrap_or(&"")));
+        let parts = cells.iter().zip(widths).map(|(cell, width)| {
+            let part = cell.get(n).unwrap_or(&"");
+            format!("{part}{}", " ".repeat(width.saturating_sub(part.width())))
+        });
         parts.collect::<Vec<_>>().join(GAP).trim_end().to_owned()
     };
     (0..cells.iter().map(Vec::len).max().unwrap_or(0)).map(line).collect()
@@ -56,13 +60,22 @@ fn lines_of(row: &[String], widths: &[usize]) -> Vec<String> {
 /// Cuts a text into lines, at blanks where it has some.
 pub(crate) fn wrap(mut text: &str, width: usize) -> Vec<&str> {
     let mut lines = Vec::new();
-    while let Some((end, next)) = text.char_indices().nth(width) {
+    while let Some((end, next)) = overflow(text, width) {
         let blank = if next == ' ' { Some(end) } else { text[..end].rfind(' ').filter(|at| *at > 0) };
         lines.push(&text[..blank.unwrap_or(end)]);
         text = &text[blank.map_or(end, |at| at + 1)..];
     }
     lines.push(text);
     lines
+}
+
+/// The first character that does not fit into a line, and where it is. One always fits.
+fn overflow(text: &str, width: usize) -> Option<(usize, char)> {
+    let mut used = 0;
+    text.char_indices().find(|(at, next)| {
+        used += next.width().unwrap_or(0);
+        used > width && *at > 0
+    })
 }
 
 #[cfg(test)]
@@ -75,9 +88,9 @@ mod tests {
         let mut table = Table::new(&["KEY", "N", "REASON"]);
         assert!(table.lines(Vec::new()).is_empty());
         assert_eq!(table.lines(vec![row(["a/key", "7", "why"])]), ["KEY    N  REASON", "a/key  7  why"]);
-        let long = row([&"é".repeat(512), "12345", &"word ".repeat(100)]);
+        let long = row([&"é鍵🔒".repeat(512), "12345", &"word ".repeat(100)]);
         for lines in [table.lines(vec![long.clone()]), Table::new(&["A", "B", "C"]).lines(vec![long])] {
-            assert!(lines.iter().all(|line| line.chars().count() <= WIDTH), "{lines:#?}");
+            assert!(lines.iter().all(|line| line.width() <= WIDTH), "{lines:#?}");
             assert_eq!(["é", "word"].map(|part| lines.concat().matches(part).count()), [512, 100]);
         }
     }

@@ -75,6 +75,9 @@ fn each_right_allows_its_commands_and_the_others_end_with_77() {
     let cluster = secured();
     a_document_is_checked_tested_and_applied(&cluster);
     one_verb_is_enough(&cluster);
+    for list in ["locks --waiting", "jobs a/none", "pool list"] {
+        cluster.ends(&format!("./as narrow {list}"), 0, "none that you may read");
+    }
     without_a_right_everything_is_refused(&cluster);
     the_administration_port_needs_read(&cluster);
     names_are_shown_and_rights_are_taken_away(&cluster);

@@ -4,6 +4,7 @@ use palisade_client::{
     Answer, CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionClaim,
     SessionId, SlotRun,
 };
+use palisade_os::stdio;
 use serde_json::json;
 
 use crate::args::{
@@ -108,8 +109,14 @@ impl Listing {
     }
 
     /// All is shown: says so if that is nothing.
-    fn say_if_none(&self, global: &Global, why: &str) -> Result<u8, Failure> {
-        output::say_if_none(global, self.shown == 0, why);
+    async fn say_if_none(&self, global: &Global, client: &Client, why: &str) -> Result<u8, Failure> {
+        let is_empty = self.shown == 0 && !global.json;
+        // A list leaves out the keys that may not be read.
+        if is_empty && client.read_stale().whoami().await.is_ok_and(|me| me.value.revision.0 > 0) {
+            stdio::say("none that you may read");
+        } else {
+            output::say_if_none(global, is_empty, why);
+        }
         Ok(0)
     }
 }
@@ -162,8 +169,12 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
                 // The cluster lists locks without a prefix, and leaves out those that may not be read. This read has one.
                 ask!(args.how, client, values(&args.prefix, None, 1)).map_err(|e| connect::failure(&e))?;
             }
-            return listing
-                .say_if_none(global, "a key is listed from its first lock until it is retired or reclaimed");
+            let why = match (args.waiting, args.held) {
+                (true, _) => "nobody waits",
+                (_, true) => "nobody holds a lock",
+                _ => "a key is listed from its first lock until it is retired or reclaimed",
+            };
+            return listing.say_if_none(global, &client, why).await;
         }
     }
     listing.say_next(after)
@@ -193,10 +204,11 @@ impl<T> Kind<T> {
         while let Some(rows) = listing.ask() {
             let Some(page) = stored::if_supported(read(&client, after.as_deref(), rows).await)? else {
                 return listing
-                    .say_if_none(global, &format!("the node runs a release without {}", self.plural));
+                    .say_if_none(global, &client, &format!("the node runs a release without {}", self.plural))
+                    .await;
             };
             if !listing.show(&page, self.json, self.text, self.cells)? {
-                return listing.say_if_none(global, self.origin);
+                return listing.say_if_none(global, &client, self.origin).await;
             }
             after = page.rows.last().map(|row| (self.key)(row).to_owned());
         }
@@ -292,7 +304,12 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
                 remark("`palisade sessions SESSION` shows the keys of one");
             }
             return listing
-                .say_if_none(global, "a session lives as long as what has opened it, `palisade lock` say");
+                .say_if_none(
+                    global,
+                    &client,
+                    "a session lives as long as what has opened it, `palisade lock` say",
+                )
+                .await;
         }
         after = page.rows.last().map(|row| row.session);
     }
@@ -342,7 +359,8 @@ pub(crate) async fn resources(global: &Global, args: &ResourcesArgs) -> Result<u
         let page = page.map_err(|e| connect::failure(&e))?;
         if !listing.show(&page, output::resource_json, output::resource_text, columns::resource)? {
             return listing
-                .say_if_none(global, "resources are those that locks were taken for with --resource");
+                .say_if_none(global, &client, "resources are those that locks were taken for with --resource")
+                .await;
         }
         after = page.rows.last().map(|row| row.resource.to_string());
     }
@@ -383,7 +401,7 @@ pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
         let page = page.map_err(|e| connect::failure(&e))?;
         if !listing.show(&page, output::value_json, output::value_text, columns::value)? {
             if terminal::shows_stderr() {
-                return listing.say_if_none(global, EPHEMERAL);
+                return listing.say_if_none(global, &client, EPHEMERAL).await;
             }
             return Ok(0);
         }

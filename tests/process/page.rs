@@ -90,6 +90,7 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
 
     cluster.kill_node(shown);
     browser.sees("#verdict", &["try another node"]);
+    assert_eq!(browser.value("document.body.innerText.includes('restart')"), false);
 }
 
 #[test]
@@ -134,6 +135,7 @@ fn under_tls_it_asks_for_a_token_and_shows_what_that_may_read() {
         let page = browser.sees("main", &["ours/job"]);
         assert!(!page.contains("theirs"), "{page}");
         has(&browser.sees(&section("What operators did"), &[]), "lacks the right");
+        browser.sees(&section("Locks with waiters"), &["None that you may read"]);
     }
     assert_eq!(browser.errors, [json!(0); 0]);
 }

@@ -25,7 +25,7 @@ export function verdict(cluster) {
   if (cluster instanceof Problem) {
     const isRefused = ["unauthenticated", "not_allowed", "foreign_origin"].includes(cluster.code);
     const title = isRefused ? "Not allowed" : "No verdict from here: try another node";
-    return tag("div.verdict.unknown", tag("h1", title), tag("p", sentence(cluster.message)));
+    return tag("div.verdict.unknown", tag("h1", title), tag("p", sentence(cluster.message)), !isRefused && tag("p", "What is shown below is old."));
   }
   return tag(
     `div.verdict.${cluster.verdict}`,
@@ -41,7 +41,7 @@ export function verdict(cluster) {
  * @param {Member} member
  */
 function advice(cluster, { trouble, may_restart, leads }) {
-  if (trouble !== undefined) return `${sentence(trouble)}. A restart costs nothing more.`;
+  if (trouble !== undefined) return `${sentence(trouble)}. Start it, or restart it.`;
   if (may_restart) return leads ? "May restart now: it hands over at SIGTERM." : "May restart now.";
   return cluster.verdict === "down" ? "Do not restart: bring the others back." : "Do not restart: a majority needs it.";
 }
@@ -52,7 +52,7 @@ export function members(cluster) {
     const role = member.leads ? "leader" : member.votes ? "follower" : "learner";
     const state = member.trouble === undefined ? badge(member.leads ? "good" : "plain", role) : badge("bad", "down");
     const title = tag("div.title", tag("b", `Node ${member.node}`), state);
-    return tag("li", title, tag("div.name.aside", member.address), tag("div", advice(cluster, member)));
+    return tag("li", title, tag("div.name.aside", member.address), tag("div.advice", advice(cluster, member)));
   };
   return tag("ul.members", cluster.members.map(card));
 }

@@ -75,34 +75,38 @@ async function jobs() {
  */
 export async function home(cluster) {
   const find = (/** @type {string} */ state) => read("locks/find", { state, limit: ROWS });
+  const done = await newestActs();
+  // Only who may read all keys may read the acts.
+  const isPartial = done instanceof Problem && done.code === "not_allowed";
+  const none = (/** @type {string} */ text) => (isPartial ? "None that you may read." : text);
   return [
     members(cluster),
     charts(cluster),
-    listing("Locks with waiters", await find("awaited"), "Nobody waits.", {
+    listing("Locks with waiters", await find("awaited"), none("Nobody waits."), {
       ...HELD,
       "Longest wait": (lock) => tag("b", span(lock.waited_ms ?? 0)),
     }),
-    listing("Quarantines", await find("quarantined"), "No lock is in quarantine.", {
+    listing("Quarantines", await find("quarantined"), none("No lock is in quarantine."), {
       ...HELD,
       Holder: ({ holder }) => holder && who(holder),
       "": ({ key }) => element("a", { href: address("key", key) }, "How to free it"),
     }),
-    listing("Jobs", await jobs(), "No job has run.", JOBS),
+    listing("Jobs", await jobs(), none("No job has run."), JOBS),
     tag(
       "div.pair",
-      listing("Elections", await find("led"), "No election has a leader.", {
+      listing("Elections", await find("led"), none("No election has a leader."), {
         Election: (lock) => keyLink(lock.key),
         Leader: (lock) => holderOf(lock.holder, 1),
         "Leads for": ({ holder }) => holder && since(holder.held_ms),
         Candidates: (lock) => count(lock.waiting),
       }),
-      listing("Pools", await read("pools/list", { limit: ROWS }), "There is no pool.", {
+      listing("Pools", await read("pools/list", { limit: ROWS }), none("There is no pool."), {
         Pool: (pool) => keyLink(pool.key),
         Places: places,
         Waiters: (pool) => count(pool.waiting),
       }),
     ),
-    listing("What operators did", await newestActs(), "Nothing is on record.", {
+    listing("What operators did", done, "Nothing is on record.", {
       Time: (act) => when(act.ago_ms),
       Act: (act) => act.what,
       To: objectOf,
@@ -120,6 +124,6 @@ export async function found(text) {
   return [
     tag("h2.subject", text ? ["Keys that begin with ", tag("span.name", text)] : "All keys"),
     ...(hasJobs ? [listing("Jobs", results, "", JOBS)] : []),
-    listing("Keys", locks, "No lock, election, job or pool has such a key.", HELD),
+    listing("Keys", locks, "No lock, election, job or pool that you may read has such a key.", HELD),
   ];
 }

@@ -82,10 +82,10 @@ function interventions(cluster, name, { holders, epoch }, run) {
   const [holder, words] = [holders.find((it) => it.standing === "quarantined") ?? holders[0], parts.keyWords(name)];
   const command = parts.command.bind(undefined, cluster);
   if (!holder) {
-    const again = run && run.state !== "done" && `once --slot ${parts.quoted(run.slot)} --tries ${run.tries + 1} ${words}`;
+    const again = run && run.state !== "done" && `once --key=${parts.quoted(name)} --slot=${parts.quoted(run.slot)} --tries ${run.tries + 1}`;
     const forget = run ? "If the job is no longer in use, forget it. Its slots could then run again:" : "If nobody uses it any more, forget it:";
     return [
-      again && command("Once the cause is gone, give the slot another try, with the job's own options and command:", `${again} -- COMMAND`),
+      again && command("Once the cause is gone, give the slot another try. Add the job's command, and its options other than --schedule:", `${again} -- COMMAND`),
       command(forget, `retire --epoch ${epoch} ${words}`),
     ];
   }

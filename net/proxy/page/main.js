@@ -108,4 +108,5 @@ byId("login").addEventListener("submit", (event) => {
   byId("token").value = "";
   renewSoon();
 });
+byId("zone").textContent = `Times are in ${Intl.DateTimeFormat().resolvedOptions().timeZone}.`;
 void run();

@@ -257,14 +257,21 @@ fn remedy(refusal: &Refusal) -> &'static str {
     }
 }
 
+const MAY_HAVE_TAKEN_EFFECT: &str = "; the request may have taken effect: repeat it";
+
+impl Problem {
+    /// The same for a request that changes nothing.
+    pub(crate) fn of_read(mut self) -> Problem {
+        self.detail = self.detail.replace(MAY_HAVE_TAKEN_EFFECT, "");
+        self
+    }
+}
+
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Problem {
         match failure {
             Failure::Refused(refusal) => refusal.into(),
-            Failure::Unavailable(why) => Problem::new(
-                Code::Unavailable,
-                format!("{why}; the request may have taken effect: repeat it"),
-            ),
+            Failure::Unavailable(why) => Problem::new(Code::Unavailable, why + MAY_HAVE_TAKEN_EFFECT),
             Failure::Unauthenticated(why) => Problem::new(
                 Code::Unauthenticated,
                 format!(

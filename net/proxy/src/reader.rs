@@ -35,7 +35,12 @@ impl Reader {
     ) -> Result<Reply, Problem> {
         let consistency = asked.map_or(Consistency::Linearizable, |asked| asked.0);
         match self {
-            Reader::Cluster(call) => Ok(call.entry.call(Request::Read { consistency, query }).await?.reply),
+            Reader::Cluster(call) => Ok(call
+                .entry
+                .call(Request::Read { consistency, query })
+                .await
+                .map_err(Problem::of_read)?
+                .reply),
             Reader::Node(_) if consistency != Consistency::Stale => Err(Problem::bad_field(
                 "consistency",
                 "the administration port of a node answers only `stale` reads",

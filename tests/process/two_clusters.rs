@@ -108,15 +108,13 @@ fn a_cluster_that_was_formed_anew_at_the_same_addresses_is_another_one() {
             ("PALISADE_PEERS", &format!("1={endpoint}")),
         ]);
         let node = Process::start(serve.arg("serve").arg(dir.path().join(name)));
-        until("it leads", || {
+        let ids = until("it leads, and has its IDs", || {
             let end = finish(palisade().args(["--endpoints", &endpoint, "--json", "status"]));
-            serde_json::from_str::<serde_json::Value>(&end.stdout).ok().filter(|_| end.code == Some(0))
-        })
-        .as_object()
-        .map(|status| {
-            (node, ["cluster_id", "cluster"].map(|field| status[field].as_str().expect("an ID").to_owned()))
-        })
-        .expect("an object")
+            let status: serde_json::Value = serde_json::from_str(&end.stdout).ok()?;
+            let id = |field: &str| status[field].as_str().filter(|_| end.code == Some(0)).map(str::to_owned);
+            Some([id("cluster_id")?, id("cluster")?])
+        });
+        (node, ids)
     };
     let lock = |id: &str, timeout: &str| {
         finish(

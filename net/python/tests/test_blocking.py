@@ -127,19 +127,19 @@ class Jobs(WithCluster, unittest.TestCase):
         self.assertEqual((job.__name__, str(inspect.signature(job))), ("job", "(suffix)"))
         self.assertEqual([job("1"), job("2"), job(suffix="3")], ["a1", None, "b3"])
 
-    def test_an_exception_is_a_failed_try(self):
+    def test_an_exception_is_a_failed_try_but_ctrl_c_is_none(self):
         def fail(run, error):
             run.set_note(f"{run.note or ''}x")
             raise error
 
-        job = self.client.once(self.key, slot="a", tries=3)
+        job = self.client.once(self.key, slot="a", tries=2)
         for error, status in [(KeyError(), 1), (KeyboardInterrupt(), 130), (SystemExit(7), 7)]:
             self.assertRaises(type(error), job.run, fail, error)
             self.assertEqual(self.client.runs(self.key)[0][:3], ("a", "failed", status))
         with self.assertRaises(palisade.GivenUp) as caught:
             job.run(self.fail)
-        self.assertEqual((caught.exception.last.tries, self.client.get_note(self.key)), (3, "xxx"))
-        again = self.client.once(self.key, slot="a", tries=4)
+        self.assertEqual((caught.exception.last.tries, self.client.get_note(self.key)), (2, "xxx"))
+        again = self.client.once(self.key, slot="a", tries=3)
         self.assertRaises(SystemExit, again.run, fail, SystemExit(0))
         self.assertFalse(again.run(self.fail))
 

@@ -121,6 +121,7 @@ mod tests {
                     "--json",
                     "--timeout ",
                     "--log ",
+                    "--log-format ",
                     "--credentials ",
                     "--authorities ",
                     "--certificate",

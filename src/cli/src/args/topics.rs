@@ -68,7 +68,7 @@ const USE: &[Topic] = &[
             "palisade lock --resource s3://reports/daily report -- ./make-report",
             "palisade lock -n -q -E 0 --advisory sync -- ./sync-mirror",
             "palisade lock -w 2m --advisory deploy -- sh -c './build && ./deploy'",
-            "palisade lock --resource gpus --of 8 gpus -- sh -c 'CUDA_VISIBLE_DEVICES=$PALISADE_PLACE ./train'",
+            "palisade lock --resource gpus --of 8 gpus -- sh -c './train $PALISADE_PLACE'",
             "palisade lock --advisory maintenance --hold",
         ],
     )

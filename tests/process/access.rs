@@ -75,7 +75,7 @@ fn each_right_allows_its_commands_and_the_others_end_with_77() {
     let cluster = secured();
     a_document_is_checked_tested_and_applied(&cluster);
     one_verb_is_enough(&cluster);
-    for list in ["locks --waiting", "jobs a/none", "pool list"] {
+    for list in ["locks --waiting", "jobs a/none", "pool list a/none"] {
         cluster.ends(&format!("./as narrow {list}"), 0, "none that you may read");
     }
     without_a_right_everything_is_refused(&cluster);

@@ -86,7 +86,7 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
         json!([true, 1, false])
     );
     assert!(!cluster.path("taken").exists());
-    assert_eq!(browser.errors, [json!(0); 0]);
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 
     cluster.kill_node(shown);
     browser.sees("#verdict", &["try another node"]);
@@ -137,5 +137,5 @@ fn under_tls_it_asks_for_a_token_and_shows_what_that_may_read() {
         has(&browser.sees(&section("What operators did"), &[]), "lacks the right");
         browser.sees(&section("Locks with waiters"), &["None that you may read"]);
     }
-    assert_eq!(browser.errors, [json!(0); 0]);
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

@@ -204,10 +204,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Members { read, report } => put_report(after_read(w, *read), report),
         Reply::BackupPlanned { read, plan } => plan.encode(after_read(w, *read)),
         Reply::SnapshotChunk { read, chunk } => after_read(w, *read).bytes(chunk),
-        Reply::Blocks { read, blocks } => {
-            after_read(w, *read).u32(blocks.len() as u32);
-            blocks.iter().for_each(|block| w.bytes(block));
-        }
+        Reply::Blocks { read, blocks } => put_blocks(after_read(w, *read), blocks),
         Reply::Locks { read, rows, more } => put_rows(w, *read, rows, *more, put_lock_row),
         Reply::Sessions { read, rows, more } => put_rows(w, *read, rows, *more, put_session_row),
         Reply::OperatorActs { read, rows, more } => put_rows(w, *read, rows, *more, put_operator_row),
@@ -228,6 +225,11 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Access { read, report } => report.encode(after_read(w, *read)),
         Reply::Actors { read, rows } => put_actors(after_read(w, *read), rows),
     }
+}
+
+fn put_blocks(w: &mut Writer<'_>, blocks: &[impl AsRef<[u8]>]) {
+    w.u32(blocks.len() as u32);
+    blocks.iter().for_each(|block| w.bytes(block.as_ref()));
 }
 
 fn put_actors(w: &mut Writer<'_>, rows: &[(SessionId, Actor)]) {

@@ -34,6 +34,11 @@ pub(crate) fn is_place_of(key: &Key, pool: &Key) -> bool {
     place_of(key).is_some_and(|(of, _)| of == pool.as_str())
 }
 
+/// The pool that a key is named like a place of, or else the key.
+pub(crate) fn pool_or_key(key: &Key) -> Key {
+    place_of(key).map_or_else(|| key.clone(), |(pool, _)| name(pool))
+}
+
 fn draw_size(rng: &mut Rng) -> PoolSize {
     PoolSize::new(rng.between(1, SIZE_MAX) as u16).expect("a size")
 }

@@ -3,6 +3,7 @@
 use std::num::NonZeroU16;
 
 use palisade_types::access::{Rule, Verb};
+use palisade_types::findings::LockState;
 use palisade_types::{Epoch, PoolSize, Selector, SnapshotId, Value};
 use palisade_wire::{Group, Kind};
 
@@ -100,6 +101,10 @@ fn query(what: &str, session: SessionId) -> Query {
         "ListValues" => Query::ListValues { prefix, after: None, rows },
         "ListNotes" => Query::ListNotes { prefix, after: None, rows },
         "ListJobs" => Query::ListJobs { prefix, after: None, rows },
+        "ListJobResults" => Query::ListJobResults { failed: false, prefix, after: None, rows },
+        "FindLocks" => Query::FindLocks { state: LockState::Any, prefix, rows },
+        "DescribeSession" => Query::DescribeSession { session },
+        "Overview" => Query::Overview,
         "Pool" => Query::Pool { key },
         "ListPools" => Query::ListPools { prefix, after: None, rows },
         "ListLocks" => Query::ListLocks { after: None, rows },

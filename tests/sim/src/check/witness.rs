@@ -40,6 +40,7 @@ use super::values::ValuesCheck;
 use super::{Checked, Violation, demand, gains, unwrapped};
 use crate::links::Asked;
 use crate::node::SHARD;
+use crate::pools::pool_or_key;
 
 /// Whom an answer belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -546,7 +547,6 @@ impl Witness {
             let holds = match request {
                 Request::Read { query, .. } => shows(model, query, reply),
                 Request::ClaimResource { resource, key } => {
-                    let on_record = model.claims_resource(resource, key);
                     // Under a document the first keys may be hidden. The check of rights judges the one that is shown.
                     let is_shown = |key: &Key| match reply {
                         Reply::ResourceClaimed { other: Some(other), .. } if model.access().is_some() => {
@@ -554,7 +554,11 @@ impl Witness {
                         }
                         _ => true,
                     };
-                    on_record && model.resource_claimed(index, resource, key, is_shown) == *reply
+                    // The claim of a place is that of its pool, if there was one when it arrived.
+                    [key, &pool_or_key(key)].into_iter().any(|key| {
+                        model.claims_resource(resource, key)
+                            && model.resource_claimed(index, resource, key, is_shown) == *reply
+                    })
                 }
                 _ => continue,
             };
@@ -599,7 +603,7 @@ fn subject_of_command(command: Command) -> Option<Subject> {
         | Command::FinishRun { session, ticket, .. }
         | Command::Delete { session, ticket, .. } => Some(Subject::Claim(session, ticket)),
         Command::Operator { act, .. } => Some(Subject::Act(act.to_string())),
-        Command::ClaimResource { resource, key } => Some(Subject::Resource(resource, key)),
+        Command::ClaimResource { resource, key } => Some(Subject::Resource(resource, pool_or_key(&key))),
         Command::Named { bytes } => match Named::decode(&bytes).ok()?.deed {
             Deed::SetAccess { .. } => Some(Subject::Access),
             Deed::ResizePool { key, .. } => Some(Subject::Pool(key)),
@@ -636,7 +640,9 @@ fn subject_of_request(request: &Request) -> Option<Subject> {
         | Request::FinishRun { session, ticket, .. }
         | Request::Delete { session, ticket, .. } => Some(Subject::Claim(*session, *ticket)),
         Request::Operate { act, .. } => Some(Subject::Act(act.to_string())),
-        Request::ClaimResource { resource, key } => Some(Subject::Resource(resource.clone(), key.clone())),
+        Request::ClaimResource { resource, key } => {
+            Some(Subject::Resource(resource.clone(), pool_or_key(key)))
+        }
         _ => None,
     }
 }

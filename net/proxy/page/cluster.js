@@ -41,7 +41,7 @@ export function verdict(cluster) {
  * @param {Member} member
  */
 function advice(cluster, { trouble, may_restart, leads }) {
-  if (trouble !== undefined) return `${sentence(trouble)}. Start it, or restart it.`;
+  if (trouble !== undefined) return `${sentence(trouble)}. May restart.`;
   if (may_restart) return leads ? "May restart now: it hands over at SIGTERM." : "May restart now.";
   return cluster.verdict === "down" ? "Do not restart: bring the others back." : "Do not restart: a majority needs it.";
 }

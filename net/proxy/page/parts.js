@@ -127,7 +127,9 @@ export function command(cluster, purpose, words) {
   const member = cluster.members.find(({ node }) => node === cluster.node);
   const line = `palisade ${member ? `--endpoints ${quoted(member.address)} ` : ""}${words}`;
   const button = element("button", { type: "button", "data-copy": line, "aria-label": `Copy: ${purpose}` }, "Copy");
-  return tag("div.command", tag("p", purpose), tag("div", tag("code", line), button));
+  // A line must not end behind the dashes of an option.
+  const code = tag("code", line.split(/(?<= )/).map((word) => tag("span", word)));
+  return tag("div.command", tag("p", purpose), tag("div", code, button));
 }
 
 /**

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use palisade_tls::issue::{Authority, Subject, Validity, create_token};
 use palisade_tls::rustls::{ClientConfig, HandshakeKind, NamedGroup};
 use palisade_types::reply::Consistency;
-use palisade_types::{ClusterId, ClusterVersion, Incarnation, NodeId, Reply, RequestId, Selector, Starts};
+use palisade_types::{
+    ClusterId, ClusterVersion, Incarnation, NodeId, Reply, RequestId, Selector, ShardId, Starts,
+};
 use palisade_wire::{
     ClientHello, HelloRefused, Kind, PeerHello, Query, RefusedReason, Request, decode_reply,
 };
@@ -153,6 +155,7 @@ fn only_a_member_s_own_certificate_speaks_for_it_on_either_side_of_a_link() {
             version_max: 1,
             cluster: ClusterId(0),
             shards: 1,
+            shard: ShardId(0),
             node: NodeId(node),
             incarnation: Incarnation(9),
             starts: Starts { number: 1, nonces: Vec::new() },

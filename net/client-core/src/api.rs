@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use palisade_types::access::Document;
 use palisade_types::{
     Cause, Class, Fence, HolderInfo, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct,
-    Outcome, PoolSize, Refusal, Reply, SessionId, SlotRun, Ticket, Time, Value,
+    Outcome, PoolSize, Refusal, Reply, SessionId, ShardId, SlotRun, Ticket, Time, Value,
 };
 use palisade_wire::{Query, RefusedReason, Wait};
 
@@ -330,6 +330,8 @@ pub enum LinkError {
     },
     /// Another cluster answered than the one meant.
     OtherCluster,
+    /// The port is that of another shard.
+    OtherShard { meant: ShardId, found: ShardId },
     /// The node does not lead.
     NotLeader {
         /// The leader it knows.

@@ -3,13 +3,19 @@
 use ::core::time::Duration;
 use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::{ClusterId, ClusterIdentity};
+use palisade_types::shards::{node_address, shard_address};
+use palisade_types::{ClusterId, ClusterIdentity, ShardId};
+use palisade_wire::Member;
 
 /// Where the servers are, and how long to wait for what.
 #[derive(Clone, Debug)]
 pub struct CoreConfig {
     /// `host:port` of some nodes; the others are learnt from them.
     pub endpoints: Vec<String>,
+    /// The shard that listens at them. See [`CoreConfig::for_shard`].
+    pub shard: ShardId,
+    /// Where else that shard may be. These are tried until one of its nodes has listed the members.
+    pub hints: Vec<String>,
     /// The cluster meant; `None` takes the first that answers, and then only that one.
     pub cluster: Option<ClusterId>,
     /// The same, such that a cluster which was formed anew at the same addresses is another one.
@@ -30,6 +36,8 @@ impl CoreConfig {
     pub fn new(endpoints: Vec<String>) -> CoreConfig {
         CoreConfig {
             endpoints,
+            shard: ShardId(0),
+            hints: Vec::new(),
             cluster: None,
             identity: None,
             dial_timeout: Duration::from_secs(1),
@@ -39,10 +47,35 @@ impl CoreConfig {
         }
     }
 
+    /// The same for another shard of the cluster that a hello to this one has described.
+    pub fn for_shard(&self, shard: ShardId, layout: &Layout) -> CoreConfig {
+        // An address without so many ports behind it stays, so that a message can name it.
+        let moved = |address: &String| {
+            let node = node_address(address, self.shard);
+            node.and_then(|node| shard_address(&node, shard)).unwrap_or_else(|| address.clone())
+        };
+        CoreConfig {
+            endpoints: self.endpoints.iter().map(moved).collect(),
+            shard,
+            hints: layout.members.iter().map(|member| moved(&member.address)).collect(),
+            cluster: Some(layout.cluster),
+            ..self.clone()
+        }
+    }
+
     /// Whether no other cluster may stand in for the one that is meant.
     pub(crate) fn names_cluster(&self) -> bool {
         self.cluster.is_some() || self.identity.is_some()
     }
+}
+
+/// What a node's hello tells of its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Layout {
+    pub cluster: ClusterId,
+    pub shards: u32,
+    /// Those of the shard that has greeted.
+    pub members: Vec<Member>,
 }
 
 /// Lets a connection have links beside the one that carries its work. Its shell must then keep any number of links, and

@@ -12,7 +12,7 @@ use crate::api::{
 };
 use crate::call::Call;
 use crate::claim::Claim;
-use crate::config::{CoreConfig, NoEndpoints, SideLinks};
+use crate::config::{CoreConfig, Layout, NoEndpoints, SideLinks};
 use crate::connection::{Change, Connection, Incoming, Left, Order};
 use crate::endpoints::Endpoints;
 use crate::link::{Peer, Pending};
@@ -375,6 +375,11 @@ impl Core {
     /// The cluster in use, and its members as a node last listed them.
     pub fn cluster(&self) -> Option<(ClusterId, &[Member])> {
         Some((self.endpoints.cluster?, &self.endpoints.members))
+    }
+
+    /// What the last hello has told of the cluster.
+    pub fn layout(&self) -> Option<Layout> {
+        self.endpoints.layout()
     }
 
     /// The refusal of a request that the connected node would not understand.

@@ -11,7 +11,7 @@ use palisade_types::{ClusterId, NodeId, Time};
 use palisade_wire::{Member, ServerHello};
 
 use crate::api::LinkId;
-use crate::config::CoreConfig;
+use crate::config::{CoreConfig, Layout};
 
 /// Other routes to a node are tried once the usual one has failed so often. One failure mostly means that the node is dead.
 const FALLBACK_AFTER: u32 = 2;
@@ -70,6 +70,8 @@ pub(crate) struct Endpoints {
     all: Vec<Endpoint>,
     pub(crate) members: Vec<Member>,
     pub(crate) cluster: Option<ClusterId>,
+    /// How many shards it has, once a node has greeted.
+    pub(crate) shards: Option<u32>,
     /// The shortest time in which the nodes notice that their leader is gone. The longest is twice that.
     pub(crate) election: Duration,
     /// An address that was only announced has answered.
@@ -83,12 +85,18 @@ impl Endpoints {
             all: Vec::new(),
             members: Vec::new(),
             cluster: config.cluster,
+            shards: None,
             election: Duration::from_secs(1),
             is_proven: false,
             links: 0,
         };
         config.endpoints.iter().for_each(|address| endpoints.add(address, true));
+        config.hints.iter().for_each(|address| endpoints.add(address, false));
         endpoints
+    }
+
+    pub(crate) fn layout(&self) -> Option<Layout> {
+        Some(Layout { cluster: self.cluster?, shards: self.shards?, members: self.members.clone() })
     }
 
     fn add(&mut self, address: &str, is_given: bool) {
@@ -217,7 +225,7 @@ impl Endpoints {
 
     /// A node of this cluster has greeted at an address.
     pub(crate) fn record_hello(&mut self, address: &str, hello: &ServerHello) {
-        self.cluster = Some(hello.cluster);
+        (self.cluster, self.shards) = (Some(hello.cluster), Some(hello.shards));
         self.election = Duration::from_millis(u64::from(hello.election_timeout_ms));
         let Some(endpoint) = self.get_mut(address) else { return };
         endpoint.greeter = match endpoint.greeter {
@@ -277,7 +285,7 @@ impl Endpoints {
 
     /// Whichever cluster answers next is ours.
     pub(crate) fn forget_cluster(&mut self) {
-        self.cluster = None;
+        (self.cluster, self.shards) = (None, None);
         self.members.clear();
         self.all.iter_mut().for_each(|e| *e = Endpoint::new(&e.address, e.is_given));
     }

@@ -50,7 +50,7 @@ pub use api::{
     AcquireSpec, Action, CallId, CallRequest, ClaimId, ClaimResult, Conflict, Event, Input, LinkError,
     LinkId, LinkRole, LostReason, OnceSpec, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
 };
-pub use config::{CoreConfig, NoEndpoints, SideLinks};
+pub use config::{CoreConfig, Layout, NoEndpoints, SideLinks};
 pub use core::Core;
 pub use observe::{Leader, NotAnElection, Observed, Observer};
 pub use palisade_wire::Query;

@@ -218,6 +218,9 @@ impl<T> Link<T> {
         if cluster.is_some_and(|cluster| cluster != hello.cluster) {
             return Err(LinkError::OtherCluster);
         }
+        if hello.shard != config.shard {
+            return Err(LinkError::OtherShard { meant: config.shard, found: hello.shard });
+        }
         check_identity(hello, config)?;
         let term = if version >= VERSION_STANDBYS { hello.term } else { newest };
         let peer = Peer { node, version, leader, term, inflight_max: (hello.inflight_max as usize).max(1) };

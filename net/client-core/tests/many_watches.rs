@@ -104,6 +104,7 @@ impl World {
             node: NodeId(node),
             cluster: ClusterId(self.cluster.into()),
             shards: 1,
+            shard: ShardId(0),
             leader: Some(NodeId(1)),
             members: (1..=3).map(|n| Member { node: NodeId(n), address: endpoint(n) }).collect(),
             frame_bytes_max: 1 << 20,

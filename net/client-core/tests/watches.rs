@@ -143,6 +143,7 @@ impl World {
             node,
             cluster: CLUSTER,
             shards: 1,
+            shard: ShardId(0),
             leader: Some(NodeId(1)),
             members,
             frame_bytes_max: 1 << 20,

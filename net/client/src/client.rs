@@ -156,6 +156,9 @@ impl Trouble {
             }
             LinkError::Refused { text, .. } => format!("refuses us: {text}"),
             LinkError::OtherCluster => "belongs to another cluster".to_owned(),
+            LinkError::OtherShard { meant, found } => format!(
+                "is the port of shard {found}, not of shard {meant}: name each node by its first port, that of shard 0"
+            ),
             LinkError::NotLeader { leader: Some(_) } if self.is_full() => return,
             LinkError::NotLeader { leader: Some(leader) } => format!("says that node {leader} leads"),
             LinkError::NotLeader { leader: None } => "knows no leader".to_owned(),

@@ -105,13 +105,13 @@ impl ClientConfig {
     /// What of it concerns connections.
     pub(crate) fn for_core(&self) -> CoreConfig {
         CoreConfig {
-            endpoints: self.endpoints.clone(),
             cluster: self.cluster,
             identity: self.identity,
             dial_timeout: self.dial_timeout,
             silence_timeout: self.silence_timeout,
             backoff_min: self.backoff_min,
             backoff_max: self.backoff_max,
+            ..CoreConfig::new(self.endpoints.clone())
         }
     }
 

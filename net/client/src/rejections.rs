@@ -106,6 +106,7 @@ impl Rejections {
             LinkError::Timeout
             | LinkError::Protocol(_)
             | LinkError::OtherCluster
+            | LinkError::OtherShard { .. }
             | LinkError::Refused { .. } => self.failed(endpoint, None),
             _ => None,
         }

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use palisade_types::{
     Acquaintance, ClusterId, ClusterIdentity, ClusterVersion, DecodeError, Holding, Incarnation, LogIndex,
-    NodeId, Reader, RequestId, STARTS_MAX, Start, StartNonce, Starts, Term, Writer,
+    NodeId, Reader, RequestId, SHARDS_MAX, STARTS_MAX, ShardId, Start, StartNonce, Starts, Term, Writer,
 };
 
 use crate::frame::{Frame, begin};
@@ -34,6 +34,8 @@ pub const VERSION_ACCESS: u16 = 6;
 pub const VERSION_LIMIT_KINDS: u16 = 7;
 /// From this version on there are standbys, and clients say that they do not reach the leader.
 pub const VERSION_STANDBYS: u16 = 7;
+/// From this version on a cluster may have several shards. Such a one lets no earlier client in.
+pub const VERSION_SHARDS: u16 = 7;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 
@@ -92,6 +94,8 @@ pub struct ServerHello {
     pub cluster: ClusterId,
     /// How many shards the cluster has.
     pub shards: u32,
+    /// Which of them answers.
+    pub shard: ShardId,
     /// The leader, if known.
     pub leader: Option<NodeId>,
     /// All nodes; at most [`LISTED_NODES_MAX`].
@@ -119,6 +123,8 @@ pub struct PeerHello {
     pub cluster: ClusterId,
     /// How many shards its cluster has.
     pub shards: u32,
+    /// Which of them it speaks for.
+    pub shard: ShardId,
     pub node: NodeId,
     /// The incarnation of its directory.
     pub incarnation: Incarnation,
@@ -333,6 +339,7 @@ impl ServerHello {
         if self.version >= VERSION_STANDBYS {
             w.u64(self.term.0);
             w.optional(self.identity.map(|identity| identity.0), Writer::u64);
+            put_shard(&mut w, self.shard, self.shards);
         }
         open.finish(out);
     }
@@ -352,11 +359,13 @@ impl ServerHello {
             let members = members(&mut r)?;
             let term = Term(if version >= VERSION_STANDBYS { r.u64()? } else { 0 });
             let identity = if version >= VERSION_STANDBYS { opt_identity(&mut r)? } else { None };
+            let shard = if version >= VERSION_SHARDS { shard(&mut r, shards)? } else { ShardId(0) };
             Ok(ServerHello {
                 version,
                 node,
                 cluster,
                 shards,
+                shard,
                 leader,
                 members,
                 frame_bytes_max,
@@ -367,6 +376,23 @@ impl ServerHello {
             })
         };
         read().map_err(|error| MessageError::Body { kind: frame.kind, error })
+    }
+}
+
+/// The only shard is not named, so that the hellos of its cluster stay as they were.
+fn put_shard(w: &mut Writer<'_>, shard: ShardId, shards: u32) {
+    if shards > 1 {
+        w.u32(shard.0);
+    }
+}
+
+fn shard(r: &mut Reader<'_>, shards: u32) -> Result<ShardId, DecodeError> {
+    if shards <= 1 {
+        return Ok(ShardId(0));
+    }
+    match r.u32()? {
+        shard if shard < shards && shards <= SHARDS_MAX => Ok(ShardId(shard)),
+        shard => Err(DecodeError::Unknown { what: "shard", value: shard.into() }),
     }
 }
 
@@ -437,6 +463,9 @@ impl PeerHello {
             w.u64(holds.term.0);
             w.u64(holds.last.0);
             w.u16(self.supports.0);
+            if self.version_max >= VERSION_SHARDS {
+                put_shard(&mut w, self.shard, self.shards);
+            }
         }
         open.finish(out);
     }
@@ -454,6 +483,7 @@ impl PeerHello {
                 version_max: r.u16()?,
                 cluster: ClusterId(r.u128()?),
                 shards: r.u32()?,
+                shard: ShardId(0),
                 node: NodeId(r.u32()?),
                 incarnation: Incarnation(r.u128()?),
                 starts: Starts { number: r.u64()?, nonces: Vec::new() },
@@ -470,6 +500,9 @@ impl PeerHello {
             if r.remaining() > 0 {
                 hello.holds = Some(Holding { term: Term(r.u64()?), last: LogIndex(r.u64()?) });
                 hello.supports = ClusterVersion(r.u16()?);
+                if hello.version_max >= VERSION_SHARDS {
+                    hello.shard = shard(&mut r, hello.shards)?;
+                }
             }
             Ok(hello)
         };

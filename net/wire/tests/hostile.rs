@@ -9,7 +9,7 @@ use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::signature::SIGNATURE_BYTES;
 use palisade_types::{
     Class, ClusterId, DecodeError, Epoch, HolderInfo, LimitKind, LockRow, LogIndex, Mode, Name, NameError,
-    NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, Standing, Term, Ticket, Value,
+    NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, ShardId, Standing, Term, Ticket, Value,
 };
 use palisade_wire::{
     ADDRESS_BYTES_MAX, ATTACH_SESSIONS_MAX, BODY_BYTES_MAX, CREDENTIALS_BYTES_MAX, ClientHello, Errand,
@@ -299,6 +299,7 @@ fn what_a_hello_carries_is_bounded() {
         node: NodeId(1),
         cluster: ClusterId(7),
         shards: 1,
+        shard: ShardId(0),
         leader: None,
         members: vec![Member { node: NodeId(1), address: "a".repeat(address) }; members],
         frame_bytes_max: 1 << 20,

@@ -53,6 +53,7 @@ impl Echo {
                 node,
                 cluster: ClusterId(0),
                 shards: 1,
+                shard: ShardId(0),
                 leader: Some(node),
                 members: vec![Member { node, address: address.to_string() }],
                 frame_bytes_max: FRAME_BYTES_MAX as u32,

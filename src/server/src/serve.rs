@@ -204,6 +204,7 @@ fn hello(config: &Config, identity: &Identity) -> ServerHello {
         node: identity.node,
         cluster: identity.cluster,
         shards: identity.shards,
+        shard: ShardId(0),
         leader: None,
         members: config.peers.iter().map(member).collect(),
         frame_bytes_max: FRAME_BYTES_MAX as u32,

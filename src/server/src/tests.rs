@@ -156,6 +156,7 @@ fn peer_hello(node: &Node) -> PeerHello {
         version_max: 1,
         cluster: node.identity.cluster,
         shards: 1,
+        shard: ShardId(0),
         node: NodeId(2),
         incarnation: Incarnation(9),
         starts: Starts { number: 1, nonces: vec![StartNonce(4)] },

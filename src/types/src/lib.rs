@@ -36,6 +36,7 @@ pub mod pool;
 pub mod random;
 pub mod refusal;
 pub mod reply;
+pub mod shards;
 pub mod signature;
 pub mod snapshot;
 pub mod starts;
@@ -77,6 +78,7 @@ pub use reply::{
     Class, Description, HolderInfo, LockRow, Mode, OnDeath, Outcome, Reply, ResourceRow, SessionRow,
     Standing, Transition, ValueRow, WaiterInfo,
 };
+pub use shards::{SHARDS_MAX, shard_of};
 pub use signature::{Signature, SignedFence};
 pub use snapshot::{Edge, SNAPSHOT_CHUNK_MAX, SnapshotId};
 pub use starts::{Acquaintance, Holding, STARTS_MAX, Start, Starts};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use palisade_client_core::LinkId;
-use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, Term, Time};
+use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, ShardId, Term, Time};
 use palisade_wire::{
     ClientHello, Group, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello,
     VERSION_ERRANDS, common_version, encode_reply_in, take_frame,
@@ -284,6 +284,7 @@ impl World {
             node: self.nodes[node].id,
             cluster: CLUSTER,
             shards: 1,
+            shard: ShardId(0),
             leader,
             members,
             frame_bytes_max: palisade_wire::FRAME_BYTES_MAX as u32,

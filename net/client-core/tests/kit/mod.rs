@@ -231,6 +231,7 @@ impl World {
             node: NodeId(node),
             cluster: CLUSTER,
             shards: 1,
+            shard: ShardId(0),
             leader: leader.map(NodeId),
             members: (1..=3).map(|n| Member { node: NodeId(n), address: endpoint(n) }).collect(),
             frame_bytes_max: 1 << 20,

@@ -144,6 +144,7 @@ pub(crate) fn hello(address: &str) -> ServerHello {
         node: NodeId(1),
         cluster: ClusterId(5),
         shards: 1,
+        shard: ShardId(0),
         leader: Some(NodeId(1)),
         members: vec![Member { node: NodeId(1), address: address.to_owned() }],
         frame_bytes_max: 1 << 20,

@@ -1,8 +1,8 @@
 //! How connections begin, and how they do not.
 
 use palisade_types::{
-    Acquaintance, ClusterId, ClusterVersion, Holding, Incarnation, LogIndex, NodeId, Start, StartNonce,
-    Starts, Term,
+    Acquaintance, ClusterId, ClusterVersion, Holding, Incarnation, LogIndex, NodeId, ShardId, Start,
+    StartNonce, Starts, Term,
 };
 use palisade_wire::{
     ClientHello, Errand, HelloRefused, Member, PeerHello, ProtocolError, RefusedReason, ServerHello,
@@ -30,6 +30,7 @@ pub(super) fn hellos() -> Vec<(String, Message)> {
                 node: NodeId(2),
                 cluster,
                 shards: 1,
+                shard: ShardId(0),
                 leader: Some(NodeId(1)),
                 members: vec![
                     Member { node: NodeId(1), address: "127.0.0.1:7401".to_string() },
@@ -56,6 +57,7 @@ pub(super) fn hellos() -> Vec<(String, Message)> {
             version_max: 1,
             cluster,
             shards: 4,
+            shard: ShardId(0),
             node: NodeId(3),
             incarnation: token,
             starts: Starts { number: 17, nonces: vec![StartNonce(16), StartNonce(0x17 << 100)] },

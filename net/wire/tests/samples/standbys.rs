@@ -1,6 +1,6 @@
 //! What version 7 adds: standbys, and clients that do not reach the leader.
 
-use palisade_types::{ClusterId, NodeId, Reply, RequestId, Term};
+use palisade_types::{ClusterId, NodeId, Reply, RequestId, ShardId, Term};
 use palisade_wire::{ClientHello, Errand, Push, Request, ServerHello};
 
 use super::Message;
@@ -13,6 +13,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         node: NodeId(1),
         cluster: ClusterId(0xc1),
         shards: 1,
+        shard: ShardId(0),
         leader,
         members: vec![],
         frame_bytes_max: 1 << 20,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use palisade_shard::{Astray, Formation, Founding, Showing, Stranger, Verdict, starts};
 use palisade_types::{
     Acquaintance, Charter, ClusterIdentity, ClusterVersion, Holding, Incarnation, Members as MemberList,
-    Name, NodeId, Start, Starts,
+    Name, NodeId, ShardId, Start, Starts,
 };
 use palisade_wal::slots::Staged;
 use palisade_wal::{BOOT_FILE, BootRecord, DiskOp, Identity, OpId, Slots};
@@ -138,6 +138,7 @@ impl Members {
             version_max: VERSION_MAX,
             cluster: self.identity.cluster,
             shards: self.identity.shards,
+            shard: ShardId(0),
             node: self.identity.node,
             incarnation: self.identity.incarnation,
             starts: self.boot.value().starts.clone(),

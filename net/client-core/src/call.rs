@@ -66,6 +66,8 @@ impl Call {
                 | Query::Access
                 | Query::WhoAmI
                 | Query::SessionActors { .. }
+                | Query::PartById { .. }
+                | Query::PartByToken { .. }
                 | Query::Audit { .. }
                 | Query::PlanBackup
                 | Query::ReadSnapshot { .. }
@@ -211,6 +213,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::FindLocks { .. }, Reply::FoundLocks { read, .. })
         | (Query::ListJobResults { .. }, Reply::JobResults { read, .. })
         | (Query::DescribeSession { .. }, Reply::SessionKeys { read, .. })
+        | (Query::PartById { .. } | Query::PartByToken { .. }, Reply::Part { read, .. })
         | (Query::Access | Query::WhoAmI, Reply::Access { read, .. })
         | (Query::KeyActors { .. } | Query::SessionActors { .. }, Reply::Actors { read, .. })
         | (Query::Audit { .. }, Reply::Audit { read, .. })

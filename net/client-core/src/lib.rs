@@ -38,6 +38,7 @@ mod link;
 mod observe;
 mod reset;
 mod resources;
+pub mod scatter;
 mod session;
 mod table;
 mod timeouts;

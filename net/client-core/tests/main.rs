@@ -16,6 +16,7 @@ mod reads;
 mod reattach;
 mod resets;
 mod resources;
+mod scatter;
 mod sessions;
 mod signed;
 mod standbys;

@@ -1,8 +1,8 @@
 //! The overview of a cluster, and the other answers for somebody on call.
 
-use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim, SessionKeys};
+use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim, SessionKeys, SessionPart};
 use palisade_types::overview::{MemberState, Overview};
-use palisade_types::{Cause, DecodeError, Epoch, LogIndex, NodeId, Reader, Writer};
+use palisade_types::{Cause, DecodeError, Epoch, LogIndex, NodeId, Reader, SessionToken, Writer};
 
 use crate::once::{put_run, run};
 use crate::parts::{put_text, text};
@@ -101,4 +101,13 @@ pub(crate) fn session_keys(r: &mut Reader<'_>) -> Result<SessionKeys, DecodeErro
     })?;
     keys.values = list(r, |r| r.name())?;
     Ok(keys)
+}
+
+pub(crate) fn put_part(w: &mut Writer<'_>, part: &SessionPart) {
+    w.session(part.session);
+    w.u128(part.token.0);
+}
+
+pub(crate) fn part(r: &mut Reader<'_>) -> Result<SessionPart, DecodeError> {
+    Ok(SessionPart { session: r.session()?, token: SessionToken(r.u128()?) })
 }

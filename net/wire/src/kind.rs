@@ -193,6 +193,10 @@ kinds! {
     ListJobResults = 0x01fa, Request, since 7;
     /// [`crate::Query::DescribeSession`].
     DescribeSession = 0x01fb, Request, since 7;
+    /// [`crate::Query::PartById`].
+    PartById = 0x01fc, Request, since 7;
+    /// [`crate::Query::PartByToken`].
+    PartByToken = 0x01fd, Request, since 7;
 
     /// `Reply::Opened`.
     Opened = 0x0201, Reply, since 1;
@@ -286,6 +290,8 @@ kinds! {
     JobResults = 0x02fa, Reply, since 7;
     /// `Reply::SessionKeys`.
     SessionKeys = 0x02fb, Reply, since 7;
+    /// `Reply::Part`.
+    PartIs = 0x02fc, Reply, since 7;
     /// `Reply::Refused`.
     Refused = 0x02ff, Reply, since 1;
 

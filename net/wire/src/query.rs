@@ -5,7 +5,9 @@
 use alloc::vec::Vec;
 
 use palisade_types::findings::LockState;
-use palisade_types::{DecodeError, Epoch, Key, LogIndex, Name, Reader, SessionId, SnapshotId, Writer};
+use palisade_types::{
+    DecodeError, Epoch, Key, LogIndex, Name, Reader, SessionId, SessionToken, SnapshotId, Writer,
+};
 
 use crate::Kind;
 use crate::findings::lock_state;
@@ -120,6 +122,10 @@ pub enum Query {
     },
     /// A session and its keys.
     DescribeSession { session: SessionId },
+    /// The token of a session that lives, has keys in quarantine, or whose end is remembered.
+    PartById { session: SessionId },
+    /// The session of this shard that has a token, likewise.
+    PartByToken { token: SessionToken },
     /// Who belongs to the cluster.
     Members,
     /// How the node uses its host. It answers for itself and at once, whatever the consistency.
@@ -175,6 +181,8 @@ impl Query {
             | Query::Pool { .. }
             | Query::Overview
             | Query::DescribeSession { .. }
+            | Query::PartById { .. }
+            | Query::PartByToken { .. }
             | Query::Members
             | Query::Limits
             | Query::Access
@@ -221,6 +229,8 @@ impl Query {
             Query::FindLocks { .. } => Kind::FindLocks,
             Query::ListJobResults { .. } => Kind::ListJobResults,
             Query::DescribeSession { .. } => Kind::DescribeSession,
+            Query::PartById { .. } => Kind::PartById,
+            Query::PartByToken { .. } => Kind::PartByToken,
             Query::Host => Kind::Host,
             Query::Health => Kind::Health,
             Query::Limits => Kind::Limits,
@@ -267,7 +277,8 @@ impl Query {
                 w.opt_name(after.as_deref());
                 w.u32(*rows);
             }
-            Query::DescribeSession { session } => w.session(*session),
+            Query::DescribeSession { session } | Query::PartById { session } => w.session(*session),
+            Query::PartByToken { token } => w.u128(token.0),
             Query::SessionActors { sessions } => put_sessions(w, sessions),
             Query::Audit { after, skip, rows } => {
                 w.u64(after.0);
@@ -350,6 +361,8 @@ impl Query {
                 Query::ListJobResults { failed, prefix: r.opt_name()?, after: r.opt_name()?, rows: r.u32()? }
             }
             Kind::DescribeSession => Query::DescribeSession { session: r.session()? },
+            Kind::PartById => Query::PartById { session: r.session()? },
+            Kind::PartByToken => Query::PartByToken { token: SessionToken(r.u128()?) },
             Kind::Host => Query::Host,
             Kind::Health => Query::Health,
             Kind::Limits => Query::Limits,

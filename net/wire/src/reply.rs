@@ -12,8 +12,8 @@ use palisade_types::{
 };
 
 use crate::findings::{
-    found_lock, job_result, overview, put_found_lock, put_job_result, put_overview, put_session_keys,
-    session_keys,
+    found_lock, job_result, overview, part, put_found_lock, put_job_result, put_overview, put_part,
+    put_session_keys, session_keys,
 };
 use crate::frame::{Frame, begin};
 use crate::health::{health, put_health};
@@ -77,6 +77,7 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::FoundLocks { .. } => Kind::FoundLocks,
         Reply::JobResults { .. } => Kind::JobResults,
         Reply::SessionKeys { .. } => Kind::SessionKeys,
+        Reply::Part { .. } => Kind::PartIs,
         Reply::Leader { .. } => Kind::LeaderIs,
         Reply::Refused(_) => Kind::Refused,
     }
@@ -216,6 +217,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::FoundLocks { read, rows, more } => put_rows(w, *read, rows, *more, put_found_lock),
         Reply::JobResults { read, rows, more } => put_rows(w, *read, rows, *more, put_job_result),
         Reply::SessionKeys { read, keys } => put_session_keys(after_read(w, *read), keys),
+        Reply::Part { read, part } => after_read(w, *read).optional(part.as_deref(), put_part),
         Reply::Overview(overview) => put_overview(w, overview),
         Reply::Audit { read, rows, more } if has_times(version, rows) => {
             put_rows(w, *read, rows, *more, put_dated_row)
@@ -347,6 +349,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
         Kind::SessionKeys => {
             Reply::SessionKeys { read: read(&mut r)?, keys: Box::new(session_keys(&mut r)?) }
         }
+        Kind::PartIs => Reply::Part { read: read(&mut r)?, part: r.optional(part)?.map(Box::new) },
         Kind::HostIs => Reply::Host(Box::new(host(&mut r)?)),
         Kind::StatusIs => Reply::Status(Box::new(status(&mut r)?)),
         Kind::ResourceClaimed => {

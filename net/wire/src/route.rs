@@ -82,6 +82,8 @@ impl Query {
             | Query::ListJobResults { .. }
             | Query::FindLocks { .. }
             | Query::DescribeSession { .. }
+            | Query::PartById { .. }
+            | Query::PartByToken { .. }
             | Query::SessionActors { .. }
             | Query::Overview
             | Query::Members

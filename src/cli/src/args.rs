@@ -13,6 +13,7 @@ mod once;
 mod operator;
 mod pool;
 mod reads;
+mod shards;
 mod short;
 mod topics;
 mod wrong;
@@ -41,6 +42,7 @@ pub(crate) use reads::{
     CheckArgs, DescribeArgs, GetArgs, How, LocksArgs, LsArgs, ObserveArgs, Paging, ResourcesArgs,
     SessionsArgs, WatchArgs,
 };
+pub(crate) use shards::ShardsArg;
 pub(crate) use wrong::explained;
 
 /// The port below those of the nodes that clients ask by default.

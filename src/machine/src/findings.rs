@@ -4,10 +4,10 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim, SessionKeys};
+use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim, SessionKeys, SessionPart};
 use palisade_types::limits::FIND_SCAN_MAX;
 use palisade_types::overview::Load;
-use palisade_types::{Happened, Key, LogIndex, Name, SessionId};
+use palisade_types::{Happened, Key, LogIndex, Name, SessionId, SessionToken};
 
 use crate::claims::State;
 use crate::describe::session_row;
@@ -119,6 +119,21 @@ impl Machine {
         keys.claims.sort_by(|a, b| a.key.cmp(&b.key));
         keys.values.extend(self.values.keys_of(session.opened).cloned());
         keys
+    }
+
+    /// A session that lives, has keys in quarantine, or whose end is remembered.
+    pub fn part_by_id(&self, session: SessionId) -> Option<SessionPart> {
+        let remembered = || self.ended.find(session.opened).filter(|_| session.shard == self.shard);
+        let kept = self.ends_of(session).map(|slot| self.sessions.records[slot].token);
+        Some(SessionPart { session, token: kept.or_else(|| Some(remembered()?.token))? })
+    }
+
+    /// The same by its token.
+    pub fn part_by_token(&self, token: SessionToken) -> Option<SessionPart> {
+        let opened = (self.sessions.find_token(token).map(|slot| self.sessions.records[slot].opened))
+            .or_else(|| self.sessions.quarantined_by_token(token))
+            .or_else(|| Some(self.ended.find_token(token)?.opened))?;
+        Some(SessionPart { session: self.id(opened), token })
     }
 
     /// Of a session that the last command has ended: its owner tag, and the keys that it has lost by that command or

@@ -1,6 +1,6 @@
 //! Sessions. Their clocks are not here: expiry arrives as a command.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
@@ -91,6 +91,8 @@ pub(crate) struct Sessions {
     order: BTreeMap<LogIndex, Slot>,
     /// Those that have ended with keys in quarantine, in order.
     quarantined: BTreeMap<LogIndex, Slot>,
+    /// The same by token. A quarantine outlasts the memory of its end, so a token may have several.
+    quarantined_tokens: BTreeSet<(SessionToken, LogIndex)>,
     /// Of the live ones.
     tag_bytes: u64,
     hasher: FixedState,
@@ -104,6 +106,7 @@ impl Sessions {
             by_token: Index::default(),
             order: BTreeMap::new(),
             quarantined: BTreeMap::new(),
+            quarantined_tokens: BTreeSet::new(),
             tag_bytes: 0,
             hasher,
         }
@@ -130,6 +133,7 @@ impl Sessions {
         remains.add(self.by_token.into_entries());
         remains.add(self.order);
         remains.add(self.quarantined);
+        remains.add(self.quarantined_tokens);
     }
 
     /// Bytes of the tags of those that live.
@@ -205,16 +209,25 @@ impl Sessions {
         self.quarantined.get(&opened).copied()
     }
 
+    /// The oldest session with this token that has keys in quarantine.
+    pub(crate) fn quarantined_by_token(&self, token: SessionToken) -> Option<LogIndex> {
+        let (found, opened) = self.quarantined_tokens.range((token, LogIndex(0))..).next()?;
+        (*found == token).then_some(*opened)
+    }
+
     /// A session has ended, and keys that it held stay closed.
     pub(crate) fn quarantine(&mut self, slot: Slot) {
         let session = &self.records[slot];
         assert!(!session.is_live(), "only the dead have keys in quarantine");
         self.quarantined.insert(session.opened, slot);
+        self.quarantined_tokens.insert((session.token, session.opened));
     }
 
     /// No key of a session is in quarantine any more.
     pub(crate) fn end_quarantine(&mut self, opened: LogIndex) {
-        self.quarantined.remove(&opened);
+        if let Some(slot) = self.quarantined.remove(&opened) {
+            self.quarantined_tokens.remove(&(self.records[slot].token, opened));
+        }
     }
 
     /// Those with keys in quarantine from behind an id, in order.
@@ -226,7 +239,9 @@ impl Sessions {
         for (&opened, &slot) in &self.quarantined {
             let session = &self.records[slot];
             assert!(!session.is_live() && session.opened == opened && !session.open.is_empty());
+            assert!(self.quarantined_tokens.contains(&(session.token, opened)));
         }
+        assert_eq!(self.quarantined.len(), self.quarantined_tokens.len());
         let live = self.records.iter().filter(|(_, s)| s.is_live()).count();
         let tags = self.records.iter().filter(|(_, s)| s.is_live()).map(|(_, s)| s.tag_bytes());
         assert_eq!(self.tag_bytes, tags.sum::<u64>());

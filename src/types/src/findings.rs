@@ -1,9 +1,10 @@
 //! What somebody on call looks for: locks in a certain state, the results of jobs, and the keys of a session.
 
 use alloc::vec::Vec;
+use core::fmt;
 
 use crate::Cause;
-use crate::ids::{Epoch, SessionId};
+use crate::ids::{Epoch, SessionId, SessionToken};
 use crate::name::{Key, Name};
 use crate::once::SlotRun;
 use crate::reply::{LockRow, SessionRow};
@@ -72,4 +73,18 @@ pub struct SessionClaim {
     pub epoch: Option<Epoch>,
     /// Since it was granted, or began to wait.
     pub for_ms: u64,
+}
+
+/// What one shard has of a session. The token is the same in all of its parts, and is how they are found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct SessionPart {
+    pub session: SessionId,
+    pub token: SessionToken,
+}
+
+/// Without the token, which is a secret.
+impl fmt::Debug for SessionPart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SessionPart").field("session", &self.session).finish_non_exhaustive()
+    }
 }

@@ -13,7 +13,7 @@ use crate::backup::BackupPlan;
 use crate::cause::TransitionKind;
 use crate::cluster_limit::LimitsReport;
 use crate::fence::Fence;
-use crate::findings::{FoundLock, JobResult, SessionKeys};
+use crate::findings::{FoundLock, JobResult, SessionKeys, SessionPart};
 use crate::ids::{Epoch, LogIndex, NodeId, SessionId, ShardId, Term, Ticket};
 use crate::members::{Charter, MemberRecord};
 use crate::name::{Key, Name};
@@ -600,6 +600,13 @@ pub enum Reply {
         /// How new the answer is.
         read: ReadMark,
         keys: Box<SessionKeys>,
+    },
+    /// A session of this shard and its token.
+    Part {
+        /// How new the answer is.
+        read: ReadMark,
+        /// `None` if the shard knows no such session.
+        part: Option<Box<SessionPart>>,
     },
     /// How this node uses its host.
     Host(Box<HostStatus>),

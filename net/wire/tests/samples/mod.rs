@@ -10,6 +10,7 @@ mod hellos;
 mod limits;
 mod members;
 pub(crate) mod notes;
+mod parts;
 mod pools;
 mod set_limits;
 mod standbys;
@@ -652,6 +653,7 @@ pub(crate) fn version_7() -> Vec<(String, Message)> {
         standbys::all(),
         pools::all(),
         findings::all(),
+        parts::all(),
     ]
     .concat()
 }

@@ -106,3 +106,29 @@ fn an_eviction_closes_too_and_whoever_closes_or_is_reported_dead_frees_at_once()
         assert_eq!(w.holder("k").is_some(), is_closed);
     }
 }
+
+#[test]
+fn a_session_and_its_token_find_each_other_while_it_lives_is_remembered_or_has_keys_in_quarantine() {
+    let mut w = World::with(ClusterLimits { ended_sessions: 1, ..ClusterLimits::default() });
+    let sessions = [1, 2, 3, 4].map(|n| w.open(n));
+    let [quarantined, forgotten, remembered, live] = sessions;
+    let parts = sessions.map(|session| w.machine.part_by_id(session).unwrap());
+    w.apply(&closed(quarantined, 1, "k"));
+    for session in [quarantined, forgotten, remembered] {
+        w.end(session, EXPIRED, 50);
+    }
+    let known = |w: &World| {
+        parts.map(|part| {
+            let found = w.machine.part_by_id(part.session);
+            assert!(found == w.machine.part_by_token(part.token) && found.is_none_or(|found| found == part));
+            found.is_some()
+        })
+    };
+    assert_eq!(known(&w), [true, false, true, true]);
+    w.apply(&order(OperatorAct::ReportDead { session: quarantined }));
+    assert_eq!(known(&w), [false, false, true, true]);
+    for session in [remembered, live] {
+        assert_eq!(w.machine.part_by_id(SessionId { shard: palisade_types::ShardId(9), ..session }), None);
+    }
+    assert!(!alloc::format!("{:?}", parts[3]).contains("token"));
+}

@@ -140,6 +140,12 @@ impl Replica {
                 let row = |&session| Some((session, Actor::of(self.machine.owner_of(session)?)));
                 Reply::Actors { read, rows: sessions.iter().filter_map(row).collect() }
             }
+            Query::PartById { session } => {
+                Reply::Part { read, part: self.machine.part_by_id(*session).map(Box::new) }
+            }
+            Query::PartByToken { token } => {
+                Reply::Part { read, part: self.machine.part_by_token(*token).map(Box::new) }
+            }
             Query::Host | Query::Health => Reply::Refused(bad("the server answers that, not its shard")),
             Query::Members => match self.cluster_report() {
                 Some(report) => Reply::Members { read, report },

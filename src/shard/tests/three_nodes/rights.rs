@@ -104,6 +104,8 @@ fn query(what: &str, session: SessionId) -> Query {
         "ListJobResults" => Query::ListJobResults { failed: false, prefix, after: None, rows },
         "FindLocks" => Query::FindLocks { state: LockState::Any, prefix, rows },
         "DescribeSession" => Query::DescribeSession { session },
+        "PartById" => Query::PartById { session },
+        "PartByToken" => Query::PartByToken { token: SessionToken(1) },
         "Overview" => Query::Overview,
         "Pool" => Query::Pool { key },
         "ListPools" => Query::ListPools { prefix, after: None, rows },

@@ -368,6 +368,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::FindLocks { .. } | Query::ListJobResults { .. } | Query::DescribeSession { .. } => {
                 "findings"
             }
+            Query::PartById { .. } | Query::PartByToken { .. } => "part",
             Query::Host => "host",
             Query::Access | Query::WhoAmI => "access",
             Query::KeyActors { .. } | Query::SessionActors { .. } => "actors",

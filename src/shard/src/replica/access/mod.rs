@@ -145,6 +145,7 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
         | Query::ListOperatorActs { .. }
         | Query::ListResources { .. }
         | Query::Audit { .. } => Need::All(Verb::Read),
+        Query::PartById { .. } | Query::PartByToken { .. } => Need::All(Verb::Operate),
         Query::Members | Query::Overview | Query::Host | Query::Limits => Need::Status,
         Query::PlanBackup | Query::ReadSnapshot { .. } | Query::ReadBlocks { .. } => Need::All(Verb::Backup),
         Query::Access => Need::All(Verb::Access),

@@ -7,11 +7,12 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use palisade_types::access::Document;
+use palisade_types::reply::Consistency;
 use palisade_types::{
     Cause, Class, Fence, HolderInfo, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct,
     Outcome, PoolSize, Refusal, Reply, SessionId, ShardId, SlotRun, Ticket, Time, Value,
 };
-use palisade_wire::{Query, RefusedReason, Wait};
+use palisade_wire::{Query, RefusedReason, Request, Wait};
 
 macro_rules! handle {
     ($(#[$doc:meta])* $name:ident) => {
@@ -115,6 +116,18 @@ pub struct SessionSpec {
     pub owner: Option<Name>,
     /// A free tag, such as a pod's uid.
     pub incarnation: Option<Name>,
+    pub home: Home,
+}
+
+/// The shard in which a session is opened first.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub enum Home {
+    /// One that the client has drawn, or the next that answers.
+    #[default]
+    Any,
+    /// That of a key.
+    Near(Key),
+    Shard(ShardId),
 }
 
 /// What is to be acquired.
@@ -265,6 +278,22 @@ pub enum CallRequest {
     },
 }
 
+impl From<CallRequest> for Request {
+    fn from(request: CallRequest) -> Request {
+        let read = |consistency, query| Request::Read { consistency, query };
+        match request {
+            CallRequest::Read { query, .. } => read(Consistency::Linearizable, query),
+            CallRequest::ReadByLease { query } => read(Consistency::Lease, query),
+            CallRequest::ReadStale { query } => read(Consistency::Stale, query),
+            CallRequest::Status => Request::Status,
+            CallRequest::Operate { by, reason, act } => Request::Operate { by, reason, act },
+            CallRequest::ResizePool { key, from, to } => Request::ResizePool { key, from, to },
+            CallRequest::SetLimits { changes, if_revision } => Request::SetLimits { changes, if_revision },
+            CallRequest::SetAccess { document, if_revision } => Request::SetAccess { document, if_revision },
+        }
+    }
+}
+
 /// Why a session, or a claim of it, is over without the caller having wished it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LostReason {
@@ -306,8 +335,8 @@ pub enum ClaimResult {
     SlotOver(Box<SlotRun>),
     /// Released as the caller wished.
     Released,
-    /// Refused for good, or because the session holds and awaits as much as it may, or when it did not want to wait. It
-    /// holds nothing.
+    /// Refused for good, or because the session holds and awaits as much as it may, or when it did not want to wait.
+    /// With `NotLeader`, its session could not be opened in the key's shard within a TTL. It holds nothing.
     Refused(Refusal),
 }
 
@@ -430,6 +459,8 @@ pub enum Event {
         /// The answer.
         result: Result<Box<Reply>, Refusal>,
     },
+    /// A node has greeted, so [`crate::Router::layout`] is known.
+    Greeted { call: CallId },
     /// For logs: a server answered the greeting.
     LinkUp {
         endpoint: String,

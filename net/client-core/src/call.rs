@@ -3,7 +3,7 @@
 
 use alloc::boxed::Box;
 use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{Refusal, Reply, RequestId, Time};
+use palisade_types::{Refusal, Reply, RequestId, ShardId, Time, shard_of};
 use palisade_wire::{Query, Request};
 
 use crate::api::{CallId, CallRequest, Event, ReadFrom};
@@ -16,6 +16,10 @@ use crate::timers::Item;
 pub(crate) struct Call {
     request_body: Request,
     needs_leader: bool,
+    /// It is not sent: the node's hello answers it.
+    pub(crate) is_greeting: bool,
+    /// The shard that its caller has named.
+    pub(crate) shard: Option<ShardId>,
     /// On its way on the present connection.
     pub(crate) request: Option<RequestId>,
     /// It keeps a connection to a node that does not lead until it is answered, whoever waits for the
@@ -27,6 +31,44 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    pub(crate) fn new(request: CallRequest) -> Call {
+        let needs_leader = !matches!(
+            request,
+            CallRequest::Read { from: ReadFrom::Any, .. }
+                | CallRequest::ReadStale { .. }
+                | CallRequest::Status
+        );
+        Call {
+            request_body: request.into(),
+            needs_leader,
+            is_greeting: false,
+            shard: None,
+            request: None,
+            stays: true,
+            retry_at: Time::ZERO,
+            attempts: 0,
+            timer: Time::FAR,
+        }
+    }
+
+    /// A call for the hello of any node, on the errand of this request.
+    pub(crate) fn greeting(request: CallRequest) -> Call {
+        Call { is_greeting: true, needs_leader: false, ..Call::new(request) }
+    }
+
+    /// The shard that is named, or else that of its key or session, or else the first.
+    pub(crate) fn shard_among(&self, shards: u32) -> ShardId {
+        let of_session = || match &self.request_body {
+            Request::Read { query: Query::DescribeSession { session }, .. } => Some(session.shard),
+            Request::Operate { act, .. } => act.ends().map(|session| session.shard),
+            _ => None,
+        };
+        let of_key = || self.request_body.routed_by().map(|key| shard_of(key, shards));
+        // Whichever shard is asked for a session that cannot exist says that it does not.
+        let existing = || of_session().filter(|shard| shard.0 < shards);
+        self.shard.or_else(of_key).or_else(existing).unwrap_or_default()
+    }
+
     pub(crate) fn needs_leader(&self) -> bool {
         self.needs_leader
     }
@@ -88,47 +130,29 @@ impl Core {
     /// waits says so with [`Core::drop_call`].
     pub fn call(&mut self, now: Time, request: CallRequest) -> CallId {
         self.run_timers(now);
-        let read = |consistency, query| Request::Read { consistency, query };
-        let (request_body, needs_leader) = match request {
-            CallRequest::Read { query, from } => {
-                (read(Consistency::Linearizable, query), from == ReadFrom::Leader)
-            }
-            CallRequest::ReadByLease { query } => (read(Consistency::Lease, query), true),
-            CallRequest::ReadStale { query } => (read(Consistency::Stale, query), false),
-            CallRequest::Status => (Request::Status, false),
-            CallRequest::Operate { by, reason, act } => (Request::Operate { by, reason, act }, true),
-            CallRequest::ResizePool { key, from, to } => (Request::ResizePool { key, from, to }, true),
-            CallRequest::SetLimits { changes, if_revision } => {
-                (Request::SetLimits { changes, if_revision }, true)
-            }
-            CallRequest::SetAccess { document, if_revision } => {
-                (Request::SetAccess { document, if_revision }, true)
-            }
-        };
         let id = CallId(self.new_handle());
+        self.begin_call(now, id, Call::new(request));
+        id
+    }
+
+    pub(crate) fn begin_call(&mut self, now: Time, id: CallId, call: Call) {
         // Calls that any node answers, one after the other without end, must not keep those waiting
         // who need the leader: one that is made on such a connection is answered there if it can be.
         let stays = !self.seeks_leader();
-        let call = Call {
-            request_body,
-            needs_leader,
-            request: None,
-            stays,
-            retry_at: now,
-            attempts: 0,
-            timer: Time::FAR,
-        };
-        self.calls.insert(id, call);
+        self.calls.insert(id, Call { stays, request: None, retry_at: now, ..call });
         self.wanting.push_back(Item::Call(id));
         self.settle(now);
-        id
     }
 
     /// Forgets a call; its answer is not reported any more.
     pub fn drop_call(&mut self, call: CallId) {
-        if let Some(mut gone) = self.calls.remove(&call) {
-            self.timers.set(Item::Call(call), &mut gone.timer, Time::FAR);
-        }
+        self.remove_call(call);
+    }
+
+    pub(crate) fn remove_call(&mut self, id: CallId) -> Option<Call> {
+        let mut call = self.calls.remove(&id)?;
+        self.timers.set(Item::Call(id), &mut call.timer, Time::FAR);
+        Some(call)
     }
 
     pub(crate) fn call_send(&mut self, now: Time, id: CallId) {
@@ -136,6 +160,10 @@ impl Core {
         let Some(call) = self.calls.get(&id) else { return };
         if call.request.is_some() || call.retry_at > now || (call.needs_leader() && !leader) {
             return;
+        }
+        if call.is_greeting {
+            self.drop_call(id);
+            return self.event(Event::Greeted { call: id });
         }
         let body = call.request_body.clone();
         if let Some(refusal) = self.too_new(&body) {

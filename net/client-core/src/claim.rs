@@ -174,20 +174,23 @@ impl Core {
     fn begin_claim(&mut self, now: Time, mut claim: Claim) -> ClaimId {
         self.run_timers(now);
         let id = ClaimId(self.new_handle());
-        let Some(owner) = self.sessions.get_mut(&claim.session).filter(|s| !s.is_closing()) else {
-            self.event(Event::ClaimLost { claim: id, reason: LostReason::NoSession });
-            return id;
-        };
-        owner.claims.insert(id);
         claim.deadline = match claim.spec.wait {
             Wait::Millis(ms) => now + Duration::from_millis(u64::from(ms)),
             Wait::No | Wait::Forever => Time::FAR,
         };
+        self.add_claim(now, id, claim);
+        id
+    }
+
+    pub(crate) fn add_claim(&mut self, now: Time, id: ClaimId, claim: Claim) {
+        let Some(owner) = self.sessions.get_mut(&claim.session).filter(|s| !s.is_closing()) else {
+            return self.event(Event::ClaimLost { claim: id, reason: LostReason::NoSession });
+        };
+        owner.claims.insert(id);
         self.claims.insert(id, claim);
         self.wanting.push_back(Item::Claim(id));
         self.claim_timer(now, id);
         self.settle(now);
-        id
     }
 
     /// Gives a claim up, whatever became of it, and reports nothing of it any more: for an acquire
@@ -498,7 +501,7 @@ impl Core {
     }
 
     /// The claim is over; the caller learns it unless it has given the claim up.
-    fn claim_done(&mut self, id: ClaimId, result: ClaimResult) {
+    pub(crate) fn claim_done(&mut self, id: ClaimId, result: ClaimResult) {
         let Some(claim) = self.remove_claim(id) else { return };
         if claim.phase != (Phase::Releasing { report: false }) {
             self.event(Event::ClaimDone { claim: id, result });
@@ -511,7 +514,7 @@ impl Core {
         }
     }
 
-    fn remove_claim(&mut self, id: ClaimId) -> Option<Claim> {
+    pub(crate) fn remove_claim(&mut self, id: ClaimId) -> Option<Claim> {
         let mut claim = self.claims.remove(&id)?;
         self.timers.set(Item::Claim(id), &mut claim.timer, Time::FAR);
         self.leave_post(id, claim.told);

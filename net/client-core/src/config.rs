@@ -7,6 +7,13 @@ use palisade_types::shards::{node_address, shard_address};
 use palisade_types::{ClusterId, ClusterIdentity, ShardId};
 use palisade_wire::Member;
 
+const NUMBER_BITS: u32 = 56;
+
+/// The shard in whose range a number lies.
+pub(crate) fn shard_of_number(number: u64) -> ShardId {
+    ShardId((number >> NUMBER_BITS) as u32)
+}
+
 /// Where the servers are, and how long to wait for what.
 #[derive(Clone, Debug)]
 pub struct CoreConfig {
@@ -14,8 +21,8 @@ pub struct CoreConfig {
     pub endpoints: Vec<String>,
     /// The shard that listens at them. See [`CoreConfig::for_shard`].
     pub shard: ShardId,
-    /// Where else that shard may be. These are tried until one of its nodes has listed the members.
-    pub hints: Vec<String>,
+    /// Who its members may be, until one of them has listed them.
+    pub hints: Vec<Member>,
     /// The cluster meant; `None` takes the first that answers, and then only that one.
     pub cluster: Option<ClusterId>,
     /// The same, such that a cluster which was formed anew at the same addresses is another one.
@@ -49,18 +56,26 @@ impl CoreConfig {
 
     /// The same for another shard of the cluster that a hello to this one has described.
     pub fn for_shard(&self, shard: ShardId, layout: &Layout) -> CoreConfig {
-        // An address without so many ports behind it stays, so that a message can name it.
-        let moved = |address: &String| {
-            let node = node_address(address, self.shard);
-            node.and_then(|node| shard_address(&node, shard)).unwrap_or_else(|| address.clone())
-        };
-        CoreConfig {
-            endpoints: self.endpoints.iter().map(moved).collect(),
-            shard,
-            hints: layout.members.iter().map(|member| moved(&member.address)).collect(),
-            cluster: Some(layout.cluster),
-            ..self.clone()
-        }
+        let moved = |m: &Member| Member { node: m.node, address: self.moved(&m.address, shard) };
+        let hints = layout.members.iter().map(moved).collect();
+        CoreConfig { hints, cluster: Some(layout.cluster), ..self.at_shard(shard) }
+    }
+
+    /// The same for another shard, of which nothing is known.
+    pub(crate) fn at_shard(&self, shard: ShardId) -> CoreConfig {
+        let endpoints = self.endpoints.iter().map(|address| self.moved(address, shard)).collect();
+        CoreConfig { endpoints, shard, hints: Vec::new(), ..self.clone() }
+    }
+
+    /// An address without so many ports behind it stays, so that a message can name it.
+    fn moved(&self, address: &str, shard: ShardId) -> String {
+        let node = node_address(address, self.shard);
+        node.and_then(|node| shard_address(&node, shard)).unwrap_or_else(|| address.into())
+    }
+
+    /// Each shard has a range of numbers for its links and handles, so that one shell can serve them all.
+    pub(crate) fn first_number(&self) -> u64 {
+        u64::from(self.shard.0) << NUMBER_BITS
     }
 
     /// Whether no other cluster may stand in for the one that is meant.

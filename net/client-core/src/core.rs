@@ -16,6 +16,7 @@ use crate::config::{CoreConfig, Layout, NoEndpoints, SideLinks};
 use crate::connection::{Change, Connection, Incoming, Left, Order};
 use crate::endpoints::Endpoints;
 use crate::link::{Peer, Pending};
+use crate::part::Routing;
 use crate::resources::{PostId, Registry};
 use crate::session::Session;
 use crate::table::Table;
@@ -37,7 +38,7 @@ pub(crate) enum What {
     Post(PostId),
 }
 
-/// A client of one cluster: any number of sessions, claims and reads over one link.
+/// A client of one shard: any number of sessions, claims and reads over one link.
 #[derive(Debug)]
 pub struct Core {
     pub(crate) config: CoreConfig,
@@ -65,7 +66,8 @@ pub struct Core {
     /// The time of the last input or call, unless the side links were tended since. That is done once for all that a
     /// shell hands over before it asks for actions.
     untended: Option<Time>,
-    actions: VecDeque<Action>,
+    pub(crate) actions: VecDeque<Action>,
+    pub(crate) routing: Routing,
 }
 
 impl Core {
@@ -81,6 +83,7 @@ impl Core {
         Ok(Core {
             endpoints: Endpoints::new(&config),
             connection: Connection::new(config.clone(), rng.fork(), now),
+            next_handle: config.first_number(),
             config,
             rng,
             reattach_at: Time::FAR,
@@ -95,9 +98,9 @@ impl Core {
             expiries: Timers::default(),
             wanting: VecDeque::new(),
             renewals_due: false,
-            next_handle: 0,
             untended: None,
             actions: VecDeque::new(),
+            routing: Routing::default(),
         })
     }
 
@@ -207,7 +210,7 @@ impl Core {
 
     /// Whether nothing is left to do: no session, no read, no release on its way.
     pub fn is_idle(&self) -> bool {
-        self.sessions.is_empty() && self.calls.is_empty()
+        self.sessions.is_empty() && self.calls.is_empty() && !self.registry.has_guests()
     }
 
     pub(crate) fn event(&mut self, event: Event) {
@@ -399,6 +402,9 @@ impl Core {
 
     /// After every input and call: connects, moves on, or sends what is to be sent.
     pub(crate) fn settle(&mut self, now: Time) {
+        if self.is_misrouted() {
+            return;
+        }
         if self.connection.main_link().is_none() && self.is_newly_awaited() {
             self.connection.hurry();
         }

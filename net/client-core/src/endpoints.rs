@@ -88,10 +88,10 @@ impl Endpoints {
             shards: None,
             election: Duration::from_secs(1),
             is_proven: false,
-            links: 0,
+            links: config.first_number(),
         };
         config.endpoints.iter().for_each(|address| endpoints.add(address, true));
-        config.hints.iter().for_each(|address| endpoints.add(address, false));
+        endpoints.set_members(config.hints.clone());
         endpoints
     }
 

@@ -76,7 +76,7 @@ impl Core {
     }
 
     fn needs_leader(&self) -> bool {
-        !self.sessions.is_empty() || self.calls.values().any(Call::needs_leader)
+        !self.sessions.is_empty() || self.registry.has_guests() || self.calls.values().any(Call::needs_leader)
     }
 
     /// Whether the link is to a node that does not lead, though somebody needs the leader.

@@ -1,7 +1,8 @@
 #![no_std]
 //! The client's logic without I/O: who leads, when to renew, what to send again, when to stop
 //! believing in a session. The application's client and the simulator's clients are shells around
-//! [`Core`]: they give it what arrives and what time it is, and do what it says.
+//! a [`Router`]: they give it what arrives and what time it is, and do what it says. It has a [`Core`] for each shard in
+//! use, and is driven like one.
 //!
 //! What a shell does:
 //! 1. hand over inputs ([`Core::handle`]) and calls ([`Core::acquire`] and so on), each with the
@@ -36,8 +37,10 @@ mod endpoints;
 mod leader;
 mod link;
 mod observe;
+mod part;
 mod reset;
 mod resources;
+mod router;
 pub mod scatter;
 mod session;
 mod table;
@@ -48,13 +51,14 @@ mod watch;
 mod write;
 
 pub use api::{
-    AcquireSpec, Action, CallId, CallRequest, ClaimId, ClaimResult, Conflict, Event, Input, LinkError,
+    AcquireSpec, Action, CallId, CallRequest, ClaimId, ClaimResult, Conflict, Event, Home, Input, LinkError,
     LinkId, LinkRole, LostReason, OnceSpec, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
 };
 pub use config::{CoreConfig, Layout, NoEndpoints, SideLinks};
 pub use core::Core;
 pub use observe::{Leader, NotAnElection, Observed, Observer};
 pub use palisade_wire::Query;
+pub use router::Router;
 pub use session::margin;
 pub use watch::{
     Listing, NoteItem, Watch, WatchAction, WatchError, WatchFrom, WatchId, WatchItem, WatchNews, Watches,

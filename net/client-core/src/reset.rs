@@ -11,6 +11,7 @@ use palisade_types::Refusal;
 use palisade_wire::RefusedReason;
 
 use crate::api::{CallId, Event, LinkError, LostReason, SessionHandle};
+use crate::call::Call;
 use crate::core::Core;
 
 impl LinkError {
@@ -31,12 +32,14 @@ impl Core {
         for session in sessions {
             self.lose_session(session, &LostReason::ClusterReset);
         }
-        let calls: Vec<CallId> = self.calls.keys().copied().collect();
+        let is_over = |(id, call): (&CallId, &Call)| (only_one || !call.is_greeting).then_some(*id);
+        let calls: Vec<CallId> = self.calls.iter().filter_map(is_over).collect();
         for call in calls {
             self.drop_call(call);
             self.event(Event::CallDone { call, result: Err(Refusal::ClusterReset) });
         }
         self.registry.forget_answers();
+        self.routing.is_reset = true;
         if !only_one {
             self.endpoints.forget_cluster();
         }

@@ -8,11 +8,12 @@
 mod answers;
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use palisade_types::{Key, Name, Refusal, Reply, RequestId, Time};
+use palisade_types::{Key, Name, Refusal, Reply, RequestId, ShardId, Time, shard_of};
 use palisade_wire::Request;
 
 use crate::api::{ClaimId, Conflict, Event};
 use crate::core::{Core, What};
+use crate::part::Handoff;
 use crate::session::{cluster_is_full, is_hopeless, retry_after};
 use crate::timers::Item;
 use answers::{Answers, Pair};
@@ -28,6 +29,8 @@ pub(crate) enum Told {
     Nothing,
     /// It waits for the answer.
     Asked(PostId),
+    /// It waits for the answer of another shard, whose core has it as a guest.
+    Elsewhere(ShardId),
     /// It has been told all there is to tell, or does not want to know.
     All,
 }
@@ -53,11 +56,22 @@ pub(crate) struct Registry {
     asked: BTreeMap<Pair, PostId>,
     posts: BTreeMap<PostId, Post>,
     answers: Answers,
+    /// Claims of other shards that wait.
+    guests: BTreeMap<ClaimId, PostId>,
 }
 
 impl Registry {
     pub(crate) fn new(seed: u64) -> Registry {
-        Registry { asked: BTreeMap::new(), posts: BTreeMap::new(), answers: Answers::new(seed) }
+        let (asked, posts, guests) = Default::default();
+        Registry { asked, posts, answers: Answers::new(seed), guests }
+    }
+
+    pub(crate) fn has_guests(&self) -> bool {
+        !self.guests.is_empty()
+    }
+
+    pub(crate) fn has_guest(&self, claim: ClaimId) -> bool {
+        self.guests.contains_key(&claim)
     }
 
     /// All questions that are not answered.
@@ -77,21 +91,44 @@ impl Core {
         let Some(claim) = self.claims.get_mut(&id).filter(|claim| claim.told == Told::Nothing) else {
             return;
         };
-        let Some(resource) = &claim.spec.resource else { return };
-        let pair = self.registry.answers.pair(resource, &claim.spec.key);
+        let Some(resource) = claim.spec.resource.clone() else { return };
+        let (key, shard) = (claim.spec.key.clone(), shard_of(&resource, self.routing.shards.unwrap_or(1)));
+        if shard != self.config.shard {
+            claim.told = Told::Elsewhere(shard);
+            return self.routing.handoffs.push(Handoff::Ask { shard, claim: id, resource, key });
+        }
+        let told = self.ask_registry(id, resource, key).map_or(Told::All, Told::Asked);
+        if let Some(claim) = self.claims.get_mut(&id) {
+            claim.told = told;
+        }
+    }
+
+    /// The same for a claim of another shard.
+    pub(crate) fn add_guest(&mut self, now: Time, claim: ClaimId, resource: Name, key: Key) {
+        if let Some(post) = self.ask_registry(claim, resource, key) {
+            self.registry.guests.insert(claim, post);
+            self.settle(now);
+        }
+    }
+
+    pub(crate) fn remove_guest(&mut self, claim: ClaimId) {
+        if let Some(post) = self.registry.guests.remove(&claim) {
+            self.leave_post(claim, Told::Asked(post));
+        }
+    }
+
+    /// Tells a claim what is known, or returns the question for which it waits.
+    fn ask_registry(&mut self, claim: ClaimId, resource: Name, key: Key) -> Option<PostId> {
+        let pair = self.registry.answers.pair(&resource, &key);
         if self.registry.answers.contains(pair) {
-            claim.told = Told::All;
-            if let Some(conflict) = self.registry.answers.conflict(pair, resource) {
-                self.event(Event::ClaimConflict { claim: id, conflict });
+            if let Some(conflict) = self.registry.answers.conflict(pair, &resource) {
+                self.event(Event::ClaimConflict { claim, conflict });
             }
-            return;
+            return None;
         }
-        let (resource, key) = (resource.clone(), claim.spec.key.clone());
         let post = self.registry.asked.get(&pair).copied().unwrap_or_else(|| self.post(pair, resource, key));
-        if let Some((claim, asked)) = self.claims.get_mut(&id).zip(self.registry.posts.get_mut(&post)) {
-            claim.told = Told::Asked(post);
-            asked.waiting.insert(id);
-        }
+        self.registry.posts.get_mut(&post)?.waiting.insert(claim);
+        Some(post)
     }
 
     /// Begins a question for which nobody waits yet.
@@ -116,10 +153,16 @@ impl Core {
     /// A claim does not want to know any more. A question that is on its way is still heard of, lest it is
     /// asked again with the next acquire.
     pub(crate) fn leave_post(&mut self, claim: ClaimId, told: Told) {
-        let Told::Asked(id) = told else { return };
-        if let Some(claim) = self.claims.get_mut(&claim) {
+        if let Told::Asked(_) | Told::Elsewhere(_) = told
+            && let Some(claim) = self.claims.get_mut(&claim)
+        {
             claim.told = Told::All;
         }
+        let id = match told {
+            Told::Asked(id) => id,
+            Told::Elsewhere(shard) => return self.routing.handoffs.push(Handoff::Leave { shard, claim }),
+            Told::Nothing | Told::All => return,
+        };
         let Some(post) = self.registry.posts.get_mut(&id) else { return };
         post.waiting.remove(&claim);
         if post.waiting.is_empty() && post.request.is_none() {
@@ -131,6 +174,9 @@ impl Core {
         let mut post = self.registry.posts.remove(&id)?;
         self.timers.set(Item::Post(id), &mut post.timer, Time::FAR);
         self.registry.asked.remove(&post.pair);
+        for claim in &post.waiting {
+            self.registry.guests.remove(claim);
+        }
         Some(post)
     }
 

@@ -13,6 +13,7 @@ use palisade_wire::{RENEW_SESSIONS_MAX, Request};
 use crate::api::{ClaimId, Event, LostReason, SessionHandle, SessionSpec, WriteId};
 use crate::config::CoreConfig;
 use crate::core::{Core, What};
+use crate::part::Joining;
 use crate::timeouts::{backoff, growing, jittered, up_to};
 use crate::timers::Item;
 
@@ -45,8 +46,8 @@ pub(crate) fn retry_after(refusal: &Refusal, attempts: u32, config: &CoreConfig,
 enum Phase {
     /// The open is not answered.
     Opening,
-    /// The answer to the open came so late that a renewal is due already: the session counts as
-    /// open once that is acknowledged.
+    /// The session counts as open once a renewal is acknowledged: the answer to the open came so late that one is due
+    /// already, or it joins parts in other shards.
     Confirming,
     /// Open, as far as the deadline goes.
     Live,
@@ -54,19 +55,21 @@ enum Phase {
 
 #[derive(Debug)]
 pub(crate) struct Session {
-    token: SessionToken,
-    spec: SessionSpec,
+    pub(crate) token: SessionToken,
+    pub(crate) spec: SessionSpec,
     phase: Phase,
+    /// Until it is open, if it is a further part of a session.
+    pub(crate) joining: Option<Joining>,
     /// The caller wants it closed.
     closing: bool,
     /// The caller wants it kept no longer than its lease lasts.
     renews: bool,
     pub(crate) id: Option<SessionId>,
-    ttl: Duration,
+    pub(crate) ttl: Duration,
     gone_within: Duration,
     short_ttl: bool,
     /// When the open was first sent.
-    first_sent: Option<Time>,
+    pub(crate) first_sent: Option<Time>,
     /// When the last acknowledged renewal, or the first try of the open, was sent.
     lease_start: Time,
     /// The present connection has presented the token.
@@ -76,7 +79,7 @@ pub(crate) struct Session {
     retry_at: Time,
     attempts: u32,
     /// When to send the next renewal; `FAR` without a connection.
-    renew_at: Time,
+    pub(crate) renew_at: Time,
     /// It was attached since its last renewal was sent.
     is_back: bool,
     next_ticket: u64,
@@ -131,7 +134,9 @@ impl Session {
         let end = match (self.closing, self.phase) {
             (true, _) => self.lease_end(),
             (false, Phase::Live) => self.deadline(),
-            (false, Phase::Opening | Phase::Confirming) => Time::FAR,
+            (false, Phase::Opening | Phase::Confirming) => {
+                self.joining.map_or(Time::FAR, |joining| joining.by)
+            }
         };
         let renew = if self.closing || !self.renews { Time::FAR } else { later(self.renew_at) };
         end.min(renew).min(later(self.retry_at))
@@ -151,11 +156,24 @@ impl Core {
     pub fn open_session(&mut self, now: Time, spec: SessionSpec, token: SessionToken) -> SessionHandle {
         self.run_timers(now);
         let handle = SessionHandle(self.new_handle());
+        self.add_session(now, handle, spec, token, None);
+        handle
+    }
+
+    pub(crate) fn add_session(
+        &mut self,
+        now: Time,
+        handle: SessionHandle,
+        spec: SessionSpec,
+        token: SessionToken,
+        joining: Option<Joining>,
+    ) {
         let ttl = if spec.ttl.is_zero() { TTL_DEFAULT } else { spec.ttl };
         let session = Session {
             token,
             spec,
             phase: Phase::Opening,
+            joining,
             closing: false,
             renews: true,
             id: None,
@@ -180,7 +198,6 @@ impl Core {
         self.sessions.insert(handle, session);
         self.wanting.push_back(Item::Session(handle));
         self.settle(now);
-        handle
     }
 
     /// Closes a session. Its claims are reported lost at once; the close is repeated until it is
@@ -250,6 +267,9 @@ impl Core {
             return self.lose_session(handle, &LostReason::DeadlinePassed);
         }
         self.renewals_due |= session.renew_at <= now;
+        if !session.closing && session.joining.is_some_and(|joining| now >= joining.by) {
+            self.joins_too_late(handle);
+        }
         self.wanting.push_back(Item::Session(handle));
         self.session_timer(now, handle);
     }
@@ -343,6 +363,10 @@ impl Core {
         session.attached = true;
         session.lease_start = session.first_sent.unwrap_or(now);
         session.renew_at = session.lease_start + session.ttl / 3;
+        if session.joining.is_some() {
+            // An earlier try may have opened it that this core no longer knows of, and a repeat renews nothing.
+            (session.lease_start, session.renew_at) = (Time::ZERO, now);
+        }
         if session.renew_at > now {
             self.announce(handle);
         } else {
@@ -354,7 +378,7 @@ impl Core {
     /// From now on the session counts as open.
     fn announce(&mut self, handle: SessionHandle) {
         let Some(session) = self.sessions.get_mut(&handle) else { return };
-        session.phase = Phase::Live;
+        (session.phase, session.joining) = (Phase::Live, None);
         let (Some(id), false) = (session.id, session.closing) else { return };
         let Session { ttl, gone_within, short_ttl, .. } = *session;
         self.event(Event::SessionOpened { handle, session: id, ttl, gone_within, short_ttl });
@@ -393,12 +417,17 @@ impl Core {
             return;
         }
         session.request = None;
+        let is_joining = session.joining.is_some() && session.phase == Phase::Opening && !session.closing;
         match &refusal {
             // The session this token opened is over already.
             Refusal::SessionEnded { cause, .. } => {
                 return self.lose_session(handle, &LostReason::Ended(*cause));
             }
             Refusal::NotAttached { .. } => self.not_attached(now, handle),
+            refusal if is_joining && (refusal.is_final() || cluster_is_full(refusal)) => {
+                self.refuse_waiting(handle, refusal);
+                return drop(self.remove_session(handle));
+            }
             refusal if refusal.is_final() || is_access_limit(refusal) => {
                 return self.lose_session(handle, &LostReason::Refused(refusal.clone()));
             }
@@ -498,7 +527,13 @@ impl Core {
         session.lease_start = session.lease_start.max(sent);
         let deadline = session.deadline();
         match session.phase {
-            Phase::Confirming if now < deadline => self.announce(handle),
+            Phase::Confirming if now < deadline => match session.joining {
+                Some(Joining { floor: None, .. }) => {}
+                Some(Joining { floor: Some(floor), .. }) if deadline < floor => {
+                    (session.renew_at, self.renewals_due) = (now, true);
+                }
+                _ => self.announce(handle),
+            },
             Phase::Live if !session.closing => self.event(Event::Renewed { handle, deadline }),
             Phase::Opening | Phase::Confirming | Phase::Live => {}
         }
@@ -516,7 +551,7 @@ impl Core {
         }
     }
 
-    fn remove_session(&mut self, handle: SessionHandle) -> Option<Session> {
+    pub(crate) fn remove_session(&mut self, handle: SessionHandle) -> Option<Session> {
         let mut session = self.sessions.remove(&handle)?;
         self.timers.set(Item::Session(handle), &mut session.timer, Time::FAR);
         self.expiries.set(Item::Session(handle), &mut session.expiry, Time::FAR);

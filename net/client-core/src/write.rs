@@ -25,10 +25,10 @@ enum Phase {
 /// A put or delete whose ticket is not known to be finished.
 #[derive(Debug)]
 pub(crate) struct Write {
-    session: SessionHandle,
+    pub(crate) session: SessionHandle,
     /// Drawn when it is first sent.
     ticket: Option<Ticket>,
-    spec: WriteSpec,
+    pub(crate) spec: WriteSpec,
     phase: Phase,
     /// The request that counts, on its way on the present connection.
     request: Option<RequestId>,
@@ -69,11 +69,6 @@ impl Core {
     pub fn write(&mut self, now: Time, session: SessionHandle, spec: WriteSpec) -> WriteId {
         self.run_timers(now);
         let id = WriteId(self.new_handle());
-        let Some(owner) = self.sessions.get_mut(&session).filter(|s| !s.is_closing()) else {
-            self.event(Event::WriteLost { write: id, reason: LostReason::NoSession });
-            return id;
-        };
-        owner.writes.insert(id);
         let write = Write {
             session,
             ticket: None,
@@ -84,10 +79,18 @@ impl Core {
             attempts: 0,
             timer: Time::FAR,
         };
+        self.add_write(now, id, write);
+        id
+    }
+
+    pub(crate) fn add_write(&mut self, now: Time, id: WriteId, write: Write) {
+        let Some(owner) = self.sessions.get_mut(&write.session).filter(|s| !s.is_closing()) else {
+            return self.event(Event::WriteLost { write: id, reason: LostReason::NoSession });
+        };
+        owner.writes.insert(id);
         self.writes.insert(id, write);
         self.wanting.push_back(Item::Write(id));
         self.settle(now);
-        id
     }
 
     /// Changes the value of a claim that leads an election; it ends as a put does. A claim that is not
@@ -253,7 +256,7 @@ impl Core {
         self.event(Event::WriteDone { write: id, result: Ok(()) });
     }
 
-    fn remove_write(&mut self, id: WriteId) -> Option<Write> {
+    pub(crate) fn remove_write(&mut self, id: WriteId) -> Option<Write> {
         let mut write = self.writes.remove(&id)?;
         self.timers.set(Item::Write(id), &mut write.timer, Time::FAR);
         if let Some(session) = self.sessions.get_mut(&write.session) {

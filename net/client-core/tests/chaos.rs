@@ -96,7 +96,7 @@ impl Chaos {
         let ttl = Duration::from_millis(TTL_MS);
         let token = SessionToken(self.next_token);
         self.next_token += 1;
-        let spec = SessionSpec { ttl, owner: None, incarnation: None };
+        let spec = SessionSpec { ttl, ..SessionSpec::default() };
         let handle = self.w.core.open_session(self.w.now, spec, token);
         self.sessions.insert(handle);
         self.w.run();

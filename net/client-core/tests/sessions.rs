@@ -110,7 +110,7 @@ fn all_sessions_of_a_connection_are_renewed_in_one_frame() {
     let mut w = World::new();
     w.open(TTL);
     w.advance(3_000);
-    let spec = SessionSpec { ttl: Duration::from_millis(TTL), owner: None, incarnation: None };
+    let spec = SessionSpec { ttl: Duration::from_millis(TTL), ..SessionSpec::default() };
     let second = w.core.open_session(w.now, spec, SessionToken(10));
     let (id, _) = w.request();
     w.opened(id, session_id(6), 30_000);
@@ -286,7 +286,7 @@ fn the_end_of_a_session_is_reported_with_its_cause_however_it_is_learnt() {
 fn one_session_that_ended_does_not_keep_another_from_being_renewed() {
     let mut w = World::new();
     let (first, session) = w.open(TTL);
-    let spec = SessionSpec { ttl: Duration::from_millis(TTL), owner: None, incarnation: None };
+    let spec = SessionSpec { ttl: Duration::from_millis(TTL), ..SessionSpec::default() };
     let second = w.core.open_session(w.now, spec, SessionToken(10));
     let (id, _) = w.request();
     w.opened(id, session_id(6), 30_000);

@@ -138,6 +138,24 @@ impl Client {
         SessionBuilder { inner: self.inner.session(), thread: self.thread.clone() }
     }
 
+    /// How many shards the cluster has. See [`crate::Client::shards`].
+    ///
+    /// # Errors
+    /// As [`crate::Client::shards`].
+    pub fn shards(&self) -> Result<u32, CallError> {
+        self.thread.block_on(self.inner.shards())
+    }
+
+    /// This client, but for one shard. See [`crate::Client::shard`].
+    pub fn shard(&self, shard: crate::ShardId) -> Client {
+        Client { inner: self.inner.shard(shard), thread: self.thread.clone() }
+    }
+
+    /// The shard that [`Client::shard`] has named.
+    pub fn named_shard(&self) -> Option<crate::ShardId> {
+        self.inner.named_shard()
+    }
+
     /// Reads the connected node's status, for monitoring. See [`crate::Client::status`].
     ///
     /// # Errors
@@ -191,6 +209,11 @@ impl SessionBuilder {
     /// Tags this run of the owner, for death reports. See [`crate::SessionBuilder::incarnation`].
     pub fn incarnation(self, incarnation: impl Into<String>) -> SessionBuilder {
         SessionBuilder { inner: self.inner.incarnation(incarnation), ..self }
+    }
+
+    /// Opens the session in the shard of this key. See [`crate::SessionBuilder::near`].
+    pub fn near(self, key: impl Into<String>) -> SessionBuilder {
+        SessionBuilder { inner: self.inner.near(key), ..self }
     }
 
     /// Opens the session; from now on it renews itself.

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use palisade_client_core::{ClaimId, Conflict};
-use palisade_types::{Fence, HolderInfo, Note, Signature, SlotRun};
+use palisade_types::{Fence, HolderInfo, Note, SessionId, Signature, SlotRun};
 use tokio::sync::Notify;
 use tokio::task::coop::cooperative;
 
@@ -66,6 +66,8 @@ impl State {
 pub(crate) struct Report {
     /// Set when the driver has given the claim to the core.
     pub(crate) id: OnceLock<ClaimId>,
+    /// The part of its session that it was granted to.
+    pub(crate) holder: OnceLock<SessionId>,
     state: Mutex<State>,
     changed: Notify,
 }

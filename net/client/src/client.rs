@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_client_core::{CallRequest, CoreConfig, LinkError, SideLinks};
+use palisade_client_core::{CallRequest, CoreConfig, Layout, LinkError, SideLinks};
 use palisade_types::reply::{ClusterReport, NodeStatus, ReadMark};
 use palisade_types::{
     ClusterId, Description, LockRow, LogIndex, Name, OperatorRow, Reply, ResourceRow, Selector, SessionId,
-    SessionRow,
+    SessionRow, ShardId,
 };
-use palisade_wire::{Member, RefusedReason};
+use palisade_wire::RefusedReason;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::clock;
@@ -58,6 +58,8 @@ struct Known {
 #[derive(Default)]
 struct Diagnosis {
     text: String,
+    /// The shard that this is about, among several.
+    shard: Option<ShardId>,
     /// A node has no room. Others only say which one it is.
     is_full: bool,
     /// Who has answered in HTTP.
@@ -85,16 +87,21 @@ impl Trouble {
 
     fn keep(&self, text: String, is_full: bool) {
         let mut note = self.lock();
-        (note.text, note.is_full) = (text, is_full);
+        (note.text, note.shard, note.is_full) = (text, None, is_full);
+    }
+
+    /// Says which shard that was about.
+    pub(crate) fn note_shard(&self, shard: ShardId) {
+        self.lock().shard.get_or_insert(shard);
     }
 
     /// Remembers what a node's hello said.
-    pub(crate) fn note_cluster(&self, cluster: Option<(ClusterId, &[Member])>) {
+    pub(crate) fn note_cluster(&self, layout: Option<Layout>) {
         let mut note = self.lock();
         note.rejection = None;
-        note.cluster = cluster.map(|(id, members)| KnownCluster {
-            id,
-            addresses: members.iter().map(|member| member.address.clone()).collect(),
+        note.cluster = layout.map(|layout| KnownCluster {
+            id: layout.cluster,
+            addresses: layout.members.into_iter().map(|member| member.address).collect(),
         });
     }
 
@@ -173,8 +180,9 @@ impl Trouble {
     }
 
     pub(crate) fn text(&self) -> String {
-        let text = self.lock().text.clone();
-        if text.is_empty() { "no answer".to_owned() } else { text }
+        let Diagnosis { text, shard, .. } = &*self.lock();
+        let text = if text.is_empty() { "no answer" } else { text };
+        shard.map_or_else(|| text.to_owned(), |shard| format!("shard {shard}: {text}"))
     }
 }
 
@@ -276,6 +284,8 @@ pub struct KnownCluster {
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
+    /// See [`Client::shard`].
+    pub(crate) shard: Option<ShardId>,
 }
 
 impl Client {
@@ -307,7 +317,7 @@ impl Client {
         let (config, given) = (config.for_core(), config);
         let (tags, promised, gone) = (AtomicU64::new(1), AssertUnwindSafe::default(), Arc::default());
         let shared = Shared { commands, tags, given, trouble, config, side_links, dialer, promised, gone };
-        Ok((Client { shared: Arc::new(shared) }, driver))
+        Ok((Client { shared: Arc::new(shared), shard: None }, driver))
     }
 
     /// Where it is told that its task is in another process.
@@ -352,7 +362,7 @@ impl Client {
 
     /// Starts building a [`crate::Session`], which you need to hold locks, campaign or put ephemeral keys.
     pub fn session(&self) -> SessionBuilder {
-        SessionBuilder::new(self.shared.clone())
+        SessionBuilder::new(self.shared.clone(), self.shard)
     }
 
     /// Reads a key's holders, waiters and recent history, for example to find out why an acquire waits. The
@@ -484,10 +494,19 @@ impl Client {
         WatchRequest::new(self.shared.clone(), selector)
     }
 
+    /// Asks the named shard, or else that of the request's key or session, or else shard 0.
     pub(crate) async fn call(&self, request: CallRequest) -> Result<Reply, CallError> {
+        self.ask(|tag, reply| Command::Read { tag, shard: self.shard, request: Box::new(request), reply })
+            .await
+    }
+
+    pub(crate) async fn ask<T>(
+        &self,
+        command: impl FnOnce(Tag, oneshot::Sender<Result<T, CallError>>) -> Command,
+    ) -> Result<T, CallError> {
         let (reply, answer) = oneshot::channel();
         let tag = self.shared.next_tag();
-        self.shared.send(Command::Read { tag, request: Box::new(request), reply })?;
+        self.shared.send(command(tag, reply))?;
         // A call that nobody waits for any more is not repeated.
         let _asked = Asked { shared: &self.shared, tag };
         self.shared.answer(answer).await

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use palisade_client_core::{AcquireSpec, CallRequest, OnceSpec, SessionHandle, SessionSpec, WriteSpec};
-use palisade_types::{PoolSize, Refusal, Reply, SessionId, Time, Value};
+use palisade_client_core::{
+    AcquireSpec, CallRequest, Layout, OnceSpec, SessionHandle, SessionSpec, WriteSpec,
+};
+use palisade_types::{PoolSize, Refusal, Reply, SessionId, ShardId, Time, Value};
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::claim::{Report, Reporter, Shown};
@@ -62,8 +64,10 @@ pub(crate) enum Command {
     /// Nobody waits for the put or delete any more.
     DropWrite { tag: Tag },
     /// Reads.
-    Read { tag: Tag, request: Box<CallRequest>, reply: Answer<Reply> },
-    /// Nobody waits for the read any more.
+    Read { tag: Tag, shard: Option<ShardId>, request: Box<CallRequest>, reply: Answer<Reply> },
+    /// Learns the layout of the cluster, for the sake of this request.
+    Greet { tag: Tag, shard: Option<ShardId>, request: Box<CallRequest>, reply: Answer<Layout> },
+    /// Nobody waits for the read or the layout any more.
     DropRead { tag: Tag },
     /// Replaces the link, because there are other credentials.
     Reconnect,

@@ -11,9 +11,11 @@ use std::time::Duration;
 
 use foldhash::fast::FixedState;
 use palisade_client_core::{
-    Action, CallId, ClaimId, Conflict, Core, Event, Input, LinkError, SessionHandle, SideLinks, WriteId,
+    Action, CallId, ClaimId, Conflict, Event, Input, Layout, LinkError, Router, SessionHandle, SideLinks,
+    WriteId,
 };
-use palisade_types::{Reply, Time};
+use palisade_types::shards::node_address;
+use palisade_types::{Refusal, Reply, Time};
 use rustix::rand::{GetRandomFlags, getrandom};
 use tokio::sync::mpsc;
 
@@ -38,7 +40,7 @@ const LINGER: Duration = Duration::from_secs(5);
 type Map<K, V> = HashMap<K, V, FixedState>;
 
 pub(crate) struct Driver {
-    core: Core,
+    core: Router,
     alarm: Alarm,
     orders: mpsc::UnboundedReceiver<Command>,
     links: Links,
@@ -49,8 +51,9 @@ pub(crate) struct Driver {
     claims: Map<ClaimId, ClaimEntry>,
     call_tags: Map<Tag, CallId>,
     calls: Map<CallId, Answer<Reply>>,
+    greetings: Map<CallId, Answer<Layout>>,
     write_tags: Map<Tag, WriteId>,
-    writes: Map<WriteId, (Tag, Answer<()>)>,
+    writes: Map<WriteId, (Tag, SessionHandle, Answer<()>)>,
     trouble: Trouble,
     rejections: Rejections,
     /// Nobody holds a handle any more.
@@ -75,7 +78,7 @@ impl Driver {
         trouble: Trouble,
         dialer: Dialer,
     ) -> Result<Driver, ConnectError> {
-        let mut core = Core::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())
+        let mut core = Router::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())
             .map_err(|e| ConnectError::Config(e.to_string()))?;
         core.allow_side_links(side_links);
         Ok(Driver {
@@ -89,6 +92,7 @@ impl Driver {
             claims: Map::default(),
             call_tags: Map::default(),
             calls: Map::default(),
+            greetings: Map::default(),
             write_tags: Map::default(),
             writes: Map::default(),
             trouble,
@@ -145,7 +149,8 @@ impl Driver {
             Woken::Alarm => self.core.handle(now, Input::Tick),
             Woken::Link(Some((endpoint, end))) => {
                 self.trouble.note_end(&endpoint, &end);
-                self.trouble.reject(self.rejections.ended(&endpoint, &end));
+                let node = self.locate_trouble(endpoint);
+                self.trouble.reject(self.rejections.ended(&node, &end));
             }
             Woken::Order(order) => self.order(now, order),
             Woken::Link(None) | Woken::Alone => (),
@@ -180,7 +185,7 @@ impl Driver {
                 }
                 let write = self.core.write(now, session, spec);
                 self.write_tags.insert(tag, write);
-                self.writes.insert(write, (tag, reply));
+                self.writes.insert(write, (tag, session, reply));
             }
             Command::DropWrite { tag } => {
                 if let Some(write) = self.write_tags.remove(&tag) {
@@ -188,14 +193,19 @@ impl Driver {
                     self.core.drop_write(now, write);
                 }
             }
-            Command::Read { tag, request, reply } => {
-                let call = self.core.call(now, *request);
+            Command::Read { tag, shard, request, reply } => {
+                let call = self.core.call_at(now, shard, *request);
                 self.call_tags.insert(tag, call);
                 self.calls.insert(call, reply);
             }
+            Command::Greet { tag, shard, request, reply } => {
+                let call = self.core.greet(now, shard, *request);
+                self.call_tags.insert(tag, call);
+                self.greetings.insert(call, reply);
+            }
             Command::DropRead { tag } => {
                 if let Some(call) = self.call_tags.remove(&tag)
-                    && self.calls.remove(&call).is_some()
+                    && (self.calls.remove(&call).is_some() || self.greetings.remove(&call).is_some())
                 {
                     self.core.drop_call(call);
                 }
@@ -203,10 +213,34 @@ impl Driver {
         }
     }
 
+    /// Says which shard the last trouble is of. Returns the first port of the node, which accepts credentials as a whole.
+    fn locate_trouble(&self, endpoint: String) -> String {
+        if let Some(shard) = self.core.shard_at(&endpoint) {
+            self.trouble.note_shard(shard);
+        }
+        self.node_at(endpoint)
+    }
+
+    fn node_at(&self, endpoint: String) -> String {
+        self.core.shard_at(&endpoint).and_then(|shard| node_address(&endpoint, shard)).unwrap_or(endpoint)
+    }
+
+    /// The core repeats what a follower refuses, unless it has not reached a key's shard for a whole TTL.
+    fn refused(&self, refusal: Refusal, session: Option<SessionHandle>) -> CallError {
+        match (refusal, session.and_then(|session| self.sessions.get(&session))) {
+            (Refusal::NotLeader { .. }, Some(entry)) => {
+                CallError::Unavailable { waited: entry.ttl, last: self.trouble.text() }
+            }
+            (refusal, _) => CallError::Refused(refusal),
+        }
+    }
+
     fn write_as_holder(&mut self, now: Time, claim: &Report, tag: Tag, what: HolderWrite, reply: Answer<()>) {
         // A holder whose session shuts down may still save its progress, but no longer speaks as a leader.
         let may = |entry: &ClaimEntry| !(entry.is_lost() && matches!(what, HolderWrite::Proclaim(_)));
-        let Some((claim, _)) = self.claim_of(claim).filter(|(_, entry)| may(entry)) else {
+        let Some((claim, &mut ClaimEntry { session, .. })) =
+            self.claim_of(claim).filter(|(_, entry)| may(entry))
+        else {
             return drop(reply.send(Err(CallError::SessionLost(LostReason::Closed))));
         };
         let write = match what {
@@ -216,7 +250,7 @@ impl Driver {
             HolderWrite::FinishRun { status, stopped: true } => self.core.stop_run(now, claim, status),
         };
         self.write_tags.insert(tag, write);
-        self.writes.insert(write, (tag, reply));
+        self.writes.insert(write, (tag, session, reply));
     }
 
     fn perform(&mut self, action: Action) {
@@ -243,25 +277,37 @@ impl Driver {
             Event::CallDone { call, result } => {
                 if let Some(reply) = self.calls.remove(&call) {
                     let _ = reply.send(result.map(|r| *r).map_err(CallError::Refused));
+                } else if let (Some(reply), Err(refusal)) = (self.greetings.remove(&call), result) {
+                    let _ = reply.send(Err(CallError::Refused(refusal)));
                 }
             }
-            Event::WriteDone { write, result } => self.write_over(write, result.map_err(CallError::Refused)),
+            Event::Greeted { call } => {
+                if let Some(reply) = self.greetings.remove(&call) {
+                    let _ = reply.send(self.core.layout().ok_or(CallError::Refused(Refusal::ClusterReset)));
+                }
+            }
+            Event::WriteDone { write, result } => {
+                let session = self.writes.get(&write).map(|(_, session, _)| *session);
+                self.write_over(write, result.map_err(|refusal| self.refused(refusal, session)));
+            }
             Event::WriteLost { write, reason } => {
                 self.write_over(write, Err(CallError::SessionLost(LostReason::of_core(reason))));
             }
             Event::LinkUp { endpoint, node, leader } => {
                 tracing::debug!(endpoint, %node, ?leader, "connected");
-                self.rejections.admitted(&endpoint);
-                self.trouble.note_cluster(self.core.cluster());
+                self.rejections.admitted(&self.node_at(endpoint.clone()));
+                self.trouble.note_cluster(self.core.layout());
                 if leader.is_none() {
                     // The client may stay there until there is one.
                     self.trouble.note_link(&endpoint, &LinkError::NotLeader { leader });
+                    self.locate_trouble(endpoint);
                 }
             }
             Event::LinkDown { endpoint, error } => {
                 tracing::debug!(endpoint, ?error, "disconnected");
                 self.trouble.note_link(&endpoint, &error);
-                self.trouble.reject(self.rejections.left(&endpoint, &error));
+                let node = self.locate_trouble(endpoint);
+                self.trouble.reject(self.rejections.left(&node, &error));
             }
             Event::ClaimQueued { claim, place, holder } => {
                 if let Some(entry) = self.claims.get(&claim) {
@@ -286,7 +332,7 @@ impl Driver {
     }
 
     fn write_over(&mut self, write: WriteId, result: Result<(), CallError>) {
-        if let Some((tag, reply)) = self.writes.remove(&write) {
+        if let Some((tag, _, reply)) = self.writes.remove(&write) {
             self.write_tags.remove(&tag);
             let _ = reply.send(result);
         }

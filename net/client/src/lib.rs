@@ -65,6 +65,7 @@ mod renewals;
 mod schedule;
 mod session;
 mod set;
+mod shards;
 mod shutdown;
 mod switch;
 #[doc(hidden)]
@@ -103,8 +104,8 @@ pub use palisade_types::{
     HolderInfo, Incarnation, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow, LogIndex,
     MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow, OperatorAct, OperatorRow,
     OutOfBounds, Outcome, PoolRow, Refusal, Refused, ResourceRow, RunState, Selector, SessionId, SessionRow,
-    Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind, Value,
-    ValueRow, WaiterInfo,
+    ShardId, Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind,
+    Value, ValueRow, WaiterInfo, shard_of,
 };
 pub use reads::{LeaseReader, Reader, StaleReader};
 pub use rejections::{AuthenticationCause, AuthenticationError};

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use palisade_client_core::upstream::Upstream;
-use palisade_client_core::{Core, Input, LinkId, LinkRole, Watch, Watches};
+use palisade_client_core::{Input, LinkId, LinkRole, Router, Watch, Watches};
 use palisade_types::Time;
 use tokio::io::ReadBuf;
 use tokio::sync::mpsc;
@@ -72,7 +72,7 @@ impl Drop for Counted {
     }
 }
 
-/// A state machine that has links. The methods are those of [`Core`].
+/// A state machine that has links. The methods are those of [`Router`].
 pub(crate) trait Linked {
     fn handle(&mut self, now: Time, input: Input<'_>);
     fn show_token(&mut self, token: &[u8]);
@@ -108,7 +108,7 @@ macro_rules! linked {
     };
 }
 
-linked!(Core, queued);
+linked!(Router, queued);
 linked!(Upstream, queued);
 linked!(Watch);
 linked!(Watches);

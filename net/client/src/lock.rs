@@ -414,8 +414,11 @@ impl Guard {
     }
 
     /// The session that holds it. Log it, so that an operator can find the holder in `palisade sessions`.
+    ///
+    /// With several shards it is the session's part in the key's shard, as holders and events show it. So compare those
+    /// with this, and not with [`crate::Session::id`].
     pub fn session(&self) -> SessionId {
-        self.claim.handle.opened().session
+        self.claim.report.holder.get().copied().unwrap_or(self.claim.handle.opened().session)
     }
 
     /// Whether the lock may still be relied upon. Check it between steps of long work. It reads the clock, so

@@ -25,7 +25,8 @@ impl Place {
         if spec.mode == Mode::Shared {
             return Err(bad("a place of a pool cannot be shared").into());
         }
-        let (reader, key) = (Client { shared: request.handle.shared.clone() }.read_stale(), spec.key.clone());
+        let (reader, key) =
+            (Client { shared: request.handle.shared.clone(), shard: None }.read_stale(), spec.key.clone());
         // A stale read needs no quorum, so its answer comes before that of the claim, which never waits for it.
         let compare = async {
             let pool = reader.pool(&key).await.ok().and_then(|answer| answer.value);

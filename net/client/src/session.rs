@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_client_core::SessionSpec;
-use palisade_types::{Name, SessionId};
+use palisade_client_core::{Home, SessionSpec};
+use palisade_types::{Name, SessionId, ShardId};
 use tokio::sync::oneshot;
 
 use crate::client::Shared;
@@ -22,11 +22,13 @@ pub struct SessionBuilder {
     ttl: Option<Duration>,
     owner: Option<String>,
     incarnation: Option<String>,
+    near: Option<String>,
+    shard: Option<ShardId>,
 }
 
 impl SessionBuilder {
-    pub(crate) fn new(shared: Arc<Shared>) -> SessionBuilder {
-        SessionBuilder { shared, ttl: None, owner: None, incarnation: None }
+    pub(crate) fn new(shared: Arc<Shared>, shard: Option<ShardId>) -> SessionBuilder {
+        SessionBuilder { shared, ttl: None, owner: None, incarnation: None, near: None, shard }
     }
 
     /// Sets how long the session lives without a renewal: 500 ms to 1 h, 30 s by default. A shorter TTL frees
@@ -51,6 +53,13 @@ impl SessionBuilder {
         self
     }
 
+    /// Opens the session in the shard of this key. Use it if the session's keys share a shard: it then needs one
+    /// connection, and no other shard's outage can end it. With one shard it changes nothing.
+    pub fn near(mut self, key: impl Into<String>) -> SessionBuilder {
+        self.near = Some(key.into());
+        self
+    }
+
     /// Opens the session. It renews itself from now on, in the background, until it is closed, lost,
     /// or the last handle and guard is dropped. Dropping the future gives the session up.
     ///
@@ -62,6 +71,10 @@ impl SessionBuilder {
             ttl: self.ttl.unwrap_or_default(),
             owner: tag_name("owner", self.owner.as_deref())?,
             incarnation: tag_name("incarnation", self.incarnation.as_deref())?,
+            home: match tag_name("key", self.near.as_deref())? {
+                Some(key) => Home::Near(key),
+                None => self.shard.map_or(Home::Any, Home::Shard),
+            },
         };
         let tag = self.shared.next_tag();
         let lease = Arc::new(Lease::default());
@@ -147,6 +160,8 @@ pub struct Session {
 
 impl Session {
     /// The session's id. Log it to find the session in listings, or to ask later why it ended.
+    ///
+    /// With several shards it is that of the first part. A key's holder has the id that [`crate::Guard::session`] gives.
     pub fn id(&self) -> SessionId {
         self.handle.opened().session
     }

@@ -287,6 +287,18 @@ mutants! {
     A3: LeaderNotAnnounced = 116,
     /// A node that is full takes nobody in a visitor's place.
     A4: VisitorsKeepPlaces = 117,
+
+    // A client of several shards.
+    /// A session's deadline is the latest of its parts'.
+    SH1: DeadlineOfLatestPart = 180,
+    /// A new part sends claims although its deadline lies before the session's.
+    SH2: PartJoinsEarly = 181,
+    /// A session goes on when a further part of it has ended.
+    SH3: SessionOutlivesPart = 182,
+    /// When a part ends, the others are closed.
+    SH4: OtherPartsClosed = 183,
+    /// A resource is claimed in the shard of the key.
+    SH5: ResourceClaimedInKeysShard = 184,
 }
 
 /// Makes the released lists of mutants, by the place of their tests.

@@ -363,6 +363,7 @@ impl World {
             | Told::SessionDelayed { .. }
             | Told::ClaimConflict { .. }
             | Told::ResourceConflict { .. }
+            | Told::Greeted { .. }
             | Told::LinkUp { .. }
             | Told::LinkDown { .. } => {}
         }

@@ -215,7 +215,7 @@ impl World {
         let ttl = c.rng.between(o.ttl_min.as_millis() as u64, o.ttl_max.as_millis() as u64);
         let token = SessionToken(u128::from(c.rng.next_u64()) << 64 | u128::from(c.rng.next_u64()));
         let owner = Name::new(&format!("client-{client}")).ok();
-        let spec = SessionSpec { ttl: Duration::from_millis(ttl), owner, incarnation: None };
+        let spec = SessionSpec { ttl: Duration::from_millis(ttl), owner, ..SessionSpec::default() };
         let handle = c.core.as_mut()?.open_session(c.clock.local(now), spec, token);
         c.sessions.insert(handle, Session::new(Duration::from_millis(ttl)));
         Some(handle)

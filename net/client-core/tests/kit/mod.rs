@@ -334,7 +334,7 @@ impl World {
     }
 
     pub(crate) fn begin_open(&mut self, ttl_ms: u64) -> SessionHandle {
-        let spec = SessionSpec { ttl: Duration::from_millis(ttl_ms), owner: None, incarnation: None };
+        let spec = SessionSpec { ttl: Duration::from_millis(ttl_ms), ..SessionSpec::default() };
         let handle = self.core.open_session(self.now, spec, SessionToken(9));
         self.run();
         handle

@@ -71,6 +71,9 @@ impl Driver {
     pub(super) fn claim_granted(&mut self, claim: ClaimId, fence: Fence) {
         if let Some(entry) = self.claims.get_mut(&claim) {
             entry.is_granted = true;
+            if let Some(part) = self.core.holder(claim) {
+                let _ = entry.reporter.holder.set(part);
+            }
             // Nobody waits any more? Then the claim's abandoning is already on its way to us.
             entry.reporter.grant((fence, self.core.signature(claim)), self.core.note(claim).cloned());
         }
@@ -98,7 +101,9 @@ impl Driver {
             ClaimResult::Denied { holder, waiting } => End::failed(AcquireError::Held { holder, waiting }),
             ClaimResult::Taken => End::failed(AcquireError::Taken),
             ClaimResult::TimedOut | ClaimResult::Cancelled => End::failed(AcquireError::TimedOut),
-            ClaimResult::Refused(refusal) => End::failed(CallError::Refused(refusal)),
+            ClaimResult::Refused(refusal) => {
+                End::failed(self.refused(refusal, self.claims.get(&claim).map(|entry| entry.session)))
+            }
         };
         self.end_claim(claim, end);
     }

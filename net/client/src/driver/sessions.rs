@@ -16,7 +16,7 @@ pub(super) struct SessionEntry {
     lost: LostSender,
     opening: Option<Answer<Opened>>,
     closing: Option<Answer<()>>,
-    ttl: Duration,
+    pub(super) ttl: Duration,
 }
 
 impl SessionEntry {

@@ -58,7 +58,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let mut signals = args.session.signals()?;
     let client = connect::client(global)?;
     let value = args.value().as_bytes();
-    let begun = args.session.begin(&client)?;
+    let begun = args.session.begin(&client, &args.key)?;
     let mut launch = Launch::prepare(&args.command, args.session.at_end());
     let putting = async {
         let session = begun.open().await?;

@@ -112,7 +112,7 @@ pub(crate) async fn in_session<G: Granted>(
     let notes = (!wanted.command.is_empty()).then(NoteSocket::open).transpose()?;
     let mut launch = Launch::prepare(wanted.command, wanted.session.at_end());
     let began = clock::now();
-    let opening = wanted.session.begin(client)?.open();
+    let opening = wanted.session.begin(client, wanted.key)?.open();
     let session = match unless_ended(opening, signals).await? {
         Ok(opened) => opened.map_err(|e| connect::failure(&e))?,
         Err(code) => return Ok(code),
@@ -202,8 +202,8 @@ impl SessionArgs {
     }
 
     /// A session to be opened, under the tags by which others know it.
-    pub(crate) fn begin(&self, client: &Client) -> Result<SessionBuilder, Failure> {
-        let session = client.session().ttl(self.ttl);
+    pub(crate) fn begin(&self, client: &Client, key: &str) -> Result<SessionBuilder, Failure> {
+        let session = client.session().near(key).ttl(self.ttl);
         if let Some(owner) = &self.owner {
             return Ok(session.owner(owner));
         }

@@ -1,0 +1,121 @@
+//! A core as one of several: what a [`crate::Router`] needs of it.
+
+use alloc::vec::Vec;
+use palisade_types::{Key, Name, Refusal, ShardId, Time};
+
+use crate::api::{ClaimId, ClaimResult, Event, LostReason, SessionHandle};
+use crate::config::CoreConfig;
+use crate::core::Core;
+
+/// What passes between a core and its router.
+#[derive(Debug, Default)]
+pub(crate) struct Routing {
+    /// The number of shards by which the router has dealt out the work. `None` without a router.
+    pub(crate) shards: Option<u32>,
+    /// The cluster is gone, and the other cores do not know yet.
+    pub(crate) is_reset: bool,
+    pub(crate) handoffs: Vec<Handoff>,
+    /// Since when it has had work and no node.
+    pub(crate) unreached_since: Option<Time>,
+}
+
+/// A claim names a resource that another shard keeps.
+#[derive(Debug)]
+pub(crate) enum Handoff {
+    Ask {
+        shard: ShardId,
+        claim: ClaimId,
+        resource: Name,
+        key: Key,
+    },
+    /// It does not want to know any more.
+    Leave {
+        shard: ShardId,
+        claim: ClaimId,
+    },
+}
+
+/// A part that is being added to a session. It sends no claim before it is open.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Joining {
+    /// The session's deadline, which its own must reach first: a watchdog may already count on that. `None` until the
+    /// session is open.
+    pub(crate) floor: Option<Time>,
+    /// When those who wait for it are refused. Nothing else would end their wait, because the session lives on.
+    pub(crate) by: Time,
+}
+
+impl Core {
+    /// Whether a hello has told of other shards than the work was dealt out by. Nothing is sent until it is dealt anew.
+    pub(crate) fn is_misrouted(&self) -> bool {
+        self.routing.shards.zip(self.endpoints.shards).is_some_and(|(dealt, told)| dealt != told)
+    }
+
+    /// Takes only the cluster that another core has met, and seeks its shard at that one's nodes too.
+    pub(crate) fn pin(&mut self, CoreConfig { cluster, hints, .. }: CoreConfig) {
+        if self.endpoints.shards.is_none() {
+            self.endpoints.cluster = cluster;
+            self.endpoints.set_members(hints);
+        }
+    }
+
+    /// Closes all links. They are made anew when there is work.
+    pub(crate) fn hang_up(&mut self) {
+        self.connection.hang_up();
+        self.reattach_at = Time::FAR;
+        self.wanting.clear();
+        self.detach_all(|_| true);
+    }
+
+    /// Somebody waits for a part from now on.
+    pub(crate) fn await_part(&mut self, now: Time, handle: SessionHandle) {
+        if let Some(session) = self.sessions.get_mut(&handle)
+            && let Some(joining) = &mut session.joining
+            && session.claims.is_empty()
+            && session.writes.is_empty()
+        {
+            joining.by = now + session.ttl;
+            self.session_timer(now, handle);
+        }
+    }
+
+    /// The deadline of a session has moved.
+    pub(crate) fn raise_floor(&mut self, now: Time, handle: SessionHandle, floor: Time) {
+        let Some(session) = self.sessions.get_mut(&handle) else { return };
+        let Some(joining) = &mut session.joining else { return };
+        // Without a floor its renewals were of no use.
+        if joining.floor.replace(floor).is_none() && session.renew_at != Time::FAR {
+            (session.renew_at, self.renewals_due) = (now, true);
+            self.settle(now);
+        }
+    }
+
+    /// A part that its shard may have opened goes on, or it would expire there and its token with it.
+    pub(crate) fn joins_too_late(&mut self, handle: SessionHandle) {
+        self.refuse_waiting(handle, &Refusal::NotLeader { leader: None });
+        let Some(session) = self.sessions.get_mut(&handle) else { return };
+        match (&mut session.joining, session.first_sent) {
+            (Some(joining), Some(_)) => joining.by = Time::FAR,
+            _ => drop(self.remove_session(handle)),
+        }
+    }
+
+    /// Ends what waits for a part that is not open. None of it has been sent.
+    pub(crate) fn refuse_waiting(&mut self, handle: SessionHandle, refusal: &Refusal) {
+        let Some(session) = self.sessions.get(&handle) else { return };
+        let (claims, writes) = (session.claims.clone(), session.writes.clone());
+        for claim in claims {
+            self.claim_done(claim, ClaimResult::Refused(refusal.clone()));
+        }
+        for write in writes {
+            self.remove_write(write);
+            self.event(Event::WriteDone { write, result: Err(refusal.clone()) });
+        }
+    }
+
+    /// As [`Core::forget_session`], because the session is lost elsewhere.
+    pub(crate) fn forget_part(&mut self, handle: SessionHandle, reason: &LostReason) {
+        self.lose_claims(handle, reason);
+        self.remove_session(handle);
+    }
+}

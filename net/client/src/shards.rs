@@ -1,0 +1,36 @@
+//! What a client knows of the shards of its cluster.
+
+use palisade_client_core::{CallRequest, Layout};
+use palisade_types::ShardId;
+
+use crate::client::Client;
+use crate::command::Command;
+use crate::error::CallError;
+
+impl Client {
+    /// How many shards the cluster has. [`crate::shard_of`] then says which of them has a key. Once a node has greeted
+    /// this client, nothing is sent.
+    ///
+    /// # Errors
+    /// [`CallError::Unavailable`]; [`CallError::Refused`] if this client names a shard that there is not.
+    pub async fn shards(&self) -> Result<u32, CallError> {
+        Ok(self.layout_for(CallRequest::Status).await?.shards)
+    }
+
+    /// This client, with the same connections, but for one shard: all its calls go there, and its sessions begin there.
+    /// Use it for what means one log, such as [`Client::members`] or [`crate::Operator::transfer`].
+    pub fn shard(&self, shard: ShardId) -> Client {
+        Client { shared: self.shared.clone(), shard: Some(shard) }
+    }
+
+    /// The shard that [`Client::shard`] has named.
+    pub fn named_shard(&self) -> Option<ShardId> {
+        self.shard
+    }
+
+    /// What a node's hello says. A full node lets it in as it would for this request, which is not sent.
+    pub(crate) async fn layout_for(&self, request: CallRequest) -> Result<Layout, CallError> {
+        self.ask(|tag, reply| Command::Greet { tag, shard: self.shard, request: Box::new(request), reply })
+            .await
+    }
+}

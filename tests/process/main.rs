@@ -64,6 +64,7 @@ mod secure;
 mod service;
 mod sessions;
 mod sets;
+mod shards;
 mod sharing;
 mod shell;
 mod signals;

@@ -15,7 +15,6 @@ use socket2::{Domain, Socket, Type};
 
 /// Idle clusters that run at a time, however many CPUs there are: they share one disk.
 const SLOTS: usize = 6;
-const PORT_RANGES: u16 = 80;
 
 fn try_reserve(name: &str) -> Option<UnixDatagram> {
     let address = SocketAddr::from_abstract_name(format!("palisade-tests/{name}")).expect("a short name");
@@ -73,15 +72,25 @@ fn is_free(port: u16) -> bool {
 /// A port P such that P to P+9 and P+100 to P+109 are free, below the range from which the kernel draws. No other test
 /// gets them until this thread ends, which for a test's own thread is when the test does.
 pub(crate) fn free_ports() -> u16 {
+    // Between the ports that `palisade demo` picks, or it could take those of nodes that a test has killed.
+    reserve_ports(12_010, 80, 220, 10)
+}
+
+/// The same with P to P+199, for nodes with shards.
+pub(crate) fn many_free_ports() -> u16 {
+    reserve_ports(8_000, 20, 200, 100)
+}
+
+/// One of so many ranges that lie so far apart, with `width` ports at its start and as many 100 above.
+fn reserve_ports(first: u16, ranges: u16, apart: u16, width: u16) -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     thread_local!(static RESERVED: RefCell<Vec<UnixDatagram>> = const { RefCell::new(Vec::new()) });
     // Ranges take turns, because a client that a test has left behind may still dial its nodes.
-    let start = u16::try_from(std::process::id() % u32::from(PORT_RANGES)).unwrap_or(0);
-    for _ in 0..PORT_RANGES {
-        // Between the ports that `palisade demo` picks, or it could take those of nodes that a test has killed.
-        let base = 12_010 + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % PORT_RANGES * 220;
+    let start = u16::try_from(std::process::id() % u32::from(ranges)).unwrap_or(0);
+    let next = start + NEXT.fetch_add(1, Ordering::Relaxed);
+    for base in (0..ranges).map(|n| first + (next + n) % ranges * apart) {
         if let Some(range) = try_reserve(&format!("ports/{base}"))
-            && (0..=9).all(|n| is_free(base + n) && is_free(base + 100 + n))
+            && (0..width).all(|n| is_free(base + n) && is_free(base + 100 + n))
         {
             RESERVED.with_borrow_mut(|all| all.push(range));
             return base;

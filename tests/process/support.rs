@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal};
 
 use crate::network::{Host, run_at};
-pub(crate) use crate::sharing::{Permit, free_ports, half_the_host, one_cluster, the_demo};
+pub(crate) use crate::sharing::{Permit, free_ports, half_the_host, many_free_ports, one_cluster, the_demo};
 use crate::sys::hear_signals;
 
 /// The program of this build.
@@ -223,6 +223,7 @@ pub(crate) struct Cluster {
     /// The host they run on, if it is not this one.
     host: Option<String>,
     base: u16,
+    shards: u16,
     nodes: Vec<Option<Process>>,
 }
 
@@ -245,7 +246,19 @@ impl Cluster {
 
     /// Three such nodes on another host, under an address that it has.
     pub(crate) fn start_within(host: &Host, address: &str) -> Cluster {
-        Cluster::format_at(Path::new(OURS), Some(host.name().to_owned()), address, CALM).started()
+        Cluster::format_at(Path::new(OURS), Some(host.name().to_owned()), address, CALM, 1).started()
+    }
+
+    /// Formats and starts three nodes with so many shards.
+    pub(crate) fn start_sharded(shards: u32) -> Cluster {
+        Cluster::format_sharded(shards, "").started()
+    }
+
+    /// Formats them and starts none. Elections are as quick as in [`Cluster::format`], unless the lines name a timeout.
+    pub(crate) fn format_sharded(shards: u32, settings: &str) -> Cluster {
+        let is_timed = settings.contains("election_m") || settings.contains("suspect_after_ms");
+        let settings = format!("{}\n{settings}", if is_timed { "" } else { QUICK_ELECTIONS });
+        Cluster::format_at(Path::new(OURS), None, "127.0.0.1", &settings, shards.try_into().expect("a few"))
     }
 
     fn started(mut self) -> Cluster {
@@ -267,7 +280,7 @@ impl Cluster {
 
     /// The same by another build.
     pub(crate) fn format_by(build: &Path, settings: &str) -> Cluster {
-        Cluster::format_at(build, None, "127.0.0.1", settings)
+        Cluster::format_at(build, None, "127.0.0.1", settings, 1)
     }
 
     /// Starts three nodes that do not run.
@@ -291,13 +304,16 @@ impl Cluster {
         place.take().map(|mut process| process.finished(status))
     }
 
-    fn format_at(build: &Path, host: Option<String>, address: &str, settings: &str) -> Cluster {
+    fn format_at(build: &Path, host: Option<String>, address: &str, settings: &str, shards: u16) -> Cluster {
         let segments = if settings.contains("segment_bytes") { "" } else { SMALL_SEGMENTS };
         let dir = tempfile::tempdir().expect("a directory for temporary files");
-        let base = free_ports();
-        let mut cluster = Cluster { dir, address: address.to_owned(), host, base, nodes: Vec::new() };
+        let base = if shards > 1 { many_free_ports() } else { free_ports() };
+        let mut cluster = Cluster { dir, address: address.to_owned(), host, base, shards, nodes: Vec::new() };
         for node in 1..=3 {
-            let mut format = format_at(build, address, &cluster.node_dir(node), base, node);
+            let mut format = format_at(build, &cluster.node_dir(node), &cluster.endpoints(), node);
+            if shards > 1 {
+                format.args(["--shards", &shards.to_string()]);
+            }
             if cluster.host.is_some() {
                 format.arg("--insecure");
             }
@@ -397,9 +413,14 @@ impl Cluster {
         self.dir.path().join(name)
     }
 
+    /// The first port of a node, also of one that is yet to join. Those of its other shards follow it.
+    pub(crate) fn port(&self, node: u16) -> u16 {
+        self.base + node * self.shards - (self.shards - 1)
+    }
+
     /// Where clients connect to a node.
     pub(crate) fn endpoint(&self, node: u16) -> String {
-        format!("{}:{}", self.address, self.base + node)
+        format!("{}:{}", self.address, self.port(node))
     }
 
     /// Where all nodes listen.
@@ -409,13 +430,13 @@ impl Cluster {
 
     /// Waits until a node's administration port takes connections.
     pub(crate) fn until_listening(&self, node: u16) {
-        until("it listens", || TcpStream::connect((Ipv4Addr::LOCALHOST, self.base + 100 + node)).ok());
+        until("it listens", || TcpStream::connect((Ipv4Addr::LOCALHOST, self.port(node) + 100)).ok());
     }
 
     /// What a node's administration port answers, status and all.
     pub(crate) fn ask(&self, node: u16, path: &str) -> String {
         let mut stream =
-            TcpStream::connect((Ipv4Addr::LOCALHOST, self.base + 100 + node)).expect("the admin port");
+            TcpStream::connect((Ipv4Addr::LOCALHOST, self.port(node) + 100)).expect("the admin port");
         stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("a request");
         let mut answer = String::new();
         stream.read_to_string(&mut answer).expect("an answer");
@@ -478,11 +499,12 @@ pub(crate) fn format_alone(dir: &Path) -> String {
 
 /// `palisade format` of one of three nodes.
 pub(crate) fn format(dir: &Path, base: u16, node: u16) -> Command {
-    format_at(Path::new(OURS), "127.0.0.1", dir, base, node)
+    let endpoints: Vec<String> = (1..=3).map(|n| format!("127.0.0.1:{}", base + n)).collect();
+    format_at(Path::new(OURS), dir, &endpoints, node)
 }
 
-fn format_at(build: &Path, address: &str, dir: &Path, base: u16, node: u16) -> Command {
-    let peers: Vec<String> = (1..=3).map(|n| format!("{n}={address}:{}", base + n)).collect();
+fn format_at(build: &Path, dir: &Path, endpoints: &[String], node: u16) -> Command {
+    let peers: Vec<String> = endpoints.iter().zip(1..).map(|(address, n)| format!("{n}={address}")).collect();
     let mut command = program(build);
     command
         .args(["format", "--cluster", "test", "--node", &node.to_string(), "--peers", &peers.join(",")])

@@ -22,7 +22,7 @@ pub use check::{Check, Verdict};
 pub use io::Io;
 pub use placement::{Placement, pin_current_thread, plan};
 pub use report::Report;
-pub use sys::{free_at_once, try_io_uring};
+pub use sys::{free_at_once, grow_at_once, try_io_uring};
 pub use topology::Topology;
 
 use root::Root;

@@ -32,3 +32,13 @@ pub fn free_at_once() {
         libc::mallopt(libc::M_MXFAST, 0);
     }
 }
+
+/// Has the allocator grow its heaps in large steps. That of any thread but the main one otherwise grows page by page, with
+/// a system call for each step.
+pub fn grow_at_once() {
+    // SAFETY: no pointers are passed.
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        libc::mallopt(libc::M_TOP_PAD, 64 << 20);
+    }
+}

@@ -2,12 +2,14 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{ClusterId, ClusterLimits, DecodeError, Incarnation, Name, NodeId, Reader, ShardId};
+use palisade_types::{
+    ClusterId, ClusterLimits, DecodeError, Incarnation, Name, NodeId, Reader, SHARDS_MAX, ShardId,
+};
 
 use crate::boot::{BOOT_FILE, boot_file};
 use crate::error::RecoverError;
 use crate::hard::{hard_state_file, initial_hard_state};
-use crate::page::{self, Owner, PAGE, PageFault, WHOLE_NODE};
+use crate::page::{self, FORMAT, Owner, PAGE, PageFault, WHOLE_NODE};
 
 /// The file's name.
 pub const IDENTITY_FILE: &str = "IDENTITY";
@@ -19,6 +21,8 @@ pub const VOTERS_MAX: usize = STORED_NODES_MAX;
 
 const MAGIC: [u8; 4] = *b"PIDN";
 const COPIES: usize = 2;
+/// With several shards. Builds that know only format 1 would serve such a directory, and grant every key in it.
+const FORMAT_SHARDS: u16 = 2;
 
 /// What a node is, for ever.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,11 +59,20 @@ impl Identity {
 /// # Panics
 /// With more than [`STORED_NODES_MAX`] voters: the caller has checked them.
 pub fn identity_file(identity: &Identity) -> Vec<u8> {
+    identity_file_of(identity, None)
+}
+
+/// The same for the directory of one of several shards, which it names.
+///
+/// # Panics
+/// As [`identity_file`].
+pub fn identity_file_of(identity: &Identity, shard: Option<ShardId>) -> Vec<u8> {
     assert!(identity.voters.len() <= STORED_NODES_MAX, "more voters than an identity can name");
-    let owner = identity.owner(WHOLE_NODE);
+    let owner = identity.owner(shard.unwrap_or(WHOLE_NODE));
+    let format = if identity.shards > 1 { FORMAT_SHARDS } else { FORMAT };
     let copies: Vec<Vec<u8>> = (0..COPIES)
         .map(|copy| {
-            page::seal(MAGIC, copy as u16, &owner, |w| {
+            page::seal_as(format, MAGIC, copy as u16, &owner, |w| {
                 w.name(&identity.cluster_name);
                 w.u32(identity.shards);
                 w.u32(identity.voters.len() as u32);
@@ -88,6 +101,8 @@ pub fn format_files(identity: &Identity) -> Vec<(String, Vec<u8>)> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdentityRead {
     pub identity: Identity,
+    /// Whose directory it is, if that of one of several shards.
+    pub shard: Option<ShardId>,
     /// One of the two copies is unreadable: write the file anew.
     pub copy_damaged: bool,
 }
@@ -102,11 +117,11 @@ pub fn read_identity(file: &[u8]) -> Result<IdentityRead, RecoverError> {
         offset,
         what: what.to_string(),
     };
-    let mut found: Option<Identity> = None;
+    let mut found: Option<(Identity, Option<ShardId>)> = None;
     let mut copy_damaged = false;
     for copy in 0..COPIES {
         let offset = copy * PAGE;
-        match page::open(file, offset, MAGIC) {
+        match page::open_upto(FORMAT_SHARDS, file, offset, MAGIC) {
             Err(PageFault::Newer(format)) => {
                 return Err(RecoverError::Newer { file: IDENTITY_FILE.to_string(), format });
             }
@@ -114,7 +129,9 @@ pub fn read_identity(file: &[u8]) -> Result<IdentityRead, RecoverError> {
             Ok(page) => {
                 let mut fields = page.fields;
                 let identity = decode(page.owner, &mut fields)
-                    .map_err(|_| damaged(offset as u64, "its fields make no sense"))?;
+                    .ok()
+                    .and_then(|identity| with_shard(identity, page.format, page.owner.shard))
+                    .ok_or_else(|| damaged(offset as u64, "its fields make no sense"))?;
                 if page.kind != copy as u16 || found.as_ref().is_some_and(|f| *f != identity) {
                     return Err(damaged(offset as u64, "the two copies differ"));
                 }
@@ -123,9 +140,20 @@ pub fn read_identity(file: &[u8]) -> Result<IdentityRead, RecoverError> {
         }
     }
     match found {
-        Some(identity) => Ok(IdentityRead { identity, copy_damaged }),
+        Some((identity, shard)) => Ok(IdentityRead { identity, shard, copy_damaged }),
         None => Err(damaged(0, "neither copy of the identity is readable")),
     }
+}
+
+/// `None` unless format, shard and number of shards go together.
+fn with_shard(identity: Identity, format: u16, shard: ShardId) -> Option<(Identity, Option<ShardId>)> {
+    let shard = Some(shard).filter(|shard| *shard != WHOLE_NODE);
+    let fits = match identity.shards {
+        1 => format == FORMAT && shard.is_none(),
+        shards @ 2..=SHARDS_MAX => format == FORMAT_SHARDS && shard.is_none_or(|shard| shard.0 < shards),
+        _ => false,
+    };
+    fits.then_some((identity, shard))
 }
 
 fn decode(owner: Owner, r: &mut Reader<'_>) -> Result<Identity, DecodeError> {

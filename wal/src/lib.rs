@@ -85,7 +85,9 @@ pub use disk::SimDisk;
 pub use error::RecoverError;
 pub use first::{FirstFile, first_files, snapshot_of};
 pub use hard::{hard_state_file, initial_hard_state, read_hard_state, shard_dir};
-pub use identity::{IDENTITY_FILE, Identity, IdentityRead, format_files, identity_file, read_identity};
+pub use identity::{
+    IDENTITY_FILE, Identity, IdentityRead, format_files, identity_file, identity_file_of, read_identity,
+};
 pub use inspect::{HardView, SegmentView, ShardView, SnapshotView, inspect_shard};
 pub use note::Note;
 pub use op::{DiskFault, DiskOp, DiskResult, OpId, Part};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use palisade_datadir::directory::{DirectoryError, create_private, failed, sync_dir};
 use palisade_datadir::format::{self, Cluster, FormatError, FormatSpec, read_random};
 use palisade_shard::{FirstState, RestoreError, first_state};
-use palisade_types::{Epoch, ShardId};
+use palisade_types::Epoch;
 use palisade_wal::{BackupReader, FirstFile, Identity, first_files};
 
 use crate::take::pull_from;
@@ -71,6 +71,9 @@ pub fn restore(
     epoch_floor: Epoch,
     now: u64,
 ) -> Result<(Identity, FirstState), MakeError> {
+    if spec.shards != 1 {
+        return Err(FormatError::Spec("this backup restores exactly one shard".into()).into());
+    }
     let bad = |error| MakeError::File { path: file.to_owned(), error };
     let floor = as_of.checked_mul(EPOCHS_A_SECOND).filter(|_| as_of <= now.saturating_add(AHEAD_MAX));
     let floor = floor.ok_or(MakeError::Late { as_of, now })?;
@@ -83,10 +86,10 @@ pub fn restore(
     }
     let spec = FormatSpec { limits: reader.header().limits, ..spec.clone() };
     let first = first_state(&mut reader, Epoch(floor).max(epoch_floor), spec.cluster_id()).map_err(bad)?;
-    let identity = format::make(dir, &spec, Cluster { id: first.cluster, founders: &[] }, |identity| {
+    let identity = format::make(dir, &spec, Cluster { id: first.cluster, founders: &[] }, |made| {
         let salts = [draw()?, draw()?];
-        for part in first_files(identity, ShardId(0), first.id, &first.chunks, salts) {
-            write(dir, part)?;
+        for part in first_files(&made.identity, made.shard, first.id, &first.chunks, salts) {
+            write(&made.dir, part)?;
         }
         Ok(())
     })?;

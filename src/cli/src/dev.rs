@@ -31,10 +31,12 @@ const PORTS_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Runs the cluster until a signal ends it.
 pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
-    let layout = Layout { dir: layout::locate(args.dir)?, nodes: args.nodes, port: args.port };
+    let layout =
+        Layout { dir: layout::locate(args.dir)?, nodes: args.nodes, shards: args.shards, port: args.port };
     if let Some(remark) = usize::try_from(layout.nodes).ok().and_then(advice::even) {
         stdio::say(format_args!("palisade dev: {remark}"));
     }
+    layout.check()?;
     let _claim: File = layout::claim(&layout.dir)?;
     // Directories are made for their ports, so none is made or wiped for ports that cannot be used.
     ports_are_free(&layout).await?;
@@ -122,8 +124,8 @@ async fn announce(
 /// What to try first, as this program was called.
 fn first_command(layout: &Layout, client: Option<&Path>) -> String {
     let program = std::env::args().next().unwrap_or_else(|| "palisade".to_owned());
-    let endpoints = match layout.port {
-        DEFAULT_PORT => String::new(),
+    let endpoints = match (layout.port, layout.shards) {
+        (DEFAULT_PORT, 1) => String::new(),
         _ => format!(" --endpoints {}", layout.endpoints().join(",")),
     };
     let option = |dir| format!(" --credentials {}", credentials::quoted(&credentials::absolute(dir)));

@@ -5,6 +5,7 @@ mod cores;
 mod http;
 mod keys;
 mod security;
+mod shards;
 mod sources;
 mod template;
 mod upgrade;
@@ -24,6 +25,7 @@ use serde::Deserialize;
 use self::keys::KEYS;
 pub use self::keys::{environment, flag, peers};
 pub use self::security::{Security, TlsFiles, TlsMode};
+pub(crate) use self::shards::check_ports;
 pub(crate) use self::sources::FORMED_FILE;
 use self::sources::{Sources, Variables};
 pub use self::template::template;
@@ -255,6 +257,7 @@ impl NodeConfig {
     /// # Errors
     /// See [`ConfigError`].
     pub fn read(dir: &Path) -> Result<NodeConfig, ConfigError> {
+        crate::shards::refuse_one_of_several(dir)?;
         NodeConfig::read_with(dir, &environment)
     }
 

@@ -8,10 +8,11 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use palisade_shard::StateError;
-use palisade_types::{ClusterVersion, StartNonce};
+use palisade_types::shards::all_shards;
+use palisade_types::{ClusterVersion, SHARDS_MAX, StartNonce};
 use palisade_wal::{
     BOOT_FILE, BootRecord, IDENTITY_FILE, Identity, IdentityRead, RecoverError, Slots, Source, SourceError,
-    identity_file, read_boot, read_identity,
+    identity_file_of, read_boot, read_identity, shard_dir,
 };
 
 /// The lock file. It is never unlinked: a lock on a name that others can replace protects nothing.
@@ -230,13 +231,13 @@ pub(crate) fn entries(dir: &Path) -> Result<Vec<String>, DirectoryError> {
 /// # Errors
 /// See [`DirectoryError`].
 pub fn identity(dir: &Path) -> Result<Identity, DirectoryError> {
-    let IdentityRead { identity, copy_damaged } = identity_as_read(dir)?;
+    let IdentityRead { identity, shard, copy_damaged } = identity_as_read(dir)?;
     if copy_damaged {
         tracing::warn!(
             file = IDENTITY_FILE,
             "one copy of the identity is damaged; it is written anew from the other"
         );
-        write_new(dir, IDENTITY_FILE, &identity_file(&identity))?;
+        write_new(dir, IDENTITY_FILE, &identity_file_of(&identity, shard))?;
     }
     Ok(identity)
 }
@@ -249,7 +250,7 @@ pub fn peek_identity(dir: &Path) -> Result<Identity, DirectoryError> {
     identity_as_read(dir).map(|read| read.identity)
 }
 
-fn identity_as_read(dir: &Path) -> Result<IdentityRead, DirectoryError> {
+pub(crate) fn identity_as_read(dir: &Path) -> Result<IdentityRead, DirectoryError> {
     let recover = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
     match DirectorySource::new(dir).read(IDENTITY_FILE) {
         Ok(bytes) => read_identity(&bytes).map_err(recover),
@@ -270,7 +271,8 @@ fn no_identity(dir: &Path) -> DirectoryError {
 
 /// Whether a name keeps a directory from being formatted.
 pub(crate) fn is_foreign(dir: &Path, name: &str) -> bool {
-    !is_of_storage(dir, name) && !is_ours(name)
+    let is_of_shard = crate::shards::named(name).is_some() && dir.join(name).is_dir();
+    !is_of_storage(dir, name) && !is_ours(name) && !is_of_shard
 }
 
 /// Whether an unfinished format leaves a name like this.
@@ -281,8 +283,14 @@ fn is_ours(name: &str) -> bool {
         || name == crate::config::FILE
         || name == crate::config::FORMED_FILE
         || name == crate::passed::FILE
-        || name == "shard-0000"
+        || name == crate::shards::PEERS_FILE
+        || is_of_log(name)
         || name.ends_with(".tmp")
+}
+
+/// Whether it is the name of the directory in which a shard has its log.
+pub(crate) fn is_of_log(name: &str) -> bool {
+    all_shards(SHARDS_MAX).any(|shard| shard_dir(shard) == name)
 }
 
 /// Reads the record of the starts.
@@ -347,6 +355,13 @@ pub(crate) fn write_new(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), Dire
     file.sync_all().map_err(failed(&beside, "fsync"))?;
     std::fs::rename(&beside, &path).map_err(failed(&path, "rename"))?;
     sync_dir(path.parent().unwrap_or(dir))
+}
+
+/// Removes a file, durably.
+pub(crate) fn remove(dir: &Path, name: &str) -> Result<(), DirectoryError> {
+    let path = dir.join(name);
+    std::fs::remove_file(&path).map_err(failed(&path, "unlink"))?;
+    sync_dir(dir)
 }
 
 /// Makes an empty file, in place of what had its name, that only its owner may use.

@@ -6,18 +6,20 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use palisade_types::codec::Writer;
 use palisade_types::hash::hash128;
-use palisade_types::{ClusterId, ClusterLimits, Incarnation, Name, NodeId, ShardId};
+use palisade_types::shards::all_shards;
+use palisade_types::{ClusterId, ClusterLimits, Incarnation, Name, NodeId, SHARDS_MAX, ShardId};
 use palisade_wal::{
-    BOOT_FILE, IDENTITY_FILE, Identity, boot_file, hard_state_file, identity_file, initial_hard_state,
-    shard_dir,
+    BOOT_FILE, IDENTITY_FILE, Identity, boot_file, hard_state_file, identity_file, identity_file_of,
+    initial_hard_state, shard_dir,
 };
 
 use crate::config;
 use crate::directory::{self, DirectoryError, failed, write_new};
+use crate::shards::{self, PEERS_FILE, ShardDir};
 
 /// The most members a cluster starts with. All of them vote.
 pub const INITIAL_MEMBERS_MAX: usize = palisade_types::members::VOTERS_MAX;
@@ -33,7 +35,7 @@ pub struct FormatSpec {
     pub node: NodeId,
     /// Where each member is reached, this node included, as `host:port`: equal on all members.
     pub peers: BTreeMap<NodeId, String>,
-    /// How many shards: equal on all members. This version runs one.
+    /// How many shards: equal on all members. Each listens so many ports behind its node's address as its number says.
     pub shards: u32,
     /// The limits that apply reads: equal on all members.
     pub limits: ClusterLimits,
@@ -101,8 +103,8 @@ impl FormatSpec {
         if !self.peers.contains_key(&self.node) {
             return bad(format!("node {} is not among the peers", self.node));
         }
-        if self.shards != 1 {
-            return bad(format!("{} shards: this version runs exactly one", self.shards));
+        if !(1..=SHARDS_MAX).contains(&self.shards) {
+            return bad(format!("a cluster has 1 to {SHARDS_MAX} shards, not {}", self.shards));
         }
         for (node, address) in &self.peers {
             if let Err(why) = config::check_address(address) {
@@ -112,7 +114,7 @@ impl FormatSpec {
                 return bad(format!("two members have the address \"{address}\""));
             }
         }
-        Ok(())
+        config::check_ports(&self.peers, self.shards).map_err(FormatError::Spec)
     }
 
     fn listen(&self) -> Result<SocketAddr, FormatError> {
@@ -177,17 +179,12 @@ pub enum FormatError {
 /// # Errors
 /// See [`FormatError`]; a directory that is not empty is never touched.
 pub fn format(dir: &Path, spec: &FormatSpec) -> Result<Identity, FormatError> {
-    make_new(dir, spec, Cluster { id: spec.cluster_id(), founders: &[] })
+    make(dir, spec, Cluster { id: spec.cluster_id(), founders: &[] }, no_state)
 }
 
-/// The same for any cluster.
-///
-/// # Errors
-/// As [`format`].
-pub(crate) fn make_new(dir: &Path, spec: &FormatSpec, cluster: Cluster<'_>) -> Result<Identity, FormatError> {
-    make(dir, spec, cluster, |identity| {
-        write_new(dir, &hard_state_file(ShardId(0)), &initial_hard_state(identity, ShardId(0)))
-    })
+/// The files of a shard that begins with nothing.
+pub(crate) fn no_state(ShardDir { shard, dir, identity }: &ShardDir) -> Result<(), DirectoryError> {
+    write_new(dir, &hard_state_file(*shard), &initial_hard_state(identity, *shard))
 }
 
 /// Which cluster a directory is made for.
@@ -198,8 +195,7 @@ pub struct Cluster<'a> {
     pub founders: &'a [(NodeId, Incarnation)],
 }
 
-/// The same with a state: `state` writes the files of the one shard, into its
-/// directory, before the identity is written.
+/// The same with a state: `state` writes the files of each shard, in rising order and before any identity counts.
 ///
 /// # Errors
 /// As [`format`].
@@ -207,7 +203,18 @@ pub fn make(
     dir: &Path,
     spec: &FormatSpec,
     cluster: Cluster<'_>,
-    state: impl FnOnce(&Identity) -> Result<(), DirectoryError>,
+    state: impl FnMut(&ShardDir) -> Result<(), DirectoryError>,
+) -> Result<Identity, FormatError> {
+    make_with(dir, spec, cluster, all_shards(spec.shards), state)
+}
+
+/// The same with only these shards.
+pub(crate) fn make_with(
+    dir: &Path,
+    spec: &FormatSpec,
+    cluster: Cluster<'_>,
+    shards: impl IntoIterator<Item = ShardId>,
+    mut state: impl FnMut(&ShardDir) -> Result<(), DirectoryError>,
 ) -> Result<Identity, FormatError> {
     let settings = spec.settings()?;
     // What is written must be readable; whether it may listen there is asked when it is served.
@@ -232,17 +239,46 @@ pub fn make(
         },
         limits: spec.limits,
     };
-    let path = dir.join(shard_dir(ShardId(0)));
-    let was_begun = path.exists();
-    directory::create_dir_private(&path)?;
-    state(&identity)?;
+    let begun = begun_shards(dir)?;
+    let was_begun = !begun.is_empty() || dir.join(shard_dir(ShardId(0))).exists();
+    // An interrupted format may have made others than this one does.
+    for earlier in begun {
+        let mut left = [IDENTITY_FILE, PEERS_FILE].into_iter().filter(|name| earlier.join(name).exists());
+        left.try_for_each(|name| directory::remove(&earlier, name))?;
+    }
+    for shard in shards {
+        make_shard(&ShardDir::within(dir, shard, identity.clone()), cluster, &mut state)?;
+    }
     config::write(dir, &settings, was_begun)?;
-    write_new(dir, BOOT_FILE, &boot_file(&identity, cluster.founders))?;
     write_new(dir, IDENTITY_FILE, &identity_file(&identity))?;
     if let Some(parent) = dir.canonicalize().map_err(failed(dir, "resolve"))?.parent() {
         directory::sync_dir(parent)?;
     }
     Ok(identity)
+}
+
+/// Writes all that belongs to a shard. The identity of the only shard is that of its node, which the caller writes.
+pub(crate) fn make_shard(
+    made: &ShardDir,
+    cluster: Cluster<'_>,
+    state: impl FnOnce(&ShardDir) -> Result<(), DirectoryError>,
+) -> Result<(), DirectoryError> {
+    let ShardDir { shard, dir, identity } = made;
+    directory::create_dir_private(dir)?;
+    directory::create_dir_private(&dir.join(shard_dir(*shard)))?;
+    state(made)?;
+    write_new(dir, BOOT_FILE, &boot_file(identity, cluster.founders))?;
+    if identity.shards > 1 {
+        write_new(dir, IDENTITY_FILE, &identity_file_of(identity, Some(*shard)))?;
+        directory::sync_dir(&dir.join(".."))?;
+    }
+    Ok(())
+}
+
+/// The directories in this one that are named as shards.
+fn begun_shards(dir: &Path) -> Result<Vec<PathBuf>, DirectoryError> {
+    let names = directory::entries(dir)?.into_iter().filter(|name| shards::named(name).is_some());
+    Ok(names.map(|name| dir.join(name)).collect())
 }
 
 /// Before even the lock file is made.
@@ -251,7 +287,12 @@ fn refuse_strangers(dir: &Path) -> Result<(), FormatError> {
     if names.iter().any(|n| n == IDENTITY_FILE) {
         return Err(FormatError::AlreadyFormatted(dir.display().to_string()));
     }
-    match names.into_iter().find(|n| directory::is_foreign(dir, n)) {
+    refuse_foreign(dir, names)?;
+    begun_shards(dir)?.iter().try_for_each(|shard| refuse_foreign(shard, directory::entries(shard)?))
+}
+
+fn refuse_foreign(dir: &Path, names: Vec<String>) -> Result<(), FormatError> {
+    match names.into_iter().find(|n| n != IDENTITY_FILE && directory::is_foreign(dir, n)) {
         Some(entry) => Err(FormatError::NotEmpty { dir: dir.display().to_string(), entry }),
         None => Ok(()),
     }
@@ -260,19 +301,21 @@ fn refuse_strangers(dir: &Path) -> Result<(), FormatError> {
 /// Under the lock: what an interrupted format left may be written over, a log may not.
 pub(crate) fn refuse_used(dir: &Path) -> Result<(), FormatError> {
     refuse_strangers(dir)?;
-    refuse_log(dir)
+    refuse_log(dir)?;
+    begun_shards(dir)?.iter().try_for_each(|shard| refuse_log(shard))
 }
 
 /// Refuses a shard that holds more than a format writes.
 pub(crate) fn refuse_log(dir: &Path) -> Result<(), FormatError> {
-    let shard = dir.join(shard_dir(ShardId(0)));
-    if !shard.exists() {
-        return Ok(());
+    for log in directory::entries(dir)?.into_iter().filter(|name| directory::is_of_log(name)) {
+        let log = dir.join(log);
+        if let Some(entry) =
+            directory::entries(&log)?.into_iter().find(|n| n != "HARDSTATE" && n != "HARDSTATE.tmp")
+        {
+            return Err(FormatError::NotEmpty { dir: log.display().to_string(), entry });
+        }
     }
-    match directory::entries(&shard)?.into_iter().find(|n| n != "HARDSTATE" && n != "HARDSTATE.tmp") {
-        Some(entry) => Err(FormatError::NotEmpty { dir: shard.display().to_string(), entry }),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Whether this list of peers is the one from which the directory's cluster was formatted.
@@ -284,7 +327,7 @@ pub(crate) fn are_founders(dir: &Path, peers: &str) -> bool {
     FormatSpec { shards, limits, ..FormatSpec::new(cluster_name, node, peers) }.cluster_id() == cluster
 }
 
-fn draw_incarnation() -> Result<Incarnation, DirectoryError> {
+pub(crate) fn draw_incarnation() -> Result<Incarnation, DirectoryError> {
     let mut bytes = [0; 16];
     read_random(&mut bytes)?;
     Ok(Incarnation(u128::from_le_bytes(bytes)))
@@ -448,7 +491,7 @@ mod tests {
     fn specs_that_make_no_sense_are_refused() {
         let mut bad: Vec<FormatSpec> = (0..5).map(|_| spec()).collect();
         bad[0].node = NodeId(9);
-        bad[1].shards = 2;
+        bad[1].shards = 65;
         bad[2].peers.insert(NodeId(3), "127.0.0.1:7401".into());
         bad[3].peers.insert(NodeId(3), "nowhere".into());
         bad[4].peers.insert(NodeId(0), "127.0.0.1:7400".into());

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use palisade_types::{Incarnation, NodeId, ShardId};
 use palisade_wal::{
-    BOOT_FILE, IDENTITY_FILE, Identity, RecoverError, ShardView, Source, inspect_shard, read_boot,
-    read_identity,
+    BOOT_FILE, IDENTITY_FILE, Identity, IdentityRead, RecoverError, ShardView, Source, inspect_shard,
+    read_boot, read_identity,
 };
 
 use crate::directory::{self, DirectoryError, DirectoryLock, DirectorySource};
@@ -18,7 +18,7 @@ pub struct NodeView {
     pub identity_damaged: bool,
     /// The starts so far, and the members met.
     pub boot: Result<BootView, RecoverError>,
-    /// Each shard.
+    /// The shard that it holds.
     pub shards: Vec<(ShardId, ShardView)>,
     _lock: DirectoryLock,
 }
@@ -34,7 +34,7 @@ pub struct BootView {
     pub incomplete: bool,
 }
 
-/// Reads all of a directory that no node uses.
+/// Reads all of a directory that no node uses. Of a node with several shards, name the directory of one.
 ///
 /// # Errors
 /// When it is in use, or no directory of a node, or cannot be listed. What is wrong with its files is
@@ -44,14 +44,15 @@ pub fn inspect(dir: &Path) -> Result<NodeView, DirectoryError> {
     let source = DirectorySource::new(dir);
     let refused = |error| DirectoryError::Recover { dir: PathBuf::from(dir), error };
     let read = source.read(IDENTITY_FILE).map_err(|e| refused(e.into()))?;
-    let read = read_identity(&read).map_err(refused)?;
-    let identity = read.identity;
-    let mut shards = Vec::new();
-    for shard in (0..identity.shards).map(ShardId) {
-        shards.push((shard, inspect_shard(&source, &identity, shard).map_err(refused)?));
+    let IdentityRead { identity, shard, copy_damaged } = read_identity(&read).map_err(refused)?;
+    if identity.shards > 1 && shard.is_none() {
+        let why = format!("it has {} shards: name the directory of one, which is inside it", identity.shards);
+        return Err(directory::failed(dir, "inspect")(std::io::Error::other(why)));
     }
+    let shard = shard.unwrap_or(ShardId(0));
+    let shards = vec![(shard, inspect_shard(&source, &identity, shard).map_err(refused)?)];
     let boot = boot_view(&source, &identity);
-    Ok(NodeView { identity, identity_damaged: read.copy_damaged, boot, shards, _lock: lock })
+    Ok(NodeView { identity, identity_damaged: copy_damaged, boot, shards, _lock: lock })
 }
 
 fn boot_view(source: &dyn Source, identity: &Identity) -> Result<BootView, RecoverError> {

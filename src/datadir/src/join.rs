@@ -5,11 +5,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use palisade_types::{Charter, NodeId};
+use palisade_types::shards::node_address;
+use palisade_types::{Charter, NodeId, ShardId};
 use palisade_wal::Identity;
 
-use crate::directory;
-use crate::format::{Cluster, FormatError, FormatSpec, INITIAL_MEMBERS_MAX, make_new};
+use crate::directory::{self, write_new};
+use crate::format::{
+    Cluster, FormatError, FormatSpec, INITIAL_MEMBERS_MAX, draw_incarnation, make_shard, make_with, no_state,
+    refuse_used,
+};
+use crate::shards::{self, PEERS_FILE, ShardDir};
 
 /// Who joins.
 #[derive(Clone, Debug)]
@@ -28,15 +33,41 @@ pub struct Newcomer {
 /// the same newcomer is taken as it is, so that whatever was interrupted can be repeated.
 ///
 /// # Errors
-/// As [`crate::format::format`].
+/// As [`crate::format::format`], and for a cluster of several shards: see [`join_shard`].
 pub fn join(
     dir: &Path,
     charter: &Charter,
     voters: &BTreeMap<NodeId, String>,
     newcomer: &Newcomer,
 ) -> Result<Identity, FormatError> {
+    if charter.shards > 1 {
+        let why = format!("the cluster has {} shards, and each is joined by itself", charter.shards);
+        return Err(FormatError::Spec(why));
+    }
+    join_shard(dir, ShardId(0), charter, voters, newcomer).map(|joined| joined.identity)
+}
+
+/// The same for one shard, which gets an incarnation of its own. `voters` are as that shard lists them, with its ports;
+/// the newcomer's address is its first port. A further shard may be added while the node runs: its next start finds it.
+///
+/// # Errors
+/// As [`crate::format::format`].
+pub fn join_shard(
+    dir: &Path,
+    shard: ShardId,
+    charter: &Charter,
+    voters: &BTreeMap<NodeId, String>,
+    newcomer: &Newcomer,
+) -> Result<ShardDir, FormatError> {
     let Newcomer { node, address, listen, insecure } = newcomer;
-    let known = voters.iter().take(INITIAL_MEMBERS_MAX - 1).map(|(node, address)| (*node, address.clone()));
+    if shard.0 >= charter.shards {
+        return Err(FormatError::Spec(format!(
+            "the cluster has shards 0 to {}, and no {shard}",
+            charter.shards - 1
+        )));
+    }
+    let first_port = |at: &String| node_address(at, shard).unwrap_or_else(|| at.clone());
+    let known = voters.iter().take(INITIAL_MEMBERS_MAX - 1).map(|(node, at)| (*node, first_port(at)));
     let spec = FormatSpec {
         shards: charter.shards,
         limits: charter.limits,
@@ -45,16 +76,35 @@ pub fn join(
         ..FormatSpec::new(charter.name.clone(), *node, known.chain([(*node, address.clone())]).collect())
     };
     let cluster = Cluster { id: charter.cluster, founders: &charter.founders };
-    let made = make_new(dir, &spec, cluster);
-    match made {
-        Err(FormatError::AlreadyFormatted(_)) => {
-            let identity = directory::identity(dir)?;
-            let is_same =
-                identity.cluster == charter.cluster && identity.node == *node && !identity.is_founder();
-            if is_same { Ok(identity) } else { made }
+    let state = |made: &ShardDir| {
+        if charter.shards > 1 {
+            let peers: Vec<String> = spec.peers.iter().map(|(node, at)| format!("{node}={at}")).collect();
+            write_new(&made.dir, PEERS_FILE, format!("{}\n", peers.join(",")).as_bytes())?;
         }
-        made => made,
+        no_state(made)
+    };
+    let refusal = match make_with(dir, &spec, cluster, [shard], state) {
+        Err(refusal @ FormatError::AlreadyFormatted(_)) => refusal,
+        made => return Ok(ShardDir::within(dir, shard, made?)),
+    };
+    let there = directory::peek_identity(dir)?;
+    if there.cluster != charter.cluster || there.node != *node || there.is_founder() {
+        return Err(refusal);
     }
+    if there.shards == 1 {
+        return Ok(ShardDir::within(dir, shard, there));
+    }
+    shards::refuse_one_of_several(dir)?;
+    if let Some(joined) = shards::find(dir, shard, &there)? {
+        return Ok(joined);
+    }
+    let made = ShardDir::within(dir, shard, Identity { incarnation: draw_incarnation()?, ..there });
+    directory::create_dir_private(&made.dir)?;
+    let _lock = directory::lock_new(&made.dir)?;
+    // Another process may have been faster.
+    refuse_used(&made.dir)?;
+    make_shard(&made, cluster, state)?;
+    Ok(made)
 }
 
 #[cfg(test)]

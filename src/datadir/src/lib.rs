@@ -1,7 +1,8 @@
 //! The directory of a node, while no core runs in it.
 //!
 //! [`format`] and [`join`] make one, [`config`] reads its settings, [`directory`] locks it and reads its identity,
-//! [`volume`] tells whether it has taken part in a cluster, and [`inspect`] looks at its log.
+//! [`shards`] finds the shards in it, [`volume`] tells whether it has taken part in a cluster, and [`inspect`] looks at
+//! its log.
 
 // Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -12,4 +13,5 @@ pub mod format;
 pub mod inspect;
 pub mod join;
 pub mod passed;
+pub mod shards;
 pub mod volume;

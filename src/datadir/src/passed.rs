@@ -6,7 +6,8 @@ use std::path::Path;
 
 use palisade_wal::{BOOT_FILE, read_boot};
 
-use crate::directory::{self, DirectoryError, write_new};
+use crate::directory::{DirectoryError, write_new};
+use crate::shards::{ShardDir, shard_dirs};
 
 /// A line for each trial. Deleting it makes the next start lenient.
 pub const FILE: &str = "PASSED";
@@ -24,12 +25,14 @@ impl Passed {
     pub fn read(dir: &Path) -> Passed {
         let trials =
             std::fs::read_to_string(dir.join(FILE)).unwrap_or_default().lines().map(str::to_owned).collect();
-        let starts = || {
-            let boot =
-                read_boot(&directory::peek_identity(dir).ok()?, &std::fs::read(dir.join(BOOT_FILE)).ok()?);
+        let starts = |ShardDir { dir, identity, .. }: &ShardDir| {
+            let boot = read_boot(identity, &std::fs::read(dir.join(BOOT_FILE)).ok()?);
             Some(boot.ok()?.value().starts.number)
         };
-        Passed { trials, is_new: starts().unwrap_or(0) == 0 }
+        Passed {
+            trials,
+            is_new: shard_dirs(dir).unwrap_or_default().iter().filter_map(starts).all(|n| n == 0),
+        }
     }
 
     /// Whether a trial was passed at the last start.

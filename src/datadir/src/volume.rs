@@ -3,11 +3,12 @@
 
 use std::path::Path;
 
-use palisade_types::{ClusterId, ShardId};
+use palisade_types::ClusterId;
 use palisade_wal::{IDENTITY_FILE, Identity, hard_state_file, initial_hard_state};
 
-use crate::directory::{self, DirectoryError, failed};
+use crate::directory::{self, DirectoryError, remove};
 use crate::format::{FormatError, refuse_log, refuse_used};
+use crate::shards::{ShardDir, shard_dirs};
 
 /// Exists from before the first step of a replacement until the new member votes. It holds the cluster's id.
 pub(crate) const REPLACING_FILE: &str = "REPLACING";
@@ -39,20 +40,34 @@ pub fn examine(dir: &Path) -> Result<Volume, FormatError> {
     Ok(Volume::Empty)
 }
 
-/// The caller holds the lock.
+/// A node is used once any of its shards is, or if one is missing. The caller holds the lock.
 fn unused(dir: &Path) -> Result<Option<Identity>, DirectoryError> {
     if refuse_log(dir).is_err() {
         return Ok(None);
     }
-    let identity = directory::identity(dir)?;
-    let boot = directory::boot(dir, &identity)?;
+    let (identity, shards) = (directory::identity(dir)?, shard_dirs(dir)?);
+    for shard in &shards {
+        if !is_unused(shard, is_replacing(dir))? {
+            return Ok(None);
+        }
+    }
+    Ok((shards.len() == identity.shards as usize).then_some(identity))
+}
+
+fn is_unused(
+    ShardDir { shard, dir, identity }: &ShardDir,
+    is_replacing: bool,
+) -> Result<bool, DirectoryError> {
+    if refuse_log(dir).is_err() {
+        return Ok(false);
+    }
+    let boot = directory::boot(dir, identity)?;
     let is_new = match identity.is_founder() {
         true => boot.value().members.is_empty(),
-        false => boot.value().starts.number == 0 && is_replacing(dir),
+        false => boot.value().starts.number == 0 && is_replacing,
     };
-    let votes = std::fs::read(dir.join(hard_state_file(ShardId(0))));
-    let has_no_vote = votes.is_ok_and(|bytes| bytes == initial_hard_state(&identity, ShardId(0)));
-    Ok((is_new && has_no_vote).then_some(identity))
+    let votes = std::fs::read(dir.join(hard_state_file(*shard)));
+    Ok(is_new && votes.is_ok_and(|bytes| bytes == initial_hard_state(identity, *shard)))
 }
 
 /// Makes a [`Volume::Unused`] empty in one step. What remains looks like an interrupted format.
@@ -93,10 +108,4 @@ pub fn is_replacing_in(dir: &Path, cluster: ClusterId) -> bool {
 /// When the system refuses.
 pub fn end_replacing(dir: &Path) -> Result<(), DirectoryError> {
     remove(dir, REPLACING_FILE)
-}
-
-fn remove(dir: &Path, name: &str) -> Result<(), DirectoryError> {
-    let path = dir.join(name);
-    std::fs::remove_file(&path).map_err(failed(&path, "unlink"))?;
-    directory::sync_dir(dir)
 }

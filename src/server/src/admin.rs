@@ -6,11 +6,11 @@
 mod connections;
 mod reads;
 mod tls;
+pub(crate) mod verdicts;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::TcpListener;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -25,13 +25,13 @@ use tokio::sync::oneshot::Sender;
 
 use self::connections::Connections;
 use self::tls::{Admitted, HttpListener, Origin};
-use crate::health;
-use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
-use crate::inbox::{Event, Inbox, Report};
+use self::verdicts::Verdicts;
+use crate::heartbeat::Heartbeat;
+use crate::inbox::{Event, Report};
 use crate::metrics::{self, Metrics, escaped};
-use crate::startup::Pending;
 use crate::status;
 use crate::tls::Guard;
+use crate::views::{CoreView, Cores};
 
 /// What waits for a core at most.
 const INBOX_MAX: usize = 256;
@@ -40,50 +40,12 @@ const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a core may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// What the thread can see of one core.
-#[derive(Clone)]
-pub(crate) struct CoreView {
-    pub(crate) inbox: Arc<Inbox>,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) heartbeat: Arc<Heartbeat>,
-    pub(crate) socket_heartbeats: SocketHeartbeats,
-    pub(crate) pending: Pending,
-    /// Set once the configuration is known.
-    pub(crate) guard: Arc<OnceLock<Arc<Guard>>>,
-}
-
-impl CoreView {
-    /// That of a core to come.
-    pub(crate) fn new() -> std::io::Result<CoreView> {
-        Ok(CoreView {
-            inbox: Arc::new(Inbox::new()?),
-            metrics: Arc::default(),
-            heartbeat: Arc::new(Heartbeat::every(PULSE)),
-            socket_heartbeats: Arc::default(),
-            pending: Pending::default(),
-            guard: Arc::default(),
-        })
-    }
-
-    /// Its own heartbeat, then those of its socket cores.
-    fn heartbeats(&self) -> impl Iterator<Item = &Arc<Heartbeat>> {
-        std::iter::once(&self.heartbeat).chain(self.socket_heartbeats.get().into_iter().flatten())
-    }
-
-    pub(crate) fn guard(&self) -> Arc<Guard> {
-        self.guard.get().cloned().unwrap_or_default()
-    }
-}
-
-type Cores = Arc<Vec<CoreView>>;
-
 /// Starts the thread. It serves until the process ends: it must answer while a node is stopping.
 ///
 /// # Errors
 /// When the thread or its runtime cannot be had.
-pub(crate) fn start(listener: TcpListener, cores: Vec<CoreView>) -> std::io::Result<()> {
+pub(crate) fn start(listener: TcpListener, cores: Cores) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let cores: Cores = Arc::new(cores);
     let serve = move || {
         let served = runtime.block_on(async move {
             let listener = HttpListener::start(Connections::accepted_by(listener)?, cores[0].clone());
@@ -107,22 +69,15 @@ fn router(cores: Cores) -> Router {
         .with_state(cores)
 }
 
+/// One core that stands still is enough: only a new start helps it, and the other shards fail over meanwhile.
 async fn healthz(State(cores): State<Cores>) -> Response {
-    match cores
-        .iter()
-        .flat_map(CoreView::heartbeats)
-        .position(|beat| beat.age().is_some_and(|age| age > ALIVE_WITHIN))
-    {
-        None => "ok\n".into_response(),
-        Some(core) => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("core {core} does not run\n")).into_response()
-        }
+    let beats = cores.running().flat_map(|core| core.heartbeats().map(move |beat| (core, beat)));
+    let still = beats.filter(|(_, (_, beat))| beat.age().is_some_and(|age| age > ALIVE_WITHIN));
+    let line = |(core, (name, _))| verdicts::named(core, &format!("core {name} does not run\n"));
+    match still.map(line).collect::<String>() {
+        lines if lines.is_empty() => "ok\n".into_response(),
+        lines => (StatusCode::SERVICE_UNAVAILABLE, lines).into_response(),
     }
-}
-
-/// The report of a core, or why there is none.
-async fn ask(core: &CoreView) -> Result<Report, (StatusCode, Trouble)> {
-    request(core, Event::Status).await
 }
 
 /// The answer of a core to an event, or why there is none.
@@ -146,20 +101,13 @@ async fn request<T>(
     }
 }
 
-/// The verdict of a core, and the status with which to tell of trouble.
-pub(super) async fn verdict(core: &CoreView) -> (StatusCode, Health) {
-    match ask(core).await {
-        Ok(report) => (StatusCode::SERVICE_UNAVAILABLE, report.health),
-        Err((status, why)) => (status, health::unready(health::unusable(&core.guard()).unwrap_or(why))),
-    }
-}
-
 async fn readyz(
     State(cores): State<Cores>,
     ConnectInfo(origin): ConnectInfo<Origin>,
     headers: HeaderMap,
 ) -> Response {
-    readiness(&cores, &origin, &headers, Health::trouble).await
+    let verdicts = Verdicts::gather(&cores).await;
+    readiness(&cores, &origin, &headers, verdicts.first(Health::trouble))
 }
 
 /// For what routes clients. If all nodes left a service because nothing can be locked, holders could not renew.
@@ -168,41 +116,43 @@ async fn takes_traffic(
     ConnectInfo(origin): ConnectInfo<Origin>,
     headers: HeaderMap,
 ) -> Response {
-    readiness(&cores, &origin, &headers, |health| health.node.as_ref()).await
+    let verdicts = Verdicts::gather(&cores).await;
+    readiness(&cores, &origin, &headers, verdicts.against_traffic())
 }
 
-async fn readiness(
-    cores: &[CoreView],
+fn readiness(
+    cores: &Cores,
     origin: &Origin,
     headers: &HeaderMap,
-    part: fn(&Health) -> Option<&Trouble>,
+    unready: Option<(StatusCode, Trouble)>,
 ) -> Response {
-    for core in cores {
-        let (status, health) = verdict(core).await;
-        let Some(trouble) = part(&health) else { continue };
-        // The text may name members and their addresses. But each handshake shows the certificate, and a client that
-        // checks it cannot be admitted.
-        let is_shown = trouble.reason == Reason::Certificate
-            || origin.caller(headers).is_ok_and(|caller| core.guard().shows_status(&caller).is_ok());
-        return (status, format!("{}\n", if is_shown { &trouble.text } else { "not ready" })).into_response();
-    }
-    "ready\n".into_response()
+    let Some((status, trouble)) = unready else { return "ready\n".into_response() };
+    // The text may name members and their addresses. But each handshake shows the certificate, and a client that
+    // checks it cannot be admitted.
+    let is_shown = trouble.reason == Reason::Certificate
+        || origin.caller(headers).is_ok_and(|caller| cores[0].guard().shows_status(&caller).is_ok());
+    (status, format!("{}\n", if is_shown { &trouble.text } else { "not ready" })).into_response()
 }
 
+/// The only shard has an object. Several have a list, in which one that does not answer hides no other.
 async fn status(State(cores): State<Cores>, _: Admitted) -> Response {
     let mut all = Vec::new();
-    for core in cores.iter() {
-        match ask(core).await {
-            Ok(report) => all.push(as_json(&report)),
-            Err((status, why)) => return (status, format!("{why}\n")).into_response(),
+    for verdict in Verdicts::gather(&cores).await.each {
+        let mut fields =
+            verdict.report.as_ref().map_or_else(|| status::health_fields(&verdict.health), as_json);
+        if verdict.core.shards == 1 {
+            return match verdict.health.trouble().filter(|_| verdict.report.is_none()) {
+                Some(why) => (verdict.status, format!("{why}\n")).into_response(),
+                None => axum::Json(fields).into_response(),
+            };
         }
+        fields.insert("shard".to_owned(), verdict.core.shard.0.into());
+        all.push(fields);
     }
-    // One core has one object; several a list.
-    let body = if all.len() == 1 { all.remove(0) } else { serde_json::Value::Array(all) };
-    axum::Json(body).into_response()
+    axum::Json(all).into_response()
 }
 
-fn as_json(report: &Report) -> serde_json::Value {
+fn as_json(report: &Report) -> serde_json::Map<String, serde_json::Value> {
     let mut all = status::fields(&report.status);
     all.extend(status::host_fields(&report.host));
     all.extend(status::health_fields(&report.health));
@@ -211,16 +161,18 @@ fn as_json(report: &Report) -> serde_json::Value {
     all.insert("serving".to_owned(), report.serving.into());
     all.insert("missing".to_owned(), nodes(&report.missing).into());
     all.insert("linked".to_owned(), nodes(&report.linked).into());
-    serde_json::Value::Object(all)
+    all
 }
 
 async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) -> Response {
     let mut out = String::new();
-    metrics::render_health(&verdict(&cores[0]).await.1, &mut out);
-    let all: Vec<Arc<Metrics>> = cores.iter().map(|c| Arc::clone(&c.metrics)).collect();
-    Metrics::render(&all, &mut out);
-    reads::render_jobs(&cores[0], caller, &mut out).await;
-    heartbeats(&cores, &mut out);
+    let verdicts = Verdicts::gather(&cores).await;
+    metrics::render_health(&verdicts.whole(), &verdicts.of_several(), &mut out);
+    let running: Vec<&CoreView> = verdicts.each.iter().map(|verdict| &verdict.core).collect();
+    Metrics::render(&running.iter().map(|core| (core.shard, &*core.metrics)).collect::<Vec<_>>(), &mut out);
+    let answering = verdicts.each.iter().filter(|verdict| verdict.report.is_some());
+    reads::render_jobs(answering.map(|verdict| &verdict.core).collect(), caller, &mut out).await;
+    heartbeats(&running, &mut out);
     credentials(&cores[0].guard(), &mut out);
     metrics::render_build(&mut out);
     let lost = "palisade_stderr_lines_lost_total";
@@ -285,10 +237,10 @@ fn credentials(guard: &Guard, out: &mut String) {
     }
 }
 
-fn heartbeats(cores: &[CoreView], out: &mut String) {
+fn heartbeats(cores: &[&CoreView], out: &mut String) {
     let mut one = |name: &str, kind: &str, help: &str, value: &dyn Fn(&Heartbeat) -> f64| {
         metrics::header(out, name, kind, help);
-        for (core, beat) in cores.iter().flat_map(CoreView::heartbeats).enumerate() {
+        for (core, beat) in cores.iter().flat_map(|core| core.heartbeats()) {
             // Writing to a String cannot fail.
             let _ = writeln!(out, "{name}{{core=\"{core}\"}} {}", value(beat));
         }
@@ -328,8 +280,8 @@ mod tests {
     fn while_the_log_is_read_it_lives_and_is_not_ready_and_idle_connections_make_room() {
         let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap();
-        let core = CoreView::new().unwrap();
-        start(listener, vec![core.clone()]).unwrap();
+        let cores = Cores::new().unwrap();
+        start(listener, cores.clone()).unwrap();
         let visit = || TcpStream::connect(address).unwrap();
         let mut idle: Vec<TcpStream> = (0..3 * CONNECTIONS_MAX).map(|_| visit()).collect();
         assert!(get(&mut visit(), "/healthz").ends_with("\r\n\r\nok\n"));
@@ -340,7 +292,7 @@ mod tests {
         assert!(get(&mut visit(), "/metrics").contains("\npalisade_node_ready 0\n"));
         assert_eq!(idle[0].read(&mut [0]).unwrap(), 0, "its permit was wanted");
         assert!(get(&mut idle[3 * CONNECTIONS_MAX - 1], "/healthz").contains("ok"), "there is room for some");
-        core.heartbeat.start();
+        cores[0].heartbeat.start();
         assert!(get(&mut visit(), "/readyz").contains(" 504 "), "now the core is asked");
     }
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use palisade_shard::admission_queue::AdmissionQueue;
 use palisade_shard::{Actions, Input};
-use palisade_types::access::Document;
 use palisade_types::reply::LinkStatus;
 use palisade_types::{Class, ConnId, Fence, Name, Reply, RequestId, Time};
 use palisade_wire::{Push, Query, Request, ServerHello};
@@ -19,6 +18,7 @@ use crate::group::Group;
 use crate::metrics::Metrics;
 use crate::signing::{fence_of_push, fence_of_reply};
 use crate::sockets::{News, Order, Sockets};
+use crate::tls::Rights;
 
 pub(crate) struct Clients {
     pub(crate) cores: SocketCores,
@@ -29,8 +29,8 @@ pub(crate) struct Clients {
     cluster_name: Name,
     /// The clients in this slot and behind it are still to be told of the members.
     telling_members: Option<usize>,
-    /// The access document that the administration was last given.
-    document: Option<Arc<Document>>,
+    /// What the administration was last told of the access document.
+    rights: Option<Rights>,
     /// These wait for the verdict, which only the node can make.
     asks_health: Vec<(ConnId, RequestId)>,
     /// Those to the other members, for whoever asks.
@@ -54,7 +54,7 @@ impl Clients {
             hello,
             cluster_name,
             telling_members: None,
-            document: None,
+            rights: None,
             asks_health: Vec::new(),
             links: Vec::new(),
             metrics,

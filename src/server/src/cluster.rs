@@ -37,6 +37,8 @@ pub(crate) struct Cluster {
     waiting: Vec<Hello>,
     /// Until then a node that has started takes no part, unless all others have let it in.
     introduced: Time,
+    /// Why a peer has turned this directory away for good.
+    pub(crate) rejection: Option<String>,
     /// For the encoding of one message.
     scratch: Vec<u8>,
     metrics: Arc<Metrics>,
@@ -60,6 +62,7 @@ impl Cluster {
             followed: (0, LogIndex(0)),
             waiting: Vec::new(),
             introduced: now + INTRODUCTIONS,
+            rejection: None,
             scratch: Vec::new(),
             metrics,
         }

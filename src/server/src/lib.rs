@@ -10,6 +10,7 @@ mod admin;
 mod check;
 mod clients;
 mod cluster;
+mod crew;
 mod disk;
 pub mod echo;
 mod error;
@@ -34,6 +35,7 @@ mod sys;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod views;
 mod vitals;
 mod warnings;
 

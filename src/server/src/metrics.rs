@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use palisade_shard::Unfit;
+use palisade_types::ShardId;
 use palisade_types::health::{Health, Reason};
 use palisade_wire::VERSION_MAX;
 
@@ -22,11 +23,11 @@ macro_rules! metrics {
         }
 
         impl Metrics {
-            /// Appends them all in the text format of Prometheus, with a `core` label.
-            pub(crate) fn render(cores: &[std::sync::Arc<Metrics>], out: &mut String) {
+            /// Appends them all in the text format of Prometheus, with the shard as the label `core`.
+            pub(crate) fn render(cores: &[(ShardId, &Metrics)], out: &mut String) {
                 $(
                     header(out, $name, $kind, concat!($($doc),*).trim());
-                    for (core, metrics) in cores.iter().enumerate() {
+                    for (core, metrics) in cores {
                         // Writing to a String cannot fail.
                         let _ = writeln!(out, "{}{{core=\"{core}\"}} {}", $name, metrics.$field.get());
                     }
@@ -227,8 +228,16 @@ pub(crate) fn render_build(out: &mut String) {
     let _ = writeln!(out, "{name}{{version=\"{version}\",protocol=\"{VERSION_MAX}\",build=\"{build}\"}} 1");
 }
 
-/// Appends the verdict. Every reason has a series, so that an alert ends with its cause.
-pub(crate) fn render_health(health: &Health, out: &mut String) {
+/// Appends the verdict. Every reason has a series, so that an alert ends with its cause. Several shards add theirs.
+pub(crate) fn render_health(health: &Health, shards: &[(ShardId, &Health)], out: &mut String) {
+    if !shards.is_empty() {
+        let name = "palisade_shard_ready";
+        header(out, name, "gauge", "Whether locks can be taken in a shard, as far as this node knows.");
+        for (shard, health) in shards {
+            // Writing to a String cannot fail.
+            let _ = writeln!(out, "{name}{{core=\"{shard}\"}} {}", u8::from(health.cluster.is_none()));
+        }
+    }
     for (name, help, trouble) in [
         ("palisade_node_ready", "Whether clients can use this node.", &health.node),
         ("palisade_cluster_ready", "Whether locks can be taken, as far as this node knows.", &health.cluster),
@@ -266,10 +275,10 @@ pub(crate) struct StageMetrics {
 }
 
 /// Times in the base unit. The released names of other units stay beside them.
-fn render_seconds(cores: &[std::sync::Arc<Metrics>], out: &mut String) {
+fn render_seconds(cores: &[(ShardId, &Metrics)], out: &mut String) {
     let mut one = |name: &str, kind: &str, help: &str, per_second: f64, metric: fn(&Metrics) -> &Metric| {
         header(out, name, kind, help);
-        for (core, metrics) in cores.iter().enumerate() {
+        for (core, metrics) in cores {
             // Writing to a String cannot fail.
             let _ = writeln!(out, "{name}{{core=\"{core}\"}} {}", metric(metrics).get() as f64 / per_second);
         }
@@ -289,7 +298,7 @@ fn render_seconds(cores: &[std::sync::Arc<Metrics>], out: &mut String) {
 }
 
 /// `per_unit`: the microseconds of the unit that `name` has.
-fn render_stages(cores: &[std::sync::Arc<Metrics>], name: &str, per_unit: f64, out: &mut String) {
+fn render_stages(cores: &[(ShardId, &Metrics)], name: &str, per_unit: f64, out: &mut String) {
     header(
         out,
         name,
@@ -297,7 +306,7 @@ fn render_stages(cores: &[std::sync::Arc<Metrics>], name: &str, per_unit: f64, o
         "Time of operations in each stage of a leader; quantiles of the last ten seconds.",
     );
     let shown = |microseconds: &Metric| microseconds.get() as f64 / per_unit;
-    for (core, metrics) in cores.iter().enumerate() {
+    for (core, metrics) in cores {
         for (stage, numbers) in STAGES.iter().zip(&metrics.stages) {
             let labels = format!("core=\"{core}\",stage=\"{stage}\"");
             // Writing to a String cannot fail.
@@ -310,7 +319,7 @@ fn render_stages(cores: &[std::sync::Arc<Metrics>], name: &str, per_unit: f64, o
     }
 }
 
-fn render_hand_overs(cores: &[std::sync::Arc<Metrics>], out: &mut String) {
+fn render_hand_overs(cores: &[(ShardId, &Metrics)], out: &mut String) {
     let name = "palisade_unfit_hand_overs_total";
     header(
         out,
@@ -318,7 +327,7 @@ fn render_hand_overs(cores: &[std::sync::Arc<Metrics>], out: &mut String) {
         "counter",
         "Leaderships this node began to hand over because clients could not use it.",
     );
-    for (core, metrics) in cores.iter().enumerate() {
+    for (core, metrics) in cores {
         for (why, count) in Unfit::ALL.iter().zip(&metrics.unfit_hand_overs) {
             // Writing to a String cannot fail.
             let _ = writeln!(out, "{name}{{core=\"{core}\",reason=\"{}\"}} {}", why.word(), count.get());
@@ -366,14 +375,13 @@ pub(crate) fn header(out: &mut String, name: &str, kind: &str, help: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
 
     #[test]
     fn metrics_render_as_prometheus_text() {
-        let core = Arc::new(Metrics::default());
+        let core = Metrics::default();
         core.syncs.add(3);
         let mut out = String::new();
-        Metrics::render(&[core], &mut out);
+        Metrics::render(&[(ShardId(0), &core)], &mut out);
         assert!(out.contains(
             "# HELP palisade_device_syncs_total Times a file was made durable (by a sync, or by writes that sync themselves), of any kind.\n\
              # TYPE palisade_device_syncs_total counter\npalisade_device_syncs_total{core=\"0\"} 3\n"

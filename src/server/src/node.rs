@@ -1,4 +1,4 @@
-//! The node: one for each process, run by the consensus core. [`Node::turn`] is the order of everything it does.
+//! The node: one for each shard of the process, run by its consensus core. [`Node::turn`] is the order of everything it does.
 //!
 //! The node owns the parts and passes between them. [`Sockets`] moves bytes, [`Clients`] and [`Cluster`] speak to
 //! clients and to peers, and the [`Group`] decides. It sleeps in one place: an epoll set of all sockets, the inbox and
@@ -13,6 +13,7 @@ use palisade_fence::SigningKey;
 use palisade_os::clock;
 use palisade_shard::{Input, Shard};
 use palisade_types::health::Health;
+use palisade_types::shards::node_address;
 use palisade_types::{ConnId, Time};
 use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
@@ -53,6 +54,13 @@ pub(crate) struct Context {
     pub(crate) election_min: Duration,
     /// It goes to the sockets once it is known which cluster this is.
     pub(crate) signing_key: Option<SigningKey>,
+}
+
+/// A peer has turned the directory away for good.
+#[derive(Debug)]
+pub(crate) struct Rejection {
+    pub(crate) why: String,
+    pub(crate) is_formed: bool,
 }
 
 pub(crate) struct Node {
@@ -97,8 +105,8 @@ impl Node {
         }
     }
 
-    /// Runs until told to stop.
-    pub(crate) fn run(mut self) -> io::Result<()> {
+    /// Runs until told to stop, or until it is rejected.
+    pub(crate) fn run(&mut self) -> io::Result<Option<Rejection>> {
         // A node that is alone forms by itself.
         self.cluster.write_boot(&mut self.group);
         if !self.cluster.members.is_formed() {
@@ -109,12 +117,28 @@ impl Node {
         loop {
             self.sleep()?;
             let now = self.turn()?;
+            if let Some(why) = self.cluster.rejection.take() {
+                return Ok(Some(Rejection { why, is_formed: self.cluster.members.is_formed() }));
+            }
             let is_linked = || !self.cluster.peers.linked().is_empty();
             if self.stopping.as_mut().is_some_and(|stopping| stopping.advance(now, &self.group, is_linked()))
             {
                 self.clients.cores.stop();
-                return Ok(());
+                return Ok(None);
             }
+        }
+    }
+
+    /// Closes all connections without a goodbye, and lets the disk finish what it has begun.
+    pub(crate) fn abandon(self) {
+        let Node { sockets, mut clients, mut group, context, .. } = self;
+        drop(sockets);
+        clients.cores.stop();
+        while !group.disk.is_idle() {
+            std::thread::sleep(PULSE);
+            group.disk.reap();
+            let events = context.inbox.take();
+            events.iter().filter(|event| matches!(event, Event::Disk(_))).for_each(|_| group.disk.ended());
         }
     }
 
@@ -131,6 +155,10 @@ impl Node {
         // Sockets before expiry: what has arrived must count before anything expires, and after every sleep, because
         // the sleep may have been a long pause of the whole process.
         self.serve_sockets(now)?;
+        // Nothing of this turn leaves a directory that must not be used.
+        if self.cluster.rejection.is_some() {
+            return Ok(now);
+        }
         self.take_congestion(now);
         self.cluster.peers.act(now, &mut self.sockets);
         self.start_group_if_ready(now);
@@ -375,7 +403,8 @@ impl Node {
         if let Some(members) = self.cluster.follow_members(now, &mut self.sockets, &mut self.group) {
             self.clients.on_members(members);
             if let Some(own) = members.iter().find(|member| member.node == self.group.node()) {
-                let (node, address) = (own.node, own.address.clone());
+                let (node, address) = (own.node, node_address(&own.address, self.group.id));
+                let address = address.unwrap_or_else(|| own.address.clone());
                 self.sockets.guard().serve(Place { node, address, has_peers: members.len() > 1 });
             }
         }

@@ -30,10 +30,10 @@ pub(super) fn holding(recovered: &Recovered) -> Holding {
 ///
 /// # Errors
 /// When nobody can help, or the system refuses; see [`DirectoryError`].
-pub(super) fn recover(dir: &Path, identity: &Identity) -> Result<Recovered, DirectoryError> {
+pub(super) fn recover(dir: &Path, identity: &Identity, shard: ShardId) -> Result<Recovered, DirectoryError> {
     let refuse = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
     for _ in 0..ROUNDS_MAX {
-        let prepared = prepare_shard(&DirectorySource::new(dir), identity, ShardId(0), Mutants::NONE);
+        let prepared = prepare_shard(&DirectorySource::new(dir), identity, shard, Mutants::NONE);
         match prepared.map_err(refuse)? {
             Preparation::Ready(recovered) => {
                 say(&recovered);
@@ -73,8 +73,13 @@ fn say(recovered: &Recovered) {
 ///
 /// # Errors
 /// When the system refuses.
-pub(super) fn give_up(dir: &Path, identity: &Identity, why: &str) -> Result<(), DirectoryError> {
-    let steps = reseed_steps(&DirectorySource::new(dir), identity, ShardId(0), why);
+pub(super) fn give_up(
+    dir: &Path,
+    identity: &Identity,
+    shard: ShardId,
+    why: &str,
+) -> Result<(), DirectoryError> {
+    let steps = reseed_steps(&DirectorySource::new(dir), identity, shard, why);
     let steps = steps.map_err(|error| DirectoryError::Recover { dir: dir.to_owned(), error })?;
     steps.iter().try_for_each(|op| perform(dir, op))
 }

@@ -6,17 +6,15 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::thread::sleep;
 use std::time::Duration;
 
 use palisade_datadir::directory::DirectorySource;
-use palisade_types::ShardId;
 use palisade_wal::{Identity, Scrub, ScrubFile, Source, SourceError, is_alone, scrub_files};
 use rustix::fs::{Advice, fadvise};
 
 use crate::exit::start_again;
-use crate::metrics::Metrics;
+use crate::views::{CoreView, Fate};
 
 /// Bytes of one read, and the pause after each: 1 MiB a second at most.
 const READ: usize = 64 << 10;
@@ -28,46 +26,51 @@ pub(super) struct Scrubbed {
     pub(super) identity: Identity,
     /// From the end of a pass to the beginning of the next.
     pub(super) interval: Duration,
-    pub(super) metrics: Arc<Metrics>,
+    pub(super) view: CoreView,
 }
 
-/// Starts the thread; it ends with the process.
+/// Starts the thread; it ends with its shard.
 ///
 /// # Errors
 /// When the thread cannot be had.
 pub(super) fn start(scrubbed: Scrubbed) -> std::io::Result<()> {
-    std::thread::Builder::new().name("scrub".into()).spawn(move || scrubbed.run()).map(drop)
+    std::thread::Builder::new()
+        .name(scrubbed.view.thread_name("scrub"))
+        .spawn(move || scrubbed.run())
+        .map(drop)
 }
 
 impl Scrubbed {
     fn run(&self) {
-        // Nodes that are started together do not read together.
-        let share = u32::from(self.identity.incarnation.0 as u8) + 1;
+        // Nodes that are started together do not read together, nor do the shards of one.
+        let among_shards = self.view.shard.0 * 256 / self.view.shards;
+        let share = (u32::from(self.identity.incarnation.0 as u8) + among_shards) % 256 + 1;
         sleep(self.interval * share / 256);
-        loop {
+        while self.view.fate() == Fate::Runs {
             self.pass();
-            self.metrics.scrub_passes.one();
+            self.view.metrics.scrub_passes.one();
             sleep(self.interval);
         }
     }
 
     fn pass(&self) {
         let source = Slowly(self);
-        let files = match scrub_files(&source, ShardId(0)) {
+        let files = match scrub_files(&source, self.view.shard) {
             Ok(files) => files,
             Err(error) => return tracing::error!(%error, "the scrub cannot list the shard's files"),
         };
-        let mut scrub = Scrub::new(&self.identity, ShardId(0));
+        let mut scrub = Scrub::new(&self.identity, self.view.shard);
         for (at, file) in files.iter().enumerate() {
             let Err(fault) = scrub.look(&source, file) else { continue };
             // A second look, for what a passing fault may have done; at the file before as well, for it may show
             // only where one meets the next.
-            let mut again = Scrub::new(&self.identity, ShardId(0));
+            let mut again = Scrub::new(&self.identity, self.view.shard);
             let looks = files[at.saturating_sub(1)..=at].iter().map(|file| again.look(&source, file));
-            if looks.last().is_none_or(|look| look.is_ok()) {
+            // The directory of a shard that has ended may be taken away at any time.
+            if looks.last().is_none_or(|look| look.is_ok()) || self.view.fate() != Fate::Runs {
                 continue;
             }
-            self.metrics.scrub_damage.one();
+            self.view.metrics.scrub_damage.one();
             let alone = is_alone(&DirectorySource::new(&self.dir), &self.identity);
             if alone || matches!(file, ScrubFile::Snapshot(_, false)) {
                 tracing::error!(
@@ -124,7 +127,7 @@ impl Source for Slowly<'_> {
                 Ok(read) => read,
             };
             bytes.truncate(begin + read);
-            self.0.metrics.scrub_bytes.add(read as u64);
+            self.0.view.metrics.scrub_bytes.add(read as u64);
             sleep(PAUSE);
         }
         Ok(bytes)

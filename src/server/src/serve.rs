@@ -1,47 +1,42 @@
 //! From a formatted directory to a node that serves.
 //!
 //! In this order: handle signals, lock the directory, read its configuration and identity, check the host, try the
-//! credentials, bind the ports, start the threads for administration and HTTP, recover the log, raise the boot counter durably, and run the cores.
+//! credentials, bind the ports, start the threads for administration and HTTP, and then for each shard: recover the log, raise
+//! the boot counter durably, and run the cores.
 
 use std::io;
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::Receiver;
-use std::time::Duration;
 
 use palisade_datadir::config::{Config, NodeConfig};
 use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
 use palisade_datadir::format::read_random;
-use palisade_os::{clock, stdio};
+use palisade_datadir::shards::{ShardDir, shard_dirs};
+use palisade_fence::SigningKey;
+use palisade_os::clock;
 use palisade_shard::{Machine, ShardConfig, read_state, version_needed};
 use palisade_types::{Block, NodeId, ShardId, Term};
 use palisade_wal::{Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
-use crate::admin::CoreView;
-use crate::check::{check_members, pass_trials, place};
+use crate::check::{check_members, lacking, pass_trials, place};
 use crate::clients::Clients;
 use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::Cluster;
 use crate::cluster::members::Members;
 use crate::disk::{Disk, OpenError, Plan};
 use crate::error::{CoreError, ServeError};
-use crate::exit::{EXIT_FATAL, fatal};
+use crate::exit::fatal;
 use crate::group::{Group, Parts, shard_config};
-use crate::inbox::{Event, Inbox};
 use crate::node::{Context, Node};
 use crate::process::host::{self, Room};
 use crate::process::log;
 use crate::sockets::{Secure, SocketLimits, Sockets};
 use crate::startup::{Startup, listen};
-use crate::tls::{self, Handshakes};
-use crate::{http, repair, scrub, signing, sys};
-
-/// A node has one group.
-const GROUP: ShardId = ShardId(0);
-/// How long the cores may take to end after a signal, beside handing over.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
+use crate::tls::{self, Handshakes, Rights};
+use crate::views::CoreView;
+use crate::{crew, http, repair, scrub, signing, sys};
 
 /// How to serve, beyond what the configuration says.
 #[derive(Clone, Debug, Default)]
@@ -71,51 +66,78 @@ impl Startup {
 fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), ServeError> {
     let lock = directory::lock(dir)?;
     let all = NodeConfig::read(dir)?;
-    let NodeConfig { base: config, io, security, cores, .. } = &all;
+    let NodeConfig { base: config, io, security, .. } = &all;
     log::start(options.log.as_deref().unwrap_or(&config.log));
     let identity = directory::identity(dir)?;
     check_members(dir, config, &identity)?;
+    let shards = shard_dirs(dir)?;
+    let configs = all.of_shards(dir, &shards)?;
     host::check(dir)?;
     let plan = host::plan(*io)?;
     startup.secure(dir, security)?;
-    all.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    pass_trials(dir, &all, identity.node, &startup.view.guard())?;
-    startup.view.guard().set_joining(!identity.is_founder());
-    let taken = if startup.view.guard().has_files() { tls::DESCRIPTORS } else { 0 };
+    let warnings = all.warnings.iter().cloned().chain(lacking(dir, &identity, &shards));
+    warnings.for_each(|warning| tracing::warn!("{warning}"));
+    let guard = startup.cores[0].guard();
+    pass_trials(dir, &all, identity.node, &guard)?;
+    guard.announce();
+    guard.serve(place(config, identity.node));
+    let for_tls = if guard.has_files() { tls::DESCRIPTORS } else { 0 };
     let for_http = if all.http.is_empty() { 0 } else { host::files_for_http()? };
-    let taken = taken + for_http + cores.sockets.len() * socket_cores::DESCRIPTORS;
-    let room = host::room(config.connections_max, taken)?;
-    let listener = listen(config.listen)?;
+    let taken = configs.iter().map(|own| for_tls + own.cores.sockets.len() * socket_cores::DESCRIPTORS);
+    let room = host::room(config.connections_max, for_http + taken.sum::<usize>(), shards.len())?;
+    let dealt = startup.cores.deal(shards.iter().map(|own| own.shard), identity.shards);
+    dealt.map_err(|error| ServeError::Host { what: "making an eventfd", error })?;
+    let mut shares = Vec::new();
+    for ((shard, config), view) in shards.into_iter().zip(configs).zip(startup.cores.iter().cloned()) {
+        let lock = (shard.dir != dir).then(|| directory::lock(&shard.dir)).transpose()?;
+        // It mends a damaged copy.
+        directory::identity(&shard.dir)?;
+        guard.set_rights(shard.shard, Rights { document: None, is_joining: !identity.is_founder() });
+        let signing_key =
+            config.base.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
+        let listener = listen(config.base.listen)?;
+        shares.push((Share { shard, config, signing_key, room, listener, view, plan: plan.clone() }, lock));
+    }
     // Whoever looks after this process learns at once that it lives, however long the log is.
     startup.administer(config.listen)?;
-    let Startup { view, stops, .. } = startup;
     let proxy = (for_http > 0).then(|| http::bind(dir, &all, identity.cluster, for_http)).transpose()?;
     // The other nodes serve its callers while this one reads its log.
     let http = proxy.map(http::Serving::start).transpose()?;
-    let node = prepare(dir, &all, identity, room, listener, &view, plan)?;
-    let result = run_cores(node, &all, &view, stops.take());
+    let result = crew::run(shares, startup.cores, startup.stops);
     drop((http, lock));
     result
+}
+
+/// What one shard gets of its node.
+pub(crate) struct Share {
+    pub(crate) shard: ShardDir,
+    /// With its own ports and CPUs.
+    pub(crate) config: NodeConfig,
+    pub(crate) signing_key: Option<SigningKey>,
+    pub(crate) room: Room,
+    pub(crate) listener: TcpListener,
+    pub(crate) view: CoreView,
+    pub(crate) plan: Plan,
 }
 
 /// Recovers log and state, counts the start, and puts the node together. Whatever this build does not know is refused
 /// before anything is changed.
 ///
 /// Call it before the thread is pinned: the threads for the disk, for handshakes and for sockets inherit its CPUs.
-pub(crate) fn prepare(
-    dir: &Path,
-    NodeConfig { base: config, cores, .. }: &NodeConfig,
-    identity: Identity,
-    room: Room,
-    listener: TcpListener,
-    view: &CoreView,
-    plan: Plan,
-) -> Result<Node, ServeError> {
-    let signing_key =
-        config.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
+pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
+    let Share {
+        shard: ShardDir { shard: id, dir, identity },
+        config,
+        signing_key,
+        room,
+        listener,
+        view,
+        plan,
+    } = share;
+    let (NodeConfig { base: config, cores, .. }, dir, view) = (&config, dir.as_path(), &view);
     let boot = directory::boot(dir, &identity)?;
-    let recovered = repair::recover(dir, &identity)?;
-    let mut shard = shard_config(GROUP, config, &identity, random_u64()?, random_u64()?);
+    let recovered = repair::recover(dir, &identity, id)?;
+    let mut shard = shard_config(id, config, &identity, random_u64()?, random_u64()?);
     shard.authenticates = view.guard().has_files();
     shard.client_cores += cores.sockets.len() as u16;
     let state = restore(dir, &identity, &shard, &recovered)?;
@@ -137,18 +159,18 @@ pub(crate) fn prepare(
         "starting"
     );
     start_scrub(dir, config, &identity, view)?;
-    let members = Members::new(identity.clone(), boot, repair::holding(&recovered), supports);
+    let members = Members::new(id, identity.clone(), boot, repair::holding(&recovered), supports);
     // Whatever names it, in the log too, means the same from everywhere.
     let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     let disk = open_disk(&dir, plan, view)?;
-    let secure = secure(config, identity.node, view)?;
+    let secure = secure(config, view)?;
     let sockets = open_sockets(listener, config, room, &disk, view).map_err(CoreError::Io)?.secured(secure);
     let socket_cores =
         SocketCores::start(&cores.sockets, cores.spin, &sockets, &view.inbox).map_err(CoreError::Io)?;
     view.socket_heartbeats.get_or_init(|| socket_cores.heartbeats());
 
     let CoreView { inbox, heartbeat, metrics, pending, .. } = view.clone();
-    let hello = hello(config, &identity);
+    let hello = hello(config, &identity, id);
     let cluster = Cluster::new(
         members,
         hello.members.clone(),
@@ -160,7 +182,7 @@ pub(crate) fn prepare(
     let clients =
         Clients::new(socket_cores, room.clients, hello, identity.cluster_name.clone(), Arc::clone(&metrics));
     let parts = Parts { config: shard, recovered, state, seed: random_u64()? };
-    let group = Group::new(GROUP, parts, disk, identity, dir);
+    let group = Group::new(id, parts, disk, identity, dir);
     let context = Context {
         inbox,
         heartbeat,
@@ -197,14 +219,14 @@ fn open_sockets(
 }
 
 /// What clients are told of this node.
-fn hello(config: &Config, identity: &Identity) -> ServerHello {
+fn hello(config: &Config, identity: &Identity, shard: ShardId) -> ServerHello {
     let member = |(node, address): (&NodeId, &String)| Member { node: *node, address: address.clone() };
     ServerHello {
         version: VERSION_MAX,
         node: identity.node,
         cluster: identity.cluster,
         shards: identity.shards,
-        shard: ShardId(0),
+        shard,
         leader: None,
         members: config.peers.iter().map(member).collect(),
         frame_bytes_max: FRAME_BYTES_MAX as u32,
@@ -215,10 +237,8 @@ fn hello(config: &Config, identity: &Identity) -> ServerHello {
     }
 }
 
-fn secure(config: &Config, node: NodeId, view: &CoreView) -> Result<Secure, ServeError> {
+fn secure(config: &Config, view: &CoreView) -> Result<Secure, ServeError> {
     let guard = view.guard();
-    guard.announce();
-    guard.serve(place(config, node));
     let handshakes =
         guard.certificates().map(|_| Handshakes::start(&guard, &view.inbox, config.hello_timeout));
     let refused = |error| ServeError::Host { what: "starting the threads for handshakes", error };
@@ -245,7 +265,7 @@ fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView
         dir: dir.to_owned(),
         identity: identity.clone(),
         interval: config.scrub_interval,
-        metrics: Arc::clone(&view.metrics),
+        view: view.clone(),
     };
     scrub::start(scrubbed).map_err(|error| ServeError::Host { what: "starting the scrub", error })
 }
@@ -270,48 +290,4 @@ fn random_u64() -> Result<u64, ServeError> {
     let mut bytes = [0; 8];
     read_random(&mut bytes)?;
     Ok(u64::from_le_bytes(bytes))
-}
-
-/// Runs the consensus core until a signal stops it.
-///
-/// It runs on the main thread for the sake of glibc's allocator. The heap of any other thread grows page by page, with
-/// a system call for each step, and so gets no huge pages.
-fn run_cores(
-    node: Node,
-    NodeConfig { base, cores, .. }: &NodeConfig,
-    view: &CoreView,
-    stops: Receiver<()>,
-) -> Result<(), ServeError> {
-    let host = |what| move |error| ServeError::Host { what, error };
-    // SIGUSR2 is harmless to a node, whichever form its disk has.
-    sys::install_wake_signal().map_err(host("handling signals"))?;
-    let (inbox, patience) = (Arc::clone(&view.inbox), base.election_min + STOP_WITHIN);
-    let wait = move || wait_for_signal(&stops, &inbox, patience);
-    std::thread::Builder::new().name("stop".into()).spawn(wait).map_err(host("starting a thread"))?;
-    if cores.consensus.is_some() || !cores.sockets.is_empty() || !cores.spin.is_zero() {
-        let pinned_to: Vec<_> = cores.consensus.iter().chain(cores.sockets.iter().flatten()).collect();
-        tracing::info!(
-            socket_cores = cores.sockets.len(),
-            ?pinned_to,
-            spin_us = cores.spin.as_micros(),
-            "the cores start"
-        );
-    }
-    host::pin(cores.consensus);
-    view.heartbeat.start();
-    node.run().unwrap_or_else(|error| fatal(&CoreError::Io(error).to_string()));
-    tracing::info!("stopped");
-    Ok(())
-}
-
-/// Waits for SIGTERM or SIGINT and passes it on; a second one, or patience running out, ends the
-/// process.
-fn wait_for_signal(stops: &Receiver<()>, inbox: &Inbox, patience: Duration) {
-    let Ok(()) = stops.recv() else { return };
-    inbox.send(Event::Stop);
-    if stops.recv_timeout(patience).is_err() {
-        tracing::error!("the cores do not end");
-        stdio::flush();
-    }
-    std::process::exit(EXIT_FATAL)
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use palisade_datadir::config::{ADMIN_PORT_OFFSET, Security};
 use palisade_types::NodeId;
 
-use crate::admin::{self, CoreView};
+use crate::admin;
 use crate::error::ServeError;
 use crate::exit::{outdated, start_again};
 use crate::process::log;
@@ -18,13 +18,14 @@ use crate::process::signals::Stops;
 use crate::sockets;
 use crate::tls::trials::{MEMBER, Place};
 use crate::tls::{Guard, start_renewal};
+use crate::views::Cores;
 
 /// See [`Startup::start_again_if_rejected`].
 static ASKS_AGAIN: AtomicBool = AtomicBool::new(false);
 
 /// A process that is to become a node. Use it in place of [`crate::serve`] to prepare the directory first.
 pub struct Startup {
-    pub(super) view: CoreView,
+    pub(super) cores: Cores,
     pub(super) stops: Stops,
     /// Where the administration listens already.
     admin: Option<SocketAddr>,
@@ -38,9 +39,9 @@ impl Startup {
     pub fn begin() -> Result<Startup, ServeError> {
         palisade_tuning::free_at_once();
         let host = |what| move |error| ServeError::Host { what, error };
-        let view = CoreView::new().map_err(host("making an eventfd"))?;
-        let stops = Stops::start(|| Notifier::start(&view)).map_err(host("waiting for signals"))?;
-        Ok(Startup { view, stops, admin: None })
+        let cores = Cores::new().map_err(host("making an eventfd"))?;
+        let stops = Stops::start(|| Notifier::start(&cores)).map_err(host("waiting for signals"))?;
+        Ok(Startup { cores, stops, admin: None })
     }
 
     /// Reads the certificates and tokens of the node of `dir`. Call it before [`Startup::show`], or the
@@ -49,21 +50,22 @@ impl Startup {
     /// # Errors
     /// When a file cannot be used.
     pub fn secure(&mut self, dir: &Path, security: &Security) -> Result<(), ServeError> {
-        if self.view.guard.get().is_some() {
+        if self.cores[0].guard.get().is_some() {
             return Ok(());
         }
         let guard = Guard::new(dir, security)?;
-        let guard = self.view.guard.get_or_init(|| Arc::new(guard));
+        let guard = self.cores[0].guard.get_or_init(|| Arc::new(guard));
         if !guard.has_files() {
             return Ok(());
         }
-        start_renewal(Arc::clone(guard), Arc::clone(&self.view.inbox))
+        start_renewal(Arc::clone(guard), self.cores.clone())
             .map_err(|error| ServeError::Host { what: "watching the files of credentials", error })
     }
 
     /// Why peers would refuse this process's certificate as that of this member. `None` without TLS.
     pub fn certificate_flaw(&self, node: NodeId, address: &str) -> Option<String> {
-        let trials = self.view.guard().trials(&Place { node, address: address.to_owned(), has_peers: true });
+        let trials =
+            self.cores[0].guard().trials(&Place { node, address: address.to_owned(), has_peers: true });
         trials.into_iter().find(|trial| trial.name == MEMBER)?.flaw
     }
 
@@ -81,7 +83,7 @@ impl Startup {
     pub(super) fn administer(&mut self, mut address: SocketAddr) -> Result<(), ServeError> {
         address.set_port(address.port().saturating_add(ADMIN_PORT_OFFSET));
         if self.admin != Some(address) {
-            admin::start(listen(address)?, vec![self.view.clone()])
+            admin::start(listen(address)?, self.cores.clone())
                 .map_err(|error| ServeError::Host { what: "starting the administration thread", error })?;
             self.admin = Some(address);
         }
@@ -90,7 +92,7 @@ impl Startup {
 
     /// The means to keep this node from being ready.
     pub fn pending(&self) -> Pending {
-        self.view.pending.clone()
+        self.cores[0].pending.clone()
     }
 
     /// If the peers reject this node before it has formed a cluster, it exits with 75 and not with 78. Use it if

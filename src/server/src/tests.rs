@@ -11,6 +11,7 @@ use std::time::Duration;
 use palisade_datadir::config::{Config, NodeConfig};
 use palisade_datadir::directory;
 use palisade_datadir::format::{FormatSpec, format};
+use palisade_datadir::shards::shard_dirs;
 use palisade_types::limits::{PAGE_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
 use palisade_types::reply::Consistency;
 use palisade_types::{
@@ -23,13 +24,13 @@ use palisade_wire::{
     ServerHello,
 };
 
-use crate::admin::CoreView;
 use crate::disk::Plan;
 use crate::inbox::Event;
 use crate::process::host::Room;
-use crate::serve::prepare;
+use crate::serve::{Share, prepare};
 use crate::startup::listen;
-use crate::{repair, sockets, sys};
+use crate::views::CoreView;
+use crate::{repair, signing, sockets, sys};
 
 mod admission;
 mod requests;
@@ -78,9 +79,19 @@ fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut NodeConfig))
     let address = listener.local_addr().unwrap();
     let room = Room { clients: all.base.connections_max, pending };
     let view = CoreView::new().unwrap();
-    let (path, own, shared) = (dir.path().to_owned(), identity.clone(), view.clone());
-    let prepare = move || prepare(&path, &all, own, room, listener, &shared, Plan::RingOrThreads).unwrap();
-    let thread = Some(std::thread::spawn(|| prepare().run().unwrap()));
+    let shard = shard_dirs(dir.path()).unwrap().remove(0);
+    let signing_key =
+        all.base.fence_signing_key.as_ref().map(|path| signing::read_key(dir.path(), path).unwrap());
+    let share = Share {
+        shard,
+        config: all,
+        signing_key,
+        room,
+        listener,
+        view: view.clone(),
+        plan: Plan::RingOrThreads,
+    };
+    let thread = Some(std::thread::spawn(|| assert!(prepare(share).unwrap().run().unwrap().is_none())));
     Node { _dir: dir, address, view, identity, thread }
 }
 
@@ -390,7 +401,7 @@ fn a_core_that_stops_closes_its_listener_and_leaves_a_log_that_recovers() {
     assert_eq!(link.frame().unwrap().0, Kind::Opened);
     let dir = node._dir.path().to_owned();
     // Recovery reads what is there while the core runs, as after a kill.
-    let recovered = repair::recover(&dir, &node.identity).unwrap();
+    let recovered = repair::recover(&dir, &node.identity, ShardId(0)).unwrap();
     assert!(recovered.blocks.iter().map(|b| b.count()).sum::<u32>() >= 2);
     let address = node.address;
     drop(node);
@@ -404,8 +415,8 @@ fn a_state_that_is_given_up_is_fetched_anew_from_the_next_start_on() {
     let peers = (1..=3).map(|n| (NodeId(n), format!("127.0.0.{n}:7401"))).collect();
     format(dir.path(), &FormatSpec::new(Name::new("three").unwrap(), NodeId(1), peers)).unwrap();
     let identity = directory::identity(dir.path()).unwrap();
-    repair::give_up(dir.path(), &identity, "its state differs").unwrap();
-    let repair = repair::recover(dir.path(), &identity).unwrap().repair.unwrap();
+    repair::give_up(dir.path(), &identity, ShardId(0), "its state differs").unwrap();
+    let repair = repair::recover(dir.path(), &identity, ShardId(0)).unwrap().repair.unwrap();
     assert!(repair.is_anew() && repair.to_string().contains("its state differs"), "{repair}");
 }
 

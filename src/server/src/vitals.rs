@@ -49,8 +49,9 @@ impl Vitals {
             if let Some(set) = sockets.guard().certificates() {
                 let today = unix_now();
                 self.facts.push(Fact::Dates { today, certificate: set.validity.clone() });
-                self.facts
-                    .extend(sockets.guard().take_outdated().map(|valid_at| Fact::Outdated { valid_at }));
+                self.facts.extend(
+                    sockets.guard().take_outdated(group.id).map(|valid_at| Fact::Outdated { valid_at }),
+                );
                 cluster.tell_date(group.id, today, sockets);
             }
         }

@@ -1,8 +1,9 @@
 //! Requests of clients: status, watches and reads are served by every node, all others by the leader.
 
 use alloc::boxed::Box;
+use alloc::format;
 
-use palisade_types::{ConnId, Refusal, Reply, RequestId, Time};
+use palisade_types::{ConnId, Refusal, Reply, RequestId, Time, shard_of};
 use palisade_wire::Request;
 
 use crate::action::Actions;
@@ -32,6 +33,11 @@ impl Shard {
             out.replies.push((conn, id, self.take_standby(now, conn, &request)));
             return;
         }
+        if self.replica.config.wal.shards > 1
+            && let Some(refusal) = self.of_another_shard(&request)
+        {
+            return self.replica.refuse(conn, id, refusal, out);
+        }
         if let Some(lead) = &mut self.lead {
             lead.succession.hear(now, conn);
         }
@@ -58,6 +64,15 @@ impl Shard {
         if let Err(refusal) = taken {
             self.replica.refuse(conn, id, refusal, out);
         }
+    }
+
+    /// Two shards that granted one key would make two holders, so no node relies on its clients' routing.
+    fn of_another_shard(&self, request: &Request) -> Option<Refusal> {
+        let (own, shards) = (self.replica.config.shard, self.replica.config.wal.shards);
+        let key = request.routed_by()?;
+        let home = shard_of(key, shards);
+        (home != own)
+            .then(|| bad(&format!("{key} belongs to shard {home} of {shards}, and this is shard {own}")))
     }
 
     /// Every node takes what a client says that is not served here, and answers with who leads.

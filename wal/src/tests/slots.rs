@@ -151,11 +151,17 @@ fn a_slots_file_of_another_kind_or_owner_is_refused() {
 #[test]
 fn an_identity_is_read_from_either_copy() {
     let file = identity_file(&identity());
-    assert_eq!(read_identity(&file).unwrap(), IdentityRead { identity: identity(), copy_damaged: false });
+    assert_eq!(
+        read_identity(&file).unwrap(),
+        IdentityRead { identity: identity(), shard: None, copy_damaged: false }
+    );
     for at in [100, PAGE + 100] {
         let mut bad = file.clone();
         bad[at] ^= 4;
-        assert_eq!(read_identity(&bad).unwrap(), IdentityRead { identity: identity(), copy_damaged: true });
+        assert_eq!(
+            read_identity(&bad).unwrap(),
+            IdentityRead { identity: identity(), shard: None, copy_damaged: true }
+        );
     }
     let mut bad = file.clone();
     (bad[100], bad[PAGE + 100]) = (bad[100] ^ 4, bad[PAGE + 100] ^ 4);

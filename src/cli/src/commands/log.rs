@@ -1,6 +1,8 @@
 //! `log inspect` and `log verify`: the directory of a stopped node.
 
+use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::inspect::{NodeView, inspect};
+use palisade_datadir::shards::shard_dirs;
 use palisade_types::{LogIndex, ShardId, Term};
 use palisade_wal::{HardView, Note, RecoverError, SegmentView, ShardView, SnapshotView};
 use serde_json::{Value, json};
@@ -12,12 +14,26 @@ use crate::output::Output;
 /// Shows or checks a directory.
 pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
     let (LogVerb::Inspect(at) | LogVerb::Verify(at)) = &args.verb;
-    let view = inspect(&at.dir).map_err(|e| Failure::new(exit::CONFIG, e.to_string()))?;
-    let mut out = Output::new(global.json);
-    let code = match args.verb {
-        LogVerb::Inspect(_) => show(&mut out, &view)?,
-        LogVerb::Verify(_) => verify(&mut out, &view)?,
-    };
+    let refused = |e: DirectoryError| Failure::new(exit::CONFIG, e.to_string());
+    let mut views = Vec::new();
+    // What is wrong with the identity of the only shard, its own inspection says.
+    if directory::peek_identity(&at.dir).is_ok_and(|identity| identity.shards > 1) {
+        for shard in shard_dirs(&at.dir).map_err(refused)? {
+            views.push(inspect(&shard.dir).map_err(refused)?);
+        }
+    } else {
+        views.push(inspect(&at.dir).map_err(refused)?);
+    }
+    let (mut out, mut code) = (Output::new(global.json), 0);
+    for view in &views {
+        code = code.max(match args.verb {
+            LogVerb::Inspect(_) => show(&mut out, view)?,
+            LogVerb::Verify(_) => verify(&mut out, view)?,
+        });
+    }
+    if code == 0 && matches!(args.verb, LogVerb::Verify(_)) {
+        out.line(|| json!({"record": "ok"}), || "everything was read and is whole".to_owned())?;
+    }
     out.flush()?;
     Ok(code)
 }
@@ -183,6 +199,10 @@ fn verify(out: &mut Output, view: &NodeView) -> Result<u8, Failure> {
     let mut code = 0;
     let mut wrong = |out: &mut Output, severity: u8, what: String, todo: &str| {
         code = code.max(severity);
+        let what = match view.shards.first().filter(|_| view.identity.shards > 1) {
+            Some((shard, _)) => format!("shard {shard}: {what}"),
+            None => what,
+        };
         out.line(
             || json!({"record": "wrong", "refused": severity == exit::CONFIG, "what": what, "do": todo}),
             || format!("{what}\n  {todo}"),
@@ -223,9 +243,6 @@ fn verify(out: &mut Output, view: &NodeView) -> Result<u8, Failure> {
                 }
             }
         }
-    }
-    if code == 0 {
-        out.line(|| json!({"record": "ok"}), || "everything was read and is whole".to_owned())?;
     }
     Ok(code)
 }

@@ -16,7 +16,7 @@ const PORT_OFFSET: u16 = 300;
 /// Where each node serves it. If a port cannot be had, none does: the cluster is of use without it.
 pub(super) fn addresses(layout: &Layout) -> Vec<SocketAddrV4> {
     let free = |node: u32| {
-        let port = u32::from(layout.port) + u32::from(PORT_OFFSET) + node;
+        let port = layout.first_port(node) + u32::from(PORT_OFFSET);
         let port = u16::try_from(port).map_err(|_| format!("there is no port {port}"))?;
         let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
         TcpListener::bind(address).map(|_| address).map_err(|error| format!("{address}: {error}"))

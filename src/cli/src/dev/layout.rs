@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use palisade_datadir::config::{ADMIN_PORT_OFFSET, Config};
 use palisade_datadir::directory::{self, DirectoryLock};
 use palisade_datadir::format::{FormatError, FormatSpec};
+use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_types::{ClusterId, Name, NodeId};
 use palisade_wal::{BOOT_FILE, IDENTITY_FILE, Identity, read_boot, read_identity};
 
@@ -18,13 +19,16 @@ use crate::exit::{self, Failure};
 const CLUSTER: &str = "dev";
 /// Held while `dev` runs. Never unlinked.
 const CLAIM_FILE: &str = "dev.lock";
+/// More than a node's ports span, that of its HTTP API included.
+const FAR_APART: u32 = 400;
 
 /// What `dev` was asked to run.
 pub(crate) struct Layout {
     /// Holds one directory for each node.
     pub(crate) dir: PathBuf,
     pub(crate) nodes: u32,
-    /// Node i listens on this plus i.
+    pub(crate) shards: u32,
+    /// Node 1 listens on the port behind this.
     pub(crate) port: u16,
 }
 
@@ -45,19 +49,36 @@ impl Layout {
     }
 
     fn address(&self, node: u32) -> String {
-        format!("127.0.0.1:{}", u32::from(self.port) + node)
+        format!("127.0.0.1:{}", self.first_port(node))
+    }
+
+    /// The nodes lie as close as their shards allow. If those would reach an administration port, each node lies behind
+    /// all ports of the one before.
+    pub(crate) fn first_port(&self, node: u32) -> u32 {
+        let is_close = self.nodes * self.shards <= u32::from(ADMIN_PORT_OFFSET);
+        u32::from(self.port) + 1 + (node - 1) * if is_close { self.shards } else { FAR_APART }
     }
 
     /// That of node 1.
     pub(crate) fn first_admin_address(&self) -> String {
-        self.address(1 + u32::from(ADMIN_PORT_OFFSET))
+        format!("127.0.0.1:{}", self.first_port(1) + u32::from(ADMIN_PORT_OFFSET))
     }
 
     /// Every address the nodes listen on, administration included.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddrV4> {
-        let first = u32::from(self.port);
-        let ports = (1..=self.nodes).flat_map(move |n| [first + n, first + n + u32::from(ADMIN_PORT_OFFSET)]);
+        let of_node = |first: u32| (first..first + self.shards).chain([first + u32::from(ADMIN_PORT_OFFSET)]);
+        let ports = (1..=self.nodes).map(|node| self.first_port(node)).flat_map(of_node);
         ports.filter_map(|port| Some(SocketAddrV4::new(Ipv4Addr::LOCALHOST, u16::try_from(port).ok()?)))
+    }
+
+    /// Refuses ports that do not exist.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        match self.first_port(self.nodes) + u32::from(ADMIN_PORT_OFFSET) {
+            ..=65_535 => Ok(()),
+            last => {
+                Err(Failure::usage(format!("these nodes need ports up to {last}: choose a lower --port")))
+            }
+        }
     }
 
     /// The identity that all nodes share.
@@ -68,7 +89,8 @@ impl Layout {
     fn spec(&self, node: u32) -> FormatSpec {
         let peers: BTreeMap<NodeId, String> =
             (1..=self.nodes).map(|n| (NodeId(n), self.address(n))).collect();
-        FormatSpec::new(Name::new(CLUSTER).expect("a fixed name that follows the rules"), NodeId(node), peers)
+        let name = Name::new(CLUSTER).expect("a fixed name that follows the rules");
+        FormatSpec { shards: self.shards, ..FormatSpec::new(name, NodeId(node), peers) }
     }
 }
 
@@ -123,14 +145,14 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
                 }
                 if identity.node != NodeId(node) || identity.cluster != expected {
                     let message = format!(
-                        "{}: belongs to node {} of another cluster (other --nodes or --port?): \
+                        "{}: belongs to node {} of another cluster (other --nodes, --shards or --port?): \
                          use another --dir, or --fresh to start anew",
                         dir.display(),
                         identity.node
                     );
                     return Err(Failure::new(exit::CONFIG, message));
                 }
-                if has_lived(&dir, &identity) {
+                if has_lived(&dir) {
                     lived = Some(node);
                 }
             }
@@ -157,10 +179,13 @@ pub(crate) fn made_with(layout: &Layout) -> Option<String> {
     let first = layout.node_dir(1);
     let config = Config::read(&first).ok()?;
     let (nodes, port) = (u32::try_from(config.peers.len()).ok()?, config.listen.port().checked_sub(1)?);
-    let made = Layout { dir: layout.dir.clone(), nodes, port };
-    (identity(&first).ok()??.cluster == made.cluster()).then(|| {
+    let Identity { cluster, shards, .. } = identity(&first).ok()??;
+    let made = Layout { dir: layout.dir.clone(), nodes, shards, port };
+    let shards =
+        if shards == 1 && layout.shards == 1 { String::new() } else { format!(" --shards {shards}") };
+    (cluster == made.cluster()).then(|| {
         format!(
-            "{} holds a cluster that was made with --nodes {nodes} --port {port}: for other values add another --dir, \
+            "{} holds a cluster that was made with --nodes {nodes}{shards} --port {port}: for other values add another --dir, \
              or --fresh, which deletes its data",
             made.dir.display()
         )
@@ -187,9 +212,12 @@ pub(crate) fn identity(dir: &Path) -> Result<Option<Identity>, Failure> {
 }
 
 /// Whether a node has ever been started on the directory. What cannot be read counts as a life.
-fn has_lived(dir: &Path, identity: &Identity) -> bool {
-    let Ok(bytes) = std::fs::read(dir.join(BOOT_FILE)) else { return true };
-    read_boot(identity, &bytes).map_or(true, |slots| slots.value().starts.number > 0)
+fn has_lived(dir: &Path) -> bool {
+    let has_lived = |ShardDir { dir, identity, .. }: &ShardDir| {
+        let Ok(bytes) = std::fs::read(dir.join(BOOT_FILE)) else { return true };
+        read_boot(identity, &bytes).map_or(true, |slots| slots.value().starts.number > 0)
+    };
+    shard_dirs(dir).map_or(true, |shards| shards.iter().any(has_lived))
 }
 
 /// Removes the nodes' directories: all of them or, if one of them is not a `dev` node's or is in use,
@@ -246,7 +274,7 @@ mod tests {
     use super::*;
 
     fn layout(dir: &Path) -> Layout {
-        Layout { dir: dir.to_owned(), nodes: 3, port: 7400 }
+        Layout { dir: dir.to_owned(), nodes: 3, shards: 1, port: 7400 }
     }
 
     fn identities(layout: &Layout) -> Vec<Option<Identity>> {

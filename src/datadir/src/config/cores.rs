@@ -29,6 +29,22 @@ pub struct Cores {
     pub sockets: Vec<Option<usize>>,
     /// How long a core polls before it sleeps.
     pub spin: Duration,
+    /// The socket cores that each shard has, pinned or not.
+    sockets_min: usize,
+}
+
+impl Cores {
+    fn new(cpus: &[usize], sockets_min: usize, spin: Duration) -> Cores {
+        let sockets = (1..cpus.len().max(sockets_min + 1)).map(|at| cpus.get(at).copied()).collect();
+        Cores { consensus: cpus.first().copied(), sockets, spin, sockets_min }
+    }
+
+    /// Those of the shard in this place among so many. The CPUs are dealt in turn, and shared if they are too few.
+    pub(super) fn share(&self, place: usize, among: usize) -> Cores {
+        let all: Vec<usize> = self.consensus.iter().chain(self.sockets.iter().flatten()).copied().collect();
+        let own: Vec<usize> = all.iter().copied().skip(place % all.len().max(1)).step_by(among).collect();
+        Cores::new(&own, self.sockets_min, self.spin)
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -53,10 +69,10 @@ impl Raw {
             return refuse(format!("names CPU {} twice: each core needs its own", self.cores[at]));
         }
         let count = number("socket_cores", self.socket_cores, SOCKET_CORES_MAX)? as usize;
-        Ok(Cores {
-            consensus: self.cores.first().copied(),
-            sockets: (1..self.cores.len().max(count + 1)).map(|at| self.cores.get(at).copied()).collect(),
-            spin: Duration::from_micros(number("spin_us", self.spin_us, SPIN_US_MAX)?),
-        })
+        Ok(Cores::new(
+            &self.cores,
+            count,
+            Duration::from_micros(number("spin_us", self.spin_us, SPIN_US_MAX)?),
+        ))
     }
 }

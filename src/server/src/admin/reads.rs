@@ -18,7 +18,7 @@ use super::{CoreView, Cores, request};
 use crate::inbox::Event;
 use crate::metrics::{self, escaped};
 
-/// So many jobs have series of their own, the first by key.
+/// So many jobs of each shard have series of their own, the first by key.
 const JOBS_WITH_SERIES: u32 = 500;
 
 async fn read(core: &CoreView, caller: Arc<Caller>, query: Query) -> Result<Reply, Unanswered> {
@@ -41,20 +41,29 @@ pub(super) async fn page(
     page::answer(request, ask).await.unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
 }
 
-/// Appends the series of the jobs that the caller may read.
-pub(super) async fn render_jobs(core: &CoreView, caller: Arc<Caller>, out: &mut String) {
+/// The jobs of one shard that the caller may read.
+async fn jobs_of(core: &CoreView, caller: &Arc<Caller>) -> Vec<JobResult> {
     let mut jobs: Vec<JobResult> = Vec::new();
     // A page ends with each prefix that may be read.
     while let left @ 1.. = JOBS_WITH_SERIES - jobs.len() as u32 {
         let after = jobs.last().map(|job| job.newest.key.clone());
         let query = Query::ListJobResults { failed: false, prefix: None, after, rows: left };
-        let Ok(Reply::JobResults { rows, more, .. }) = read(core, Arc::clone(&caller), query).await else {
+        let Ok(Reply::JobResults { rows, more, .. }) = read(core, Arc::clone(caller), query).await else {
             break;
         };
         jobs.extend(rows);
         if !more {
             break;
         }
+    }
+    jobs
+}
+
+/// Appends the series of the jobs that the caller may read.
+pub(super) async fn render_jobs(cores: Vec<&CoreView>, caller: Arc<Caller>, out: &mut String) {
+    let mut jobs = Vec::new();
+    for core in cores {
+        jobs.extend(jobs_of(core, &caller).await);
     }
     let mut series = |name: &str, help: &str, value: &dyn Fn(&JobResult) -> Option<u64>| {
         metrics::header(out, name, "gauge", help);

@@ -19,8 +19,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio_rustls::TlsAcceptor;
 
 use super::connections::{Connection, Connections};
-use crate::admin::CoreView;
 use crate::tls::Channel;
+use crate::views::CoreView;
 
 const JOINING: &str = "joining: until this node has caught up with a leader, it answers only its `admins`\n";
 

@@ -6,7 +6,7 @@ use palisade_shard::admission_queue::Admission;
 use palisade_types::{ClusterIdentity, ConnId, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frame, HelloRefused, Member, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,
-    VERSION_MEMBERS, VERSION_MIN, VERSION_STANDBYS, common_version,
+    VERSION_MEMBERS, VERSION_MIN, VERSION_SHARDS, VERSION_STANDBYS, common_version,
 };
 
 use super::{Clients, rights};
@@ -34,6 +34,14 @@ impl Clients {
             let text = format!("this node speaks protocol versions {VERSION_MIN} to {VERSION_MAX}");
             return sockets.refuse(id, RefusedReason::Version, text);
         };
+        // It would take this shard for the whole cluster.
+        if self.hello.shards > 1 && version < VERSION_SHARDS {
+            let text = format!(
+                "this cluster has {} shards, and this client knows none: use one that speaks protocol version {VERSION_SHARDS}",
+                self.hello.shards
+            );
+            return sockets.refuse(id, RefusedReason::Version, text);
+        }
         if hello.cluster.is_some_and(|cluster| cluster != self.hello.cluster) {
             let text = format!(
                 "this is cluster {} ({}): the endpoints name nodes of several; those restored from a backup without the \

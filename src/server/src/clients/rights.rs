@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use palisade_shard::{Input, Shard};
+use palisade_shard::Input;
 use palisade_types::health::Health;
 use palisade_types::reply::{HostStatus, LinkStatus};
 use palisade_types::{ConnId, Refusal, Reply, Time};
@@ -10,6 +10,7 @@ use palisade_types::{ConnId, Refusal, Reply, Time};
 use super::Clients;
 use crate::group::Group;
 use crate::sockets::Sockets;
+use crate::tls::Rights;
 
 impl Clients {
     /// The group has started: it is told who those are that were let in before.
@@ -33,14 +34,17 @@ impl Clients {
 
     /// Hands a new document to the administration, which must judge even while this core is held up.
     pub(crate) fn follow_access(&mut self, sockets: &Sockets, group: &Group) {
-        let document = group.shard().and_then(Shard::status_document);
-        if document.map(Arc::as_ptr) != self.document.as_ref().map(Arc::as_ptr) {
-            self.document = document.cloned();
-            sockets.guard().set_document(self.document.clone());
+        let Some(shard) = group.shard() else { return };
+        let (document, is_joining) = (shard.status_document(), shard.is_joining());
+        let told = self.rights.as_ref();
+        let is_new =
+            document.map(Arc::as_ptr) != told.and_then(|told| told.document.as_ref()).map(Arc::as_ptr);
+        if is_new {
             tracing::info!(rules = document.map(|it| it.rules().len()), "the access document has changed");
         }
-        if let Some(shard) = group.shard() {
-            sockets.guard().set_joining(shard.is_joining());
+        if is_new || told.is_none_or(|told| told.is_joining != is_joining) {
+            let rights = self.rights.insert(Rights { document: document.cloned(), is_joining });
+            sockets.guard().set_rights(group.id, rights.clone());
         }
     }
 }

@@ -9,7 +9,6 @@ use super::members::{Met, Refusal};
 use crate::group::Group;
 use crate::sockets::Sockets;
 use crate::sockets::conn::Role;
-use crate::startup::rejected;
 
 /// A peer's hello, and where it came.
 pub(super) struct Hello {
@@ -76,9 +75,7 @@ impl Cluster {
         sockets: &mut Sockets,
     ) {
         match HelloRefused::decode(frame) {
-            Ok(HelloRefused { reason: RefusedReason::Outdated, text }) => {
-                rejected(&text, self.members.is_formed())
-            }
+            Ok(HelloRefused { reason: RefusedReason::Outdated, text }) => self.rejection = Some(text),
             Ok(HelloRefused { reason: RefusedReason::Twice, text }) => self.peers.on_busy(node, &text, now),
             // A new certificate, or the next entry of the peer's log, may put that right at any moment.
             Ok(HelloRefused { reason: RefusedReason::Credentials, text }) => {
@@ -103,8 +100,9 @@ impl Cluster {
 
     fn meet(&mut self, hello: Hello, now: Time, sockets: &mut Sockets, group: &mut Group) {
         let (conn, node) = (hello.conn, hello.said.node);
-        if let Some(why) = self.members.is_outdated(&hello.said) {
-            rejected(&why, self.members.is_formed());
+        self.rejection = self.rejection.take().or_else(|| self.members.is_outdated(&hello.said));
+        if self.rejection.is_some() {
+            return;
         }
         let met = self.judge(&hello, sockets, group);
         self.write_boot(group);

@@ -17,6 +17,7 @@ const NEWCOMERS_MAX: usize = 16;
 
 /// The members as this node knows them.
 pub(crate) struct Members {
+    shard: ShardId,
     identity: Identity,
     /// What is durable.
     boot: Slots<BootRecord>,
@@ -54,6 +55,7 @@ pub(crate) enum Met {
 impl Members {
     /// From the directory. Ask [`Members::write`] next: a node that is alone has something to write.
     pub(crate) fn new(
+        shard: ShardId,
         identity: Identity,
         boot: Slots<BootRecord>,
         holds: Holding,
@@ -63,8 +65,18 @@ impl Members {
             Formation::new(identity.node, identity.incarnation, &identity.voters, &boot.value().members);
         let wanted = boot.value().clone();
         let (heard, shown) = (BTreeMap::new(), BTreeMap::new());
-        let mut members =
-            Members { identity, boot, wanted, formation, storing: None, heard, holds, supports, shown };
+        let mut members = Members {
+            shard,
+            identity,
+            boot,
+            wanted,
+            formation,
+            storing: None,
+            heard,
+            holds,
+            supports,
+            shown,
+        };
         if let Some(all) = members.formation.alone() {
             members.wanted.members = all;
         }
@@ -138,7 +150,7 @@ impl Members {
             version_max: VERSION_MAX,
             cluster: self.identity.cluster,
             shards: self.identity.shards,
-            shard: ShardId(0),
+            shard: self.shard,
             node: self.identity.node,
             incarnation: self.identity.incarnation,
             starts: self.boot.value().starts.clone(),
@@ -150,10 +162,20 @@ impl Members {
         }
     }
 
+    /// Why a peer of this cluster is none of this shard. What it has on record of this node is then of another directory.
+    fn other_shard(&self, hello: &PeerHello) -> Option<String> {
+        (hello.cluster == self.identity.cluster && hello.shard != self.shard).then(|| {
+            format!(
+                "shard {} of node {} has met shard {} of node {}: `peers` names the first port of each node, that of shard 0",
+                self.shard, self.identity.node, hello.shard, hello.node
+            )
+        })
+    }
+
     /// Why this node must not go on, if a peer has a start of it on record that is none of its own.
     pub(crate) fn is_outdated(&self, hello: &PeerHello) -> Option<String> {
         let stranger = self.formation.known(hello.node).is_some_and(|known| known != hello.incarnation);
-        if hello.cluster != self.identity.cluster || stranger {
+        if hello.cluster != self.identity.cluster || hello.shard != self.shard || stranger {
             return None;
         }
         // `expects` alone proves nothing: the peer may have dialled another node at this one's address.
@@ -266,6 +288,9 @@ impl Members {
                 own.node, own.cluster, own.shards, hello.cluster, hello.shards
             );
             return Err((RefusedReason::Cluster, text));
+        }
+        if let Some(text) = self.other_shard(hello) {
+            return Err((RefusedReason::Stranger, text));
         }
         if let Some(expected) = hello.expects.filter(|e| *e != own.incarnation) {
             let text = format!(

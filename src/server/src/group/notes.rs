@@ -16,7 +16,7 @@ impl Group {
             Stop::Version { .. } => outdated(&stop.to_string()),
             Stop::Lacking(_) => outdated(&how_to_save(stop, &self.dir)),
             Stop::Differs { .. } => {
-                let given_up = repair::give_up(&self.dir, &self.identity, &stop.to_string());
+                let given_up = repair::give_up(&self.dir, &self.identity, self.id, &stop.to_string());
                 match given_up {
                     Ok(()) => start_again(&format!("{stop}. At its next start the others make it whole")),
                     Err(error) => fatal(&format!("{stop}. It could not be marked for a repair: {error}")),

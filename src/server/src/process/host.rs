@@ -87,14 +87,15 @@ pub(crate) struct Room {
     pub(crate) pending: usize,
 }
 
-/// How many connections fit: as many clients as the configuration allows, less if the limit on open files is lower.
+/// How many connections fit at each of so many shards: as many clients as the configuration allows, less if the limit on open files is lower.
 /// So many descriptors are `taken` beyond the usual ones.
 ///
 /// # Errors
 /// When the limit cannot be read or leaves no room at all.
-pub(crate) fn room(configured: usize, taken: usize) -> Result<Room, ServeError> {
+pub(crate) fn room(configured: usize, taken: usize, shards: usize) -> Result<Room, ServeError> {
     let limit = sys::raise_limit(Limit::Files).map_err(host)?;
-    let room = room_within(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(taken), configured);
+    let room =
+        room_within(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(taken) / shards, configured);
     if room.clients == 0 {
         return Err(ServeError::Files { limit });
     }

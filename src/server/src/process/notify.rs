@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use palisade_os::stdio;
 
-use crate::admin::{self, CoreView};
+use crate::admin::verdicts::Verdicts;
+use crate::views::Cores;
 
 /// How often a starting node reports. It bounds the delay of `READY=1`.
 const WHILE_STARTING: Duration = Duration::from_millis(200);
@@ -29,14 +30,14 @@ pub(crate) struct Notifier {
 
 impl Notifier {
     /// Starts reporting if `NOTIFY_SOCKET` is set. A node runs without reports if that socket is unusable.
-    pub(crate) fn start(core: &CoreView) -> Option<Arc<Notifier>> {
+    pub(crate) fn start(cores: &Cores) -> Option<Arc<Notifier>> {
         let name = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())?;
-        Notifier::start_at(&name, core.clone())
+        Notifier::start_at(&name, cores.clone())
             .inspect_err(|error| stdio::say(format_args!("palisade: NOTIFY_SOCKET is not usable: {error}")))
             .ok()
     }
 
-    fn start_at(name: &OsStr, core: CoreView) -> io::Result<Arc<Notifier>> {
+    fn start_at(name: &OsStr, cores: Cores) -> io::Result<Arc<Notifier>> {
         let address = match name.as_bytes() {
             [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
             [b'/', ..] => SocketAddr::from_pathname(name)?,
@@ -50,16 +51,16 @@ impl Notifier {
         let reporter = Arc::clone(&notifier);
         std::thread::Builder::new()
             .name("notify".into())
-            .spawn(move || runtime.block_on(reporter.report(&core)))?;
+            .spawn(move || runtime.block_on(reporter.report(&cores)))?;
         Ok(notifier)
     }
 
     /// A report that could not be sent is repeated in the next round.
-    async fn report(&self, core: &CoreView) {
+    async fn report(&self, cores: &Cores) {
         let mut told = None;
         loop {
-            let runs = core.heartbeat.age().is_some();
-            let (_, health) = admin::verdict(core).await;
+            let runs = cores.iter().all(|core| core.heartbeat.age().is_some());
+            let health = Verdicts::gather(cores).await.whole();
             let status = match (health.trouble(), &health.warning) {
                 (Some(trouble), _) => trouble.to_string(),
                 (None, Some(warning)) => format!("ready; {warning}"),

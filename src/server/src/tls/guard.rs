@@ -1,9 +1,10 @@
 //! Decides who a client is, and whether it may connect. Both ports ask the same guard.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use palisade_tls::rustls::{self, CertificateError, CommonState};
 use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, expiry, unix_now};
 use palisade_types::access::{Document, Need};
 use palisade_types::reply::TlsStatus;
-use palisade_types::{Caller, Name, Refusal, Time};
+use palisade_types::{Caller, Name, Refusal, ShardId, Time};
 
 use super::certificates::{Certificates, Proof};
 use super::issuers::{Issuers, Listed};
@@ -48,6 +49,14 @@ impl Pass {
     }
 }
 
+/// What a shard knows of the access document.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rights {
+    pub(crate) document: Option<Arc<Document>>,
+    /// It has joined, and does not know yet whether there is one.
+    pub(crate) is_joining: bool,
+}
+
 /// See the module. The default lets everybody in as anonymous.
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
@@ -64,13 +73,11 @@ pub(crate) struct Guard {
     pub(super) proofs: Mutex<Vec<(Weak<Proof>, Arc<Certificates>)>>,
     /// How often a token or an authority was taken out. Each core compares it before it reads from a client.
     pub(super) withdrawals: AtomicU64,
-    /// The nearest date at which the certificate is valid that was last refused for its dates.
-    outdated: Mutex<Option<i64>>,
+    /// The nearest date at which the certificate is valid that was last refused for its dates, and the shards that know it.
+    outdated: Mutex<Option<(i64, BTreeSet<ShardId>)>>,
     lines: Mutex<Lines>,
-    /// Says who may see the status of this node.
-    document: Mutex<Option<Arc<Document>>>,
-    /// This node has joined, and does not know yet whether there is such a document.
-    is_joining: AtomicBool,
+    /// What each shard that runs knows of who may see the status of this node.
+    rights: Mutex<BTreeMap<ShardId, Rights>>,
     pub(crate) issuers: Issuers,
     pub(crate) not_allowed: Metric,
     pub(crate) handshakes: Metric,
@@ -283,30 +290,36 @@ impl Guard {
             ExpiredContext { not_after: date, .. } | NotValidYetContext { not_before: date, .. },
         )) = error.get_ref().and_then(|inner| inner.downcast_ref())
         {
-            *lock(&self.outdated) = date.as_secs().try_into().ok();
+            *lock(&self.outdated) = date.as_secs().try_into().ok().map(|date| (date, BTreeSet::new()));
         }
     }
 
-    /// See [`palisade_shard::Fact::Outdated`]. It says so once.
-    pub(crate) fn take_outdated(&self) -> Option<i64> {
-        lock(&self.outdated).take()
+    /// See [`palisade_shard::Fact::Outdated`]. It says so once to each shard.
+    pub(crate) fn take_outdated(&self, shard: ShardId) -> Option<i64> {
+        lock(&self.outdated).as_mut().and_then(|(date, told)| told.insert(shard).then_some(*date))
     }
 
-    pub(crate) fn set_document(&self, document: Option<Arc<Document>>) {
-        *lock(&self.document) = document;
+    pub(crate) fn set_rights(&self, shard: ShardId, rights: Rights) {
+        lock(&self.rights).insert(shard, rights);
     }
 
-    /// Give the guard the document before you say that the joining is over.
-    pub(crate) fn set_joining(&self, is_joining: bool) {
-        self.is_joining.store(is_joining, Ordering::Release);
+    /// A shard has ended, and its document would grow old. The last one stays until the process ends.
+    pub(crate) fn forget_rights(&self, shard: ShardId) {
+        let mut all = lock(&self.rights);
+        if all.len() > 1 {
+            all.remove(&shard);
+        }
     }
 
-    /// Whether a caller may see the status and the metrics of this node.
+    /// Whether a caller may see the status and the metrics of this node: by the lowest shard that knows.
     pub(crate) fn shows_status(&self, caller: &Caller) -> Result<(), Refusal> {
-        if self.is_joining.load(Ordering::Acquire) && self.has_files() && !caller.is_admin() {
+        // One that still reads its log has no document either.
+        let rights =
+            lock(&self.rights).values().min_by_key(|it| (it.is_joining, it.document.is_none())).cloned();
+        let Rights { document, is_joining } = rights.unwrap_or_default();
+        if is_joining && self.has_files() && !caller.is_admin() {
             return Err(Refusal::NotLeader { leader: None });
         }
-        let document = lock(&self.document).clone();
         document.map_or(Ok(()), |document| document.allows(caller, Need::Status))
     }
 

@@ -15,7 +15,7 @@ mod session;
 pub(crate) mod trials;
 
 pub(crate) use certificates::Proof;
-pub(crate) use guard::{Channel, Guard, Pass};
+pub(crate) use guard::{Channel, Guard, Pass, Rights};
 pub(crate) use handshake::{Failure, Finished, Purpose};
 pub(crate) use handshakes::Handshakes;
 #[cfg(test)]

@@ -17,7 +17,8 @@ use palisade_types::Time;
 use super::certificates::{Certificates, Proof};
 use super::trials::names_passed;
 use super::{Guard, lock, lower_priority};
-use crate::inbox::{Event, Inbox};
+use crate::inbox::Event;
+use crate::views::Cores;
 
 /// New contents must stay the same for so long. A list that is half written can be well-formed, and would close the
 /// connections of its other half.
@@ -29,7 +30,7 @@ const WARN_EVERY: Duration = Duration::from_secs(3_600);
 ///
 /// # Errors
 /// When the system refuses a thread or a descriptor.
-pub(crate) fn start_renewal(guard: Arc<Guard>, inbox: Arc<Inbox>) -> io::Result<()> {
+pub(crate) fn start_renewal(guard: Arc<Guard>, cores: Cores) -> io::Result<()> {
     let (mut hangups, bell) = UnixStream::pair()?;
     hangups.set_read_timeout(Some(RELOAD_INTERVAL))?;
     signal_hook::low_level::pipe::register(libc::SIGHUP, bell)?;
@@ -42,7 +43,7 @@ pub(crate) fn start_renewal(guard: Arc<Guard>, inbox: Arc<Inbox>) -> io::Result<
                 renewal.guard.issuers.log();
             }
             if renewal.renew() {
-                inbox.send(Event::Withdrawn);
+                cores.running().for_each(|core| core.inbox.send(Event::Withdrawn));
             }
             renewal.warn(clock::now());
         }

@@ -21,7 +21,7 @@ fn start(identity: Identity, record: BootRecord, nonce: u128) -> Members {
     let mut record = record;
     record.starts.begin(StartNonce(nonce));
     boot.commit(boot.stage(record));
-    Members::new(identity, boot, Holding::default(), ClusterVersion::NEWEST)
+    Members::new(ShardId(0), identity, boot, Holding::default(), ClusterVersion::NEWEST)
 }
 
 fn first(node: u32) -> Members {

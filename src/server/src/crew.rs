@@ -1,0 +1,149 @@
+//! Runs the shards of a node, each on a consensus core of its own, and ends them.
+//!
+//! A fault of a disk or of the state ends the process, which the cluster takes as the loss of a host. A shard that its
+//! peers reject ends alone, or moving one to another host would stop the rest.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+use palisade_datadir::config::NodeConfig;
+use palisade_datadir::directory::DirectoryLock;
+use palisade_os::stdio;
+use palisade_wal::IDENTITY_FILE;
+
+use crate::error::{CoreError, ServeError};
+use crate::exit::{EXIT_FATAL, fatal};
+use crate::inbox::Event;
+use crate::node::Rejection;
+use crate::process::host;
+use crate::process::signals::Stops;
+use crate::serve::{Share, prepare};
+use crate::startup::rejected;
+use crate::sys;
+use crate::views::{CoreView, Cores, Fate};
+
+/// How long the cores may take to end after a signal, beside handing over.
+const STOP_WITHIN: Duration = Duration::from_secs(10);
+/// How often a shard that has ended looks whether its directory is still there.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+struct Crew {
+    cores: Cores,
+    stops: Stops,
+    /// The shards that still read their logs.
+    unprepared: AtomicUsize,
+    /// Those that no peer has rejected.
+    accepted: AtomicUsize,
+}
+
+/// Runs these shards until a signal stops them. One of several has a lock of its own.
+///
+/// # Errors
+/// As soon as one cannot start.
+pub(crate) fn run(
+    shares: Vec<(Share, Option<DirectoryLock>)>,
+    cores: Cores,
+    stops: Stops,
+) -> Result<(), ServeError> {
+    // SIGUSR2 is harmless to a node, whichever form its disk has.
+    sys::install_wake_signal().map_err(refused("handling signals"))?;
+    let count = shares.len();
+    let crew = Arc::new(Crew { cores, stops, unprepared: count.into(), accepted: count.into() });
+    let (ended, ends) = channel();
+    for (share, lock) in shares {
+        let (crew, ended, view, dir) =
+            (Arc::clone(&crew), ended.clone(), share.view.clone(), share.shard.dir.clone());
+        let (name, is_only) = (view.thread_name("shard"), view.shards == 1);
+        let run = move || {
+            let end = crew.run_shard(share);
+            drop(lock);
+            // After another's failure nobody listens.
+            let _ = ended.send(end);
+            while let Fate::Rejected(_) = view.fate() {
+                std::thread::sleep(LOOK_EVERY);
+                // Connections whose handshakes were under way.
+                view.inbox.take();
+                if !dir.join(IDENTITY_FILE).exists() {
+                    view.set_fate(Fate::Gone);
+                }
+            }
+        };
+        // The only shard runs on the main thread for the sake of glibc's allocator, whose heap gets huge pages there.
+        if is_only {
+            run();
+        } else {
+            palisade_tuning::grow_at_once();
+            std::thread::Builder::new().name(name).spawn(run).map_err(refused("starting a thread"))?;
+        }
+    }
+    ends.iter().take(count).try_for_each(|end| end.inspect_err(|_| crew.stop()))?;
+    tracing::info!("stopped");
+    Ok(())
+}
+
+impl Crew {
+    fn run_shard(self: &Arc<Crew>, share: Share) -> Result<(), ServeError> {
+        let (NodeConfig { base, cores, .. }, view) = (share.config.clone(), share.view.clone());
+        let dir = share.shard.dir.clone();
+        let mut node = prepare(share)?;
+        if self.unprepared.fetch_sub(1, Ordering::AcqRel) == 1 {
+            let (crew, stops) = (Arc::clone(self), self.stops.take());
+            let wait = move || crew.wait_for_signal(&stops, base.election_min + STOP_WITHIN);
+            std::thread::Builder::new()
+                .name("stop".into())
+                .spawn(wait)
+                .map_err(refused("starting a thread"))?;
+        }
+        if cores.consensus.is_some() || !cores.sockets.is_empty() || !cores.spin.is_zero() {
+            let pinned_to: Vec<_> = cores.consensus.iter().chain(cores.sockets.iter().flatten()).collect();
+            tracing::info!(
+                socket_cores = cores.sockets.len(),
+                ?pinned_to,
+                spin_us = cores.spin.as_micros(),
+                "the cores start"
+            );
+        }
+        host::pin(cores.consensus);
+        view.heartbeat.start();
+        let rejection = node.run().unwrap_or_else(|error| fatal(&CoreError::Io(error).to_string()));
+        if let Some(rejection) = rejection {
+            self.leave(&view, rejection, &dir);
+            node.abandon();
+        }
+        Ok(())
+    }
+
+    /// Returns only if other shards go on.
+    fn leave(&self, view: &CoreView, Rejection { why, is_formed }: Rejection, dir: &std::path::Path) {
+        // A founder takes part in all shards or in none.
+        if !is_formed || self.accepted.fetch_sub(1, Ordering::AcqRel) == 1 {
+            rejected(&why, is_formed);
+        }
+        tracing::error!(why, "this shard must not go on with its directory, and ends now; the others go on");
+        let text =
+            format!("it has ended at this node: {why}. If it was meant to leave, delete {}", dir.display());
+        view.set_fate(Fate::Rejected(text));
+        view.guard().forget_rights(view.shard);
+    }
+
+    fn stop(&self) {
+        self.cores.running().for_each(|core| core.inbox.send(Event::Stop));
+    }
+
+    /// Waits for SIGTERM or SIGINT and passes it on; a second one, or patience running out, ends the process.
+    fn wait_for_signal(&self, stops: &Receiver<()>, patience: Duration) {
+        let Ok(()) = stops.recv() else { return };
+        self.stop();
+        if stops.recv_timeout(patience).is_err() {
+            tracing::error!("the cores do not end");
+            stdio::flush();
+        }
+        std::process::exit(EXIT_FATAL)
+    }
+}
+
+fn refused(what: &'static str) -> impl FnOnce(std::io::Error) -> ServeError {
+    move |error| ServeError::Host { what, error }
+}

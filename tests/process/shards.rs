@@ -1,0 +1,3 @@
+//! Clusters with several shards.
+
+mod node;

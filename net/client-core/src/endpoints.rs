@@ -122,6 +122,11 @@ impl Endpoints {
         LinkId(self.links)
     }
 
+    /// Leaves so many numbers to links that others have made.
+    pub(crate) fn skip_links(&mut self, numbers: u64) {
+        self.links += numbers;
+    }
+
     fn is_proxy(&self, endpoint: &Endpoint) -> bool {
         self.members.iter().all(|member| member.address != endpoint.address)
     }

@@ -18,6 +18,7 @@ mod resets;
 mod resources;
 mod scatter;
 mod sessions;
+mod sharded_watches;
 mod signed;
 mod standbys;
 mod survival;

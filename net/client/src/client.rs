@@ -491,7 +491,7 @@ impl Client {
 
     /// Prepares a [`crate::Watch`] of keys or sessions. Use it to react to changes without polling.
     pub fn watch(&self, selector: Selector) -> WatchRequest {
-        WatchRequest::new(self.shared.clone(), selector)
+        WatchRequest::new(self.shared.clone(), self.shard, selector)
     }
 
     /// Asks the named shard, or else that of the request's key or session, or else shard 0.

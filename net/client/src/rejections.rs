@@ -1,10 +1,12 @@
 //! Decides when failed authentication is the cluster's answer, and not the fault of one node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use palisade_client_core::LinkError;
 use palisade_tls::{Cause, Side, explain_io};
+use palisade_types::ShardId;
+use palisade_types::shards::shard_address;
 use palisade_wire::RefusedReason;
 
 /// So many attempts must be rejected. One endpoint may be a load balancer, with a single bad node behind it.
@@ -129,6 +131,26 @@ impl Rejections {
             && streak.rejecting.len() > self.admitting.len()
             && self.endpoints.iter().all(|endpoint| streak.tried.contains(endpoint));
         if is_final { std::mem::take(streak).last } else { None }
+    }
+}
+
+/// The same for each shard of a watch, so that a connection which stands in one does not hide that another is refused.
+pub(crate) struct ShardRejections {
+    nodes: Vec<String>,
+    shards: BTreeMap<ShardId, Rejections>,
+}
+
+impl ShardRejections {
+    pub(crate) fn new(nodes: &[String]) -> ShardRejections {
+        ShardRejections { nodes: nodes.to_vec(), shards: BTreeMap::new() }
+    }
+
+    pub(crate) fn of(&mut self, shard: ShardId) -> &mut Rejections {
+        let endpoint = |node: &String| {
+            shard_address(node, shard).filter(|_| shard != ShardId(0)).unwrap_or_else(|| node.clone())
+        };
+        let endpoints = || self.nodes.iter().map(endpoint).collect::<Vec<_>>();
+        self.shards.entry(shard).or_insert_with(|| Rejections::new(&endpoints()))
     }
 }
 

@@ -1,16 +1,15 @@
 //! Watches: streams of what changes.
 //!
-//! A watch has a task and a connection of its own, to any node. Between them and the application lies a
-//! short queue; while that is full the connection is not read, and nothing else of the client is held
-//! up: sessions are renewed over another connection. The server then keeps its place in the history,
-//! leaves out all but the newest change of each key when it is far behind, and in the end begins anew;
-//! the stream says so.
+//! A watch has a task of its own, and a connection to any node of each of its shards. Between them and the application
+//! lies a short queue; while that is full no connection is read, and nothing else of the client is held up: sessions
+//! are renewed over other connections. The server then keeps its place in the history, leaves out all but the newest
+//! change of each key when it is far behind, and in the end begins anew; the stream says so.
 
 use std::sync::Arc;
 
 use palisade_client_core::{self as core, Input, WatchAction, WatchFrom};
 pub use palisade_client_core::{Listing, NoteItem, WatchItem};
-use palisade_types::{Actor, Cursor, Refusal, Selector};
+use palisade_types::{Actor, Cursor, Refusal, Selector, ShardId};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
@@ -18,7 +17,7 @@ use crate::client::Shared;
 use crate::clock::{self, Alarm};
 use crate::driver::random;
 use crate::links::Links;
-use crate::rejections::{AuthenticationError, Rejections};
+use crate::rejections::{AuthenticationError, ShardRejections};
 
 /// Items that may wait for the application.
 const QUEUE: usize = 256;
@@ -61,13 +60,14 @@ impl WatchError {
 #[must_use = "nothing is watched before `start` is called"]
 pub struct WatchRequest {
     shared: Arc<Shared>,
+    shard: Option<ShardId>,
     selector: Selector,
     from: WatchFrom,
 }
 
 impl WatchRequest {
-    pub(crate) fn new(shared: Arc<Shared>, selector: Selector) -> WatchRequest {
-        WatchRequest { shared, selector, from: WatchFrom::Present }
+    pub(crate) fn new(shared: Arc<Shared>, shard: Option<ShardId>, selector: Selector) -> WatchRequest {
+        WatchRequest { shared, shard, selector, from: WatchFrom::Present }
     }
 
     /// Skips the listing of the current state. Use it when only future changes matter.
@@ -87,8 +87,8 @@ impl WatchRequest {
     /// Outside a tokio runtime.
     pub fn start(self) -> Watch {
         let (items, queue) = mpsc::channel(QUEUE);
-        let WatchRequest { shared, selector, from } = self;
-        let task = tokio::spawn(run(Arc::clone(&shared), selector, from, items)).abort_handle();
+        let shared = Arc::clone(&self.shared);
+        let task = tokio::spawn(run(self, items)).abort_handle();
         Watch { queue, task, over: None, actor: None, _shared: shared }
     }
 }
@@ -97,6 +97,8 @@ impl WatchRequest {
 ///
 /// When its connection breaks, it resumes at another node with no gap or repetition. If it cannot, it lists
 /// the current state again and says why. Dropping it ends it.
+///
+/// Over several shards it is one stream with one cursor, but order and revisions hold only within a shard.
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -184,9 +186,7 @@ impl Drop for Watch {
 
 /// The task of a watch: what [`crate::driver`] is for sessions.
 async fn run(
-    shared: Arc<Shared>,
-    selector: Selector,
-    from: WatchFrom,
+    WatchRequest { shared, shard, selector, from }: WatchRequest,
     items: mpsc::Sender<Result<(Watched, Option<Actor>), WatchError>>,
 ) {
     let (Ok(seed), Ok(mut alarm)) = (random().map(u64::from_le_bytes), Alarm::new()) else { return };
@@ -194,8 +194,9 @@ async fn run(
         return;
     };
     watch.allow_side_links(shared.side_links);
+    shard.into_iter().for_each(|shard| watch.confine_to(shard));
     let mut links = Links::new(shared.dialer.clone());
-    let (mut rejections, mut rejected) = (Rejections::new(&shared.config.endpoints), None);
+    let (mut rejections, mut rejected) = (ShardRejections::new(&shared.config.endpoints), None);
     loop {
         while let Some(action) = watch.poll_action() {
             match action {
@@ -225,16 +226,14 @@ async fn run(
                 WatchAction::LinkDown { endpoint, error } => {
                     tracing::debug!(endpoint, ?error, "a watch lost its connection");
                     shared.trouble.note_link(&endpoint, &error);
-                    rejected = rejected.or(rejections.left(&endpoint, &error));
+                    rejected = rejected.or(rejections.of(watch.shard_at(&endpoint)).left(&endpoint, &error));
                 }
             }
         }
         if let Some(error) = rejected {
             return drop(items.send(Err(WatchError::Authentication(error))).await);
         }
-        if let Some(endpoint) = watch.endpoint() {
-            rejections.admitted(endpoint);
-        }
+        watch.endpoints().for_each(|(shard, endpoint)| rejections.of(shard).admitted(endpoint));
         if alarm.set(watch.next_deadline()).is_err() {
             return;
         }
@@ -244,7 +243,7 @@ async fn run(
             ended = links.deliver(&mut watch) => {
                 if let Some((endpoint, end)) = ended {
                     shared.trouble.note_end(&endpoint, &end);
-                    rejected = rejections.ended(&endpoint, &end);
+                    rejected = rejections.of(watch.shard_at(&endpoint)).ended(&endpoint, &end);
                 }
             }
             rung = alarm.rung() => match rung {

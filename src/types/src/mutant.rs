@@ -161,6 +161,8 @@ mutants! {
     W4: ProclamationNotWatched = 53,
     /// An ephemeral key that goes with its session is told to no watcher.
     W5: SessionKeyLossNotWatched = 54,
+    /// A watch of several shards says that all is to be forgotten, and only the shard that has to lists anew.
+    W6: OneShardListsAlone = 190,
 
     // Snapshots.
     /// Finished tickets are missing from a snapshot: a command that is sent again runs again.

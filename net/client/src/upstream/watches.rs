@@ -12,7 +12,7 @@ use crate::driver::random;
 use crate::error::ConnectError;
 use crate::link::Dialer;
 use crate::links::{Ended, Links};
-use crate::rejections::{AuthenticationError, Rejections};
+use crate::rejections::{AuthenticationError, ShardRejections};
 use crate::watch::{NoteItem, WatchItem};
 
 /// Orders taken before what they ask is sent.
@@ -36,7 +36,7 @@ enum Order {
     Remove(WatchId),
 }
 
-/// Any number of watches, on a connection for each thousand. Each resumes by itself when its node is lost. Dropping
+/// Any number of watches, on a connection for each thousand in each shard. Each resumes by itself when its node is lost. Dropping
 /// this ends them all.
 pub struct Watches(mpsc::UnboundedSender<Order>);
 
@@ -62,7 +62,8 @@ impl Watches {
         core.allow_side_links(config.side_links(*CLIENT));
         let links = Links::new(Dialer::for_identity(&config, identity));
         let (orders, inbox) = mpsc::unbounded_channel();
-        let task = Task { core, links, rejections: Rejections::new(&config.endpoints), news: Vec::new() };
+        let task =
+            Task { core, links, rejections: ShardRejections::new(&config.endpoints), news: Vec::new() };
         tokio::spawn(task.run(inbox, alarm, tell));
         Ok(Watches(orders))
     }
@@ -82,7 +83,7 @@ impl Watches {
 struct Task {
     core: core::Watches,
     links: Links,
-    rejections: Rejections,
+    rejections: ShardRejections,
     news: Vec<(WatchId, News)>,
 }
 
@@ -120,7 +121,7 @@ impl Task {
 
     fn note_end(&mut self, ended: Option<Ended>) {
         if let Some((endpoint, end)) = ended {
-            let rejection = self.rejections.ended(&endpoint, &end);
+            let rejection = self.rejections.of(self.core.shard_at(&endpoint)).ended(&endpoint, &end);
             self.reject(rejection);
         }
     }
@@ -131,11 +132,13 @@ impl Task {
                 WatchesAction::Dial { link, endpoint } => self.links.dial(link, endpoint, &self.core),
                 WatchesAction::Hangup { link } => self.links.hang_up(link),
                 WatchesAction::Send { link, bytes } => self.links.send(link, bytes, &self.core),
-                WatchesAction::LinkUp { endpoint } => self.rejections.admitted(&endpoint),
+                WatchesAction::LinkUp { endpoint } => {
+                    self.rejections.of(self.core.shard_at(&endpoint)).admitted(&endpoint)
+                }
                 WatchesAction::News(id, news) => self.news.push((id, news.into())),
                 WatchesAction::LinkDown { endpoint, error } => {
                     tracing::debug!(endpoint, ?error, "watches lost their connection");
-                    let rejection = self.rejections.left(&endpoint, &error);
+                    let rejection = self.rejections.of(self.core.shard_at(&endpoint)).left(&endpoint, &error);
                     self.reject(rejection);
                 }
             }

@@ -1,0 +1,243 @@
+//! One watch out of a [`Stream`] in each shard that has some of what it selects.
+//!
+//! Items pass at once, with a cursor of all those shards, so nothing is kept here and no shard waits for another.
+//!
+//! A `Listing` tells the application to forget all, so one shard's new listing begins a *round* in which all list:
+//! - The others go on until a node has accepted that listing. A dead shard thus costs them nothing.
+//! - Shards that have begun the round, or begun it again, list first. The others are held until those are through, and so
+//!   list only once for a shard that breaks again and again.
+//! - A shard that has listed and must list once more waits for the end of the round, or none might ever end.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use palisade_types::shards::{all_shards, shard_of, shard_of_prefix};
+use palisade_types::{ClusterIdentity, Cursor, LogIndex, Mutant, Mutants, Selector, ShardId};
+
+use super::stream::{Stream, Told};
+use super::{Listing, NoteItem, WatchFrom, WatchItem};
+
+/// What the owner is to do with the stream of a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cue {
+    /// End its watch at the node, and ask for none.
+    Hold,
+    /// End its watch at the node, and ask for the present state.
+    List(Listing),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The application knows its state, or has not asked for that.
+    Follows,
+    /// It is to list in this round, but not yet.
+    Held,
+    /// Its listing is asked for, and nothing of that has been told.
+    Asked,
+    Lists,
+    /// It has listed in this round, and begins the next.
+    Owes(Listing),
+}
+
+#[derive(Debug)]
+struct Lane {
+    shard: ShardId,
+    stage: Stage,
+    /// The application has been told all up to here.
+    upto: Option<LogIndex>,
+    /// It has begun this round, or begun it again.
+    goes_first: bool,
+    /// A node has accepted it.
+    has_stood: bool,
+    /// It has marked progress since that was last told.
+    has_marked: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Merge {
+    /// In the order of their shards.
+    lanes: Vec<Lane>,
+    cluster: ClusterIdentity,
+    /// `Listing` has been told, and `Listed` has not.
+    is_listing: bool,
+    cues: VecDeque<(ShardId, Cue)>,
+    pub(super) mutants: Mutants,
+}
+
+/// The shards that have what a selector selects.
+pub(super) fn shards_of(selector: &Selector, shards: u32) -> Vec<ShardId> {
+    let only = match selector {
+        Selector::Key(key) => Some(shard_of(key, shards)),
+        Selector::Prefix(prefix) => shard_of_prefix(prefix, shards),
+        Selector::Keys | Selector::Sessions => None,
+    };
+    only.map_or_else(|| all_shards(shards).collect(), |shard| alloc::vec![shard])
+}
+
+impl Merge {
+    /// A watch of these shards, and the streams that are to be asked for.
+    pub(super) fn new(
+        selector: &Selector,
+        from: &WatchFrom,
+        mut shards: Vec<ShardId>,
+    ) -> (Merge, Vec<(ShardId, Stream)>) {
+        let known = from.cursor();
+        let upto = |shard| known.and_then(|known| known.revision(shard));
+        // Only a node can tell whether such a cursor is of other keys or of another cluster. It refuses both, and until
+        // then no other shard may tell anything.
+        if let Some(lacking) = shards.iter().find(|shard| known.is_some() && upto(**shard).is_none()) {
+            shards = alloc::vec![*lacking];
+        }
+        let stream = |shard: ShardId| {
+            let own = known.zip(upto(shard)).map(|(known, upto)| Cursor::new(known.cluster, shard, upto));
+            (shard, Stream::new(selector.clone(), own.map_or_else(|| from.clone(), WatchFrom::Cursor)))
+        };
+        let lane = |shard: ShardId| Lane {
+            shard,
+            stage: if *from == WatchFrom::Present { Stage::Asked } else { Stage::Follows },
+            upto: upto(shard),
+            goes_first: false,
+            has_stood: false,
+            has_marked: false,
+        };
+        let merge = Merge {
+            lanes: shards.iter().copied().map(lane).collect(),
+            cluster: known.map(|known| known.cluster).unwrap_or_default(),
+            is_listing: false,
+            cues: VecDeque::new(),
+            mutants: Mutants::NONE,
+        };
+        (merge, shards.into_iter().map(stream).collect())
+    }
+
+    pub(super) fn shards(&self) -> impl ExactSizeIterator<Item = ShardId> {
+        self.lanes.iter().map(|lane| lane.shard)
+    }
+
+    /// Whether any shard has told anything.
+    pub(super) fn has_begun(&self) -> bool {
+        self.lanes.iter().any(|lane| lane.has_stood)
+    }
+
+    /// Where to go on behind what has been told. Nowhere during a listing, or while a shard's revision is unknown.
+    pub(super) fn cursor(&self) -> Option<Cursor> {
+        self.widened(Cursor { cluster: self.cluster, revisions: Vec::new() })
+    }
+
+    /// After each [`Merge::take`] all of these must be followed, before another shard's stream tells anything.
+    pub(super) fn poll_cue(&mut self) -> Option<(ShardId, Cue)> {
+        self.cues.pop_front()
+    }
+
+    /// The application has heard that a shard is lost, and so is to hear when that is back.
+    pub(super) fn broke(&mut self, shard: ShardId) {
+        self.lanes.iter_mut().filter(|lane| lane.shard == shard).for_each(|lane| lane.has_marked = true);
+    }
+
+    /// Takes what the stream of a shard tells, and returns what the application is told.
+    pub(super) fn take(&mut self, shard: ShardId, told: Told) -> Option<Told> {
+        let at = self.lanes.binary_search_by_key(&shard, |lane| lane.shard).ok()?;
+        let lane = &mut self.lanes[at];
+        if let Stage::Held | Stage::Owes(_) = lane.stage {
+            return None;
+        }
+        lane.has_stood = true;
+        let item = match told {
+            Told::Note(note) => {
+                return Some(Told::Note(NoteItem { cursor: self.moved(at, note.cursor), ..note }));
+            }
+            Told::Item(item) => item,
+        };
+        Some(Told::Item(match item {
+            WatchItem::Listing(why) => self.listing(at, why)?,
+            WatchItem::Row(row) => WatchItem::Row(row),
+            WatchItem::Listed { cursor } => {
+                self.listed(at);
+                WatchItem::Listed { cursor: self.moved(at, Some(cursor))? }
+            }
+            WatchItem::Change { event, coalesced, cursor } => {
+                WatchItem::Change { event, coalesced, cursor: self.moved(at, cursor) }
+            }
+            WatchItem::Progress { cursor } => {
+                let (cursor, is_due) = (self.moved(at, Some(cursor)), self.is_due(at));
+                WatchItem::Progress { cursor: cursor.filter(|_| is_due)? }
+            }
+        }))
+    }
+
+    /// Notes the cursor of a shard, and returns that of all.
+    fn moved(&mut self, at: usize, cursor: Option<Cursor>) -> Option<Cursor> {
+        let (cursor, lane) = (cursor?, &mut self.lanes[at]);
+        (self.cluster, lane.upto) = (cursor.cluster, cursor.revision(lane.shard));
+        self.widened(cursor)
+    }
+
+    fn widened(&self, mut cursor: Cursor) -> Option<Cursor> {
+        cursor.revisions.clear();
+        for lane in &self.lanes {
+            cursor.revisions.push((lane.shard, lane.upto.filter(|_| !self.is_listing)?));
+        }
+        Some(cursor)
+    }
+
+    /// Whether to pass a shard's mark on: when all have marked, or one a second time. So progress is told about as often
+    /// as by one node, also while a shard is dead or too busy to mark.
+    fn is_due(&mut self, at: usize) -> bool {
+        let is_again = ::core::mem::replace(&mut self.lanes[at].has_marked, true);
+        let is_last = self.lanes.iter().all(|lane| lane.has_marked);
+        let is_due = (is_again || is_last) && self.lanes.iter().all(|lane| lane.has_stood);
+        if is_due {
+            self.lanes.iter_mut().for_each(|lane| lane.has_marked = false);
+            self.lanes[at].has_marked = !is_last;
+        }
+        is_due
+    }
+
+    /// A node has accepted the listing of a shard.
+    fn listing(&mut self, at: usize, why: Listing) -> Option<WatchItem> {
+        let was_listing = ::core::mem::replace(&mut self.is_listing, true);
+        let lane = &mut self.lanes[at];
+        match ::core::mem::replace(&mut lane.stage, Stage::Lists) {
+            Stage::Asked if was_listing => return None,
+            // The first of a watch that begins with the present state: all have been asked.
+            Stage::Asked => {}
+            Stage::Follows if was_listing => {
+                lane.stage = Stage::Owes(why);
+                self.cues.push_back((lane.shard, Cue::Hold));
+                return None;
+            }
+            _ if self.mutants.has(Mutant::OneShardListsAlone) => {}
+            _ => self.begin_round(at, why),
+        }
+        Some(WatchItem::Listing(why))
+    }
+
+    fn begin_round(&mut self, first: usize, why: Listing) {
+        self.lanes[first].goes_first = true;
+        for (_, lane) in self.lanes.iter_mut().enumerate().filter(|(at, _)| *at != first) {
+            let (stage, cue) =
+                if lane.goes_first { (Stage::Asked, Cue::List(why)) } else { (Stage::Held, Cue::Hold) };
+            if ::core::mem::replace(&mut lane.stage, stage) != stage {
+                self.cues.push_back((lane.shard, cue));
+            }
+        }
+    }
+
+    /// The listing of a shard is whole. Once none is under way, those that were held list, or else the round is over.
+    fn listed(&mut self, at: usize) {
+        self.lanes[at].stage = Stage::Follows;
+        if self.lanes.iter().any(|lane| matches!(lane.stage, Stage::Asked | Stage::Lists)) {
+            return;
+        }
+        self.is_listing = self.lanes.iter().any(|lane| lane.stage == Stage::Held);
+        for lane in &mut self.lanes {
+            lane.goes_first &= self.is_listing;
+            let (stage, why) = match lane.stage {
+                Stage::Held => (Stage::Asked, Listing::Asked),
+                Stage::Owes(why) if !self.is_listing => (Stage::Follows, why),
+                _ => continue,
+            };
+            lane.stage = stage;
+            self.cues.push_back((lane.shard, Cue::List(why)));
+        }
+    }
+}

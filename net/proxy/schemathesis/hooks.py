@@ -1,12 +1,14 @@
 """Lets schemathesis call an API with long polls, endless answers and secret handles."""
 
 import re
+from collections.abc import MutableMapping
 from typing import Any
 
 import requests
 import schemathesis
 
 HANDLE = re.compile(r"[0-9]{1,9}-[0-9]{1,19}\.[0-9a-fA-F]{32}")
+CURSOR = re.compile(r"(01[0-9a-f]{16})[0-4][0-9a-f]00([0-9a-f]{24}){1,64}")
 
 
 @schemathesis.hook
@@ -15,6 +17,11 @@ def before_call(_: schemathesis.HookContext, case: schemathesis.Case, options: d
     if case.operation.path == "/v1/watch":
         options["stream"] = True
         options["hooks"] = {"response": cut_stream}
+        # No pattern says that a cursor counts its shards, and names each once.
+        for fields, name in ((case.headers, "Last-Event-ID"), (case.body, "cursor")):
+            text = fields.get(name) if isinstance(fields, MutableMapping) else None
+            if isinstance(text, str) and (parts := CURSOR.fullmatch(text)):
+                fields[name] = f"{parts[1]}0100{parts[2]}"
     body = case.body
     if not isinstance(body, dict):
         return

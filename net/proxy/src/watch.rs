@@ -32,8 +32,8 @@ use ring::Place;
 
 const SIZES: Sizes = Sizes { budget: 256 << 20, tail: 256 << 10, read: 32 << 10 };
 const LAST_EVENT_ID: &str = "Last-Event-ID";
-/// A cursor of one shard, or nothing.
-const CURSOR_PATTERN: &str = "^(01[0-9a-f]{16}0100[0-9a-f]{24})?$";
+/// A cursor with a revision of 1 to 64 shards, or nothing.
+const CURSOR_PATTERN: &str = "^(01[0-9a-f]{16}[0-4][0-9a-f]00([0-9a-f]{24}){1,64})?$";
 
 /// Give either `key` or `prefix`.
 #[derive(Deserialize, JsonSchema)]

@@ -8,7 +8,7 @@ use palisade_types::{Cursor, Event, Happened, LogIndex, NoteEvent, SessionId};
 use serde::Serialize;
 use serde_json::json;
 
-use super::ring::{Entry, Place};
+use super::ring::{Entry, Kind, Place};
 use crate::fields::{Digits, SessionName, Shown, cause_word};
 use crate::problem::Problem;
 
@@ -91,10 +91,23 @@ fn session_name(session: SessionId) -> Option<SessionName> {
     (session != SessionId::default()).then_some(SessionName(session))
 }
 
-fn encode(event: &str, id: Option<Place>, data: &impl Serialize) -> Bytes {
-    let id = id.map(|place| format!("id: {}\n", place.cursor())).unwrap_or_default();
+fn id_line(id: Option<&Place>) -> String {
+    id.map(|place| format!("id: {}\n", place.cursor())).unwrap_or_default()
+}
+
+fn encode(event: &str, id: Option<&Place>, data: &impl Serialize) -> Bytes {
     let data = serde_json::to_string(data).expect("the keys of all maps are strings");
-    ["event: ", event, "\n", &id, "data: ", &data, "\n\n"].concat().into()
+    ["event: ", event, "\n", &id_line(id), "data: ", &data, "\n\n"].concat().into()
+}
+
+/// An event with another `id` than its own, or with none.
+pub(super) fn with_id(entry: &Entry, id: Option<&Place>) -> Bytes {
+    if entry.upto.as_ref() == id {
+        return entry.bytes.clone();
+    }
+    let mut lines = entry.bytes.split_inclusive(|byte| *byte == b'\n');
+    let (event, data) = (lines.next(), lines.find(|line| line.starts_with(b"data: ")));
+    [event.unwrap_or_default(), id_line(id).as_bytes(), data.unwrap_or_default(), b"\n"].concat().into()
 }
 
 pub(super) fn listing(why: Listing) -> Bytes {
@@ -105,35 +118,48 @@ pub(super) fn error(problem: &Problem) -> Bytes {
     encode("error", None, problem)
 }
 
-/// The event of an item that is the same for all who read it.
-pub(super) fn entry(news: &News) -> Option<Entry> {
+/// The event of an item that is the same for all who read it. Its feed has told all up to `head`.
+pub(super) fn entry(news: &News, head: Option<&Place>) -> Option<Entry> {
+    let told =
+        |name, revision, cursor: Option<&Cursor>, data| Some(told(name, revision, cursor, head, &data));
     match news {
-        News::Item(WatchItem::Row(event)) => Some(told("row", event.revision, None, &Data::of(event, false))),
+        News::Item(WatchItem::Row(event)) => told("row", event.revision, None, Data::of(event, false)),
         News::Item(WatchItem::Change { event, coalesced, cursor }) => {
-            Some(told("change", event.revision, cursor.as_ref(), &Data::of(event, *coalesced)))
+            told("change", event.revision, cursor.as_ref(), Data::of(event, *coalesced))
         }
         News::Note(NoteItem { event, coalesced, cursor }) => {
             let name = if event.is_present { "row" } else { "change" };
-            Some(told(name, event.revision, cursor.as_ref(), &Data::of_note(event, *coalesced)))
+            told(name, event.revision, cursor.as_ref(), Data::of_note(event, *coalesced))
         }
-        News::Item(WatchItem::Listed { cursor }) => mark("listed", cursor, false),
-        News::Item(WatchItem::Progress { cursor }) => mark("progress", cursor, true),
+        News::Item(WatchItem::Listed { cursor }) => mark("listed", cursor, Kind::Listing),
+        News::Item(WatchItem::Progress { cursor }) => mark("progress", cursor, Kind::Progress),
         News::Item(WatchItem::Listing(_)) | News::Broken | News::Failed(_) => None,
     }
 }
 
 /// Only an event that completes its revision has an `id`.
-fn told(name: &str, revision: LogIndex, cursor: Option<&Cursor>, data: &Data<'_>) -> Entry {
-    let upto = cursor.and_then(Place::of).filter(|upto| upto.revision >= revision);
-    Entry { bytes: encode(name, upto, data), revision, upto, is_progress: false }
+fn told(
+    name: &str,
+    revision: LogIndex,
+    cursor: Option<&Cursor>,
+    head: Option<&Place>,
+    data: &Data<'_>,
+) -> Entry {
+    let mut reach = cursor.and_then(Place::of);
+    let point = reach.as_ref().or(head).map(|place| (place.shard_of(data.key), revision));
+    let upto = reach.clone().filter(|upto| point.is_some_and(|point| upto.has(point)));
+    reach.iter_mut().for_each(|reach| reach.raise(point));
+    let kind = if reach.is_some() { Kind::Change } else { Kind::Listing };
+    Entry { bytes: encode(name, upto.as_ref(), data), kind, point, upto, reach }
 }
 
-fn mark(name: &str, cursor: &Cursor, is_progress: bool) -> Option<Entry> {
-    let upto = Place::of(cursor)?;
+fn mark(name: &str, cursor: &Cursor, kind: Kind) -> Option<Entry> {
+    let upto = Some(Place::of(cursor)?);
     Some(Entry {
-        bytes: encode(name, Some(upto), &json!({})),
-        revision: upto.revision,
-        upto: Some(upto),
-        is_progress,
+        bytes: encode(name, upto.as_ref(), &json!({})),
+        kind,
+        point: None,
+        reach: upto.clone(),
+        upto,
     })
 }

@@ -7,6 +7,7 @@
 //! - Watchers that want the present state gather at a feed that is not yet asked for. A topic asks for one listing at
 //!   a time, so each is newer than the wish of all who read it.
 //! - A watcher moves to an older feed as soon as that covers what it knows, and a feed without watchers ends.
+//! - In some shards a watcher may know more than its feed has told. It then gets events with an `id` of its own.
 //! - A ring keeps what its watchers have not read. Beyond the budget the largest ring loses its oldest events, and
 //!   whoever needed them goes on by its cursor or with a new listing.
 
@@ -17,10 +18,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use palisade_client::upstream::{Failure, News, WatchFrom, WatchId};
 use palisade_client::{Listing, WatchItem};
-use palisade_types::{LogIndex, Selector};
+use palisade_types::Selector;
 
 use super::events;
-use super::ring::{Entry, Place, Ring};
+use super::ring::{Entry, Kind, Place, Point, Ring};
 
 /// Of the oldest and of the newest feeds of a topic, so many are looked at for a watcher.
 const FEEDS_TRIED: usize = 4;
@@ -85,7 +86,7 @@ struct Feed<S> {
     /// The ring has every change behind this. There is none until a listing is whole.
     base: Option<Place>,
     /// The upstream watch has told all up to here.
-    head: LogIndex,
+    head: Option<Place>,
     stands: bool,
     /// The last thing told was progress, and was passed on.
     has_marked: bool,
@@ -95,18 +96,15 @@ struct Feed<S> {
 
 impl<S> Feed<S> {
     /// Whether a watcher that knows all up to there misses nothing here. It passes over what it knows.
-    fn covers(&self, known: Place) -> bool {
-        let is_kept =
-            self.base.is_some_and(|base| base.origin == known.origin && base.revision <= known.revision);
+    fn covers(&self, known: &Place) -> bool {
+        let is_kept = self.base.as_ref().is_some_and(|base| known.reaches(base));
         // One that does not stand may be about to relist, for a gap that this watcher does not have.
-        is_kept && (self.stands || known.revision <= self.head)
+        is_kept && (self.stands || self.head.as_ref().is_some_and(|head| head.reaches(known)))
     }
 
     fn drop_oldest(&mut self) {
-        if let Some((entry, base)) =
-            self.ring.pop().filter(|entry| !entry.is_progress).zip(self.base.as_mut())
-        {
-            base.revision = base.revision.max(entry.revision);
+        if let Some((entry, base)) = self.ring.pop().zip(self.base.as_mut()) {
+            base.raise(entry.point.filter(|_| entry.kind == Kind::Change));
         }
     }
 }
@@ -118,31 +116,45 @@ struct Watcher {
     end: Option<End>,
     /// It has read all up to here. There is no such place until its listing is whole.
     known: Option<Place>,
-    /// It has read a part of the revision behind `known`, so its cursor would repeat that.
-    partial: Option<LogIndex>,
+    /// It has read a part of these revisions behind `known`, so its cursor would repeat that. At most one in each shard.
+    partial: Vec<Point>,
     /// It is yet to be told that a listing begins, and why.
     owed: Option<Listing>,
     has_lost_listing: bool,
 }
 
 impl Watcher {
-    /// Takes the next entry of its feed. Returns whether that is news to it.
-    fn takes(&mut self, entry: &Entry) -> bool {
-        let is_news = self.known.is_none_or(|known| match entry.upto.filter(|_| entry.is_progress) {
-            Some(upto) => upto.revision >= known.revision,
-            None => entry.revision > known.revision,
+    /// Takes the next entry of its feed. Returns the event, if that is news to it.
+    fn take(&mut self, entry: &Entry) -> Option<Bytes> {
+        let is_news = self.known.as_ref().is_none_or(|known| match entry.kind {
+            Kind::Listing => false,
+            Kind::Change => entry.point.is_some_and(|point| !known.has(point)),
+            Kind::Progress => entry
+                .upto
+                .iter()
+                .flat_map(Place::points)
+                .any(|(shard, upto)| Some(upto) >= known.revision(shard)),
         });
-        if is_news && let Some(upto) = entry.upto {
-            (self.known, self.has_lost_listing) = (Some(upto), false);
-            self.partial = self.partial.filter(|partial| *partial > upto.revision);
-        } else if is_news && self.known.is_some() {
-            self.partial = Some(entry.revision);
+        if !is_news {
+            return None;
         }
-        is_news
+        let Some(mut upto) = entry.upto.clone() else {
+            if let Some(point) = entry.point.filter(|_| self.known.is_some()) {
+                self.partial.retain(|(shard, _)| *shard != point.0);
+                self.partial.push(point);
+            }
+            return Some(entry.bytes.clone());
+        };
+        upto.raise(self.known.iter().flat_map(Place::points));
+        self.partial.retain(|point| !upto.has(*point));
+        self.has_lost_listing = false;
+        // Callers take a change with an `id` for the end of all that they may be told again.
+        let has_id = self.partial.is_empty() || entry.kind != Kind::Change;
+        Some(events::with_id(entry, Some(&*self.known.insert(upto)).filter(|_| has_id)))
     }
 
     fn begin_anew(&mut self, why: Listing) {
-        (self.known, self.partial) = (None, None);
+        (self.known, self.partial) = (None, Vec::new());
         self.owed.get_or_insert(why);
     }
 }
@@ -231,9 +243,9 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
         {
             next += 1;
             pieces.extend(watcher.owed.take().map(events::listing));
-            if watcher.takes(entry) {
-                bytes += entry.bytes.len();
-                pieces.push(entry.bytes.clone());
+            if let Some(event) = watcher.take(entry) {
+                bytes += event.len();
+                pieces.push(event);
             }
         }
         if next > from {
@@ -260,9 +272,9 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
                 feed.announced.get_or_insert(why);
             }
             news => {
-                let Some(entry) = events::entry(&news) else { return };
+                let Some(entry) = events::entry(&news, feed.head.as_ref()) else { return };
                 if let Some(why) = feed.announced.take() {
-                    self.begin_listing(at, why, entry.revision);
+                    self.begin_listing(at, why, &entry);
                 }
                 self.append(at, entry);
             }
@@ -278,11 +290,11 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
     /// Finds a feed for a watcher, or starts one.
     fn seat(&mut self, id: WatcherId, key: &TopicKey<S>) {
         let Some(watcher) = self.watchers.get_mut(&id) else { return };
-        if watcher.partial.is_some() {
+        if !watcher.partial.is_empty() {
             watcher.begin_anew(Listing::Lagged);
         }
-        let (known, topic) = (watcher.known, self.topics.entry(Arc::clone(key)).or_default());
-        let found = known.map_or(topic.gathering, |known| {
+        let (known, topic) = (watcher.known.clone(), self.topics.entry(Arc::clone(key)).or_default());
+        let found = known.as_ref().map_or(topic.gathering, |known| {
             let (oldest, newest) =
                 (topic.feeds.iter().take(FEEDS_TRIED), topic.feeds.iter().rev().take(FEEDS_TRIED));
             oldest.chain(newest).copied().find(|at| self.feeds.get(at).is_some_and(|feed| feed.covers(known)))
@@ -293,14 +305,14 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
 
     fn open(&mut self, key: &TopicKey<S>, base: Option<Place>) -> WatchId {
         self.last_number += 1;
-        let (at, head) = (WatchId(self.last_number), base.map_or(LogIndex(0), |base| base.revision));
+        let at = WatchId(self.last_number);
         let (ring, watchers) = (Ring::default(), BTreeSet::new());
         let feed = Feed {
             topic: Arc::clone(key),
             ring,
             watchers,
-            base,
-            head,
+            base: base.clone(),
+            head: base.clone(),
             stands: false,
             has_marked: false,
             announced: None,
@@ -313,7 +325,7 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
                 key.0.clone(),
                 at,
                 key.1.clone(),
-                WatchFrom::Cursor(base.cursor()),
+                WatchFrom::Cursor(base.cursor().clone()),
             ));
         } else {
             topic.gathering = Some(at);
@@ -335,7 +347,7 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
         let (Some(watcher), Some(feed)) = (self.watchers.get_mut(&id), self.feeds.get_mut(&at)) else {
             return;
         };
-        let next = watcher.known.map_or(feed.ring.first(), |known| feed.ring.after(known.revision));
+        let next = watcher.known.as_ref().map_or(feed.ring.first(), |known| feed.ring.after(known));
         feed.watchers.insert((next, id));
         if let Some(before) = watcher.seat.replace((at, next)).filter(|before| *before != (at, next)) {
             self.vacate(id, before);
@@ -386,7 +398,7 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
                 watcher.begin_anew(Listing::Interrupted);
             }
             self.seat(id, &Arc::clone(&feed.topic));
-        } else if let Some(known) = watcher.known.filter(|_| watcher.partial.is_none())
+        } else if let Some(known) = watcher.known.as_ref().filter(|_| watcher.partial.is_empty())
             && let Some(topic) = self.topics.get(&feed.topic)
         {
             let serves =
@@ -398,14 +410,20 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
         Ok(())
     }
 
-    /// A feed tells the state of this revision. Watchers that know a later one go on by their cursors.
-    fn begin_listing(&mut self, at: WatchId, why: Listing, revision: LogIndex) {
+    /// A feed lists, beginning with this entry. Watchers that may know a later state go on by their cursors.
+    fn begin_listing(&mut self, at: WatchId, why: Listing, first: &Entry) {
         self.reshape(at, |feed| feed.ring.clear());
         let Some(feed) = self.feeds.get(&at) else { return };
         let (key, watchers) = (Arc::clone(&feed.topic), feed.watchers.clone());
+        // No shard lists an older state than it has told of.
+        let mut floor = feed.head.clone();
+        if let Some(floor) = &mut floor {
+            floor.raise(first.upto.iter().flat_map(Place::points).chain(first.point));
+        }
         for (_, id) in watchers {
             let Some(watcher) = self.watchers.get_mut(&id) else { continue };
-            if watcher.known.is_some_and(|known| known.revision > revision) {
+            if watcher.known.as_ref().zip(floor.as_ref()).is_some_and(|(known, floor)| !floor.reaches(known))
+            {
                 self.seat(id, &key);
                 self.effects.push(Effect::Wake(id));
             } else {
@@ -418,18 +436,19 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
     fn append(&mut self, at: WatchId, entry: Entry) {
         let Some(feed) = self.feeds.get_mut(&at) else { return };
         // A node marks twice as often as callers need, and each mark costs a write to every watcher.
-        let is_needless = entry.is_progress && feed.has_marked && feed.stands;
-        feed.has_marked = entry.is_progress && !is_needless;
+        let is_progress = entry.kind == Kind::Progress;
+        let is_needless = is_progress && feed.has_marked && feed.stands;
+        feed.has_marked = is_progress && !is_needless;
         if is_needless {
             return;
         }
         // The others have been woken before. But all may be waiting for the feed to stand.
         let waiting = if std::mem::replace(&mut feed.stands, true) { feed.ring.end() } else { 0 };
         self.effects.extend(feed.watchers.range((waiting, WatcherId(0))..).map(|(_, id)| Effect::Wake(*id)));
-        if let Some(upto) = entry.upto {
-            feed.head = upto.revision;
+        if entry.upto.is_some() {
+            feed.head.clone_from(&entry.upto);
             if feed.base.is_none() {
-                feed.base = Some(upto);
+                feed.base.clone_from(&entry.upto);
                 let key = Arc::clone(&feed.topic);
                 self.ask_for_listing(&key, Some(at));
             }

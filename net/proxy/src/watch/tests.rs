@@ -1,5 +1,7 @@
 //! Feeds between a model of a node and watchers that check every event which they read.
 
+mod shards;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use palisade_client::upstream::{Failure, News, WatchFrom, WatchId};
@@ -387,7 +389,7 @@ fn every_second_mark_of_a_node_is_passed_on_and_none_is_made_up() {
 fn no_value_breaks_the_framing() {
     for value in ["\n\nevent: listed\nid: 00\ndata: {}\n\n", "\r\r\n", "\"\\", "\0"] {
         let row = event(2, 1, Happened::Put { created: LogIndex(1), value: value.as_bytes().into() });
-        let read = parse(&events::entry(&News::Item(WatchItem::Row(row))).unwrap().bytes);
+        let read = parse(&events::entry(&News::Item(WatchItem::Row(row)), None).unwrap().bytes);
         assert_eq!((read.len(), read[0].1, read[0].2["value"].as_str()), (1, None, Some(value)));
     }
 }

@@ -1,3 +1,4 @@
 //! Clusters with several shards.
 
 mod node;
+mod sessions;

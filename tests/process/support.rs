@@ -280,7 +280,9 @@ impl Cluster {
 
     /// The same by another build.
     pub(crate) fn format_by(build: &Path, settings: &str) -> Cluster {
-        Cluster::format_at(build, None, "127.0.0.1", settings, 1)
+        let asked = std::env::var("PALISADE_TEST_SHARDS").ok();
+        let shards = asked.map_or(1, |shards| shards.parse().expect("PALISADE_TEST_SHARDS is a number"));
+        Cluster::format_at(build, None, "127.0.0.1", settings, shards)
     }
 
     /// Starts three nodes that do not run.

@@ -38,7 +38,7 @@ pub(crate) async fn run(
 ) -> Result<(), Error> {
     let mut end = Termination::listen()?;
     loop {
-        let opening = client.session().ttl(ttl).owner(address).open();
+        let opening = client.session().near(election).ttl(ttl).owner(address).open();
         let session = tokio::select! {
             opened = opening => match opened {
                 Ok(session) => session,

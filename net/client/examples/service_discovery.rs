@@ -61,8 +61,9 @@ pub(crate) fn register(
     instance: &str,
     address: &str,
 ) -> Result<Session, CallError> {
-    let session = client.session().ttl(Duration::from_secs(10)).owner(instance).open()?;
-    session.put(&format!("{}{instance}", prefix(service)), address)?;
+    let key = format!("{}{instance}", prefix(service));
+    let session = client.session().near(&key).ttl(Duration::from_secs(10)).owner(instance).open()?;
+    session.put(&key, address)?;
     Ok(session)
 }
 

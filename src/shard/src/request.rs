@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::format;
 
-use palisade_types::{ConnId, Refusal, Reply, RequestId, Time, shard_of};
+use palisade_types::{ConnId, Mutant, Refusal, Reply, RequestId, Time, shard_of};
 use palisade_wire::Request;
 
 use crate::action::Actions;
@@ -71,7 +71,7 @@ impl Shard {
         let (own, shards) = (self.replica.config.shard, self.replica.config.wal.shards);
         let key = request.routed_by()?;
         let home = shard_of(key, shards);
-        (home != own)
+        (home != own && !self.replica.config.mutants.has(Mutant::OtherShardsKeyTaken))
             .then(|| bad(&format!("{key} belongs to shard {home} of {shards}, and this is shard {own}")))
     }
 

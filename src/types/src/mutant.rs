@@ -290,7 +290,7 @@ mutants! {
     /// A node that is full takes nobody in a visitor's place.
     A4: VisitorsKeepPlaces = 117,
 
-    // A client of several shards.
+    // Several shards.
     /// A session's deadline is the latest of its parts'.
     SH1: DeadlineOfLatestPart = 180,
     /// A new part sends claims although its deadline lies before the session's.
@@ -301,6 +301,8 @@ mutants! {
     SH4: OtherPartsClosed = 183,
     /// A resource is claimed in the shard of the key.
     SH5: ResourceClaimedInKeysShard = 184,
+    /// A node takes the keys of other shards.
+    SH6: OtherShardsKeyTaken = 185,
 }
 
 /// Makes the released lists of mutants, by the place of their tests.

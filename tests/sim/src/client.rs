@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_client_core::{
-    Action, CallId, ClaimId, Core, CoreConfig, Event as Told, Input, LinkId, LinkRole, LostReason,
+    Action, CallId, ClaimId, CoreConfig, Event as Told, Input, LinkId, LinkRole, LostReason, Router,
     SessionHandle, SideLinks, WriteId, margin,
 };
 use palisade_types::{Cause, ConnId, Fence, Key, LogIndex, Mode, Rng, SessionId, Time};
@@ -52,7 +52,7 @@ pub(crate) struct Claim {
 /// A client: its machine, and the process on it if one runs.
 pub struct Client {
     /// The process; `None` while it is down.
-    pub(crate) core: Option<Core>,
+    pub(crate) core: Option<Router>,
     /// Counts the starts of the process.
     pub life: u64,
     pub(crate) clock: HolderClock,
@@ -144,7 +144,7 @@ impl World {
         c.life += 1;
         c.paused = false;
         c.wake = Time::FAR;
-        let core = Core::new(CoreConfig::new(endpoints), seed, c.clock.local(now));
+        let core = Router::new(CoreConfig::new(endpoints), seed, c.clock.local(now));
         c.core
             .insert(core.map_err(|e| Violation::new("config", e.to_string()))?)
             .allow_side_links(side_links(seed));
@@ -281,7 +281,7 @@ impl World {
 
     /// Does what a client's core wants done, and comes back when it asks for it.
     pub(crate) fn after_client(&mut self, client: usize) -> Checked {
-        while let Some(action) = self.clients[client].core.as_mut().and_then(Core::poll_action) {
+        while let Some(action) = self.clients[client].core.as_mut().and_then(Router::poll_action) {
             match action {
                 Action::Dial { link, endpoint } => {
                     let conn = self.dial(client, self.clients[client].life, link, &endpoint)?;

@@ -5,7 +5,7 @@ use core::num::NonZeroU16;
 use core::time::Duration;
 
 use palisade_client_core::{
-    AcquireSpec, CallRequest, ClaimId, Core, OnceSpec, Query, ReadFrom, SessionHandle, WriteId, WriteSpec,
+    AcquireSpec, CallRequest, ClaimId, OnceSpec, Query, ReadFrom, Router, SessionHandle, WriteId, WriteSpec,
 };
 use palisade_types::{Class, ClusterVersion, Epoch, Key, Mode, Name, OperatorAct, Rng, Ticket, Time, Value};
 use palisade_wire::Wait;
@@ -177,7 +177,7 @@ impl World {
     /// Reports how a run has ended. In the profile `pools`, half of them were told to stop.
     pub(crate) fn end_run(&mut self, client: usize, claim: ClaimId, status: u8) -> Option<WriteId> {
         let is_stopped = self.options.workload.pools && self.clients[client].rng.per_mille(500);
-        let end = if is_stopped { Core::stop_run } else { Core::finish_run };
+        let end = if is_stopped { Router::stop_run } else { Router::finish_run };
         self.end_by_write(client, claim, |core, now| end(core, now, claim, status))
     }
 
@@ -186,7 +186,7 @@ impl World {
         &mut self,
         client: usize,
         claim: ClaimId,
-        write: impl FnOnce(&mut Core, Time) -> WriteId,
+        write: impl FnOnce(&mut Router, Time) -> WriteId,
     ) -> Option<WriteId> {
         let c = &mut self.clients[client];
         c.claims.get_mut(&claim)?.given_up = true;

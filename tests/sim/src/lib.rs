@@ -32,6 +32,7 @@ mod rot;
 pub mod rough;
 pub mod runner;
 mod scenario;
+mod sharded;
 mod sockets;
 mod tenants;
 pub mod trace;

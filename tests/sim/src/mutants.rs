@@ -40,9 +40,12 @@ impl Row {
         if place == "test" {
             return Some(Row::Test { mutant, folder: third.into(), name: rest });
         }
-        let (scope, profile) =
-            place.strip_prefix("raft:").map_or((Scope::Cluster, place), |it| (Scope::Raft, it));
-        let (profile, seed) = (Profile::parse(profile)?, third.parse().ok()?);
+        let (scope, profile) = match place.strip_prefix("raft:") {
+            Some(profile) => (Scope::Raft, Profile::parse(profile)?),
+            None if place == "shards" => (Scope::Shards, Profile::Swarm),
+            None => (Scope::Cluster, Profile::parse(place)?),
+        };
+        let seed = third.parse().ok()?;
         // Only the bugs of socket cores are hunted with them.
         let cores = if profile == Profile::Cores || mutant == Mutant::RoamingIgnoresCores { 3 } else { 1 };
         let job = Job { scope, profile, seed, mutant: Some(mutant), cores: Some(cores) };
@@ -114,8 +117,12 @@ impl Hunt {
 impl fmt::Display for Hunt {
     /// Its line in the table.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scope = if self.job.scope == Scope::Raft { "raft:" } else { "" };
-        let (mutant, place) = (format!("{:?}", self.mutant), format!("{scope}{}", self.job.profile.name()));
+        let (mutant, profile) = (format!("{:?}", self.mutant), self.job.profile.name());
+        let place = match self.job.scope {
+            Scope::Cluster => profile.to_owned(),
+            Scope::Raft => format!("raft:{profile}"),
+            Scope::Shards => "shards".to_owned(),
+        };
         write!(f, "{mutant:<28} {place:<11} {:>3}  {}", self.job.seed, self.killer)
     }
 }

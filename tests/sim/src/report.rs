@@ -75,6 +75,10 @@ pub struct Report {
     pub lost: u64,
     /// For how long one of them could reach a leader before, at most.
     pub closest: Duration,
+    /// With several shards: parts that were granted something, beside the first of their session.
+    pub further_parts: u64,
+    /// Claims that were refused because no part could be opened in time.
+    pub unreached: u64,
     /// Changes that watchers were told.
     pub told: u64,
     /// Those of them that stood for others.
@@ -128,6 +132,8 @@ impl World {
             &self.watched.tally,
         ];
         Report {
+            further_parts: 0,
+            unreached: 0,
             exceptions: tallies.into_iter().map(Tally::totals).sum(),
             snapshots: self.snapshots,
             installs: self.raft.installs,

@@ -12,6 +12,7 @@ use crate::check::Violation;
 use crate::options::{Options, Profile};
 use crate::raft_cluster::RaftCluster;
 use crate::report::Report;
+use crate::sharded::Sharded;
 use crate::trace::Story;
 use crate::world::World;
 
@@ -22,6 +23,8 @@ pub enum Scope {
     Cluster,
     /// Raft alone.
     Raft,
+    /// Several shards of one node each, and their clients. It has no profiles.
+    Shards,
 }
 
 /// A run to be made.
@@ -47,6 +50,11 @@ impl Job {
     /// The same of Raft alone.
     pub fn raft(profile: Profile, seed: u64) -> Job {
         Job { scope: Scope::Raft, ..Job::new(profile, seed) }
+    }
+
+    /// A run of several shards.
+    pub fn shards(seed: u64) -> Job {
+        Job { scope: Scope::Shards, ..Job::new(Profile::Swarm, seed) }
     }
 
     /// The same with a bug.
@@ -77,8 +85,10 @@ impl fmt::Display for Job {
             self.profile.name(),
             self.seed
         )?;
-        if self.scope == Scope::Raft {
-            write!(f, " --raft")?;
+        match self.scope {
+            Scope::Cluster => {}
+            Scope::Raft => write!(f, " --raft")?,
+            Scope::Shards => write!(f, " --shards")?,
         }
         if let Some(mutant) = self.mutant {
             write!(f, " --mutant {mutant:?}")?;
@@ -128,6 +138,7 @@ pub fn run(job: Job, story: Story) -> Result<Report, Box<Failure>> {
     let ended = catch_unwind(AssertUnwindSafe(|| match job.scope {
         Scope::Cluster => World::run(options, story),
         Scope::Raft => RaftCluster::run(options, story),
+        Scope::Shards => Sharded::run(options.seed, options.mutants, story),
     }));
     match ended {
         Ok(Ok(report)) => Ok(report),

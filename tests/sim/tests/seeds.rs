@@ -19,6 +19,7 @@ use palisade_sim::runner::{Job, run, run_all, threads};
 use palisade_sim::trace::Story;
 
 const RAFT_EACH: u64 = 56;
+const SHARDED: u64 = 200;
 /// Each command must have got each of its answers so often, all seeds together.
 const EACH_ANSWER: u64 = 100;
 /// Lines of the story shown for a failing seed.
@@ -83,6 +84,16 @@ fn no_profile_breaks_a_rule_and_exceptions_stay_within_their_bounds() {
     let failed = all.map(|(_, failed)| failed.as_str()).concat();
     assert!(failed.is_empty(), "{failed}");
     assert_eq!(totals.out_of_bounds(), (vec![], vec![]), "judged too seldom, and applied too often");
+}
+
+#[test]
+fn clients_of_several_shards_break_no_rule() {
+    let (reports, failed) = play((0..SHARDED).map(Job::shards));
+    assert!(failed.is_empty(), "{failed}");
+    let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
+    let seen = [sum(|r| r.further_parts), sum(|r| r.lost), sum(|r| r.unreached), sum(|r| r.anew) - SHARDED];
+    println!("further parts, lost sessions, shards not reached, listings anew: {seen:?}");
+    assert!(seen.iter().all(|times| *times >= SHARDED / 4), "too little happens: {seen:?}");
 }
 
 #[test]

@@ -78,6 +78,11 @@ impl View {
         }
     }
 
+    /// The grants that hold their keys.
+    pub fn held(&self) -> impl Iterator<Item = &(Key, Epoch)> {
+        self.holders.keys()
+    }
+
     /// The same without the sessions.
     pub fn of_keys(&self) -> View {
         View { sessions: BTreeMap::new(), ..self.clone() }

@@ -10,6 +10,7 @@ fn seeds_run_twice_give_equal_traces() {
         // The second has socket cores.
         jobs.extend((499..501).map(|seed| Job::new(profile, seed)));
     }
+    jobs.extend((500..503).map(Job::shards));
     // Side by side and on one thread, so that neither threads nor addresses play a part.
     let (once, twice) = (run_all(&jobs, 2), run_all(&jobs, 1));
     assert_eq!((once.len(), twice.len()), (jobs.len(), jobs.len()));

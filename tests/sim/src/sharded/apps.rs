@@ -1,0 +1,271 @@
+//! The applications. Each works under a lock until it gives that up, or until the latest deadline that it was ever shown:
+//! so long a watchdog may let the work go on, also after the session was reported lost.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use palisade_client_core::{
+    AcquireSpec, Action, CallId, ClaimId, ClaimResult, Event, Home, Input, Router, SessionHandle,
+    SessionSpec, SideLinks, WriteSpec, margin,
+};
+use palisade_types::{
+    Cause, Class, Fence, Key, Mode, Mutants, Reply, Rng, SessionId, SessionToken, ShardId, Time, Value,
+};
+use palisade_wire::Wait;
+
+use super::ways::Peer;
+use super::{CLOSE, REST_BEGINS, Sharded, config, names};
+use crate::check::locks::Believer;
+use crate::check::{Checked, Violation, demand};
+
+/// The loyal client's claims do not wait, and are answered within this.
+const PROMPT: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// It has one session, near its keys in the spared shard, and holds the first of them throughout.
+    Loyal,
+    /// It takes the cluster for one of a single shard.
+    Stray,
+    /// It uses all shards.
+    Roving,
+}
+
+struct Session {
+    ttl: Duration,
+    /// The latest deadline that it was shown.
+    shown: Time,
+    is_lost: bool,
+    /// The parts that were granted something.
+    parts: Vec<SessionId>,
+}
+
+struct Claim {
+    session: SessionHandle,
+    key: Key,
+    since: Time,
+    grant: Option<(SessionId, Fence)>,
+    /// The router has said that it is lost.
+    is_lost: bool,
+}
+
+pub(super) struct App {
+    pub(super) kind: Kind,
+    pub(super) router: Router,
+    pub(super) stands_until: Time,
+    sessions: BTreeMap<SessionHandle, Session>,
+    claims: BTreeMap<ClaimId, Claim>,
+    pub(super) answers: BTreeMap<CallId, Reply>,
+    pub(super) conflicts: u32,
+}
+
+impl App {
+    pub(super) fn new(kind: Kind, mutants: Mutants, rng: &mut Rng, now: Time) -> App {
+        let mut router = Router::new(config(), rng.next_u64(), now).expect("an endpoint");
+        router.set_mutants(mutants);
+        router.allow_side_links(SideLinks { standbys: true, client: rng.next_u64() });
+        let (sessions, claims, answers) = Default::default();
+        App { kind, router, stands_until: now, sessions, claims, answers, conflicts: 0 }
+    }
+
+    pub(super) fn open(&mut self, now: Time, ttl: Duration, home: Home, rng: &mut Rng) -> SessionHandle {
+        let token = SessionToken(u128::from(rng.next_u64()) << 64);
+        let handle =
+            self.router.open_session(now, SessionSpec { ttl, home, ..SessionSpec::default() }, token);
+        self.sessions.insert(handle, Session { ttl, shown: Time::ZERO, is_lost: false, parts: Vec::new() });
+        handle
+    }
+
+    pub(super) fn acquire(&mut self, now: Time, session: SessionHandle, key: Key, resource: Key, wait: Wait) {
+        let spec =
+            AcquireSpec { resource: Some(resource), wait, ..AcquireSpec::new(key.clone(), Class::Fenced) };
+        let claim = self.router.acquire(now, session, spec);
+        self.claims.insert(claim, Claim { session, key, since: now, grant: None, is_lost: false });
+    }
+
+    fn close(&mut self, now: Time, session: SessionHandle) {
+        self.sessions.remove(&session);
+        self.claims.retain(|_, claim| claim.session != session);
+        self.router.close_session(now, session);
+    }
+
+    fn live(&self) -> Vec<SessionHandle> {
+        self.sessions.iter().filter(|(_, session)| !session.is_lost).map(|(handle, _)| *handle).collect()
+    }
+
+    /// The grants under which it may be at work.
+    fn at_work(&self, now: Time) -> impl Iterator<Item = &(SessionId, Fence)> {
+        let is_believed =
+            move |claim: &&Claim| self.sessions.get(&claim.session).is_some_and(|it| now < it.shown);
+        self.claims.values().filter(is_believed).filter_map(|claim| claim.grant.as_ref())
+    }
+}
+
+fn one_of<T: Clone>(all: &[T], rng: &mut Rng) -> Option<T> {
+    all.get(rng.below(all.len().max(1) as u64) as usize).cloned()
+}
+
+impl Sharded {
+    pub(super) fn run_app(&mut self, at: usize) -> Checked {
+        let now = self.now;
+        if now < self.apps[at].stands_until {
+            return Ok(());
+        }
+        while let Some(arrival) = self.ways.for_client(now, Peer::App(at)) {
+            self.apps[at].router.handle(now, arrival.input());
+            self.obey(at)?;
+        }
+        let app = &mut self.apps[at];
+        if app.router.next_deadline() <= now {
+            app.router.handle(now, Input::Tick);
+        }
+        if now > CLOSE {
+            app.live().into_iter().for_each(|session| app.close(now, session));
+        } else if now < REST_BEGINS && self.rng.per_mille(40) {
+            self.obey(at)?;
+            self.act(at);
+        }
+        self.obey(at)?;
+        let app = &self.apps[at];
+        let is_late = |claim: &&Claim| claim.grant.is_none() && now.since(claim.since) > PROMPT;
+        let late = app.claims.values().filter(|_| app.kind == Kind::Loyal).find(is_late);
+        demand(late.is_none(), "L10", || format!("a claim in the spared shard {} waits", self.spared))
+    }
+
+    fn act(&mut self, at: usize) {
+        let (now, shards) = (self.now, self.shards());
+        let (app, rng) = (&mut self.apps[at], &mut self.rng);
+        let is_loyal = app.kind == Kind::Loyal;
+        let shard = if is_loyal { self.spared } else { ShardId(rng.below(shards.into()) as u32) };
+        let keys = &self.keys[shard.0 as usize];
+        let anchor = &self.keys[self.spared.0 as usize][0];
+        let key = match is_loyal && app.claims.is_empty() {
+            true => anchor.clone(),
+            false => one_of(&keys[usize::from(shard == self.spared)..], rng).expect("a key"),
+        };
+        app.sessions.retain(|_, session| !session.is_lost || now < session.shown);
+        app.claims.retain(|_, claim| app.sessions.contains_key(&claim.session));
+        let live = app.live();
+        let Some(session) = one_of(&live, rng).filter(|_| is_loyal || live.len() > 1 || rng.per_mille(900))
+        else {
+            let home = if is_loyal || rng.per_mille(500) { Home::Near(key) } else { Home::Any };
+            app.open(now, Duration::from_millis(rng.between(1_500, 5_000)), home, rng);
+            return;
+        };
+        if is_loyal && app.router.deadline(session).is_none() {
+            return;
+        }
+        let releasable =
+            |(id, claim): (&ClaimId, &Claim)| (!claim.is_lost && claim.key != *anchor).then_some(*id);
+        let claims: Vec<ClaimId> = app.claims.iter().filter_map(releasable).collect();
+        match rng.below(40) {
+            0 | 1 if !is_loyal => app.close(now, session),
+            2..=4 => _ = app.router.write(now, session, WriteSpec::Put { key, value: Value::default() }),
+            5..=17 if let Some(claim) = one_of(&claims, rng) => {
+                app.claims.remove(&claim);
+                app.router.release(now, claim);
+            }
+            _ if app.claims.values().any(|claim| claim.key == key && !claim.is_lost) => {}
+            _ => {
+                // Each key has a resource of its own, in any shard.
+                let keeper = ShardId((key.len() as u32 + u32::from(key.as_bytes()[1])) % shards);
+                let resource = names(&format!("of {key} "), keeper, shards).next().expect("a name");
+                let waits = [Wait::No, Wait::Millis(2_000), Wait::Forever];
+                let wait = if is_loyal { Wait::No } else { waits[rng.below(3) as usize] };
+                app.acquire(now, session, key, resource, wait);
+            }
+        }
+    }
+
+    /// Does what a router wants done.
+    pub(super) fn obey(&mut self, at: usize) -> Checked {
+        let (now, peer) = (self.now, Peer::App(at));
+        while let Some(action) = self.apps[at].router.poll_action() {
+            match action {
+                Action::Dial { link, endpoint } => self.ways.dial(now, peer, link, &endpoint),
+                Action::Hangup { link } => self.ways.hang_up(now, peer, link),
+                Action::Send { link, bytes } => self.ways.send(now, peer, link, bytes),
+                Action::Event(event) => self.told(at, event)?,
+            }
+        }
+        let app = &self.apps[at];
+        let is_lost = |claim: &Claim| app.sessions.get(&claim.session).is_none_or(|session| session.is_lost);
+        let odd = app.claims.values().find(|claim| claim.is_lost != is_lost(claim));
+        demand(odd.is_none(), "V1", || format!("c{at} has lost some claims of a session, and not all"))
+    }
+
+    fn told(&mut self, at: usize, event: Event) -> Checked {
+        self.trace.line(|| format!("c{at} is told {event:?}"));
+        self.trace.event(self.now, 2, &[at as u64]);
+        let app = &mut self.apps[at];
+        match event {
+            Event::SessionOpened { handle, .. } | Event::Renewed { handle, .. } => self.show(at, handle)?,
+            Event::SessionFailed { handle, reason } | Event::SessionLost { handle, reason } => {
+                self.report.lost += 1;
+                app.sessions.entry(handle).and_modify(|session| session.is_lost = true);
+                demand(app.kind != Kind::Loyal, "L10", || {
+                    format!("a session in the spared shard: {reason:?}")
+                })?;
+            }
+            Event::ClaimGranted { claim, fence } => self.granted(at, claim, fence)?,
+            Event::ClaimLost { claim, .. } => {
+                _ = app.claims.entry(claim).and_modify(|claim| claim.is_lost = true)
+            }
+            Event::ClaimDone { claim, result } => {
+                app.claims.remove(&claim);
+                self.report.unreached +=
+                    u64::from(app.kind == Kind::Roving && matches!(result, ClaimResult::Refused(_)));
+            }
+            Event::ResourceConflict { .. } => app.conflicts += 1,
+            Event::CallDone { call, result } => {
+                app.answers.insert(call, result.map_or_else(Reply::Refused, |reply| *reply));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// A watchdog may count on each deadline, and so each part that was granted something must last until then.
+    fn show(&mut self, at: usize, handle: SessionHandle) -> Checked {
+        let app = &mut self.apps[at];
+        let Some((session, deadline)) = app.sessions.get_mut(&handle).zip(app.router.deadline(handle)) else {
+            return Ok(());
+        };
+        let before = std::mem::replace(&mut session.shown, deadline);
+        session.parts.iter().for_each(|part| self.sessions.on_lease(*part, deadline + margin(session.ttl)));
+        demand(deadline >= before, "V5", || format!("a deadline of c{at} falls from {before} to {deadline}"))
+    }
+
+    fn granted(&mut self, at: usize, id: ClaimId, fence: Fence) -> Checked {
+        let app = &mut self.apps[at];
+        let (Some(handle), Some(part), Some(ticket)) =
+            (app.claims.get(&id).map(|claim| claim.session), app.router.holder(id), app.router.ticket(id))
+        else {
+            // It was given up, or is lost already.
+            return Ok(());
+        };
+        let session =
+            app.sessions.get_mut(&handle).ok_or_else(|| Violation::new("V1", "a grant without a session"))?;
+        if !session.parts.contains(&part) {
+            session.parts.push(part);
+            self.report.further_parts += u64::from(session.parts.len() > 1);
+        }
+        self.show(at, handle)?;
+        // Whom an operator has evicted cannot know it at once: that is what the fence is for.
+        let is_evicted = |part: &SessionId| {
+            matches!(self.groups[part.shard.0 as usize].machine().ended(*part), Some(Cause::Evicted { .. }))
+        };
+        let others = self.apps.iter().enumerate().flat_map(|(client, app)| {
+            let rivals =
+                app.at_work(self.now).filter(|(part, held)| held.key() == fence.key() && !is_evicted(part));
+            rivals.map(move |(_, fence)| Believer { client, fence: fence.clone(), mode: Mode::Exclusive })
+        });
+        let others: Vec<Believer> = others.collect();
+        if !is_evicted(&part) {
+            self.locks.on_holding(at, &fence, Mode::Exclusive, false, &others)?;
+        }
+        self.locks.on_granted(part, ticket, &fence)?;
+        self.apps[at].claims.entry(id).and_modify(|claim| claim.grant = Some((part, fence)));
+        Ok(())
+    }
+}

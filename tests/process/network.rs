@@ -51,6 +51,12 @@ pub(crate) fn run_at(host: &str, command: &Command) -> Command {
     there
 }
 
+/// The calling thread is at a host from now on.
+pub(crate) fn enter(host: &str) {
+    let namespace = std::fs::File::open(format!("/run/netns/{host}")).expect("`ip` has made it");
+    crate::sys::enter_network(&namespace).expect("who can make a namespace can enter it");
+}
+
 impl Drop for Host {
     fn drop(&mut self) {
         // Its links go with it.

@@ -1,4 +1,6 @@
 //! Clusters with several shards.
 
+mod growth;
+mod moving;
 mod node;
 mod sessions;

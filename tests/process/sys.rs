@@ -37,3 +37,10 @@ pub(crate) fn stop_thread(thread: i32) -> std::io::Result<()> {
         .then_some(())
         .ok_or_else(std::io::Error::last_os_error)
 }
+
+/// Moves the calling thread, and all that it starts from now on, into the network namespace of this file.
+pub(crate) fn enter_network(namespace: &std::fs::File) -> std::io::Result<()> {
+    // SAFETY: the call takes a descriptor that is open, and touches no memory.
+    let result = unsafe { libc::setns(std::os::fd::AsRawFd::as_raw_fd(namespace), libc::CLONE_NEWNET) };
+    (result == 0).then_some(()).ok_or_else(std::io::Error::last_os_error)
+}

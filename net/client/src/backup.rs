@@ -53,9 +53,17 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`CallError::Unavailable`], [`CallError::Refused`].
+    /// [`CallError::Unavailable`], [`CallError::Refused`]. A backup is of one log: with several shards it is refused unless
+    /// [`Client::shard`] names one. A restore needs that of each.
     pub async fn backup(&self) -> Result<Backup, CallError> {
         match self.call(CallRequest::Read { query: Query::PlanBackup, from: ReadFrom::Any }).await? {
+            Reply::BackupPlanned { plan, .. } if plan.shards > 1 && self.named_shard().is_none() => {
+                let reason = format!(
+                    "the cluster has {} shards, and a backup is of one: take that of each with `Client::shard`",
+                    plan.shards
+                );
+                Err(CallError::Refused(Refusal::BadRequest { reason }))
+            }
             Reply::BackupPlanned { plan, .. } => Ok(Backup {
                 client: self.clone(),
                 next_chunk: 0,

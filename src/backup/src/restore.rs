@@ -5,13 +5,16 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use palisade_datadir::directory::{DirectoryError, create_private, failed, sync_dir};
 use palisade_datadir::format::{self, Cluster, FormatError, FormatSpec, read_random};
-use palisade_shard::{FirstState, RestoreError, first_state};
-use palisade_types::Epoch;
-use palisade_wal::{BackupReader, FirstFile, Identity, first_files};
+use palisade_shard::{FirstState, FirstStates, Restoration, RestoreError, check_growth};
+use palisade_types::shards::all_shards;
+use palisade_types::{Epoch, SHARDS_MAX};
+use palisade_wal::{BackupHeader, BackupReader, FirstFile, Identity, first_files};
 
+use crate::files::{file_of, header_of, listed, shards_in};
 use crate::take::pull_from;
 
 /// Epochs of a second: no key of the old cluster is granted more often than this, ever since it began.
@@ -56,8 +59,27 @@ pub enum MakeError {
     Format(#[from] FormatError),
 }
 
-/// Makes the directory of a node of a new cluster. `spec` says which, as for [`format::format`]; its limits are
-/// replaced by those of the backup. `as_of`, in seconds since 1970, and `epoch_floor` must be the same for
+/// What must be the same for all nodes of a new cluster, beside the backup and the options of a format.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Start {
+    /// Seconds since 1970: later than any grant of the old cluster.
+    pub as_of: u64,
+    /// Higher than any epoch of the old cluster, where `as_of` does not see to that.
+    pub epoch_floor: Epoch,
+    /// A multiple of the backup's number of shards. `None` keeps that.
+    pub shards: Option<u32>,
+}
+
+impl Start {
+    /// At this time, with the shards of the backup.
+    pub fn at(as_of: u64) -> Start {
+        Start { as_of, epoch_floor: Epoch(0), shards: None }
+    }
+}
+
+/// Makes the directory of a node of a new cluster with one shard. `spec` says which, as for [`format::format`]; its limits
+/// are replaced by those of the backup. `as_of`, in seconds since 1970, and `epoch_floor` must be the same for
 /// all nodes of the new cluster, and later, and higher, than any grant of the old one; `now` is what this host's
 /// clock says, in the same seconds.
 ///
@@ -72,27 +94,46 @@ pub fn restore(
     now: u64,
 ) -> Result<(Identity, FirstState), MakeError> {
     if spec.shards != 1 {
-        return Err(FormatError::Spec("this backup restores exactly one shard".into()).into());
+        return Err(
+            FormatError::Spec("`restore` makes one shard, and `restore_shards` several".into()).into()
+        );
     }
-    let bad = |error| MakeError::File { path: file.to_owned(), error };
+    let start = Start { as_of, epoch_floor, shards: Some(1) };
+    let (identity, mut first) = restore_shards(file, dir, spec, start, now, |_| ())?;
+    Ok((identity, first.shards.swap_remove(0)))
+}
+
+/// The same for any number of shards, which `start` names in place of `spec`. `backup` is a file, or the directory with
+/// the files of several shards.
+///
+/// If the number changes, `wait` is called before anything is written. It must not return until the longest TTL of the
+/// backup, which it is given, has passed since the old cluster stopped: else a key can have two holders.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_shards(
+    backup: &Path,
+    dir: &Path,
+    spec: &FormatSpec,
+    start: Start,
+    now: u64,
+    wait: impl FnOnce(Duration),
+) -> Result<(Identity, FirstStates), MakeError> {
+    let Start { as_of, epoch_floor, shards } = start;
     let floor = as_of.checked_mul(EPOCHS_A_SECOND).filter(|_| as_of <= now.saturating_add(AHEAD_MAX));
-    let floor = floor.ok_or(MakeError::Late { as_of, now })?;
-    let opened = open(file).map_err(failed(file, "open")).map_err(FormatError::from)?;
-    let mut pull = pull_from(opened);
-    let mut reader = BackupReader::begin(&mut pull).map_err(|e| bad(e.into()))?;
-    let taken = reader.header().taken_ms / 1_000;
-    if as_of < taken {
-        return Err(MakeError::Early { as_of, taken });
-    }
-    let spec = FormatSpec { limits: reader.header().limits, ..spec.clone() };
-    let first = first_state(&mut reader, Epoch(floor).max(epoch_floor), spec.cluster_id()).map_err(bad)?;
-    let identity = format::make(dir, &spec, Cluster { id: first.cluster, founders: &[] }, |made| {
-        let salts = [draw()?, draw()?];
-        for part in first_files(&made.identity, made.shard, first.id, &first.chunks, salts) {
-            write(&made.dir, part)?;
-        }
-        Ok(())
-    })?;
+    let floor = Epoch(floor.ok_or(MakeError::Late { as_of, now })?).max(epoch_floor);
+    let (restoration, old) = replay(backup, floor, shards, as_of)?;
+    let spec = FormatSpec { limits: old.limits, shards: shards.unwrap_or(old.shards), ..spec.clone() };
+    let first = restoration.finish(spec.cluster_id()).map_err(bad(backup))?;
+    let mut wait = Some(wait).filter(|_| spec.shards != old.shards);
+    let identity =
+        format::make(dir, &spec, Cluster { id: first.shards[0].cluster, founders: &[] }, |made| {
+            // Only now, so that nobody waits to hear that the directory is in use.
+            wait.take().into_iter().for_each(|wait| wait(Duration::from_millis(first.longest_ttl_ms.into())));
+            let FirstState { id, chunks, .. } = &first.shards[made.shard.0 as usize];
+            let parts = first_files(&made.identity, made.shard, *id, chunks, [draw()?, draw()?]);
+            parts.into_iter().try_for_each(|part| write(&made.dir, part))
+        })?;
     Ok((identity, first))
 }
 
@@ -101,11 +142,79 @@ pub fn restore(
 /// # Errors
 /// As [`restore`], for the file.
 pub fn verify(file: &Path) -> Result<FirstState, MakeError> {
-    let bad = |error| MakeError::File { path: file.to_owned(), error };
-    let mut pull = pull_from(open(file).map_err(failed(file, "open")).map_err(FormatError::from)?);
-    let mut reader = BackupReader::begin(&mut pull).map_err(|e| bad(e.into()))?;
-    let cluster = reader.header().cluster;
-    first_state(&mut reader, Epoch(0), cluster).map_err(bad)
+    Ok(verify_shards(file)?.shards.swap_remove(0))
+}
+
+/// The same, with the states of all shards.
+///
+/// # Errors
+/// As [`verify`].
+pub fn verify_shards(backup: &Path) -> Result<FirstStates, MakeError> {
+    let (restoration, old) = replay(backup, Epoch(0), None, u64::MAX)?;
+    restoration.finish(old.cluster).map_err(bad(backup))
+}
+
+/// Reads all files of a backup. Returns the header of the first, too.
+fn replay(
+    backup: &Path,
+    floor: Epoch,
+    shards: Option<u32>,
+    as_of: u64,
+) -> Result<(Restoration, BackupHeader), MakeError> {
+    let mut begun = None;
+    for file in files_of(backup)? {
+        let mut pull = pull_from(open(&file).map_err(failed(&file, "open")).map_err(FormatError::from)?);
+        let mut reader = BackupReader::begin(&mut pull).map_err(bad(&file))?;
+        let header = reader.header();
+        if file == backup && header.shards > 1 {
+            let BackupHeader { shard, shards, .. } = header;
+            let why =
+                format!("it holds only shard {shard} of {shards}: name the directory with the files of all");
+            return Err(unfit(backup, why));
+        }
+        if as_of < header.taken_ms / 1_000 {
+            return Err(MakeError::Early { as_of, taken: header.taken_ms / 1_000 });
+        }
+        let (restoration, _) = match &mut begun {
+            Some(begun) => begun,
+            None => {
+                let shards = shards.unwrap_or(header.shards);
+                check_growth(header.shards, shards).map_err(FormatError::Spec)?;
+                begun.insert((Restoration::new(floor, shards), header.clone()))
+            }
+        };
+        restoration.add(&mut reader).map_err(bad(&file))?;
+    }
+    begun.ok_or_else(|| unfit(backup, "it is no backup: it has no file like `shard-0.backup`".to_owned()))
+}
+
+/// In the order of their shards. What is missing is said before anything is replayed.
+fn files_of(backup: &Path) -> Result<Vec<PathBuf>, MakeError> {
+    if backup == Path::new("-") || !backup.is_dir() {
+        return Ok(vec![backup.to_owned()]);
+    }
+    let there = shards_in(backup).map_err(FormatError::from)?;
+    let files: Vec<PathBuf> = there.iter().map(|shard| file_of(backup, *shard)).collect();
+    let Some(first) = files.first() else { return Ok(files) };
+    let shards = header_of(first).map_err(bad(first))?.shards;
+    let missing: Vec<_> = all_shards(shards.min(SHARDS_MAX)).filter(|shard| !there.contains(shard)).collect();
+    if missing.is_empty() {
+        return Ok(files);
+    }
+    let why = format!(
+        "of its {shards} shards it lacks {}: copy their files here, or add them with `palisade backup --offline` on a \
+         stopped node that has them",
+        listed(&missing)
+    );
+    Err(unfit(backup, why))
+}
+
+fn bad<E: Into<RestoreError>>(path: &Path) -> impl FnOnce(E) -> MakeError {
+    move |error| MakeError::File { path: path.to_owned(), error: error.into() }
+}
+
+fn unfit(path: &Path, why: String) -> MakeError {
+    bad(path)(RestoreError::Unfit(why))
 }
 
 /// The file of a name; `-` is stdin.

@@ -3,6 +3,8 @@
 
 mod draft;
 mod running;
+mod shards;
+mod staging;
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -10,16 +12,15 @@ use std::path::{Path, PathBuf};
 
 use palisade_client::CallError;
 use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
+use palisade_datadir::shards::ShardDir;
 use palisade_os::clock;
 use palisade_types::{Block, LogIndex, NodeId, ShardId};
-use palisade_wal::{
-    BackupError, BackupHeader, BackupWriter, IDENTITY_FILE, Note, Recovered, Source, read_identity,
-    read_snapshot, recover_shard,
-};
+use palisade_wal::{BackupError, BackupHeader, BackupWriter, Note, Recovered, read_snapshot, recover_shard};
 
 use draft::{Draft, Target};
 
 pub use running::take_running;
+pub use shards::{ShardsError, TakenShards, take_offline_shards, take_running_shards};
 
 /// Why there is no backup.
 #[derive(Debug, thiserror::Error)]
@@ -54,8 +55,10 @@ pub enum TakeError {
     /// Nobody reads a backup on a screen.
     #[error("stdout is a terminal, and a backup is no text: name a file, or a pipe behind it")]
     Terminal,
-    /// It has shards that this version does not know to back up.
-    #[error("the cluster has {0} shards: this version runs exactly one")]
+    /// One file, or a stream, cannot hold several shards.
+    #[error(
+        "the cluster has {0} shards, so its backup is a directory with a file for each: name one that is to be made"
+    )]
     Shards(u32),
     /// What was written is not what was meant.
     #[error("{}: {error}; it was removed", path.display())]
@@ -94,41 +97,59 @@ pub fn take_offline(dir: &Path, file: &Path, force: bool) -> Result<Taken, TakeE
     let target = Target::of(file);
     target.check(force)?;
     let _lock = directory::lock(dir)?;
-    let source = DirectorySource::new(dir);
-    let refused = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
-    let bytes = source.read(IDENTITY_FILE).map_err(|e| refused(e.into()))?;
-    let identity = read_identity(&bytes).map_err(refused)?.identity;
+    let identity = directory::peek_identity(dir)?;
     if identity.shards != 1 {
         return Err(TakeError::Shards(identity.shards));
     }
-    let shard = ShardId(0);
-    let recovered = recover_shard(&source, &identity, shard).map_err(refused)?;
-    let blocks = behind_snapshot(&recovered);
-    let Some(end) = blocks.last().map(Block::edge).or(recovered.snapshot.map(|id| id.edge())) else {
-        return Err(TakeError::Empty(dir.to_owned()));
-    };
-    let header = BackupHeader {
-        cluster: identity.cluster,
-        name: identity.cluster_name.clone(),
-        shards: identity.shards,
-        shard,
-        limits: identity.limits,
-        end,
-        committed: recovered.hard_state.commit.min(end.index),
-        taken_ms: clock::wall_ms(),
-        snapshot: recovered.snapshot,
-        blocks: blocks.len() as u64,
-    };
-    let mut draft = Draft::begin(&target)?;
-    write(&mut draft, &header, blocks, |each| match recovered.snapshot {
-        Some(id) => read_snapshot(&source, &identity, shard, id, each).map_err(refused),
-        None => Ok(()),
-    })?;
-    let bytes = draft.finish(&header, force)?;
-    let unsure = blocks.iter().filter(|b| b.last() > header.committed);
-    let unsure = unsure.map(|b| (b.first(), b.last(), b.term().0)).collect();
-    let to_stdout = target == Target::Stdout;
-    Ok(Taken { header, node: identity.node, unsure, bytes, to_stdout, notes: recovered.notes })
+    Stopped::read(&ShardDir { shard: ShardId(0), dir: dir.to_owned(), identity })?.write(&target, force)
+}
+
+/// What a shard of a stopped node has. The caller has locked its directory.
+struct Stopped<'a> {
+    of: &'a ShardDir,
+    recovered: Recovered,
+    header: BackupHeader,
+}
+
+impl Stopped<'_> {
+    fn read(of: &ShardDir) -> Result<Stopped<'_>, TakeError> {
+        let ShardDir { shard, dir, identity } = of;
+        let recovered = recover_shard(&DirectorySource::new(dir), identity, *shard)
+            .map_err(|error| DirectoryError::Recover { dir: dir.clone(), error })?;
+        let blocks = behind_snapshot(&recovered);
+        let Some(end) = blocks.last().map(Block::edge).or(recovered.snapshot.map(|id| id.edge())) else {
+            return Err(TakeError::Empty(dir.clone()));
+        };
+        let header = BackupHeader {
+            cluster: identity.cluster,
+            name: identity.cluster_name.clone(),
+            shards: identity.shards,
+            shard: *shard,
+            limits: identity.limits,
+            end,
+            committed: recovered.hard_state.commit.min(end.index),
+            taken_ms: clock::wall_ms(),
+            snapshot: recovered.snapshot,
+            blocks: blocks.len() as u64,
+        };
+        Ok(Stopped { of, recovered, header })
+    }
+
+    fn write(self, target: &Target, force: bool) -> Result<Taken, TakeError> {
+        let Stopped { of: ShardDir { shard, dir, identity }, recovered, header } = self;
+        let blocks = behind_snapshot(&recovered);
+        let mut draft = Draft::begin(target)?;
+        write(&mut draft, &header, blocks, |each| match recovered.snapshot {
+            Some(id) => read_snapshot(&DirectorySource::new(dir), identity, *shard, id, each)
+                .map_err(|error| DirectoryError::Recover { dir: dir.clone(), error }),
+            None => Ok(()),
+        })?;
+        let bytes = draft.finish(&header, force)?;
+        let unsure = blocks.iter().filter(|b| b.last() > header.committed);
+        let unsure = unsure.map(|b| (b.first(), b.last(), b.term().0)).collect();
+        let to_stdout = *target == Target::Stdout;
+        Ok(Taken { header, node: identity.node, unsure, bytes, to_stdout, notes: recovered.notes })
+    }
 }
 
 fn behind_snapshot(recovered: &Recovered) -> &[Block] {

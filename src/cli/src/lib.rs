@@ -75,7 +75,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Certs(args) => certs::run(&global, args),
         Verb::Doctor(args) => doctor::run(&global, &args),
         Verb::Log(args) => log::run(&global, &args),
-        Verb::Restore(args) => backup::restore(&global, &args),
+        Verb::Restore(args) => commands::restore::restore(&global, &args),
         Verb::Completions(args) => generate::completions(&args),
         Verb::ManPages(args) => generate::man_pages(&args),
         // Its client has a thread and a runtime of its own.
@@ -116,7 +116,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Evict(args) => operator::evict(&global, &args).await,
                     Verb::ForceRelease(args) => operator::force_release(&global, &args).await,
                     Verb::Retire(args) => operator::retire(&global, &args).await,
-                    Verb::Transfer(args) => operator::transfer(&global, &args).await,
+                    Verb::Transfer(args) => commands::transfer::run(&global, &args).await,
                     Verb::Member(args) => member::run(&global, args).await,
                     Verb::Acts(args) => operator::acts(&global, &args).await,
                     Verb::Access(args) => access::run(&global, args).await,

@@ -125,7 +125,7 @@ pub use index::Index;
 pub use machine::{Applied, ApplyError, ClaimView, Counts, Effect, Machine, NoteAndJobCounts, SessionView};
 pub use news::Place;
 pub use remains::Remains;
-pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored};
+pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored, Share};
 pub use roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};
 pub use snapshot::{Restore, SnapshotFault};
 pub use steps::Steps;

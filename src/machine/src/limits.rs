@@ -32,6 +32,11 @@ impl Machine {
         LimitsReport::new(self.limits_past.changed, &self.limits, |limit| self.used(limit))
     }
 
+    /// Only the limits in force.
+    pub fn limits_in_force(&self) -> ClusterLimits {
+        self.limits
+    }
+
     fn used(&self, limit: ClusterLimit) -> Option<u64> {
         let counts = self.counts();
         match limit {

@@ -74,6 +74,11 @@ impl Acts {
         is_next && has_room
     }
 
+    /// Not while a snapshot is taken.
+    pub(crate) fn retain(&mut self, stays: impl Fn(&OperatorAct) -> bool) {
+        self.0.retain(|record| stays(&record.act));
+    }
+
     pub(crate) fn into_iter(self) -> impl Iterator<Item = Record> {
         self.0.into_iter()
     }
@@ -246,7 +251,7 @@ impl Machine {
     }
 
     /// One claim of a dead session is no longer in quarantine; perhaps it was the last.
-    fn leave_quarantine(&mut self, owner: Slot, claim: Slot) {
+    pub(crate) fn leave_quarantine(&mut self, owner: Slot, claim: Slot) {
         self.claims.set_quarantined(claim, false);
         let session = &self.sessions.records[owner];
         let opened = session.opened;
@@ -286,16 +291,21 @@ impl Machine {
         }
         let floor = self.locks.epoch_floor;
         self.tell_retired(key, self.locks.records[slot].epoch);
-        self.write_note(slot, None, &[]);
-        self.jobs.forget(key);
-        self.pools.sizes.remove(key);
-        self.access.count(None, key, Use::NoteOrJob, -i32::from(self.locks.records[slot].role != Role::Lock));
-        self.locks.reclaim(slot);
+        self.forget_key(slot, key);
         self.withdraw_claims(key);
         if self.mutants.has(Mutant::RetiredKeyReusesEpoch) {
             self.locks.epoch_floor = floor;
         }
         Ok(at.index)
+    }
+
+    /// Removes the record of a free key, with its note, its slots or its size.
+    pub(crate) fn forget_key(&mut self, slot: Slot, key: &Key) {
+        self.write_note(slot, None, &[]);
+        self.jobs.forget(key);
+        self.pools.sizes.remove(key);
+        self.access.count(None, key, Use::NoteOrJob, -i32::from(self.locks.records[slot].role != Role::Lock));
+        self.locks.reclaim(slot);
     }
 
     /// Whether an action would end a session or free or forget a key, if it were applied to this state.

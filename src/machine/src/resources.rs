@@ -175,6 +175,12 @@ impl Resources {
         self.bytes -= size(resource, key);
     }
 
+    /// Forgets all claims to the other resources.
+    pub(crate) fn retain(&mut self, stays: impl Fn(&str) -> bool) {
+        let others: Vec<_> = self.by_age.values().filter(|(resource, _)| !stays(resource)).cloned().collect();
+        others.iter().for_each(|(resource, key)| self.remove(resource, key));
+    }
+
     fn reclaim_oldest(&mut self) {
         if let Some((_, (resource, key))) = self.by_age.first_key_value() {
             let (resource, key) = (resource.clone(), key.clone());

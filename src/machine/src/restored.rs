@@ -4,11 +4,14 @@
 //! raised to a floor that the old cluster cannot have reached. A resource then refuses the old fences as soon
 //! as it has seen a new one. A key whose holder asked for quarantine goes into quarantine: no fence protects
 //! its resource, and the old holder may still be at work.
+//!
+//! A restore is also how a cluster gets more shards: each new one starts from an old one, and keeps its [`Share`].
 
 use alloc::vec::Vec;
 
 use palisade_types::limits::RELEASES_PER_ENTRY;
-use palisade_types::{Cause, Epoch, Mutant, Name, OperatorAct};
+use palisade_types::shards::shard_of;
+use palisade_types::{Cause, Epoch, Mutant, Name, OperatorAct, ShardId, TransitionKind};
 
 use crate::claims::State;
 use crate::machine::{Applied, Machine};
@@ -41,6 +44,20 @@ pub struct Restored {
     pub values: u64,
 }
 
+/// One shard of a new cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Share {
+    pub shard: ShardId,
+    /// How many the new cluster has.
+    pub shards: u32,
+}
+
+impl Share {
+    fn has(self, key: &str) -> bool {
+        shard_of(key, self.shards) == self.shard
+    }
+}
+
 /// The highest floor of a restore: half of all epochs are left above it.
 pub const RESTORE_FLOOR_MAX: Epoch = Epoch(1 << 62);
 
@@ -63,8 +80,31 @@ impl Machine {
         by: Name,
         reason: Name,
     ) -> Result<Restored, FloorError> {
+        self.restore_share(at, floor, by, reason, None)
+    }
+
+    /// The same, but only a share of the state is kept, if one is named, and this becomes that shard. The counts are of
+    /// the whole state.
+    ///
+    /// # Errors
+    /// As [`Machine::restore_as_new`], which also says when it panics.
+    pub fn restore_share(
+        &mut self,
+        at: Applied,
+        floor: Epoch,
+        by: Name,
+        reason: Name,
+        share: Option<Share>,
+    ) -> Result<Restored, FloorError> {
         assert!(at.index > self.applied && !self.is_frozen(), "a restore comes behind everything else");
-        let floor = self.highest_epoch().max(floor);
+        // Before anything is dropped: a key of the share may have no record, and live on only in the old floor.
+        let floor = match share.filter(|_| self.mutants.has(Mutant::FloorAfterDrop)) {
+            None => self.highest_epoch().max(floor),
+            Some(share) => {
+                let kept = self.locks.records.iter().filter(|(_, lock)| share.has(&lock.key));
+                kept.map(|(_, lock)| lock.epoch).fold(floor, Epoch::max)
+            }
+        };
         if floor > RESTORE_FLOOR_MAX {
             return Err(FloorError::TooHigh(floor));
         }
@@ -80,14 +120,44 @@ impl Machine {
         if self.mutants.has(Mutant::RestoreLiftsQuarantine) {
             self.open_quarantine(at);
         }
+        let quarantined = self.held_keys();
+        if let Some(share) = share {
+            self.keep_only(at, share);
+        }
         if !self.mutants.has(Mutant::RestoreKeepsEpochs) {
             self.raise_epochs(floor);
         }
         let act = OperatorAct::Restore { floor };
         self.acts.push(Record { revision: at.index, clock_ms: at.clock_ms, act, by, reason });
         self.clear_news();
-        let quarantined = self.held_keys();
         Ok(Restored { floor, sessions, released: held - quarantined, quarantined, waits, values })
+    }
+
+    /// The longest TTL of the live sessions, in milliseconds.
+    pub fn longest_ttl_ms(&self) -> u32 {
+        self.sessions.records.iter().map(|(_, session)| session.ttl_ms()).max().unwrap_or(0)
+    }
+
+    /// Drops what other shards keep. Only keys in quarantine are held by now. A session that has such keys in several
+    /// shares is in each, with one token: a report of its death finds all, as it finds the parts of any session.
+    fn keep_only(&mut self, at: Applied, share: Share) {
+        let claims = self.claims.records.iter();
+        let others = claims.filter(|(_, claim)| !share.has(&self.locks.records[claim.lock].key));
+        for (claim, session) in others.map(|(slot, claim)| (slot, claim.session)).collect::<Vec<_>>() {
+            self.leave_quarantine(session, claim);
+            self.end_hold(at, claim, TransitionKind::Forced, &mut Vec::new());
+            self.clear_news();
+        }
+        let others = self.locks.records.iter().filter(|(_, lock)| !share.has(&lock.key));
+        for (slot, key) in others.map(|(slot, lock)| (slot, lock.key.clone())).collect::<Vec<_>>() {
+            self.forget_key(slot, &key);
+        }
+        self.resources.retain(|resource| share.has(resource));
+        // Each action stays on record once. Those without a key name sessions and members of the old shard.
+        let has_old_number = share.shard == self.shard;
+        self.acts.retain(|act| act.key().map_or(has_old_number, |key| share.has(key)));
+        // Records know sessions by their revisions alone, so this renames them all.
+        self.shard = share.shard;
     }
 
     fn highest_epoch(&self) -> Epoch {

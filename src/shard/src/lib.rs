@@ -62,7 +62,7 @@ pub use replica::fitness::{Fact, Unfit};
 pub use replica::lag::LAG_MAX;
 pub use replica::snapshot::{StateError, read_state};
 pub use replica::versions::version_needed;
-pub use restored::{FirstState, RestoreError, first_state};
+pub use restored::{FirstState, FirstStates, Restoration, RestoreError, check_growth, first_state};
 pub use shard::Shard;
 pub use starts::{Astray, Showing};
 pub use watch::{WatchConfig, WatchCounters};

@@ -1,12 +1,18 @@
 //! The first state of a new cluster, made of the parts of another's backup: the snapshot's chunks, then the
 //! blocks behind it, applied as a running shard applies them but with nobody to be answered.
 
+use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use palisade_machine::{Applied, ApplyError, FloorError, Machine, Restore, Restored, SnapshotFault};
+use palisade_machine::{Applied, ApplyError, FloorError, Machine, Restore, Restored, Share, SnapshotFault};
+use palisade_types::access::Document;
 use palisade_types::hash::hash128;
-use palisade_types::{Block, ClusterId, Edge, Epoch, LogIndex, Mutants, Name, ShardId, SnapshotId, Writer};
+use palisade_types::shards::{SHARDS_MAX, all_shards};
+use palisade_types::{
+    Block, ClusterId, ClusterLimits, Edge, Epoch, LogIndex, Mutants, Name, ShardId, SnapshotId, Writer,
+};
 use palisade_wal::{BackupError, BackupHeader, BackupPart, BackupReader, snapshot_of};
 
 /// Who is on record for a restore: the same on every node, whoever typed the command.
@@ -32,7 +38,7 @@ pub enum RestoreError {
     Unfit(String),
 }
 
-/// The first snapshot of a new cluster.
+/// The first snapshot of one shard of a new cluster.
 pub struct FirstState {
     /// What it was made from.
     pub header: BackupHeader,
@@ -47,10 +53,174 @@ pub struct FirstState {
     pub chunks: Vec<Vec<u8>>,
 }
 
-/// Reads a whole backup, replays it, and makes the first state of a new cluster of it. `floor`: every epoch of
-/// the new cluster is above it and above all in the backup. `formatted`: the id that a cluster formatted
-/// like the new one would have. Equal arguments give equal states, chunks and cluster ids; the cluster's id
-/// is neither the old one's nor that of a cluster that was formatted or restored otherwise.
+/// The first snapshots of all shards of a new cluster.
+#[non_exhaustive]
+pub struct FirstStates {
+    /// By the numbers of the new shards. The first of them have one old shard each, and the later ones repeat these.
+    pub shards: Vec<FirstState>,
+    /// For so long after its end a client of the old cluster may believe that it holds a lock.
+    pub longest_ttl_ms: u32,
+    /// The old shards whose access document or limits are not those of shard 0. Their keys keep what they had.
+    pub unlike: Vec<ShardId>,
+}
+
+impl FirstStates {
+    /// One state for each old shard.
+    pub fn of_old_shards(&self) -> impl Iterator<Item = &FirstState> + Clone {
+        self.shards.iter().zip(0..).filter(|(state, new)| *new < state.header.shards).map(|(state, _)| state)
+    }
+}
+
+/// Makes the first states of a new cluster from the backups of all shards of an old one.
+pub struct Restoration {
+    floor: Epoch,
+    shards: u32,
+    old: Vec<OldShard>,
+}
+
+/// A backup that was read, and what has become of it.
+struct OldShard {
+    header: BackupHeader,
+    digest: u128,
+    longest_ttl_ms: u32,
+    rules: (Option<Arc<Document>>, ClusterLimits),
+    /// The new shards, with their chunks.
+    heirs: Vec<(ShardId, Restored, Vec<Vec<u8>>)>,
+}
+
+impl Restoration {
+    /// For a cluster of so many shards. Every epoch of a key there is above `floor`, and above all in its backup.
+    pub fn new(floor: Epoch, shards: u32) -> Restoration {
+        Restoration { floor, shards, old: Vec::new() }
+    }
+
+    /// Reads the whole backup of the next old shard, and replays it. New shard j comes of old shard j modulo their number.
+    ///
+    /// # Errors
+    /// [`RestoreError`].
+    pub fn add(&mut self, reader: &mut BackupReader<'_>) -> Result<(), RestoreError> {
+        let header = reader.header().clone();
+        self.check(&header).map_err(RestoreError::Unfit)?;
+        let mut machine = replay(reader, &header)?;
+        let document = machine.access().map(|in_force| Arc::clone(&in_force.document));
+        let mut old = OldShard {
+            digest: reader.digest(),
+            longest_ttl_ms: machine.longest_ttl_ms(),
+            rules: (document, machine.limits_in_force()),
+            heirs: Vec::new(),
+            header,
+        };
+        if self.shards == old.header.shards {
+            old.bequeath(machine, self.floor, None)?;
+        } else {
+            let whole = chunks_of(&mut machine);
+            drop(machine);
+            let (from, shards) = (old.header.shard, old.header.shards);
+            for shard in all_shards(self.shards).filter(|new| new.0 % shards == from.0) {
+                let mut copy = Restore::new(old.header.limits, from, 0, Mutants::NONE);
+                whole.iter().try_for_each(|chunk| copy.push(chunk))?;
+                old.bequeath(copy.finish()?, self.floor, Some(Share { shard, shards: self.shards }))?;
+            }
+        }
+        self.old.push(old);
+        Ok(())
+    }
+
+    fn check(&self, header: &BackupHeader) -> Result<(), String> {
+        let first = self.old.first().map_or(header, |old| &old.header);
+        if (header.cluster, header.shards, header.limits) != (first.cluster, first.shards, first.limits) {
+            return Err(alloc::format!(
+                "it is of {} (cluster {}), and the file of shard 0 is of {} (cluster {}): take all files from a backup of \
+                 one cluster",
+                header.name,
+                header.cluster,
+                first.name,
+                first.cluster
+            ));
+        }
+        let next = self.old.len();
+        if header.shard.0 as usize != next || header.shard.0 >= header.shards {
+            let BackupHeader { shard, shards, .. } = header;
+            return Err(alloc::format!(
+                "it holds shard {shard} of {shards}, not shard {next}: give each file the name that `palisade backup` gave it"
+            ));
+        }
+        check_growth(header.shards, self.shards)
+    }
+
+    /// `formatted`: the id that a cluster formatted like the new one would have. Equal backups and arguments give equal
+    /// states, chunks and cluster ids; the cluster's id is neither the old one's nor that of a cluster that was formatted
+    /// or restored otherwise.
+    ///
+    /// # Errors
+    /// When the backups of some shards are missing.
+    pub fn finish(self, formatted: ClusterId) -> Result<FirstStates, RestoreError> {
+        let Some(first) = self.old.first().filter(|first| first.header.shards as usize == self.old.len())
+        else {
+            let why = "it holds only one of the cluster's shards: name the directory with the files of all";
+            return Err(RestoreError::Unfit(why.to_string()));
+        };
+        let unlike =
+            self.old.iter().filter(|old| old.rules != first.rules).map(|old| old.header.shard).collect();
+        let longest_ttl_ms = self.old.iter().map(|old| old.longest_ttl_ms).max().unwrap_or(0);
+        let cluster = cluster_of(formatted, &self.old);
+        let mut shards = BTreeMap::new();
+        for OldShard { header, digest, heirs, .. } in self.old {
+            let end = header.end;
+            let edge = Edge { index: end.index.next(), chain: chain_of(cluster, end.chain), ..end };
+            for (shard, restored, chunks) in heirs {
+                let id = snapshot_of(edge, chunks.iter().map(Vec::as_slice));
+                shards.insert(
+                    shard,
+                    FirstState { header: header.clone(), digest, restored, cluster, id, chunks },
+                );
+            }
+        }
+        Ok(FirstStates { shards: shards.into_values().collect(), longest_ttl_ms, unlike })
+    }
+}
+
+impl OldShard {
+    /// Makes a new shard of this one's state: of all of it, or of a share.
+    fn bequeath(
+        &mut self,
+        mut machine: Machine,
+        floor: Epoch,
+        share: Option<Share>,
+    ) -> Result<(), RestoreError> {
+        let BackupHeader { cluster, end, .. } = &self.header;
+        let reason = alloc::format!(
+            "from a backup of cluster {cluster} up to index {} of term {}",
+            end.index,
+            end.term
+        );
+        let (Ok(by), Ok(reason)) = (Name::new(BY), Name::new(&reason)) else {
+            return Err(RestoreError::Unfit("the restore has no fit name".to_string()));
+        };
+        let at = Applied { index: end.index.next(), clock_ms: end.clock_ms };
+        let restored = machine.restore_share(at, floor, by, reason, share)?;
+        self.heirs.push((machine.shard(), restored, chunks_of(&mut machine)));
+        Ok(())
+    }
+}
+
+/// Whether a backup of `old` shards can be restored into `new` ones: only then has each new shard one old one.
+///
+/// # Errors
+/// Why not, and what can.
+pub fn check_growth(old: u32, new: u32) -> Result<(), String> {
+    if new >= old && new.is_multiple_of(old) {
+        return Ok(());
+    }
+    let why = if new < old { "shards cannot be joined" } else { "each of them can only be divided evenly" };
+    let more = match old.checked_mul(2).filter(|twice| *twice <= SHARDS_MAX) {
+        Some(twice) => alloc::format!(", or name a multiple of {old}, such as {twice}"),
+        None => String::new(),
+    };
+    Err(alloc::format!("--shards {new}: the backup has {old} shards, and {why}: leave the option out{more}"))
+}
+
+/// The first state of a cluster of one shard, from the backup of such a cluster: see [`Restoration`].
 ///
 /// # Errors
 /// [`RestoreError`].
@@ -59,36 +229,14 @@ pub fn first_state(
     floor: Epoch,
     formatted: ClusterId,
 ) -> Result<FirstState, RestoreError> {
-    let header = reader.header().clone();
-    if header.shards != 1 || header.shard != ShardId(0) {
-        let why = alloc::format!("it is of {} shards: this version runs exactly one", header.shards);
-        return Err(RestoreError::Unfit(why));
-    }
-    let mut machine = replay(reader, &header)?;
-    let digest = reader.digest();
-    let reason = alloc::format!(
-        "from a backup of cluster {} up to index {} of term {}",
-        header.cluster,
-        header.end.index,
-        header.end.term
-    );
-    let (by, reason) = (Name::new(BY), Name::new(&reason));
-    let (Ok(by), Ok(reason)) = (by, reason) else {
-        return Err(RestoreError::Unfit("the restore has no fit name".to_string()));
-    };
-    let at = Applied { index: header.end.index.next(), clock_ms: header.end.clock_ms };
-    let restored = machine.restore_as_new(at, floor, by, reason)?;
-    let cluster = cluster_of(formatted, digest, restored.floor);
-    let edge = Edge {
-        index: at.index,
-        term: header.end.term,
-        chain: chain_of(cluster, header.end.chain),
-        clock_ms: at.clock_ms,
-    };
+    let mut restoration = Restoration::new(floor, 1);
+    restoration.add(reader)?;
+    Ok(restoration.finish(formatted)?.shards.swap_remove(0))
+}
+
+fn chunks_of(machine: &mut Machine) -> Vec<Vec<u8>> {
     machine.freeze();
-    let chunks: Vec<Vec<u8>> = core::iter::from_fn(|| machine.next_chunk()).collect();
-    let id = snapshot_of(edge, chunks.iter().map(Vec::as_slice));
-    Ok(FirstState { header, digest, restored, cluster, id, chunks })
+    core::iter::from_fn(|| machine.next_chunk()).collect()
 }
 
 /// The machine after everything in the backup.
@@ -150,12 +298,16 @@ fn why(error: ApplyError) -> String {
 
 /// The id of a restored cluster: nodes that were restored from other backups, or with other floors, are
 /// strangers to each other.
-fn cluster_of(formatted: ClusterId, backup: u128, floor: Epoch) -> ClusterId {
+fn cluster_of(formatted: ClusterId, backups: &[OldShard]) -> ClusterId {
     let mut bytes = b"palisade restored cluster, version 1\n".to_vec();
     let mut w = Writer(&mut bytes);
     w.u128(formatted.0);
-    w.u128(backup);
-    w.u64(floor.0);
+    for old in backups {
+        for (_, restored, _) in &old.heirs {
+            w.u128(old.digest);
+            w.u64(restored.floor.0);
+        }
+    }
     ClusterId(hash128(&bytes))
 }
 

@@ -11,7 +11,7 @@ use super::{Draft, TakeError, Taken, Target};
 /// How often a backup is begun anew because no node has the rest of it any more.
 const ATTEMPTS: u32 = 10;
 
-/// Takes a backup of the cluster that a client reaches: everything acknowledged to anybody before this was
+/// Takes a backup of the cluster that a client reaches, or of the shard that it names: everything acknowledged to anybody before this was
 /// called is in it. When this returns, the file is durable and was read again. A pipe or a device gets the bytes, as does
 /// stdout under the name `-`.
 ///
@@ -22,9 +22,6 @@ pub async fn take_running(client: &Client, file: &Path, force: bool) -> Result<T
     target.check(force)?;
     for _ in 0..ATTEMPTS {
         let mut backup = client.backup().await?;
-        if backup.plan().shards != 1 {
-            return Err(TakeError::Shards(backup.plan().shards));
-        }
         let header = BackupHeader::of_plan(backup.plan(), clock::wall_ms());
         let mut draft = Draft::begin(&target)?;
         match fetch(&mut backup, &header, &mut draft).await {

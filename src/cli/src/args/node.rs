@@ -57,11 +57,11 @@ pub(crate) struct FormatArgs {
     /// All initial nodes, including this one: 1=HOST:PORT,2=HOST:PORT,…
     #[arg(long, value_name = "LIST")]
     pub(crate) peers: String,
-    /// Number of shards, 1 to 64, the same on all nodes.
+    /// Number of shards, 1 to 64, the same on all nodes [default: 1, or as in the backup].
     ///
-    /// Shard i listens on the node's port plus i. Only a restore changes their number.
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
-    pub(crate) shards: u32,
+    /// Shard i listens on the node's port plus i. Only a restore changes their number, to a multiple.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
+    pub(crate) shards: Option<u32>,
     /// Where this node listens [default: its address in --peers].
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: Option<std::net::SocketAddr>,
@@ -114,7 +114,8 @@ pub(crate) enum LogVerb {
 pub(crate) struct BackupArgs {
     /// Back up this directory of a stopped node instead.
     ///
-    /// The directory is not changed. The output says what may be missing.
+    /// The directory is not changed. The output says what may be missing. With several shards, it adds the
+    /// node's files to an earlier backup of the cluster, and --force replaces only those of which the node has more.
     #[arg(long, value_name = "DIR")]
     pub(crate) offline: Option<PathBuf>,
     /// Overwrite FILE if it exists.
@@ -127,7 +128,8 @@ pub(crate) struct BackupArgs {
     pub(crate) verify: bool,
     /// The file to write, or `-` for stdout.
     ///
-    /// Only its owner can read the file. A pipe or a device works too.
+    /// Only its owner can read the file. A pipe or a device works too. With several shards it is a directory, with a
+    /// file for each.
     pub(crate) file: PathBuf,
 }
 
@@ -143,7 +145,12 @@ pub(crate) struct RestoreArgs {
     /// Use it if a resource has seen higher epochs than --as-of gives.
     #[arg(long, value_name = "EPOCH", default_value_t = 0)]
     pub(crate) epoch_floor: u64,
-    /// A file that `palisade backup` wrote, or `-` for stdin.
+    /// With more shards than the backup has, do not wait until its longest TTL has passed.
+    ///
+    /// Use it only if all clients have been stopped, or the old cluster has been down for that long.
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    /// The file or directory that `palisade backup` wrote, or `-` for stdin.
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) node: FormatArgs,

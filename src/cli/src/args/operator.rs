@@ -87,6 +87,11 @@ pub(crate) struct TransferArgs {
     /// The new leader [default: any node that can lead].
     #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) to: Option<u32>,
+    /// Deal the shards' leaders out evenly among the voters, with the fewest transfers.
+    #[arg(long, conflicts_with = "to")]
+    pub(crate) spread: bool,
+    #[command(flatten)]
+    pub(crate) shards: super::ShardsArg,
     #[command(flatten)]
     pub(crate) why: Why,
 }

@@ -217,7 +217,7 @@ const OPERATE: &[Topic] = &[
     .exits(&["1   the document in force has another revision", NOT_ALLOWED, "78  the file is wrong"]),
     topic("limits", ALL, &["palisade limits", "palisade limits set sessions=1,000,000 state-bytes=4GiB"])
         .exits(&["1   the limits have another revision, or the cluster is too old", NOT_ALLOWED]),
-    topic("transfer", ALL, &["palisade transfer --to 2"]),
+    topic("transfer", ALL, &["palisade transfer --to 2", "palisade transfer --spread"]),
     topic(
         "backup",
         ALL,

@@ -1,23 +1,21 @@
-//! `backup` and `restore`.
+//! `backup`: of a running cluster, or of a stopped node.
 
 use std::io::ErrorKind;
 use std::path::Path;
 
-use palisade_backup::restore::{self, MakeError, restore as make};
-use palisade_backup::take::{TakeError, Taken, take_offline, take_running};
+use palisade_backup::take::{
+    ShardsError, TakeError, Taken, TakenShards, take_offline, take_offline_shards, take_running,
+    take_running_shards,
+};
 use palisade_backup::tally::{READ, WRITTEN};
-use palisade_datadir::directory::DirectoryError;
-use palisade_os::clock::wall_ms;
+use palisade_datadir::directory::{DirectoryError, peek_identity};
 use palisade_os::stdio;
-use palisade_shard::FirstState;
-use palisade_tls::span;
-use palisade_types::Epoch;
+use palisade_types::ShardId;
 use serde_json::json;
 
-use super::node;
-use crate::args::{BackupArgs, Global, RestoreArgs};
+use super::each_shard::named;
+use crate::args::{BackupArgs, Global};
 use crate::connect;
-use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
 use crate::output::Output;
 use crate::output::progress::Progress;
@@ -29,19 +27,19 @@ const NAMED: usize = 20;
 /// missing.
 pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Failure> {
     if args.verify {
-        return verify(global, &args.file);
+        return super::restore::verify(global, &args.file);
     }
     let progress = Progress::show(|| match (WRITTEN.get(), READ.get()) {
         (written, 0) => format!("backup: {} MiB written", written >> 20),
         (written, read) => format!("backup: {} of {} MiB read again", read >> 20, written >> 20),
     });
-    let taken = match &args.offline {
-        Some(dir) => take_offline(dir, &args.file, args.force),
-        None => take_running(&connect::client(global)?, &args.file, args.force).await,
-    };
+    let taken = take(global, args).await;
     drop(progress);
-    let taken = taken.map_err(|e| failure(&e))?;
     let text = if args.offline.is_some() { taken_text } else { acknowledged_text };
+    let taken = match taken? {
+        Written::File(taken) => taken,
+        Written::Directory(taken) => return say_shards(global, &args.file, &taken, text),
+    };
     if taken.to_stdout {
         let (json, text) = (|| taken_json("stdout", &taken).to_string(), || text("stdout", &taken));
         stdio::say(if global.json { json() } else { text() });
@@ -54,43 +52,76 @@ pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Fai
     Ok(0)
 }
 
-fn verify(global: &Global, file: &Path) -> Result<u8, Failure> {
-    let FirstState { header: h, restored, .. } =
-        reading("verify", file, || restore::verify(file)).map_err(|e| not_made(&e))?;
-    let (file, age) = (file.display().to_string(), span(wall_ms().saturating_sub(h.taken_ms) / 1_000));
+enum Written {
+    File(Box<Taken>),
+    Directory(TakenShards),
+}
+
+async fn take(global: &Global, args: &BackupArgs) -> Result<Written, Failure> {
+    let BackupArgs { file, force, .. } = args;
+    let one = |taken: Result<Taken, TakeError>| {
+        taken.map(|taken| Written::File(taken.into())).map_err(|e| failure(&e))
+    };
+    let several = match &args.offline {
+        Some(dir) if peek_identity(dir).is_ok_and(|node| node.shards > 1) => {
+            take_offline_shards(dir, file, *force)
+        }
+        Some(dir) => return one(take_offline(dir, file, *force)),
+        None => {
+            let client = connect::client(global)?;
+            // That needs no cluster to be told.
+            if !force && file.is_file() && file.read_link().is_err() && file != Path::new("-") {
+                return one(Err(TakeError::Exists(file.clone())));
+            }
+            if client.shards().await.map_err(|e| connect::failure(&e))? == 1 {
+                return one(take_running(&client, file, *force).await);
+            }
+            take_running_shards(&client, file, *force).await
+        }
+    };
+    several.map(Written::Directory).map_err(|error| match &error {
+        ShardsError::Take(error) => failure(error),
+        _ => Failure::new(exit::REFUSED, error.to_string()),
+    })
+}
+
+/// A line for each file that was written, and one for the whole.
+fn say_shards(
+    global: &Global,
+    dir: &Path,
+    taken: &TakenShards,
+    text: fn(&str, &Taken) -> String,
+) -> Result<u8, Failure> {
     let mut out = Output::new(global.json);
-    out.line(
-        || {
-            json!({
-                "file": file, "cluster": h.cluster.to_string(), "name": h.name.as_str(), "index": h.end.index.0,
-                "term": h.end.term.0, "taken_ms": h.taken_ms, "sessions": restored.sessions,
-            })
-        },
-        || {
-            format!(
-                "{file}: can be restored: {} up to index {} of term {}, with {} sessions, taken {age} ago",
-                h.name, h.end.index, h.end.term, restored.sessions
-            )
-        },
-    )?;
-    out.flush()?;
-    Ok(0)
-}
-
-/// Does work that reads a backup, and shows how far that is.
-fn reading<T>(what: &'static str, file: &Path, work: impl FnOnce() -> T) -> T {
-    let size = std::fs::metadata(file).ok().filter(std::fs::Metadata::is_file).map(|file| file.len());
-    let of = size.map(|size| format!(" of {}", size >> 20)).unwrap_or_default();
-    let _progress = Progress::show(move || format!("{what}: {}{of} MiB read", READ.get() >> 20));
-    work()
-}
-
-fn not_made(error: &MakeError) -> Failure {
-    match error {
-        MakeError::Format(error) => format_failure(error),
-        MakeError::Early { .. } | MakeError::Late { .. } => Failure::usage(error.to_string()),
-        MakeError::File { .. } => Failure::new(exit::CONFIG, error.to_string()),
+    for (file, one) in &taken.files {
+        let file = file.display().to_string();
+        let mut json = taken_json(&file, one);
+        json["shard"] = one.header.shard.0.into();
+        out.line(|| json, || text(&file, one))?;
     }
+    let TakenShards { kept, behind, missing, .. } = taken;
+    let dir = dir.display().to_string();
+    let mut whole = match missing.is_empty() {
+        true => format!("{dir}: has a file for every shard"),
+        false => format!(
+            "{dir}: cannot be restored yet: add {} in the same way, from a node that has it",
+            named(missing)
+        ),
+    };
+    if !kept.is_empty() {
+        whole += &format!("\nof {} it had all that this node has", named(kept));
+    }
+    let numbers = |shards: &[ShardId]| Vec::from_iter(shards.iter().map(|shard| shard.0));
+    out.line(|| json!({ "dir": dir, "kept": numbers(kept), "behind": numbers(behind), "missing": numbers(missing) }), || whole)?;
+    out.flush()?;
+    if behind.is_empty() {
+        return Ok(0);
+    }
+    let why = format!(
+        "this node has more of {} than {dir}: repeat it with --force, which replaces only those files",
+        named(behind)
+    );
+    Err(Failure::new(exit::REFUSED, why))
 }
 
 fn failure(error: &TakeError) -> Failure {
@@ -100,11 +131,11 @@ fn failure(error: &TakeError) -> Failure {
             return Failure::silent(exit::of_signal(libc::SIGPIPE));
         }
         TakeError::Outrun(_) | TakeError::CutShort => exit::UNAVAILABLE,
-        TakeError::Terminal => exit::USAGE,
+        TakeError::Terminal | TakeError::Shards(_) => exit::USAGE,
         TakeError::Exists(_) | TakeError::Busy(_) | TakeError::Empty(_) => exit::REFUSED,
         TakeError::Unverified { .. }
         | TakeError::Directory(DirectoryError::Io { .. } | DirectoryError::Forbidden { .. }) => exit::OS,
-        TakeError::Directory(_) | TakeError::Shards(_) => exit::CONFIG,
+        TakeError::Directory(_) => exit::CONFIG,
     };
     Failure::new(code, error.to_string())
 }
@@ -158,53 +189,4 @@ fn taken_text(file: &str, taken: &Taken) -> String {
         text.push_str(&format!("\nnote: {note}"));
     }
     text
-}
-
-/// Makes the directory of one node of a new cluster.
-pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure> {
-    let spec = node::spec(&args.node)?;
-    let now = wall_ms() / 1_000;
-    let as_of = args.as_of.unwrap_or(now);
-    let floor = Epoch(args.epoch_floor);
-    let (identity, first) =
-        reading("restore", &args.file, || make(&args.file, &args.node.dir, &spec, as_of, floor, now))
-            .map_err(|e| not_made(&e))?;
-    let mut out = Output::new(global.json);
-    node::said(&mut out, &args.node, &identity)?;
-    out.line(|| made_json(&first, as_of), || made_text(&first, as_of, args.epoch_floor))?;
-    out.flush()?;
-    Ok(0)
-}
-
-fn made_json(first: &FirstState, as_of: u64) -> serde_json::Value {
-    let (r, h) = (&first.restored, &first.header);
-    json!({
-        "from": h.cluster.to_string(), "from_name": h.name.as_str(), "index": h.end.index.0,
-        "term": h.end.term.0, "as_of": as_of, "epoch_floor": r.floor.0, "digest": format!("{:032x}", first.id.digest),
-        "sessions_ended": r.sessions, "released": r.released, "quarantined": r.quarantined,
-        "waits_dropped": r.waits, "ephemeral_dropped": r.values,
-    })
-}
-
-fn made_text(first: &FirstState, as_of: u64, floor: u64) -> String {
-    let (r, h) = (&first.restored, &first.header);
-    let floor = if floor > 0 { format!(" --epoch-floor {floor}") } else { String::new() };
-    format!(
-        "restored from {} (cluster {}), up to index {} of term {}; what it acknowledged after that is not here\n\
-         every new grant has an epoch above {}\n\
-         {} sessions ended, {} keys released, {} waits and {} ephemeral keys dropped\n\
-         {} keys stay in quarantine; `palisade describe KEY` says who held one, `report-dead` or `force-release` \
-         opens it\n\
-         the other nodes of this cluster need the same file and --as-of {as_of}{floor}",
-        h.name,
-        h.cluster,
-        h.end.index,
-        h.end.term,
-        r.floor,
-        r.sessions,
-        r.released,
-        r.waits,
-        r.values,
-        r.quarantined
-    )
 }

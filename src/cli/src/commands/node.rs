@@ -35,7 +35,7 @@ pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
         remark(&said);
     }
     let mut spec = FormatSpec::new(cluster, NodeId(args.node), peers);
-    spec.shards = args.shards;
+    spec.shards = args.shards.unwrap_or(1);
     spec.listen = args.listen;
     spec.insecure = args.insecure;
     let own = spec.peers.get(&spec.node).map(String::as_str).unwrap_or_default();

@@ -1,15 +1,14 @@
 //! The verbs that act on sessions and keys of others, `report-dead`, `evict`, `force-release` and `retire`,
-//! on the cluster, `transfer`, and `acts`, the record of what was done.
+//! and `acts`, the record of what was done.
 
 use std::collections::BTreeMap;
 
-use palisade_client::{CallError, Client, Epoch, LogIndex, NodeId, Operator, Refusal, SessionId, SessionRow};
+use palisade_client::{CallError, Client, Epoch, LogIndex, Operator, Refusal, SessionId, SessionRow};
 use serde_json::json;
 
 use super::reads;
 use crate::args::{
-    ActsArgs, By, EvictArgs, ForceReleaseArgs, Global, How, ReportDeadArgs, RetireArgs, TransferArgs, Why,
-    variable,
+    ActsArgs, By, EvictArgs, ForceReleaseArgs, Global, How, ReportDeadArgs, RetireArgs, Why, variable,
 };
 use crate::connect;
 use crate::connect::advice;
@@ -230,43 +229,6 @@ async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(
             Err(connect::failure_saying(&error, format!("{error}. With --epoch, `operate` is enough")))
         }
         (Err(error), _) => Err(connect::failure(&error)),
-    }
-}
-
-/// Only the leader takes the order, and it may be what cannot be reached.
-fn no_transfer(error: &CallError) -> Failure {
-    let failure = connect::failure(error);
-    if failure.outage.is_none() {
-        return failure;
-    }
-    let step = "to move a leader that cannot be reached, send it SIGTERM: it hands over before it stops";
-    connect::failure_saying(error, format!("{failure} ({step})"))
-}
-
-/// Hands leadership over and says who leads then.
-pub(crate) async fn transfer(global: &Global, args: &TransferArgs) -> Result<u8, Failure> {
-    let TransferArgs { to, why: Why { reason, by } } = args;
-    let to = to.map(NodeId);
-    let done = operator(global, by)?.transfer(to, reason).await.map_err(|e| no_transfer(&e))?;
-    let leader = done.leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"));
-    let mut out = Output::new(global.json);
-    out.line(
-        || {
-            let (leader, action) = (done.leader.map(|node| node.0), done.action.map(|action| action.0));
-            json!({ "leader": leader, "term": done.term.0, "action": action })
-        },
-        || match done.action {
-            Some(action) => format!("{leader} leads in term {} (action {action})", done.term),
-            None => format!("{leader} leads in term {}; nothing was to be done", done.term),
-        },
-    )?;
-    out.flush()?;
-    match to {
-        Some(to) if done.leader != Some(to) => {
-            let message = format!("leadership was given up, and {leader} has got it instead of node {to}");
-            Err(Failure::new(exit::REFUSED, message))
-        }
-        _ => Ok(0),
     }
 }
 

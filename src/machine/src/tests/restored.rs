@@ -5,8 +5,9 @@ use alloc::collections::BTreeSet;
 
 use super::snapshot::{chunks, new, restore};
 use super::*;
-use crate::{FloorError, RESTORE_FLOOR_MAX, Restored};
+use crate::{FloorError, RESTORE_FLOOR_MAX, Restore, Restored, Share};
 use palisade_types::pool::place_key;
+use palisade_types::shards::{all_shards, shard_of};
 use palisade_types::{Epoch, Mutant, OperatorAct, Rng};
 
 const FLOOR: Epoch = Epoch(1 << 50);
@@ -153,6 +154,88 @@ fn equal_states_are_restored_to_equal_bytes() {
         assert_eq!(restored(&mut a, FLOOR), restored(&mut b, FLOOR));
         assert_eq!(chunks(&mut a), chunks(&mut b));
     }
+}
+
+fn replayed(limits: ClusterLimits, log: &[(Applied, Vec<u8>)], mutants: Mutants) -> Machine {
+    let mut machine = new(limits, mutants);
+    for (at, bytes) in log {
+        machine.apply(*at, bytes, &mut Vec::new()).unwrap();
+    }
+    machine
+}
+
+/// No clock helps: the floor is what the state gives.
+fn share_of(mut machine: Machine, share: Option<Share>) -> Machine {
+    let at = Applied { index: machine.applied().next(), clock_ms: 77 };
+    machine.restore_share(at, Epoch(0), name("palisade restore"), name("from a backup"), share).unwrap();
+    machine
+}
+
+/// All that must outlive a restore, each with the key or resource that says in which shard.
+fn lasting(m: &Machine) -> BTreeSet<(Key, alloc::string::String)> {
+    use alloc::format;
+    let closed = m.claims.records.iter().map(|(_, claim)| {
+        let session = &m.sessions.records[claim.session];
+        (m.locks.records[claim.lock].key.clone(), format!("{} {}", session.opened, session.token.0))
+    });
+    let notes = m.notes.by_key.iter().map(|(key, note)| (key.clone(), format!("{note:?}")));
+    let runs = m
+        .jobs
+        .runs
+        .iter()
+        .map(|((key, epoch), run)| (key.clone(), format!("{epoch} {} {:?}", run.slot, run.state)));
+    let pools = m.pools.sizes.iter().map(|(key, size)| (key.clone(), format!("{size:?}")));
+    let resources = m.resources.iter().map(|(_, resource, key)| (resource.clone(), format!("of {key}")));
+    closed.chain(notes).chain(runs).chain(pools).chain(resources).collect()
+}
+
+#[test]
+fn the_shares_of_a_state_have_all_of_it_once_and_each_its_own() {
+    let mut seen = 0;
+    for (limits, log) in random::logs(3) {
+        for log in [&log[..log.len() / 2], &log[..]] {
+            let whole = share_of(replayed(limits, log, Mutants::NONE), None);
+            for shard in all_shards(3) {
+                let mut share =
+                    share_of(replayed(limits, log, Mutants::NONE), Some(Share { shard, shards: 3 }));
+                share.check();
+                let own = lasting(&whole).into_iter().filter(|(key, _)| shard_of(key, 3) == shard);
+                assert_eq!(lasting(&share), own.collect());
+                seen += lasting(&share).len();
+                for (key, is) in holders(&share) {
+                    assert_eq!((shard_of(&key, 3), is.epoch), (shard, whole.epoch_floor()), "{key}");
+                    assert!(is.holders.iter().all(|holder| holder.session.shard == shard));
+                }
+                assert_eq!((share.access(), share.limits), (whole.access(), whole.limits));
+                let mut again = Restore::new(limits, shard, 9, Mutants::NONE);
+                chunks(&mut share).iter().for_each(|chunk| again.push(chunk).unwrap());
+                assert_eq!(again.finish().unwrap().digest(), share.digest());
+            }
+        }
+    }
+    assert!(seen > 0);
+}
+
+/// Whether the next epoch of a key that was retired before the backup is above its last.
+fn a_forgotten_key_goes_on_above(mutants: Mutants) -> bool {
+    let mut w = World::new();
+    let a = w.open(1);
+    for ticket in 1..=3 {
+        w.take(a, ticket, "gone");
+        w.apply(&Command::Release { session: a, ticket: Ticket(ticket) });
+    }
+    let act = OperatorAct::Retire { key: name("gone"), epoch: Epoch(3) };
+    let order = Command::Operator { by: name("ops"), reason: name("unused"), act, release_now: 0 };
+    assert!(matches!(w.reply(&order), Reply::OperatorDone { .. }));
+    let share = Share { shard: shard_of("gone", 2), shards: 2 };
+    let share = share_of(replayed(ClusterLimits::default(), &w.log, mutants), Some(share));
+    share.describe(&name("gone"), 0).epoch >= Epoch(3)
+}
+
+#[test]
+fn a_floor_that_is_taken_from_the_kept_keys_alone_is_found() {
+    assert!(a_forgotten_key_goes_on_above(Mutants::NONE));
+    assert!(!a_forgotten_key_goes_on_above(Mutants::only(Mutant::FloorAfterDrop)));
 }
 
 fn open(token: u128) -> Command {

@@ -1,0 +1,98 @@
+//! Commands that do the same in several shards, one after the other.
+
+use palisade_client::{Client, ClusterReport};
+use palisade_types::ShardId;
+use palisade_types::shards::all_shards;
+use serde_json::Value;
+
+use crate::args::{Global, ShardsArg};
+use crate::connect;
+use crate::exit::Failure;
+use crate::output::{Output, remark};
+
+/// The shards that a command is about.
+pub(crate) struct Chosen<'a> {
+    pub(crate) global: &'a Global,
+    client: Client,
+    /// How many the cluster has.
+    pub(crate) count: u32,
+    pub(crate) shards: Vec<ShardId>,
+    /// Whether a shard that the command does not fit is left out. One that was named never is.
+    pub(crate) may_skip: bool,
+}
+
+impl<'a> Chosen<'a> {
+    pub(crate) async fn connect(
+        global: &'a Global,
+        client: Client,
+        asked: &ShardsArg,
+    ) -> Result<Chosen<'a>, Failure> {
+        let count = client.shards().await.map_err(|e| connect::failure(&e))?;
+        let may_skip = count > 1 && asked.shard.is_empty();
+        Ok(Chosen { global, client, count, shards: asked.among(count)?, may_skip })
+    }
+
+    pub(crate) fn client(&self, shard: ShardId) -> Client {
+        self.client.shard(shard)
+    }
+
+    pub(crate) async fn report(&self, shard: ShardId) -> Result<ClusterReport, Failure> {
+        Ok(self.client(shard).members().await.map_err(|e| connect::failure(&e))?.value)
+    }
+
+    /// The members of every shard of the cluster, chosen or not, by the shards' numbers.
+    pub(crate) async fn all_reports(&self) -> Result<Vec<ClusterReport>, Failure> {
+        let mut reports = Vec::new();
+        for shard in all_shards(self.count) {
+            reports.push(self.report(shard).await?);
+        }
+        Ok(reports)
+    }
+
+    /// Does the work for each. A shard that fails keeps no other from it, and the last failure is the command's.
+    pub(crate) async fn each<T>(
+        &self,
+        mut work: impl AsyncFnMut(ShardId) -> Result<T, Failure>,
+    ) -> Result<Vec<T>, Failure> {
+        let (mut done, mut last) = (Vec::new(), None);
+        for &shard in &self.shards {
+            match work(shard).await {
+                Ok(found) => done.push(found),
+                // Nobody reads stdout any more.
+                Err(failure) if !failure.has_message() => return Err(failure),
+                Err(failure) => {
+                    let named = Failure::new(failure.code, self.label(shard, failure.to_string()));
+                    let named = Some(failure.outage.into_iter().fold(named, Failure::in_outage));
+                    std::mem::replace(&mut last, named).inspect(|earlier| remark(&earlier.to_string()));
+                }
+            }
+        }
+        last.map_or(Ok(done), Err)
+    }
+
+    /// Begins a text with its shard, if there are several.
+    pub(crate) fn label(&self, shard: ShardId, text: String) -> String {
+        if self.count == 1 { text } else { format!("shard {shard}: {text}") }
+    }
+
+    /// Prints a line about a shard at once, so that an interrupted command has said how far it came.
+    pub(crate) fn say(&self, shard: ShardId, mut json: Value, text: String) -> Result<(), Failure> {
+        if self.count > 1 {
+            json["shard"] = shard.0.into();
+        }
+        self.conclude(json, self.label(shard, text))
+    }
+
+    /// The same for a line about all of them.
+    pub(crate) fn conclude(&self, json: Value, text: String) -> Result<(), Failure> {
+        let mut out = Output::new(self.global.json);
+        out.line(|| json, || text)?;
+        out.flush()
+    }
+}
+
+/// `shard 2`, or `shards 2,3`: as `--shard` takes them.
+pub(crate) fn named(shards: &[ShardId]) -> String {
+    let numbers: Vec<String> = shards.iter().map(ToString::to_string).collect();
+    format!("{} {}", if shards.len() == 1 { "shard" } else { "shards" }, numbers.join(","))
+}

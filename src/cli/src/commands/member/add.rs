@@ -1,0 +1,122 @@
+//! `member add`: the directory of a new member, which joins as a learner.
+
+use palisade_client::{ClusterReport, MembersError, NodeId};
+use palisade_datadir::join::{Newcomer, join_shard};
+use palisade_datadir::shards::shard_dirs;
+use palisade_types::ShardId;
+use palisade_wal::IDENTITY_FILE;
+use serde_json::json;
+
+use super::{MemberAddArgs, Place, find, first_port, refused, voters_but};
+use crate::commands::each_shard::{Chosen, named};
+use crate::commands::node::warn_unless_servable;
+use crate::commands::operator::operator_of;
+use crate::connect;
+use crate::dev::layout::format_failure;
+use crate::exit::{self, Failure};
+
+pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddArgs) -> Result<(), Failure> {
+    let Place { node, address } = place;
+    // Of all shards, because a host has one number in all of them.
+    let reports = chosen.all_reports().await?;
+    let is_repeated = args.dir.join(IDENTITY_FILE).exists();
+    check(chosen, place, args, &reports, is_repeated)?;
+    let newcomer =
+        Newcomer { node, address: address.to_owned(), listen: args.listen, insecure: args.insecure };
+    let dir = args.dir.display();
+    let add = async |shard: ShardId| {
+        let (report, address) = (&reports[shard.0 as usize], place.of_shard(shard)?);
+        let joined =
+            join_shard(&args.dir, shard, &report.charter, &voters_but(report, Some(node)), &newcomer);
+        let incarnation = joined.map_err(|e| format_failure(&e))?.identity.incarnation;
+        let operator = operator_of(&chosen.client(shard), &args.why.by)?;
+        let done = operator.add_member(node, incarnation, &address, &args.why.reason).await;
+        let action = done.map_err(|e| connect::failure(&e))?;
+        let json = json!({ "action": action.0, "node": node.0, "dir": dir.to_string(), "incarnation": incarnation.to_string() });
+        if chosen.count > 1 {
+            chosen.say(shard, json.clone(), format!("node {node} learns at {address} (action {action})"))?;
+        }
+        Ok((json, action))
+    };
+    let mut added = chosen.each(add).await?;
+    warn_unless_servable(&args.dir);
+    let (json, detail, again) = match added.pop().filter(|_| chosen.count == 1) {
+        Some((json, action)) => (json, format!("action {action}"), ""),
+        None => {
+            let shards: Vec<u32> = chosen.shards.iter().map(|shard| shard.0).collect();
+            let again = if is_repeated { " (anew, if it runs without these shards)" } else { "" };
+            (
+                json!({ "node": node.0, "dir": dir.to_string(), "shards": shards }),
+                named(&chosen.shards),
+                again,
+            )
+        }
+    };
+    let text = format!(
+        "{dir}: node {node} of {}, which learns and does not vote yet ({detail}). Start it with `palisade serve \
+         {dir}`{again}, then `palisade member promote {node}`, or `replace OLD {node}`",
+        reports[0].charter.name
+    );
+    chosen.conclude(json, text)
+}
+
+/// Before anything is written: a number that was given makes a new directory of no use.
+fn check(
+    chosen: &Chosen<'_>,
+    Place { node, address }: Place<'_>,
+    args: &MemberAddArgs,
+    reports: &[ClusterReport],
+    is_repeated: bool,
+) -> Result<(), Failure> {
+    let refuse = |why: String| Err(Failure::new(exit::REFUSED, why));
+    let highest = reports.iter().map(|report| report.highest).max().unwrap_or(NodeId(0));
+    if node <= highest && !is_repeated {
+        return Err(refused(MembersError::Used(highest)));
+    }
+    for (shard, report) in (0..).map(ShardId).zip(reports) {
+        for row in &report.members {
+            let there = first_port(row, shard);
+            if row.member.node == node && there != address {
+                return refuse(format!(
+                    "node {node} is a member already, at {there}: if it has moved, say `palisade member move {node}={address}`"
+                ));
+            }
+            // Each shard sees to that among its own members.
+            if row.member.node != node && there == address && chosen.count > 1 {
+                return Err(refused(MembersError::Twin(row.member.node)));
+            }
+        }
+    }
+    let (dir, next) = (args.dir.display(), highest.0.saturating_add(1));
+    let anew = format!(
+        "take another number and another directory, as in `palisade member add {next}={address} NEW_DIR`"
+    );
+    let has = shard_dirs(&args.dir).unwrap_or_default();
+    for &shard in &chosen.shards {
+        let (report, is_here) = (&reports[shard.0 as usize], has.iter().any(|has| has.shard == shard));
+        match find(report, node) {
+            None if node > report.highest => {}
+            None if chosen.count == 1 => {
+                return refuse(format!(
+                    "node {node} has left the cluster for ever, and {dir} was its directory: {anew}"
+                ));
+            }
+            None => {
+                return refuse(format!(
+                    "shard {shard} has had node {}, and takes only higher numbers: leave it out with --shard, or add a new \
+                     host as node {next}",
+                    report.highest
+                ));
+            }
+            Some(_) if is_here || chosen.count == 1 => {}
+            // It would come back without the votes and the log that it has promised to keep.
+            Some(_) => {
+                return refuse(format!(
+                    "node {node} is a member of shard {shard}, which {dir} lacks. If that was lost, the host is replaced as \
+                     a whole: `palisade member remove {node}`, and then {anew}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}

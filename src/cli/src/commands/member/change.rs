@@ -1,0 +1,172 @@
+//! `member promote`, `remove` and `replace`: changes of who votes.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use palisade_client::{CallError, ClusterReport, LogIndex, MembersError, NodeId, Refusal};
+use palisade_os::clock;
+use palisade_types::ShardId;
+use palisade_types::time::Span;
+use serde_json::json;
+
+use super::{find, first_port, refused};
+use crate::args::Why;
+use crate::commands::each_shard::{Chosen, named};
+use crate::commands::operator::operator_of;
+use crate::connect;
+use crate::exit::{self, Failure};
+use crate::output::progress::Progress;
+use crate::output::remark;
+
+/// How often a learner that is behind is looked at …
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// … and after how many looks it is said again.
+const SAY_EVERY: u32 = 10;
+/// How long a request may take that is sent as the time runs out.
+const LAST_CALL: Duration = Duration::from_secs(2);
+
+/// Who is to vote, and who is to leave.
+#[derive(Clone, Copy)]
+pub(super) struct Change {
+    pub(super) come: Option<NodeId>,
+    pub(super) go: Option<NodeId>,
+}
+
+/// The action of a shard, or the node that it does not know, for which it was left out.
+type Outcome = Result<LogIndex, NodeId>;
+
+impl Change {
+    /// Only a `--timeout` that was given limits the wait for a learner: a large state takes longer than the default.
+    pub(super) async fn run(self, chosen: &Chosen<'_>, why: &Why) -> Result<(), Failure> {
+        let (global, began) = (chosen.global, clock::now());
+        let left = || match global.timeout_given {
+            true => global.timeout.saturating_sub(clock::now().since(began)),
+            false => Duration::MAX,
+        };
+        let (come, go) = (self.come.map(|node| node.0), self.go.map(|node| node.0));
+        let change = async |shard| {
+            let outcome = self.order(chosen, shard, why, &left).await?;
+            if let (Ok(action), 2..) = (outcome, chosen.count) {
+                let json = json!({ "action": action.0, "come": come, "go": go });
+                chosen.say(shard, json, format!("{} (action {action})", self.in_a_shard()))?;
+            }
+            Ok(outcome)
+        };
+        let outcomes = chosen.each(change).await?;
+        let first = outcomes.into_iter().reduce(Result::or).unwrap_or(Err(NodeId(0)));
+        let action = first.map_err(|node| refused(MembersError::Unknown(node)))?;
+        // The client has followed the change; one that starts later knows only what it is told. Without an answer that
+        // is left out: what was asked for is done.
+        let reports = tokio::time::timeout(left().max(LAST_CALL), chosen.all_reports()).await;
+        let reports = reports.ok().and_then(Result::ok).unwrap_or_default();
+        let endpoints = endpoints(&reports);
+        let later = match endpoints.is_empty() {
+            true => String::new(),
+            false => format!("\nclients that start from now on: PALISADE_ENDPOINTS={}", endpoints.join(",")),
+        };
+        if chosen.count == 1 {
+            let json = json!({ "action": action.0, "come": come, "go": go, "endpoints": endpoints });
+            return chosen.conclude(json, format!("{} (action {action}){later}", self.for_good()));
+        }
+        let stays = self.go.filter(|_| !reports.is_empty()).map(|go| shards_of(go, &reports));
+        let text = match (self.go, stays.as_deref()) {
+            (None, _) => "done".to_owned(),
+            (Some(go), Some([])) => {
+                format!("node {go} has left all shards for ever: stop it, and delete its directory")
+            }
+            (Some(go), Some(stays)) => {
+                format!("node {go} is still a member of {}: keep it running", named(stays))
+            }
+            (Some(go), None) => {
+                format!("node {go} may be needed in other shards: `palisade member list` tells")
+            }
+        };
+        let stays = stays.map(|stays| Vec::from_iter(stays.iter().map(|shard| shard.0)));
+        chosen.conclude(
+            json!({ "come": come, "go": go, "stays_in": stays, "endpoints": endpoints }),
+            text + &later,
+        )
+    }
+
+    fn in_a_shard(self) -> String {
+        match (self.come, self.go) {
+            (Some(new), Some(old)) => format!("node {new} votes in the place of node {old}"),
+            (Some(node), None) => format!("node {node} votes"),
+            (None, go) => format!("node {} has left", go.unwrap_or_default()),
+        }
+    }
+
+    /// The same where the node has no other shard.
+    fn for_good(self) -> String {
+        self.in_a_shard()
+            + match (self.come, self.go) {
+                (_, None) => "",
+                (None, _) => " for ever: stop it, and delete its directory",
+                _ => ", which has left for ever: stop that one, and delete its directory",
+            }
+    }
+
+    /// Waits for whoever is to vote until it has nearly all of the log; until then nothing is on record.
+    async fn order(
+        self,
+        chosen: &Chosen<'_>,
+        shard: ShardId,
+        why: &Why,
+        left: &impl Fn() -> Duration,
+    ) -> Result<Outcome, Failure> {
+        let (operator, timeout) = (operator_of(&chosen.client(shard), &why.by)?, chosen.global.timeout);
+        let there = if chosen.count == 1 { "" } else { " there" };
+        let mut looks = 0;
+        let state = Arc::new(Mutex::new(chosen.label(shard, "asking the leader".to_owned())));
+        let shown = Arc::clone(&state);
+        let progress = Progress::show(move || shown.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        loop {
+            let asked = operator.change_voters(self.come, self.go, &why.reason);
+            let answer = tokio::time::timeout(left().max(LAST_CALL), asked).await;
+            match answer.map_err(|_| connect::outage(timeout))? {
+                Ok(action) => return Ok(Ok(action)),
+                Err(CallError::Refused(Refusal::Members(MembersError::Unknown(node)))) if chosen.may_skip => {
+                    return Ok(Err(node));
+                }
+                Err(CallError::Refused(refusal @ Refusal::NotCaughtUp { node, behind, answers })) => {
+                    if left().is_zero() {
+                        let waited = Span::from(timeout);
+                        let message = format!(
+                            "{refusal}; gave up after {waited} (--timeout), and nothing has changed{there}"
+                        );
+                        return Err(Failure::new(exit::REFUSED, message));
+                    }
+                    let how = if answers { "catches up" } else { "does not answer yet" };
+                    let text =
+                        format!("node {node} {how}: {behind} commands behind; Ctrl-C changes nothing{there}");
+                    *state.lock().unwrap_or_else(PoisonError::into_inner) = chosen.label(shard, text);
+                    if looks % SAY_EVERY == 0 && !progress.is_shown() {
+                        let text =
+                            format!("{refusal}; waiting (Ctrl-C gives up, and nothing has changed{there})");
+                        remark(&chosen.label(shard, text));
+                    }
+                    looks += 1;
+                    tokio::time::sleep(LOOK_EVERY.min(left())).await;
+                }
+                Err(error) => return Err(connect::failure(&error)),
+            }
+        }
+    }
+}
+
+fn shards_of(node: NodeId, reports: &[ClusterReport]) -> Vec<ShardId> {
+    (0..)
+        .map(ShardId)
+        .zip(reports)
+        .filter(|(_, report)| find(report, node).is_some())
+        .map(|(shard, _)| shard)
+        .collect()
+}
+
+/// The first ports of all hosts, by their numbers.
+fn endpoints(reports: &[ClusterReport]) -> Vec<String> {
+    let rows = (0..).map(ShardId).zip(reports).flat_map(|(shard, report)| {
+        report.members.iter().map(move |row| (row.member.node, first_port(row, shard)))
+    });
+    rows.collect::<std::collections::BTreeSet<_>>().into_iter().map(|(_, address)| address).collect()
+}

@@ -1,0 +1,201 @@
+//! `restore`, and `backup --verify`, which does the same and writes nothing.
+
+use std::path::Path;
+use std::time::Duration;
+
+use palisade_backup::restore::{MakeError, Start, restore_shards, verify_shards};
+use palisade_backup::tally::READ;
+use palisade_os::clock::{self, wall_ms};
+use palisade_shard::{FirstState, FirstStates, Restored};
+use palisade_tls::span;
+use palisade_types::Epoch;
+use palisade_types::time::Span;
+use serde_json::{Value, json};
+
+use super::each_shard::named;
+use super::node;
+use crate::args::{Global, RestoreArgs};
+use crate::dev::layout::format_failure;
+use crate::exit::{self, Failure};
+use crate::output::progress::Progress;
+use crate::output::{Output, remark};
+
+/// A client's clock may be slower than this host's by one part in so many.
+const DRIFT: u32 = 100;
+const NAP: Duration = Duration::from_millis(100);
+/// Files that were taken further apart than so many milliseconds may be of different backups.
+const APART_MS: u64 = 3_600_000;
+
+pub(crate) fn verify(global: &Global, backup: &Path) -> Result<u8, Failure> {
+    let progress = reading("verify", backup);
+    let first = verify_shards(backup).map_err(|e| not_made(&e))?;
+    drop(progress);
+    warn(&first);
+    let (file, mut out) = (backup.display().to_string(), Output::new(global.json));
+    for FirstState { header: h, restored, .. } in &first.shards {
+        let mut json = json!({
+            "file": file, "cluster": h.cluster.to_string(), "name": h.name.as_str(), "index": h.end.index.0,
+            "term": h.end.term.0, "taken_ms": h.taken_ms, "sessions": restored.sessions,
+        });
+        let mut of = h.name.to_string();
+        if h.shards > 1 {
+            (json["shard"], of) = (h.shard.0.into(), format!("shard {} of {of}", h.shard));
+        }
+        let text = format!(
+            "{file}: can be restored: {of} up to index {} of term {}, with {} sessions, taken {} ago",
+            h.end.index,
+            h.end.term,
+            restored.sessions,
+            span(wall_ms().saturating_sub(h.taken_ms) / 1_000)
+        );
+        out.line(|| json, || text)?;
+    }
+    out.flush()?;
+    Ok(0)
+}
+
+/// Makes the directory of one node of a new cluster.
+pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure> {
+    let (spec, began, now) = (node::spec(&args.node)?, clock::now(), wall_ms() / 1_000);
+    let mut start = Start::at(args.as_of.unwrap_or(now));
+    (start.epoch_floor, start.shards) = (Epoch(args.epoch_floor), args.node.shards);
+    let mut progress = Some(reading("restore", &args.file));
+    // The old cluster has stopped before this began.
+    let wait = |ttl: Duration| {
+        let left = move || (ttl + ttl / DRIFT).saturating_sub(clock::now().since(began));
+        if args.no_wait || left().is_zero() {
+            return;
+        }
+        drop(progress.take());
+        remark(&format!(
+            "waiting until {} have passed, the longest TTL in the backup: so long a client of the old cluster may believe \
+             that it holds a lock. All old nodes must be stopped for good by now. Meanwhile the other nodes can be \
+             restored with {}; --no-wait is for those who have stopped all clients",
+            Span::from(ttl),
+            same_options(start)
+        ));
+        let _progress = Progress::show(move || format!("restore: {} s left to wait", left().as_secs()));
+        while !left().is_zero() {
+            std::thread::sleep(left().min(NAP));
+        }
+    };
+    let made = restore_shards(&args.file, &args.node.dir, &spec, start, now, wait);
+    drop(progress);
+    let (identity, first) = made.map_err(|e| not_made(&e))?;
+    warn(&first);
+    let mut out = Output::new(global.json);
+    node::said(&mut out, &args.node, &identity)?;
+    let total = total(&first);
+    out.line(|| made_json(&first, &total, start), || made_text(&first, &total, start))?;
+    out.flush()?;
+    Ok(0)
+}
+
+/// Shows how much of a backup has been read.
+fn reading(what: &'static str, file: &Path) -> Progress {
+    let size = std::fs::metadata(file).ok().filter(std::fs::Metadata::is_file).map(|file| file.len());
+    let of = size.map(|size| format!(" of {}", size >> 20)).unwrap_or_default();
+    Progress::show(move || format!("{what}: {}{of} MiB read", READ.get() >> 20))
+}
+
+fn not_made(error: &MakeError) -> Failure {
+    match error {
+        MakeError::Format(error) => format_failure(error),
+        MakeError::Early { .. } | MakeError::Late { .. } => Failure::usage(error.to_string()),
+        MakeError::File { .. } => Failure::new(exit::CONFIG, error.to_string()),
+    }
+}
+
+/// Neither is refused: after a disaster, such files may be all that there is.
+fn warn(first: &FirstStates) {
+    let newest = first.of_old_shards().map(|old| old.header.taken_ms).max().unwrap_or(0);
+    for FirstState { header, .. } in
+        first.of_old_shards().filter(|old| newest - old.header.taken_ms > APART_MS)
+    {
+        remark(&format!(
+            "warning: the file of shard {} is {} older than the newest. If it is of an earlier backup, replace it: slots that \
+             have run since would run again",
+            header.shard,
+            span((newest - header.taken_ms) / 1_000)
+        ));
+    }
+    if !first.unlike.is_empty() {
+        remark(&format!(
+            "warning: in the backup, the access document or the limits of {} are not those of shard 0. All keys keep what \
+             they had: apply the document and set the limits again when the new cluster runs",
+            named(&first.unlike)
+        ));
+    }
+}
+
+/// The counts of all old shards together, and the lowest of their floors.
+fn total(first: &FirstStates) -> Restored {
+    first.of_old_shards().skip(1).fold(first.shards[0].restored, |all, FirstState { restored: one, .. }| {
+        Restored {
+            floor: all.floor.min(one.floor),
+            sessions: all.sessions + one.sessions,
+            released: all.released + one.released,
+            quarantined: all.quarantined + one.quarantined,
+            waits: all.waits + one.waits,
+            values: all.values + one.values,
+        }
+    })
+}
+
+fn same_options(start: Start) -> String {
+    let floor =
+        Some(start.epoch_floor.0).filter(|floor| *floor > 0).map(|floor| format!(" --epoch-floor {floor}"));
+    let shards = start.shards.filter(|shards| *shards > 1).map(|shards| format!(" --shards {shards}"));
+    format!("--as-of {}{}{}", start.as_of, floor.unwrap_or_default(), shards.unwrap_or_default())
+}
+
+/// `index`, `term` and `digest` are those of shard 0.
+fn made_json(first: &FirstStates, r: &Restored, start: Start) -> Value {
+    let FirstState { header: h, id, .. } = &first.shards[0];
+    let mut json = json!({
+        "from": h.cluster.to_string(), "from_name": h.name.as_str(), "index": h.end.index.0,
+        "term": h.end.term.0, "as_of": start.as_of, "epoch_floor": r.floor.0, "digest": format!("{:032x}", id.digest),
+        "sessions_ended": r.sessions, "released": r.released, "quarantined": r.quarantined,
+        "waits_dropped": r.waits, "ephemeral_dropped": r.values,
+    });
+    if first.shards.len() > 1 {
+        let shard = |(state, shard): (&FirstState, u32)| {
+            let FirstState { header: h, id, restored, .. } = state;
+            json!({
+                "shard": shard, "from_shard": h.shard.0, "index": h.end.index.0, "term": h.end.term.0,
+                "epoch_floor": restored.floor.0, "digest": format!("{:032x}", id.digest),
+            })
+        };
+        json["shards"] = first.shards.iter().zip(0..).map(shard).collect();
+    }
+    json
+}
+
+fn made_text(first: &FirstStates, r: &Restored, start: Start) -> String {
+    let h = &first.shards[0].header;
+    let reach = |FirstState { header: h, .. }: &FirstState| {
+        let shard = if h.shards > 1 { format!("shard {} ", h.shard) } else { String::new() };
+        format!("{shard}up to index {} of term {}", h.end.index, h.end.term)
+    };
+    let reach = first.of_old_shards().map(reach).collect::<Vec<_>>().join(", ");
+    let into =
+        if first.shards.len() > 1 { format!(" into {} shards", first.shards.len()) } else { String::new() };
+    format!(
+        "restored{into} from {} (cluster {}), {reach}; what it acknowledged after that is not here\n\
+         every new grant has an epoch above {}\n\
+         {} sessions ended, {} keys released, {} waits and {} ephemeral keys dropped\n\
+         {} keys stay in quarantine; `palisade describe KEY` says who held one, `report-dead` or `force-release` \
+         opens it\n\
+         the other nodes of this cluster need the same {} and {}",
+        h.name,
+        h.cluster,
+        r.floor,
+        r.sessions,
+        r.released,
+        r.waits,
+        r.values,
+        r.quarantined,
+        if h.shards > 1 { "files" } else { "file" },
+        same_options(start)
+    )
+}

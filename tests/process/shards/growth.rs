@@ -1,0 +1,174 @@
+//! Backups of several shards, and more shards by a restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use palisade_client::blocking::Client;
+use palisade_client::{ClientConfig, Epoch, Standing};
+use palisade_types::shards::{all_shards, shard_of};
+
+use crate::backup::now;
+use crate::shell::has;
+use crate::support::{Cluster, PATIENCE, Process, one_cluster, until};
+
+fn client(cluster: &Cluster) -> Client {
+    let mut config = ClientConfig::new(cluster.endpoints());
+    config.call_timeout = PATIENCE;
+    Client::connect(config).expect("a client")
+}
+
+/// One key for each of four shards.
+fn keys(kind: &str) -> Vec<String> {
+    let key = |shard| (0..).map(|n| format!("{kind}-{n}")).find(|key| shard_of(key, 4) == shard);
+    all_shards(4).filter_map(key).collect()
+}
+
+/// The words that restore one node of a cluster, into the place of a directory that is there.
+fn restore(cluster: &Cluster, node: u16, backup: &str) -> String {
+    let peers: Vec<String> = (1..=3).map(|n| format!("{n}={}", cluster.endpoint(n))).collect();
+    format!("palisade restore {backup} --cluster test --node {node} --peers {} node-{node}", peers.join(","))
+}
+
+/// Stops a cluster for good, and restores what the most advanced of its nodes have into so many shards.
+fn grow(mut old: Cluster, from: u32, to: u32) -> Cluster {
+    old.kill_all();
+    let mut new = Cluster::format_sharded(to, "");
+    let saved = new.path("saved").display().to_string();
+    let end_of = |node: &u16| {
+        let taken = old.object(&format!("backup --force --offline node-{node} {saved}"));
+        (taken["term"].as_u64(), taken["index"].as_u64())
+    };
+    let nodes = if from == 1 { Vec::from_iter((1..=3).max_by_key(end_of)) } else { vec![1, 2, 3] };
+    for node in nodes {
+        old.prints(&format!("palisade backup --force --offline node-{node} {saved}"));
+    }
+    let as_of = now();
+    for node in 1..=3 {
+        let restore = format!("{} --shards {to} --no-wait --as-of {as_of}", restore(&new, node, "saved"));
+        new.prints(&format!(
+            "mv node-{node}/palisade.toml .; rm -r node-{node}; {restore}; mv palisade.toml node-{node}"
+        ));
+    }
+    new.start_all();
+    new
+}
+
+/// Takes each key once. Every epoch must be above the last.
+fn rise(cluster: &Cluster, epochs: &mut BTreeMap<String, Epoch>) {
+    let session = client(cluster).session().open().expect("a session");
+    for key in [keys("lock"), keys("gone")].concat() {
+        let guard = session.fenced(key.as_str(), format!("resource of {key}")).acquire().expect("a grant");
+        let epoch = guard.fence().epoch();
+        assert!(epochs.insert(key.clone(), epoch).is_none_or(|before| before < epoch), "{key}");
+        guard.release().expect("a release");
+    }
+    session.close().expect("a close");
+}
+
+#[test]
+fn from_one_shard_to_two_and_four_every_fence_rises_no_slot_runs_again_and_quarantines_hold() {
+    let _one = one_cluster();
+    let (mut cluster, mut epochs) = (Cluster::start(), BTreeMap::new());
+    // So high that the wall clock is of no use to later restores.
+    cluster.prints("palisade backup first");
+    cluster.kill_all();
+    let as_of = now();
+    for node in 1..=3 {
+        let restore =
+            format!("{} --as-of {as_of} --epoch-floor {}", restore(&cluster, node, "first"), 1_u64 << 60);
+        cluster.prints(&format!(
+            "mv node-{node}/palisade.toml .; rm -r node-{node}; {restore}; mv palisade.toml node-{node}"
+        ));
+    }
+    cluster.start_all();
+    rise(&cluster, &mut epochs);
+    let holder = client(&cluster).session().ttl(Duration::from_secs(3_600)).open().expect("a session");
+    let closed = |key: &String| holder.advisory(key.as_str()).quarantine().acquire().expect("a grant");
+    let _guards: Vec<_> = keys("closed").iter().map(closed).collect();
+    for pool in keys("pool") {
+        cluster.prints(&format!("palisade lock --advisory --of 3 {pool} -- true"));
+    }
+    let mut slots = Vec::new();
+    for (from, to) in [(1, 2), (2, 4)] {
+        slots.push(format!("of-{from}"));
+        for job in keys("job") {
+            cluster
+                .prints(&format!("palisade once {job} --slot of-{from} -- palisade note set {job}-{from}"));
+        }
+        // Their epochs are the highest, and live on only in the floor.
+        for key in keys("gone") {
+            cluster.prints(&format!("palisade retire {key}"));
+        }
+        cluster = grow(cluster, from, to);
+        rise(&cluster, &mut epochs);
+        for (job, slot) in keys("job").iter().flat_map(|job| slots.iter().map(move |slot| (job, slot))) {
+            assert_eq!(cluster.prints(&format!("palisade once {job} --slot {slot} -- echo again")), "");
+            assert_eq!(cluster.prints(&format!("palisade note get {job}")), format!("{job}-{from}"));
+        }
+        let (client, mut parts) = (client(&cluster), BTreeSet::new());
+        for key in keys("closed") {
+            let holder = &client.describe(&key).expect("a read").value.holders[0];
+            assert_eq!((holder.standing, holder.session.shard), (Standing::Quarantined, shard_of(&key, to)));
+            parts.insert(holder.session);
+        }
+        assert_eq!(parts.len(), to as usize);
+        let rows = |words: &str| cluster.prints(&format!("palisade --json {words} | grep -c '\"key'"));
+        assert_eq!([rows("pool list"), rows("resources")], ["4", "8"]);
+    }
+    // The old holder's parts have one token, so one report opens all its keys.
+    let part = client(&cluster).describe(&keys("closed")[3]).expect("a read").value.holders[0].session;
+    cluster.prints(&format!("palisade report-dead --session {part} --evidence test"));
+    for key in keys("closed") {
+        cluster.prints(&format!("palisade lock -n --advisory {key} -- true"));
+    }
+}
+
+#[test]
+fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_after_the_longest_ttl() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start_sharded(2);
+    let mut epochs = BTreeMap::new();
+    rise(&cluster, &mut epochs);
+    let _session = client(&cluster).session().ttl(Duration::from_secs(3_600)).open().expect("a session");
+    has(&cluster.prints("palisade backup saved/"), "has a file for every shard");
+    assert_eq!(cluster.prints("ls -d saved* saved/*"), "saved\nsaved/shard-0.backup\nsaved/shard-1.backup");
+    has(&cluster.prints("palisade backup --verify saved"), "can be restored: shard 1 of test");
+    cluster.ends("palisade backup saved", 1, "--force");
+    cluster.ends("palisade backup -", 64, "its backup is a directory");
+    cluster.ends("palisade backup --force node-1", 1, "no part of a backup");
+    let whole = async {
+        palisade_client::Client::connect(ClientConfig::new(cluster.endpoints())).unwrap().backup().await
+    };
+    let refused = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(whole);
+    assert!(refused.is_err_and(|error| error.to_string().contains("Client::shard")));
+    rise(&cluster, &mut epochs);
+    cluster.kill_all();
+
+    // Hosts add their files, and a later file replaces an earlier one only on demand.
+    has(&cluster.prints("palisade backup --offline node-1/1 part"), "cannot be restored yet: add shard 0");
+    let new = |backup: &str| restore(&cluster, 1, backup).replace(" node-1", " new");
+    cluster.ends(&new("part"), 78, "lacks 0");
+    has(&cluster.prints("palisade backup --offline node-1 part"), "of shard 1 it had all that this node has");
+    cluster.ends("palisade backup --offline node-1 saved >/dev/null", 1, "has more of shards 0,1");
+
+    cluster.ends(&format!("{} --shards 1", new("saved")), 64, "cannot be joined");
+    cluster.ends(&format!("{} --shards 3", new("saved")), 64, "a multiple of 2, such as 4");
+    cluster.ends(&new("saved/shard-0.backup"), 78, "name the directory");
+    cluster.ends(
+        &format!("cp -r saved twice; cp saved/shard-0.backup twice/shard-1.backup; {}", new("twice")),
+        78,
+        "not shard 1",
+    );
+    has(&cluster.prints(&new("saved")), "restored into 2 shards");
+    cluster.ends("palisade backup --offline new saved", 1, "no backup of this node's cluster");
+    cluster.prints("palisade backup --offline new mixed; cp saved/shard-1.backup mixed; rm -r new");
+    cluster.ends(&new("mixed"), 78, "take all files from a backup of one cluster");
+
+    // Whoever ends the wait has no node, and can begin again.
+    let mut waiting: Process = cluster.spawn(&format!("{} --shards 4", new("saved")));
+    until("it waits", || waiting.stderr().contains("waiting until 1 h").then_some(()));
+    assert!(waiting.ended().is_none());
+    waiting.kill();
+    assert!(!cluster.path("new/IDENTITY").exists());
+    has(&cluster.prints(&format!("{} --shards 4 --no-wait", new("saved"))), "restored into 4 shards");
+}

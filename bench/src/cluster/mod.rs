@@ -21,6 +21,7 @@ use crate::error::{BenchError, Result};
 use crate::measure::metrics::{self, ADMIN_PORT_OFFSET};
 use crate::process::{Process, log_tail, own_program, poll};
 use crate::tls::{self, Secured};
+use crate::wire::Part;
 use crate::wire::connect::find_leader;
 
 /// How long an election, or a node's start, may take.
@@ -75,6 +76,9 @@ pub(crate) struct Launch {
     /// So many threads of each node serve the clients' sockets [default: as PALISADE_SOCKET_CORES says].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(..64))]
     pub(crate) socket_cores: Option<u32>,
+    /// Only commands that know shards set it.
+    #[arg(skip = 1_u32)]
+    pub(crate) shards: u32,
 }
 
 impl Target {
@@ -101,7 +105,7 @@ impl Target {
 impl Launch {
     /// Nodes with default settings, in a directory that is removed at the end.
     pub(crate) fn plain(palisade: Option<PathBuf>, port: u16) -> Launch {
-        Launch { palisade, dir: None, port, sign: false, socket_cores: None }
+        Launch { palisade, dir: None, port, sign: false, socket_cores: None, shards: 1 }
     }
 
     /// The server's executable: the one given, or the one beside ours.
@@ -124,6 +128,7 @@ pub(crate) struct Cluster {
     dir: DataDir,
     program: PathBuf,
     port: u16,
+    shards: u32,
     secured: Option<Secured>,
     /// The environment of the nodes.
     variables: Vec<(&'static str, String)>,
@@ -139,6 +144,7 @@ impl Cluster {
             program: launch.program()?,
             dir: DataDir::claim(launch.dir.as_deref())?,
             port: launch.port,
+            shards: launch.shards,
             secured: None,
             variables: Vec::from_iter(launch.socket_cores.map(|n| ("PALISADE_SOCKET_CORES", n.to_string()))),
             http: Vec::new(),
@@ -149,6 +155,7 @@ impl Cluster {
         for node in 0..nodes {
             let mut command = Command::new(&cluster.program);
             command.args(["format", "--cluster", "bench", "--node", &(node + 1).to_string()]);
+            command.args(["--shards", &launch.shards.to_string()]);
             command.args(["--peers", &peers.join(",")]).arg(cluster.node_dir(node));
             let output = command.output().map_err(|e| BenchError::io(cluster.program.display(), e))?;
             if !output.status.success() {
@@ -181,9 +188,10 @@ impl Cluster {
 
     /// Another cluster on these ports would be measured in place of this one.
     fn check_ports(&self) -> Result<()> {
-        let first = usize::from(self.port) + 1;
-        let ports = first..first + self.processes.len();
-        for port in ports.flat_map(|port| [port, port + usize::from(ADMIN_PORT_OFFSET)]) {
+        let of_node = |first: usize| {
+            (first..first + self.shards as usize).chain([first + usize::from(ADMIN_PORT_OFFSET)])
+        };
+        for port in (0..self.processes.len()).map(|node| self.first_port(node)).flat_map(of_node) {
             let address = format!("127.0.0.1:{port}");
             poll(PORTS_TIME, POLL, || TcpListener::bind(&address).ok()).ok_or_else(|| {
                 BenchError::Cluster(format!("{address} is not free: choose another --port"))
@@ -230,12 +238,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts all nodes, and waits until each of them names a leader.
+    /// Starts all nodes, and waits until each of them names a leader of every shard.
     pub(crate) fn start_all(&mut self) -> Result<()> {
         let nodes = 0..self.processes.len();
         nodes.clone().try_for_each(|node| self.start(node))?;
-        for node in nodes.clone() {
-            let endpoint = [self.endpoint(node)];
+        let shards = self.shards;
+        for (node, part) in nodes.clone().flat_map(|node| Part::all(shards).map(move |part| (node, part))) {
+            let endpoint = part.endpoints(&[self.endpoint(node)]);
             let ready =
                 poll(READY_TIME, 5 * POLL, || match nodes.clone().find(|node| self.has_died(*node)) {
                     Some(dead) => Some(Err(self.failure(dead, "has ended"))),
@@ -302,7 +311,18 @@ impl Cluster {
     }
 
     pub(crate) fn endpoint(&self, node: usize) -> String {
-        format!("127.0.0.1:{}", usize::from(self.port) + 1 + node)
+        format!("127.0.0.1:{}", self.first_port(node))
+    }
+
+    /// Each shard has a port, and all of them stay clear of the administration ports.
+    fn first_port(&self, node: usize) -> usize {
+        let (shards, admin) = (self.shards as usize, usize::from(ADMIN_PORT_OFFSET));
+        let apart = if self.processes.len() * shards <= admin { shards } else { admin + 1 };
+        usize::from(self.port) + 1 + node * apart
+    }
+
+    pub(crate) fn shards(&self) -> u32 {
+        self.shards
     }
 
     pub(crate) fn endpoints(&self) -> Vec<String> {
@@ -350,6 +370,7 @@ mod tests {
             dir,
             program: "/bin/false".into(),
             port,
+            shards: 1,
             secured: None,
             variables: Vec::new(),
             http: Vec::new(),
@@ -381,9 +402,13 @@ mod tests {
 
     #[test]
     fn nodes_listen_at_the_ports_behind_the_one_given() {
-        let cluster = formatted("ports", 2, 7900);
+        let mut cluster = formatted("ports", 2, 7900);
         assert_eq!(cluster.endpoints(), ["127.0.0.1:7901", "127.0.0.1:7902"]);
         assert!(cluster.pid(1).is_err());
+        for (shards, second) in [(4, "127.0.0.1:7905"), (64, "127.0.0.1:8002")] {
+            cluster.shards = shards;
+            assert_eq!(cluster.endpoint(1), second);
+        }
     }
 
     #[test]

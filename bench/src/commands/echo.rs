@@ -99,7 +99,7 @@ fn measure(options: &Options, address: &str, pids: &[u32]) -> Result<()> {
     let end = begin + nanos(options.duration);
     let pacer = Pacer::new(Pace::of(options.rate, options.tick_us), options.connections as usize, now);
     let mut client = Client::new(options.sessions, options.connections, pacer, Meter::new(begin..end));
-    let monitor = observe(&client.meter, clock, Sampler::new(pids), Vec::new(), false);
+    let monitor = observe(std::slice::from_ref(&client.meter), clock, Sampler::new(pids), Vec::new(), false);
     client.run(&mut poller, now, end, u64::MAX)?;
     let (usage, _) = monitor.join()?;
     let measured =

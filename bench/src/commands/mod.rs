@@ -14,6 +14,7 @@ mod idle;
 mod load;
 mod page;
 mod record;
+mod shards;
 mod startup;
 mod watch;
 
@@ -34,6 +35,8 @@ pub(crate) enum Command {
     Page(page::Options),
     /// Measures the standard workloads and adds a line to the history of this repository.
     Record(record::Options),
+    /// Measures what shards gain and cost: two on two CPUs, idle ones, one rate on 1, 2 and 4, and a host's death.
+    Shards(shards::Options),
     /// Watches a running cluster many times over and says what was told, and how far apart.
     Watch(watch::Options),
     /// Reports thousands of sessions dead at once, and says how others fare meanwhile.
@@ -67,6 +70,7 @@ impl Command {
             Command::Compare(options) => compare::run(options),
             Command::Page(options) => page::run(options),
             Command::Record(options) => record::run(options),
+            Command::Shards(options) => shards::run(options),
             Command::Watch(options) => watch::run(options),
             Command::Deaths(options) => deaths::run(options),
             Command::Idle(options) => idle::run(options),

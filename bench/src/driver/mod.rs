@@ -9,6 +9,7 @@ mod replies;
 mod scenario;
 mod session;
 mod sessions;
+mod team;
 #[cfg(test)]
 mod tests;
 mod zipf;
@@ -20,6 +21,7 @@ use palisade_wire::Frame;
 pub(crate) use pace::{Pace, Pacer};
 pub(crate) use scenario::{Cohort, Mix, RenewalPlan, Scenario};
 pub(crate) use sessions::Totals;
+pub(crate) use team::{Generator, Team};
 
 use crate::clock::{Clock, MILLISECOND, NEVER, SECOND, nanos};
 use crate::error::{BenchError, Result};
@@ -48,8 +50,13 @@ pub(crate) struct Driver {
 impl Driver {
     /// Connects, opens all sessions and acquires the holders' locks. The workers are paused.
     pub(crate) fn start(scenario: Scenario, endpoints: &[String]) -> Result<Driver> {
-        let clock = Clock::start();
-        let (mut poller, leader) = connect::to_leader(endpoints, scenario.connections(), clock, FIND_TIME)?;
+        Driver::start_at(Clock::start(), scenario, endpoints)
+    }
+
+    /// The same with a clock that others have too.
+    fn start_at(clock: Clock, scenario: Scenario, endpoints: &[String]) -> Result<Driver> {
+        let (mut poller, leader) =
+            connect::to_leader(endpoints, scenario.part, scenario.connections(), clock, FIND_TIME)?;
         let sessions = Sessions::open(scenario, wire::random()? as u64, clock.now(), &mut poller.out);
         let mut driver = Driver { sessions, poller, clock, leader };
         while let unready @ 1.. = driver.sessions.unready() {
@@ -137,8 +144,13 @@ impl Driver {
     fn reconnect(&mut self, why: &str) -> Result<()> {
         eprintln!("palisade-bench: {why}: connecting anew");
         let connections = self.sessions.scenario.connections();
-        (self.poller, self.leader) =
-            connect::to_leader(&self.leader.members, connections, self.clock, RECOVERY_TIME)?;
+        (self.poller, self.leader) = connect::to_leader(
+            &self.leader.members,
+            self.leader.part,
+            connections,
+            self.clock,
+            RECOVERY_TIME,
+        )?;
         eprintln!("palisade-bench: {} leads", self.leader.address);
         self.sessions.reconnected(self.clock.now(), &mut self.poller.out);
         Ok(())

@@ -7,6 +7,7 @@ use palisade_types::limits::TTL_MAX;
 use palisade_wire::RENEW_SESSIONS_MAX;
 
 use crate::error::{BenchError, Result};
+use crate::wire::Part;
 
 /// The operation that workers repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
@@ -45,6 +46,8 @@ pub(crate) struct Scenario {
     pub(crate) locks: u32,
     /// Goes on when the leader, a connection or a worker's session is lost.
     pub(crate) survive: bool,
+    /// The shard that has all its sessions and keys.
+    pub(crate) part: Part,
 }
 
 /// No sessions at all.
@@ -61,6 +64,7 @@ impl Default for Scenario {
             holders: Cohort::new(0, 0..1),
             locks: 0,
             survive: false,
+            part: Part::WHOLE,
         }
     }
 }

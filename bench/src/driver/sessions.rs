@@ -40,6 +40,20 @@ pub(crate) struct Totals {
     pub(crate) ended: u32,
 }
 
+impl std::iter::Sum for Totals {
+    fn sum<I: Iterator<Item = Totals>>(all: I) -> Totals {
+        all.fold(Totals::default(), |a, b| Totals {
+            retries: a.retries + b.retries,
+            backlog: a.backlog + b.backlog,
+            grants: a.grants + b.grants,
+            recoveries: a.recoveries + b.recoveries,
+            renewed: a.renewed + b.renewed,
+            renewals_refused: a.renewals_refused + b.renewals_refused,
+            ended: a.ended + b.ended,
+        })
+    }
+}
+
 /// Sessions are numbered from 0: first the workers, then the holders. So are their keys.
 pub(super) struct Sessions {
     pub(super) scenario: Scenario,
@@ -82,7 +96,7 @@ impl Sessions {
         let mut sessions = Sessions {
             by_id: HashMap::with_capacity(all.len()),
             all,
-            names: KeyNames::new((seed >> 32) as u32, scenario.key_bytes),
+            names: KeyNames::of(scenario.part, (seed >> 32) as u32, scenario.key_bytes),
             keys: Zipf::new((scenario.keys / sharers).max(1), scenario.zipf),
             rng: Rng::new(seed),
             pacer: Pacer::Paused,

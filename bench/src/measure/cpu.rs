@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use crate::error::{BenchError, Result};
@@ -37,7 +36,7 @@ impl Sampler {
         let pids = self.servers.clone().unwrap_or_else(children);
         let at = Instant::now();
         let servers = pids.iter().filter_map(|&pid| Some((pid, process(pid)?.ticks))).collect();
-        let consensus = pids.iter().filter_map(|&pid| Some((pid, consensus_ns(pid)?))).collect();
+        let consensus = pids.iter().flat_map(|&pid| consensus_ns(pid)).collect();
         let own = process(std::process::id()).map_or(0, |p| p.ticks);
         let stat = fs::read_to_string("/proc/stat").map_err(|e| BenchError::io("/proc/stat", e))?;
         let machine = Machine::parse(&stat)
@@ -59,8 +58,8 @@ impl Sampler {
 pub(crate) struct Sample {
     at: Instant,
     servers: BTreeMap<u32, u64>,
-    /// Of each server's consensus thread, in nanoseconds.
-    consensus: BTreeMap<u32, u64>,
+    /// Of the consensus threads, by their shards and servers, in nanoseconds.
+    consensus: BTreeMap<(u32, u32), u64>,
     own: u64,
     machine: Machine,
     kernel: BTreeMap<u32, u64>,
@@ -74,6 +73,20 @@ impl Sample {
         ticks(later).saturating_sub(ticks(self)) as f64 / TICKS_PER_SECOND
     }
 
+    /// The seconds that each consensus thread used until a later sample, by shard and server.
+    fn consensus_until(&self, later: &Sample) -> impl Iterator<Item = ((u32, u32), f64)> {
+        let before = |thread| self.consensus.get(thread).copied().unwrap_or(0);
+        later
+            .consensus
+            .iter()
+            .map(move |(thread, ns)| (*thread, ns.saturating_sub(before(thread)) as f64 / 1e9))
+    }
+
+    /// Those of one server, in the order of its shards.
+    pub(crate) fn consensus_of(&self, pid: u32, later: &Sample) -> impl Iterator<Item = f64> {
+        self.consensus_until(later).filter(move |(thread, _)| thread.1 == pid).map(|(_, seconds)| seconds)
+    }
+
     /// What was used between this sample and a later one. A process that was not there at the
     /// beginning counts whole, one that is gone at the end not at all.
     pub(crate) fn until(&self, later: &Sample) -> Usage {
@@ -83,12 +96,14 @@ impl Sample {
                 to.iter().map(|(pid, ticks)| ticks.saturating_sub(from.get(pid).copied().unwrap_or(0))).sum(),
             )
         };
-        let of_consensus =
-            |(pid, ns): (&u32, &u64)| ns.saturating_sub(self.consensus.get(pid).copied().unwrap_or(0));
+        let mut busiest = BTreeMap::<u32, f64>::new();
+        for ((shard, _), seconds) in self.consensus_until(later) {
+            busiest.entry(shard).and_modify(|most| *most = most.max(seconds)).or_insert(seconds);
+        }
         Usage {
             seconds: later.at.duration_since(self.at).as_secs_f64(),
             servers: (!later.servers.is_empty()).then(|| grown(&self.servers, &later.servers)),
-            consensus: later.consensus.iter().map(of_consensus).max().map(|ns| ns as f64 / 1e9),
+            consensus: busiest.into_values().reduce(|all, one| all + one),
             own: seconds(later.own.saturating_sub(self.own)),
             kernel: grown(&self.kernel, &later.kernel),
             busy: seconds(later.machine.busy.saturating_sub(self.machine.busy)),
@@ -113,7 +128,7 @@ pub(crate) struct Usage {
     pub(crate) seconds: f64,
     /// By the servers; unknown when no process of theirs was named.
     pub(crate) servers: Option<f64>,
-    /// By the busiest of their consensus threads, which is the leader's.
+    /// By the busiest of their consensus threads, which is the leader's; of all shards together.
     pub(crate) consensus: Option<f64>,
     /// By this process.
     pub(crate) own: f64,
@@ -184,14 +199,32 @@ fn process(pid: u32) -> Option<Stat> {
     Stat::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// CPU time that a server's consensus thread has used. That is its main thread, and `core-0` in 0.1.0.
-fn consensus_ns(pid: u32) -> Option<u64> {
-    let read = |task: &Path, file| fs::read_to_string(task.join(file)).ok();
-    let tasks = PathBuf::from(format!("/proc/{pid}/task"));
-    let mut threads = fs::read_dir(&tasks).ok()?.flatten().map(|task| task.path());
-    let named = threads.find(|task| read(task, "comm").is_some_and(|name| name == "core-0\n"));
-    let thread = named.unwrap_or_else(|| tasks.join(pid.to_string()));
-    read(&thread, "schedstat")?.split_once(' ')?.0.parse().ok()
+/// The threads of a process: id, name, and nanoseconds of CPU so far.
+fn threads(pid: u32) -> impl Iterator<Item = (u32, String, u64)> {
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(|task| {
+        let read = |file| fs::read_to_string(task.path().join(file)).ok();
+        let ns = read("schedstat")?.split_once(' ')?.0.parse().ok()?;
+        Some((task.file_name().to_str()?.parse().ok()?, read("comm")?.trim_end().to_owned(), ns))
+    })
+}
+
+/// CPU time that a server's consensus threads have used, by shard and server. One shard runs on the main thread, and
+/// on `core-0` in 0.1.0.
+fn consensus_ns(pid: u32) -> Vec<((u32, u32), u64)> {
+    let all: Vec<_> = threads(pid).collect();
+    let of_shard =
+        |(_, name, ns): &(u32, String, u64)| Some(((name.strip_prefix("shard-")?.parse().ok()?, pid), *ns));
+    let shards: Vec<_> = all.iter().filter_map(of_shard).collect();
+    if !shards.is_empty() {
+        return shards;
+    }
+    let only = all.iter().find(|(_, name, _)| name == "core-0").or(all.iter().find(|(id, ..)| *id == pid));
+    Vec::from_iter(only.map(|(_, _, ns)| ((0, pid), *ns)))
+}
+
+/// CPU time of the present threads of these processes. It is exact, where ticks would miss what an idle one uses.
+pub(crate) fn exact_seconds(pids: &[u32]) -> f64 {
+    pids.iter().flat_map(|&pid| threads(pid)).map(|(_, _, ns)| ns as f64 / 1e9).sum()
 }
 
 /// CPU time a process has used since it began, in seconds: in user mode and in the kernel. `None` when it
@@ -267,7 +300,7 @@ mod tests {
         Sample {
             at: Instant::now(),
             servers: servers.iter().copied().collect(),
-            consensus: servers.iter().map(|&(pid, ticks)| (pid, ticks * 5_000_000)).collect(),
+            consensus: servers.iter().map(|&(pid, ticks)| ((0, pid), ticks * 5_000_000)).collect(),
             own,
             machine: Machine { busy, steal },
             kernel: kernel.iter().copied().collect(),
@@ -296,6 +329,15 @@ mod tests {
         );
         assert!((usage.others_cores().unwrap() - 0.675).abs() < 1e-9);
         assert!((usage.steal_cores() - 0.25).abs() < 1e-9);
+    }
+
+    #[test]
+    fn each_shard_counts_with_its_busiest_thread() {
+        let (before, mut after) = (sample(&[], 0, &[], 0, 0), sample(&[], 0, &[], 0, 0));
+        after.consensus =
+            [((0, 1), 3), ((0, 2), 1), ((1, 1), 1), ((1, 2), 2)].map(|(t, s)| (t, s * 1_000_000_000)).into();
+        assert_eq!(Vec::from_iter(before.consensus_of(2, &after)), [1.0, 2.0]);
+        assert_eq!(before.until(&after).consensus, Some(5.0));
     }
 
     #[test]

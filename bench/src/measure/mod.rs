@@ -1,9 +1,10 @@
-//! The instruments: latencies in a window, CPU time, the nodes' metrics, the delivery of events.
+//! The instruments: latencies in a window, CPU time, the nodes' metrics, the delivery of events, the gaps of a client.
 
 pub(crate) mod cpu;
 pub(crate) mod delivery;
 pub(crate) mod metrics;
 mod monitor;
+pub(crate) mod probe;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -73,6 +74,10 @@ pub(crate) struct Meter {
 impl Meter {
     pub(crate) fn new(window: Range<u64>) -> Meter {
         Meter { window, own: histogram([]), carried_over: histogram([]), published: Arc::default() }
+    }
+
+    pub(crate) fn window(&self) -> Range<u64> {
+        self.window.clone()
     }
 
     pub(crate) fn record(&mut self, due: u64, now: u64) {

@@ -39,16 +39,17 @@ impl<T: Send + 'static> Monitor<T> {
     }
 }
 
-/// Takes CPU time and the counters of these nodes at both ends of a meter's window. In between it says every
+/// Takes CPU time and the counters of these nodes at both ends of the window that these meters have. In between it says every
 /// second how the run goes, if asked to or on a terminal.
 pub(crate) fn observe(
-    meter: &Meter,
+    meters: &[Meter],
     clock: Clock,
     sampler: Sampler,
     nodes: Vec<String>,
     progress: bool,
 ) -> Monitor<(Usage, Option<LogCounters>)> {
-    let (window, operations) = (meter.window.clone(), meter.published.clone());
+    let window = meters[0].window();
+    let counts: Vec<_> = meters.iter().map(|meter| meter.published.clone()).collect();
     Monitor::spawn(move |sleep_until| {
         sleep_until(clock.instant(window.start))?;
         let (cpu, counters) = (sampler.sample()?, Scrape::of(&nodes));
@@ -56,7 +57,7 @@ pub(crate) fn observe(
             let mut shown = 0;
             for second in 1..(window.end - window.start).div_ceil(SECOND) {
                 sleep_until(clock.instant(window.start + second * SECOND))?;
-                let total = operations.load(Ordering::Relaxed);
+                let total = counts.iter().map(|count| count.load(Ordering::Relaxed)).sum::<u64>();
                 eprintln!("{second:>5} s  {} operations", total - shown);
                 shown = total;
             }

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 
 use palisade_wire::{ClientHello, Frames, Kind, ServerHello, VERSION_MAX, VERSION_MIN};
 
-use super::Poller;
 use super::stream::{RECORD_ROOM, Stream};
+use super::{Part, Poller};
 use crate::clock::Clock;
 use crate::error::{BenchError, Result};
+use crate::process::poll;
 
 /// How long a node may take to accept and greet: one that does not may be stopped or half dead.
 const HELLO_TIME: Duration = Duration::from_secs(1);
@@ -24,6 +25,8 @@ pub(crate) struct Leader {
     pub(crate) address: String,
     /// The addresses of all nodes.
     pub(crate) members: Vec<String>,
+    /// What it leads.
+    pub(crate) part: Part,
 }
 
 pub(crate) fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
@@ -77,19 +80,37 @@ pub(crate) fn find_leader(endpoints: &[String]) -> Option<Leader> {
         let (_, hello, _) = greet(endpoint).ok()?;
         let leader = hello.members.iter().find(|member| Some(member.node) == hello.leader)?;
         let members = hello.members.iter().map(|member| member.address.clone()).collect();
-        Some(Leader { address: leader.address.clone(), members })
+        Some(Leader {
+            address: leader.address.clone(),
+            members,
+            part: Part { shard: hello.shard, shards: hello.shards },
+        })
     })
 }
 
-/// Makes so many connections to the leader, and looks for it until the time is up.
+/// The same, once one of them knows one.
+pub(crate) fn await_leader(endpoints: &[String]) -> Result<Leader> {
+    poll(FIND_TIME, RETRY, || find_leader(endpoints)).ok_or_else(|| BenchError::NoLeader(endpoints.to_vec()))
+}
+
+/// Makes so many connections to the leader of a shard, and looks for it until the time is up.
 pub(crate) fn to_leader(
     endpoints: &[String],
+    part: Part,
     connections: u32,
     clock: Clock,
     timeout: Duration,
 ) -> Result<(Poller, Leader)> {
     let attempt = || {
         let leader = find_leader(endpoints).ok_or_else(|| BenchError::NoLeader(endpoints.to_vec()))?;
+        if leader.part != part {
+            let Part { shard, shards } = leader.part;
+            return Err(BenchError::Usage(format!(
+                "{} is shard {shard} of {shards}: only `load` measures a cluster of several shards, at its nodes' first \
+                 ports. Name a cluster of one shard, or start one with --nodes",
+                leader.address
+            )));
+        }
         let mut poller = Poller::new(clock)?;
         for _ in 0..connections {
             let hello = add(&mut poller, &leader.address)?;
@@ -102,7 +123,9 @@ pub(crate) fn to_leader(
     let deadline = Instant::now() + timeout;
     loop {
         match attempt() {
-            Err(_) if Instant::now() < deadline => thread::sleep(RETRY),
+            Err(error) if !matches!(error, BenchError::Usage(_)) && Instant::now() < deadline => {
+                thread::sleep(RETRY)
+            }
             result => return result,
         }
     }

@@ -2,11 +2,13 @@
 //! thread around one epoll set, requests encoded once and patched, replies read only as far as needed.
 
 pub(crate) mod connect;
+mod part;
 pub(crate) mod peek;
 mod poller;
 pub(crate) mod stream;
 pub(crate) mod template;
 
+pub(crate) use part::Part;
 pub(crate) use poller::{Handler, Outbox, Poller, Turn};
 
 use crate::error::{BenchError, Result};

@@ -4,6 +4,7 @@
 use palisade_types::{Class, Key, Mode, OnDeath, RequestId, SessionId, Ticket};
 use palisade_wire::{HEADER_BYTES, Kind, Request, Wait};
 
+use super::Part;
 use crate::error::{BenchError, Result};
 
 /// Of a frame's header (net/PROTOCOL.md, section 1).
@@ -40,9 +41,10 @@ pub(crate) fn blank(kind: Kind, length: usize) -> Vec<u8> {
     frame
 }
 
-/// How the keys of a run are called: `bench-`, the run, the key's number, and padding.
+/// How the keys of a run are called: `bench-` or the tag of a shard, the run, the key's number, and padding.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyNames {
+    prefix: String,
     run: u32,
     bytes: usize,
 }
@@ -50,12 +52,17 @@ pub(crate) struct KeyNames {
 impl KeyNames {
     /// Names of so many bytes, at least 23, that no other run uses.
     pub(crate) fn new(run: u32, bytes: usize) -> KeyNames {
-        KeyNames { run, bytes }
+        KeyNames::of(Part::WHOLE, run, bytes)
+    }
+
+    /// The same, all in one shard.
+    pub(crate) fn of(part: Part, run: u32, bytes: usize) -> KeyNames {
+        KeyNames { prefix: part.prefix(), run, bytes }
     }
 
     /// The name of a key.
     pub(crate) fn name(&self, number: u32) -> Result<Key> {
-        let name = format!("bench-{:08x}-{number:08x}", self.run);
+        let name = format!("{}-{:08x}-{number:08x}", self.prefix, self.run);
         let padding = "x".repeat(self.bytes.saturating_sub(name.len()));
         Key::new(&format!("{name}{padding}")).map_err(|e| BenchError::Protocol(e.to_string()))
     }

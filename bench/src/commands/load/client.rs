@@ -13,13 +13,16 @@ use crate::error::{BenchError, Result};
 use crate::idlers::{Idlers, one_thread};
 use crate::measure::cpu::Sampler;
 use crate::measure::{Meter, observe};
-use crate::wire::connect::{self, FIND_TIME};
 use crate::wire::template::KeyNames;
 use crate::{tls, wire};
 
-pub(super) fn run(options: &Options, endpoints: &[String], sampler: Sampler) -> Result<Run> {
+pub(super) fn run(
+    options: &Options,
+    endpoints: &[String],
+    nodes: &[String],
+    sampler: Sampler,
+) -> Result<Run> {
     let clock = Clock::start();
-    let nodes = connect::to_leader(endpoints, 0, clock, FIND_TIME)?.1.members;
     let idlers = Idlers::of_palisade(options.idle, endpoints)?;
     let names = KeyNames::new(wire::random()? as u32, options.key_bytes);
     let each = options.keys() / options.sessions;
@@ -31,7 +34,7 @@ pub(super) fn run(options: &Options, endpoints: &[String], sampler: Sampler) -> 
         let begin = clock.now() + nanos(options.warmup);
         let end = begin + nanos(options.duration);
         let meter = Meter::new(begin..end);
-        let monitor = observe(&meter, clock, sampler, nodes.clone(), options.progress);
+        let monitor = observe(std::slice::from_ref(&meter), clock, sampler, nodes.to_vec(), options.progress);
         let meter = Arc::new(Mutex::new(meter));
         let mut tasks = JoinSet::new();
         for (n, session) in (0..).zip(sessions) {

@@ -8,19 +8,20 @@ use std::fs;
 
 pub(crate) use options::{Options, Workload, parse};
 
-use crate::clock::nanos;
-use crate::driver::{Driver, Mix, Pace, Totals};
+use crate::driver::{Mix, Team, Totals};
 use crate::error::{BenchError, Result};
 use crate::measure::cpu::{Sampler, Usage};
 use crate::measure::metrics::LogCounters;
-use crate::measure::{Histogram, Measured, Meter, observe};
+use crate::measure::{Histogram, Measured, histogram, observe};
 use crate::report::{Report, host, report};
 use crate::sys;
 use crate::tls::Secured;
+use crate::wire::Part;
+use crate::wire::connect::{Leader, await_leader};
 
 const LAYOUT: &str = "\
 mix             {mix}, {locks}, {pace}
-load            {sessions} sessions, {connections} connections, {idle} idle sessions, {nodes} nodes, {seconds:.1} s
+load            {sessions} sessions, {connections} connections, {idle} idle sessions, {nodes} nodes, {shards} shards, {seconds:.1} s
 {unit} {operations_per_s:.0}
 latency us      p50 {p50_us}  p90 {p90_us}  p99 {p99_us}  p99.9 {p999_us}  max {max_us}
 CPU us/op       servers {server_cpu_us_per_op} (the leader's consensus {consensus_cpu_us_per_op})  \
@@ -65,38 +66,36 @@ pub(super) fn measure(options: &Options) -> Result<(Measured, Report)> {
     options.check()?;
     let _secured = options.credentials.as_deref().map(Secured::with).transpose()?;
     sys::count_allocations(true);
-    let Run { nodes, latency, usage, log, totals } =
-        options.target.with(options.tls_only, |endpoints, pids| {
-            let sampler =
-                if options.target.nodes.is_some() { Sampler::children() } else { Sampler::new(pids) };
-            if options.client {
-                client::run(options, endpoints, sampler)
-            } else {
-                drive(options, endpoints, sampler)
+    let mut target = options.target.clone();
+    target.launch.shards = options.shards.unwrap_or(1);
+    let (options, Run { nodes, latency, usage, log, totals }) =
+        target.with(options.tls_only, |endpoints, pids| {
+            let sampler = if target.nodes.is_some() { Sampler::children() } else { Sampler::new(pids) };
+            let Leader { members, part: Part { shards, .. }, .. } = await_leader(endpoints)?;
+            if let Some(asked) = options.shards.filter(|asked| *asked != shards) {
+                let why = format!(
+                    "--shards {asked}: the cluster has {shards}. Leave the option out, or say --nodes"
+                );
+                return Err(BenchError::Usage(why));
             }
+            let options = Options { shards: Some(shards), ..options.clone() };
+            options.check()?;
+            let run = if options.client { client::run } else { drive };
+            run(&options, endpoints, &members, sampler).map(|run| (options, run))
         })?;
     let measured = Measured { latency, seconds: options.duration.as_secs_f64(), usage };
-    let report = figures(options, nodes, &measured, log, &totals);
+    let report = figures(&options, nodes, &measured, log, &totals);
     Ok((measured, report.and(report! { "host": host() })))
 }
 
-/// The run of the generator that speaks the wire itself.
-fn drive(options: &Options, endpoints: &[String], sampler: Sampler) -> Result<Run> {
-    let mut driver = Driver::start(options.scenario(), endpoints)?;
-    let nodes = driver.leader.members.clone();
-    let begin = driver.clock.now() + nanos(options.warmup);
-    let end = begin + nanos(options.duration);
-    let meter = Meter::new(begin..end);
-    let monitor = observe(&meter, driver.clock, sampler, nodes.clone(), options.progress);
-    driver.swap_meter(meter);
-    driver.set_pace(Pace::of(options.rate, options.tick_us));
-    driver.run_until(end, |_| false)?;
-    let (usage, log) = monitor.join()?;
-    let (latency, totals) = (driver.next_window().latency(), driver.totals());
-    driver.close()?;
-    if totals.ended > 0 && !options.survive {
-        return Err(BenchError::Lost(format!("{} idle sessions ended", totals.ended)));
-    }
+/// The run of the generators that speak the wire themselves, one for each shard.
+fn drive(options: &Options, endpoints: &[String], nodes: &[String], sampler: Sampler) -> Result<Run> {
+    let generators = Part::all(options.shards.unwrap_or(1)).map(|part| options.generator(part, endpoints));
+    let Team { latencies, totals, observed: (usage, log) } =
+        Team::run(&Vec::from_iter(generators), options.warmup, options.duration, |meters, clock| {
+            observe(meters, clock, sampler, nodes.to_vec(), options.progress)
+        })?;
+    let latency = latencies.into_iter().fold(histogram([]), |all, one| all + one);
     Ok(Run { nodes: nodes.len(), latency, usage, log, totals })
 }
 
@@ -119,6 +118,7 @@ fn figures(
         "signed": options.target.launch.sign,
         "client": options.client,
         "nodes": nodes,
+        "shards": options.shards.unwrap_or(1),
         "rate": options.rate,
         "warmup": options.warmup.as_secs_f64(),
         "seconds": measured.seconds,
@@ -210,7 +210,7 @@ mod tests {
             "errors": 1, "backlog": 0, "recoveries": 0, "grants_judged": 1000,
         }
         .and(report! {
-            "idle": 16, "fenced": false, "signed": false, "client": false, "blocks_per_s": 5.0, "fsyncs_per_s": 15.0,
+            "shards": 1, "idle": 16, "fenced": false, "signed": false, "client": false, "blocks_per_s": 5.0, "fsyncs_per_s": 15.0,
             "allocations_per_op": 0.5, "allocated_bytes_per_op": 64.0,
         });
         assert_eq!(figures(&options, 3, &measured(), Some(log), &totals), expected);

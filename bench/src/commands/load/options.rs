@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use clap::{Args, Parser};
 use palisade_types::limits::{TTL_MAX, TTL_MIN};
+use palisade_types::shards::SHARDS_MAX;
 
 use crate::cluster::Target;
 use crate::commands::seconds;
-use crate::driver::{Cohort, Mix, Pace, RenewalPlan, Scenario};
+use crate::driver::{Cohort, Generator, Mix, Pace, RenewalPlan, Scenario};
 use crate::error::{BenchError, Result};
 use crate::idlers::IDLE_SESSIONS;
+use crate::wire::Part;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
@@ -23,6 +25,12 @@ pub(crate) struct Options {
     /// Connections to the leader.
     #[arg(long, default_value_t = 4)]
     pub(crate) connections: u32,
+    /// The cluster of --nodes has so many shards [default: 1; a running cluster says how many it has].
+    ///
+    /// Each shard has a generator on a thread of its own, which uses only that shard's keys. They divide sessions, keys
+    /// and the rate among them, and each has --connections.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
+    pub(crate) shards: Option<u32>,
     /// Sessions beside the busy ones that only hold a lock and are renewed, on connections of their own; 0 for none.
     #[arg(long, default_value_t = IDLE_SESSIONS, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     pub(crate) idle: u32,
@@ -150,17 +158,28 @@ impl Options {
         Options { mix, sessions, connections, fenced, client, warmup, duration, target, ..defaults }
     }
 
-    pub(super) fn scenario(&self) -> Scenario {
+    /// The generator for one shard of these nodes.
+    pub(crate) fn generator(&self, part: Part, nodes: &[String]) -> Generator {
+        let shards = u64::from(part.shards);
+        let rate = self.rate.map(|rate| rate / shards + u64::from(u64::from(part.shard.0) < rate % shards));
+        let pace = Pace::of(rate, self.tick_us);
+        Generator { scenario: self.scenario(part), endpoints: part.endpoints(nodes), pace, cpu: None }
+    }
+
+    fn scenario(&self, part: Part) -> Scenario {
         let plan = RenewalPlan::every(self.renew_every());
         let renewal = (self.mix != Mix::Session).then_some(plan);
-        let own = self.connections..self.connections + self.idle.min(IDLE_CONNECTIONS_MAX);
+        let (sessions, idle) = (part.share(self.sessions), part.share(self.idle));
+        let own = self.connections..self.connections + idle.min(IDLE_CONNECTIONS_MAX);
         Scenario {
-            workers: Cohort { ttl: self.ttl, renewal, ..Cohort::new(self.sessions, 0..self.connections) },
-            holders: Cohort { ttl: self.ttl, renewal: Some(plan), ..Cohort::new(self.idle, own) },
-            locks: self.idle,
+            workers: Cohort { ttl: self.ttl, renewal, ..Cohort::new(sessions, 0..self.connections) },
+            holders: Cohort { ttl: self.ttl, renewal: Some(plan), ..Cohort::new(idle, own) },
+            locks: idle,
+            part,
             fenced: self.fenced,
             mix: self.mix,
-            keys: self.keys(),
+            // Each worker has as many as with one shard. Those who contend have one at least.
+            keys: (u64::from(self.keys()) * u64::from(sessions) / u64::from(self.sessions)).max(1) as u32,
             zipf: self.zipf,
             key_bytes: self.key_bytes,
             hold: Duration::from_millis(self.hold_ms),
@@ -184,11 +203,14 @@ impl Options {
 
     /// Says what is wrong with the options together.
     pub(crate) fn check(&self) -> Result<()> {
+        let shards = self.shards.unwrap_or(1);
         let own_keys = matches!(self.mix, Mix::Cycle | Mix::Read);
         let wrong = if self.sessions == 0 || self.connections == 0 {
             "there must be sessions and connections"
-        } else if self.sessions < self.connections && !self.client {
-            "there are more connections than sessions"
+        } else if self.sessions / shards < self.connections && !self.client {
+            "there are more connections than sessions, in a shard at least"
+        } else if self.rate.is_some_and(|rate| (1..shards.into()).contains(&rate)) {
+            "every shard needs one operation a second at least: raise --rate"
         } else if self.keys() == 0 || (own_keys && self.keys() < self.sessions) {
             "every session needs a key of its own: raise --keys"
         } else if !(KEY_BYTES_MIN..=palisade_types::name::NAME_BYTES_MAX).contains(&self.key_bytes) {
@@ -236,12 +258,21 @@ mod tests {
     #[test]
     fn every_mix_has_idle_sessions_with_a_lock_and_a_connection_each_unless_it_is_told_otherwise() {
         for mix in ["cycle", "contend", "read", "renew", "session"] {
-            let Scenario { holders, locks, .. } = parse(&["--mix", mix]).scenario();
+            let Scenario { holders, locks, .. } = parse(&["--mix", mix]).scenario(Part::WHOLE);
             assert_eq!((holders.sessions, locks, holders.connections), (16, 16, 4..20));
             assert!(holders.renewal.is_some());
         }
-        let none = parse(&["--idle", "0"]).scenario().holders;
+        let none = parse(&["--idle", "0"]).scenario(Part::WHOLE).holders;
         assert_eq!((none.sessions, none.connections), (0, 4..4));
+    }
+
+    #[test]
+    fn shards_divide_sessions_and_keys_and_each_has_all_connections() {
+        let options = parse(&["--sessions", "14", "--shards", "3"]);
+        let shares = Part::all(3).map(|part| options.scenario(part));
+        let shares: Vec<_> =
+            shares.map(|s| (s.workers.sessions, s.keys, s.locks, s.workers.connections.end)).collect();
+        assert_eq!(shares, [(5, 40, 6, 4), (5, 40, 5, 4), (4, 32, 5, 4)]);
     }
 
     #[test]
@@ -251,6 +282,8 @@ mod tests {
             &["--sessions", "10", "--keys", "9"],
             &["--key-bytes", "22"],
             &["--rate", "0"],
+            &["--rate", "3", "--shards", "4"],
+            &["--sessions", "15", "--shards", "4"],
             &["--sign", "--nodes", "3"],
             &["--sign", "--fenced"],
             &["--ttl", "0.1"],

@@ -17,6 +17,7 @@ use crate::measure::cpu::{Sampler, Usage};
 use crate::measure::delivery::{Deliveries, WatchLoad, changes_in};
 use crate::measure::{Histogram, Monitor};
 use crate::report::{latency_ms, report};
+use crate::wire::Part;
 use crate::wire::connect::{self, FIND_TIME};
 use crate::wire::{self, Handler, Outbox, Poller, Turn, template};
 
@@ -131,7 +132,7 @@ impl Writer {
         let name = if name.is_empty() { &format!("bench-watch-{:016x}", token as u64) } else { name };
         let key = Key::new(name).map_err(|e| BenchError::Usage(format!("--key: {e}")))?;
         let clock = Clock::start();
-        let (mut poller, leader) = connect::to_leader(endpoints, 1, clock, FIND_TIME)?;
+        let (mut poller, leader) = connect::to_leader(endpoints, Part::WHOLE, 1, clock, FIND_TIME)?;
         let nodes = if at_leader { vec![leader.address] } else { leader.members };
         let connections = WRITER + 1..WRITER + 1 + load.connections as usize;
         let mut writer = Writer {

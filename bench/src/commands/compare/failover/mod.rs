@@ -2,7 +2,6 @@
 //! counts is the longest time that each of them goes without a grant.
 
 mod palisade;
-mod probe;
 
 use std::thread;
 use std::time::Duration;
@@ -10,13 +9,11 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(super) use palisade::Nodes;
-pub(super) use probe::Probe;
-#[cfg(feature = "peers")]
-pub(super) use probe::Pulse;
 
 use super::systems::SystemError;
 use crate::error::BenchError;
 use crate::measure::cpu::Sampler;
+use crate::measure::probe::Probe;
 use crate::report::{Report, Spread, report};
 
 /// So long before each fault it is measured whether anything else uses the machine.

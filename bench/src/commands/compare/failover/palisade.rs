@@ -8,12 +8,12 @@ use palisade_client::WatchItem;
 use palisade_types::{Name, Selector};
 
 use super::Victim;
-use super::probe::{Probe, Pulse};
 use crate::cluster::{Cluster, READY_TIME};
 use crate::commands::compare::results::PALISADE;
 use crate::commands::compare::systems::SystemError;
 use crate::commands::http::{Caller, Lock, Proxy};
 use crate::error::{BenchError, Result};
+use crate::measure::probe::{Probe, Pulse};
 use crate::process::poll;
 use crate::tls;
 

@@ -7,9 +7,10 @@ use tokio::runtime::Runtime;
 
 use super::PeerError;
 use super::servers::Servers;
-use crate::commands::compare::failover::{Probe, Pulse, Victim};
+use crate::commands::compare::failover::Victim;
 use crate::commands::compare::presets::Arrangement;
 use crate::commands::compare::systems::SystemError;
+use crate::measure::probe::{Probe, Pulse};
 
 /// etcd drops a request that a follower has passed to a dead leader, and would say so only after seconds.
 const TRY: Duration = Duration::from_millis(100);

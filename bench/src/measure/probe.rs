@@ -81,18 +81,18 @@ impl Probe {
         probe.longest_gap().map(|_| probe)
     }
 
-    pub(super) fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         self.name
     }
 
     /// Begins a new count. The gap that is open stays so.
-    pub(super) fn forget(&self) {
+    pub(crate) fn forget(&self) {
         let mut record = self.pulse.record();
         (record.longest, record.beats) = (Duration::ZERO, 0);
     }
 
     /// Waits until the client is served, and returns the longest gap of this count.
-    pub(super) fn longest_gap(&self) -> Result<Duration> {
+    pub(crate) fn longest_gap(&self) -> Result<Duration> {
         let outcome = poll(PATIENCE, POLL, || {
             let record = self.pulse.record();
             record.failure.clone().map(Err).or((record.beats >= SERVED).then_some(Ok(record.longest)))

@@ -3,4 +3,5 @@
 mod growth;
 mod moving;
 mod node;
+mod reads;
 mod sessions;

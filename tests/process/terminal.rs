@@ -13,7 +13,7 @@ use crate::night::{followers, newest_cluster};
 use crate::support::{Cluster, PATIENCE, Process, one_cluster, the_demo, until};
 
 /// An interactive shell on a terminal of its own.
-struct Shell {
+pub(crate) struct Shell {
     shell: Child,
     keyboard: File,
     screen: Receiver<Vec<u8>>,
@@ -21,7 +21,7 @@ struct Shell {
 }
 
 impl Shell {
-    fn start(cluster: &Cluster) -> Shell {
+    pub(crate) fn start(cluster: &Cluster) -> Shell {
         let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
         let keyboard = openpt(flags).expect("a terminal");
         unlockpt(&keyboard).expect("a terminal of ours");
@@ -53,12 +53,12 @@ impl Shell {
         shell
     }
 
-    fn types(&mut self, keys: &str) {
+    pub(crate) fn types(&mut self, keys: &str) {
         self.keyboard.write_all(keys.as_bytes()).expect("the terminal takes it");
     }
 
     /// Reads on until this is on the screen. Returns what stood before it.
-    fn sees(&mut self, text: &str) -> String {
+    pub(crate) fn sees(&mut self, text: &str) -> String {
         while !self.unread.contains(text) {
             match self.screen.recv_timeout(PATIENCE) {
                 Ok(bytes) => self.unread.push_str(&String::from_utf8_lossy(&bytes)),

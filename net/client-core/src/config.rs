@@ -23,6 +23,8 @@ pub struct CoreConfig {
     pub shard: ShardId,
     /// Who its members may be, until one of them has listed them.
     pub hints: Vec<Member>,
+    /// Whether a shard is also sought at the members of other shards.
+    pub takes_hints: bool,
     /// The cluster meant; `None` takes the first that answers, and then only that one.
     pub cluster: Option<ClusterId>,
     /// The same, such that a cluster which was formed anew at the same addresses is another one.
@@ -45,6 +47,7 @@ impl CoreConfig {
             endpoints,
             shard: ShardId(0),
             hints: Vec::new(),
+            takes_hints: true,
             cluster: None,
             identity: None,
             dial_timeout: Duration::from_secs(1),

@@ -55,7 +55,9 @@ impl Core {
     pub(crate) fn pin(&mut self, CoreConfig { cluster, hints, .. }: CoreConfig) {
         if self.endpoints.shards.is_none() {
             self.endpoints.cluster = cluster;
-            self.endpoints.set_members(hints);
+            if self.config.takes_hints {
+                self.endpoints.set_members(hints);
+            }
         }
     }
 

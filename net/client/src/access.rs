@@ -1,5 +1,7 @@
 //! The access document, and the names of clients.
 
+use std::sync::Arc;
+
 use palisade_client_core::CallRequest;
 use palisade_types::access::{AccessReport, Document};
 use palisade_types::{Actor, LogIndex, Reply, SessionId};
@@ -17,7 +19,8 @@ impl Client {
         self.read().whoami().await
     }
 
-    /// Like [`Client::whoami`], but also reads the access document. It needs the right `access`.
+    /// Like [`Client::whoami`], but also reads the access document. It needs the right `access`. Both are about
+    /// shard 0, unless [`Client::shard`] names another.
     ///
     /// # Errors
     /// As [`Client::whoami`].
@@ -29,6 +32,9 @@ impl Client {
     ///
     /// `if_revision` is that of the document in force, or 0 if there is none. It keeps a delayed repetition from undoing
     /// a later document. The call also succeeds if this name has applied the same document, and that is in force.
+    ///
+    /// With several shards, both revisions are those of shard 0. It decides, and the call succeeds when all others have its
+    /// document. After a failure they may differ until the call is repeated. A client that names a shard changes only that.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -51,8 +57,18 @@ impl Client {
         document: Document,
         if_revision: LogIndex,
     ) -> Result<LogIndex, CallError> {
-        let request = CallRequest::SetAccess { document: document.into(), if_revision: Some(if_revision) };
-        match self.call(request).await? {
+        let document = Arc::new(document);
+        let applied = (self.set_access(document.clone(), if_revision).await?, document);
+        self.spread(|first, other| copy(first, other, applied.clone())).await?;
+        Ok(applied.0)
+    }
+
+    async fn set_access(
+        &self,
+        document: Arc<Document>,
+        if_revision: LogIndex,
+    ) -> Result<LogIndex, CallError> {
+        match self.call(CallRequest::SetAccess { document, if_revision: Some(if_revision) }).await? {
             Reply::OperatorDone { action } => Ok(action),
             other => Err(unexpected(&other)),
         }
@@ -73,4 +89,21 @@ impl Client {
     pub async fn session_actors(&self, sessions: &[SessionId]) -> Result<Vec<(SessionId, Actor)>, CallError> {
         self.read().session_actors(sessions).await
     }
+}
+
+/// The other shard's revision is read first, so that no document can replace a later one there.
+async fn copy(
+    first: Client,
+    other: Client,
+    mut newest: (LogIndex, Arc<Document>),
+) -> Result<bool, CallError> {
+    let present = other.whoami().await?.value.revision;
+    // The document is read only if it is another by now: with its own, the caller may have given up the right to do so.
+    if first.whoami().await?.value.revision != newest.0
+        && let AccessReport { revision, document: Some((document, _)), .. } = first.access().await?.value
+    {
+        newest = (revision, document);
+    }
+    other.set_access(newest.1, present).await?;
+    Ok(first.whoami().await?.value.revision == newest.0)
 }

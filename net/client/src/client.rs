@@ -24,6 +24,7 @@ use crate::driver::{Driver, random};
 use crate::error::{CallError, ConnectError, IS_FULL};
 use crate::link::{self, Dialer};
 use crate::links::LinkCounts;
+use crate::operator::Cutoffs;
 use crate::rejections::AuthenticationError;
 use crate::session::SessionBuilder;
 use crate::watch::WatchRequest;
@@ -34,6 +35,7 @@ pub(crate) struct Shared {
     tags: AtomicU64,
     given: ClientConfig,
     pub(crate) trouble: Trouble,
+    pub(crate) cutoffs: Cutoffs,
     /// For connections of their own.
     pub(crate) config: CoreConfig,
     pub(crate) side_links: SideLinks,
@@ -316,7 +318,9 @@ impl Client {
         let driver = Driver::new(&config, side_links, orders, trouble.clone(), dialer.clone())?;
         let (config, given) = (config.for_core(), config);
         let (tags, promised, gone) = (AtomicU64::new(1), AssertUnwindSafe::default(), Arc::default());
-        let shared = Shared { commands, tags, given, trouble, config, side_links, dialer, promised, gone };
+        let cutoffs = Cutoffs::default();
+        let shared =
+            Shared { commands, tags, given, trouble, cutoffs, config, side_links, dialer, promised, gone };
         Ok((Client { shared: Arc::new(shared), shard: None }, driver))
     }
 
@@ -378,6 +382,9 @@ impl Client {
     /// `after`, in order: at most `rows`, and at most 1,000. The leader answers, and the read is
     /// linearizable.
     ///
+    /// With several shards, every listing asks all of them and fails if one does not answer. Only a prefix with a whole
+    /// `{tag}` needs one. The revision is the sum of theirs, and they are not read at one moment.
+    ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
     /// let mut after = None;
@@ -400,7 +407,8 @@ impl Client {
         self.read().locks(after, rows).await
     }
 
-    /// Lists the live sessions, for example to find one to evict. Paging works as in [`Client::locks`].
+    /// Lists the live sessions, for example to find one to evict. Paging works as in [`Client::locks`]. With several
+    /// shards each part of a session has a row, shard after shard.
     ///
     /// # Errors
     /// As [`Client::describe`].
@@ -427,6 +435,9 @@ impl Client {
     /// Reads the local status of the connected node, for monitoring. It may differ from the state of the
     /// cluster. To ask a particular node, create a client with only that endpoint.
     ///
+    /// This is about shard 0, unless [`Client::shard`] names another. So are [`Client::host_status`], [`Client::health`],
+    /// [`Client::overview`] and [`Client::members`].
+    ///
     /// # Errors
     /// [`CallError::Unavailable`], [`CallError::Refused`].
     pub async fn status(&self) -> Result<NodeStatus, CallError> {
@@ -436,7 +447,8 @@ impl Client {
         }
     }
 
-    /// Asks the connected node how it uses its host. Use it to find a node that does without io_uring.
+    /// Asks the connected node how it uses its host. Use it to find a node that does without io_uring. It asks
+    /// one shard, as [`Client::status`] does.
     ///
     /// # Errors
     /// As [`Client::status`]; [`CallError::Refused`] with `NotYet` from a node of an older release.
@@ -448,7 +460,8 @@ impl Client {
     }
 
     /// Asks the connected node whether it and its cluster can serve a client now. The leader knows most of the cluster.
-    /// Who may not see the node's status gets the reasons without their details.
+    /// Who may not see the node's status gets the reasons without their details. It asks one shard, as
+    /// [`Client::status`] does.
     ///
     /// # Errors
     /// As [`Client::host_status`].
@@ -460,7 +473,8 @@ impl Client {
     }
 
     /// Asks the connected node for the cluster at a glance: the verdict, every member, and the load. Use it to learn
-    /// whether a node may be restarted. It works without a quorum, and is up to two seconds old.
+    /// whether a node may be restarted. It works without a quorum, and is up to two seconds old. It is about one
+    /// shard, as [`Client::status`] is: a node can be spared only if all its shards can.
     ///
     /// # Errors
     /// As [`Client::host_status`].
@@ -472,7 +486,8 @@ impl Client {
     }
 
     /// Lists the operator actions after a revision, oldest first, for an audit. The last 1,000 are kept, and
-    /// `LogIndex(0)` starts at the oldest. Paging works as in [`Client::locks`].
+    /// `LogIndex(0)` starts at the oldest. Paging works as in [`Client::locks`]. Each shard has its own: with several, name
+    /// one with [`Client::shard`].
     ///
     /// # Errors
     /// As [`Client::describe`].
@@ -481,7 +496,7 @@ impl Client {
     }
 
     /// Lists the cluster's members, whether they vote and how far they lag. Check it before you change the
-    /// membership. The leader answers, and the read is linearizable.
+    /// membership. The leader answers, and the read is linearizable. It is about one shard, as [`Client::status`] is.
     ///
     /// # Errors
     /// As [`Client::describe`].

@@ -48,6 +48,9 @@ pub struct ClientConfig {
     /// Whether a client with a lasting session also connects to the nodes that do not lead, so that it follows a new leader
     /// at once and without a handshake. On by default. Switch it off to save those connections.
     pub standbys: bool,
+    /// Whether a shard is also sought at the members of other shards. On by default. Switch it off to ask each shard of
+    /// one node for its own status.
+    pub seeks_shards: bool,
 }
 
 impl ClientConfig {
@@ -63,6 +66,7 @@ impl ClientConfig {
             identity: None,
             credentials: None,
             standbys: true,
+            seeks_shards: true,
             call_timeout: Duration::from_secs(10),
             dial_timeout: Duration::from_secs(1),
             silence_timeout: Duration::from_secs(2),
@@ -111,6 +115,7 @@ impl ClientConfig {
             silence_timeout: self.silence_timeout,
             backoff_min: self.backoff_min,
             backoff_max: self.backoff_max,
+            takes_hints: self.seeks_shards,
             ..CoreConfig::new(self.endpoints.clone())
         }
     }

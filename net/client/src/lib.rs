@@ -62,6 +62,7 @@ mod protect;
 mod reads;
 mod rejections;
 mod renewals;
+mod scatter;
 mod schedule;
 mod session;
 mod set;

@@ -5,9 +5,11 @@ use palisade_types::{LimitChanges, LimitsReport, LogIndex, Reply};
 
 use crate::client::{Answer, Client, unexpected};
 use crate::error::CallError;
+use crate::scatter::bad;
 
 impl Client {
-    /// Reads the limits in force, and how much of each is in use.
+    /// Reads the limits in force, and how much of each is in use. They count in each shard by itself: this reads shard 0,
+    /// unless [`Client::shard`] names another.
     ///
     /// # Errors
     /// As [`Client::whoami`].
@@ -20,6 +22,9 @@ impl Client {
     ///
     /// `if_revision` is that of [`Client::limits`]. It keeps a delayed repetition from undoing a later change. If the
     /// values are in force already, the call succeeds whatever the revision.
+    ///
+    /// With several shards, both revisions are those of shard 0. It decides, and the call succeeds when all others have its
+    /// limits. After a failure they may differ until the call is repeated. A client that names a shard changes only that.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -39,9 +44,33 @@ impl Client {
         changes: LimitChanges,
         if_revision: LogIndex,
     ) -> Result<LogIndex, CallError> {
+        let revision = self.change_limits(changes, if_revision).await?;
+        self.spread(copy).await?;
+        Ok(revision)
+    }
+
+    async fn change_limits(
+        &self,
+        changes: LimitChanges,
+        if_revision: LogIndex,
+    ) -> Result<LogIndex, CallError> {
         match self.call(CallRequest::SetLimits { changes, if_revision }).await? {
             Reply::OperatorDone { action } => Ok(action),
             other => Err(unexpected(&other)),
         }
     }
+}
+
+/// The other shard is read first, so that no limits can replace later ones there.
+async fn copy(first: Client, other: Client) -> Result<bool, CallError> {
+    let present = other.limits().await?.value;
+    let newest = first.limits().await?.value;
+    let differing = newest.rows.iter().zip(&present.rows).filter(|(new, old)| new.value != old.value);
+    let changes = LimitChanges::new(differing.map(|(new, _)| (new.limit, new.value)));
+    let changes = changes.map_err(|error| bad(error.to_string()))?;
+    if changes.iter().next().is_none() {
+        return Ok(true);
+    }
+    other.change_limits(changes, present.revision).await?;
+    Ok(first.limits().await?.value.revision == newest.revision)
 }

@@ -1,20 +1,22 @@
 //! What an operator, or an orchestrator, does to sessions and locks of others.
 
+mod owners;
+mod parts;
+
 use palisade_client_core::CallRequest;
 use palisade_types::{
-    Epoch, Incarnation, LogIndex, Name, NodeId, OperatorAct, Refusal, Reply, SessionId, SessionRow, Term,
+    Epoch, Incarnation, LogIndex, Name, NodeId, OperatorAct, Refusal, Reply, SessionId, ShardId, Term,
+    shard_of,
 };
-use tokio::task::JoinSet;
 
+pub(crate) use self::owners::Cutoffs;
+pub use self::owners::OwnerReport;
 use crate::client::{Client, unexpected};
-use crate::error::{CallError, ReportError, name};
+use crate::error::{CallError, name};
+use crate::scatter::all_of;
 
-/// Rows of a page of the sessions that a report looks through.
-const PAGE_ROWS: u32 = 1_000;
 /// How many terms an order to hand over goes after.
 const TERMS_TRIED: u32 = 3;
-/// Reports under way at once.
-const REPORTS_AT_ONCE: usize = 64;
 
 /// Administrative actions on sessions, locks and members, for orchestrators and operator tools. Made by
 /// [`Client::operator`].
@@ -22,12 +24,15 @@ const REPORTS_AT_ONCE: usize = 64;
 /// Every action is recorded with its author and reason ([`Client::operator_acts`]). Actions name a session by
 /// id or a grant by epoch, so a retry never hits a successor.
 ///
+/// With several shards, an action on a session or a key reaches all shards that it concerns, unless [`Client::shard`] has
+/// named one. After a failure it may be done in some of them: repeat it. Actions on members and leaders need a named shard.
+///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let operator = client.operator("node-controller")?;
-/// let as_of = operator.as_of().await?;
-/// // Keep `as_of` where a crash does not reach it, and the report can be repeated until it succeeds.
-/// let report = operator.report_owner_dead("worker-3", Some("pod-7f"), as_of, "the pod is gone").await?;
+/// let cutoff = operator.cutoff().await?;
+/// // Keep `cutoff` where a crash does not reach it, and the report can be repeated until it succeeds.
+/// let report = operator.report_owner_dead_at("worker-3", Some("pod-7f"), &cutoff, "the pod is gone").await?;
 /// println!("{} sessions ended", report.ended.len());
 /// # Ok(())
 /// # }
@@ -51,16 +56,6 @@ pub struct HandedOver {
     pub action: Option<LogIndex>,
 }
 
-/// The result of [`Operator::report_owner_dead`]. Log it as the record of what the report did.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnerReport {
-    /// Only sessions opened up to this revision were meant. Pass it to a repeated report, so that a restarted owner
-    /// is spared.
-    pub as_of: LogIndex,
-    /// The sessions that the report ended. Those that ended otherwise meanwhile are not among them.
-    pub ended: Vec<SessionId>,
-}
-
 impl Client {
     /// Returns an [`Operator`] for administrative actions. `by` is recorded as their author, unless the client
     /// has proved a name.
@@ -76,126 +71,25 @@ impl Operator {
     /// Ends a session at once instead of after its TTL. Use it when you are certain that its process is dead.
     /// If the process is alive, only fences stop its writes. Returns the revision of the recorded action.
     ///
+    /// With several shards, the id of any part ends all parts. The revision is of that part's shard, unless it had ended
+    /// otherwise. A caller that may only report the runner of its own job ends only that part.
+    ///
     /// # Errors
     /// [`CallError::Refused`] with `SessionEnded` when it ended otherwise, with `QuotaExceeded` when the
     /// log is full and no such session lives; as [`Client::describe`].
     pub async fn report_dead(&self, session: SessionId, evidence: &str) -> Result<LogIndex, CallError> {
-        self.act(OperatorAct::ReportDead { session }, evidence).await
-    }
-
-    /// Reads the current revision, the cutoff for [`Operator::report_owner_dead`]. Call it once when you
-    /// learn of the death. Reuse the value in every retry, so that sessions opened later are spared.
-    ///
-    /// # Errors
-    /// As [`Client::describe`].
-    pub async fn as_of(&self) -> Result<LogIndex, CallError> {
-        Ok(self.client.sessions(None, 1).await?.read.revision)
-    }
-
-    /// Ends every session of `owner` opened up to `as_of` (see [`Operator::as_of`]). Use it when a host or
-    /// pod has died. If `incarnation` is given, only sessions with that tag end.
-    ///
-    /// # Errors
-    /// [`ReportError`]: what went wrong, and which sessions were ended before; with
-    /// [`CallError::Beyond`] when `as_of` is beyond the end of the log, and none were. Repeating the
-    /// report with its `as_of` is harmless.
-    pub async fn report_owner_dead(
-        &self,
-        owner: &str,
-        incarnation: Option<&str>,
-        as_of: LogIndex,
-        evidence: &str,
-    ) -> Result<OwnerReport, ReportError> {
-        let meant = async {
-            name("evidence", evidence)?;
-            self.sessions_of(owner, incarnation, as_of).await
-        };
-        let (mut ended, meant) = (Vec::new(), meant.await);
-        let done = match meant {
-            Ok(meant) => {
-                let meant = meant.into_iter().map(|row| row.session).collect();
-                self.report_all(meant, evidence, &mut ended).await
-            }
-            Err(error) => Err(error),
-        };
-        ended.sort_unstable();
-        match done {
-            Ok(()) => Ok(OwnerReport { as_of, ended }),
-            Err(error) => Err(ReportError { as_of, ended, error }),
-        }
-    }
-
-    /// Previews the sessions that [`Operator::report_owner_dead`] would end. Check it before a report without
-    /// `incarnation`, which may cover several runs of the owner.
-    ///
-    /// # Errors
-    /// [`CallError::Beyond`] when `as_of` is beyond the end of the log; as [`Client::describe`].
-    pub async fn sessions_of(
-        &self,
-        owner: &str,
-        incarnation: Option<&str>,
-        as_of: LogIndex,
-    ) -> Result<Vec<SessionRow>, CallError> {
-        name("owner", owner)?;
-        incarnation.map(|text| name("incarnation", text)).transpose()?;
-        let is_meant = |row: &&SessionRow| {
-            row.session.opened <= as_of
-                && row.owner.as_deref() == Some(owner)
-                && incarnation.is_none_or(|text| row.incarnation.as_deref() == Some(text))
-        };
-        let (mut after, mut meant) = (None, Vec::new());
-        loop {
-            let page = self.client.sessions(after, PAGE_ROWS).await?;
-            if as_of > page.read.revision {
-                return Err(CallError::Beyond { asked: as_of, end: page.read.revision });
-            }
-            meant.extend(page.rows.iter().filter(is_meant).cloned());
-            after = page.rows.last().map(|row| row.session);
-            // Sessions stand in the order of their opening: behind the limit nobody is meant.
-            if !page.more || after.is_none_or(|last| last.opened > as_of) {
-                return Ok(meant);
-            }
-        }
-    }
-
-    /// Reports these sessions dead and notes those it has ended. After a failure no further one is begun.
-    async fn report_all(
-        &self,
-        sessions: Vec<SessionId>,
-        evidence: &str,
-        ended: &mut Vec<SessionId>,
-    ) -> Result<(), CallError> {
-        let (mut reports, mut failed) = (JoinSet::new(), None);
-        let mut left = sessions.into_iter();
-        loop {
-            let room = if failed.is_none() { REPORTS_AT_ONCE.saturating_sub(reports.len()) } else { 0 };
-            for session in left.by_ref().take(room) {
-                let (operator, evidence) = (self.clone(), evidence.to_owned());
-                reports.spawn(async move { (session, operator.report_dead(session, &evidence).await) });
-            }
-            let Some(done) = reports.join_next().await else { break };
-            let Ok((session, result)) = done else {
-                failed.get_or_insert(CallError::Stopped);
-                continue;
-            };
-            match result {
-                Ok(_) => ended.push(session),
-                Err(CallError::Refused(Refusal::SessionEnded { .. })) => {}
-                Err(error) => {
-                    failed.get_or_insert(error);
-                }
-            }
-        }
-        failed.map_or(Ok(()), Err)
+        self.end(session, |session| OperatorAct::ReportDead { session }, evidence).await
     }
 
     /// Ends a session whose owner may be alive, for example a stuck one. The owner is told, and loses all it
     /// holds. Returns the revision of the recorded action.
     ///
+    /// With several shards, the id of any part ends all parts. One that the owner opens just as it is told is left to expire.
+    ///
     /// # Errors
     /// As [`Operator::report_dead`].
     pub async fn evict(&self, session: SessionId, reason: &str) -> Result<LogIndex, CallError> {
-        self.act(OperatorAct::Evict { session }, reason).await
+        self.end(session, |session| OperatorAct::Evict { session }, reason).await
     }
 
     /// Revokes the grant with this epoch. Use it to free one stuck lock without ending its session.
@@ -210,7 +104,7 @@ impl Operator {
     }
 
     /// Deletes the record of a key with no holders or waiters, for example to reuse the key with another
-    /// class.
+    /// class. Its claims to resources go too, in all shards.
     ///
     /// `epoch` must be that of its last grant, which [`Client::describe`] shows. The next grant still gets a
     /// higher epoch. Returns the revision of the recorded action.
@@ -219,7 +113,37 @@ impl Operator {
     /// [`CallError::Refused`] with `InUse`, or with `NotAtEpoch` when there is no record or a later one,
     /// and it was not this action that forgot it; as [`Client::describe`].
     pub async fn retire(&self, key: &str, epoch: Epoch, reason: &str) -> Result<LogIndex, CallError> {
-        self.act(OperatorAct::Retire { key: name("key", key)?, epoch }, reason).await
+        let key = name("key", key)?;
+        name("reason", reason)?;
+        let retire = |epoch| OperatorAct::Retire { key: key.clone(), epoch };
+        let shards = self.client.reach().await?.len() as u32;
+        if shards == 1 {
+            return self.act(retire(epoch), reason).await;
+        }
+        let home = shard_of(&key, shards);
+        let at_home = self.in_shard(home).act(retire(epoch), reason).await;
+        match &at_home {
+            Ok(_) => {}
+            // It has no record, and may still have claims elsewhere.
+            Err(CallError::Refused(Refusal::NotAtEpoch { last, .. })) if *last == epoch => {}
+            Err(_) => return at_home,
+        }
+        // A late repetition spares the claims of a key that is in use again.
+        match self.client.describe(&key).await {
+            Ok(answer) if answer.value.class.is_some() => return at_home,
+            Err(error) if !error.is_not_allowed() => return Err(error),
+            _ => {}
+        }
+        let withdraw = |(shard, act)| async move {
+            match self.in_shard(shard).act(act, reason).await {
+                Err(CallError::Refused(Refusal::NotAtEpoch { .. })) => Ok(None),
+                done => done.map(Some),
+            }
+        };
+        // A claim is kept by the shard of its resource, where the key has no epoch.
+        let others = self.client.besides(home).await?.into_iter().map(|shard| (shard, retire(Epoch::MAX)));
+        let elsewhere = all_of(others.map(withdraw).collect()).await?;
+        at_home.or_else(|error| elsewhere.into_iter().flatten().next().ok_or(error))
     }
 
     /// Moves the cluster's leadership to `to`, or to any able node. Use it before maintenance on the leader.
@@ -232,6 +156,7 @@ impl Operator {
     /// [`CallError::Refused`] with `NotAVoter`, with `NotHandedOver` when nobody took it within one
     /// election timeout, with `OtherTerm` when leadership went elsewhere; as [`Client::describe`].
     pub async fn transfer(&self, to: Option<NodeId>, reason: &str) -> Result<HandedOver, CallError> {
+        self.client.must_mean_one_log().await?;
         let mut seen = self.client.status().await?;
         let mut tries = 1;
         loop {
@@ -281,6 +206,7 @@ impl Operator {
         reason: &str,
     ) -> Result<LogIndex, CallError> {
         let address = name("address", address)?;
+        self.client.must_mean_one_log().await?;
         self.act(OperatorAct::AddMember { node, incarnation, address }, reason).await
     }
 
@@ -296,7 +222,12 @@ impl Operator {
         go: Option<NodeId>,
         reason: &str,
     ) -> Result<LogIndex, CallError> {
+        self.client.must_mean_one_log().await?;
         self.act(OperatorAct::ChangeVoters { come, go }, reason).await
+    }
+
+    fn in_shard(&self, shard: ShardId) -> Operator {
+        Operator { client: self.client.shard(shard), by: self.by.clone() }
     }
 
     async fn act(&self, act: OperatorAct, reason: &str) -> Result<LogIndex, CallError> {

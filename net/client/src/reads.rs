@@ -12,9 +12,7 @@ use palisade_types::{
 use crate::client::{Answer, Client, Page, unexpected};
 use crate::election::{Leader, leader_of};
 use crate::error::{CallError, name};
-
-/// What is asked, before it is said of whom and how new it must be.
-type Ask = fn(Query) -> CallRequest;
+use crate::scatter::Ask;
 
 /// Checks the prefix of a listing, and the key behind which it goes on.
 fn range(prefix: &str, after: Option<&str>) -> Result<(Option<Name>, Option<Key>), CallError> {
@@ -52,7 +50,7 @@ macro_rules! reader {
             /// As [`Client::describe`].
             pub async fn locks(&self, after: Option<&str>, rows: u32) -> Result<Page<LockRow>, CallError> {
                 let after = after.map(|key| name("key", key)).transpose()?;
-                match self.client.call((self.ask)(Query::ListLocks { after, rows })).await? {
+                match self.client.gather(self.ask, Query::ListLocks { after, rows }).await? {
                     Reply::Locks { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
@@ -109,7 +107,7 @@ macro_rules! reader {
             pub async fn session_actors(&self, of: &[SessionId]) -> Result<Vec<(SessionId, Actor)>, CallError> {
                 let mut all = Vec::new();
                 for sessions in of.chunks(palisade_wire::RENEW_SESSIONS_MAX).map(Vec::from) {
-                    match self.client.call((self.ask)(Query::SessionActors { sessions })).await? {
+                    match self.client.gather(self.ask, Query::SessionActors { sessions }).await? {
                         Reply::Actors { rows, .. } => all.extend(rows),
                         other => return Err(unexpected(&other)),
                     }
@@ -126,7 +124,7 @@ macro_rules! reader {
                 after: Option<SessionId>,
                 rows: u32,
             ) -> Result<Page<SessionRow>, CallError> {
-                match self.client.call((self.ask)(Query::ListSessions { after, rows })).await? {
+                match self.client.gather(self.ask, Query::ListSessions { after, rows }).await? {
                     Reply::Sessions { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
@@ -141,7 +139,7 @@ macro_rules! reader {
                 after: LogIndex,
                 rows: u32,
             ) -> Result<Page<OperatorRow>, CallError> {
-                match self.client.call((self.ask)(Query::ListOperatorActs { after, rows })).await? {
+                match self.client.gather(self.ask, Query::ListOperatorActs { after, rows }).await? {
                     Reply::OperatorActs { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
@@ -158,7 +156,7 @@ macro_rules! reader {
                 rows: u32,
             ) -> Result<Page<ResourceRow>, CallError> {
                 let after = after.map(|resource| name("resource", resource)).transpose()?;
-                match self.client.call((self.ask)(Query::ListResources { conflicts, after, rows })).await? {
+                match self.client.gather(self.ask, Query::ListResources { conflicts, after, rows }).await? {
                     Reply::Resources { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
@@ -197,7 +195,7 @@ macro_rules! reader {
                 rows: u32,
             ) -> Result<Page<ValueRow>, CallError> {
                 let (prefix, after) = range(prefix, after)?;
-                match self.client.call((self.ask)(Query::ListValues { prefix, after, rows })).await? {
+                match self.client.gather(self.ask, Query::ListValues { prefix, after, rows }).await? {
                     Reply::Values { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
@@ -227,7 +225,7 @@ macro_rules! reader {
             ) -> Result<Page<NoteRow>, CallError> {
                 let (prefix, after) = range(prefix, after)?;
                 let query = Query::ListNotes { prefix, after, rows };
-                match self.client.call((self.ask)(query)).await? {
+                match self.client.gather(self.ask, query).await? {
                     Reply::Notes { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
@@ -262,13 +260,14 @@ macro_rules! reader {
             ) -> Result<Page<SlotRun>, CallError> {
                 let (prefix, after) = range(prefix, after)?;
                 let query = Query::ListJobs { prefix, after, rows };
-                match self.client.call((self.ask)(query)).await? {
+                match self.client.gather(self.ask, query).await? {
                     Reply::Runs { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }
             }
 
             /// Reads what a session holds, awaits and has put, or why it has ended. It needs `read` for all keys.
+            /// With several shards that is one part of the session: [`Client::session_parts`] finds the others.
             ///
             /// # Errors
             /// As [`Client::note`].
@@ -277,6 +276,14 @@ macro_rules! reader {
                     Reply::SessionKeys { read, keys } => Ok(Answer { value: *keys, read }),
                     other => Err(unexpected(&other)),
                 }
+            }
+
+            /// Finds the parts of a session in all shards. See [`Client::session_parts`].
+            ///
+            /// # Errors
+            /// As [`Client::describe`].
+            pub async fn session_parts(&self, session: SessionId) -> Result<Vec<SessionId>, CallError> {
+                self.client.parts_of(self.ask, session).await
             }
 
             /// Reads the size and use of a pool. See [`Client::pool`].
@@ -301,7 +308,7 @@ macro_rules! reader {
                 rows: u32,
             ) -> Result<Page<PoolRow>, CallError> {
                 let (prefix, after) = range(prefix, after)?;
-                match self.client.call((self.ask)(Query::ListPools { prefix, after, rows })).await? {
+                match self.client.gather(self.ask, Query::ListPools { prefix, after, rows }).await? {
                     Reply::Pools { read, rows, more } => Ok(Page { rows, more, read }),
                     other => Err(unexpected(&other)),
                 }

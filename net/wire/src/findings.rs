@@ -106,8 +106,13 @@ pub(crate) fn session_keys(r: &mut Reader<'_>) -> Result<SessionKeys, DecodeErro
 pub(crate) fn put_part(w: &mut Writer<'_>, part: &SessionPart) {
     w.session(part.session);
     w.u128(part.token.0);
+    w.bool(part.is_last_trace);
 }
 
 pub(crate) fn part(r: &mut Reader<'_>) -> Result<SessionPart, DecodeError> {
-    Ok(SessionPart { session: r.session()?, token: SessionToken(r.u128()?) })
+    Ok(SessionPart {
+        session: r.session()?,
+        token: SessionToken(r.u128()?),
+        is_last_trace: r.bool("is_last_trace")?,
+    })
 }

@@ -197,7 +197,9 @@ pub(crate) enum Verb {
     /// It prints the leader and its value, and then every change until it is signalled.
     Observe(ObserveArgs),
     /// Show whether the cluster is healthy, and the state of each node.
-    Status,
+    ///
+    /// Shard 0 says how many shards there are. If it answers nowhere, name the others with --shard.
+    Status(ShardsArg),
     /// End the sessions of a dead process.
     ///
     /// Its locks pass on without waiting for the TTL. Be certain that the process is dead.

@@ -5,6 +5,7 @@ pub(crate) mod credentials;
 pub(crate) mod endpoint_status;
 pub(crate) mod mixture;
 pub(crate) mod outage;
+pub(crate) mod shards;
 
 use std::time::Duration;
 
@@ -117,10 +118,10 @@ fn wants_standbys() -> Result<bool, Failure> {
     }
 }
 
-/// A client for these endpoints, whichever cluster they belong to.
-pub(crate) fn client_of(endpoints: Vec<String>, timeout: Duration) -> Result<Client, Failure> {
-    let mut config = ClientConfig::new(endpoints);
-    config.call_timeout = timeout;
+/// A client that asks one node, in each of its shards, whichever cluster it belongs to.
+fn client_of_node(endpoint: &str, timeout: Duration) -> Result<Client, Failure> {
+    let mut config = ClientConfig::new([endpoint]);
+    (config.call_timeout, config.seeks_shards) = (timeout, false);
     start(config)
 }
 

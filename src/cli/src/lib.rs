@@ -111,7 +111,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Resources(args) => reads::resources(&global, &args).await,
                     Verb::Watch(args) => watch::run(&global, &args).await,
                     Verb::Observe(args) => observe::run(&global, &args).await,
-                    Verb::Status => status::run(&global).await,
+                    Verb::Status(args) => status::run(&global, &args).await,
                     Verb::ReportDead(args) => operator::report_dead(&global, &args).await,
                     Verb::Evict(args) => operator::evict(&global, &args).await,
                     Verb::ForceRelease(args) => operator::force_release(&global, &args).await,

@@ -123,9 +123,10 @@ impl Machine {
 
     /// A session that lives, has keys in quarantine, or whose end is remembered.
     pub fn part_by_id(&self, session: SessionId) -> Option<SessionPart> {
-        let remembered = || self.ended.find(session.opened).filter(|_| session.shard == self.shard);
+        let remembered = self.ended.find(session.opened).filter(|_| session.shard == self.shard);
         let kept = self.ends_of(session).map(|slot| self.sessions.records[slot].token);
-        Some(SessionPart { session, token: kept.or_else(|| Some(remembered()?.token))? })
+        let is_last_trace = remembered.is_none() && self.find_session(session).is_none();
+        Some(SessionPart { session, token: kept.or(remembered.map(|ended| ended.token))?, is_last_trace })
     }
 
     /// The same by its token.
@@ -133,7 +134,7 @@ impl Machine {
         let opened = (self.sessions.find_token(token).map(|slot| self.sessions.records[slot].opened))
             .or_else(|| self.sessions.quarantined_by_token(token))
             .or_else(|| Some(self.ended.find_token(token)?.opened))?;
-        Some(SessionPart { session: self.id(opened), token })
+        self.part_by_id(self.id(opened))
     }
 
     /// Of a session that the last command has ended: its owner tag, and the keys that it has lost by that command or

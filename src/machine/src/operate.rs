@@ -125,7 +125,7 @@ impl Machine {
         &mut self,
         at: Applied,
         caller: &Caller,
-        order: Order,
+        mut order: Order,
         release_now: u32,
         effects: &mut Vec<Effect>,
     ) {
@@ -134,7 +134,7 @@ impl Machine {
         }
         let answer = effects.len();
         effects.push(Effect::Reply(Reply::OperatorDone { action: at.index }));
-        let done = match &order.act {
+        let done = match &mut order.act {
             OperatorAct::ReportDead { session } => {
                 self.dismiss(at, *session, Cause::ReportedDead { action: at.index }, release_now, effects)
             }
@@ -142,6 +142,11 @@ impl Machine {
                 self.dismiss(at, *session, Cause::Evicted { action: at.index }, release_now, effects)
             }
             OperatorAct::ForceRelease { key, epoch } => self.force_release(at, key, *epoch, effects),
+            OperatorAct::Retire { key, epoch } if self.only_withdraws(key, *epoch) => {
+                *epoch = self.locks.epoch_floor;
+                self.withdraw_claims(key);
+                Ok(at.index)
+            }
             OperatorAct::Retire { key, epoch } => self.retire(at, key, *epoch),
             // Nothing of the state changes; the leader acts once it is on record.
             OperatorAct::Transfer { .. }
@@ -271,6 +276,15 @@ impl Machine {
         }
     }
 
+    /// Whether a retirement is that of another shard's key, whose claims to resources are here. It names no epoch of this
+    /// shard: the floor may stand still, and the key's next retirement would then be taken for a repetition.
+    fn only_withdraws(&self, key: &Key, epoch: Epoch) -> bool {
+        epoch == Epoch::MAX
+            && self.version >= ClusterVersion::LIMITS
+            && self.locks.find(key.as_bytes()).is_none()
+            && self.resources.is_claimant(key)
+    }
+
     /// Forgets a free key whose last grant has this epoch, with its note, its slots and its claims to resources. A key
     /// whose record was reclaimed may have claims all the same: they go if the epoch is the floor.
     fn retire(&mut self, at: Applied, key: &Key, epoch: Epoch) -> Result<LogIndex, Refusal> {
@@ -321,6 +335,7 @@ impl Machine {
             | OperatorAct::Restore { .. }
             | OperatorAct::AddMember { .. }
             | OperatorAct::ChangeVoters { .. } => false,
+            OperatorAct::Retire { key, epoch } if self.only_withdraws(key, *epoch) => true,
             OperatorAct::Retire { key, epoch } => match find(key) {
                 Some(slot) => self.locks.records[slot].epoch == *epoch && self.shown_holding(slot) == 0,
                 None => self.locks.epoch_floor == *epoch && self.resources.is_claimant(key),

@@ -80,6 +80,8 @@ pub struct SessionClaim {
 pub struct SessionPart {
     pub session: SessionId,
     pub token: SessionToken,
+    /// Only its quarantine keeps it known: once it is reported dead, its token cannot be read again.
+    pub is_last_trace: bool,
 }
 
 /// Without the token, which is a secret.

@@ -180,6 +180,14 @@ macro_rules! reads {
                 self.thread.block_on(self.inner.jobs(prefix, after, rows))
             }
 
+            /// Finds the parts of a session in all shards. See [`crate::Client::session_parts`].
+            ///
+            /// # Errors
+            /// As [`crate::Client::describe`].
+            pub fn session_parts(&self, session: SessionId) -> Result<Vec<SessionId>, CallError> {
+                self.thread.block_on(self.inner.session_parts(session))
+            }
+
             /// Reads the size and use of a pool. See [`crate::Client::pool`].
             ///
             /// # Errors

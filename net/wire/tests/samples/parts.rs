@@ -11,7 +11,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     let all = [
         ("request part by id", ask(Query::PartById { session })),
         ("request part by token", ask(Query::PartByToken { token })),
-        ("reply part", answer(Some(Box::new(SessionPart { session, token })))),
+        ("reply part", answer(Some(Box::new(SessionPart { session, token, is_last_trace: true })))),
         ("reply part, none", answer(None)),
     ];
     all.map(|(name, message)| (name.to_owned(), message)).into()

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::How;
+use super::{How, ShardsArg};
 
 /// The operator's name.
 #[derive(Args, Debug)]
@@ -36,9 +36,10 @@ pub(crate) struct ReportDeadArgs {
     pub(crate) incarnation: Option<String>,
     /// Only sessions opened up to this revision [default: the present one].
     ///
-    /// A report prints its revision before it acts. Pass that to repeat an interrupted report.
-    #[arg(long, value_name = "REVISION", conflicts_with = "session")]
-    pub(crate) as_of: Option<u64>,
+    /// A report prints its revision before it acts. Pass that to repeat an interrupted report. With several shards it
+    /// is one for each, with commas between.
+    #[arg(long, value_name = "REVISION", conflicts_with = "session", value_delimiter = ',', action = clap::ArgAction::Set)]
+    pub(crate) as_of: Vec<u64>,
     /// How you know that the process is dead, shown by `acts`.
     #[arg(long, value_name = "TEXT")]
     pub(crate) evidence: String,
@@ -101,6 +102,8 @@ pub(crate) struct ActsArgs {
     /// Start after this revision.
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     pub(crate) after: u64,
+    #[command(flatten)]
+    pub(crate) shards: ShardsArg,
     #[command(flatten)]
     pub(crate) how: How,
 }

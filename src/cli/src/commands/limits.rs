@@ -1,23 +1,26 @@
 //! `palisade limits`: shows and changes the limits of the cluster.
 
 use palisade_client::{
-    CallError, Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, Refusal,
+    CallError, Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, Refusal, ShardId,
 };
 use serde_json::{Map, Value, json};
 
 use crate::args::{Global, LimitsArgs, LimitsVerb};
-use crate::connect::{self, advice};
+use crate::connect::{self, advice, shards};
 use crate::exit::{self, Failure};
 use crate::output::{Output, remark};
 
 pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let report = client.limits().await.map_err(|e| connect::failure(&e))?.value;
+    let all = shards::limits(&client).await?;
+    let report = fullest(&all);
     let (object, text) = match args.verb {
-        None => (to_json(&report), table(&report)),
+        None => show(&report, &all),
         Some(LimitsVerb::Set { values, if_revision }) => {
             let changes = LimitChanges::new(values).map_err(|error| Failure::usage(error.to_string()))?;
-            set(&client, &report, &changes, if_revision.map_or(report.revision, LogIndex)).await?
+            let were_unlike = !shards::differing_limits(&all).is_empty();
+            set(&client, (&report, were_unlike), &changes, if_revision.map_or(report.revision, LogIndex))
+                .await?
         }
     };
     let mut out = Output::new(global.json);
@@ -26,9 +29,29 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
     Ok(0)
 }
 
+/// The limits of shard 0, each with the highest use in any shard: they count in each by itself.
+fn fullest(all: &[(ShardId, LimitsReport)]) -> LimitsReport {
+    let mut report = all[0].1.clone();
+    for (_, other) in all {
+        report.rows.iter_mut().zip(&other.rows).for_each(|(row, other)| row.used = row.used.max(other.used));
+    }
+    report
+}
+
+fn show(report: &LimitsReport, all: &[(ShardId, LimitsReport)]) -> (Value, String) {
+    let (mut object, mut text) = (to_json(report), table(report));
+    if all.len() > 1 {
+        shards::differing_limits(all).iter().for_each(|warning| remark(warning));
+        object["shards"] = all.iter().map(|(_, report)| to_json(report)).collect();
+        text +=
+            &format!("\neach limit counts in each of {} shards; IN USE is that of the fullest", all.len());
+    }
+    (object, text)
+}
+
 async fn set(
     client: &Client,
-    before: &LimitsReport,
+    (before, were_unlike): (&LimitsReport, bool),
     changes: &LimitChanges,
     expected: LogIndex,
 ) -> Result<(Value, String), Failure> {
@@ -50,7 +73,7 @@ async fn set(
         }
         values.push(format!("{limit} {}", shown(limit, value)));
     }
-    let changed = revision != before.revision;
+    let changed = revision != before.revision || were_unlike;
     let verdict = if changed { "changed" } else { "unchanged" };
     let text = format!("{verdict}: {}; revision {revision}", values.join(", "));
     Ok((json!({ "revision": revision.0, "changed": changed }), text))

@@ -109,7 +109,7 @@ fn is_expiry(error: &AcquireError) -> bool {
 /// Ends a session under which this process waited and ran nothing. After an outage the cluster keeps it for another TTL,
 /// and its turn would hold up the job for that long. The client cannot close a session that it has given up.
 async fn end_session(client: &Client, session: SessionId) {
-    if let Ok(operator) = client.operator("palisade-once") {
+    if let Ok(operator) = client.shard(session.shard).operator("palisade-once") {
         // It is refused if the session has expired already.
         let _ = operator.report_dead(session, "its own process gave it up while it waited").await;
     }

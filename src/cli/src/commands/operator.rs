@@ -1,17 +1,22 @@
 //! The verbs that act on sessions and keys of others, `report-dead`, `evict`, `force-release` and `retire`,
 //! and `acts`, the record of what was done.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::fmt;
 
-use palisade_client::{CallError, Client, Epoch, LogIndex, Operator, Refusal, SessionId, SessionRow};
-use serde_json::json;
+use palisade_client::{
+    CallError, Client, Cursor, Epoch, LogIndex, Operator, OperatorRow, Refusal, SessionId, SessionRow,
+    ShardId,
+};
+use serde_json::{Value, json};
 
 use super::reads;
 use crate::args::{
     ActsArgs, By, EvictArgs, ForceReleaseArgs, Global, How, ReportDeadArgs, RetireArgs, Why, variable,
 };
 use crate::connect;
-use crate::connect::advice;
+use crate::connect::{advice, shards};
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
 use crate::output::columns;
@@ -20,10 +25,6 @@ use crate::output::table::Table;
 use crate::output::{self, Output, remark};
 
 const PAGE_ROWS: u32 = 1_000;
-
-fn operator(global: &Global, by: &By) -> Result<Operator, Failure> {
-    operator_of(&connect::client(global)?, by)
-}
 
 pub(crate) fn operator_of(client: &Client, by: &By) -> Result<Operator, Failure> {
     let by = by.by.clone().unwrap_or_else(default_by);
@@ -49,31 +50,110 @@ fn say_done(global: &Global, done: Result<LogIndex, CallError>, what: &str) -> R
     Ok(0)
 }
 
+/// Says that a session is ended, or else that some of its parts may be.
+async fn say_ended(
+    global: &Global,
+    client: &Client,
+    session: SessionId,
+    done: Result<LogIndex, CallError>,
+) -> Result<u8, Failure> {
+    match done {
+        Err(error) if !error.is_final() && shards::are_several(client).await => {
+            let message = format!(
+                "{}. The session may have ended in some shards only: repeat this",
+                advice::text(&error)
+            );
+            Err(connect::failure_saying(&error, message))
+        }
+        done => say_done(global, done, &format!("session {session} is ended")),
+    }
+}
+
 /// Ends the sessions of the dead.
 pub(crate) async fn report_dead(global: &Global, args: &ReportDeadArgs) -> Result<u8, Failure> {
-    let operator = operator(global, &args.by)?;
+    let client = connect::client(global)?;
+    let operator = operator_of(&client, &args.by)?;
     if let Some(session) = &args.session {
         let session = session_id(session)?;
         let done = operator.report_dead(session, &args.evidence).await;
-        return say_done(global, done, &format!("session {session} is ended"));
+        return say_ended(global, &client, session, done).await;
     }
-    report_owner(global, &operator, args).await
+    report_owner(global, &operator, &AsOf::new(&client, &operator, &args.as_of).await?, args).await
 }
 
-/// Fixes which sessions are meant, says so, and only then acts: whatever happens, whoever reads this can
-/// repeat the report without meeting a successor.
-async fn report_owner(global: &Global, operator: &Operator, args: &ReportDeadArgs) -> Result<u8, Failure> {
+/// Up to where sessions are meant. It prints as `--as-of` takes it.
+enum AsOf {
+    One(LogIndex),
+    Shards(Cursor),
+}
+
+impl AsOf {
+    /// What is given, or else the present.
+    async fn new(client: &Client, operator: &Operator, given: &[u64]) -> Result<AsOf, Failure> {
+        let shards = shards::count(client).await?;
+        if !given.is_empty() && given.len() != shards as usize {
+            return Err(Failure::usage(format!(
+                "--as-of: give one revision for each shard, as the first report has printed them; this cluster has \
+                 {shards}, and nobody was reported"
+            )));
+        }
+        Ok(match (shards, given) {
+            (1, [revision]) => AsOf::One(LogIndex(*revision)),
+            (1, _) => AsOf::One(operator.as_of().await.map_err(|e| connect::failure(&e))?),
+            _ => {
+                let mut cutoff = operator.cutoff().await.map_err(|e| connect::failure(&e))?;
+                cutoff.revisions.iter_mut().zip(given).for_each(|((_, revision), given)| revision.0 = *given);
+                AsOf::Shards(cutoff)
+            }
+        })
+    }
+
+    fn json(&self) -> Value {
+        match self {
+            AsOf::One(revision) => revision.0.into(),
+            AsOf::Shards(_) => self.to_string().into(),
+        }
+    }
+}
+
+impl fmt::Display for AsOf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            AsOf::One(revision) => revision.fmt(f),
+            AsOf::Shards(cutoff) => {
+                let each: Vec<String> =
+                    cutoff.revisions.iter().map(|(_, revision)| revision.to_string()).collect();
+                f.write_str(&each.join(","))
+            }
+        }
+    }
+}
+
+/// Says which sessions are meant, and only then acts: whatever happens, whoever reads this can repeat the report without
+/// meeting a successor.
+async fn report_owner(
+    global: &Global,
+    operator: &Operator,
+    as_of: &AsOf,
+    args: &ReportDeadArgs,
+) -> Result<u8, Failure> {
     let (owner, incarnation) = (args.owner.as_deref().unwrap_or_default(), args.incarnation.as_deref());
-    let as_of = match args.as_of {
-        Some(revision) => LogIndex(revision),
-        None => operator.as_of().await.map_err(|e| connect::failure(&e))?,
-    };
     if incarnation.is_none() {
-        let meant = operator.sessions_of(owner, None, as_of).await;
+        let meant = match as_of {
+            AsOf::One(revision) => operator.sessions_of(owner, None, *revision).await,
+            AsOf::Shards(cutoff) => operator.sessions_at(owner, None, cutoff).await,
+        };
         refuse_namesakes(owner, as_of, &meant.map_err(|e| report_failure(&e, as_of, 0))?)?;
     }
     remark(&format!("reporting as of revision {as_of}; to repeat this report, add --as-of {as_of}"));
-    let report = operator.report_owner_dead(owner, incarnation, as_of, &args.evidence).await;
+    let report = match as_of {
+        AsOf::One(revision) => {
+            operator.report_owner_dead(owner, incarnation, *revision, &args.evidence).await
+        }
+        AsOf::Shards(cutoff) => {
+            operator.report_owner_dead_at(owner, incarnation, cutoff, &args.evidence).await
+        }
+    };
     let (ended, failed) = match report {
         Ok(report) => (report.ended, None),
         Err(failed) => (failed.ended, Some(failed.error)),
@@ -84,7 +164,7 @@ async fn report_owner(global: &Global, operator: &Operator, args: &ReportDeadArg
     }
     if failed.is_none() {
         out.line(
-            || json!({ "sessions": count, "as_of": as_of.0 }),
+            || json!({ "sessions": count, "as_of": as_of.json() }),
             || format!("{count} sessions ended; to repeat this report, add --as-of {as_of}"),
         )?;
     }
@@ -103,13 +183,13 @@ async fn report_owner(global: &Global, operator: &Operator, args: &ReportDeadArg
     }
 }
 
-fn report_failure(error: &CallError, as_of: LogIndex, ended: usize) -> Failure {
+fn report_failure(error: &CallError, as_of: &AsOf, ended: usize) -> Failure {
     connect::failure_saying(error, halfway(error, as_of, ended))
 }
 
 /// One owner may be several processes, as in containers that share a host name. Who is meant must then be said, or the
 /// living end with the dead.
-fn refuse_namesakes(owner: &str, as_of: LogIndex, meant: &[SessionRow]) -> Result<(), Failure> {
+fn refuse_namesakes(owner: &str, as_of: &AsOf, meant: &[SessionRow]) -> Result<(), Failure> {
     let mut lives: BTreeMap<Option<&str>, Vec<&SessionRow>> = BTreeMap::new();
     for row in meant {
         lives.entry(row.incarnation.as_deref()).or_default().push(row);
@@ -136,7 +216,7 @@ fn refuse_namesakes(owner: &str, as_of: LogIndex, meant: &[SessionRow]) -> Resul
 }
 
 /// Why a report failed, how far it came, and how it is repeated.
-fn halfway(error: &CallError, as_of: LogIndex, ended: usize) -> String {
+fn halfway(error: &CallError, as_of: &AsOf, ended: usize) -> String {
     let why = advice::text(error);
     match error {
         CallError::Beyond { .. } => format!("--as-of: {why}; nobody was reported"),
@@ -148,8 +228,9 @@ fn halfway(error: &CallError, as_of: LogIndex, ended: usize) -> String {
 /// Ends a session.
 pub(crate) async fn evict(global: &Global, args: &EvictArgs) -> Result<u8, Failure> {
     let session = session_id(&args.session)?;
-    let done = operator(global, &args.by)?.evict(session, &args.reason).await;
-    say_done(global, done, &format!("session {session} is ended"))
+    let client = connect::client(global)?;
+    let done = operator_of(&client, &args.by)?.evict(session, &args.reason).await;
+    say_ended(global, &client, session, done).await
 }
 
 /// Takes a key from a grant.
@@ -232,37 +313,45 @@ async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(
     }
 }
 
-/// What operators did.
+/// What operators did, the oldest first. Each shard has a record, and revisions, of its own.
 pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let mut out = Output::new(global.json);
-    let mut table = (!global.json && terminal::shows_stdout()).then(|| Table::new(columns::ACTS));
-    let (mut after, mut shown, mut said) = (LogIndex(args.after), 0, None);
-    loop {
-        let page = reads::ask!(args.how, client, operator_acts(after, PAGE_ROWS));
-        let page = page.map_err(|e| connect::failure(&e))?;
-        reads::say_how(&mut out, page.read, &mut said)?;
-        shown += page.rows.len();
-        match &mut table {
-            Some(table) => out.lines(table.lines(page.rows.iter().map(columns::act).collect()))?,
-            None => page
-                .rows
-                .iter()
-                .try_for_each(|row| out.line(|| output::act_json(row), || output::act_text(row)))?,
-        }
-        out.flush()?;
-        match page.rows.last() {
-            Some(last) if page.more => after = last.revision,
-            _ => {
-                output::say_if_none(
-                    global,
-                    shown == 0,
-                    "acts are what operators do, as `force-release` and `evict`",
-                );
-                return Ok(0);
-            }
+    let shards = shards::count(&client.shard(args.shards.shard.first().copied().unwrap_or_default())).await?;
+    let meant = args.shards.among(shards)?;
+    if args.after > 0 && meant.len() > 1 {
+        return Err(Failure::usage("--after: each shard has revisions of its own, so name one with --shard"));
+    }
+    let (mut out, mut said) = (Output::new(global.json), None);
+    let mut all: Vec<(ShardId, OperatorRow)> = Vec::new();
+    for &shard in &meant {
+        let (client, mut next) = (client.shard(shard), Some(LogIndex(args.after)));
+        while let Some(after) = next {
+            let page = reads::ask!(args.how, client, operator_acts(after, PAGE_ROWS));
+            let page = page.map_err(|e| connect::failure(&e))?;
+            reads::say_how(&mut out, page.read, &mut said)?;
+            next = page.rows.last().filter(|_| page.more).map(|last| last.revision);
+            all.extend(page.rows.into_iter().map(|row| (shard, row)));
         }
     }
+    if meant.len() > 1 {
+        all.sort_by_key(|(_, row)| Reverse(row.ago_ms));
+    }
+    if !global.json && terminal::shows_stdout() {
+        let skipped = usize::from(shards == 1);
+        let cells = all.iter().map(|(shard, row)| columns::act(*shard, row).split_off(skipped));
+        out.lines(Table::new(&columns::ACTS[skipped..]).lines(cells.collect()))?;
+    } else {
+        for (shard, row) in &all {
+            let (mut object, mut text) = (output::act_json(row), output::act_text(row));
+            if shards > 1 {
+                (object["shard"], text) = (shard.0.into(), format!("shard {shard}, {text}"));
+            }
+            out.line(|| object, || text)?;
+        }
+    }
+    out.flush()?;
+    output::say_if_none(global, all.is_empty(), "acts are what operators do, as `force-release` and `evict`");
+    Ok(0)
 }
 
 #[cfg(test)]
@@ -273,10 +362,10 @@ mod tests {
     fn a_report_that_fails_says_how_to_repeat_it_unless_nothing_was_begun() {
         let waited = std::time::Duration::from_secs(10);
         let outage = CallError::Unavailable { waited, last: "refused".to_owned() };
-        let text = halfway(&outage, LogIndex(42), 7);
+        let text = halfway(&outage, &AsOf::One(LogIndex(42)), 7);
         assert!(text.contains("7 sessions") && text.ends_with("repeat the report with --as-of 42"), "{text}");
         let beyond = CallError::Beyond { asked: LogIndex(42), end: LogIndex(9) };
-        let text = halfway(&beyond, LogIndex(42), 0);
+        let text = halfway(&beyond, &AsOf::One(LogIndex(42)), 0);
         assert!(text.contains("nobody was reported") && !text.contains("repeat"), "{text}");
     }
 }

@@ -2,7 +2,7 @@
 
 use palisade_client::{
     Answer, CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionClaim,
-    SessionId, SlotRun,
+    SessionId, SessionKeys, SessionRow, SlotRun, shard_of,
 };
 use palisade_os::stdio;
 use serde_json::json;
@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::args::{
     DescribeArgs, GetArgs, Global, How, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs,
 };
-use crate::connect;
+use crate::connect::{self, shards};
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
 use crate::output::names;
@@ -44,11 +44,15 @@ pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8,
     let (description, read) = (&answer.value, answer.read);
     let stored = Stored::read(&client, args.how, description, SLOTS_SHOWN).await?;
     let names = names::of(ask!(args.how, client, key_actors(&args.key)).map(|answer| answer.value))?;
+    let mut object = output::description_json(description, &stored, &names, read);
+    let mut text = output::description_text(description, &stored, &names, read);
+    if let shards @ 2.. = shards::count(&client).await? {
+        let shard = shard_of(&args.key, shards);
+        object["shard"] = shard.0.into();
+        text = text.replacen('\n', &format!("\nshard     {shard}\n"), 1);
+    }
     let mut out = Output::new(global.json);
-    out.line(
-        || output::description_json(description, &stored, &names, read),
-        || output::description_text(description, &stored, &names, read),
-    )?;
+    out.line(|| object, || text)?;
     out.flush()?;
     Ok(0)
 }
@@ -134,7 +138,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
     if args.notes {
         return notes(global, args).await;
     }
-    let client = connect::client(global)?;
+    let client = shards::for_prefix(connect::client(global)?, &args.prefix).await?;
     let mut listing = Listing::new(global, args.paging, columns::LOCKS);
     let mut after = args.after.clone().max(before(&args.prefix));
     while let Some(rows) = listing.ask() {
@@ -196,10 +200,10 @@ impl<T> Kind<T> {
     async fn list(
         self,
         global: &Global,
-        (paging, mut after): (Paging, Option<String>),
+        (prefix, paging, mut after): (&str, Paging, Option<String>),
         read: impl AsyncFn(&Client, Option<&str>, u32) -> Result<Page<T>, CallError>,
     ) -> Result<u8, Failure> {
-        let client = connect::client(global)?;
+        let client = shards::for_prefix(connect::client(global)?, prefix).await?;
         let mut listing = Listing::new(global, paging, self.headings);
         while let Some(rows) = listing.ask() {
             let Some(page) = stored::if_supported(read(&client, after.as_deref(), rows).await)? else {
@@ -230,7 +234,7 @@ async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
     let read = async |client: &Client, after: Option<&str>, rows| {
         ask!(args.how, client, notes(&args.prefix, after, rows))
     };
-    kind.list(global, (args.paging, args.after.clone()), read).await
+    kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
 }
 
 /// The jobs, each with its newest run.
@@ -247,7 +251,7 @@ pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> 
     let read = async |client: &Client, after: Option<&str>, rows| {
         ask!(args.how, client, jobs(&args.prefix, after, rows))
     };
-    kind.list(global, (args.paging, args.after.clone()), read).await
+    kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
 }
 
 /// The pools, and how much of each is in use.
@@ -264,7 +268,7 @@ pub(crate) async fn pools(global: &Global, args: &LsArgs) -> Result<u8, Failure>
     let read = async |client: &Client, after: Option<&str>, rows| {
         ask!(args.how, client, pools(&args.prefix, after, rows))
     };
-    kind.list(global, (args.paging, args.after.clone()), read).await
+    kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
 }
 
 /// A key such that all keys with this prefix are behind it, and few others; none where there is none.
@@ -301,7 +305,12 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
             |row| columns::session(row, &names::text(names.get(&row.session))),
         )? {
             if listing.shown > 0 && !global.json && terminal::shows_stderr() {
-                remark("`palisade sessions SESSION` shows the keys of one");
+                remark(match shards::are_several(&client).await {
+                    true => {
+                        "a session has a row for each shard that it uses; `palisade sessions SESSION` shows all its keys"
+                    }
+                    false => "`palisade sessions SESSION` shows the keys of one",
+                });
             }
             return listing
                 .say_if_none(
@@ -316,20 +325,49 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
     listing.say_next(after.map(|session| session.to_string()))
 }
 
-/// What one session holds, awaits and has put. Ends with 1 if it has no keys because it is gone.
+/// What one session holds, awaits and has put, part after part. Ends with 1 if it has no keys because it is gone.
 async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let Answer { value: keys, read } =
-        ask!(how, client, session_keys(session)).map_err(|e| connect::failure(&e))?;
-    let owner = keys.owner.as_deref().map(|owner| format!(" of {owner}")).unwrap_or_default();
-    let Some(row) = &keys.row else {
+    let read = async |part| ask!(how, client, session_keys(part)).map_err(|e| connect::failure(&e));
+    let mut parts = vec![read(session).await?];
+    match ask!(how, client, session_parts(session)) {
+        Ok(ids) => {
+            for id in ids.into_iter().skip(1) {
+                parts.push(read(id).await?);
+            }
+        }
+        Err(error) => remark(&format!(
+            "this is the part of the session in shard {}, and others were not found: {}",
+            session.shard,
+            connect::advice::text(&error)
+        )),
+    }
+    if parts.iter().all(|part| part.value.row.is_none()) {
+        let keys = &parts[0].value;
         let why = keys
             .cause
             .map_or("is not known, or has long ended".to_owned(), |cause| format!("has ended: {cause}"));
-        return Err(Failure::new(exit::REFUSED, format!("session {session}{owner} {why}")));
-    };
+        return Err(Failure::new(exit::REFUSED, format!("session {session}{} {why}", of_owner(keys))));
+    }
     let mut out = Output::new(global.json);
-    say_how(&mut out, read, &mut None)?;
+    for Answer { value: keys, read } in &parts {
+        match (&keys.row, keys.cause) {
+            (Some(row), _) => show_part(&mut out, keys, row, *read)?,
+            (None, Some(cause)) => remark(&format!("its part {} has ended: {cause}", keys.session)),
+            (None, None) => {}
+        }
+    }
+    out.flush()?;
+    Ok(0)
+}
+
+fn of_owner(keys: &SessionKeys) -> String {
+    keys.owner.as_deref().map(|owner| format!(" of {owner}")).unwrap_or_default()
+}
+
+fn show_part(out: &mut Output, keys: &SessionKeys, row: &SessionRow, read: ReadMark) -> Result<(), Failure> {
+    let (session, owner) = (keys.session, of_owner(keys));
+    say_how(out, read, &mut None)?;
     let object = || {
         let claim = |it: &SessionClaim| json!({ "key": it.key.as_str(), "epoch": it.epoch.map(|it| it.0), "for_ms": it.for_ms });
         let mut object = output::session_json(row);
@@ -344,9 +382,7 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
             .lines(keys.claims.iter().map(columns::claim).chain(put).collect());
         table.iter().fold(format!("session {session}{owner} {life}"), |text, line| text + "\n" + line)
     };
-    out.line(object, text)?;
-    out.flush()?;
-    Ok(0)
+    out.line(object, text)
 }
 
 /// The resources that locks name, and the keys that protect them.
@@ -393,7 +429,7 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
 
 /// The ephemeral keys with a prefix.
 pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
-    let client = connect::client(global)?;
+    let client = shards::for_prefix(connect::client(global)?, &args.prefix).await?;
     let mut listing = Listing::new(global, args.paging, columns::VALUES);
     let mut after = args.after.clone();
     while let Some(rows) = listing.ask() {

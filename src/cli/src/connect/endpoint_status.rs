@@ -6,19 +6,20 @@ use std::time::Duration;
 
 use palisade_client::{
     CallError, Client, ClusterId, ClusterIdentity, ClusterReport, Health, HostStatus, LogIndex, NodeId,
-    NodeStatus, Overview, Reason, Suffrage,
+    NodeStatus, Overview, Reason, ShardId, Suffrage,
 };
 use palisade_os::clock;
-use tokio::task::JoinSet;
+use palisade_types::shards::{node_address, shard_address};
 
-use crate::connect::{self, CLUSTER, Meant, client_of};
-use crate::exit::{self, Failure};
+use crate::connect::{self, CLUSTER, Meant, client_of_node, shards};
+use crate::exit::Failure;
 
 /// How long a node that has just answered may take to say who belongs to its cluster.
 const MEMBERS_TIME: Duration = Duration::from_millis(500);
 
 /// An endpoint, and what it says.
 pub(crate) struct EndpointStatus {
+    /// With the port of the shard that was asked.
     pub(crate) endpoint: String,
     /// Its node; of one that does not answer, by the word of the others.
     pub(crate) node: Option<NodeId>,
@@ -33,61 +34,109 @@ pub(crate) struct EndpointStatus {
     pub(crate) answer: Result<NodeStatus, CallError>,
 }
 
-/// All endpoints, in the order of their nodes; those whose node is not known are the last.
+/// All endpoints in one shard, in the order of their nodes; those whose node is not known are the last.
 pub(crate) struct Survey {
+    pub(crate) shard: ShardId,
+    /// How many shards there are, if an endpoint has answered.
+    pub(crate) shards: Option<u32>,
     pub(crate) seen: Vec<EndpointStatus>,
     pub(crate) cluster: Option<ClusterReport>,
     /// That of a leader, if an endpoint has one. Older releases have none.
     pub(crate) overview: Option<Overview>,
 }
 
-/// Asks every endpoint for itself, all at once. Whoever says nothing is given so much time.
+/// Asks every endpoint for itself in shard 0, all at once. Whoever says nothing is given so much time.
 ///
 /// # Errors
 /// With 64 for endpoints that are none, and with 77 if authentication fails with all that answer.
 pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Survey, Failure> {
-    let survey = ask_all(endpoints, within).await?;
-    let mut errors = survey.seen.iter().filter_map(|one| one.answer.as_ref().err());
-    match errors.find(|error| matches!(error, CallError::Authentication(_))) {
-        Some(error) if survey.is_silent() => Err(connect::failure(error)),
-        _ => Ok(survey),
-    }
+    ask_all(endpoints, within).await?.authenticated()
 }
 
 /// As [`take`], but an endpoint with which authentication fails is only one that does not answer.
 pub(crate) async fn ask_all(endpoints: &[String], within: Duration) -> Result<Survey, Failure> {
-    let mut asked = JoinSet::new();
-    for (place, endpoint) in endpoints.iter().cloned().enumerate() {
-        let client = client_of(vec![endpoint.clone()], within)?;
-        asked.spawn(async move {
-            let (health, answer, host, cluster) = ask(&client, &endpoint, within).await;
-            let access = access_of(&client, answer.as_ref().ok()).await;
-            let overview = overview_of(&client, answer.is_ok()).await;
-            (place, endpoint, (host, health, overview), access, answer, cluster)
-        });
+    Surveyor::new(endpoints, within)?.ask(ShardId(0)).await
+}
+
+/// A client for each endpoint.
+#[derive(Clone)]
+pub(crate) struct Surveyor {
+    clients: Vec<(String, Client)>,
+    within: Duration,
+}
+
+/// All that one endpoint has said.
+struct Heard {
+    seen: EndpointStatus,
+    shards: Option<u32>,
+    cluster: Option<ClusterReport>,
+    overview: Option<Overview>,
+}
+
+impl Surveyor {
+    pub(crate) fn new(endpoints: &[String], within: Duration) -> Result<Surveyor, Failure> {
+        let client = |endpoint: &String| Ok((endpoint.clone(), client_of_node(endpoint, within)?));
+        Ok(Surveyor { clients: endpoints.iter().map(client).collect::<Result<_, Failure>>()?, within })
     }
-    let mut answers = Vec::new();
-    while let Some(answer) = asked.join_next().await {
-        answers.push(answer.map_err(|e| Failure::new(exit::SOFTWARE, format!("asking an endpoint: {e}")))?);
-    }
-    answers.sort_by_key(|(place, ..)| *place);
-    let applied =
-        |answer: &Result<NodeStatus, CallError>| answer.as_ref().map_or(0, |status| status.applied.0);
-    let newest = answers.iter().filter(|(.., cluster)| cluster.is_some()).max_by_key(|(.., a, _)| applied(a));
-    let cluster = newest.and_then(|(.., cluster)| cluster.clone());
-    let overviews = answers.iter().filter_map(|(_, _, (.., overview), ..)| overview.as_ref());
-    let overview = overviews.max_by_key(|it| (it.leader == Some(it.node), it.load.clock_ms)).cloned();
-    let seen =
-        answers.into_iter().map(|(_, endpoint, (host, health, _), access, answer, report)| EndpointStatus {
-            access,
-            health,
-            host,
-            endpoint,
-            node: None,
-            cluster_id: report.map(|report| report.charter.cluster),
-            answer,
+
+    pub(crate) async fn ask(self, shard: ShardId) -> Result<Survey, Failure> {
+        let asked = self.clients.into_iter().map(|(node, client)| {
+            let moved = shard_address(&node, shard).filter(|_| shard != ShardId(0));
+            hear(client.shard(shard), moved.unwrap_or(node), self.within)
         });
-    Ok(Survey { overview, ..Survey::new(seen.collect(), cluster) })
+        let heard = shards::each(asked).await?;
+        let applied = |it: &&Heard| it.seen.answer.as_ref().map_or(0, |status| status.applied.0);
+        let newest = heard.iter().filter(|it| it.cluster.is_some()).max_by_key(applied);
+        let cluster = newest.and_then(|it| it.cluster.clone());
+        let overviews = heard.iter().filter_map(|it| it.overview.as_ref());
+        let overview = overviews.max_by_key(|it| (it.leader == Some(it.node), it.load.clock_ms)).cloned();
+        let shards = heard.iter().filter_map(|it| it.shards).min();
+        let mut survey =
+            Survey { shard, shards, seen: heard.into_iter().map(|it| it.seen).collect(), cluster, overview };
+        survey.name_nodes(|_| None);
+        Ok(survey)
+    }
+
+    /// Asks all these shards at once.
+    pub(crate) async fn ask_each(self, shards: Vec<ShardId>) -> Result<Vec<Survey>, Failure> {
+        let asked: Vec<_> = shards.into_iter().map(|shard| self.clone().ask(shard)).collect();
+        shards::each(asked).await?.into_iter().collect()
+    }
+}
+
+/// Names the nodes that answer in other shards only, and leaves out of each shard the silent ones that are no members of it.
+pub(crate) fn compare(surveys: &mut [Survey]) {
+    let host = |endpoint: &str, shard| node_address(endpoint, shard).unwrap_or_else(|| endpoint.to_owned());
+    let mut nodes = BTreeMap::new();
+    for survey in surveys.iter() {
+        nodes.extend(
+            survey.seen.iter().filter_map(|one| Some((host(&one.endpoint, survey.shard), one.node?))),
+        );
+    }
+    for survey in surveys {
+        let shard = survey.shard;
+        survey.name_nodes(|endpoint| nodes.get(&host(endpoint, shard)).copied());
+        let Some(report) = &survey.cluster else { continue };
+        let is_member = |node| report.members.iter().any(|row| row.member.node == node);
+        survey.seen.retain(|one| !one.is_silent() || one.node.is_none_or(is_member));
+    }
+}
+
+async fn hear(client: Client, endpoint: String, within: Duration) -> Heard {
+    let (health, mut answer, host, cluster) = ask(&client, &endpoint, within).await;
+    let access = access_of(&client, answer.as_ref().ok()).await;
+    let overview = overview_of(&client, answer.is_ok()).await;
+    // The client remembers one trouble for all shards of the node.
+    if let Err(CallError::Unavailable { last, .. }) = &mut answer
+        && let Some((_, said)) = last.strip_prefix("shard ").and_then(|rest| rest.split_once(": "))
+    {
+        let is_its_own = said.strip_prefix(&endpoint).is_some_and(|rest| rest.starts_with(':'));
+        *last = if is_its_own { said.to_owned() } else { format!("{endpoint}: does not answer") };
+    }
+    let cluster_id = cluster.as_ref().map(|report| report.charter.cluster);
+    let seen = EndpointStatus { endpoint, node: None, cluster_id, host, access, health, answer };
+    let shards = if seen.is_silent() { None } else { client.shards().await.ok() };
+    Heard { seen, shards, cluster, overview }
 }
 
 async fn ask(
@@ -145,16 +194,26 @@ async fn overview_of(client: &Client, answers: bool) -> Option<Overview> {
 }
 
 impl Survey {
-    fn new(mut seen: Vec<EndpointStatus>, cluster: Option<ClusterReport>) -> Survey {
+    /// One that does not answer is known by its address among the members, or else from elsewhere.
+    fn name_nodes(&mut self, elsewhere: impl Fn(&str) -> Option<NodeId>) {
         let at = |endpoint: &str| {
-            let members = cluster.iter().flat_map(|report| &report.members);
-            members.map(|row| &row.member).find(|member| member.address.as_str() == endpoint).map(|m| m.node)
+            let members = self.cluster.iter().flat_map(|report| &report.members);
+            let member = members.map(|row| &row.member).find(|member| member.address.as_str() == endpoint);
+            member.map(|member| member.node).or_else(|| elsewhere(endpoint))
         };
-        for one in &mut seen {
+        for one in &mut self.seen {
             one.node = one.answer.as_ref().map_or_else(|_| at(&one.endpoint), |status| Some(status.node));
         }
-        seen.sort_by_key(|one| (one.node.is_none(), one.node));
-        Survey { seen, cluster, overview: None }
+        self.seen.sort_by_key(|one| (one.node.is_none(), one.node));
+    }
+
+    /// Fails with 77 if authentication has failed with all that answer.
+    pub(crate) fn authenticated(self) -> Result<Survey, Failure> {
+        let mut errors = self.seen.iter().filter_map(|one| one.answer.as_ref().err());
+        match errors.find(|error| matches!(error, CallError::Authentication(_))) {
+            Some(error) if self.is_silent() => Err(connect::failure(error)),
+            _ => Ok(self),
+        }
     }
 
     /// Who votes, if anybody has said it.
@@ -277,6 +336,11 @@ impl Survey {
 }
 
 impl EndpointStatus {
+    /// Whether it has neither answered nor refused.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.answer.as_ref().is_err_and(|error| !error.is_not_allowed())
+    }
+
     /// What it said, in a few words.
     pub(crate) fn said(&self) -> String {
         let status = match &self.answer {

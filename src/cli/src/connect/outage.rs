@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use clap::CommandFactory;
+use palisade_types::ShardId;
+use palisade_types::shards::all_shards;
 
-use super::endpoint_status::{self, Survey};
+use super::endpoint_status::{self, Survey, Surveyor};
 use crate::args::{Cli, Global};
 use crate::connect;
 use crate::exit::{self, Failure};
@@ -36,7 +38,7 @@ fn is_default(global: &Global) -> bool {
 /// A failure; and where there was no usable cluster, what each endpoint says, and what to do.
 pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
     let Some(last) = failure.outage.clone() else { return failure };
-    let survey = match endpoint_status::take(&global.endpoints, global.timeout.min(LAST_LOOK)).await {
+    let survey = match look(global, &last).await {
         Ok(survey) => survey,
         Err(rejected) if rejected.code == exit::NOT_ALLOWED => return rejected,
         Err(_) => return failure,
@@ -47,6 +49,23 @@ pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
         return Failure::new(code, format!("{failure}; {wrong}\n{}", survey.told()));
     }
     Failure::new(code, format!("{failure}{}", explanation(&survey, &last, next_step(global, &survey))))
+}
+
+/// The survey of the shard that explains most: one in trouble, and among those the one that was heard of last.
+async fn look(global: &Global, last: &str) -> Result<Survey, Failure> {
+    let surveyor = Surveyor::new(&global.endpoints, global.timeout.min(LAST_LOOK))?;
+    let heard_of =
+        last.strip_prefix("shard ").and_then(|rest| rest.split_once(':')?.0.parse().ok()).map(ShardId);
+    let first = surveyor.clone().ask(ShardId(0)).await?.authenticated()?;
+    let others: Vec<ShardId> = all_shards(first.shards.unwrap_or(1)).skip(1).collect();
+    if others.is_empty() {
+        return Ok(first);
+    }
+    let mut all = surveyor.ask_each(others).await?;
+    all.insert(0, first);
+    endpoint_status::compare(&mut all);
+    all.sort_by_key(|survey| (survey.trouble().is_none(), Some(survey.shard) != heard_of));
+    Ok(all.swap_remove(0))
 }
 
 fn explanation(survey: &Survey, last: &str, next: &str) -> String {
@@ -60,9 +79,11 @@ fn explanation(survey: &Survey, last: &str, next: &str) -> String {
         }
         false => "",
     };
+    let is_named = survey.shards.is_some_and(|shards| shards > 1) || survey.shard != ShardId(0);
+    let shard = if is_named { format!("in shard {}, ", survey.shard) } else { String::new() };
     match survey.trouble() {
         Some(trouble) => {
-            format!("; {trouble}\n{}{other}{stale}{}", survey.told(), next.replacen("; ", "\n", 1))
+            format!("; {shard}{trouble}\n{}{other}{stale}{}", survey.told(), next.replacen("; ", "\n", 1))
         }
         // They have found each other meanwhile, or it was something else.
         None => format!(" ({last})\n{}\nnow they answer: try again once that cause is gone", survey.told()),
@@ -93,7 +114,7 @@ mod tests {
             }
         };
         let seen = global.endpoints.iter().map(refused).collect();
-        (global, Survey { seen, cluster: None, overview: None })
+        (global, Survey { shard: ShardId(0), shards: None, seen, cluster: None, overview: None })
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The listings as tables, for a terminal: the headings of each, and the cells of a row.
 
 use palisade_client::{
-    HolderInfo, LockRow, NoteRow, OperatorRow, PoolRow, ResourceRow, SessionClaim, SessionRow, SlotRun,
-    Standing, ValueRow,
+    HolderInfo, LockRow, NoteRow, OperatorRow, PoolRow, ResourceRow, SessionClaim, SessionRow, ShardId,
+    SlotRun, Standing, ValueRow,
 };
 
 use super::stored::{Role, class_name};
@@ -89,11 +89,13 @@ pub(crate) fn value(row: &ValueRow) -> Vec<String> {
     vec![row.key.to_string(), bytes_text(&row.value), session, who(row.owner.as_deref())]
 }
 
-pub(crate) const ACTS: &[&str] = &["ACTION", "TIME", "WHAT", "BY", "REASON"];
+/// Without the first where there is one shard.
+pub(crate) const ACTS: &[&str] = &["SHARD", "ACTION", "TIME", "WHAT", "BY", "REASON"];
 
-pub(crate) fn act(row: &OperatorRow) -> Vec<String> {
+pub(crate) fn act(shard: ShardId, row: &OperatorRow) -> Vec<String> {
     let what = format!("{} {}", row.act.verb(), act_object(&row.act));
     vec![
+        shard.to_string(),
         row.revision.to_string(),
         TimeOfDay::ago(row.ago_ms).local(),
         what,

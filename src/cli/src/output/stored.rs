@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use palisade_client::{
     CallError, Class, Client, Description, Epoch, HolderInfo, LockRow, Note, NoteRow, Page, PoolRow, Refusal,
-    RunState, SessionId, SlotRun,
+    RunState, SessionId, SlotRun, shard_of,
 };
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::pool::{PLACE_MARK, place_of};
@@ -126,6 +126,7 @@ async fn held_places(
     pool: &str,
 ) -> Result<BTreeMap<(SessionId, Epoch), u16>, Failure> {
     let (prefix, mut places) = (format!("{pool}{PLACE_MARK}"), BTreeMap::new());
+    let client = client.shard(shard_of(pool, connect::shards::count(client).await?));
     let mut after = Some(prefix.clone());
     while let Some(key) = after {
         let page = ask!(how, client, locks(Some(&key), PAGE_ROWS_MAX)).map_err(|e| connect::failure(&e))?;

@@ -3,9 +3,20 @@
 use super::*;
 
 impl Model {
-    pub(super) fn order(&mut self, at: Applied, row: OperatorRow, now: u32, effects: &mut Vec<Effect>) {
+    pub(super) fn order(&mut self, at: Applied, mut row: OperatorRow, now: u32, effects: &mut Vec<Effect>) {
         let place = effects.len();
-        let done = self.operate(at, &row.act, now, effects);
+        let done = match &mut row.act {
+            OperatorAct::Retire { key, epoch: epoch @ Epoch::MAX }
+                if self.version.0 >= 6
+                    && !self.locks.contains_key(key)
+                    && self.resources.iter().any(|(_, claimant)| claimant == key) =>
+            {
+                *epoch = Epoch(self.epoch_floor);
+                self.resources.retain(|(_, claimant)| claimant != key);
+                Ok(at.index)
+            }
+            act => self.operate(at, act, now, effects),
+        };
         self.operators.extend((done == Ok(at.index)).then_some(row));
         effects.insert(
             place,

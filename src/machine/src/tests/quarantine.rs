@@ -120,13 +120,13 @@ fn a_session_and_its_token_find_each_other_while_it_lives_is_remembered_or_has_k
     let known = |w: &World| {
         parts.map(|part| {
             let found = w.machine.part_by_id(part.session);
-            assert!(found == w.machine.part_by_token(part.token) && found.is_none_or(|found| found == part));
-            found.is_some()
+            assert_eq!(found, w.machine.part_by_token(part.token));
+            found.filter(|it| (it.session, it.token) == (part.session, part.token)).map(|it| it.is_last_trace)
         })
     };
-    assert_eq!(known(&w), [true, false, true, true]);
+    assert_eq!(known(&w), [Some(true), None, Some(false), Some(false)]);
     w.apply(&order(OperatorAct::ReportDead { session: quarantined }));
-    assert_eq!(known(&w), [false, false, true, true]);
+    assert_eq!(known(&w), [None, None, Some(false), Some(false)]);
     for session in [remembered, live] {
         assert_eq!(w.machine.part_by_id(SessionId { shard: palisade_types::ShardId(9), ..session }), None);
     }

@@ -151,3 +151,23 @@ fn a_key_claims_a_hundred_resources_at_most() {
     assert_eq!(claimed(&mut w, "db-7", "k"), (1, None), "what is on record can be claimed again");
     assert_eq!(claimed(&mut w, "one more", "l"), (1, None), "and others claim what they like");
 }
+
+#[test]
+fn claims_of_another_shards_key_are_withdrawn_each_time_though_the_floor_stands_still() {
+    let mut w = World::new();
+    let act = OperatorAct::Retire { key: name("k"), epoch: Epoch::MAX };
+    let order = Command::Operator { by: name("ops"), reason: name("test"), act: act.clone(), release_now: 0 };
+    claimed(&mut w, "db", "k");
+    assert!(matches!(w.refusal(&order), Refusal::NotAtEpoch { .. }), "an older replica would not do it");
+    w.apply(&Command::RaiseVersion { version: palisade_types::ClusterVersion::LIMITS });
+    for _ in 0..2 {
+        claimed(&mut w, "db", "k");
+        assert!(w.machine.frees(&act));
+        assert_eq!(w.reply(&order), Reply::OperatorDone { action: LogIndex(w.index) });
+        assert_eq!(listed(&w, false), []);
+    }
+    let a = w.open(1);
+    w.take(a, 1, "k");
+    claimed(&mut w, "db", "k");
+    assert!(matches!(w.refusal(&order), Refusal::NotAtEpoch { .. }), "a key of this shard needs its epoch");
+}

@@ -3,15 +3,17 @@
 mod file;
 
 use palisade_client::{
-    AccessReport, Actor, CallError, Caller, Document, LogIndex, Need, Refusal, Rule, Verb,
+    AccessReport, Actor, CallError, Caller, Client, Document, LogIndex, Need, Refusal, Rule, Verb,
 };
 use palisade_types::Name;
 use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
+use palisade_types::shards::all_shards;
 use serde_json::{Value, json};
 
 use crate::args::{AccessArgs, AccessTestArgs, AccessVerb, Global};
 use crate::connect;
 use crate::connect::advice;
+use crate::connect::shards::{self, Access};
 use crate::exec::keep::check_name;
 use crate::exit::{self, Failure};
 use crate::output::{Output, remark, word};
@@ -41,8 +43,32 @@ pub(crate) fn in_force(revision: LogIndex) -> String {
     }
 }
 
+/// That of shard 0, which decides.
 async fn read(global: &Global) -> Result<AccessReport, Failure> {
-    Ok(connect::client(global)?.access().await.map_err(|e| connect::failure(&e))?.value)
+    let client = connect::client(global)?;
+    let report = client.access().await.map_err(|e| connect::failure(&e))?.value;
+    if shards::are_several(&client).await {
+        warn_of_differences(&client).await?;
+    }
+    Ok(report)
+}
+
+async fn warn_of_differences(client: &Client) -> Result<(), Failure> {
+    let read = |shard| {
+        let client = client.shard(shard);
+        async move { (shard, Access::read(&client).await) }
+    };
+    let mut all = Vec::new();
+    for (shard, access) in shards::each(all_shards(shards::count(client).await?).map(read)).await? {
+        match access {
+            Ok(access) => all.push((shard, access)),
+            Err(error) => {
+                remark(&format!("warning: shard {shard} may have another document: {}", advice::text(&error)))
+            }
+        }
+    }
+    shards::differing_access(&all).iter().for_each(|warning| remark(warning));
+    Ok(())
 }
 
 fn show(report: &AccessReport) -> Printout {
@@ -77,6 +103,7 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
             before.caller
         ));
     }
+    let shards = shards::count(&client).await?;
     let expected = if_revision.map_or(before.revision, LogIndex);
     let revision = client.apply_access(document, expected).await.map_err(|error| match &error {
         CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
@@ -84,12 +111,14 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
         }
         _ if error.is_final() => connect::failure(&error),
         _ => {
-            let again = format!("It may have been applied: repeat it with --if-revision {expected}");
+            let some = if shards > 1 { " in some shards" } else { "" };
+            let again = format!("It may have been applied{some}: repeat it with --if-revision {expected}");
             connect::failure_saying(&error, format!("{}. {again}", advice::text(&error)))
         }
     })?;
     let changed = revision != before.revision;
-    let text = format!("{}: {}", if changed { "applied" } else { "unchanged" }, in_force(revision));
+    let all = if shards > 1 { format!("; all {shards} shards have it now") } else { String::new() };
+    let text = format!("{}: {}{all}", if changed { "applied" } else { "unchanged" }, in_force(revision));
     Ok((json!({ "revision": revision.0, "changed": changed }), text))
 }
 

@@ -11,13 +11,13 @@ use crate::snapshots::run;
 use crate::support::{Cluster, PATIENCE, Process, one_cluster, until};
 use crate::upgrade::all_at;
 
-struct Proxy {
+pub(crate) struct Proxy {
     process: Process,
     address: String,
 }
 
 impl Proxy {
-    fn start(cluster: &Cluster) -> Proxy {
+    pub(crate) fn start(cluster: &Cluster) -> Proxy {
         let mut process = cluster.spawn("palisade proxy --listen 127.0.0.1:0");
         let address = process.line().trim().strip_prefix("ready: ").expect("its address").to_owned();
         Proxy { process, address }
@@ -36,7 +36,7 @@ impl Proxy {
         self.send("POST /v1/watch", headers, &body.to_string())
     }
 
-    fn watch(&self, headers: &str, body: &Value) -> Stream {
+    pub(crate) fn watch(&self, headers: &str, body: &Value) -> Stream {
         until("a watch that is served", || {
             let mut stream = self.ask(headers, body);
             match stream.status() {
@@ -48,7 +48,7 @@ impl Proxy {
         })
     }
 
-    fn refusal(&self, headers: &str, body: &Value) -> (u16, Value) {
+    pub(crate) fn refusal(&self, headers: &str, body: &Value) -> (u16, Value) {
         let mut stream = self.ask(headers, body);
         let status = stream.status();
         assert_ne!(status, 200, "{body}");
@@ -62,7 +62,7 @@ impl Proxy {
     }
 }
 
-struct Stream {
+pub(crate) struct Stream {
     input: BufReader<TcpStream>,
     /// Of the last event that had one.
     id: String,
@@ -70,7 +70,7 @@ struct Stream {
 
 impl Stream {
     /// The lines up to an empty one.
-    fn block(&mut self) -> Vec<String> {
+    pub(crate) fn block(&mut self) -> Vec<String> {
         let lines = (&mut self.input).lines().map(|line| line.expect("a line"));
         lines.take_while(|line| !line.is_empty()).collect()
     }

@@ -5,3 +5,4 @@ mod moving;
 mod node;
 mod reads;
 mod sessions;
+mod watch;

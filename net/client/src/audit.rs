@@ -1,91 +1,37 @@
-//! The audit: every change in the order of the log, read in pages from the nodes' histories.
+//! The audit: every change in the order of its shard's log, read in pages from the nodes' histories.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::fmt;
-use std::str::FromStr;
+mod cursor;
+mod pages;
+
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use palisade_client_core::{CallRequest, Query, ReadFrom};
-use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::{AuditRow, ClusterIdentity, LogIndex, Refusal, Reply};
+use palisade_types::shards::all_shards;
+use palisade_types::{AuditRow, ClusterIdentity, LogIndex, Refusal, ShardId};
 use tokio::task::JoinSet;
 
-use crate::client::{Client, Page, unexpected};
+use crate::client::Client;
 use crate::error::CallError;
+use cursor::Mark;
+pub use cursor::{AuditCursor, AuditCursorError};
+use pages::{Fetched, Miss};
 
 /// The pause of a reader that has seen everything.
 const POLL: Duration = Duration::from_millis(200);
 
-/// A place in the audit. Save its text to resume after a restart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AuditCursor {
-    cluster: ClusterIdentity,
-    /// All rows up to this revision lie before it.
-    after: LogIndex,
-    /// So do this many rows of the next one.
-    skip: u32,
-}
-
-impl AuditCursor {
-    fn behind(self, after: LogIndex) -> AuditCursor {
-        AuditCursor { after, skip: 0, ..self }
-    }
-
-    /// Moves over a page, and gives each row the place behind it.
-    fn pass(&mut self, page: Page<AuditRow>) -> VecDeque<(AuditRow, AuditCursor)> {
-        let (mut rows, mut placed) = (page.rows.into_iter().peekable(), VecDeque::new());
-        while let Some(row) = rows.next() {
-            let after = row.revision.prev();
-            let passed = if after == self.after { self.skip } else { 0 };
-            *self = match rows.peek().map_or(page.more, |next| next.revision == row.revision) {
-                true => AuditCursor { after, skip: passed.saturating_add(1), ..*self },
-                false => self.behind(row.revision),
-            };
-            placed.push_back((row, *self));
-        }
-        if !page.more {
-            *self = self.behind(page.read.revision);
-        }
-        placed
-    }
-}
-
-impl fmt::Display for AuditCursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}-{}", self.cluster, self.after, self.skip)
-    }
-}
-
-/// A text is no [`AuditCursor`]. The cursor of a watch is none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is no cursor of the audit, which prints one with every row")]
-pub struct AuditCursorError;
-
-impl FromStr for AuditCursor {
-    type Err = AuditCursorError;
-
-    fn from_str(text: &str) -> Result<AuditCursor, AuditCursorError> {
-        let mut parts = text.trim().splitn(3, '-');
-        let mut read = || {
-            let (cluster, after) = (parts.next()?.parse().ok()?, LogIndex(parts.next()?.parse().ok()?));
-            Some(AuditCursor { cluster, after, skip: parts.next()?.parse().ok()? })
-        };
-        read().ok_or(AuditCursorError)
-    }
-}
-
 /// Why the audit cannot go on. The stream keeps its place, so the next call tries again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(clippy::large_enum_variant, reason = "`resume` is released without a box")]
 pub enum AuditError {
-    /// Rows are missing.
+    /// Rows are missing. The revisions are those of the first of [`Audit::shards_with_gap`].
     #[error("no node that answers keeps all changes behind revision {after}, only those behind {oldest}")]
     Gap {
         /// The stream is complete up to this revision.
         after: LogIndex,
         /// Some node has all rows behind this one.
         oldest: LogIndex,
-        /// Start a new stream here to accept the gap.
+        /// Start a new stream here to accept the gap, in all those shards.
         resume: AuditCursor,
     },
     /// The cursor is not of this cluster.
@@ -119,6 +65,9 @@ impl From<CallError> for AuditError {
 
 /// A stream of who changed what, complete and in order. Made by [`Client::audit`].
 ///
+/// Each shard's rows come in the order of its log. Those of different shards follow their [`AuditRow::time`], which
+/// counts seconds on each leader's clock, so that order is only rough.
+///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::AuditError> {
 /// let mut audit = client.audit(None);
@@ -130,17 +79,54 @@ impl From<CallError> for AuditError {
 /// ```
 pub struct Audit {
     client: Client,
-    /// Behind the last of `rows`.
-    position: Option<AuditCursor>,
-    rows: VecDeque<(AuditRow, AuditCursor)>,
+    /// From the cursor, or else from the first page on.
+    cluster: Option<ClusterIdentity>,
+    /// One for each shard, once their number is known.
+    lanes: Vec<Lane>,
+}
+
+/// How far one shard is read.
+struct Lane {
+    shard: ShardId,
+    /// Before the first of `rows`.
+    told: Mark,
+    /// Behind the last of them. None: at the oldest row that is kept.
+    position: Option<Mark>,
+    rows: VecDeque<(AuditRow, Mark)>,
     /// The revision at which this pass began. Without it, a pass over a busy cluster might never end.
     goal: Option<LogIndex>,
+    /// Why it is left out of this pass.
+    trouble: Option<CallError>,
+    /// Its last fetch has found only the rows behind this revision.
+    gap: Option<LogIndex>,
+}
+
+impl Lane {
+    fn new(shard: ShardId, position: Option<Mark>) -> Lane {
+        let told = position.unwrap_or_default();
+        Lane { shard, told, position, rows: VecDeque::new(), goal: None, trouble: None, gap: None }
+    }
+
+    fn needs_page(&self) -> bool {
+        let is_through = self.goal.zip(self.position).is_some_and(|(goal, position)| position.after >= goal);
+        self.rows.is_empty() && self.trouble.is_none() && !is_through
+    }
+
+    fn take(&mut self, Fetched { from, page, .. }: Fetched) {
+        self.goal.get_or_insert(page.read.revision);
+        let position = self.position.insert(from);
+        self.rows = position.pass(page);
+        self.told = if self.rows.is_empty() { *position } else { from };
+    }
 }
 
 impl Client {
     /// Prepares an [`Audit`] behind a cursor, or from the oldest row that any node keeps. It needs `read` for all keys.
+    /// It reads all shards, or the one that this client names.
     pub fn audit(&self, from: Option<AuditCursor>) -> Audit {
-        Audit { client: self.clone(), position: from, rows: VecDeque::new(), goal: None }
+        let marks = (0..).map(ShardId).zip(from.iter().flat_map(AuditCursor::marks));
+        let lanes = marks.map(|(shard, mark)| Lane::new(shard, Some(*mark))).collect();
+        Audit { client: self.clone(), cluster: from.map(|from| from.cluster), lanes }
     }
 }
 
@@ -149,22 +135,27 @@ impl Audit {
     /// before its first call. The next call begins another. Dropping the future loses nothing.
     ///
     /// # Errors
-    /// [`AuditError`].
+    /// [`AuditError`]. If a shard does not answer, the pass has the rows of the others and then ends with that error.
     pub async fn next(&mut self) -> Result<Option<(AuditRow, AuditCursor)>, AuditError> {
-        while self.rows.is_empty() {
-            if self
-                .goal
-                .take_if(|goal| self.position.is_some_and(|position| position.after >= *goal))
-                .is_some()
-            {
-                break;
-            }
-            let (mut position, page) = self.fetch().await?;
-            self.goal.get_or_insert(page.read.revision);
-            self.rows = position.pass(page);
-            self.position = Some(position);
+        while !self.lanes.iter().any(|lane| self.is_read(lane))
+            || self.lanes.iter().any(|lane| self.is_due(lane))
+        {
+            self.fetch().await?;
         }
-        Ok(self.rows.pop_front())
+        let is_sharded = self.lanes.len() > 1;
+        let with_rows = self.lanes.iter_mut().filter(|lane| !lane.rows.is_empty());
+        if let Some(lane) = with_rows.min_by_key(|lane| lane.rows[0].0.time)
+            && let Some((mut row, behind)) = lane.rows.pop_front()
+        {
+            (row.shard, lane.told) = (is_sharded.then_some(lane.shard), behind);
+            return Ok(Some((row, self.cursor(|lane| lane.told))));
+        }
+        let mut first_trouble = None;
+        for lane in &mut self.lanes {
+            lane.goal.take_if(|_| lane.trouble.is_none());
+            first_trouble = first_trouble.or(lane.trouble.take());
+        }
+        Ok(first_trouble.map_or(Ok(None), Err)?)
     }
 
     /// Like [`Audit::next`], but waits for a row. It asks five times a second, and outlasts an outage.
@@ -181,91 +172,60 @@ impl Audit {
         }
     }
 
-    /// The next page, and the place before it.
-    async fn fetch(&self) -> Result<Fetched, AuditError> {
-        let mut from = self.position;
-        loop {
-            match page_of_any(&self.client, from).await {
-                Err(AuditError::Gap { resume, .. }) if self.position.is_none() => from = Some(resume),
-                fetched => return fetched,
+    /// After [`AuditError::Gap`], which of several shards lack rows. With one shard there are none.
+    pub fn shards_with_gap(&self) -> Vec<ShardId> {
+        let gaps = self.lanes.iter().filter(|lane| lane.gap.is_some() && self.lanes.len() > 1);
+        gaps.map(|lane| lane.shard).collect()
+    }
+
+    fn is_read(&self, lane: &Lane) -> bool {
+        self.client.named_shard().is_none_or(|named| named == lane.shard)
+    }
+
+    fn is_due(&self, lane: &Lane) -> bool {
+        self.is_read(lane) && lane.needs_page()
+    }
+
+    fn cursor(&self, mark: impl Fn(&Lane) -> Mark) -> AuditCursor {
+        AuditCursor::new(self.cluster.unwrap_or_default(), self.lanes.iter().map(mark))
+    }
+
+    /// Gets a page of each shard that needs one.
+    async fn fetch(&mut self) -> Result<(), AuditError> {
+        let shards = self.client.shards().await?;
+        if self.lanes.len() != shards as usize {
+            if self.cluster.is_some() {
+                return Err(AuditError::ClusterReset);
+            }
+            self.lanes = all_shards(shards).map(|shard| Lane::new(shard, None)).collect();
+        }
+        let mut asked = JoinSet::new();
+        for (at, lane) in self.lanes.iter().enumerate().filter(|(_, lane)| self.is_due(lane)) {
+            let page = pages::fetch(self.client.shard(lane.shard), self.cluster, lane.position);
+            asked.spawn(async move { (at, page.await) });
+        }
+        while let Some(answer) = asked.join_next().await {
+            let (at, answer) = answer.map_err(|_| CallError::Stopped)?;
+            let lane = &mut self.lanes[at];
+            lane.gap = None;
+            match answer {
+                Ok(page) if *self.cluster.get_or_insert(page.cluster) == page.cluster => lane.take(page),
+                Ok(_) => return Err(AuditError::ClusterReset),
+                Err(Miss::Gap { oldest, .. }) => lane.gap = Some(oldest),
+                Err(Miss::Call(error)) => match AuditError::from(error) {
+                    AuditError::Call(error) if !error.is_final() => lane.trouble = Some(error),
+                    error => return Err(error),
+                },
             }
         }
-    }
-}
-
-type Fetched = (AuditCursor, Page<AuditRow>);
-
-/// Asks the connected node, and if that has forgotten the page, all nodes.
-async fn page_of_any(client: &Client, from: Option<AuditCursor>) -> Result<Fetched, AuditError> {
-    let (after, mut resume) = match page_of(client, from).await {
-        Err(AuditError::Gap { after, resume, .. }) => (after, resume),
-        fetched => return fetched,
-    };
-    let (from, mut asked) = (from.unwrap_or(resume.behind(after)), JoinSet::new());
-    let members = client.known_cluster().into_iter().flat_map(|known| known.addresses);
-    for endpoint in members.chain(client.config().endpoints).collect::<BTreeSet<_>>() {
-        let mut config = client.config();
-        config.endpoints = vec![endpoint];
-        if let Ok(node) = Client::connect(config) {
-            asked.spawn(async move { page_of(&node, Some(from)).await });
-        }
-    }
-    while let Some(answer) = asked.join_next().await {
-        match answer {
-            Ok(Ok(fetched)) => return Ok(fetched),
-            Ok(Err(AuditError::Gap { oldest, .. })) => resume.after = resume.after.min(oldest),
-            _ => (),
-        }
-    }
-    Err(AuditError::Gap { after, oldest: resume.after, resume })
-}
-
-async fn page_of(client: &Client, from: Option<AuditCursor>) -> Result<Fetched, AuditError> {
-    let (after, skip) = from.map_or((LogIndex(0), 0), |from| (from.after, from.skip));
-    let query = Query::Audit { after, skip, rows: PAGE_ROWS_MAX };
-    let page = match client.call(CallRequest::Read { query, from: ReadFrom::Any }).await {
-        Ok(Reply::Audit { read, rows, more }) => Ok(Page { rows, more, read }),
-        Err(CallError::Refused(Refusal::Compacted { oldest })) => Err(oldest),
-        other => return Err(unexpected(&other?).into()),
-    };
-    // A page does not name its cluster, and a client moves to a restored one between two calls.
-    let cluster = client.status().await?.cluster;
-    let cluster = cluster.ok_or(CallError::Refused(Refusal::NotLeader { leader: None }))?;
-    let position = AuditCursor { cluster, after, skip };
-    match page {
-        _ if from.is_some_and(|from| from != position) => Err(AuditError::ClusterReset),
-        Err(oldest) => Err(AuditError::Gap { after, oldest, resume: position.behind(oldest) }),
-        Ok(page) if after > page.read.revision => {
-            Err(CallError::Beyond { asked: after, end: page.read.revision }.into())
-        }
-        Ok(page) => Ok((position, page)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use palisade_types::Caller;
-    use palisade_types::reply::{Consistency, ReadMark};
-
-    use super::*;
-
-    #[test]
-    fn every_cursor_resumes_behind_its_row_wherever_pages_end() {
-        let revisions = [2, 3, 3, 3, 3, 4, 4, 9, 9, 10].map(LogIndex);
-        let rows = revisions.map(|revision| AuditRow::new(revision, "put", &Caller::anonymous()));
-        let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(12) };
-        let index = |at: AuditCursor| revisions.partition_point(|r| *r <= at.after) + at.skip as usize;
-        for size in 1..=rows.len() {
-            let (mut position, mut seen) = ("00000000000000ab-0-0".parse::<AuditCursor>().unwrap(), 0);
-            for page in rows.chunks(size) {
-                let more = seen + page.len() < rows.len();
-                for (_, cursor) in position.pass(Page { rows: page.into(), more, read }) {
-                    seen += 1;
-                    assert_eq!(index(cursor.to_string().parse().unwrap()), seen, "pages of {size}");
-                }
-                assert_eq!(index(position), seen);
-            }
-            assert_eq!(position.to_string(), "00000000000000ab-12-0");
-        }
+        let Some((after, oldest)) = self.lanes.iter().find_map(|lane| Some((lane.told.after, lane.gap?)))
+        else {
+            return Ok(());
+        };
+        Err(AuditError::Gap {
+            after,
+            oldest,
+            resume: self.cursor(|lane| lane.gap.map_or(lane.told, Mark::behind)),
+        })
     }
 }

@@ -7,7 +7,7 @@ use crate::caller::Caller;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::event::AnyEvent;
 use crate::happened::Happened;
-use crate::ids::{Epoch, LogIndex, SessionId};
+use crate::ids::{Epoch, LogIndex, SessionId, ShardId};
 use crate::name::{Key, NAME_BYTES_MAX, Name, NameError};
 
 /// Begins the actor behind an encoded event. No event has this kind.
@@ -78,6 +78,8 @@ pub struct AuditRow {
     pub detail: String,
     /// The leader's wall clock, in seconds since 1970. `None` below version 6 of the cluster.
     pub time: Option<u64>,
+    /// Whose log the revision is of. The client fills it in where there are several shards.
+    pub shard: Option<ShardId>,
 }
 
 impl AuditRow {
@@ -100,7 +102,7 @@ impl AuditRow {
             }
         };
         let session = Some(session).filter(|session| *session != SessionId::default());
-        AuditRow { revision, what: what.into(), by, key, session, epoch, detail, time: None }
+        AuditRow { revision, what: what.into(), by, key, session, epoch, detail, time: None, shard: None }
     }
 
     /// Appends the row, without its time.
@@ -130,6 +132,7 @@ impl AuditRow {
                 .map_err(|_| NameError::NotUtf8)?
                 .into(),
             time: None,
+            shard: None,
         })
     }
 

@@ -17,11 +17,17 @@ impl Audit {
     ///
     /// # Errors
     /// As [`crate::Audit::follow`].
+    #[allow(clippy::result_large_err, reason = "`AuditError` is released without a box")]
     pub fn follow(&mut self) -> Result<(AuditRow, AuditCursor), AuditError> {
         if self.thread.is_missing() {
             return Err(CallError::Stopped.into());
         }
         self.thread.block_on(self.inner.follow())
+    }
+
+    /// As [`crate::Audit::shards_with_gap`].
+    pub fn shards_with_gap(&self) -> Vec<crate::ShardId> {
+        self.inner.shards_with_gap()
     }
 }
 

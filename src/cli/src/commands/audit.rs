@@ -1,6 +1,6 @@
 //! `palisade audit`: prints who changed what, one JSON object a line.
 
-use palisade_client::{AuditCursor, AuditError, AuditRow};
+use palisade_client::{Audit, AuditCursor, AuditError, AuditRow};
 use serde_json::{Value, json};
 
 use crate::args::{AuditArgs, Global};
@@ -22,7 +22,7 @@ async fn print(global: &Global, args: &AuditArgs) -> Result<u8, Failure> {
     // The first answer must come within the timeout, also with --follow.
     let mut next = audit.next().await;
     loop {
-        match next.map_err(|error| failure(&error))? {
+        match next.map_err(|error| failure(&error, &audit))? {
             Some((row, cursor)) => out.line(|| row_json(&row, cursor), String::new)?,
             None if args.follow => (),
             None => return Ok(0),
@@ -32,18 +32,26 @@ async fn print(global: &Global, args: &AuditArgs) -> Result<u8, Failure> {
     }
 }
 
-fn failure(error: &AuditError) -> Failure {
+fn failure(error: &AuditError, audit: &Audit) -> Failure {
     match error {
         AuditError::Call(error) => connect::failure(error),
         AuditError::Gap { resume, .. } => {
-            Failure::new(exit::REFUSED, format!("GAP: {error}. To go on without them, use --from {resume}"))
+            let shards: Vec<String> = audit.shards_with_gap().iter().map(ToString::to_string).collect();
+            let text = match shards.as_slice() {
+                [] => error.to_string(),
+                [shard] => format!("shard {shard}: {error}"),
+                [shard, others @ ..] => {
+                    format!("shard {shard}: {error}; likewise in shard {}", others.join(", "))
+                }
+            };
+            Failure::new(exit::REFUSED, format!("GAP: {text}. To go on without them, use --from {resume}"))
         }
         _ => Failure::new(exit::REFUSED, error.to_string()),
     }
 }
 
 fn row_json(row: &AuditRow, cursor: AuditCursor) -> Value {
-    json!({
+    let mut line = json!({
         "revision": row.revision.0,
         "time": row.time.map(|seconds| TimeOfDay::of_seconds(seconds).utc()),
         "what": row.what,
@@ -54,5 +62,9 @@ fn row_json(row: &AuditRow, cursor: AuditCursor) -> Value {
         "epoch": row.epoch.map(|epoch| epoch.0),
         "detail": row.detail,
         "cursor": cursor.to_string(),
-    })
+    });
+    if let Some(shard) = row.shard {
+        line["shard"] = shard.0.into();
+    }
+    line
 }

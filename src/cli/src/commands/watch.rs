@@ -1,9 +1,13 @@
 //! `watch`: prints what changes, one line each, until it is signalled.
 
+use std::cell::Cell;
+use std::convert::Infallible;
+
 use palisade_client::{
-    Cause, Cursor, Event, Happened, Listing, NoteEvent, NoteItem, Selector, SessionId, TransitionKind, Watch,
-    WatchError, WatchItem, Watched,
+    CallError, Cause, Client, Cursor, Event, Happened, Listing, NoteEvent, NoteItem, Refusal, Selector,
+    SessionId, TransitionKind, Watch, WatchError, WatchItem, Watched,
 };
+use palisade_os::stdio;
 use serde_json::{Value, json};
 
 use crate::args::{Global, WatchArgs};
@@ -45,7 +49,24 @@ async fn watch(global: &Global, args: &WatchArgs) -> Result<u8, Failure> {
         first = watch.next_with_notes() => first,
         error = client.unavailable() => return Err(connect::failure(&error)),
     };
-    print_all(first, &mut watch, Output::new(global.json), args.progress).await
+    let stands = Cell::new(false);
+    tokio::select! {
+        end = print_all(first, &mut watch, Output::new(global.json), args.progress, &stands) => end,
+        never = say_if_incomplete(&client, &stands) => match never {},
+    }
+}
+
+/// Rows and changes of some shards would hide that another has not answered at all.
+async fn say_if_incomplete(client: &Client, stands: &Cell<bool>) -> Infallible {
+    if let CallError::Unavailable { last, .. } = client.unavailable().await
+        && !stands.get()
+        && client.shards().await.is_ok_and(|shards| shards > 1)
+    {
+        stdio::say(format_args!(
+            "palisade: the watch still waits for some shards ({last}); `palisade status` says which are well"
+        ));
+    }
+    std::future::pending().await
 }
 
 async fn print_all(
@@ -53,10 +74,14 @@ async fn print_all(
     watch: &mut Watch,
     mut out: Output,
     progress: bool,
+    stands: &Cell<bool>,
 ) -> Result<u8, Failure> {
     let mut next = first;
     loop {
         let (actor, name) = (watch.actor(), names::text(watch.actor()));
+        if let Ok(Watched::Item(WatchItem::Listed { .. } | WatchItem::Progress { .. })) = next {
+            stands.set(true);
+        }
         match next.map_err(|e| failure(&e))? {
             Watched::Item(item) if progress || !matches!(item, WatchItem::Progress { .. }) => {
                 out.line(|| names::add_to(item_json(&item), actor), || item_text(&item, &name))?;
@@ -76,6 +101,7 @@ pub(crate) fn failure(error: &WatchError) -> Failure {
         WatchError::ClusterReset => exit::REFUSED,
         WatchError::Authentication(_) => exit::NOT_ALLOWED,
         _ if error.is_not_allowed() => exit::NOT_ALLOWED,
+        WatchError::Refused(Refusal::BadRequest { .. }) => exit::USAGE,
         _ => exit::SOFTWARE,
     };
     Failure::new(code, error.to_string())

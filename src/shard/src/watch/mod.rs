@@ -346,7 +346,9 @@ impl Watches {
             return Err(Refusal::ClusterReset);
         }
         let Some(revision) = cursor.revision(self.shard) else {
-            return bad("the cursor names no revision of this shard");
+            return bad(
+                "the cursor names no revision of this shard: it is of a watch of other keys. Begin without it",
+            );
         };
         let oldest = self.history.floor();
         if !present && revision < oldest && !self.mutants.has(Mutant::ResumeHidesGap) {

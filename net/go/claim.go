@@ -55,14 +55,14 @@ func (c *Client) obtain(ctx context.Context, w wish) (*Grant, error) {
 		ctx, cancel = c.patient(ctx)
 		defer cancel()
 	}
-	s, err := c.session(ctx)
+	p, err := c.part(ctx, w.key)
 	if err != nil {
 		return nil, err
 	}
 	w.request["key"] = w.key
 	for {
-		ticket := s.tickets.Add(1)
-		h := s.claim(ticket)
+		ticket := p.tickets.Add(1)
+		h := p.claim(ticket)
 		answer, err := w.pursue(ctx, h, ticket)
 		if err == nil && answer.State == "granted" {
 			if err = h.Err(); err == nil {
@@ -72,7 +72,7 @@ func (c *Client) obtain(ctx context.Context, w wish) (*Grant, error) {
 		wasForced := h.Err() == errForced
 		held, finished := refused(err, "held"), refused(err, "ticket_finished")
 		if !wasForced && (err == nil || held != nil || finished != nil) {
-			s.forget(ticket)
+			p.forget(ticket)
 		} else {
 			h.stop(ErrReleased)
 		}
@@ -98,14 +98,14 @@ func (w *wish) pursue(ctx context.Context, h *Hold, ticket uint64) (claimAnswer,
 	for {
 		var wait time.Duration
 		if w.queues {
-			wait = min(h.session.client.ttl/3, time.Minute)
+			wait = min(h.part.client.ttl/3, time.Minute)
 			// An answer before the deadline tells a key that is held from a cluster that is away.
 			if deadline, has := ctx.Deadline(); has && w.holder == nil {
 				wait = max(min(wait, time.Until(deadline)/4), time.Millisecond)
 			}
 			w.request["wait_ms"] = wait.Milliseconds()
 		}
-		answer, err := call[claimAnswer](ctx, h.session, w.path, w.request, wait)
+		answer, err := call[claimAnswer](ctx, h.part, w.path, w.request, wait)
 		if err != nil {
 			return answer, err
 		}

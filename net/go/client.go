@@ -56,7 +56,7 @@ type Client struct {
 
 	mu      sync.Mutex
 	current *session
-	ids     map[string]bool // Of all sessions that this client has opened.
+	ids     map[string]bool // Of all parts of sessions that this client has opened.
 }
 
 // New checks the configuration and makes a client. It does not connect yet.
@@ -129,16 +129,16 @@ func (c *Client) spawnLocked(work func()) bool {
 	return true
 }
 
-// session returns the open session, and opens one if the last is lost.
-func (c *Client) session(ctx context.Context) (*session, error) {
+// part returns the part of the open session that takes a key. It opens a session if the last is lost.
+func (c *Client) part(ctx context.Context, key string) (*part, error) {
 	ctx, cancel := c.patient(ctx)
 	defer cancel()
 	for ctx.Err() == nil {
-		s := c.sessionOrNew()
+		s := c.sessionOrNew(key)
 		select {
 		case <-s.opened:
 			if s.remaining() > 0 {
-				return s, nil
+				return s.partFor(ctx, key)
 			}
 		case <-s.ctx.Done():
 			// An open that ran out of time is begun anew, because its lease counts from its first try.
@@ -152,12 +152,13 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 	return nil, c.proxies.unanswered(ctx)
 }
 
-func (c *Client) sessionOrNew() *session {
+func (c *Client) sessionOrNew(near string) *session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current == nil || c.current.remaining() == 0 {
-		c.current = newSession(c)
-		c.spawnLocked(c.current.run)
+		s := newSession(c)
+		c.current = s
+		c.spawnLocked(func() { s.run(near) })
 	}
 	return c.current
 }

@@ -51,7 +51,7 @@ func TestGoroutinesOfOneClientExcludeEachOther(t *testing.T) {
 	check(t, err)
 	equal(t, note.Value, "xxxxxxxx")
 	equal(t, len(client.ids), 1)
-	equal(t, len(client.current.claims), 0)
+	equal(t, len(client.current.home.claims), 0)
 }
 
 func TestTheContextOfACallBoundsOnlyTheWait(t *testing.T) {
@@ -216,11 +216,11 @@ func TestRegisterWaitsForTheKeyOfItsOwnLostSession(t *testing.T) {
 	is(t, entry.Err(), ErrLost)
 	go func() {
 		// As if it expired, once the new session has been refused.
-		s, _ := client.session(background)
-		for s.tickets.Load() < 2 {
+		p, _ := client.part(background, key)
+		for p.tickets.Load() < 2 {
 			_, _ = client.Get(background, key)
 		}
-		_, _ = ask[struct{}](background, client.proxies, "/v1/sessions/close", fields{"session": entry.session.handle}, 0)
+		_, _ = ask[struct{}](background, client.proxies, "/v1/sessions/close", fields{"session": entry.part.handle}, 0)
 	}()
 	_, err = client.Register(background, key, "new")
 	check(t, err)

@@ -157,7 +157,8 @@ func ask[T any](ctx context.Context, ps *proxies, path string, request fields, w
 
 // race is ask for requests on which a lease depends. It gives a proxy a third of the time that is left and then asks
 // the next as well: the first may be slow and not dead. It also returns when the request was sent that was answered.
-func race[T any](ctx context.Context, s *session, path string, request fields) (T, time.Duration, error) {
+// Each request is made after that time was read, so it names all parts that there were by then.
+func race[T any](ctx context.Context, s *session, path string, request func() fields) (T, time.Duration, error) {
 	type result struct {
 		answer T
 		err    error
@@ -165,10 +166,6 @@ func race[T any](ctx context.Context, s *session, path string, request fields) (
 		sent   time.Duration
 	}
 	var none T
-	body, err := request.encode()
-	if err != nil {
-		return none, 0, err
-	}
 	var tries sync.WaitGroup
 	defer tries.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -186,6 +183,10 @@ func race[T any](ctx context.Context, s *session, path string, request fields) (
 			}
 			awaited = t.next()
 			r := result{from: awaited, sent: s.client.now()}
+			body, err := request().encode()
+			if err != nil {
+				return none, 0, err
+			}
 			tries.Add(1)
 			go func() {
 				defer tries.Done()

@@ -9,35 +9,35 @@ import (
 
 // A Hold is what locks, leaderships, runs and registrations have in common: they last until they are given up or lost.
 type Hold struct {
-	session *session
-	ctx     context.Context
-	end     context.CancelCauseFunc
-	giveUp  func() *task  // Tells the cluster, once.
-	turn    chan struct{} // Full while a write may still take effect.
+	part   *part
+	ctx    context.Context
+	end    context.CancelCauseFunc
+	giveUp func() *task  // Tells the cluster, once.
+	turn   chan struct{} // Full while a write may still take effect.
 }
 
-func newHold(s *session, giveUp func() error) *Hold {
-	h := &Hold{session: s, turn: make(chan struct{}, 1)}
-	h.ctx, h.end = context.WithCancelCause(s.ctx)
-	h.giveUp = sync.OnceValue(func() *task { return s.start(giveUp) })
+func newHold(p *part, giveUp func() error) *Hold {
+	h := &Hold{part: p, turn: make(chan struct{}, 1)}
+	h.ctx, h.end = context.WithCancelCause(p.ctx)
+	h.giveUp = sync.OnceValue(func() *task { return p.start(giveUp) })
 	return h
 }
 
 // Context ends with the hold. Do the work under it. Its [context.Cause] is that which [Hold.Err] returns.
 func (h *Hold) Context() context.Context {
-	return leaseContext{h.ctx, func() { h.session.remaining() }}
+	return leaseContext{h.ctx, func() { h.part.remaining() }}
 }
 
 // Err is nil while the hold is valid, and then matches [ErrLost], [ErrReleased] or [ErrClosed]. It reads the clock.
 func (h *Hold) Err() error {
-	h.session.remaining()
+	h.part.remaining()
 	return context.Cause(h.ctx)
 }
 
 // Remaining is how long the hold stays valid without a further renewal, and 0 if it is not valid. Use it as the
 // timeout of a write.
 func (h *Hold) Remaining() time.Duration {
-	left := h.session.remaining()
+	left := h.part.remaining()
 	if h.ctx.Err() != nil {
 		return 0
 	}
@@ -46,7 +46,7 @@ func (h *Hold) Remaining() time.Duration {
 
 // stop ends the belief in the hold, and only then lets the cluster give the key to another.
 func (h *Hold) stop(cause error) *task {
-	h.session.remaining()
+	h.part.remaining()
 	h.end(cause)
 	return h.giveUp()
 }
@@ -56,22 +56,22 @@ func (h *Hold) release(ctx context.Context) error {
 	if err := h.Err(); !errors.Is(err, ErrReleased) {
 		return err
 	}
-	return h.session.await(ctx, told)
+	return h.part.await(ctx, told)
 }
 
 // write makes one write at a time. One that was given up keeps its turn until its ticket is finished, or it could
 // arrive late and undo the next.
 func (h *Hold) write(ctx context.Context, path string, request fields) error {
-	s := h.session
+	p := h.part
 	select {
 	case h.turn <- struct{}{}:
 	case <-ctx.Done():
-		return s.client.proxies.unanswered(ctx)
+		return p.client.proxies.unanswered(ctx)
 	}
-	unfinished, err := s.write(ctx, path, request)
+	unfinished, err := p.write(ctx, path, request)
 	if unfinished == 0 {
 		<-h.turn
-	} else if !s.client.spawn(func() { _ = s.release(unfinished); <-h.turn }) {
+	} else if !p.client.spawn(func() { _ = p.release(unfinished); <-h.turn }) {
 		<-h.turn
 	}
 	return err

@@ -75,7 +75,7 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 func (c *Client) awaitTurn(ctx context.Context, job Job, slot string) (*Grant, error) {
 	if !job.NoWait {
 		// The wait is for the job. A cluster that is away is an error much sooner.
-		if _, err := c.session(ctx); err != nil {
+		if _, err := c.part(ctx, job.Key); err != nil {
 			return nil, err
 		}
 		var cancel context.CancelFunc
@@ -127,17 +127,17 @@ func (e *givenUp) Unwrap() error { return ErrGivenUp }
 
 // finish records the result of a run, which also releases the job. It tries for as long as the session lives.
 func (g *Grant) finish(status int, stopped bool) error {
-	s := g.session
-	s.remaining()
+	p := g.part
+	p.remaining()
 	g.end(ErrReleased)
 	if err := g.Err(); !errors.Is(err, ErrReleased) {
 		return err
 	}
-	err := g.write(s.ctx, "/v1/jobs/finish", fields{"holds": g.ticket, "status": status, "stopped": stopped})
+	err := g.write(p.ctx, "/v1/jobs/finish", fields{"holds": g.ticket, "status": status, "stopped": stopped})
 	finished := refused(err, "ticket_finished")
 	// Nothing but an earlier try of this write can have released the grant.
 	if err == nil || (finished != nil && finished.Outcome == "released") {
-		s.forget(g.ticket)
+		p.forget(g.ticket)
 		return nil
 	}
 	g.giveUp()

@@ -15,11 +15,11 @@ type Registration struct {
 // Register puts an ephemeral key with a value of up to 16 KiB. The error matches [ErrTaken] if the key stands already.
 // If it is left over from a session that this client has lost, Register waits until it has vanished.
 func (c *Client) Register(ctx context.Context, key, value string) (*Registration, error) {
-	s, err := c.session(ctx)
+	p, err := c.part(ctx, key)
 	if err != nil {
 		return nil, err
 	}
-	r, err := s.reserve(ctx, key)
+	r, err := p.reserve(ctx, key)
 	if err != nil {
 		return nil, err
 	}
@@ -36,28 +36,28 @@ func (c *Client) Register(ctx context.Context, key, value string) (*Registration
 }
 
 // reserve keeps the goroutines of a client apart, whose puts the cluster would take as those of one owner.
-func (s *session) reserve(ctx context.Context, key string) (*Registration, error) {
+func (p *part) reserve(ctx context.Context, key string) (*Registration, error) {
 	for {
-		s.mu.Lock()
-		r, stands := s.keys[key]
+		p.mu.Lock()
+		r, stands := p.keys[key]
 		if !stands {
 			r = &Registration{Key: key}
-			r.Hold = newHold(s, r.remove)
-			s.keys[key] = r
+			r.Hold = newHold(p, r.remove)
+			p.keys[key] = r
 		}
-		s.mu.Unlock()
+		p.mu.Unlock()
 		if !stands {
 			return r, nil
 		}
 		if r.Err() == nil {
 			return nil, fmt.Errorf("%w: this client has registered %q already: use Set to change it", ErrTaken, key)
 		}
-		_ = s.await(ctx, r.giveUp())
+		_ = p.await(ctx, r.giveUp())
 		if ctx.Err() != nil {
-			return nil, s.client.proxies.unanswered(ctx)
+			return nil, p.client.proxies.unanswered(ctx)
 		}
-		if s.ctx.Err() != nil {
-			return nil, context.Cause(s.ctx)
+		if p.ctx.Err() != nil {
+			return nil, context.Cause(p.ctx)
 		}
 	}
 }
@@ -73,19 +73,19 @@ func (r *Registration) Delete(ctx context.Context) error {
 }
 
 func (r *Registration) remove() error {
-	s := r.session
+	p := r.part
 	defer func() {
 		// A delete that is still on its way must not hit the next registration.
 		r.turn <- struct{}{}
 		<-r.turn
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.keys, r.Key)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.keys, r.Key)
 	}()
 	for round := 0; ; round++ {
-		err := r.write(s.ctx, "/v1/keys/delete", fields{"key": r.Key})
+		err := r.write(p.ctx, "/v1/keys/delete", fields{"key": r.Key})
 		mayPass := errors.Is(err, ErrUnauthenticated) || errors.Is(err, ErrUnavailable)
-		if !mayPass || !pause(s.ctx, round) {
+		if !mayPass || !pause(p.ctx, round) {
 			return err
 		}
 	}

@@ -12,18 +12,20 @@ import (
 	"time"
 )
 
-// A session keeps the lease on which all claims and keys of a client depend.
+// A session keeps the lease on which all claims and keys of a client depend, in whichever shards they are.
 type session struct {
-	client  *Client
-	ctx     context.Context // Ends when the client stops believing in the session.
-	end     context.CancelCauseFunc
-	opened  chan struct{}
-	handle  string // Set before opened is closed.
-	tickets atomic.Uint64
+	client *Client
+	ctx    context.Context // Ends when the client stops believing in the session.
+	end    context.CancelCauseFunc
+	opened chan struct{}
+	secret string // Set before opened is closed.
+	home   *part  // Likewise.
 
 	mu      sync.Mutex
 	renewed time.Duration // When the last renewal was sent that was answered, or the first try of the open.
-	claims  map[uint64]*Hold
+	further []*part       // Each renewal names them all.
+	joins   map[int]*join // By their shards. There are none if the cluster has only one.
+	shards  map[string]int
 	keys    map[string]*Registration
 }
 
@@ -32,7 +34,8 @@ func newSession(c *Client) *session {
 		client:  c,
 		opened:  make(chan struct{}),
 		renewed: c.now(),
-		claims:  map[uint64]*Hold{},
+		joins:   map[int]*join{},
+		shards:  map[string]int{},
 		keys:    map[string]*Registration{},
 	}
 	s.ctx, s.end = context.WithCancelCause(c.open)
@@ -72,13 +75,13 @@ func (s *session) remaining() time.Duration {
 	return max(left, 0)
 }
 
-// run is the life of the session.
-func (s *session) run() {
+// run is the life of the session. It begins in the shard of the key near.
+func (s *session) run(near string) {
 	s.client.spawn(func() {
 		for sleep(s.ctx, min(s.remaining(), glance)) {
 		}
 	})
-	if err := s.open(); err != nil {
+	if err := s.open(near); err != nil {
 		s.end(err)
 		return
 	}
@@ -102,7 +105,7 @@ func (s *session) run() {
 	}
 }
 
-func (s *session) open() error {
+func (s *session) open(near string) error {
 	c := s.client
 	secret := make([]byte, 16)
 	if _, err := rand.Read(secret); err != nil {
@@ -110,18 +113,19 @@ func (s *session) open() error {
 	}
 	ctx, cancel := context.WithTimeoutCause(s.ctx, c.proxies.patience(), errNoAnswer)
 	defer cancel()
-	request := fields{"secret": hex.EncodeToString(secret), "ttl_ms": c.ttl.Milliseconds(), "owner": c.owner}
-	answer, _, err := race[struct {
-		Session string `json:"session"`
-		ID      string `json:"session_id"`
-	}](ctx, s, "/v1/sessions/open", request)
+	s.secret = hex.EncodeToString(secret)
+	answer, _, err := race[opened](ctx, s, "/v1/sessions/open", func() fields { return s.opening("near", near) })
 	if err != nil {
 		return err
 	}
-	s.handle = answer.Session
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.ids[answer.ID] = true
+	s.home = newPart(s, answer)
+	if answer.Shard != nil {
+		j := &join{task: &task{done: make(chan struct{})}, part: s.home}
+		close(j.done)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.joins[*answer.Shard] = j
+	}
 	return nil
 }
 
@@ -134,8 +138,12 @@ func (s *session) untilRenewal() time.Duration {
 // renew tells whether the cluster has renewed the session.
 func (s *session) renew() bool {
 	answer, sent, err := race[struct {
-		Lost []uint64 `json:"lost_tickets"`
-	}](s.ctx, s, "/v1/sessions/renew", fields{"session": s.handle})
+		Lost    []uint64 `json:"lost_tickets"`
+		OfParts []struct {
+			ID      string   `json:"session_id"`
+			Tickets []uint64 `json:"tickets"`
+		} `json:"lost"`
+	}](s.ctx, s, "/v1/sessions/renew", s.whole)
 	if errors.Is(err, ErrLost) {
 		s.end(err)
 	} else if isFinal(err) {
@@ -146,8 +154,11 @@ func (s *session) renew() bool {
 	if err != nil {
 		return false
 	}
-	for _, ticket := range answer.Lost {
-		s.claim(ticket).stop(errForced)
+	s.home.lose(answer.Lost)
+	for _, lost := range answer.OfParts {
+		if p := s.furtherPart(lost.ID); p != nil {
+			p.lose(lost.Tickets)
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,7 +173,7 @@ func (s *session) close() error {
 	patience := min(s.leaseLeft(), s.client.proxies.patience())
 	ctx, cancel := context.WithTimeoutCause(context.Background(), patience, errNoAnswer)
 	defer cancel()
-	_, _, err := race[struct{}](ctx, s, "/v1/sessions/close", fields{"session": s.handle})
+	_, _, err := race[struct{}](ctx, s, "/v1/sessions/close", s.whole)
 	if errors.Is(err, ErrLost) {
 		return nil
 	}
@@ -196,7 +207,7 @@ func (s *session) awaitTie() {
 
 // tie keeps a connection open whose end closes the session.
 func (s *session) tie(ctx context.Context, p *proxy, tied, failed func()) {
-	body, _ := fields{"session": s.handle}.encode()
+	body, _ := fields{"session": s.home.handle}.encode()
 	for round := 0; s.ctx.Err() == nil; round++ {
 		if stream, err := p.send(ctx, p.calls, "/v1/sessions/tie", body); err == nil {
 			tied()
@@ -212,11 +223,10 @@ func (s *session) tie(ctx context.Context, p *proxy, tied, failed func()) {
 	}
 }
 
-// call makes a request in the name of the session, and repeats it until it is answered, or ctx or the session ends.
-func call[T any](ctx context.Context, s *session, path string, request fields, wait time.Duration) (T, error) {
+// during repeats a request until it is answered, or ctx or the session ends.
+func during[T any](ctx context.Context, s *session, path string, request fields, wait time.Duration) (T, error) {
 	ctx, cancel := within(ctx, s.ctx)
 	defer cancel()
-	request["session"] = s.handle
 	answer, err := ask[T](ctx, s.client.proxies, path, request, wait)
 	// The cause of ctx may be the loss of some other session, so only an answer counts.
 	if ctx.Err() == nil && errors.Is(err, ErrLost) {

@@ -27,9 +27,9 @@ public final class FencedLock {
             System.exit(64);
         }
         try {
-            var lock = new FencedLock(Duration.ofMillis(Long.getLong("ttl.ms", 30_000)));
+            var lock = new FencedLock(args[0], Duration.ofMillis(Long.getLong("ttl.ms", 30_000)));
             try {
-                System.out.println("write with fence " + lock.acquire(args[0], args[1]));
+                System.out.println("write with fence " + lock.acquire(args[1]));
                 // Your work goes here. Send the fence with every write, and stop when the lock is lost.
                 lock.holdFor(Duration.ofSeconds(Long.parseLong(args[2])));
             } finally {
@@ -88,6 +88,7 @@ public final class FencedLock {
     private final List<URI> proxies = new ArrayList<>();
     private final AtomicInteger turn = new AtomicInteger();
     private final String tokenFile = System.getenv().getOrDefault("PALISADE_TOKEN_FILE", "");
+    private final String key;
     private final long ttlMs;
     private final String session;
     private final Thread renewer = new Thread(this::renew, "palisade-renewer");
@@ -96,8 +97,8 @@ public final class FencedLock {
     private String lost;
     private boolean released;
 
-    /** Opens a session, and begins to renew it. */
-    public FencedLock(Duration ttl) throws IOException, InterruptedException {
+    /** Opens a session in the shard of the key, and begins to renew it. */
+    public FencedLock(String key, Duration ttl) throws IOException, InterruptedException {
         var urls = System.getenv().getOrDefault("PALISADE_URL", "");
         for (var url : (urls.isBlank() ? "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703" : urls).split(",")) {
             if (!url.isBlank()) {
@@ -107,11 +108,12 @@ public final class FencedLock {
         if (proxies.isEmpty()) {
             throw new IOException("PALISADE_URL names no URL");
         }
+        this.key = key;
         ttlMs = ttl.toMillis();
         var secret = new byte[16];
         new SecureRandom().nextBytes(secret);
         var open = "{\"secret\":\"" + HexFormat.of().formatHex(secret) + "\",\"ttl_ms\":" + ttlMs
-                + ",\"owner\":" + quote("java:" + ProcessHandle.current().pid()) + "}";
+                + ",\"key\":" + quote(key) + ",\"owner\":" + quote("java:" + ProcessHandle.current().pid()) + "}";
         // A repeated open renews nothing, so the lease counts from the first try.
         renewed = Moment.now();
         try {
@@ -124,7 +126,7 @@ public final class FencedLock {
     }
 
     /** Waits in the key's queue, and returns the fence. Call it once. */
-    public String acquire(String key, String resource) throws IOException, InterruptedException {
+    public String acquire(String resource) throws IOException, InterruptedException {
         long waitMs = Math.min(ttlMs / 3, 60_000);
         var request = "{\"session\":" + quote(session) + ",\"ticket\":1,\"key\":" + quote(key)
                 + ",\"resource\":" + quote(resource) + ",\"wait_ms\":" + waitMs + "}";

@@ -1,31 +1,35 @@
 //! The clients of the HTTP API, each through its driver, against real proxies and a real cluster. tests/CLIENTS.md
 //! says what is shown and how a client joins.
 
-/// Makes a test of each of these functions for each client.
+/// Makes a test of each of these functions for each client. They get as many shards as `TEST_SHARDS` says, unless they
+/// name a number.
 macro_rules! for_each_client {
-    ($($case:ident),+ $(,)?) => {$(
+    ($($case:ident),+ $(,)?) => {
+        for_each_client!(shards = crate::clients::stage::shards(); $($case),+);
+    };
+    (shards = $shards:expr; $($case:ident),+ $(,)?) => {$(
         mod $case {
             use crate::clients::language::Language;
             use crate::clients::scene::play;
 
             #[test]
             fn python_sync() {
-                play(Language::PythonSync, super::$case);
+                play(Language::PythonSync, $shards, super::$case);
             }
 
             #[test]
             fn python_aio() {
-                play(Language::PythonAio, super::$case);
+                play(Language::PythonAio, $shards, super::$case);
             }
 
             #[test]
             fn node() {
-                play(Language::Node, super::$case);
+                play(Language::Node, $shards, super::$case);
             }
 
             #[test]
             fn go() {
-                play(Language::Go, super::$case);
+                play(Language::Go, $shards, super::$case);
             }
         }
     )+};
@@ -47,6 +51,7 @@ mod cases {
     mod proxies;
     mod repeats;
     mod waits;
+    mod with_shards;
 }
 
 mod judge;

@@ -1,6 +1,6 @@
 //! `palisade proxy` in front of a real cluster.
 
-mod kit;
+pub(crate) mod kit;
 mod limits;
 mod openapi;
 mod routes;

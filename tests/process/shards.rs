@@ -1,6 +1,7 @@
 //! Clusters with several shards.
 
 mod growth;
+pub(crate) mod http;
 mod moving;
 mod node;
 mod reads;

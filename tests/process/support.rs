@@ -28,7 +28,7 @@ const LOOK_AGAIN_MAX: Duration = Duration::from_millis(100);
 const QUICK_ELECTIONS: &str =
     "heartbeat_ms = 50\nelection_min_ms = 500\nelection_max_ms = 1000\nsuspect_after_ms = 750";
 /// With the timeouts that are shipped, no silence is suspected before they end.
-const CALM: &str = "suspect_after_ms = 2000";
+pub(crate) const CALM: &str = "suspect_after_ms = 2000";
 /// A node fills a segment with zeros and syncs it before it serves, and all clusters share one disk.
 const SMALL_SEGMENTS: &str = "segment_bytes = 4194304";
 

@@ -15,7 +15,7 @@ use palisade_types::{Refusal, Reply, Rng, SessionId, SessionToken, Signature, Ti
 use palisade_wire::{Errand, Request};
 
 use crate::api::{Input, LinkError, LinkId, LinkRole};
-use crate::config::{CoreConfig, NoEndpoints, SideLinks};
+use crate::config::{CoreConfig, Layout, NoEndpoints, SideLinks};
 use crate::connection::{Change, Connection, Demand, Incoming, Left, Need, Order};
 use crate::endpoints::Endpoints;
 use crate::link::Peer;
@@ -78,6 +78,8 @@ pub enum Action {
     Answered { call: CallId, result: Result<Answer, Failure> },
     /// The end of an [`Upstream::renew`].
     Renewed { call: CallId, result: Result<Renewal, Failure> },
+    /// The end of an [`Upstream::greet`].
+    Greeted { call: CallId, result: Result<Layout, Failure> },
 }
 
 /// What a request on its way is about.
@@ -131,6 +133,8 @@ pub struct Upstream {
     lasts_until: Time,
     calls: Calls,
     renewals: Renewals,
+    /// Calls that wait for a hello.
+    greetings: BTreeSet<CallId>,
     timers: Timers,
     actions: VecDeque<Action>,
 }
@@ -153,6 +157,7 @@ impl Upstream {
             lasts_until: Time::ZERO,
             calls: Calls::default(),
             renewals: Renewals::default(),
+            greetings: BTreeSet::new(),
             timers: Timers::default(),
             actions: VecDeque::new(),
         })
@@ -179,11 +184,23 @@ impl Upstream {
         self.begin_renewal(now, call, sessions);
     }
 
+    /// Connects unless it is connected, and asks nothing: any node's hello tells how many shards there are.
+    pub fn greet(&mut self, now: Time, call: CallId) {
+        self.greetings.insert(call);
+        self.timers.set(call, now + PATIENCE);
+    }
+
+    /// As [`crate::Core::layout`].
+    pub fn layout(&self) -> Option<Layout> {
+        self.endpoints.layout()
+    }
+
     /// Forgets a call. What it has asked of the cluster stands.
     pub fn withdraw(&mut self, call: CallId) {
         self.timers.clear(call);
         self.calls.remove(call);
         self.renewals.remove(call);
+        self.greetings.remove(&call);
     }
 
     /// Takes an input.
@@ -196,6 +213,7 @@ impl Upstream {
                 while let Some(call) = self.timers.take_due(now) {
                     self.call_due(now, call);
                     self.renewal_due(now, call);
+                    self.end_greeting(call, Err(Failure::Unavailable));
                 }
             }
             Input::Connected { link } => {
@@ -263,7 +281,7 @@ impl Upstream {
     }
 
     fn is_idle(&self) -> bool {
-        self.calls.is_empty() && self.renewals.is_empty()
+        self.calls.is_empty() && self.renewals.is_empty() && self.greetings.is_empty()
     }
 
     fn demand(&self) -> Demand {
@@ -272,6 +290,7 @@ impl Upstream {
 
     /// Connects, moves on, or sends what is to be sent.
     fn settle(&mut self, now: Time) {
+        self.answer_greetings();
         let is_busy = !self.is_idle();
         if is_busy {
             self.lasts_until = now + LASTING;
@@ -295,6 +314,22 @@ impl Upstream {
 
     fn link_up(&mut self) {
         self.actions.push_back(Action::LinkUp { endpoint: self.connection.address().to_string() });
+        self.answer_greetings();
+    }
+
+    fn answer_greetings(&mut self) {
+        while let Some(&call) = self.greetings.first()
+            && let Some(layout) = self.connection.peer().and_then(|_| self.layout())
+        {
+            self.end_greeting(call, Ok(layout));
+        }
+    }
+
+    fn end_greeting(&mut self, call: CallId, result: Result<Layout, Failure>) {
+        if self.greetings.remove(&call) {
+            self.timers.clear(call);
+            self.actions.push_back(Action::Greeted { call, result });
+        }
     }
 
     fn received(&mut self, now: Time, link: LinkId, bytes: &[u8]) -> Result<(), LinkError> {
@@ -374,6 +409,7 @@ impl Upstream {
         for call in self.timers.times.keys().copied().collect::<Vec<_>>() {
             self.end_call(call, Err(Failure::Refused(Refusal::ClusterReset)));
             self.end_renewal(call, Err(Failure::Refused(Refusal::ClusterReset)));
+            self.end_greeting(call, Err(Failure::Refused(Refusal::ClusterReset)));
         }
     }
 

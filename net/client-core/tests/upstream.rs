@@ -25,6 +25,8 @@ struct Proxy {
     requests: VecDeque<(RequestId, Request)>,
     answers: BTreeMap<u64, Result<Reply, Failure>>,
     renewals: BTreeMap<u64, Result<Renewal, Failure>>,
+    /// The number of shards.
+    greetings: BTreeMap<u64, Result<u32, Failure>>,
 }
 
 impl Proxy {
@@ -39,6 +41,7 @@ impl Proxy {
             requests: VecDeque::new(),
             answers: BTreeMap::new(),
             renewals: BTreeMap::new(),
+            greetings: BTreeMap::new(),
         }
     }
 
@@ -70,6 +73,9 @@ impl Proxy {
                     assert!(self.answers.insert(call.0, result.map(|Answer { reply, .. }| reply)).is_none());
                 }
                 Action::Renewed { call, result } => assert!(self.renewals.insert(call.0, result).is_none()),
+                Action::Greeted { call, result } => {
+                    assert!(self.greetings.insert(call.0, result.map(|layout| layout.shards)).is_none());
+                }
             }
         }
     }
@@ -372,4 +378,20 @@ fn an_offer_ends_the_wait_and_only_the_caller_takes_it() {
         assert_eq!(p.answer(&granted().1), request);
         assert_eq!(p.answers[&2], Ok(granted().1));
     }
+}
+
+#[test]
+fn a_greeting_ends_with_a_hello_or_with_the_patience_and_asks_nothing() {
+    let mut proxy = Proxy { leader: None, ..Proxy::new() };
+    proxy.upstream.greet(proxy.now, CallId(1));
+    proxy.advance(PATIENCE);
+    assert_eq!(proxy.greetings[&1], Err(Failure::Unavailable));
+
+    proxy.leader = Some(1);
+    proxy.upstream.greet(proxy.now, CallId(2));
+    proxy.advance(PATIENCE);
+    proxy.upstream.greet(proxy.now, CallId(3));
+    proxy.advance(PATIENCE);
+    assert_eq!((&proxy.greetings[&2], &proxy.greetings[&3]), (&Ok(1), &Ok(1)));
+    assert!(proxy.requests.is_empty());
 }

@@ -4,11 +4,16 @@
 mod lane;
 mod watches;
 
-use std::sync::{Arc, LazyLock};
+use std::collections::BTreeMap;
+use std::ops::Add;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
+pub use palisade_client_core::scatter;
 pub use palisade_client_core::upstream::{Answer, PATIENCE, Renewal};
-use palisade_types::{Refusal, SessionId, SessionToken};
+use palisade_client_core::{CoreConfig, Layout};
+use palisade_types::{ClusterId, Refusal, SessionId, SessionToken, ShardId};
 use palisade_wire::Request;
 
 use crate::config::ClientConfig;
@@ -57,16 +62,86 @@ pub struct Counters {
     pub links: u64,
 }
 
-/// The way to the leader for all callers of one identity. It ends when the last clone is dropped.
+impl Add for Counters {
+    type Output = Counters;
+
+    fn add(self, other: Counters) -> Counters {
+        Counters {
+            requests: self.requests + other.requests,
+            renewal_frames: self.renewal_frames + other.renewal_frames,
+            renewals: self.renewals + other.renewals,
+            links: self.links + other.links,
+        }
+    }
+}
+
+/// What shard 0 last said of the cluster. The upstreams of a proxy share it, so that a new one does without that shard.
+#[derive(Clone, Default)]
+pub struct KnownLayout(Arc<(AtomicU32, Mutex<Option<Layout>>)>);
+
+impl KnownLayout {
+    fn set(&self, layout: Layout) {
+        let mut known = self.0.1.lock().unwrap_or_else(PoisonError::into_inner);
+        self.0.0.store(layout.shards, Ordering::Relaxed);
+        *known = Some(layout);
+    }
+
+    fn shards(&self) -> Option<u32> {
+        Some(self.0.0.load(Ordering::Relaxed)).filter(|shards| *shards > 0)
+    }
+}
+
+/// The way to the leaders for all callers of one identity. It ends when the last clone is dropped.
 ///
-/// Renewals have a connection of their own, so they stand behind no other request and no long answer. Each connection is
-/// made when it is first needed. Dropping a call's future withdraws it from the proxy, but not from the cluster.
+/// Renewals have a connection of their own to each shard, so they stand behind no other request and no long answer. Each
+/// connection is made when it is first needed. Dropping a call's future withdraws it from the proxy, but not from the
+/// cluster.
 #[derive(Clone)]
-pub struct Upstream(Arc<Lanes>);
+pub struct Upstream(Arc<Ways>);
+
+struct Ways {
+    config: ClientConfig,
+    dialer: Dialer,
+    known: KnownLayout,
+    /// Those of shard 0, which listens at the endpoints.
+    first: Arc<Lanes>,
+    further: Mutex<Further>,
+}
+
+/// The lanes to the other shards. They take no other cluster than the one that shard 0 has named.
+#[derive(Default)]
+struct Further {
+    cluster: Option<ClusterId>,
+    lanes: BTreeMap<ShardId, Arc<Lanes>>,
+    /// Of those to earlier clusters.
+    past: Counters,
+}
+
+impl Further {
+    fn counters(&self) -> Counters {
+        self.lanes.values().map(|lanes| lanes.counters()).fold(self.past, Add::add)
+    }
+}
 
 struct Lanes {
     calls: Lane,
     renewals: Lane,
+}
+
+impl Lanes {
+    fn start(
+        config: &ClientConfig,
+        shard: &CoreConfig,
+        dialer: &Dialer,
+        known: Option<&KnownLayout>,
+    ) -> Result<Arc<Lanes>, ConnectError> {
+        let lane = || Lane::start(config, shard, dialer.clone(), known.cloned());
+        Ok(Arc::new(Lanes { calls: lane()?, renewals: lane()? }))
+    }
+
+    fn counters(&self) -> Counters {
+        self.calls.counters() + self.renewals.counters()
+    }
 }
 
 impl Upstream {
@@ -74,43 +149,105 @@ impl Upstream {
     ///
     /// # Errors
     /// [`ConnectError::Config`] when the configuration has a fault.
-    pub fn start(config: &ClientConfig, identity: Identity) -> Result<Upstream, ConnectError> {
+    pub fn start(
+        config: &ClientConfig,
+        identity: Identity,
+        known: &KnownLayout,
+    ) -> Result<Upstream, ConnectError> {
         let config = config.clone().settled();
         if let Some(fault) = config.fault() {
             return Err(ConnectError::Config(fault));
         }
         let dialer = Dialer::for_identity(&config, identity);
-        let lane = || Lane::start(&config, dialer.clone());
-        Ok(Upstream(Arc::new(Lanes { calls: lane()?, renewals: lane()? })))
+        let first = Lanes::start(&config, &config.for_core(), &dialer, Some(known))?;
+        Ok(Upstream(Arc::new(Ways {
+            config,
+            dialer,
+            known: known.clone(),
+            first,
+            further: Mutex::default(),
+        })))
     }
 
-    /// Asks what needs no attached session, and asks again at the next leader.
+    /// How many shards the cluster has. Only before the proxy's first hello does this wait.
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn call(&self, request: Request) -> Result<Answer, Failure> {
-        self.claim(request, Duration::ZERO).await
+    pub async fn shards(&self) -> Result<u32, Failure> {
+        match self.0.known.shards() {
+            Some(shards) => Ok(shards),
+            None => Ok(self.0.first.calls.greet().await?.shards),
+        }
     }
 
-    /// The same, but if the answer is `Queued` it waits so long for the end of the claim. An end other than a grant or a
-    /// slot that is over is the refusal that a repeat would get.
+    /// Asks a shard what needs no attached session, and asks again at its next leader. If the answer is `Queued` it waits
+    /// so long for the end of the claim. An end other than a grant or a slot that is over is the refusal that a repeat
+    /// would get.
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn claim(&self, request: Request, wait: Duration) -> Result<Answer, Failure> {
-        self.0.calls.call(request, wait).await
+    pub async fn call(&self, shard: ShardId, request: Request, wait: Duration) -> Result<Answer, Failure> {
+        let before = self.0.known.shards();
+        let result = self.lanes(shard)?.calls.call(request, wait).await;
+        // A list of one shard would pass for that of all.
+        if before.is_some() && before != self.0.known.shards() {
+            return Err(Failure::Unavailable("the cluster has another number of shards now".to_owned()));
+        }
+        result.map_err(|failure| self.failed_at(shard, failure))
     }
 
-    /// Has the leader renew these sessions.
+    /// Has the leader of a shard renew these sessions.
     ///
     /// # Errors
     /// See [`Failure`]. None of the sessions may then be taken as renewed.
-    pub async fn renew(&self, sessions: Vec<(SessionToken, SessionId)>) -> Result<Renewal, Failure> {
-        self.0.renewals.renew(sessions).await
+    pub async fn renew(
+        &self,
+        shard: ShardId,
+        sessions: Vec<(SessionToken, SessionId)>,
+    ) -> Result<Renewal, Failure> {
+        self.lanes(shard)?.renewals.renew(sessions).await.map_err(|failure| self.failed_at(shard, failure))
     }
 
     pub fn counters(&self) -> Counters {
-        let (calls, renewals) = (self.0.calls.counters(), self.0.renewals.counters());
-        Counters { requests: calls.requests, links: calls.links + renewals.links, ..renewals }
+        self.0.first.counters() + self.0.further.lock().unwrap_or_else(PoisonError::into_inner).counters()
+    }
+
+    fn lanes(&self, shard: ShardId) -> Result<Arc<Lanes>, Failure> {
+        let Ways { config, dialer, known, first, further } = &*self.0;
+        if shard == ShardId(0) {
+            return Ok(Arc::clone(first));
+        }
+        let layout = known.0.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let layout = layout.as_ref().filter(|layout| shard.0 < layout.shards);
+        let layout =
+            layout.ok_or_else(|| Failure::Unavailable(format!("the cluster has no shard {shard}")))?;
+        let mut further = further.lock().unwrap_or_else(PoisonError::into_inner);
+        if further.cluster != Some(layout.cluster) {
+            *further =
+                Further { cluster: Some(layout.cluster), lanes: BTreeMap::new(), past: further.counters() };
+        }
+        if let Some(lanes) = further.lanes.get(&shard) {
+            return Ok(Arc::clone(lanes));
+        }
+        let lanes = Lanes::start(config, &config.for_core().for_shard(shard, layout), dialer, None)
+            .map_err(|error| Failure::Unavailable(format!("shard {shard}: {error}")))?;
+        further.lanes.insert(shard, Arc::clone(&lanes));
+        Ok(lanes)
+    }
+
+    /// Names the shard. One that fails may belong to a cluster that is no more, which only a hello of shard 0 tells.
+    fn failed_at(&self, shard: ShardId, failure: Failure) -> Failure {
+        let Ways { config, known, first, .. } = &*self.0;
+        let takes_any_cluster = config.cluster.is_none() && config.identity.is_none();
+        let why = match &failure {
+            _ if known.shards().is_none_or(|shards| shards == 1) => return failure,
+            Failure::Unavailable(why) => why,
+            Failure::Refused(Refusal::ClusterReset) if takes_any_cluster => {
+                "it belongs to another cluster now"
+            }
+            _ => return failure,
+        };
+        first.calls.greet_soon();
+        Failure::Unavailable(format!("shard {shard}: {why}"))
     }
 }

@@ -2,8 +2,9 @@
 
 import { now } from "./clock.js";
 import { BusyError, problemOf } from "./errors.js";
+import { TICKETS_MAX, type Part } from "./part.js";
 import { ANSWER_MS, OUTAGE_MS } from "./proxies.js";
-import { BRIEF_MS, TICKETS_MAX, type Session } from "./session.js";
+import { BRIEF_MS } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import type { Holder, Note, RunRecord, WaitOptions } from "./types.js";
 import { after, atMost, ignore, throwIfAborted, type Signals } from "./waiting.js";
@@ -29,7 +30,7 @@ export interface Answer {
 
 export interface Claim {
   key: string;
-  session: Session;
+  part: Part;
   ticket: number;
   taken: AbortController;
   answer: Answer;
@@ -58,25 +59,25 @@ export async function claim<F extends { key: string }>(
   }
   const [start, signals] = [now(), [signal, closed]];
   const until = start + Math.max(timeoutMs, BRIEF_MS);
-  const session = await sessions.open(signals, timeoutMs === Infinity ? start + OUTAGE_MS : until);
-  return ask(session, { path, fields, queues: timeoutMs > 0, deadline: start + timeoutMs, until, signals });
+  const part = await sessions.open(fields.key, signals, timeoutMs === Infinity ? start + OUTAGE_MS : until);
+  return ask(part, { path, fields, queues: timeoutMs > 0, deadline: start + timeoutMs, until, signals });
 }
 
-async function ask(session: Session, wish: Wish): Promise<Claim> {
+async function ask(part: Part, wish: Wish): Promise<Claim> {
   const { key } = wish.fields;
   for (let tries = 1; ; tries++) {
-    const [ticket, taken] = session.draw();
+    const [ticket, taken] = part.draw();
     try {
-      const answer = await wait(session, ticket, { ...wish, signals: [...wish.signals, taken.signal] });
-      session.remainingMs();
-      throwIfAborted([...wish.signals, session.lost, taken.signal]);
-      if (answer.state !== "granted") session.forget(ticket);
-      return { key, session, ticket, taken, answer };
+      const answer = await wait(part, ticket, { ...wish, signals: [...wish.signals, taken.signal] });
+      part.session.remainingMs();
+      throwIfAborted([...wish.signals, part.session.lost, taken.signal]);
+      if (answer.state !== "granted") part.forget(ticket);
+      return { key, part, ticket, taken, answer };
     } catch (error) {
       const problem = problemOf(error);
       const finished = problem?.code === "ticket_finished";
-      if (finished || problem?.code === "held") session.forget(ticket);
-      else await atMost(GRACE_MS, session.release(ticket).catch(ignore));
+      if (finished || problem?.code === "held") part.forget(ticket);
+      else await atMost(GRACE_MS, part.release(ticket).catch(ignore));
       if (problem?.code === "held") throw new BusyError(key, problem.holder);
       // The real answer was missed, or an operator took the grant before it arrived.
       if (!finished && error !== taken.signal.reason) throw error;
@@ -85,19 +86,19 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
   }
 }
 
-async function wait(session: Session, ticket: number, wish: Wish): Promise<Answer> {
+async function wait(part: Part, ticket: number, wish: Wish): Promise<Answer> {
   const { path, fields, deadline } = wish;
   const timeout = new AbortController();
   const signals = [...wish.signals, timeout.signal];
   const poll = (long: boolean, until?: number): Promise<Answer> => {
-    const longest = long ? Math.min(session.ttlMs / 3, WAIT_MS_MAX) : 1;
+    const longest = long ? Math.min(part.session.ttlMs / 3, WAIT_MS_MAX) : 1;
     const waitMs = (): number => (wish.queues ? Math.floor(Math.max(Math.min(deadline - now(), longest), 1)) : 0);
     const body = (): object => ({ ...fields, ticket, wait_ms: waitMs() });
     const patienceMs = (): number => waitMs() + ANSWER_MS;
-    return session.call(path, body, { signals, until, patienceMs, lane: long ? "long" : undefined });
+    return part.call(path, body, { signals, until, patienceMs, lane: long ? "long" : undefined });
   };
   // Of a burst of claims most are granted at once. Only those that must wait then take a connection of their own.
-  let answer = await poll(wish.queues && !session.proxies.crowded, wish.until);
+  let answer = await poll(wish.queues && !part.session.proxies.crowded, wish.until);
   if (answer.state !== "queued") return answer;
   const busy = (): BusyError => new BusyError(fields.key, answer.holder);
   const cancel = after(deadline + GRACE_MS - now(), () => timeout.abort(busy()));

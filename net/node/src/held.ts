@@ -3,6 +3,7 @@
 import type { Claim } from "./claim.js";
 import { LostError, problemOf } from "./errors.js";
 import { encodeValue } from "./json.js";
+import type { Part } from "./part.js";
 import { BRIEF_MS, type Session } from "./session.js";
 import type { CallOptions, LostReason, Note, Value } from "./types.js";
 import { abortable, atMost, ignore, onAbort, pending } from "./waiting.js";
@@ -122,7 +123,7 @@ export class Lock extends Held {
 
   /** @internal */
   constructor(claim: Claim) {
-    super(claim.key, claim.session, claim.taken.signal);
+    super(claim.key, claim.part.session, claim.taken.signal);
     this.#claim = claim;
     this.place = claim.answer.place;
     ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, note: this.#note } = claim.answer);
@@ -151,21 +152,21 @@ export class Lock extends Held {
 
   /** @internal */
   protected async writeAsHolder(path: string, fields: object): Promise<void> {
-    const { session, ticket, taken } = this.#claim;
+    const { part, ticket, taken } = this.#claim;
     try {
-      await session.write(path, { holds: ticket, ...fields });
+      await part.write(path, { holds: ticket, ...fields });
     } catch (error) {
       const problem = problemOf(error);
       if (problem?.code !== "ticket_finished" || problem.ticket !== ticket) throw error;
       taken.abort(new LostError(problem.outcome === "forced" ? "forced" : "unknown"));
-      void session.release(ticket);
+      void part.release(ticket);
       throw taken.signal.reason;
     }
   }
 
   /** @internal */
   protected async giveUp(): Promise<void> {
-    if ((await this.#claim.session.release(this.#claim.ticket)) === "forced") throw new LostError("forced");
+    if ((await this.#claim.part.release(this.#claim.ticket)) === "forced") throw new LostError("forced");
   }
 }
 
@@ -192,38 +193,38 @@ export class Run extends Lock {
 
   /** @internal Records the result, which also releases the job. */
   async finish(status: number, stopped?: boolean): Promise<void> {
-    const { session, ticket } = this.#claim;
+    const { part, ticket } = this.#claim;
     let recorded = false;
     await this.leave(async () => {
       try {
         await this.writeAsHolder("/v1/jobs/finish", { status, stopped });
         recorded = true;
       } finally {
-        if (recorded) session.forget(ticket);
-        else void session.release(ticket);
+        if (recorded) part.forget(ticket);
+        else void part.release(ticket);
       }
     });
-    if (!recorded) throw session.lost.reason ?? new LostError("released");
+    if (!recorded) throw part.session.lost.reason ?? new LostError("released");
   }
 }
 
 /** An ephemeral key. `release` deletes it. */
 export class Registration extends Held {
-  readonly #session: Session;
+  readonly #part: Part;
   readonly #onGone: () => void;
   #put = false;
 
   /** @internal */
-  constructor(key: string, session: Session, onGone: () => void) {
-    super(key, session);
-    this.#session = session;
+  constructor(key: string, part: Part, onGone: () => void) {
+    super(key, part.session);
+    this.#part = part;
     this.#onGone = onGone;
   }
 
   async set(value: Value, { signal }: CallOptions = {}): Promise<void> {
     const fields = { key: this.key, ...encodeValue(value) };
     await this.write(async () => {
-      await this.#session.write("/v1/keys/put", fields);
+      await this.#part.write("/v1/keys/put", fields);
       this.#put = true;
     }, signal);
   }
@@ -231,7 +232,7 @@ export class Registration extends Held {
   /** @internal */
   protected async giveUp(): Promise<void> {
     try {
-      if (this.#put) await this.#session.write("/v1/keys/delete", { key: this.key });
+      if (this.#put) await this.#part.write("/v1/keys/delete", { key: this.key });
     } finally {
       this.#onGone();
     }

@@ -19,7 +19,7 @@ export class Registry {
 
   async register(key: string, value: Value, closed: AbortSignal, signal?: AbortSignal): Promise<Registration> {
     const signals = [signal, closed];
-    const session = await this.#sessions.open(signals, now() + OUTAGE_MS);
+    const part = await this.#sessions.open(key, signals, now() + OUTAGE_MS);
     for (let earlier; (earlier = this.#keys.get(key));) {
       if (earlier.valid) {
         const detail = `this client has registered ${key} already: call set() of that registration`;
@@ -29,11 +29,11 @@ export class Registry {
       await abortable(earlier.leave().catch(ignore), signals);
       this.#forget(earlier);
     }
-    const registration: Registration = new Registration(key, session, () => this.#forget(registration));
+    const registration: Registration = new Registration(key, part, () => this.#forget(registration));
     registration.signal.addEventListener("abort", () => this.#forget(registration));
     this.#keys.set(key, registration);
     try {
-      await this.#put(session, registration, value, signal);
+      await this.#put(part.session, registration, value, signal);
       return registration;
     } catch (error) {
       registration.leave().catch(ignore);

@@ -1,46 +1,54 @@
-// A session: its lease, its renewals and its tickets.
+// A session: its lease, its renewals, and its parts in the shards that it uses.
 
 import { randomBytes } from "node:crypto";
 
 import { now } from "./clock.js";
-import { LostError, problemOf } from "./errors.js";
+import { LostError, problemOf, UnavailableError } from "./errors.js";
+import { Part, type Opened } from "./part.js";
 import type { Proxies, Repeat } from "./proxies.js";
 import type { Settings } from "./settings.js";
 import { tie } from "./tie.js";
 import type { LostReason } from "./types.js";
-import { abortable, after, atMost, ignore } from "./waiting.js";
+import { abortable, after, atMost, ignore, type Signals } from "./waiting.js";
 
 /** How long an open or a close goes on when nothing answers. */
 export const BRIEF_MS = 3000;
 /** Timers stand still while the machine sleeps, so none is trusted for longer than this. */
 const TICK_MS = 1000;
-/** How often something is asked under a new ticket because the answer to the old one was missed. */
-export const TICKETS_MAX = 16;
+/** Of so many keys a session remembers the shards. */
+const KEYS_KEPT = 10_000;
+
+interface Renewed {
+  lostTickets: number[];
+  lost?: { sessionId: string; tickets: number[] }[];
+}
 
 export class Session {
   readonly proxies: Proxies;
   readonly ttlMs: number;
   readonly opened: Promise<void>;
-  /** Its public name, once it is open. */
-  id?: string;
+  /** Those that are open, the first one first. Each renewal names them all. */
+  readonly parts: Part[] = [];
 
   readonly #lost = new AbortController();
   readonly #cut = new AbortController();
-  /** The claims that are held or awaited, each with what to call when an operator takes it. */
-  readonly #claims = new Map<number, AbortController>();
-  readonly #releases = new Map<number, Promise<string>>();
-  #handle?: string;
-  #tickets = 0;
+  /** The fields with which each part is opened. */
+  readonly #opening: object;
+  /** By their shards. There are none if the cluster has only one. */
+  readonly #usable = new Map<number, Promise<Part>>();
+  readonly #shards = new Map<string, number>();
   /** When the last request that gave it a lease was sent. */
   #leasedAt = now();
   #renewing = false;
   #lastMiss?: Error;
   #cancelTick = ignore;
 
-  constructor(proxies: Proxies, settings: Settings) {
+  /** It begins in the shard of the key `near`. */
+  constructor(proxies: Proxies, { ttlMs, owner, tied }: Settings, near: string) {
     this.proxies = proxies;
-    this.ttlMs = settings.ttlMs;
-    this.opened = this.#open(settings);
+    this.ttlMs = ttlMs;
+    this.#opening = { secret: randomBytes(16).toString("hex"), ttl_ms: ttlMs, owner };
+    this.opened = this.#open(near, tied);
     this.#tick();
   }
 
@@ -61,7 +69,7 @@ export class Session {
     this.remainingMs();
     const signals = [...(repeat.signals ?? []), this.lost];
     try {
-      return await this.proxies.call<T>(path, () => ({ session: this.#handle, ...body() }), { ...repeat, signals });
+      return await this.proxies.call<T>(path, body, { ...repeat, signals });
     } catch (error) {
       const problem = problemOf(error);
       if (problem?.status !== 410) throw error;
@@ -70,59 +78,32 @@ export class Session {
     }
   }
 
-  /** A ticket for a claim, and what aborts when an operator takes that claim. End it by `release` or `forget`. */
-  draw(): [number, AbortController] {
-    const taken = new AbortController();
-    this.#claims.set(++this.#tickets, taken);
-    return [this.#tickets, taken];
-  }
-
-  /** The cluster has finished this ticket. */
-  forget(ticket: number): void {
-    this.#claims.delete(ticket);
-  }
-
-  /** Finishes a ticket and returns its outcome. It fails only with the session, and need not be awaited. */
-  release(ticket: number): Promise<string> {
-    this.forget(ticket);
-    let release = this.#releases.get(ticket);
-    if (!release) {
-      release = this.call<{ outcome: string }>("/v1/release", () => ({ ticket }), { stubborn: true })
-        .then(({ outcome }) => outcome)
-        .finally(() => this.#releases.delete(ticket));
-      release.catch(ignore);
-      this.#releases.set(ticket, release);
+  /** The part that takes a key, in this session that is open. */
+  async partFor(key: string, signals: Signals, until: number): Promise<Part> {
+    if (this.#usable.size === 0) return this.parts[0]!;
+    let shard = this.#shards.get(key);
+    if (shard === undefined) {
+      ({ shard } = await this.call<{ shard: number }>("/v1/keys/shard", () => ({ key }), { signals, until }));
+      if (this.#shards.size >= KEYS_KEPT) this.#shards.clear();
+      this.#shards.set(key, shard);
     }
-    return release;
-  }
-
-  /** Repeats a write until it is answered or the session is lost, so that no later write can overtake it. */
-  async write(path: string, fields: object): Promise<void> {
-    for (let tries = 1; ; tries++) {
-      const ticket = ++this.#tickets;
-      try {
-        await this.call(path, () => ({ ticket, ...fields }));
-        return;
-      } catch (error) {
-        const problem = problemOf(error);
-        if (problem?.code !== "ticket_finished" || problem.ticket !== ticket) {
-          void this.release(ticket);
-          throw error;
-        }
-        if (problem.outcome === "done") return;
-        if (tries === TICKETS_MAX) throw error;
-      }
-    }
+    // It goes on without its caller: a part that was opened and then expired could never be opened again.
+    const part = this.#usable.get(shard) ?? this.#join(shard, key);
+    this.#usable.set(shard, part);
+    const late = new AbortController();
+    const giveUp = (): void => late.abort(new UnavailableError(`no answer from shard ${shard}, which has ${key}`));
+    const cancel = after(Math.max(until - now(), TICK_MS), giveUp);
+    return abortable(part, [...signals, late.signal]).finally(cancel);
   }
 
   /** Never fails: what cannot be closed expires. A lost session is left alone, for its work may still be stopping. */
   async close(): Promise<void> {
     if (this.remainingMs() === 0) return;
     this.#lose("closed");
-    if (this.#handle === undefined) return;
+    if (this.parts.length === 0) return;
     const stop = new AbortController();
     const repeat: Repeat = { signals: [stop.signal], lane: "life", until: now() + 500, patienceMs: () => BRIEF_MS / 3 };
-    const closing = this.proxies.call("/v1/sessions/close", () => ({ session: this.#handle }), repeat);
+    const closing = this.proxies.call("/v1/sessions/close", () => this.#whole(), repeat);
     await atMost(BRIEF_MS, closing.catch(ignore));
     stop.abort();
     this.#cut.abort();
@@ -138,16 +119,32 @@ export class Session {
     return { signals: [this.lost], lane: "life", patienceMs, onMiss: this.#onMiss };
   }
 
-  async #open({ ttlMs, owner, tied }: Settings): Promise<void> {
-    const body = { secret: randomBytes(16).toString("hex"), ttl_ms: ttlMs, owner };
+  #whole(): object {
+    const [session, ...parts] = this.parts.map(({ handle }) => handle);
+    return parts.length > 0 ? { session, parts } : { session };
+  }
+
+  async #join(shard: number, key: string): Promise<Part> {
+    try {
+      const opened = await this.call<Opened>("/v1/sessions/open", () => ({ ...this.#opening, key }), { lane: "long" });
+      const part = this.parts.find(({ id }) => id === opened.sessionId) ?? new Part(this, opened);
+      if (!this.parts.includes(part)) this.parts.push(part);
+      // Each renewal names it from now on. This one makes it outlast the lease that those before have given.
+      await this.call("/v1/sessions/renew", () => this.#whole(), { lane: "long" });
+      return part;
+    } catch (error) {
+      this.#usable.delete(shard);
+      throw error;
+    }
+  }
+
+  async #open(near: string, tied: boolean): Promise<void> {
     const repeat = { ...this.#life(), until: now() + BRIEF_MS };
     try {
-      const answer = await this.proxies.call<{ session: string; sessionId: string }>(
-        "/v1/sessions/open",
-        () => body,
-        repeat,
-      );
-      [this.#handle, this.id] = [answer.session, answer.sessionId];
+      const answer = await this.proxies.call<Opened>("/v1/sessions/open", () => ({ ...this.#opening, near }), repeat);
+      const home = new Part(this, answer);
+      this.parts.push(home);
+      if (answer.shard !== undefined) this.#usable.set(answer.shard, Promise.resolve(home));
       this.#tick();
       if (tied) {
         const request = { session: answer.session, lost: this.lost, cut: this.#cut.signal, onMiss: this.#onMiss };
@@ -165,7 +162,7 @@ export class Session {
     this.#cancelTick();
     const left = this.remainingMs();
     if (left === 0) return;
-    const idle = this.#handle !== undefined && !this.#renewing;
+    const idle = this.parts.length > 0 && !this.#renewing;
     const due = idle ? this.#leasedAt + this.ttlMs / 3 - now() : Infinity;
     if (due <= 0) this.#renew().catch(ignore);
     this.#cancelTick = after(Math.min(left, TICK_MS, due > 0 ? due : Infinity), () => this.#tick());
@@ -176,14 +173,12 @@ export class Session {
     let sentAt = 0;
     const body = (): object => {
       sentAt = now();
-      return {};
+      return this.#whole();
     };
     const repeat = { ...this.#life(), stubborn: true };
-    const { lostTickets } = await this.call<{ lostTickets: number[] }>("/v1/sessions/renew", body, repeat);
-    for (const ticket of lostTickets) {
-      this.#claims.get(ticket)?.abort(new LostError("forced"));
-      void this.release(ticket);
-    }
+    const { lostTickets, lost = [] } = await this.call<Renewed>("/v1/sessions/renew", body, repeat);
+    this.parts[0]!.lose(lostTickets);
+    for (const { sessionId, tickets } of lost) this.parts.find(({ id }) => id === sessionId)?.lose(tickets);
     if (this.remainingMs() === 0) return;
     [this.#leasedAt, this.#renewing, this.#lastMiss] = [sentAt, false, undefined];
     this.#tick();

@@ -2,6 +2,7 @@
 
 import { now } from "./clock.js";
 import { LostError, UnavailableError } from "./errors.js";
+import type { Part } from "./part.js";
 import type { Proxies } from "./proxies.js";
 import { Session } from "./session.js";
 import type { Settings } from "./settings.js";
@@ -20,22 +21,24 @@ export class Sessions {
   readonly #proxies: Proxies;
   readonly #settings: Settings;
   #current?: Session;
-  #lostIds: (string | undefined)[] = [];
+  /** Of each session, those of its parts. */
+  #lostIds: string[][] = [];
 
   constructor(proxies: Proxies, settings: Settings) {
     this.#proxies = proxies;
     this.#settings = settings;
   }
 
-  async open(signals: Signals, until: number): Promise<Session> {
+  /** The part of the session that takes this key. */
+  async open(key: string, signals: Signals, until: number): Promise<Part> {
     for (;;) {
       throwIfAborted(signals);
       // Finding a session lost tells the application, which may begin the next one at once.
       this.#current?.remainingMs();
-      const session = this.#current ?? this.#begin();
+      const session = this.#current ?? this.#begin(key);
       try {
         await abortable(session.opened, signals);
-        return session;
+        return await session.partFor(key, signals, until);
       } catch (error) {
         throwIfAborted(signals);
         const late = error instanceof LostError && error.reason === "deadline_passed";
@@ -50,15 +53,15 @@ export class Sessions {
 
   /** Whether this client has lately given that session up. The cluster may still keep it. */
   hasLost(id: string): boolean {
-    return this.#lostIds.includes(id);
+    return this.#lostIds.some((ids) => ids.includes(id));
   }
 
   async close(): Promise<void> {
     await this.#current?.close();
   }
 
-  #begin(): Session {
-    const session = new Session(this.#proxies, this.#settings);
+  #begin(near: string): Session {
+    const session = new Session(this.#proxies, this.#settings, near);
     session.opened.catch(ignore);
     if (session.lost.aborted) return session;
     if (live.size === 0) process.on("beforeExit", closeAtExit);
@@ -66,7 +69,8 @@ export class Sessions {
     this.#current = session;
     session.lost.addEventListener("abort", () => {
       this.#current = undefined;
-      if (session.id !== undefined) this.#lostIds = [...this.#lostIds.slice(-LOST_KEPT), session.id];
+      const ids = session.parts.map(({ id }) => id);
+      if (ids.length > 0) this.#lostIds = [...this.#lostIds.slice(-LOST_KEPT), ids];
       live.delete(session);
       if (live.size === 0) process.off("beforeExit", closeAtExit);
     });

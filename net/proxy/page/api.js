@@ -6,7 +6,9 @@
  *   name: string, verdict: string, summary: string, trouble?: string, node: number, members: Member[],
  *   clock_ms: number, revision: string, sessions: number, held: number, waiters: number, longest_wait_ms: number,
  *   quarantined: number, failed_jobs: number, timed: number, timed_us: number,
- * }} Overview
+ * }} Glance
+ * @typedef {{ shard: number, overview?: Glance, unknown?: string }} Shard
+ * @typedef {Glance & { shards?: Shard[] }} Overview
  * @typedef {{ session_id: string, owner?: string }} Owned
  * @typedef {Owned & { epoch: string, shared: boolean, held_ms: number, standing: string }} Holder
  * @typedef {{ key: string, class: string, holding: number, holder?: Holder, waiting: number, waited_ms?: number }} Lock
@@ -52,6 +54,23 @@ export class Problem extends Error {
     super(detail);
     this.code = code;
   }
+}
+
+/**
+ * The shards that have given their word. The only one has no number.
+ * @param {Overview} cluster
+ * @returns {{ shard?: number, overview: Glance }[]}
+ */
+export function answering(cluster) {
+  return cluster.shards?.flatMap(({ shard, overview }) => (overview ? [{ shard, overview }] : [])) ?? [{ overview: cluster }];
+}
+
+/**
+ * What keeps a list to those. It would otherwise wait for a dead shard, and fail.
+ * @param {Overview} cluster
+ */
+export function within(cluster) {
+  return { shards: cluster.shards && answering(cluster).map(({ shard }) => shard) };
 }
 
 /** @param {string} token It stays in this tab, until that is closed. */

@@ -1,9 +1,10 @@
 // Rates and levels of the last two minutes, from the overviews that this page has seen.
 
+import { answering } from "./api.js";
 import { element, tag } from "./dom.js";
 import { count, span } from "./parts.js";
 
-/** @import { Overview } from "./api.js" */
+/** @import { Glance, Overview } from "./api.js" */
 /** @typedef {{ at: number, rate: number, latency?: number, held: number, waiters: number, sessions: number }} Sample */
 
 const WINDOW_MS = 120_000;
@@ -12,22 +13,31 @@ const [WIDTH, HEIGHT] = [240, 40];
 
 /** @type {Sample[]} */
 let samples = [];
-/** @type {Overview | undefined} */
-let before;
+/**
+ * The last word of each shard, and its rate until then.
+ * @type {Map<number | undefined, Glance & { rate?: number }>}
+ */
+const before = new Map();
 
-/** @param {Overview} now */
-export function record(now) {
-  if (before?.clock_ms === now.clock_ms) return;
-  const { held, waiters, sessions } = now;
-  // The counters of two nodes cannot be compared, nor those of two starts of one.
-  if (before?.node === now.node && now.clock_ms > before.clock_ms && now.timed >= before.timed) {
-    const rate = (Number(BigInt(now.revision) - BigInt(before.revision)) * 1000) / (now.clock_ms - before.clock_ms);
-    const timed = now.timed - before.timed;
-    const latency = timed > 0 ? (now.timed_us - before.timed_us) / timed / 1000 : undefined;
-    samples = samples.filter(({ at }) => at > Date.now() - WINDOW_MS);
-    samples.push({ at: Date.now(), rate: Math.max(rate, 0), latency, held, waiters, sessions });
+/** @param {Overview} cluster */
+export function record(cluster) {
+  let [isNews, rate, timed, timedUs] = [false, 0, 0, 0];
+  for (const { shard, overview: now } of answering(cluster)) {
+    const then = before.get(shard);
+    // The counters of two nodes cannot be compared, nor those of two starts of one.
+    if (then?.node === now.node && now.clock_ms > then.clock_ms && now.timed >= then.timed) {
+      const commands = Math.max(Number(BigInt(now.revision) - BigInt(then.revision)), 0);
+      before.set(shard, { ...now, rate: (commands * 1000) / (now.clock_ms - then.clock_ms) });
+      [isNews, timed, timedUs] = [true, timed + now.timed - then.timed, timedUs + now.timed_us - then.timed_us];
+    } else if (then?.clock_ms !== now.clock_ms) {
+      before.set(shard, now);
+    }
+    rate += before.get(shard)?.rate ?? 0;
   }
-  before = now;
+  if (!isNews) return;
+  const { held, waiters, sessions } = cluster;
+  samples = samples.filter(({ at }) => at > Date.now() - WINDOW_MS);
+  samples.push({ at: Date.now(), rate, latency: timed > 0 ? timedUs / timed / 1000 : undefined, held, waiters, sessions });
 }
 
 /** @param {(sample: Sample) => number | undefined} of */

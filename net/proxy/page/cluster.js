@@ -1,10 +1,10 @@
-// The verdict on the cluster, and its members.
+// The verdict on the cluster, its members, and its shards.
 
 import { Problem } from "./api.js";
 import { tag } from "./dom.js";
-import { badge, count } from "./parts.js";
+import { badge, count, section, table } from "./parts.js";
 
-/** @import { Member, Overview } from "./api.js" */
+/** @import { Member, Overview, Shard } from "./api.js" */
 
 /** @param {string} text */
 function sentence(text) {
@@ -20,6 +20,16 @@ function counted(number, one, many) {
   return number > 0 && badge("bad", `${count(number)} ${number === 1 ? one : many}`);
 }
 
+/** @param {Shard[]} shards */
+function named(shards) {
+  return `${shards.length === 1 ? "shard" : "shards"} ${shards.map(({ shard }) => shard).join(", ")}`;
+}
+
+/** @param {Overview} cluster */
+function unknown(cluster) {
+  return cluster.shards?.filter(({ overview }) => !overview) ?? [];
+}
+
 /** @param {Overview | Problem} cluster */
 export function verdict(cluster) {
   if (cluster instanceof Problem) {
@@ -32,7 +42,8 @@ export function verdict(cluster) {
     tag("h1", sentence(cluster.summary)),
     counted(cluster.failed_jobs, "job has failed", "jobs have failed"),
     counted(cluster.quarantined, "lock is in quarantine", "locks are in quarantine"),
-    cluster.trouble !== undefined && tag("p", `Nothing can be locked: ${cluster.trouble}`),
+    cluster.trouble !== undefined && tag("p", `Nothing can be locked${cluster.shards ? " in" : ":"} ${cluster.trouble}`),
+    unknown(cluster).length > 0 && tag("p", `The counts and lists on this page lack ${named(unknown(cluster))}.`),
   );
 }
 
@@ -40,19 +51,60 @@ export function verdict(cluster) {
  * @param {Overview} cluster
  * @param {Member} member
  */
-function advice(cluster, { trouble, may_restart, leads }) {
-  if (trouble !== undefined) return `${sentence(trouble)}. May restart.`;
+function advice(cluster, { node, trouble, may_restart, leads }) {
+  if (trouble !== undefined && may_restart) return `${sentence(trouble)}. May restart.`;
   if (may_restart) return leads ? "May restart now: it hands over at SIGTERM." : "May restart now.";
-  return cluster.verdict === "down" ? "Do not restart: bring the others back." : "Do not restart: a majority needs it.";
+  const needing = shardsWith(cluster, node, (it) => !it.may_restart);
+  const before = trouble === undefined ? "" : `${sentence(trouble)}. `;
+  if (cluster.shards && needing.length === 0) return `${before}Whether ${named(unknown(cluster))} can spare it is not known here.`;
+  if (cluster.verdict === "down") return `${before}Do not restart: bring the others back.`;
+  return `${before}Do not restart: a majority ${cluster.shards ? `of ${named(needing)} ` : ""}needs it.`;
+}
+
+/**
+ * The shards in which a node is such a member.
+ * @param {Overview} cluster
+ * @param {number} node
+ * @param {(member: Member) => boolean} isSuch
+ */
+function shardsWith(cluster, node, isSuch) {
+  return cluster.shards?.filter(({ overview }) => overview?.members.some((it) => it.node === node && isSuch(it))) ?? [];
+}
+
+/**
+ * @param {Overview} cluster
+ * @param {Member} member
+ */
+function stateOf(cluster, { node, trouble, leads, votes }) {
+  if (trouble !== undefined) return shardsWith(cluster, node, (it) => it.trouble === undefined).length > 0 ? badge("warn", "partly down") : badge("bad", "down");
+  if (!leads) return badge("plain", votes ? "follower" : "learner");
+  return badge("good", cluster.shards ? `leads ${shardsWith(cluster, node, (it) => it.leads).length}` : "leader");
 }
 
 /** @param {Overview} cluster */
 export function members(cluster) {
   const card = (/** @type {Member} */ member) => {
-    const role = member.leads ? "leader" : member.votes ? "follower" : "learner";
-    const state = member.trouble === undefined ? badge(member.leads ? "good" : "plain", role) : badge("bad", "down");
-    const title = tag("div.title", tag("b", `Node ${member.node}`), state);
+    const title = tag("div.title", tag("b", `Node ${member.node}`), stateOf(cluster, member));
     return tag("li", title, tag("div.name.aside", member.address), tag("div.advice", advice(cluster, member)));
   };
   return tag("ul.members", cluster.members.map(card));
+}
+
+/** @param {Shard[]} all */
+export function shards(all) {
+  const nodes = (/** @type {Shard} */ { overview }, /** @type {(member: Member) => boolean} */ isSuch) =>
+    overview?.members.filter(isSuch).map(({ node }) => node).join(", ");
+  return section(
+    "Shards",
+    table(all, {
+      Shard: ({ shard }) => shard,
+      State: ({ overview, unknown = "" }) =>
+        overview ? tag(`span.badge.${overview.verdict}`, overview.summary) : tag("span.problem", `Not known: ${unknown.replace(/^shard \d+: /, "")}`),
+      Leader: (shard) => nodes(shard, (it) => it.leads),
+      Nodes: (shard) => nodes(shard, () => true),
+      Sessions: ({ overview }) => overview && count(overview.sessions),
+      Held: ({ overview }) => overview && count(overview.held),
+      Waiting: ({ overview }) => overview && count(overview.waiters),
+    }),
+  );
 }

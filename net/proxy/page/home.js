@@ -1,8 +1,8 @@
 // What needs somebody, first; and the keys that begin with something.
 
-import { Problem, read } from "./api.js";
+import { Problem, answering, read, within } from "./api.js";
 import { charts } from "./charts.js";
-import { members } from "./cluster.js";
+import { members, shards } from "./cluster.js";
 import { element, tag } from "./dom.js";
 import { address, clock, count, holderOf, keyLink, listing, result, since, span, stacked, when, who } from "./parts.js";
 
@@ -12,6 +12,8 @@ import { address, clock, count, holderOf, keyLink, listing, result, since, span,
 const ROWS = 25;
 const FOUND = 100;
 const ACTS = 10;
+/** Each shard has its own acts. So many are asked for them in one renewal of the page. */
+const SHARDS_A_TURN = 8;
 
 /** @type {Columns<Lock>} */
 const HELD = {
@@ -46,24 +48,38 @@ function objectOf({ key, session_id, nodes }) {
 }
 
 /**
- * The newest acts, oldest first. The cluster lists them from the oldest, so only what is new is asked for.
- * @type {Act[]}
+ * The newest acts of each shard, oldest first, and when they were read. A shard lists them from the oldest, so only what
+ * is new is asked for.
+ * @type {Map<number | undefined, { items: Act[], at: number }>}
  */
-let acts = [];
+const acts = new Map();
 
-/** @returns {Promise<Page<Act> | Problem>} */
-async function newestActs() {
-  const before = acts.length === ACTS ? acts[0]?.action : undefined;
-  const page = await read("acts/list", { after: before && String(BigInt(before) - 1n), limit: 1000 });
-  if (page instanceof Problem) return page;
-  acts = page.items.slice(-ACTS);
-  return { items: acts.toReversed(), more: false };
+/**
+ * @param {Overview} cluster
+ * @returns {Promise<Page<Act & { shard?: number }> | Problem>}
+ */
+async function newestActs(cluster) {
+  const asked = answering(cluster).map(({ shard }) => shard);
+  asked.sort((a, b) => (acts.get(a)?.at ?? 0) - (acts.get(b)?.at ?? 0));
+  for (const shard of asked.slice(0, SHARDS_A_TURN)) {
+    const before = acts.get(shard)?.items.at(-ACTS)?.action;
+    const fields = { after: before && String(BigInt(before) - 1n), limit: 1000, shards: cluster.shards && [shard] };
+    const page = await read("acts/list", fields);
+    if (page instanceof Problem) return page;
+    acts.set(shard, { items: page.items.slice(-ACTS), at: Date.now() });
+  }
+  const now = Date.now();
+  const all = [...acts].flatMap(([shard, { items, at }]) => items.map((act) => ({ ...act, shard, ago_ms: act.ago_ms + now - at })));
+  return { items: all.reverse().sort((a, b) => a.ago_ms - b.ago_ms).slice(0, ACTS), more: false };
 }
 
-/** @returns {Promise<Page<Job> | Problem>} Those that have failed come first. */
-async function jobs() {
-  const failed = await read("jobs/results", { failed: true, limit: ROWS });
-  const all = await read("jobs/results", { limit: ROWS });
+/**
+ * @param {Overview} cluster
+ * @returns {Promise<Page<Job> | Problem>} Those that have failed come first.
+ */
+async function jobs(cluster) {
+  const failed = await read("jobs/results", { failed: true, limit: ROWS, ...within(cluster) });
+  const all = await read("jobs/results", { limit: ROWS, ...within(cluster) });
   if (failed instanceof Problem || all instanceof Problem) return failed instanceof Problem ? failed : all;
   const others = all.items.filter((job) => !failed.items.some(({ key }) => key === job.key));
   return { items: [...failed.items, ...others], more: all.more };
@@ -74,13 +90,14 @@ async function jobs() {
  * @param {Overview} cluster
  */
 export async function home(cluster) {
-  const find = (/** @type {string} */ state) => read("locks/find", { state, limit: ROWS });
-  const done = await newestActs();
+  const find = (/** @type {string} */ state) => read("locks/find", { state, limit: ROWS, ...within(cluster) });
+  const done = await newestActs(cluster);
   // Only who may read all keys may read the acts.
   const isPartial = done instanceof Problem && done.code === "not_allowed";
   const none = (/** @type {string} */ text) => (isPartial ? "None that you may read." : text);
   return [
     members(cluster),
+    ...(cluster.shards ? [shards(cluster.shards)] : []),
     charts(cluster),
     listing("Locks with waiters", await find("awaited"), none("Nobody waits."), {
       ...HELD,
@@ -91,7 +108,7 @@ export async function home(cluster) {
       Holder: ({ holder }) => holder && who(holder),
       "": ({ key }) => element("a", { href: address("key", key) }, "How to free it"),
     }),
-    listing("Jobs", await jobs(), none("No job has run."), JOBS),
+    listing("Jobs", await jobs(cluster), none("No job has run."), JOBS),
     tag(
       "div.pair",
       listing("Elections", await find("led"), none("No election has a leader."), {
@@ -100,7 +117,7 @@ export async function home(cluster) {
         "Leads for": ({ holder }) => holder && since(holder.held_ms),
         Candidates: (lock) => count(lock.waiting),
       }),
-      listing("Pools", await read("pools/list", { limit: ROWS }), none("There is no pool."), {
+      listing("Pools", await read("pools/list", { limit: ROWS, ...within(cluster) }), none("There is no pool."), {
         Pool: (pool) => keyLink(pool.key),
         Places: places,
         Waiters: (pool) => count(pool.waiting),
@@ -108,7 +125,7 @@ export async function home(cluster) {
     ),
     listing("What operators did", done, "Nothing is on record.", {
       Time: (act) => when(act.ago_ms),
-      Act: (act) => act.what,
+      Act: ({ what, shard }) => (shard === undefined ? what : stacked(what, `shard ${shard}`)),
       To: objectOf,
       By: (act) => tag("span.name", act.by),
       Reason: (act) => act.reason,
@@ -116,9 +133,12 @@ export async function home(cluster) {
   ];
 }
 
-/** @param {string} text */
-export async function found(text) {
-  const asked = { prefix: text || undefined, limit: FOUND };
+/**
+ * @param {Overview} cluster
+ * @param {string} text
+ */
+export async function found(cluster, text) {
+  const asked = { prefix: text || undefined, limit: FOUND, ...within(cluster) };
   const [locks, results] = [await read("locks/find", asked), await read("jobs/results", asked)];
   const hasJobs = results instanceof Problem || results.items.length > 0;
   return [

@@ -1,6 +1,6 @@
 // One key: who has it since when, who waits, who had it before and why that ended, and what an operator can do.
 
-import { Problem, read } from "./api.js";
+import { Problem, read, within } from "./api.js";
 import { element, tag } from "./dom.js";
 import * as parts from "./parts.js";
 
@@ -111,9 +111,12 @@ function holdersOf({ holders, holding }) {
   });
 }
 
-/** @param {string} name */
-async function placesOf(name) {
-  const page = await read("locks/find", { prefix: `${name}#`, limit: 1000 });
+/**
+ * @param {Overview} cluster
+ * @param {string} name
+ */
+async function placesOf(cluster, name) {
+  const page = await read("locks/find", { prefix: `${name}#`, limit: 1000, ...within(cluster) });
   const held = page instanceof Problem ? page : { ...page, items: page.items.filter((place) => place.holder) };
   return listing("Places", held, "All are free.", {
     Place: (place) => parts.keyLink(place.key),
@@ -160,7 +163,7 @@ export async function keyView(cluster, name) {
   if (key.class === undefined) return [title, ephemeral ?? tag("p.aside", "The cluster has no record of this key.")];
 
   const slots = await read("jobs/runs", { key: name, limit: 10 });
-  const pools = await read("pools/list", { prefix: name, limit: 1 });
+  const pools = await read("pools/list", { prefix: name, limit: 1, ...within(cluster) });
   const noted = await read("notes/get", { key: name });
   await learnOwners(key);
   const runs = slots instanceof Problem ? [] : slots.items;
@@ -176,7 +179,7 @@ export async function keyView(cluster, name) {
       "Its leader says": (key.value ?? key.value_hex) !== undefined && parts.valueOf(key),
       Note: note && parts.valueOf(note),
     }),
-    pool ? await placesOf(name) : holdersOf(key),
+    pool ? await placesOf(cluster, name) : holdersOf(key),
     listing(key.waiting > 0 ? `Queue of ${count(key.waiting)}` : "Queue", { items: key.waiters, more: false }, "Nobody waits.", {
       Waiter: who,
       "Waits for": (waiter) => since(waiter.waited_ms),

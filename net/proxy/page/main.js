@@ -35,7 +35,7 @@ function viewOf(cluster, hash) {
   const [, view, name = ""] = /^#\/(key|session|find)\/(.*)$/.exec(hash) ?? [];
   if (view === "key") return keyView(cluster, decoded(name));
   if (view === "session") return sessionView(cluster, decoded(name));
-  return view === "find" ? found(decoded(name)) : home(cluster);
+  return view === "find" ? found(cluster, decoded(name)) : home(cluster);
 }
 
 async function renew() {

@@ -124,8 +124,9 @@ export function quoted(word) {
  * @param {string} words
  */
 export function command(cluster, purpose, words) {
-  const member = cluster.members.find(({ node }) => node === cluster.node);
-  const line = `palisade ${member ? `--endpoints ${quoted(member.address)} ` : ""}${words}`;
+  // Shards may be on different hosts, and the endpoints must name a host of each.
+  const endpoints = cluster.members.filter(({ node }) => cluster.shards || node === cluster.node).map(({ address }) => address);
+  const line = `palisade ${endpoints.length > 0 ? `--endpoints ${quoted(endpoints.join(","))} ` : ""}${words}`;
   const button = element("button", { type: "button", "data-copy": line, "aria-label": `Copy: ${purpose}` }, "Copy");
   // A line must not end behind the dashes of an option.
   const code = tag("code", line.split(/(?<= )/).map((word) => tag("span", word)));

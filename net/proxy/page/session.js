@@ -25,6 +25,7 @@ export async function sessionView(cluster, id) {
   const about = facts({
     Owner: owner && tag("span.name", owner),
     State: stateOf(session),
+    Shard: cluster.shards && `${id.split("-")[0]}. Its holder may have parts of the session in others, which end with it`,
     TTL: details && !quarantined && span(details.ttl_ms),
     Incarnation: details?.incarnation && tag("span.name", details.incarnation),
   });

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
-use palisade_types::{Cause, SessionId, SessionToken, Value};
+use palisade_types::{Cause, SHARDS_MAX, SessionId, SessionToken, Value};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Unexpected, Visitor};
@@ -211,6 +211,7 @@ impl JsonSchema for Shown {
 pub(crate) struct Whole<const MIN: u64, const MAX: u64>(pub(crate) u64);
 
 pub(crate) type Ticket = Whole<1, EXACT_MAX>;
+pub(crate) type Shard = Whole<0, { SHARDS_MAX as u64 - 1 }>;
 
 impl<'de, const MIN: u64, const MAX: u64> Deserialize<'de> for Whole<MIN, MAX> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {

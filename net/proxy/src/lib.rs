@@ -27,6 +27,7 @@ mod rows;
 mod rules;
 mod screen;
 mod serve;
+mod shards;
 mod shared;
 mod tls;
 mod watch;

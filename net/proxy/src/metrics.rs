@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use axum::http::StatusCode;
+use palisade_client::upstream::Counters;
 
 use crate::lock;
-use crate::pool::Totals;
 use crate::problem::Code;
 
 /// How many of something there are now.
@@ -65,7 +65,7 @@ pub(crate) struct Levels {
     pub(crate) connections: usize,
     pub(crate) connections_max: usize,
     pub(crate) upstreams: usize,
-    pub(crate) totals: Totals,
+    pub(crate) totals: Counters,
 }
 
 impl Metrics {

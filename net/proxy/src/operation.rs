@@ -86,7 +86,7 @@ impl Operation {
         };
         let post =
             Operation::post(path, summary, move |call, request| handler(Reader::Cluster(call), request));
-        Operation { read: Some(Box::new(read)), ..post }
+        Operation { read: Some(Box::new(read)), ..post }.refuses(&[Code::OtherShard])
     }
 
     /// A page about the proxy itself.

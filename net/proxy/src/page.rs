@@ -5,14 +5,14 @@ use std::sync::LazyLock;
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
-use palisade_types::Reply;
+use palisade_types::{Reply, ShardId};
 use palisade_wire::Query;
 
 use crate::answer::response;
 use crate::operation::Operation;
 use crate::problem::Problem;
 use crate::reader::Reader;
-pub use crate::reader::Unanswered;
+pub use crate::reader::{Host, Unanswered};
 use crate::screen::Door;
 use crate::{body, routes};
 
@@ -52,8 +52,12 @@ pub(crate) fn file(method: &Method, path: &str) -> Option<Response> {
 }
 
 /// Answers a request to a node's administration port, if it is for a file of the page or a read of the API. `ask` gives
-/// the node's answer to the caller, from what it has applied.
-pub async fn answer<F>(request: Request, ask: impl FnOnce(Query) -> F + Send + 'static) -> Option<Response>
+/// the answer of one of the node's shards to the caller, from what it has applied.
+pub async fn answer<F>(
+    request: Request,
+    host: Host,
+    ask: impl Fn(ShardId, Query) -> F + Send + Sync + 'static,
+) -> Option<Response>
 where
     F: Future<Output = Result<Reply, Unanswered>> + Send + 'static,
 {
@@ -67,7 +71,7 @@ where
         let body = body::receive(body).await?;
         // The node judges tokens and TLS.
         Door { is_private: false, lacks_tls: false, checks_host: false }.screen(&head.headers, true)?;
-        read(Reader::Node(Box::new(|query| Box::pin(ask(query)))), body).await
+        read(Reader::Node(host, Box::new(move |shard, query| Box::pin(ask(shard, query)))), body).await
     };
     Some(answered.await.unwrap_or_else(|problem: Problem| problem.respond()))
 }

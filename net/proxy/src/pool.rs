@@ -9,8 +9,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use palisade_client::ClientConfig;
-use palisade_client::upstream::{Answer, Failure, Identity, Upstream};
+use palisade_client::upstream::{Answer, Counters, Failure, Identity, KnownLayout, Upstream};
 use palisade_tls::TokenHash;
+use palisade_types::ShardId;
 use palisade_types::reply::Consistency;
 use palisade_wire::{Query, Request};
 use tokio::sync::watch;
@@ -27,6 +28,8 @@ const TRIALS_OF_PEER_MAX: usize = 16;
 /// How long a refusal is remembered. Nodes take as long to read a new token.
 const REFUSED_FOR: Duration = Duration::from_secs(2);
 const REFUSALS_MAX: usize = 10_000;
+/// After so long without an answer of shard 0, the others are asked what any shard can say.
+pub(crate) const HEAD_START: Duration = Duration::from_millis(500);
 /// An identity that is unused for so long loses its connections.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
 /// The same where the pool is full and another token needs the place.
@@ -56,13 +59,24 @@ impl Entry {
         failure.into()
     }
 
+    /// Asks the shard of the request's key or session.
     pub(crate) async fn call(&self, request: Request) -> Result<Answer, Problem> {
-        self.upstream.call(request).await.map_err(|failure| self.problem(failure))
+        self.claim(request, Duration::ZERO).await
+    }
+
+    /// The same, and waits so long for the end of a claim that is queued.
+    pub(crate) async fn claim(&self, request: Request, wait: Duration) -> Result<Answer, Problem> {
+        let shard = self.shard_for(&request).await?;
+        self.upstream.call(shard, request, wait).await.map_err(|failure| self.problem(failure))
+    }
+
+    pub(crate) async fn call_at(&self, shard: ShardId, request: Request) -> Result<Answer, Problem> {
+        self.upstream.call(shard, request, Duration::ZERO).await.map_err(|failure| self.problem(failure))
     }
 
     /// A read that needs no right.
-    pub(crate) async fn probe(&self, consistency: Consistency) -> Result<(), Problem> {
-        self.call(Request::Read { consistency, query: Query::WhoAmI }).await.map(drop)
+    pub(crate) async fn probe(&self, shard: ShardId, consistency: Consistency) -> Result<(), Problem> {
+        self.call_at(shard, Request::Read { consistency, query: Query::WhoAmI }).await.map(drop)
     }
 }
 
@@ -83,25 +97,6 @@ impl Key {
     }
 }
 
-/// What the upstreams have done.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Totals {
-    pub(crate) requests: u64,
-    pub(crate) renewals: u64,
-    pub(crate) renewal_frames: u64,
-    pub(crate) links: u64,
-}
-
-impl Totals {
-    fn add(&mut self, entry: &Entry) {
-        let counters = entry.upstream.counters();
-        self.requests += counters.requests;
-        self.renewals += counters.renewals;
-        self.renewal_frames += counters.renewal_frames;
-        self.links += counters.links;
-    }
-}
-
 type Verdict = Result<Arc<Entry>, Problem>;
 
 enum Found {
@@ -111,6 +106,7 @@ enum Found {
 
 pub(crate) struct Pool {
     cluster: ClientConfig,
+    layout: KnownLayout,
     tokens_max: usize,
     state: Mutex<State>,
 }
@@ -123,12 +119,12 @@ struct State {
     /// Each with the time at which it is forgotten.
     refusals: BTreeMap<Key, (String, Instant)>,
     /// Of the entries that are gone.
-    past: Totals,
+    past: Counters,
 }
 
 impl Pool {
     pub(crate) fn new(cluster: ClientConfig, tokens_max: usize) -> Arc<Pool> {
-        Arc::new(Pool { cluster, tokens_max, state: Mutex::default() })
+        Arc::new(Pool { cluster, layout: KnownLayout::default(), tokens_max, state: Mutex::default() })
     }
 
     /// The entry of an identity, whose key is given.
@@ -174,7 +170,7 @@ impl Pool {
     }
 
     fn start(&self, identity: Identity) -> Verdict {
-        let upstream = Upstream::start(&self.cluster, identity.clone())
+        let upstream = Upstream::start(&self.cluster, identity.clone(), &self.layout)
             .map_err(|error| Problem::new(Code::Unavailable, format!("the proxy cannot connect: {error}")))?;
         Ok(Arc::new(Entry {
             identity,
@@ -186,7 +182,10 @@ impl Pool {
     }
 
     async fn try_out(&self, key: Key, entry: Arc<Entry>) -> Verdict {
-        let probed = entry.probe(Consistency::Stale).await;
+        let probed = entry
+            .ask_any(ShardId(0), HEAD_START, |shard| entry.probe(shard, Consistency::Stale))
+            .await
+            .map(drop);
         let (mut state, now) = (lock(&self.state), Instant::now());
         state.trials.remove(&key);
         state.remember_refusal(key, &entry, now);
@@ -212,11 +211,10 @@ impl Pool {
     }
 
     /// The number of entries, and what all have done since the start.
-    pub(crate) fn totals(&self) -> (usize, Totals) {
+    pub(crate) fn totals(&self) -> (usize, Counters) {
         let state = lock(&self.state);
-        let mut totals = state.past;
-        state.entries.values().for_each(|(entry, _)| totals.add(entry));
-        (state.entries.len(), totals)
+        let all = state.entries.values().map(|(entry, _)| entry.upstream.counters());
+        (state.entries.len(), all.fold(state.past, |sum, counters| sum + counters))
     }
 
     pub(crate) fn sweep(&self, now: Instant) {
@@ -248,7 +246,7 @@ impl State {
 
     fn remove(&mut self, key: Key, now: Instant) {
         if let Some((entry, _)) = self.entries.remove(&key) {
-            self.past.add(&entry);
+            self.past = self.past + entry.upstream.counters();
             self.remember_refusal(key, &entry, now);
         }
     }

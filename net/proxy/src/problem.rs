@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use palisade_client::upstream::Failure;
-use palisade_types::{HolderInfo, LimitKind, Refusal, Ticket};
+use palisade_types::{HolderInfo, LimitKind, Refusal, SessionId, ShardId, Ticket};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer};
 
@@ -53,6 +53,7 @@ codes! {
     TicketFinished = CONFLICT, "ticket_finished", "The claim or write is over";
     TicketMismatch = CONFLICT, "ticket_mismatch", "The ticket was used for something else";
     ClassMismatch = CONFLICT, "class_mismatch", "The key is of another class";
+    OtherShard = CONFLICT, "other_shard", "The request belongs to another shard";
     OwnedByOther = CONFLICT, "owned_by_other", "The ephemeral key is another session's";
     LimitReached = CONFLICT, "limit_reached", "A limit is reached";
     SessionEnded = GONE, "session_ended", "The session is over";
@@ -124,6 +125,9 @@ pub(crate) struct Facts {
     /// Of `owned_by_other`.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
+    /// Of `other_shard`: that of the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shard: Option<u32>,
     /// Of `limit_reached`: the number that may not be passed.
     #[serde(skip_serializing_if = "Option::is_none")]
     limit: Option<u64>,
@@ -164,6 +168,15 @@ impl Problem {
         let detail = format!("session {}{owner} holds the key: give `wait_ms` to queue", holder.session);
         let facts = Facts { holder: Some(holder.into()), waiting: Some(waiting), ..Facts::default() };
         Problem::with(Code::Held, detail, facts)
+    }
+
+    pub(crate) fn other_shard(key: &str, shard: ShardId, session: SessionId) -> Problem {
+        let detail = format!(
+            "{key} is in shard {shard}, and session {session} in shard {}: open a session or a further part with \
+             this `key`, and use that. Keys with the same {{tag}} are in one shard",
+            session.shard
+        );
+        Problem::with(Code::OtherShard, detail, Facts { shard: Some(shard.0), ..Facts::default() })
     }
 
     /// What the cluster calls a bad request, where it is the state and not the form that is in the way.

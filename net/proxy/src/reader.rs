@@ -2,13 +2,15 @@
 
 use std::pin::Pin;
 
-use palisade_types::Reply;
+use palisade_client::upstream::scatter;
 use palisade_types::reply::Consistency;
+use palisade_types::{NodeId, Reply, ShardId};
 use palisade_wire::{Query, Request};
 
 use crate::call::Call;
-use crate::fields;
+use crate::fields::{self, Shard};
 use crate::problem::{Code, Problem};
+use crate::shards::Several;
 
 /// Why a node does not answer a read at all.
 #[derive(Debug)]
@@ -19,37 +21,103 @@ pub enum Unanswered {
     Unavailable(String),
 }
 
+/// The node whose administration port is asked.
+#[derive(Clone, Debug)]
+pub struct Host {
+    /// Its number, once that is known.
+    pub node: Option<NodeId>,
+    /// How many shards the cluster has.
+    pub shards: u32,
+    /// Those of them that the node has.
+    pub own: Vec<ShardId>,
+}
+
 pub(crate) type Answering = Pin<Box<dyn Future<Output = Result<Reply, Unanswered>> + Send>>;
 
 pub(crate) enum Reader {
     Cluster(Call),
-    /// It answers one query from what it has applied.
-    Node(Box<dyn FnOnce(Query) -> Answering + Send>),
+    /// Each of its shards answers from what it has applied.
+    Node(Host, Box<dyn Fn(ShardId, Query) -> Answering + Send + Sync>),
 }
 
 impl Reader {
+    pub(crate) async fn shards(&self) -> Result<u32, Problem> {
+        match self {
+            Reader::Cluster(call) => call.entry.shards().await.map_err(Problem::of_read),
+            Reader::Node(host, _) => Ok(host.shards),
+        }
+    }
+
     pub(crate) async fn read(
-        self,
+        &self,
         asked: Option<fields::Consistency>,
         query: Query,
     ) -> Result<Reply, Problem> {
+        self.read_in(None, asked, query).await
+    }
+
+    /// Merges the answers of all shards that the query concerns, or of those among `only`. Each of them must answer.
+    pub(crate) async fn read_in(
+        &self,
+        only: Option<Vec<Shard>>,
+        asked: Option<fields::Consistency>,
+        query: Query,
+    ) -> Result<Reply, Problem> {
+        let shards = self.shards().await?;
+        let unfit = |why: &str| Problem::new(Code::OtherShard, format!("field `shards`: {why}"));
+        let only: Option<Vec<_>> =
+            only.map(|only| only.iter().map(|shard| ShardId(shard.0 as u32)).collect());
+        if let Some(unknown) = only.iter().flatten().find(|shard| shard.0 >= shards) {
+            let why = format!("there is no shard {unknown}: the last is {}", shards - 1);
+            return Err(unfit(&why));
+        }
+        let mut questions = match (scatter::split(&query, shards), only.as_deref()) {
+            (Some(questions), _) => questions,
+            (None, Some(&[shard])) => vec![(shard, query.clone())],
+            (None, _) => {
+                let why = format!("each of the {shards} shards has a list of its own: name one, such as [0]");
+                return Err(unfit(&why));
+            }
+        };
+        questions.retain(|(shard, _)| only.as_ref().is_none_or(|only| only.contains(shard)));
+        if questions.is_empty() {
+            return Err(unfit("none of them can have such keys: leave it out"));
+        }
         let consistency = asked.map_or(Consistency::Linearizable, |asked| asked.0);
+        let ask = |(shard, query)| (shard, self.ask(shard, consistency, query));
+        let asked: Several<_> = questions.into_iter().map(ask).collect();
+        Ok(scatter::merge(&query, asked.all_or_problem().await?))
+    }
+
+    pub(crate) async fn ask(
+        &self,
+        shard: ShardId,
+        consistency: Consistency,
+        query: Query,
+    ) -> Result<Reply, Problem> {
         match self {
-            Reader::Cluster(call) => Ok(call
-                .entry
-                .call(Request::Read { consistency, query })
-                .await
-                .map_err(Problem::of_read)?
-                .reply),
-            Reader::Node(_) if consistency != Consistency::Stale => Err(Problem::bad_field(
+            Reader::Cluster(call) => {
+                let answer = call.entry.call_at(shard, Request::Read { consistency, query }).await;
+                Ok(answer.map_err(Problem::of_read)?.reply)
+            }
+            Reader::Node(..) if consistency != Consistency::Stale => Err(Problem::bad_field(
                 "consistency",
                 "the administration port of a node answers only `stale` reads",
             )),
-            Reader::Node(ask) => match ask(query).await {
+            Reader::Node(host, _) if !host.own.contains(&shard) => Err(Problem::new(
+                Code::Unavailable,
+                format!("shard {shard}: it is not on this node: ask one that has it, or the HTTP API"),
+            )),
+            Reader::Node(host, ask) => match ask(shard, query).await {
                 Ok(Reply::Refused(refusal)) => Err(refusal.into()),
                 Ok(reply) => Ok(reply),
                 Err(Unanswered::Unauthenticated(why)) => Err(Problem::new(Code::Unauthenticated, why)),
-                Err(Unanswered::Unavailable(why)) => Err(Problem::new(Code::Unavailable, why)),
+                Err(Unanswered::Unavailable(why)) if host.shards == 1 => {
+                    Err(Problem::new(Code::Unavailable, why))
+                }
+                Err(Unanswered::Unavailable(why)) => {
+                    Err(Problem::new(Code::Unavailable, format!("shard {shard}: {why}")))
+                }
             },
         }
     }

@@ -3,6 +3,7 @@
 mod claims;
 mod findings;
 mod health;
+mod overview;
 mod reads;
 mod sessions;
 mod slots;
@@ -28,6 +29,7 @@ pub(crate) fn table() -> Vec<Operation> {
         slots::operations(),
         writes::operations(),
         reads::operations(),
+        overview::operations(),
         findings::operations(),
         crate::watch::operations(),
         health::operations(),

@@ -82,13 +82,16 @@ class Claim:
         while True:
             # Who has been in the queue knows that the cluster exists, and outwaits its absence.
             patience = deadline if self._queued else patience
-            if not (ticket := await self._draw(io, deadline)):
+            if not (ticket := await self._new_ticket(io, deadline)):
                 continue
             session = ticket.session
             was_ready = await session.until_ready(io, patience)
             try:
                 if not was_ready:
                     raise session.failure()
+                session.draw(ticket, await session.part_for(io, self.key, patience))
+                # The end of the program may have passed over the ticket while it had no number.
+                self.core.check_open()
                 ask = self._put if self._path == PUT else self._queue
                 if answer := await ask(io, ticket, fields, deadline, patience):
                     return answer
@@ -111,15 +114,15 @@ class Claim:
                     raise session.failure() from None
             ticket.abandon()
 
-    async def _draw(self, io: Io, deadline: float) -> Ticket | None:
+    async def _new_ticket(self, io: Io, deadline: float) -> Ticket | None:
         core = self.core
         with core.mutex:
             rival = core.registered.get(self.key) if self._path == PUT else None
             # A session may overwrite its own key, so two registrations of one client exclude each other here.
             if not (rival and rival.is_open and rival.session.remaining()):
-                session = core.session()
+                session = core.session(self.key)
                 self.ticket = ticket = Ticket(session, self.key if self._path == PUT else None)
-                session.draw(ticket)
+                session.tickets.add(ticket)
                 if self._path == PUT:
                     core.registered[self.key] = ticket
                 return ticket
@@ -220,7 +223,7 @@ class Claim:
         ticket = Ticket(held.session)
         try:
             await held.settle(io, patience)
-            held.writes.add(held.session.draw(ticket))
+            held.writes.add(held.session.draw(ticket, held.part))
             subject = {"key": self.key} if path == PUT else {"holds": held.number}
             await _write(io, ticket, path, {**subject, **fields}, patience)
             ticket.finish()

@@ -52,12 +52,12 @@ class Core:
         if self.closed.is_set:
             raise Closed("the client is closed")
 
-    def session(self) -> Session:
+    def session(self, near: str) -> Session:
         """The session, perhaps not yet open, or a new one after its end. The caller has the mutex."""
         self.check_open()
         if self._session and self._session.remaining():
             return self._session
-        session = Session(self.settings, self.proxies, self.pool, weakref.ref(self))
+        session = Session(self.settings, self.proxies, self.pool, weakref.ref(self), near)
         try:
             self._session = session
             _Exit.enlist(session, self)
@@ -148,7 +148,7 @@ class _Exit:
 
 async def _leave(session: Session, worked_under: set[Ticket], limit: float) -> None:
     """A daemon thread works until the process is gone, so its locks are left to the TTL or the tie."""
-    tickets = session.tickets.copy().values()
+    tickets = session.tickets.copy()
     free = [ticket for ticket in tickets if ticket.deletes is not None or ticket not in worked_under]
     for ticket in free:
         ticket.given_up = True

@@ -56,7 +56,7 @@ class Driver:
         return {"fence": claim.fence, "epoch": str(claim.epoch), "note": claim.note}
 
     async def op_put(self, name, key, value):
-        self.held[name] = self.client.register(key, value, timeout=0)
+        self.held[name] = self.client.register(key, value, timeout=20)
         await self.enter(name, self.held[name])
 
     async def op_cancel(self, name):

@@ -85,7 +85,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     let for_http = if all.http.is_empty() { 0 } else { host::files_for_http()? };
     let taken = configs.iter().map(|own| for_tls + own.cores.sockets.len() * socket_cores::DESCRIPTORS);
     let room = host::room(config.connections_max, for_http + taken.sum::<usize>(), shards.len())?;
-    let dealt = startup.cores.deal(shards.iter().map(|own| own.shard), identity.shards);
+    let dealt = startup.cores.deal(identity.node, shards.iter().map(|own| own.shard), identity.shards);
     dealt.map_err(|error| ServeError::Host { what: "making an eventfd", error })?;
     let mut shares = Vec::new();
     for ((shard, config), view) in shards.into_iter().zip(configs).zip(startup.cores.iter().cloned()) {

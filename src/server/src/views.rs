@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use palisade_types::ShardId;
+use palisade_types::{NodeId, ShardId};
 
 use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
 use crate::inbox::Inbox;
@@ -15,6 +15,8 @@ use crate::tls::Guard;
 /// What can be seen of one core.
 #[derive(Clone)]
 pub(crate) struct CoreView {
+    /// Known once the directory is.
+    pub(crate) node: Option<NodeId>,
     pub(crate) shard: ShardId,
     /// How many the cluster has. This node may have fewer.
     pub(crate) shards: u32,
@@ -44,6 +46,7 @@ impl CoreView {
     /// That of a core to come.
     pub(crate) fn new() -> io::Result<CoreView> {
         Ok(CoreView {
+            node: None,
             shard: ShardId(0),
             shards: 1,
             inbox: Arc::new(Inbox::new()?),
@@ -98,10 +101,16 @@ impl Cores {
     }
 
     /// The node has these shards, of so many. Only the first call counts.
-    pub(crate) fn deal(&self, own: impl Iterator<Item = ShardId>, shards: u32) -> io::Result<()> {
+    pub(crate) fn deal(
+        &self,
+        node: NodeId,
+        own: impl Iterator<Item = ShardId>,
+        shards: u32,
+    ) -> io::Result<()> {
         let CoreView { pending, guard, .. } = &self.to_come[0];
         let view = |shard| {
             Ok(CoreView {
+                node: Some(node),
                 shard,
                 shards,
                 pending: pending.clone(),

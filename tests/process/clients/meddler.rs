@@ -171,6 +171,12 @@ impl Meddler {
         locked(&self.state).exchanges.iter().cloned().collect()
     }
 
+    /// The first request that was made under a ticket for this key.
+    pub(super) fn claim_of(&self, key: &str) -> Option<Value> {
+        let mut bodies = self.exchanges().into_iter().map(|seen| seen.request.body);
+        bodies.find(|body| body["key"] == key && body["ticket"].is_u64())
+    }
+
     /// When the last request arrived that has given the client a lease.
     pub(super) fn renewed(&self) -> Option<Instant> {
         let renews =
@@ -178,10 +184,11 @@ impl Meddler {
         locked(&self.state).exchanges.iter().rfind(renews).map(|seen| seen.arrived)
     }
 
-    /// Waits until the client has been told that this ticket is released.
-    pub(super) fn until_released(&self, ticket: &Value) {
+    /// Waits until the client has been told that the ticket of this request is released.
+    pub(super) fn until_released(&self, claim: &Value) {
         let releases = |seen: &Exchange| {
-            seen.is_done() && seen.request.path == RELEASE && seen.request.body["ticket"] == *ticket
+            let is_same = |field: &str| seen.request.body[field] == claim[field];
+            seen.is_done() && seen.request.path == RELEASE && is_same("session") && is_same("ticket")
         };
         until("the ticket is released", || locked(&self.state).exchanges.iter().any(releases).then_some(()));
     }

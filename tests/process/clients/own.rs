@@ -6,7 +6,7 @@ use std::process::Command;
 use super::driver::epoch_of;
 use super::language::{Language, in_tree, is_installed, succeeds};
 use super::scene::Scene;
-use super::stage::Stage;
+use super::stage::{Stage, shards};
 use crate::shell::has;
 use crate::support::{OURS, Process, half_the_host, note, program, until};
 
@@ -24,7 +24,7 @@ fn passes(tests: &mut Command) {
 
 fn pass_against_a_cluster(language: Language, folder: &str, line: &str) {
     if language.is_ready() {
-        let stage = Stage::start();
+        let stage = Stage::start(shards());
         let mut tests = command(&in_tree(folder), line);
         tests.env("PALISADE_URL", stage.urls()).env("PALISADE_BIN", OURS);
         let endpoints = stage.cluster().endpoints().join(",");
@@ -55,7 +55,7 @@ fn the_example_in_java_queues_holds_and_notices_a_forced_release() {
     }
     let classes = tempfile::tempdir().unwrap();
     succeeds(command(&in_tree("net/java"), "javac FencedLock.java -d").arg(classes.path()));
-    let scene = Scene::new(None);
+    let scene = Scene::new(None, shards());
     let (rival, key) = (scene.rival(), scene.key("k"));
     let hold = |ttl_ms: u32, seconds: u32| {
         let line = format!("java -Dttl.ms={ttl_ms} FencedLock {key} test://{key} {seconds}");

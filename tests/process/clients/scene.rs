@@ -1,12 +1,14 @@
 //! What a case is given: clients of one language behind a meddler, keys of its own, and a view of the cluster that
 //! passes by both.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use palisade_types::{ShardId, shard_of};
 use serde_json::{Value, json};
 
 use super::driver::Driver;
@@ -20,9 +22,9 @@ pub(super) const HOUR: Duration = Duration::from_secs(3600);
 /// For cases that wait for a renewal, or for the end of a lease.
 pub(super) const SHORT: Duration = Duration::from_secs(6);
 
-pub(super) fn play(language: Language, case: fn(&Scene)) {
+pub(super) fn play(language: Language, shards: u32, case: fn(&Scene)) {
     if language.is_ready() {
-        case(&Scene::new(Some(language)));
+        case(&Scene::new(Some(language), shards));
     }
 }
 
@@ -36,9 +38,9 @@ pub(super) struct Scene {
 
 impl Scene {
     /// Without a language it starts no drivers.
-    pub(super) fn new(language: Option<Language>) -> Scene {
+    pub(super) fn new(language: Option<Language>, shards: u32) -> Scene {
         static MADE: AtomicU64 = AtomicU64::new(0);
-        let (stage, number) = (Stage::shared(), MADE.fetch_add(1, Ordering::Relaxed));
+        let (stage, number) = (Stage::shared(shards), MADE.fetch_add(1, Ordering::Relaxed));
         let name = format!("scene-{number}");
         let meddler = Meddler::start(&name, stage.proxies.clone(), number);
         Scene { language, name, meddler, stage, clients: Cell::new(0) }
@@ -46,6 +48,12 @@ impl Scene {
 
     pub(super) fn key(&self, name: &str) -> String {
         format!("{}/{name}", self.name)
+    }
+
+    /// A key of this name and a number, in this shard.
+    pub(super) fn key_in(&self, shard: u32, name: &str) -> String {
+        let mut keys = (0..).map(|number| self.key(&format!("{name}{number}")));
+        keys.find(|key| shard_of(key, self.stage.shards) == ShardId(shard)).expect("a key")
     }
 
     pub(super) fn client(&self, ttl: Duration) -> Driver {
@@ -64,17 +72,16 @@ impl Scene {
         Driver::start(driver, &format!("{}-{}", self.name, self.clients.get()), ttl, is_tied)
     }
 
-    /// A client whose session is open, so that its next request is the one that a case means.
+    /// A client whose session is open, so that its next claim is the one that a case means. If there are several shards,
+    /// the key `k` is in another one than the session so far.
     pub(super) fn client_in_session(&self, ttl: Duration) -> Driver {
-        let client = self.client(ttl);
-        client.lock(&self.key(&client.owner));
+        let (client, shards) = (self.client(ttl), self.stage.shards);
+        client.lock(&self.key_in((shard_of(&self.key("k"), shards).0 + 1) % shards, &client.owner));
         client
     }
 
     pub(super) fn rival(&self) -> Rival<'_> {
-        let opened =
-            self.post("/v1/sessions/open", json!({ "ttl_ms": HOUR.as_millis() as u64, "owner": "rival" }));
-        Rival { scene: self, session: opened["session"].clone(), tickets: Cell::new(0) }
+        Rival { scene: self, sessions: RefCell::default() }
     }
 
     #[track_caller]
@@ -88,10 +95,17 @@ impl Scene {
 
     /// A listing shows what its node has applied, which may lack a write that was acknowledged a moment ago.
     pub(super) fn until_all_have_applied(&self) {
-        let read = self.describe(&self.name);
-        let revision: u64 = read["revision"].as_str().and_then(|text| text.parse().ok()).expect("a revision");
-        let has_it = |node| self.stage.cluster().metric(node, "palisade_applied_index") >= revision;
-        until("all nodes have applied it", || (1..=3).all(has_it).then_some(()));
+        for shard in 0..self.stage.shards {
+            let revision = |at: &str, consistency: &str| {
+                let list = json!({ "shards": [shard], "limit": 1, "consistency": consistency });
+                let read = post(at, "/v1/locks/list", list);
+                read["revision"].as_str().and_then(|text| text.parse::<u64>().ok()).expect("a revision")
+            };
+            let newest = revision(&self.stage.proxies[0], "linearizable");
+            let administration = |node| format!("127.0.0.1:{}", self.stage.cluster().port(node) + 100);
+            let has_it = |node| revision(&administration(node), "stale") >= newest;
+            until("all nodes have applied it", || (1..=3).all(has_it).then_some(()));
+        }
     }
 
     /// Waits until so many hold the key, and so many wait for it.
@@ -113,11 +127,18 @@ impl Scene {
         sessions
     }
 
+    /// Its part in the lowest shard, with the counts of all parts. No shard may have two.
     #[track_caller]
     pub(super) fn only_session_of(&self, client: &Driver) -> Value {
-        let mut sessions = self.sessions_of(client);
-        assert_eq!(sessions.len(), 1, "{sessions:?}");
-        sessions.remove(0)
+        let parts = self.sessions_of(client);
+        let shards: BTreeSet<_> =
+            parts.iter().map(|part| part["session_id"].as_str()?.split('-').next()).collect();
+        assert_eq!(parts.len(), shards.len().max(1), "{parts:?}");
+        let mut whole = parts[0].clone();
+        for count in ["held", "waiting", "values"] {
+            whole[count] = parts.iter().filter_map(|part| part[count].as_u64()).sum::<u64>().into();
+        }
+        whole
     }
 
     pub(super) fn force_release(&self, key: &str, epoch: u64) {
@@ -143,29 +164,34 @@ impl Drop for Scene {
     }
 }
 
-/// A session of the test's own, whose owner is `rival`.
+/// Sessions of the test's own, whose owner is `rival`.
 pub(super) struct Rival<'a> {
     scene: &'a Scene,
-    session: Value,
-    tickets: Cell<u64>,
+    /// One in each shard that it has used, with its last ticket.
+    sessions: RefCell<BTreeMap<ShardId, (Value, u64)>>,
 }
 
 impl Rival<'_> {
-    /// Sends a claim or a write, and returns its ticket.
-    pub(super) fn send(&self, path: &str, mut body: Value) -> u64 {
-        self.tickets.set(self.tickets.get() + 1);
-        (body["session"], body["ticket"]) = (self.session.clone(), self.tickets.get().into());
+    /// Sends a claim or a write, and returns its session and ticket.
+    pub(super) fn send(&self, path: &str, mut body: Value) -> Value {
+        let (key, mut sessions) = (body["key"].as_str().expect("a key"), self.sessions.borrow_mut());
+        let (session, ticket) = sessions.entry(shard_of(key, self.scene.stage.shards)).or_insert_with(|| {
+            let open = json!({ "ttl_ms": HOUR.as_millis() as u64, "owner": "rival", "key": key });
+            (self.scene.post("/v1/sessions/open", open)["session"].clone(), 0)
+        });
+        *ticket += 1;
+        (body["session"], body["ticket"]) = (session.clone(), (*ticket).into());
         self.scene.post(path, body);
-        self.tickets.get()
+        json!({ "session": session, "ticket": ticket })
     }
 
     /// Takes the lock, or a place in its queue.
-    pub(super) fn claim(&self, key: &str) -> u64 {
+    pub(super) fn claim(&self, key: &str) -> Value {
         self.send(ACQUIRE, json!({ "key": key, "resource": format!("test://{key}"), "wait_ms": 1 }))
     }
 
-    pub(super) fn release(&self, ticket: u64) {
-        self.scene.post(RELEASE, json!({ "session": self.session, "ticket": ticket }));
+    pub(super) fn release(&self, ticket: Value) {
+        self.scene.post(RELEASE, ticket);
     }
 
     pub(super) fn put(&self, key: &str, value: &str) {

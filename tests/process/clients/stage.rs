@@ -1,21 +1,25 @@
 //! The cluster and the proxies that all cases share.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use palisade_client::ClusterVersion;
 use serde_json::{Value, json};
 
 use super::http::Request;
 use super::meddler::locked;
-use crate::snapshots::run;
-use crate::support::{Cluster, Permit, Process, half_the_host, until};
-use crate::upgrade::all_at;
+use crate::shards::http::until_newest;
+use crate::support::{CALM, Cluster, Permit, Process, half_the_host, until};
 
 const DOCUMENT: &str = r#"allow = [
     { who = ["anonymous"], may = ["lock", "put", "read", "operate", "access"], keys = [""] },
     { who = ["token:narrow"], may = ["lock"], keys = ["narrow/"] },
 ]"#;
+
+/// How many shards the cluster of a case has.
+pub(super) fn shards() -> u32 {
+    std::env::var("TEST_SHARDS").map_or(1, |shards| shards.parse().expect("a number of shards"))
+}
 
 /// A `palisade proxy`, which can be started again at its address.
 pub(super) struct Proxy {
@@ -67,6 +71,7 @@ pub(super) fn list(proxy: &str, path: &str, name: &str) -> Vec<Value> {
 }
 
 pub(super) struct Stage {
+    pub(super) shards: u32,
     /// Two proxies by TCP, and the address of one on a Unix socket.
     pub(super) proxies: Vec<String>,
     pub(super) socket: String,
@@ -77,21 +82,22 @@ pub(super) struct Stage {
 
 impl Stage {
     /// The one that other tests use at the moment, or a new one. It ends with its last user.
-    pub(super) fn shared() -> Arc<Stage> {
-        static STAGE: Mutex<Weak<Stage>> = Mutex::new(Weak::new());
-        let mut place = locked(&STAGE);
-        let stage = place.upgrade().unwrap_or_else(|| Arc::new(Stage::start()));
+    pub(super) fn shared(shards: u32) -> Arc<Stage> {
+        static STAGES: Mutex<BTreeMap<u32, Weak<Stage>>> = Mutex::new(BTreeMap::new());
+        let mut places = locked(&STAGES);
+        let place = places.entry(shards).or_default();
+        let stage = place.upgrade().unwrap_or_else(|| Arc::new(Stage::start(shards)));
         *place = Arc::downgrade(&stage);
         stage
     }
 
-    pub(super) fn start() -> Stage {
+    pub(super) fn start(shards: u32) -> Stage {
         let permit = half_the_host();
-        let mut cluster = Cluster::format_steady(r#"tokens = "../tokens""#);
+        let mut cluster = Cluster::format_sharded(shards, &format!("{CALM}\ntokens = \"../tokens\""));
         std::fs::write(cluster.path("access.toml"), DOCUMENT).expect("a file");
         cluster.prints("palisade certs token narrow narrow > tokens");
         cluster.start_all();
-        run(all_at(&cluster, ClusterVersion::NEWEST));
+        until_newest(&cluster, shards);
         cluster.prints("palisade access apply access.toml");
         let proxies = vec![cluster.endpoint(5), cluster.endpoint(6)];
         let socket = format!("unix:{}", cluster.path("proxy.sock").display());
@@ -99,6 +105,7 @@ impl Stage {
         let mut running: Vec<Proxy> = proxies.iter().chain([&socket]).map(start).collect();
         running.iter_mut().for_each(Proxy::until_serving);
         Stage {
+            shards,
             proxies,
             socket,
             _running: Mutex::new(running),

@@ -9,100 +9,100 @@ use serde_json::{Value, json};
 
 use crate::support::{Cluster, PATIENCE, Process};
 
-pub(super) struct Proxy {
-    pub(super) process: Process,
-    pub(super) address: String,
-    pub(super) socket: PathBuf,
+pub(crate) struct Proxy {
+    pub(crate) process: Process,
+    pub(crate) address: String,
+    pub(crate) socket: PathBuf,
 }
 
 impl Proxy {
     /// Listens on a free port, and on `NAME.sock`.
-    pub(super) fn start(cluster: &Cluster, name: &str, options: &str) -> Proxy {
+    pub(crate) fn start(cluster: &Cluster, name: &str, options: &str) -> Proxy {
         let mut process = cluster
             .spawn(&format!("palisade proxy --listen 127.0.0.1:0 --listen unix:{name}.sock {options}"));
         let address = process.line().split(' ').nth(1).expect("an address").to_owned();
         Proxy { process, address, socket: cluster.path(&format!("{name}.sock")) }
     }
 
-    pub(super) fn tcp(&self) -> Caller<TcpStream> {
+    pub(crate) fn tcp(&self) -> Caller<TcpStream> {
         let stream = TcpStream::connect(&self.address).expect("a connection");
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Caller::on(stream)
     }
 
-    pub(super) fn unix(&self) -> Caller<UnixStream> {
+    pub(crate) fn unix(&self) -> Caller<UnixStream> {
         let stream = UnixStream::connect(&self.socket).expect("a connection");
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Caller::on(stream)
     }
 
-    pub(super) fn post(&self, path: &str, body: &Value) -> Answer {
+    pub(crate) fn post(&self, path: &str, body: &Value) -> Answer {
         self.tcp().post(path, body)
     }
 
-    pub(super) fn get(&self, path: &str) -> Answer {
+    pub(crate) fn get(&self, path: &str) -> Answer {
         self.tcp().get(path)
     }
 
     /// A new session that holds this key under ticket 1, and will not expire in a test.
-    pub(super) fn holder(&self, key: &str) -> Value {
+    pub(crate) fn holder(&self, key: &str) -> Value {
         let request = json!({"key": key, "advisory": true, "open": {"ttl_ms": 3_600_000}});
         self.post("/v1/locks/acquire", &request).ok()["session"].clone()
     }
 }
 
 /// A request as it is sent.
-pub(super) fn request(path: &str, headers: &str, body: &str) -> String {
+pub(crate) fn request(path: &str, headers: &str, body: &str) -> String {
     format!("POST {path} HTTP/1.1\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len())
 }
 
 /// A claim to an advisory lock that waits as long as it may.
-pub(super) fn waiting_for(key: &str) -> Value {
+pub(crate) fn waiting_for(key: &str) -> Value {
     json!({"key": key, "advisory": true, "wait_ms": 60_000, "open": {"ttl_ms": 3_600_000}})
 }
 
 /// One connection.
-pub(super) struct Caller<S> {
-    pub(super) stream: BufReader<S>,
+pub(crate) struct Caller<S> {
+    pub(crate) stream: BufReader<S>,
     headers: String,
 }
 
 impl<S: Read + Write> Caller<S> {
-    pub(super) fn on(stream: S) -> Caller<S> {
+    pub(crate) fn on(stream: S) -> Caller<S> {
         Caller { stream: BufReader::new(stream), headers: String::new() }
     }
 
     /// Sends this header with every request.
-    pub(super) fn with(mut self, header: &str) -> Caller<S> {
+    pub(crate) fn with(mut self, header: &str) -> Caller<S> {
         self.headers += &format!("{header}\r\n");
         self
     }
 
-    pub(super) fn write(&mut self, text: &str) -> &mut Self {
+    pub(crate) fn write(&mut self, text: &str) -> &mut Self {
         self.stream.get_mut().write_all(text.as_bytes()).expect("a request");
         self
     }
 
-    pub(super) fn send(&mut self, path: &str, body: &Value) -> &mut Self {
+    pub(crate) fn send(&mut self, path: &str, body: &Value) -> &mut Self {
         self.write(&request(path, &self.headers, &body.to_string()))
     }
 
-    pub(super) fn post(&mut self, path: &str, body: &Value) -> Answer {
+    pub(crate) fn post(&mut self, path: &str, body: &Value) -> Answer {
         self.send(path, body).answer()
     }
 
-    pub(super) fn get(&mut self, path: &str) -> Answer {
+    pub(crate) fn get(&mut self, path: &str) -> Answer {
         self.write(&format!("GET {path} HTTP/1.1\r\n{}\r\n", self.headers)).answer()
     }
 
-    pub(super) fn metric(&mut self, name: &str) -> u64 {
+    pub(crate) fn metric(&mut self, name: &str) -> u64 {
         let text = self.get("/metrics").text;
         let value = text.lines().find_map(|line| line.strip_prefix(&format!("palisade_proxy_{name} ")));
         value.unwrap_or_else(|| panic!("{name} is not in: {text}")).parse().expect("a number")
     }
 
     /// The next answer. Of a stream it has the first chunk.
-    pub(super) fn answer(&mut self) -> Answer {
+    pub(crate) fn answer(&mut self) -> Answer {
         let mut lines = (&mut self.stream).lines().map(|line| line.expect("a line"));
         let head: Vec<String> = lines.by_ref().take_while(|line| !line.is_empty()).collect();
         let status = head.first().expect("an answer")[9..12].parse().expect("a status");
@@ -116,7 +116,7 @@ impl<S: Read + Write> Caller<S> {
     }
 
     /// What arrives until the proxy closes the connection.
-    pub(super) fn rest(&mut self) -> String {
+    pub(crate) fn rest(&mut self) -> String {
         let mut rest = String::new();
         self.stream.read_to_string(&mut rest).expect("an end");
         rest
@@ -124,26 +124,26 @@ impl<S: Read + Write> Caller<S> {
 }
 
 #[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) status: u16,
-    pub(super) head: String,
-    pub(super) text: String,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    pub(crate) head: String,
+    pub(crate) text: String,
 }
 
 impl Answer {
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.text).unwrap_or_else(|e| panic!("{e}: {self:?}"))
     }
 
     #[track_caller]
-    pub(super) fn ok(&self) -> Value {
+    pub(crate) fn ok(&self) -> Value {
         assert_eq!(self.status, 200, "{}", self.text);
         self.json()
     }
 
     /// The problem, which must be this one.
     #[track_caller]
-    pub(super) fn is(&self, status: u16, code: &str) -> Value {
+    pub(crate) fn is(&self, status: u16, code: &str) -> Value {
         let problem = self.json();
         assert_eq!(
             (self.status, &problem["code"], &problem["status"]),
@@ -157,7 +157,7 @@ impl Answer {
 
 /// Asserts that `whole` has what `part` has. A `null` stands for an absent field, and a list must be whole.
 #[track_caller]
-pub(super) fn includes(whole: &Value, part: Value) {
+pub(crate) fn includes(whole: &Value, part: Value) {
     fn fits(whole: &Value, part: &Value) -> bool {
         match (whole, part) {
             (Value::Object(_), Value::Object(part)) => {

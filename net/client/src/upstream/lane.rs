@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_client_core::upstream::{self as core, Action, CallId};
-use palisade_client_core::{Input, LinkError};
+use palisade_client_core::{CoreConfig, Input, Layout, LinkError};
 use palisade_types::{SessionId, SessionToken, Time};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::{Answer, CLIENT, Counters, Failure, Renewal};
+use super::{Answer, CLIENT, Counters, Failure, KnownLayout, Renewal};
 use crate::client::Trouble;
 use crate::clock;
 use crate::config::ClientConfig;
@@ -33,6 +33,7 @@ type Reply<T> = oneshot::Sender<Result<T, Failure>>;
 enum Order {
     Call(CallId, Request, Duration, Reply<Answer>),
     Renew(CallId, Vec<(SessionToken, SessionId)>, Reply<Renewal>),
+    Greet(CallId, Reply<Layout>),
     Withdraw(CallId),
 }
 
@@ -54,11 +55,17 @@ impl Drop for Pending<'_> {
 }
 
 impl Lane {
-    pub(super) fn start(config: &ClientConfig, dialer: Dialer) -> Result<Lane, ConnectError> {
+    /// It connects as `shard` says, and tells `known` of each hello.
+    pub(super) fn start(
+        config: &ClientConfig,
+        shard: &CoreConfig,
+        dialer: Dialer,
+        known: Option<KnownLayout>,
+    ) -> Result<Lane, ConnectError> {
         let unfit = |error: &dyn std::error::Error| ConnectError::Config(error.to_string());
         let seed = random().map(u64::from_le_bytes).map_err(|error| unfit(&error))?;
         let mut core =
-            core::Upstream::new(config.for_core(), seed, clock::now()).map_err(|error| unfit(&error))?;
+            core::Upstream::new(shard.clone(), seed, clock::now()).map_err(|error| unfit(&error))?;
         core.allow_side_links(config.side_links(*CLIENT));
         let ((orders, inbox), links) = (mpsc::unbounded_channel(), Links::new(dialer));
         let counters = Arc::default();
@@ -67,8 +74,10 @@ impl Lane {
             links,
             calls: HashMap::new(),
             renewals: HashMap::new(),
-            rejections: Rejections::new(&config.endpoints),
-            trouble: Trouble::new(config.endpoints.clone()),
+            greetings: HashMap::new(),
+            known,
+            rejections: Rejections::new(&shard.endpoints),
+            trouble: Trouble::new(shard.endpoints.clone()),
             counters: Counters::default(),
             shown: Arc::clone(&counters),
         };
@@ -84,13 +93,25 @@ impl Lane {
         self.ask(|call, reply| Order::Renew(call, sessions, reply)).await
     }
 
+    pub(super) async fn greet(&self) -> Result<Layout, Failure> {
+        self.ask(Order::Greet).await
+    }
+
+    /// The same without waiting for it.
+    pub(super) fn greet_soon(&self) {
+        let _ = self.orders.send(Order::Greet(self.next_call(), oneshot::channel().0));
+    }
+
+    fn next_call(&self) -> CallId {
+        CallId(self.calls.fetch_add(1, Ordering::Relaxed))
+    }
+
     pub(super) fn counters(&self) -> Counters {
         *self.counters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn ask<T>(&self, order: impl FnOnce(CallId, Reply<T>) -> Order) -> Result<T, Failure> {
-        let (call, (reply, answer)) =
-            (CallId(self.calls.fetch_add(1, Ordering::Relaxed)), oneshot::channel());
+        let (call, (reply, answer)) = (self.next_call(), oneshot::channel());
         // If the task is gone, so is the reply's sender.
         let _ = self.orders.send(order(call, reply));
         let mut pending = Pending(self, Some(call));
@@ -105,6 +126,8 @@ struct Task {
     links: Links,
     calls: HashMap<CallId, Reply<Answer>>,
     renewals: HashMap<CallId, Reply<Renewal>>,
+    greetings: HashMap<CallId, Reply<Layout>>,
+    known: Option<KnownLayout>,
     rejections: Rejections,
     /// Why the last connection has ended, for those who get no answer.
     trouble: Trouble,
@@ -155,7 +178,12 @@ impl Task {
                 self.renewals.insert(call, reply);
                 self.core.renew(now, call, sessions);
             }
+            Order::Greet(call, reply) => {
+                self.greetings.insert(call, reply);
+                self.core.greet(now, call);
+            }
             Order::Withdraw(call) => {
+                self.greetings.remove(&call);
                 self.calls.remove(&call);
                 self.renewals.remove(&call);
                 self.core.withdraw(call);
@@ -180,6 +208,9 @@ impl Task {
                 Action::Send { link, bytes } => self.links.send(link, bytes, &self.core),
                 Action::LinkUp { endpoint } => {
                     self.counters.links += 1;
+                    if let Some((known, layout)) = self.known.as_ref().zip(self.core.layout()) {
+                        known.set(layout);
+                    }
                     self.rejections.admitted(&endpoint);
                     self.trouble.note(format!("{endpoint}: no answer"));
                 }
@@ -187,6 +218,9 @@ impl Task {
                 Action::Answered { call, result } => finish(self.calls.remove(&call), result, &self.trouble),
                 Action::Renewed { call, result } => {
                     finish(self.renewals.remove(&call), result, &self.trouble)
+                }
+                Action::Greeted { call, result } => {
+                    finish(self.greetings.remove(&call), result, &self.trouble)
                 }
             }
         }
@@ -204,14 +238,16 @@ impl Task {
     /// Fails all calls once authentication has failed for good.
     fn reject(&mut self, rejection: Option<AuthenticationError>) {
         let Some(failure) = rejection.map(Failure::from) else { return };
-        for (call, reply) in self.calls.drain() {
-            self.core.withdraw(call);
-            let _ = reply.send(Err(failure.clone()));
-        }
-        for (call, reply) in self.renewals.drain() {
-            self.core.withdraw(call);
-            let _ = reply.send(Err(failure.clone()));
-        }
+        fail_all(&mut self.calls, &mut self.core, &failure);
+        fail_all(&mut self.renewals, &mut self.core, &failure);
+        fail_all(&mut self.greetings, &mut self.core, &failure);
+    }
+}
+
+fn fail_all<T>(calls: &mut HashMap<CallId, Reply<T>>, core: &mut core::Upstream, failure: &Failure) {
+    for (call, reply) in calls.drain() {
+        core.withdraw(call);
+        let _ = reply.send(Err(failure.clone()));
     }
 }
 

@@ -30,6 +30,7 @@ const REFUSALS: &[Code] = &[
     Code::TicketFinished,
     Code::TicketMismatch,
     Code::ClassMismatch,
+    Code::OtherShard,
     Code::LimitReached,
     Code::SessionEnded,
 ];
@@ -54,7 +55,7 @@ macro_rules! claim_request {
             session: Option<Session>,
             /// The number of the claim in its session. A repeat has the same.
             ticket: Option<Ticket>,
-            /// In the place of `session` and `ticket`: the claim gets ticket 1 of a new session.
+            /// In the place of `session` and `ticket`: the claim gets ticket 1 of a new session, in the shard of its key.
             open: Option<Object<Open>>,
             /// Absent or 0: do not queue. Otherwise queue, and answer within this time.
             wait_ms: Option<Whole<0, 60_000>>,
@@ -65,7 +66,7 @@ macro_rules! claim_request {
         impl $name {
             fn claim(&mut self) -> Result<Claim, Problem> {
                 let wait = Duration::from_millis(self.wait_ms.map_or(0, |ms| ms.0));
-                Ok(Claim { owner: Owner::of(self.session, self.ticket, self.open.take())?, wait })
+                Ok(Claim { owner: Owner::of(self.session, self.ticket, self.open.take(), &self.key)?, wait })
             }
         }
     };
@@ -187,12 +188,15 @@ impl Owner {
         session: Option<Session>,
         ticket: Option<Ticket>,
         open: Option<Object<Open>>,
+        key: &Name,
     ) -> Result<Owner, Problem> {
         match (session, ticket, open) {
             (Some(session), Some(ticket), None) => {
                 Ok(Owner::Known(session, palisade_types::Ticket(ticket.0)))
             }
-            (None, None, open) => Ok(Owner::New(open.map(|open| open.0).unwrap_or_default())),
+            (None, None, open) => {
+                Ok(Owner::New(Open { key: Some(key.clone()), ..open.map(|open| open.0).unwrap_or_default() }))
+            }
             (_, _, Some(_)) => Err(Problem::bad_field("open", "give either it, or `session` and `ticket`")),
             (Some(_), None, None) => Err(Problem::bad_field(
                 "ticket",
@@ -232,10 +236,10 @@ impl Claim {
         let is_job = matches!(request, Request::OnceOnOffer { .. });
         let answer = tokio::select! {
             biased;
-            answer = call.entry.upstream.claim(with_token(token, request), wait) => answer,
+            answer = call.entry.claim(with_token(token, request), wait) => answer,
             () = call.stopping(), if !wait.is_zero() => return Err(Problem::stopping()),
         };
-        let state = match answer.map_err(|failure| call.entry.problem(failure)) {
+        let state = match answer {
             Err(problem) if is_job && problem.is_done(ticket) => State::Done { run: None },
             // The fields are checked, so this is how the cluster says that the key is a job's, or is or is not a pool.
             Err(problem) if problem.code == Code::BadRequest => {

@@ -1,15 +1,13 @@
-//! Reads for somebody on call: the cluster at a glance, locks in some state, results of jobs, sessions, and acts.
+//! Reads for somebody on call: locks in some state, results of jobs, sessions, and acts.
 
 use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim};
-use palisade_types::reply::Consistency::Stale;
 use palisade_types::{LogIndex, OperatorAct, OperatorRow, Reply};
 use palisade_wire::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::reads::{Found, Limit, Lock, Page, SessionInfo, found, page, rows};
-use crate::answer::Json;
-use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, cause_word};
+use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, cause_word};
 use crate::operation::Operation;
 use crate::problem::Problem;
 use crate::reader::Reader;
@@ -17,11 +15,6 @@ use crate::rows::{Run, time_ago};
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::read(
-            "/v1/cluster/overview",
-            "The verdict on the cluster, its members and its load.",
-            overview,
-        ),
         Operation::read("/v1/locks/find", "The first locks that are in some state.", find_locks),
         Operation::read("/v1/jobs/results", "List jobs with their newest runs and successes.", job_results),
         Operation::read("/v1/sessions/describe", "What a session holds and awaits.", describe_session),
@@ -31,89 +24,12 @@ pub(super) fn operations() -> Vec<Operation> {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Nothing {}
-
-#[derive(Serialize, JsonSchema)]
-struct Overview {
-    /// Of the cluster.
-    name: Name,
-    #[schemars(extend("enum" = ["healthy", "degraded", "down"]))]
-    verdict: &'static str,
-    /// The verdict in a line.
-    summary: String,
-    /// Why nothing can be locked.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    trouble: Option<String>,
-    /// Whose word this is: that of the leader, if there is one.
-    node: u32,
-    members: Vec<Member>,
-    /// The cluster's clock. Rates are differences by it.
-    clock_ms: u64,
-    /// The last command applied.
-    revision: Digits,
-    sessions: u64,
-    held: u64,
-    waiters: u64,
-    longest_wait_ms: u64,
-    quarantined: u64,
-    failed_jobs: u64,
-    /// Commands that `node` has timed as the leader.
-    timed: u64,
-    /// Their times from arrival to answer, summed.
-    timed_us: u64,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Member {
-    node: u32,
-    address: Name,
-    votes: bool,
-    leads: bool,
-    /// Why it would not help to commit now.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    trouble: Option<String>,
-    /// Whether the cluster loses nothing if it stops now.
-    may_restart: bool,
-}
-
-async fn overview(reader: Reader, _: Nothing) -> Result<Json<Overview>, Problem> {
-    let Reply::Overview(it) = reader.read(Some(Consistency(Stale)), Query::Overview).await? else {
-        return Err(Problem::unexpected());
-    };
-    let members = it.members.iter().map(|member| Member {
-        node: member.node.0,
-        address: Name(member.address.clone()),
-        votes: member.votes,
-        leads: it.leader == Some(member.node),
-        trouble: member.trouble.clone(),
-        may_restart: it.can_spare(member),
-    });
-    Ok(Json(Overview {
-        name: Name(it.name.clone()),
-        verdict: it.verdict().word(),
-        summary: it.summary(),
-        trouble: it.trouble.clone(),
-        node: it.node.0,
-        members: members.collect(),
-        clock_ms: it.load.clock_ms,
-        revision: Digits(it.load.applied.0),
-        sessions: it.load.sessions,
-        held: it.load.held,
-        waiters: it.load.waiters,
-        longest_wait_ms: it.load.longest_wait_ms,
-        quarantined: it.load.quarantined,
-        failed_jobs: it.load.failed_jobs,
-        timed: it.load.timed,
-        timed_us: it.load.timed_us,
-    }))
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct FindLocks {
     /// Without it, all that have a record, by key.
     state: Option<Sought>,
     prefix: Option<Prefix>,
+    /// Only what these shards have. Without it all must answer.
+    shards: Option<Vec<Shard>>,
     /// The most items. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
@@ -151,7 +67,10 @@ async fn find_locks(reader: Reader, request: FindLocks) -> Found<Page<Finding>> 
         Some(Sought::Led) => LockState::Led,
     };
     let (prefix, rows) = (request.prefix.and_then(|prefix| prefix.0), rows(request.limit));
-    match reader.read(request.consistency, Query::FindLocks { state, prefix, rows }).await? {
+    match reader
+        .read_in(request.shards, request.consistency, Query::FindLocks { state, prefix, rows })
+        .await?
+    {
         Reply::FoundLocks { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
@@ -163,6 +82,8 @@ struct ListResults {
     /// Only jobs whose newest run has failed, or has ended without a result.
     failed: Option<bool>,
     prefix: Option<Prefix>,
+    /// Only what these shards have. Without it all must answer.
+    shards: Option<Vec<Shard>>,
     /// The key of the last item of the page before.
     after: Option<Name>,
     /// The most items. The default is 100.
@@ -198,7 +119,7 @@ async fn job_results(reader: Reader, request: ListResults) -> Found<Page<Job>> {
         after: request.after.map(|key| key.0),
         rows: rows(request.limit),
     };
-    match reader.read(request.consistency, query).await? {
+    match reader.read_in(request.shards, request.consistency, query).await? {
         Reply::JobResults { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
@@ -265,6 +186,8 @@ async fn describe_session(reader: Reader, request: OfSession) -> Found<SessionKe
 struct ListActs {
     /// The `action` of the last item of the page before.
     after: Option<Digits>,
+    /// If the cluster has several, exactly one: each has its own acts.
+    shards: Option<Vec<Shard>>,
     /// The most items. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
@@ -321,7 +244,8 @@ impl From<OperatorRow> for Act {
 
 async fn list_acts(reader: Reader, request: ListActs) -> Found<Page<Act>> {
     let (after, rows) = (LogIndex(request.after.map_or(0, |after| after.0)), rows(request.limit));
-    match reader.read(request.consistency, Query::ListOperatorActs { after, rows }).await? {
+    match reader.read_in(request.shards, request.consistency, Query::ListOperatorActs { after, rows }).await?
+    {
         Reply::OperatorActs { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }

@@ -1,26 +1,28 @@
 //! Health, status and metrics, for the same readers as a node's.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::Response;
 use palisade_client::upstream::Identity;
-use palisade_types::Reply;
 use palisade_types::health::Trouble;
 use palisade_types::reply::{Consistency, NodeStatus};
+use palisade_types::{Reply, ShardId};
 use palisade_wire::{Query, Request};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::answer::{Answer, Json, Shape, response};
 use crate::call::{Arrival, Call};
 use crate::operation::Operation;
-use crate::pool::{Entry, Key};
+use crate::pool::{Entry, HEAD_START, Key};
 use crate::problem::{Code, Problem};
 use crate::quota::Caller;
+use crate::shards::Several;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const PROMETHEUS: &str = "text/plain; version=0.0.4";
@@ -57,10 +59,11 @@ impl Answer for Probe {
     }
 }
 
-/// The leader's verdict on the cluster. A released node has none, and answers for a quorum.
-async fn verdict(entry: &Entry) -> Result<Option<Trouble>, Problem> {
-    entry.probe(Consistency::Linearizable).await?;
-    match entry.call(Request::Read { consistency: Consistency::Stale, query: Query::Health }).await {
+/// The leader's verdict on its shard. A released node has none, and answers for a quorum.
+async fn verdict(entry: &Entry, shard: ShardId) -> Result<Option<Trouble>, Problem> {
+    entry.probe(shard, Consistency::Linearizable).await?;
+    match entry.call_at(shard, Request::Read { consistency: Consistency::Stale, query: Query::Health }).await
+    {
         Ok(answer) => match answer.reply {
             Reply::Health(health) => Ok(health.without_details().cluster),
             _ => Err(Problem::unexpected()),
@@ -70,56 +73,88 @@ async fn verdict(entry: &Entry) -> Result<Option<Trouble>, Problem> {
     }
 }
 
-/// What the proxy finds out about its cluster.
+/// What the proxy finds out about a shard, or about its cluster.
 enum Outlook {
     Serves,
-    /// The leader answers, so sessions are renewed. But nothing can be locked.
-    Troubled(Trouble),
+    /// A leader answers, so sessions are renewed. But some keys, or all, cannot be locked.
+    Troubled(String),
     /// A node answers, and admits nobody in whose name the proxy could ask.
     Refused,
     Silent,
+}
+
+/// How many shards must be heard.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Heard {
+    All,
+    Any,
 }
 
 impl Outlook {
     fn of(verdict: Result<Result<Option<Trouble>, Problem>, Elapsed>) -> Outlook {
         match verdict {
             Ok(Ok(None) | Err(Problem { code: Code::TooManyRequests, .. })) => Outlook::Serves,
-            Ok(Ok(Some(trouble))) => Outlook::Troubled(trouble),
+            Ok(Ok(Some(trouble))) => Outlook::Troubled(trouble.text),
             Ok(Err(Problem { code: Code::Unauthenticated, .. })) => Outlook::Refused,
             _ => Outlook::Silent,
+        }
+    }
+
+    async fn of_cluster(entry: &Entry, heard: Heard, until: Instant) -> Outlook {
+        let shards = match timeout_at(until, entry.shards()).await {
+            Ok(Ok(shards)) => shards,
+            unknown => return Outlook::of(unknown.map(|failed| failed.map(|_| None))),
+        };
+        let mut asked = Several::of_all(shards, |shard| timeout_at(until, verdict(entry, shard)));
+        let (mut troubles, mut silent) = (BTreeMap::new(), 0);
+        while let Some((shard, verdict)) = asked.next().await {
+            let outlook = Outlook::of(verdict);
+            match outlook {
+                Outlook::Silent => silent += 1,
+                Outlook::Serves | Outlook::Troubled(_) if shards > 1 && heard == Heard::All => {}
+                _ => return outlook,
+            }
+            troubles.extend(outlook.probe().0.err().map(|why| (shard, format!("shard {shard}: {why}"))));
+        }
+        match troubles.into_values().collect::<Vec<_>>() {
+            _ if silent == shards => Outlook::Silent,
+            troubles if troubles.is_empty() => Outlook::Serves,
+            troubles => Outlook::Troubled(troubles.join("; ")),
         }
     }
 
     fn probe(self) -> Probe {
         Probe(match self {
             Outlook::Serves => Ok("ready\n"),
-            Outlook::Troubled(trouble) => Err(trouble.text),
+            Outlook::Troubled(why) => Err(why),
             Outlook::Refused => Err(REFUSED.to_owned()),
             Outlook::Silent => Err("no leader answers".to_owned()),
         })
     }
 }
 
-async fn look(arrival: &Arrival) -> Result<Outlook, Problem> {
+async fn look(arrival: &Arrival, heard: Heard) -> Result<Outlook, Problem> {
     let (shared, peer) = (&arrival.shared, arrival.serving.link.peer);
     let _permit = shared.quotas.admit(Caller::Peer(peer), arrival.lane, Instant::now())?;
-    let own = async { verdict(&*shared.pool.entry(Key::Own, Identity::Own, peer).await?).await };
-    let any = async {
-        match (own.await, shared.pool.any()) {
-            // The proxy has no name that the nodes admit, so it asks as one of its callers.
-            (Err(Problem { code: Code::Unauthenticated, .. }), Some(entry)) => verdict(&entry).await,
-            (answer, _) => answer,
-        }
+    let until = Instant::now() + ANSWER_WITHIN;
+    let own = match shared.pool.entry(Key::Own, Identity::Own, peer).await {
+        Ok(entry) => Outlook::of_cluster(&entry, heard, until).await,
+        Err(problem) => Outlook::of(Ok(Err(problem))),
     };
-    Ok(Outlook::of(timeout(ANSWER_WITHIN, any).await))
+    Ok(match (own, shared.pool.any()) {
+        // The proxy has no name that the nodes admit, so it asks as one of its callers.
+        (Outlook::Refused, Some(entry)) => Outlook::of_cluster(&entry, heard, until).await,
+        (outlook, _) => outlook,
+    })
 }
 
 async fn readyz(arrival: Arrival) -> Result<Probe, Problem> {
-    Ok(look(&arrival).await?.probe())
+    Ok(look(&arrival, Heard::All).await?.probe())
 }
 
 async fn takes_traffic(arrival: Arrival) -> Result<Probe, Problem> {
-    Ok(match look(&arrival).await? {
+    // A dead shard must not take all proxies out of a load balancer.
+    Ok(match look(&arrival, Heard::Any).await? {
         // Holders must get here to renew, and without callers the proxy would never have a name.
         Outlook::Troubled(_) | Outlook::Refused => Outlook::Serves.probe(),
         outlook => outlook.probe(),
@@ -130,8 +165,10 @@ async fn takes_traffic(arrival: Arrival) -> Result<Probe, Problem> {
 async fn node_status(call: &Call) -> Result<Result<Box<NodeStatus>, String>, Problem> {
     let silent = |_| Err(Problem::new(Code::Unavailable, "no node answers"));
     let sees_status = &call.entry.sees_status;
-    match timeout(ANSWER_WITHIN, call.entry.call(Request::Status)).await.unwrap_or_else(silent) {
-        Ok(answer) => {
+    let asked =
+        call.entry.ask_any(ShardId(0), HEAD_START, |shard| call.entry.call_at(shard, Request::Status));
+    match timeout(ANSWER_WITHIN, asked).await.unwrap_or_else(silent) {
+        Ok((_, answer)) => {
             let Reply::Status(status) = answer.reply else { return Err(Problem::unexpected()) };
             sees_status.store(true, Ordering::Relaxed);
             Ok(Ok(status))
@@ -150,7 +187,10 @@ struct Status {
     version: &'static str,
     /// Whether a caller could take a lock now.
     ready: bool,
-    /// The number of the leader.
+    /// How many shards the cluster has, if several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shards: Option<u32>,
+    /// The number of the leader, if there is one shard.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<u32>,
     /// Why it is not ready.
@@ -168,16 +208,21 @@ struct Status {
 async fn status(arrival: Arrival) -> Result<Json<Status>, Problem> {
     let call = arrival.admit().await?;
     let node = node_status(&call).await?;
-    let leader = node.as_ref().ok().and_then(|node| node.leader).map(|leader| leader.0);
+    let shards =
+        if node.is_ok() { Some(call.entry.shards().await?).filter(|shards| *shards > 1) } else { None };
+    let leader = node.as_ref().ok().and_then(|node| node.leader).filter(|_| shards.is_none());
     let outage = match node {
-        Ok(_) => Outlook::of(timeout(ANSWER_WITHIN, verdict(&call.entry)).await).probe().0.err(),
+        Ok(_) => {
+            Outlook::of_cluster(&call.entry, Heard::All, Instant::now() + ANSWER_WITHIN).await.probe().0.err()
+        }
         Err(why) => Some(why),
     };
     let (levels, metrics) = (call.shared.levels(), &call.shared.metrics);
     Ok(Json(Status {
         version: env!("CARGO_PKG_VERSION"),
         ready: outage.is_none(),
-        leader,
+        shards,
+        leader: leader.map(|leader| leader.0),
         outage,
         connections: levels.connections,
         connections_max: levels.connections_max,

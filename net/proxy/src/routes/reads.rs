@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::answer::Json;
-use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shown, Whole, cause_word};
+use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, Shown, Whole, cause_word};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 use crate::reader::Reader;
@@ -52,6 +52,8 @@ struct OfKey {
 struct List<T> {
     /// The name of the last item of the page before.
     after: Option<T>,
+    /// Only what these shards have. Without it all must answer.
+    shards: Option<Vec<Shard>>,
     /// The most items. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
@@ -63,6 +65,8 @@ struct ListPrefix {
     prefix: Option<Prefix>,
     /// The key of the last item of the page before.
     after: Option<Name>,
+    /// Only what these shards have. Without it all must answer.
+    shards: Option<Vec<Shard>>,
     /// The most items. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
@@ -272,7 +276,7 @@ impl From<LockRow> for Lock {
 
 async fn list_locks(reader: Reader, request: List<Name>) -> Found<Page<Lock>> {
     let query = Query::ListLocks { after: request.after.map(|key| key.0), rows: rows(request.limit) };
-    match reader.read(request.consistency, query).await? {
+    match reader.read_in(request.shards, request.consistency, query).await? {
         Reply::Locks { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
@@ -324,7 +328,10 @@ async fn get_key(reader: Reader, request: OfKey) -> Found<GotItem> {
 
 async fn list_keys(reader: Reader, request: ListPrefix) -> Found<Page<Item>> {
     let (prefix, after, rows) = request.range();
-    match reader.read(request.consistency, Query::ListValues { prefix, after, rows }).await? {
+    match reader
+        .read_in(request.shards, request.consistency, Query::ListValues { prefix, after, rows })
+        .await?
+    {
         Reply::Values { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
@@ -358,14 +365,17 @@ impl From<NoteRow> for KeyNote {
 
 async fn list_notes(reader: Reader, request: ListPrefix) -> Found<Page<KeyNote>> {
     let (prefix, after, rows) = request.range();
-    match reader.read(request.consistency, Query::ListNotes { prefix, after, rows }).await? {
+    match reader
+        .read_in(request.shards, request.consistency, Query::ListNotes { prefix, after, rows })
+        .await?
+    {
         Reply::Notes { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
 }
 
-async fn runs(reader: Reader, consistency: Option<Consistency>, query: Query) -> Found<Page<Run>> {
-    match reader.read(consistency, query).await? {
+fn runs(reply: Reply) -> Found<Page<Run>> {
+    match reply {
         Reply::Runs { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
@@ -373,12 +383,12 @@ async fn runs(reader: Reader, consistency: Option<Consistency>, query: Query) ->
 
 async fn list_jobs(reader: Reader, request: ListPrefix) -> Found<Page<Run>> {
     let (prefix, after, rows) = request.range();
-    runs(reader, request.consistency, Query::ListJobs { prefix, after, rows }).await
+    runs(reader.read_in(request.shards, request.consistency, Query::ListJobs { prefix, after, rows }).await?)
 }
 
 async fn list_runs(reader: Reader, request: ListRuns) -> Found<Page<Run>> {
     let (key, before) = (request.key.0, request.after.map(|epoch| Epoch(epoch.0)));
-    runs(reader, request.consistency, Query::ListRuns { key, before, rows: rows(request.limit) }).await
+    runs(reader.read(request.consistency, Query::ListRuns { key, before, rows: rows(request.limit) }).await?)
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -399,7 +409,10 @@ impl From<PoolRow> for Pool {
 
 async fn list_pools(reader: Reader, request: ListPrefix) -> Found<Page<Pool>> {
     let (prefix, after, rows) = request.range();
-    match reader.read(request.consistency, Query::ListPools { prefix, after, rows }).await? {
+    match reader
+        .read_in(request.shards, request.consistency, Query::ListPools { prefix, after, rows })
+        .await?
+    {
         Reply::Pools { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }
@@ -432,7 +445,7 @@ impl From<SessionRow> for SessionInfo {
 
 async fn list_sessions(reader: Reader, request: List<SessionName>) -> Found<Page<SessionInfo>> {
     let query = Query::ListSessions { after: request.after.map(|id| id.0), rows: rows(request.limit) };
-    match reader.read(request.consistency, query).await? {
+    match reader.read_in(request.shards, request.consistency, query).await? {
         Reply::Sessions { read, rows, more } => page(read, rows, more),
         _ => Err(Problem::unexpected()),
     }

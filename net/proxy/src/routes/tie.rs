@@ -12,17 +12,20 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::channel::Channel;
-use schemars::SchemaGenerator;
+use palisade_types::ShardId;
+use schemars::{JsonSchema, SchemaGenerator};
+use serde::Deserialize;
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
-use super::sessions::{OneSession, end, renew_one};
+use super::sessions::{end_in, renew_parts};
 use crate::answer::{Answer, Empty, JSON, Shape, response};
 use crate::call::Call;
 use crate::fields::Session;
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
+use crate::shards::Several;
 
 pub(crate) const PATH: &str = "/v1/sessions/tie";
 /// How long the close is repeated, and the pause between its tries. After that the TTL has to end the session.
@@ -32,6 +35,13 @@ const CLOSE_PAUSE: Duration = Duration::from_millis(100);
 pub(super) fn operations() -> Vec<Operation> {
     let summary = "Close a session when this connection on the Unix socket closes.";
     vec![Operation::post(PATH, summary, tie).refuses(&[Code::SessionEnded])]
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct OneSession {
+    /// Any part of it. All with its secret are tied, also those that are opened later.
+    session: Session,
 }
 
 struct Tied(Body);
@@ -63,7 +73,7 @@ async fn tie(call: Call, OneSession { session }: OneSession) -> Result<Tied, Pro
         biased;
         () = call.stopping() => return Err(Problem::stopping()),
         () = hung_up(&socket) => {}
-        verified = renew_one(&call.entry, session) => drop(verified?),
+        verified = renew_parts(&call.entry, vec![session.0]) => drop(verified?),
     }
     let (mut line, body) = Channel::<Bytes, Infallible>::new(1);
     // There is room, and the body is still here.
@@ -103,17 +113,22 @@ async fn hung_up(socket: &UnixStream) {
 
 async fn close(call: &Call, session: Session) {
     call.shared.metrics.ties_broken.add(1);
-    let tries = async {
-        loop {
-            match end(&call.entry, session).await {
-                Err(Problem { code: Code::Unavailable | Code::TooManyRequests, .. }) => {
-                    sleep(CLOSE_PAUSE).await
-                }
-                end => return end,
-            }
-        }
+    let in_shard = |shard: ShardId| insist(move || end_in(&call.entry, shard, session));
+    let everywhere = async {
+        let shards = insist(|| call.entry.shards()).await?;
+        Several::of_all(shards, in_shard).all().await.into_iter().try_for_each(|(_, closed)| closed)
     };
-    if !matches!(timeout(CLOSE_WITHIN, tries).await, Ok(Ok(()))) {
+    if !matches!(timeout(CLOSE_WITHIN, everywhere).await, Ok(Ok(()))) {
         tracing::warn!(session = %session.0.1, "cannot close the session of a caller that has hung up");
+    }
+}
+
+async fn insist<T, F: Future<Output = Result<T, Problem>>>(ask: impl Fn() -> F) -> Result<T, Problem> {
+    loop {
+        match ask().await {
+            Err(Problem { code: Code::Unavailable | Code::TooManyRequests, .. }) => {}
+            end => return end,
+        }
+        sleep(CLOSE_PAUSE).await;
     }
 }

@@ -40,10 +40,10 @@ pub(super) fn operations() -> Vec<Operation> {
             .lane(Lane::Endings),
         Operation::post("/v1/keys/put", "Set a key that vanishes with the session.", put)
             .refuses(REFUSALS)
-            .refuses(&[Code::OwnedByOther]),
+            .refuses(&[Code::OwnedByOther, Code::OtherShard]),
         Operation::post("/v1/keys/delete", "Remove an ephemeral key of the session.", delete)
             .refuses(REFUSALS)
-            .refuses(&[Code::OwnedByOther]),
+            .refuses(&[Code::OwnedByOther, Code::OtherShard]),
     ]
 }
 

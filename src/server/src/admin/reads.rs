@@ -8,7 +8,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use palisade_os::clock;
-use palisade_proxy::page::{self, Unanswered};
+use palisade_proxy::page::{self, Host, Unanswered};
 use palisade_types::findings::JobResult;
 use palisade_types::{Caller, Reply, RunState};
 use palisade_wire::Query;
@@ -32,13 +32,23 @@ pub(super) async fn page(
     request: Request,
 ) -> Response {
     let headers = request.headers().clone();
-    let ask = async move |query| {
-        let caller = origin.caller(&headers).map_err(Unanswered::Unauthenticated)?;
-        read(&cores[0], caller, query).await
+    let own = cores.running().map(|core| core.shard).collect();
+    let host = Host { node: cores[0].node, shards: cores[0].shards, own };
+    let admit = move |shard| {
+        let core = cores.iter().find(|core| core.shard == shard).cloned();
+        let core = core.ok_or_else(|| Unanswered::Unavailable("it is not on this node".to_owned()))?;
+        Ok((core, origin.caller(&headers).map_err(Unanswered::Unauthenticated)?))
+    };
+    let ask = move |shard, query| {
+        let admitted = admit(shard);
+        async move {
+            let (core, caller) = admitted?;
+            read(&core, caller, query).await
+        }
     };
     let other =
         "this is the administration port of a node, and not its HTTP API: it has the live page at /\n";
-    page::answer(request, ask).await.unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
+    page::answer(request, host, ask).await.unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
 }
 
 /// The jobs of one shard that the caller may read.

@@ -45,16 +45,11 @@ fn opened(scene: &Scene) -> Instant {
     scene.meddler.exchanges()[0].arrived
 }
 
-fn ticket_of(scene: &Scene, key: &str) -> Value {
-    let claim = scene.meddler.exchanges().into_iter().find(|seen| seen.request.body["key"] == key);
-    claim.and_then(|claim| claim.answer).expect("a claim that was answered").body["ticket"].clone()
-}
-
 /// Renewals succeed, and tell of no loss.
 fn hide_losses(scene: &Scene) -> Arc<Rule> {
     scene.meddler.rule(RENEW, |mut call: Call| {
         let mut answer = call.forward();
-        answer.body["lost_tickets"] = json!([]);
+        (answer.body["lost_tickets"], answer.body["lost"]) = (json!([]), Value::Null);
         call.answer(answer);
     })
 }
@@ -62,7 +57,7 @@ fn hide_losses(scene: &Scene) -> Arc<Rule> {
 fn the_lease_counts_from_the_first_try_of_the_open(scene: &Scene) {
     let (tries, _renewals) = (scene.meddler.trap(opens), scene.meddler.trap(RENEW));
     let client = scene.client(HOUR);
-    let asked = client.wait_for(&scene.key("k"));
+    let asked = client.wait_for(&scene.key_in(0, "k"));
     let mut first = tries.next();
     let end = allowed(first.arrived, HOUR);
     first.forward();
@@ -70,7 +65,7 @@ fn the_lease_counts_from_the_first_try_of_the_open(scene: &Scene) {
     drop((tries, first));
     let lock = asked.done();
     assert!(believes_at_most(&lock, end).is_some());
-    let later = client.lock(&scene.key("later"));
+    let later = client.lock(&scene.key_in(0, "later"));
     assert!(believes_at_most(&later, end).is_some(), "a grant lengthens nothing");
 }
 
@@ -156,7 +151,7 @@ fn a_forced_release_is_noticed_and_spares_the_other_locks(scene: &Scene) {
     let (other, lock) = (client.lock(&scene.key("other")), client.lock(&key));
     scene.force_release(&key, lock.epoch());
     lock.until_lost();
-    scene.meddler.until_released(&ticket_of(scene, &key));
+    scene.meddler.until_released(&scene.meddler.claim_of(&key).expect("a claim"));
     lock.ask("release", json!({})).fails("lost");
     assert!(other.is_valid());
 }
@@ -186,7 +181,7 @@ fn a_lost_ticket_is_released_although_a_write_has_told_of_it(scene: &Scene) {
     scene.force_release(&key, lock.epoch());
     lock.ask("set_note", json!({ "value": "late" })).fails("lost");
     assert!(!lock.is_valid());
-    scene.meddler.until_released(&ticket_of(scene, &key));
+    scene.meddler.until_released(&scene.meddler.claim_of(&key).expect("a claim"));
 }
 
 fn a_grant_that_is_overtaken_by_its_loss_is_not_believed(scene: &Scene) {
@@ -203,7 +198,9 @@ fn a_grant_that_is_overtaken_by_its_loss_is_not_believed(scene: &Scene) {
     let renewals = scene.meddler.trap(RENEW);
     let mut renewal = renewals.next();
     let news = renewal.forward();
-    assert_eq!(news.body["lost_tickets"], json!([claim.request.body["ticket"]]));
+    let lost =
+        if scene.stage.shards > 1 { &news.body["lost"][0]["tickets"] } else { &news.body["lost_tickets"] };
+    assert_eq!(*lost, json!([claim.request.body["ticket"]]));
     renewal.answer(news);
     // The client has taken the news in when it renews again. No later renewal repeats them.
     let again = renewals.next();

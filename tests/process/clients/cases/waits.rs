@@ -51,7 +51,7 @@ fn an_acquire_that_arrives_after_its_cancel_takes_nothing(scene: &Scene) {
     let waiter = client.wait_for(&key);
     let mut claim = claims.next();
     waiter.cancel();
-    scene.meddler.until_released(&claim.request.body["ticket"]);
+    scene.meddler.until_released(&claim.request.body);
     assert_eq!(claim.forward().body["code"], "ticket_finished");
     assert_eq!(scene.describe(&key)["holding"], 0);
 }

@@ -1,0 +1,356 @@
+//! The cluster at a glance. Each shard has a word of its own, and the cluster is as well as the worst of them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use palisade_types::overview::{MemberState, Overview as Word, Verdict};
+use palisade_types::reply::Consistency::Stale;
+use palisade_types::shards::node_address;
+use palisade_types::{NodeId, Reply, ShardId};
+use palisade_wire::Query;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::answer::Json;
+use crate::fields::{Digits, Name};
+use crate::operation::Operation;
+use crate::problem::{Code, Problem};
+use crate::reader::{Host, Reader};
+use crate::shards::Several;
+
+/// How long one of several shards may keep the word of the others back.
+const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![Operation::read(
+        "/v1/cluster/overview",
+        "The verdict on the cluster, its members and its load.",
+        overview,
+    )]
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Nothing {}
+
+#[derive(Serialize, JsonSchema)]
+struct Overview {
+    #[serde(flatten)]
+    whole: Glance,
+    /// Each of them, if there are several. The counts above are sums over those that have answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shards: Option<Vec<OfShard>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct OfShard {
+    shard: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overview: Option<Glance>,
+    /// Why it has no `overview`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unknown: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Glance {
+    /// Of the cluster.
+    name: Name,
+    #[schemars(extend("enum" = ["healthy", "degraded", "down"]))]
+    verdict: &'static str,
+    /// The verdict in a line.
+    summary: String,
+    /// Why nothing can be locked, in the cluster or in the shards that it names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trouble: Option<String>,
+    /// Whose word this is: that of the leader, if there is one.
+    node: u32,
+    members: Vec<Member>,
+    /// The cluster's clock. Rates are differences by it.
+    clock_ms: u64,
+    /// The last command applied.
+    revision: Digits,
+    sessions: u64,
+    held: u64,
+    waiters: u64,
+    longest_wait_ms: u64,
+    quarantined: u64,
+    failed_jobs: u64,
+    /// Commands that `node` has timed as the leader.
+    timed: u64,
+    /// Their times from arrival to answer, summed.
+    timed_us: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Member {
+    node: u32,
+    address: Name,
+    votes: bool,
+    leads: bool,
+    /// Why it would not help to commit now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trouble: Option<String>,
+    /// Whether the cluster loses nothing if it stops now, with all its shards.
+    may_restart: bool,
+}
+
+impl Member {
+    fn of(word: &Word, member: &MemberState) -> Member {
+        Member {
+            node: member.node.0,
+            address: Name(member.address.clone()),
+            votes: member.votes,
+            leads: word.leader == Some(member.node),
+            trouble: member.trouble.clone(),
+            may_restart: word.can_spare(member),
+        }
+    }
+}
+
+impl Glance {
+    fn of(word: &Word) -> Glance {
+        Glance {
+            name: Name(word.name.clone()),
+            verdict: word.verdict().word(),
+            summary: word.summary(),
+            trouble: word.trouble.clone(),
+            node: word.node.0,
+            members: word.members.iter().map(|member| Member::of(word, member)).collect(),
+            clock_ms: word.load.clock_ms,
+            revision: Digits(word.load.applied.0),
+            sessions: word.load.sessions,
+            held: word.load.held,
+            waiters: word.load.waiters,
+            longest_wait_ms: word.load.longest_wait_ms,
+            quarantined: word.load.quarantined,
+            failed_jobs: word.load.failed_jobs,
+            timed: word.load.timed,
+            timed_us: word.load.timed_us,
+        }
+    }
+
+    fn add_load(mut self, other: Glance) -> Glance {
+        self.revision.0 = self.revision.0.saturating_add(other.revision.0);
+        self.sessions += other.sessions;
+        self.held += other.held;
+        self.waiters += other.waiters;
+        self.longest_wait_ms = self.longest_wait_ms.max(other.longest_wait_ms);
+        self.quarantined += other.quarantined;
+        self.failed_jobs += other.failed_jobs;
+        self.timed += other.timed;
+        self.timed_us += other.timed_us;
+        self
+    }
+}
+
+/// What each shard has said, or why it has not. A node's administration port asks only its own.
+struct Words<'a> {
+    each: Vec<(ShardId, Result<Box<Word>, Problem>)>,
+    host: Option<&'a Host>,
+}
+
+impl Words<'_> {
+    fn known(&self) -> impl Iterator<Item = (ShardId, &Word)> {
+        self.each.iter().filter_map(|(shard, word)| Some((*shard, &**word.as_ref().ok()?)))
+    }
+
+    fn is_elsewhere(&self, shard: ShardId) -> bool {
+        self.host.is_some_and(|host| !host.own.contains(&shard))
+    }
+
+    /// How a shard is, unless that cannot be known here. One that is silent at a node may go on at the others.
+    fn verdict(&self, shard: ShardId, word: &Result<Box<Word>, Problem>) -> Option<Verdict> {
+        match word {
+            Ok(word) => Some(word.verdict()),
+            Err(_) if self.is_elsewhere(shard) => None,
+            Err(_) => Some(if self.host.is_some() { Verdict::Degraded } else { Verdict::Down }),
+        }
+    }
+
+    fn shards_that_are(&self, verdict: Option<Verdict>) -> Vec<ShardId> {
+        let such = self.each.iter().filter(|(shard, word)| self.verdict(*shard, word) == verdict);
+        such.map(|(shard, _)| *shard).collect()
+    }
+
+    fn summary(&self) -> (Verdict, String) {
+        let (all, elsewhere) = (self.each.len(), self.shards_that_are(None));
+        let in_state = |verdict| Some((verdict, self.shards_that_are(Some(verdict))));
+        let mut states = [Verdict::Down, Verdict::Degraded].into_iter().filter_map(in_state);
+        let (verdict, line) = match states.find(|(_, shards)| !shards.is_empty()) {
+            Some((verdict, shards)) if shards.len() == all => (verdict, format!("all {all} shards")),
+            Some((verdict, shards)) => (verdict, format!("{} of {all}", named(&shards))),
+            None if elsewhere.is_empty() => (Verdict::Healthy, format!("all voters of {all} shards are up")),
+            None => (
+                Verdict::Healthy,
+                format!("{} of {all}", named(&self.shards_that_are(Some(Verdict::Healthy)))),
+            ),
+        };
+        let rest = if elsewhere.is_empty() {
+            String::new()
+        } else {
+            format!("; this node lacks {}", named(&elsewhere))
+        };
+        (verdict, format!("{}: {line}{rest}", verdict.word()))
+    }
+
+    fn trouble(&self) -> Option<String> {
+        let down = self.each.iter().filter(|(shard, word)| self.verdict(*shard, word) == Some(Verdict::Down));
+        let line = |(shard, word): &(ShardId, Result<Box<Word>, Problem>)| match word {
+            Ok(word) => format!("shard {shard}: {}", word.trouble.clone().unwrap_or_else(|| word.summary())),
+            Err(problem) => problem.detail.clone(),
+        };
+        Some(down.map(line).collect::<Vec<_>>().join("; ")).filter(|lines| !lines.is_empty())
+    }
+
+    /// One for each host. A shard that is not known may need any of them, but for the node that knows that it lacks it.
+    fn members(&self) -> Vec<Member> {
+        let mut hosts = BTreeMap::<NodeId, Vec<(ShardId, Member)>>::new();
+        for (shard, word) in self.known() {
+            for member in &word.members {
+                hosts.entry(member.node).or_default().push((shard, Member::of(word, member)));
+            }
+        }
+        let host = |(node, parts): (NodeId, Vec<(ShardId, Member)>)| {
+            let is_asked = self.host.is_some_and(|host| host.node == Some(node));
+            let is_known =
+                self.each.iter().all(|(shard, word)| word.is_ok() || (is_asked && self.is_elsewhere(*shard)));
+            let troubled: Vec<_> =
+                parts.iter().filter(|(_, it)| it.trouble.is_some()).map(|(shard, _)| *shard).collect();
+            let trouble = parts.iter().find_map(|(_, it)| it.trouble.clone()).map(|why| {
+                if troubled.len() == parts.len() { why } else { format!("{}: {why}", named(&troubled)) }
+            });
+            let (shard, first) = parts.first()?;
+            let address =
+                node_address(&first.address.0, *shard).and_then(|it| palisade_types::Name::new(&it).ok());
+            Some(Member {
+                node: node.0,
+                address: address.map_or_else(|| first.address.clone(), Name),
+                votes: parts.iter().any(|(_, it)| it.votes),
+                leads: parts.iter().any(|(_, it)| it.leads),
+                trouble,
+                may_restart: is_known && parts.iter().all(|(_, it)| it.may_restart),
+            })
+        };
+        hosts.into_iter().filter_map(host).collect()
+    }
+
+    fn overview(self) -> Result<Overview, Problem> {
+        let problems = || {
+            self.each
+                .iter()
+                .filter(|(shard, _)| !self.is_elsewhere(*shard))
+                .filter_map(|(_, word)| word.as_ref().err())
+        };
+        let Some(sum) = self.known().map(|(_, word)| Glance::of(word)).reduce(Glance::add_load) else {
+            return Err(problems().next().cloned().unwrap_or_else(Problem::unexpected));
+        };
+        // A refusal says nothing of how a shard is.
+        if let Some(refusal) = problems().find(|problem| problem.code != Code::Unavailable) {
+            return Err(refusal.clone());
+        }
+        let (verdict, summary) = self.summary();
+        let whole = Glance {
+            verdict: verdict.word(),
+            summary,
+            trouble: self.trouble(),
+            members: self.members(),
+            ..sum
+        };
+        let of_shard = |(shard, word): (ShardId, Result<Box<Word>, Problem>)| OfShard {
+            shard: shard.0,
+            overview: word.as_deref().ok().map(Glance::of),
+            unknown: word.err().map(|problem| problem.detail),
+        };
+        Ok(Overview { whole, shards: Some(self.each.into_iter().map(of_shard).collect()) })
+    }
+}
+
+/// `shard 2`, or `shards 1, 3`.
+fn named(shards: &[ShardId]) -> String {
+    let numbers: Vec<_> = shards.iter().map(ShardId::to_string).collect();
+    format!("shard{} {}", if shards.len() == 1 { "" } else { "s" }, numbers.join(", "))
+}
+
+async fn word_of(reader: &Reader, shard: ShardId) -> Result<Box<Word>, Problem> {
+    match reader.ask(shard, Stale, Query::Overview).await? {
+        Reply::Overview(word) => Ok(word),
+        _ => Err(Problem::unexpected()),
+    }
+}
+
+async fn overview(reader: Reader, _: Nothing) -> Result<Json<Overview>, Problem> {
+    let (shards, reader) = (reader.shards().await?, &reader);
+    if shards == 1 {
+        return Ok(Json(Overview { whole: Glance::of(&*word_of(reader, ShardId(0)).await?), shards: None }));
+    }
+    let ask = |shard| async move {
+        let silent = |_| Err(Problem::new(Code::Unavailable, format!("shard {shard}: it does not answer")));
+        timeout(ANSWER_WITHIN, word_of(reader, shard)).await.unwrap_or_else(silent)
+    };
+    let host = if let Reader::Node(host, _) = reader { Some(host) } else { None };
+    Words { each: Several::of_all(shards, ask).all().await, host }.overview().map(Json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Of each shard a letter for each node: `v` is a voter that is up, `x` one that is not, and `-` no member. A shard
+    /// without letters does not answer.
+    fn glance(shards: &[&str], host: Option<&Host>) -> Glance {
+        let name = |text: String| palisade_types::Name::new(&text).unwrap();
+        let word = |(shard, letters): (u32, &&str)| {
+            let member = |(node, letter): (u32, char)| {
+                let trouble = (letter == 'x').then(|| "it is silent".to_owned());
+                MemberState::new(NodeId(node), name(format!("h{node}:{}", 7400 + shard)), true, trouble)
+            };
+            let members: Vec<_> = (1..).zip(letters.chars()).filter(|it| it.1 != '-').map(member).collect();
+            let word = members.first().map(|first| first.node).map(|first| {
+                let mut word = Word::new(name("c".into()), first, Some(first), members);
+                word.load.held = 2;
+                Box::new(word)
+            });
+            (
+                ShardId(shard),
+                word.ok_or_else(|| Problem::new(Code::Unavailable, format!("shard {shard}: gone"))),
+            )
+        };
+        Words { each: (0..).zip(shards).map(word).collect(), host }.overview().unwrap().whole
+    }
+
+    fn may_restart(glance: &Glance) -> String {
+        glance.members.iter().map(|member| if member.may_restart { 'y' } else { 'n' }).collect()
+    }
+
+    #[test]
+    fn the_worst_shard_is_named_and_a_host_may_restart_only_if_all_its_shards_can_spare_it() {
+        for (shards, summary, restarts) in [
+            (["vvv", "vvv", "---vvv"], "healthy: all voters of 3 shards are up", "yyyyyy"),
+            (["vvv", "vvx", "---vvv"], "degraded: shard 1 of 3", "nnyyyy"),
+            (["vvx", "vxv", "vvv"], "degraded: shards 0, 1 of 3", "nnn"),
+            (["vvx", "vvx", "vvx"], "degraded: all 3 shards", "nny"),
+            (["vvx", "vvv", "vxx"], "down: shard 2 of 3", "nny"),
+            (["", "vvv", "vvv"], "down: shard 0 of 3", "nnn"),
+        ] {
+            let whole = glance(&shards, None);
+            assert_eq!((&*whole.summary, &*may_restart(&whole)), (summary, restarts));
+            assert_eq!(whole.members[0].address.0.as_str(), "h1:7400");
+        }
+        let whole = glance(&["vvv", "vvx", ""], None);
+        assert_eq!((whole.held, whole.trouble.as_deref()), (4, Some("shard 2: gone")));
+        assert_eq!(whole.members[2].trouble.as_deref(), Some("shard 1: it is silent"));
+    }
+
+    #[test]
+    fn a_node_says_nothing_of_a_shard_that_it_lacks_and_does_not_call_one_down_that_only_it_misses() {
+        let host = Host { node: Some(NodeId(2)), shards: 3, own: vec![ShardId(1), ShardId(2)] };
+        let whole = glance(&["", "vvv", "vvv"], Some(&host));
+        assert_eq!(whole.summary, "healthy: shards 1, 2 of 3; this node lacks shard 0");
+        assert_eq!(may_restart(&whole), "nyn");
+        let whole = glance(&["", "vvv", ""], Some(&host));
+        assert_eq!(whole.summary, "degraded: shard 2 of 3; this node lacks shard 0");
+        assert_eq!((&*may_restart(&whole), whole.trouble), ("nnn", None));
+    }
+}

@@ -1,0 +1,135 @@
+//! Which shard is asked, and how several are asked at once. One shard is the case of a cluster that has no other.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use palisade_client::upstream::scatter::shard_of_session;
+use palisade_types::reply::Consistency;
+use palisade_types::shards::all_shards;
+use palisade_types::{SessionId, ShardId, shard_of};
+use palisade_wire::Request;
+use tokio::time::sleep;
+
+use crate::pool::Entry;
+use crate::problem::{Code, Problem};
+
+/// A question to each of some shards, all under way together. Dropping it withdraws those that have no answer.
+pub(crate) struct Several<F>(Vec<(ShardId, Pin<Box<F>>)>);
+
+impl<F: Future> FromIterator<(ShardId, F)> for Several<F> {
+    fn from_iter<I: IntoIterator<Item = (ShardId, F)>>(all: I) -> Several<F> {
+        Several(all.into_iter().map(|(shard, question)| (shard, Box::pin(question))).collect())
+    }
+}
+
+impl<F: Future> Several<F> {
+    pub(crate) fn of_all(shards: u32, mut ask: impl FnMut(ShardId) -> F) -> Several<F> {
+        all_shards(shards).map(|shard| (shard, ask(shard))).collect()
+    }
+
+    /// The next answer to come.
+    pub(crate) async fn next(&mut self) -> Option<(ShardId, F::Output)> {
+        poll_fn(|cx| {
+            for at in 0..self.0.len() {
+                if let Poll::Ready(answer) = self.0[at].1.as_mut().poll(cx) {
+                    return Poll::Ready(Some((self.0.remove(at).0, answer)));
+                }
+            }
+            if self.0.is_empty() { Poll::Ready(None) } else { Poll::Pending }
+        })
+        .await
+    }
+
+    /// All answers, in the order of their shards.
+    pub(crate) async fn all(mut self) -> Vec<(ShardId, F::Output)> {
+        let mut answers = Vec::new();
+        while let Some(answer) = self.next().await {
+            answers.push(answer);
+        }
+        answers.sort_by_key(|(shard, _)| *shard);
+        answers
+    }
+}
+
+impl<T, F: Future<Output = Result<T, Problem>>> Several<F> {
+    /// The same, or the first problem as soon as it comes.
+    pub(crate) async fn all_or_problem(mut self) -> Result<Vec<T>, Problem> {
+        let mut answers = Vec::new();
+        while let Some((shard, answer)) = self.next().await {
+            answers.push((shard, answer?));
+        }
+        answers.sort_by_key(|(shard, _)| *shard);
+        Ok(answers.into_iter().map(|(_, answer)| answer).collect())
+    }
+}
+
+impl Entry {
+    pub(crate) async fn shards(&self) -> Result<u32, Problem> {
+        self.upstream.shards().await.map_err(|failure| self.problem(failure))
+    }
+
+    pub(crate) async fn shard_of_session(&self, session: SessionId) -> Result<ShardId, Problem> {
+        // Every cluster has it, so its renewals never wait for another connection.
+        if session.shard == ShardId(0) {
+            return Ok(session.shard);
+        }
+        Ok(shard_of_session(session, self.shards().await?))
+    }
+
+    /// The shard of a request that names a key, a session, or both.
+    pub(crate) async fn shard_for(&self, request: &Request) -> Result<ShardId, Problem> {
+        let Some(key) = request.routed_by() else {
+            return match request.session() {
+                Some(session) => self.shard_of_session(session).await,
+                None => Ok(ShardId(0)),
+            };
+        };
+        let shards = self.shards().await?;
+        let shard = shard_of(key, shards);
+        match request.session() {
+            // That a session of no shard has ended, any shard can say.
+            Some(session) if session.shard != shard && session.shard.0 < shards => {
+                Err(Problem::other_shard(key, shard, session))
+            }
+            _ => Ok(shard),
+        }
+    }
+
+    /// The first answer to what any shard can say. All but `first` are asked only after so long.
+    pub(crate) async fn ask_any<T, F: Future<Output = Result<T, Problem>>>(
+        &self,
+        first: ShardId,
+        head_start: Duration,
+        ask: impl Fn(ShardId) -> F,
+    ) -> Result<(ShardId, T), Problem> {
+        let mut asked = Several::of_all(self.shards().await?, |shard| {
+            let question = ask(shard);
+            async move {
+                if shard != first {
+                    sleep(head_start).await;
+                }
+                question.await
+            }
+        });
+        let mut silence = None;
+        while let Some((shard, answer)) = asked.next().await {
+            match answer {
+                Err(problem) if problem.code == Code::Unavailable => drop(silence.get_or_insert(problem)),
+                answer => return answer.map(|answer| (shard, answer)),
+            }
+        }
+        Err(silence.unwrap_or_else(Problem::unexpected))
+    }
+
+    /// This shard, or another if its leader has not answered within so long. Nothing is changed in either.
+    pub(crate) async fn working_shard(&self, wish: ShardId, within: Duration) -> Result<ShardId, Problem> {
+        if self.shards().await? == 1 {
+            return Ok(wish);
+        }
+        let (shard, ()) =
+            self.ask_any(wish, within, |shard| self.probe(shard, Consistency::Linearizable)).await?;
+        Ok(shard)
+    }
+}

@@ -1,0 +1,258 @@
+//! The HTTP API, the live page and the gate in front of four shards. `clients/cases/with_shards.rs` has the clients.
+
+use palisade_client::{Client, ClientConfig, ClusterVersion};
+use palisade_types::{ShardId, shard_of};
+use serde_json::{Value, json};
+
+use crate::browser::Browser;
+use crate::gate::{Resource, answer, send_with, start_with};
+use crate::kill::eventually;
+use crate::night::is_installed;
+use crate::proxy::kit::{Proxy, includes};
+use crate::shell::has;
+use crate::snapshots::run;
+use crate::support::{CALM, Cluster, finish, free_ports, half_the_host, one_cluster, until};
+
+const ACQUIRE: &str = "/v1/locks/acquire";
+const OPEN: &str = "/v1/sessions/open";
+const RENEW: &str = "/v1/sessions/renew";
+
+/// Waits until the leader of each shard serves what a proxy needs.
+pub(crate) fn until_newest(cluster: &Cluster, shards: u32) {
+    run(async {
+        for endpoint in cluster.endpoints() {
+            let client = Client::connect(ClientConfig::new([endpoint])).expect("a client");
+            for shard in (0..shards).map(|shard| client.shard(ShardId(shard))) {
+                let is_newest =
+                    || async { shard.status().await.ok().filter(|it| it.version == ClusterVersion::NEWEST) };
+                eventually("a shard is at the newest version", is_newest).await;
+            }
+        }
+    });
+}
+
+fn four_shards(settings: &str) -> Cluster {
+    let mut cluster = Cluster::format_sharded(4, &format!("{CALM}\n{settings}"));
+    cluster.start_all();
+    until_newest(&cluster, 4);
+    cluster
+}
+
+/// A key in each shard, in the order of their shards.
+fn keys(name: &str) -> [String; 4] {
+    let key_in = |shard| (0..).map(|n| format!("{name}{n}")).find(|key| shard_of(key, 4) == ShardId(shard));
+    [0, 1, 2, 3].map(|shard| key_in(shard).expect("a key"))
+}
+
+/// Starts these nodes again, one after the other, without the directory of a shard.
+fn take_away(cluster: &mut Cluster, shard: u32, nodes: &[u16]) {
+    for &node in nodes {
+        cluster.stop_node(node);
+        std::fs::remove_dir_all(cluster.node_dir(node).join(shard.to_string())).expect("a directory");
+        cluster.start_node(node);
+        cluster.until_listening(node);
+    }
+}
+
+/// The answer once there is a leader.
+fn insist(proxy: &Proxy, path: &str, body: &Value) -> Value {
+    until(path, || Some(proxy.post(path, body)).filter(|answer| answer.status != 503)).ok()
+}
+
+#[test]
+fn a_caller_needs_no_hash_and_a_session_takes_no_key_of_another_shard() {
+    let _one = one_cluster();
+    let cluster = four_shards("");
+    let (proxy, keys) = (Proxy::start(&cluster, "a", ""), keys("k"));
+    let sessions = keys.each_ref().map(|key| proxy.holder(key));
+    for (shard, key) in keys.iter().enumerate() {
+        includes(
+            &proxy.post("/v1/keys/shard", &json!({"key": key})).ok(),
+            json!({"shard": shard, "shards": 4}),
+        );
+        includes(&proxy.post("/v1/locks/describe", &json!({"key": key})).ok(), json!({"holding": 1}));
+    }
+    let other = self::keys("other");
+    let claim = json!({"session": sessions[0], "ticket": 2, "key": other[2], "advisory": true});
+    assert_eq!(proxy.post(ACQUIRE, &claim).is(409, "other_shard")["shard"], 2);
+    let put = json!({"session": sessions[0], "ticket": 2, "key": other[2], "value": "v"});
+    proxy.post("/v1/keys/put", &put).is(409, "other_shard");
+
+    let (mut listed, mut sorted) = (Vec::new(), keys.to_vec());
+    sorted.sort();
+    for more in [true, false] {
+        let page = proxy.post("/v1/locks/list", &json!({"limit": 3, "after": listed.last()})).ok();
+        listed.extend(page["items"].as_array().expect("items").iter().map(|item| item["key"].clone()));
+        assert_eq!(page["more"], more);
+    }
+    assert_eq!(json!(listed), json!(sorted));
+    includes(
+        &proxy.post("/v1/locks/list", &json!({"shards": [3]})).ok(),
+        json!({"items": [{"key": keys[3]}]}),
+    );
+    proxy.post("/v1/locks/list", &json!({"shards": [4]})).is(409, "other_shard");
+    proxy.post("/v1/acts/list", &json!({})).is(409, "other_shard");
+    proxy.post("/v1/acts/list", &json!({"shards": [1]})).ok();
+
+    // Two keys of different shards meet at their resource.
+    for key in &other[..2] {
+        proxy.post(ACQUIRE, &json!({"key": key, "resource": "db"})).ok();
+    }
+    until("the conflict is on record", || {
+        let said = finish(&mut cluster.command(["resources"])).stdout;
+        other[..2].iter().all(|key| said.contains(key.as_str())).then_some(())
+    });
+
+    // The end of one part fails the renewal of the whole, and ends no other.
+    let whole = json!({"session": sessions[1], "parts": [sessions[0], sessions[3]]});
+    assert_eq!(proxy.post(RENEW, &whole).ok(), json!({"lost_tickets": []}));
+    proxy.post("/v1/sessions/close", &json!({"session": sessions[3]})).ok();
+    proxy.post(RENEW, &whole).is(410, "session_ended");
+    let failed =
+        || proxy.post("/v1/sessions/renew-many", &json!({"sessions": sessions})).ok()["failed"].clone();
+    includes(&failed(), json!([{"code": "session_ended"}]));
+    proxy.post("/v1/sessions/close", &whole).ok();
+    assert_eq!(failed().as_array().map(Vec::len), Some(3));
+}
+
+#[test]
+fn a_dead_shard_is_named_and_stops_only_those_who_use_it() {
+    let _one = one_cluster();
+    let mut cluster = four_shards("");
+    let (before, keys) = (Proxy::start(&cluster, "a", ""), keys("k"));
+    let sessions = keys.each_ref().map(|key| before.holder(key));
+    includes(&before.get("/status").ok(), json!({"ready": true, "shards": 4, "leader": null}));
+    take_away(&mut cluster, 0, &[2, 3]);
+    // It learns the number of shards from one that has no quorum.
+    let proxy = Proxy::start(&cluster, "b", "");
+    insist(&proxy, RENEW, &json!({"session": sessions[1], "parts": [sessions[2], sessions[3]]}));
+    let slow = |path: &str, body: Value| {
+        let mut caller = proxy.tcp();
+        caller.send(path, &body);
+        caller
+    };
+    let failing = [
+        slow(RENEW, json!({"session": sessions[1], "parts": [sessions[0]]})),
+        slow(OPEN, json!({"key": keys[0]})),
+        slow("/v1/locks/list", json!({})),
+    ];
+    let mut many = slow("/v1/sessions/renew-many", json!({"sessions": sessions}));
+    for open in [json!({"near": keys[0]}), json!({"secret": format!("{:032x}", 4)})] {
+        assert_ne!(insist(&proxy, OPEN, &open)["shard"], 0);
+    }
+    has(&proxy.get("/readyz").text, "not ready: shard 0: no leader answers");
+    assert_eq!(proxy.get("/readyz/traffic").text, "ready\n");
+    for mut caller in failing {
+        has(caller.answer().is(503, "unavailable")["detail"].as_str().expect("a text"), "shard 0: ");
+    }
+    includes(&many.answer().ok(), json!({"failed": [{"code": "unavailable"}]}));
+    let rest = insist(&proxy, "/v1/locks/list", &json!({"shards": [1, 2, 3]}));
+    assert_eq!(rest["items"].as_array().map(Vec::len), Some(3));
+}
+
+#[test]
+fn a_proxy_follows_its_cluster_to_another_number_of_shards() {
+    let _one = one_cluster();
+    let mut cluster = four_shards("");
+    let (proxy, keys) = (Proxy::start(&cluster, "a", ""), keys("k"));
+    let old = proxy.holder(&keys[3]);
+    cluster.kill_all();
+    let peers: Vec<_> = (1..=3).map(|node| format!("{node}={}", cluster.endpoint(node))).collect();
+    for node in 1..=3 {
+        let dir = cluster.node_dir(node);
+        std::fs::remove_dir_all(&dir).expect("a directory");
+        let (peers, dir) = (peers.join(","), dir.display());
+        cluster.prints(&format!(
+            "palisade format --cluster next --shards 2 --node {node} --peers {peers} {dir}"
+        ));
+    }
+    cluster.start_all();
+    let ended = until("an answer", || {
+        Some(proxy.post(RENEW, &json!({"session": old}))).filter(|it| it.status != 503)
+    });
+    ended.is(410, "session_ended");
+    let grant = insist(&proxy, ACQUIRE, &json!({"key": keys[3], "advisory": true}));
+    includes(&grant, json!({"state": "granted", "shard": 1}));
+}
+
+#[test]
+fn one_gate_takes_the_signed_fences_of_all_shards() {
+    let _one = one_cluster();
+    let dir = tempfile::tempdir().expect("a directory");
+    let data = concat!(env!("CARGO_MANIFEST_DIR"), "/net/fence/tests/data");
+    let private = dir.path().join("fence.pem");
+    std::fs::copy(format!("{data}/one.pem"), &private).expect("a key");
+    std::fs::set_permissions(&private, std::os::unix::fs::PermissionsExt::from_mode(0o600)).expect("a file");
+    let cluster = four_shards(&format!("fence_signing_key = \"{}\"", private.display()));
+    let proxy = Proxy::start(&cluster, "a", "");
+    let status = cluster.ask(1, "/status");
+    let status: Value = serde_json::from_str(status.split_once("\r\n\r\n").expect("a body").1).expect("JSON");
+    let (resource, port) = (Resource::start(), free_ports());
+    let (public, identity) =
+        (format!("{data}/one.pub.pem"), status[0]["cluster"].as_str().expect("an identity"));
+    let _gate = start_with(
+        dir.path(),
+        port,
+        resource.port,
+        "60s",
+        &["--require-signed", &public, "--cluster", identity],
+    );
+    let put = |fence: &Value, signature: &Value| {
+        let [fence, signature] = [fence, signature].map(|text| text.as_str().expect("a text"));
+        let sent =
+            send_with(port, &format!("Palisade-Fence: {fence}\r\nPalisade-Signature: {signature}\r\n"), "x");
+        resource.go.send(()).expect("a resource");
+        answer(sent)[9..12].to_owned()
+    };
+    for key in keys("k") {
+        let [first, second] = [(); 2].map(|()| {
+            let grant = proxy.post(ACQUIRE, &json!({"key": key, "resource": key})).ok();
+            proxy.post("/v1/sessions/close", &json!({"session": grant["session"]})).ok();
+            grant
+        });
+        let shown = [(&second, &first), (&second, &second), (&first, &first)];
+        assert_eq!(shown.map(|(a, b)| put(&a["fence"], &b["signature"])), ["403", "200", "412"], "{key}");
+    }
+}
+
+#[test]
+fn the_page_shows_every_shard_and_loads_without_one() {
+    if !is_installed("chromium") {
+        return;
+    }
+    let _half = half_the_host();
+    let mut cluster = four_shards("");
+    let (proxy, keys) = (Proxy::start(&cluster, "a", ""), keys("pool"));
+    for key in &keys {
+        proxy
+            .post(ACQUIRE, &json!({"key": key, "advisory": true, "of": 2, "open": {"ttl_ms": 3_600_000}}))
+            .ok();
+    }
+    let (key, pools) = (&self::keys("forced")[3], "section[aria-label='Pools']");
+    proxy.holder(key);
+    cluster.prints(&format!("palisade force-release {key} --epoch 1 --reason why"));
+    let mut browser = Browser::start(&cluster.path("browser"));
+    let page_of = |cluster: &Cluster, node| format!("http://127.0.0.1:{}/", cluster.port(node) + 100);
+    browser.open(&page_of(&cluster, 1));
+    browser.sees("#verdict", &["Healthy: all voters of 4 shards are up"]);
+    assert_eq!(browser.sees("section[aria-label='Shards']", &["3 of 3"]).matches("healthy").count(), 4);
+    assert_eq!(browser.sees(".members", &["leads"]).matches("May restart now").count(), 3);
+    browser.sees(pools, &keys.each_ref().map(String::as_str));
+    browser.sees("section[aria-label='What operators did']", &["force-release", "shard 3", key]);
+
+    take_away(&mut cluster, 2, &[3]);
+    browser.sees("#verdict", &["Degraded: shard 2 of 4"]);
+    browser.sees(".members", &["partly down", "Do not restart: a majority of shard 2 needs it"]);
+    browser.open(&page_of(&cluster, 3));
+    browser.sees(
+        "#verdict",
+        &["Healthy: shards 0, 1, 3 of 4; this node lacks shard 2", "this page lack shard 2"],
+    );
+    assert!(!browser.sees(pools, &[&keys[0], &keys[1], &keys[3]]).contains(&keys[2]));
+
+    take_away(&mut cluster, 2, &[1, 2]);
+    browser.open(&format!("http://{}/", proxy.address));
+    browser.sees("#verdict", &["Down: shard 2 of 4", "Nothing can be locked in shard 2"]);
+    browser.sees(pools, &[&keys[0], &keys[1], &keys[3]]);
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
+}

@@ -245,6 +245,8 @@ pub struct NodeConfig {
     pub cores: Cores,
     /// Where it serves the HTTP API.
     pub http: Vec<HttpAddress>,
+    /// Where that looks for shards, beside the peers.
+    pub http_endpoints: Vec<String>,
     /// What is set and has no effect, for the log.
     pub warnings: Vec<String>,
     /// Whether all variables count.
@@ -304,10 +306,19 @@ impl NodeConfig {
             let (warnings, security) = (security.unused().into_iter().collect(), security.check(file)?);
             let cores = sources.part::<cores::Raw>()?.check(file)?;
             let base = raw.check(file, security.tls)?;
-            let http = sources
-                .part::<http::Raw>()?
-                .check(file, base.insecure || security.tls == TlsMode::Require)?;
-            Ok(NodeConfig { base, io, security, cores, http, warnings, has_all_variables: true })
+            let http: http::Raw = sources.part()?;
+            let http_endpoints = http.endpoints(file)?;
+            let http = http.check(file, base.insecure || security.tls == TlsMode::Require)?;
+            Ok(NodeConfig {
+                base,
+                io,
+                security,
+                cores,
+                http,
+                http_endpoints,
+                warnings,
+                has_all_variables: true,
+            })
         };
         check(&sources.file).map_err(|error| sources.blame(error))
     }

@@ -26,7 +26,7 @@ pub(crate) fn bind(
         key: "http",
         why: format!("cannot be served: {why}"),
     };
-    let mut config = Config::new(ClientConfig::new(all.base.peers.values()));
+    let mut config = Config::new(ClientConfig::new(all.base.peers.values().chain(&all.http_endpoints)));
     config.cluster.cluster = Some(cluster);
     match all.security.files.as_ref().filter(|_| all.security.tls == TlsMode::Require) {
         Some(own) => {

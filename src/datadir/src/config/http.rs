@@ -1,18 +1,23 @@
-//! The key that makes a node serve the HTTP API.
+//! The keys that make a node serve the HTTP API.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use palisade_types::ShardId;
+use palisade_types::shards::shard_address;
 use serde::Deserialize;
 
 use super::ConfigError;
 
 const KEY: &str = "http";
 
-/// This key in the file that `format` writes.
+/// These keys in the file that `format` writes.
 pub(super) const TEMPLATE: &str = "\
 # Where this node also serves the HTTP API: IP:PORT or unix:PATH, several with commas. Empty: nowhere.
-# http = \"\"";
+# http = \"\"
+
+# The nodes to which shards have moved, as HOST:PORT. The HTTP API looks for shards there and at `peers`.
+# http_endpoints = []";
 
 /// Where a node serves the HTTP API.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,9 +36,23 @@ impl HttpAddress {
 #[serde(default)]
 pub(super) struct Raw {
     http: String,
+    http_endpoints: Vec<String>,
 }
 
 impl Raw {
+    pub(super) fn endpoints(&self, file: &Path) -> Result<Vec<String>, ConfigError> {
+        let is_address =
+            |text: &str| !text.contains(['/', '=', ',', ' ']) && shard_address(text, ShardId(0)).is_some();
+        match self.http_endpoints.iter().find(|text| !is_address(text)) {
+            None => Ok(self.http_endpoints.clone()),
+            Some(text) => {
+                let why =
+                    format!("has {text:?}: write the HOST:PORT of each node, such as [\"node-4:7400\"]");
+                Err(ConfigError::Value { file: file.to_owned(), key: "http_endpoints", why })
+            }
+        }
+    }
+
     /// Other hosts may reach it only if `may_expose`.
     pub(super) fn check(self, file: &Path, may_expose: bool) -> Result<Vec<HttpAddress>, ConfigError> {
         let addresses = self.http.split(',').map(str::trim).filter(|text| !text.is_empty());

@@ -15,9 +15,10 @@ pub(super) enum Kind {
     Peers,
 }
 
-pub(super) const KEYS: [(&str, Kind); 38] = [
+pub(super) const KEYS: [(&str, Kind); 39] = [
     ("listen", Kind::Text),
     ("http", Kind::Text),
+    ("http_endpoints", Kind::Texts),
     ("peers", Kind::Peers),
     ("cores", Kind::Numbers),
     ("socket_cores", Kind::Number),

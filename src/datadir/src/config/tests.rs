@@ -167,6 +167,18 @@ fn the_http_api_is_served_where_key_or_variable_says_and_beyond_loopback_only_on
 }
 
 #[test]
+fn the_further_endpoints_of_the_http_api_are_addresses_of_nodes() {
+    let read = |address: &str| {
+        let text = format!("http_endpoints = [\"{address}\"]\n{GOOD}");
+        NodeConfig::parse(Path::new("palisade.toml"), &text, &|_| None).map(|all| all.http_endpoints)
+    };
+    assert_eq!(read("node-4:7400").unwrap(), ["node-4:7400"]);
+    for bad in ["node-4", "4=node-4:7400", "http://node-4:7700", "a:1,b:1"] {
+        assert!(read(bad).unwrap_err().to_string().contains("write the HOST:PORT"), "{bad}");
+    }
+}
+
+#[test]
 fn every_key_has_a_variable_that_gives_what_its_line_gives() {
     let peers = BTreeMap::from([(NodeId(1), "127.0.0.1:7401".to_owned())]);
     let text = template("127.0.0.1:7401".parse().unwrap(), false, &peers);

@@ -131,7 +131,7 @@ fn a_prefix_is_watched_through_failovers_and_lists_all_shards_after_one_has_forg
     let (mut cluster, client, session) = start();
     let (proxy, keys) = (Proxy::start(&cluster), [0, 1, 2, 3].map(|shard| key_in(shard, "w/")));
     let put_all = |value: &str| -> BTreeMap<String, String> {
-        keys.iter().for_each(|key| session.put(key, value.to_owned()).expect("a put"));
+        keys.iter().for_each(|key| session.put(key, value).expect("a put"));
         keys.iter().map(|key| (key.clone(), value.to_owned())).collect()
     };
     let mut state = put_all("first");

@@ -1,4 +1,5 @@
 # Whoever reaches port 7400 or 7700 can release any lock. Access is by namespace, because anybody can label their own pods.
+# Shard i listens on port 7400 plus i.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -13,12 +14,12 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: palisade
-      ports: [{ port: 7400 }, { port: 7500 }]
+      ports: [{ port: 7400, endPort: 7463 }, { port: 7500 }]
     - from:
         - namespaceSelector:
             matchLabels:
               palisade-client: "true"
-      ports: [{ port: 7400 }, { port: 7700 }]
+      ports: [{ port: 7400, endPort: 7463 }, { port: 7700 }]
     - from:
         - namespaceSelector:
             matchLabels:

@@ -1,4 +1,5 @@
 # Alerts for Palisade. The manual is in /usr/share/doc/palisade, and each rule names its section.
+# The label `core` is the shard. Nodes have copies of the same state, and shards have different parts of it.
 groups:
   - name: palisade
     rules:
@@ -19,11 +20,13 @@ groups:
           runbook: docs/on-call.md#a-node-is-down
 
       - alert: PalisadeCannotLock
-        expr: sum by (job) (palisade_leads * on (job, instance) palisade_cluster_ready) == 0
+        expr: >-
+          sum by (job, core) (palisade_leads * palisade_shard_ready
+          or palisade_leads * on (job, instance) group_left () palisade_cluster_ready) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "No leader serves, so nothing can be locked."
+          summary: "No leader serves shard {{ $labels.core }}, so none of its keys can be locked."
           runbook: docs/on-call.md#nothing-can-be-locked
 
       - alert: PalisadeNodeNotReady
@@ -59,7 +62,7 @@ groups:
           runbook: docs/on-call.md#a-job-or-a-lock-is-stuck
 
       - alert: PalisadeQuarantine
-        expr: max by (job) (palisade_locks_quarantined) > 0
+        expr: sum by (job) (max by (job, core) (palisade_locks_quarantined)) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -77,7 +80,7 @@ groups:
 
       - alert: PalisadeOtherJobFailed
         expr: >-
-          max by (job) (palisade_jobs_failed - on (job, instance) (sum by (job, instance)
+          max by (job) (sum by (job, instance) (palisade_jobs_failed) - (sum by (job, instance)
           (palisade_job_failed) or 0 * sum by (job, instance) (palisade_jobs_failed))) > 0
         for: 15m
         labels: {severity: warning}
@@ -120,14 +123,14 @@ groups:
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
       - alert: PalisadeLeaderUnstable
-        expr: min by (job) (increase(palisade_leader_changes_total[15m])) > 10
+        expr: max by (job) (min by (job, core) (increase(palisade_leader_changes_total[15m]))) > 10
         labels: {severity: warning}
         annotations:
           summary: "The leader keeps changing."
           runbook: docs/on-call.md#the-leader-keeps-changing
 
       - alert: PalisadeResourceConflict
-        expr: max by (job) (palisade_resource_conflicts) > 0
+        expr: sum by (job) (max by (job, core) (palisade_resource_conflicts)) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -96,6 +96,56 @@ fn the_files_are_well_formed_and_each_rule_names_metrics_and_a_section_that_exis
     }
 }
 
+/// Of two shards only shard 0 has a leader. Another cluster has one shard, and serves.
+const WITH_SHARDS: &str = r#"
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'palisade_leads{job="a", instance="1", core="0"}', values: 1x9}
+      - {series: 'palisade_leads{job="a", instance="1", core="1"}', values: 0x9}
+      - {series: 'palisade_shard_ready{job="a", instance="1", core="0"}', values: 1x9}
+      - {series: 'palisade_shard_ready{job="a", instance="1", core="1"}', values: 0x9}
+      - {series: 'palisade_cluster_ready{job="a", instance="1"}', values: 0x9}
+      - {series: 'palisade_leads{job="b", instance="3", core="0"}', values: 1x9}
+      - {series: 'palisade_cluster_ready{job="b", instance="3"}', values: 1x9}
+      - {series: 'palisade_locks_quarantined{job="a", instance="1", core="0"}', values: 2x9}
+      - {series: 'palisade_locks_quarantined{job="a", instance="2", core="0"}', values: 2x9}
+      - {series: 'palisade_locks_quarantined{job="a", instance="2", core="1"}', values: 3x9}
+      - {series: 'palisade_jobs_failed{job="a", instance="1", core="0"}', values: 1x9}
+      - {series: 'palisade_jobs_failed{job="a", instance="1", core="1"}', values: 1x9}
+      - {series: 'palisade_job_failed{job="a", instance="1", key="k"}', values: 1x9}
+      - {series: 'palisade_leader_changes_total{job="a", instance="1", core="0"}', values: 1x9}
+      - {series: 'palisade_leader_changes_total{job="a", instance="1", core="1"}', values: 0+9x9}
+    promql_expr_test:
+      - expr: count by (alertname, job, core) (ALERTS)
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="PalisadeCannotLock", job="a", core="1"}', value: 1}
+          - {labels: '{alertname="PalisadeQuarantine", job="a"}', value: 1}
+          - {labels: '{alertname="PalisadeJobFailed", job="a"}', value: 1}
+          - {labels: '{alertname="PalisadeOtherJobFailed", job="a"}', value: 1}
+          - {labels: '{alertname="PalisadeLeaderUnstable", job="a"}', value: 1}
+    alert_rule_test:
+      - alertname: PalisadeQuarantine
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: a, severity: critical}
+            exp_annotations:
+              summary: 5 locks stay closed until an operator frees them.
+              runbook: docs/on-call.md#a-lock-is-in-quarantine
+"#;
+
+#[test]
+fn a_shard_that_is_well_hides_no_other_and_copies_are_counted_once() {
+    if !is_installed("promtool") {
+        return;
+    }
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, format!("rule_files: [{FILES}/alerts.yml]{WITH_SHARDS}")).expect("a file");
+    let end = finish(program("promtool").args(["test", "rules"]).arg(file.path()));
+    assert_eq!(end.code, Some(0), "{}{}", end.stdout, end.stderr);
+}
+
 #[test]
 fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fires_its_own() {
     if !is_installed("prometheus") {

@@ -21,7 +21,7 @@ fn holding(dir: &Path, settings: &str) -> (Process, Process, u16) {
 }
 
 /// A field of the status of the node's first thread with this name.
-fn of_thread(node: &Process, name: &str, field: &str) -> String {
+pub(crate) fn of_thread(node: &Process, name: &str, field: &str) -> String {
     let tasks = PathBuf::from(format!("/proc/{}/task", node.pid().as_raw_nonzero()));
     until(name, || {
         let mut all = tasks

@@ -302,3 +302,25 @@ fn old_commands_work_on_noted_keys(cluster: &Cluster) {
         cluster.ends(&format!("{wrapper} {lock} {save}; . ./held; {asker} check"), 84, "lost noted");
     }
 }
+
+#[test]
+#[ignore = "needs the released programs: .ci/run asks for it"]
+fn no_release_serves_a_directory_with_shards_or_is_a_client_of_their_cluster() {
+    let _half = half_the_host();
+    let mut cluster = Cluster::format_sharded(2, "election_max_ms = 2000");
+    let Some(programs) = [FIRST, SECOND].map(program_of).into_iter().collect::<Option<Vec<_>>>() else {
+        return;
+    };
+    for old in &programs {
+        let old = old.display();
+        cluster.ends(&format!("{old} serve node-1"), 78, "IDENTITY has format 2, newer than this build");
+        cluster.ends(&format!("{old} backup --offline node-1/1 file"), 78, "IDENTITY has format 2");
+    }
+    cluster.start_all();
+    cluster.prints("palisade lock --timeout 1m --advisory k -- true");
+    for old in &programs {
+        let end = finish(&mut cluster.shell(&format!("{} --timeout 2s locks", old.display())));
+        assert!(end.code != Some(0) && end.stdout.is_empty(), "{}", end.stdout);
+        has(&end.stderr, "this cluster has 2 shards, and this client knows none");
+    }
+}

@@ -1,5 +1,6 @@
 //! Clusters with several shards.
 
+mod faults;
 mod growth;
 pub(crate) mod http;
 mod moving;

@@ -390,9 +390,14 @@ impl Cluster {
         process.finished(status)
     }
 
+    /// The process of a node that runs.
+    pub(crate) fn process(&self, node: u16) -> &Process {
+        self.nodes[usize::from(node) - 1].as_ref().expect("the node runs")
+    }
+
     /// What a node that runs has written to stderr.
     pub(crate) fn log_of(&self, node: u16) -> String {
-        self.nodes[usize::from(node) - 1].as_ref().expect("the node runs").stderr()
+        self.process(node).stderr()
     }
 
     /// The port from which those of the nodes count.
@@ -402,7 +407,7 @@ impl Cluster {
 
     /// Sends a signal to a node that runs.
     pub(crate) fn signal_node(&self, node: u16, signal: Signal) {
-        self.nodes[usize::from(node) - 1].as_ref().expect("the node runs").signal(signal);
+        self.process(node).signal(signal);
     }
 
     /// Where a node keeps its files.

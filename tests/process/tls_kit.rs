@@ -69,7 +69,7 @@ pub(crate) fn until_logged(cluster: &Cluster, node: u16, text: &str) {
 
 /// The answer of a node's administration port over TLS.
 pub(crate) fn https(cluster: &Cluster, node: u16, config: &Arc<ClientConfig>, path: &str) -> String {
-    let mut link = Link::open(&format!("127.0.0.1:{}", cluster.base() + 100 + node), config);
+    let mut link = Link::open(&format!("127.0.0.1:{}", cluster.port(node) + 100), config);
     let mut answer = String::new();
     write!(link.tls, "GET {path} HTTP/1.0\r\n\r\n").expect("a request");
     link.tls.read_to_string(&mut answer).expect("an answer");

@@ -22,7 +22,7 @@ pub use check::{Check, Verdict};
 pub use io::Io;
 pub use placement::{Placement, pin_current_thread, plan};
 pub use report::Report;
-pub use sys::{free_at_once, grow_at_once, try_io_uring};
+pub use sys::{begin_heaps_whole, free_at_once, try_io_uring};
 pub use topology::Topology;
 
 use root::Root;
@@ -59,4 +59,10 @@ pub fn examine_for(dir: &Path, options: Options, io: Io) -> Report {
     // A filter of system calls may kill for the attempt.
     let ring = if io == Io::Threads { Err(std::io::Error::other("not tried")) } else { try_io_uring() };
     checks::run(&Root::host(), &ring, dir, options, io)
+}
+
+/// Whether this host has enough for a node with so many shards. It goes with [`examine`], which judges it for one.
+#[must_use]
+pub fn examine_shards(dir: &Path, shards: usize) -> Check {
+    checks::shards::check(&Root::host(), dir, shards.max(1) as u64)
 }

@@ -33,12 +33,16 @@ pub fn free_at_once() {
     }
 }
 
-/// Has the allocator grow its heaps in large steps. That of any thread but the main one otherwise grows page by page, with
-/// a system call for each step.
-pub fn grow_at_once() {
+/// Says whether the heaps that the allocator begins from now on have their whole size at once. A thread begins one when it
+/// starts. A small one grows with a system call for each step and gets no huge pages; a whole one may take a huge page
+/// however little it holds.
+pub fn begin_heaps_whole(is_whole: bool) {
     // SAFETY: no pointers are passed.
     #[cfg(target_env = "gnu")]
     unsafe {
-        libc::mallopt(libc::M_TOP_PAD, 64 << 20);
+        libc::mallopt(libc::M_TOP_PAD, if is_whole { 64 << 20 } else { 128 << 10 });
+        // That keeps these two from rising by themselves, which they would up to here.
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 64 << 20);
     }
 }

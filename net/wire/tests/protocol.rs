@@ -1,6 +1,6 @@
 //! `net/PROTOCOL.md` names what the code knows.
 
-use palisade_types::{LimitKind, Refusal};
+use palisade_types::{LimitKind, Refusal, shard_of};
 use palisade_wire::{FRAME_BYTES_MAX, Kind, REQUEST_BODY_BYTES_MAX};
 
 const TEXT: &str = include_str!("../../PROTOCOL.md");
@@ -39,5 +39,16 @@ fn the_document_lists_every_kind_of_limit_with_its_number_and_label() {
         };
         let (begin, end) = (format!("| {} | {kind:?} |", kind.number()), format!("| `{what}` |"));
         assert!(TEXT.lines().any(|line| line.starts_with(&begin) && line.ends_with(&end)), "{kind:?}");
+    }
+}
+
+#[test]
+fn the_document_gives_the_shards_of_keys_as_the_code_does() {
+    let (_, table) = TEXT.split_once("| Key | Text | CRC-32 | Of 4 | Of 61 |\n").unwrap();
+    let rows: Vec<&str> = table.lines().skip(1).take_while(|row| !row.is_empty()).collect();
+    assert_eq!(rows.len(), 9);
+    for row in rows {
+        let [four, many] = [4, 61].map(|shards| shard_of(row.split('`').nth(1).unwrap(), shards));
+        assert!(row.ends_with(&format!("| {four} | {many} |")), "{row}");
     }
 }

@@ -116,3 +116,6 @@ pub fn refuse_one_of_several(dir: &Path) -> Result<(), ConfigError> {
     let message = format!("this is shard {shard} of a node: name the node's directory, the one above it");
     Err(ConfigError::Syntax { file: dir.to_owned(), message })
 }
+
+#[cfg(test)]
+mod tests;

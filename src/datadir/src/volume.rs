@@ -40,7 +40,8 @@ pub fn examine(dir: &Path) -> Result<Volume, FormatError> {
     Ok(Volume::Empty)
 }
 
-/// A node is used once any of its shards is, or if one is missing. The caller holds the lock.
+/// A node is used once any of its shards is, or if one is missing that no replacement is about to make. The
+/// caller holds the lock.
 fn unused(dir: &Path) -> Result<Option<Identity>, DirectoryError> {
     if refuse_log(dir).is_err() {
         return Ok(None);
@@ -51,7 +52,7 @@ fn unused(dir: &Path) -> Result<Option<Identity>, DirectoryError> {
             return Ok(None);
         }
     }
-    Ok((shards.len() == identity.shards as usize).then_some(identity))
+    Ok((shards.len() == identity.shards as usize || is_replacing(dir)).then_some(identity))
 }
 
 fn is_unused(

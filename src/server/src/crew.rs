@@ -3,14 +3,16 @@
 //! A fault of a disk or of the state ends the process, which the cluster takes as the loss of a host. A shard that its
 //! peers reject ends alone, or moving one to another host would stop the rest.
 
-use std::sync::Arc;
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use palisade_datadir::config::NodeConfig;
 use palisade_datadir::directory::DirectoryLock;
 use palisade_os::stdio;
+use palisade_tuning::begin_heaps_whole;
 use palisade_wal::IDENTITY_FILE;
 
 use crate::error::{CoreError, ServeError};
@@ -32,6 +34,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 struct Crew {
     cores: Cores,
     stops: Stops,
+    /// Where the threads of the shards meet before they start others.
+    started: Barrier,
     /// The shards that still read their logs.
     unprepared: AtomicUsize,
     /// Those that no peer has rejected.
@@ -50,7 +54,13 @@ pub(crate) fn run(
     // SIGUSR2 is harmless to a node, whichever form its disk has.
     sys::install_wake_signal().map_err(refused("handling signals"))?;
     let count = shares.len();
-    let crew = Arc::new(Crew { cores, stops, unprepared: count.into(), accepted: count.into() });
+    let crew = Arc::new(Crew {
+        cores,
+        stops,
+        started: Barrier::new(count),
+        unprepared: count.into(),
+        accepted: count.into(),
+    });
     let (ended, ends) = channel();
     for (share, lock) in shares {
         let (crew, ended, view, dir) =
@@ -74,7 +84,7 @@ pub(crate) fn run(
         if is_only {
             run();
         } else {
-            palisade_tuning::grow_at_once();
+            begin_heaps_whole(true);
             std::thread::Builder::new().name(name).spawn(run).map_err(refused("starting a thread"))?;
         }
     }
@@ -87,8 +97,16 @@ impl Crew {
     fn run_shard(self: &Arc<Crew>, share: Share) -> Result<(), ServeError> {
         let (NodeConfig { base, cores, .. }, view) = (share.config.clone(), share.view.clone());
         let dir = share.shard.dir.clone();
+        // Only the shards' own heaps are whole. With those of their helpers an idle shard would take 16 MB.
+        if self.started.wait().is_leader() && view.shards > 1 {
+            begin_heaps_whole(false);
+        }
+        self.started.wait();
         let mut node = prepare(share)?;
         if self.unprepared.fetch_sub(1, Ordering::AcqRel) == 1 {
+            if view.shards > 1 {
+                begin_heaps_whole(true);
+            }
             let (crew, stops) = (Arc::clone(self), self.stops.take());
             let wait = move || crew.wait_for_signal(&stops, base.election_min + STOP_WITHIN);
             std::thread::Builder::new()
@@ -116,7 +134,7 @@ impl Crew {
     }
 
     /// Returns only if other shards go on.
-    fn leave(&self, view: &CoreView, Rejection { why, is_formed }: Rejection, dir: &std::path::Path) {
+    fn leave(&self, view: &CoreView, Rejection { why, is_formed }: Rejection, dir: &Path) {
         // A founder takes part in all shards or in none.
         if !is_formed || self.accepted.fetch_sub(1, Ordering::AcqRel) == 1 {
             rejected(&why, is_formed);

@@ -24,7 +24,7 @@ use crate::check::{check_members, lacking, pass_trials, place};
 use crate::clients::Clients;
 use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::Cluster;
-use crate::cluster::members::Members;
+use crate::cluster::members::{Founders, Members};
 use crate::disk::{Disk, OpenError, Plan};
 use crate::error::{CoreError, ServeError};
 use crate::exit::fatal;
@@ -73,7 +73,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     let shards = shard_dirs(dir)?;
     let configs = all.of_shards(dir, &shards)?;
     host::check(dir)?;
-    let plan = host::plan(*io)?;
+    let plan = host::plan(*io, shards.len())?;
     startup.secure(dir, security)?;
     let warnings = all.warnings.iter().cloned().chain(lacking(dir, &identity, &shards));
     warnings.for_each(|warning| tracing::warn!("{warning}"));
@@ -87,16 +87,23 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     let room = host::room(config.connections_max, for_http + taken.sum::<usize>(), shards.len())?;
     let dealt = startup.cores.deal(identity.node, shards.iter().map(|own| own.shard), identity.shards);
     dealt.map_err(|error| ServeError::Host { what: "making an eventfd", error })?;
-    let mut shares = Vec::new();
+    let (mut shares, founders) = (Vec::new(), Founders::default());
     for ((shard, config), view) in shards.into_iter().zip(configs).zip(startup.cores.iter().cloned()) {
         let lock = (shard.dir != dir).then(|| directory::lock(&shard.dir)).transpose()?;
-        // It mends a damaged copy.
-        directory::identity(&shard.dir)?;
+        // A damaged copy of its identity is mended here.
+        let met = directory::boot(&shard.dir, &directory::identity(&shard.dir)?)?.value().members.clone();
+        if !met.is_empty() {
+            founders.get_or_init(|| met);
+        }
+        let founders = Arc::clone(&founders);
         guard.set_rights(shard.shard, Rights { document: None, is_joining: !identity.is_founder() });
         let signing_key =
             config.base.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
         let listener = listen(config.base.listen)?;
-        shares.push((Share { shard, config, signing_key, room, listener, view, plan: plan.clone() }, lock));
+        shares.push((
+            Share { shard, config, signing_key, founders, room, listener, view, plan: plan.clone() },
+            lock,
+        ));
     }
     // Whoever looks after this process learns at once that it lives, however long the log is.
     startup.administer(config.listen)?;
@@ -114,6 +121,7 @@ pub(crate) struct Share {
     /// With its own ports and CPUs.
     pub(crate) config: NodeConfig,
     pub(crate) signing_key: Option<SigningKey>,
+    pub(crate) founders: Founders,
     pub(crate) room: Room,
     pub(crate) listener: TcpListener,
     pub(crate) view: CoreView,
@@ -129,6 +137,7 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         shard: ShardDir { shard: id, dir, identity },
         config,
         signing_key,
+        founders,
         room,
         listener,
         view,
@@ -159,14 +168,14 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         "starting"
     );
     start_scrub(dir, config, &identity, view)?;
-    let members = Members::new(id, identity.clone(), boot, repair::holding(&recovered), supports);
+    let members = Members::new(id, identity.clone(), boot, repair::holding(&recovered), supports, founders);
     // Whatever names it, in the log too, means the same from everywhere.
     let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     let disk = open_disk(&dir, plan, view)?;
     let secure = secure(config, view)?;
     let sockets = open_sockets(listener, config, room, &disk, view).map_err(CoreError::Io)?.secured(secure);
     let socket_cores =
-        SocketCores::start(&cores.sockets, cores.spin, &sockets, &view.inbox).map_err(CoreError::Io)?;
+        SocketCores::start(&cores.sockets, cores.spin, &sockets, view).map_err(CoreError::Io)?;
     view.socket_heartbeats.get_or_init(|| socket_cores.heartbeats());
 
     let CoreView { inbox, heartbeat, metrics, pending, .. } = view.clone();

@@ -24,6 +24,7 @@ use palisade_wire::{
     ServerHello,
 };
 
+use crate::cluster::members::Founders;
 use crate::disk::Plan;
 use crate::inbox::Event;
 use crate::process::host::Room;
@@ -86,6 +87,7 @@ fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut NodeConfig))
         shard,
         config: all,
         signing_key,
+        founders: Founders::default(),
         room,
         listener,
         view: view.clone(),

@@ -59,15 +59,19 @@ impl CoreView {
         })
     }
 
-    /// Its own heartbeat, then those of its socket cores, each with the name of its core. Cores of the only shard are
-    /// counted from 0. Those of shard 2 are `2`, `2.1` and so on.
+    /// Its own heartbeat, then those of its socket cores, each with the name of its core.
     pub(crate) fn heartbeats(&self) -> impl Iterator<Item = (String, &Arc<Heartbeat>)> {
         let all = std::iter::once(&self.heartbeat).chain(self.socket_heartbeats.get().into_iter().flatten());
-        all.enumerate().map(|(at, beat)| match (self.shards, at) {
-            (1, _) => (at.to_string(), beat),
-            (_, 0) => (self.shard.to_string(), beat),
-            _ => (format!("{}.{at}", self.shard), beat),
-        })
+        all.zip(0..).map(|(beat, number)| (self.core_name(number), beat))
+    }
+
+    /// The cores of the only shard are counted from 0. Those of shard 2 are `2`, `2.1` and so on.
+    pub(crate) fn core_name(&self, number: u16) -> String {
+        match (self.shards, number) {
+            (1, _) => number.to_string(),
+            (_, 0) => self.shard.to_string(),
+            _ => format!("{}.{number}", self.shard),
+        }
     }
 
     /// The name of a thread that works for it. Each line of the log has that of its thread.

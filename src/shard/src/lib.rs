@@ -32,6 +32,7 @@ mod apply;
 mod config;
 mod counters;
 mod floors;
+mod foreign;
 pub mod formation;
 mod health;
 mod input;

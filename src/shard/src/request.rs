@@ -1,12 +1,12 @@
 //! Requests of clients: status, watches and reads are served by every node, all others by the leader.
 
 use alloc::boxed::Box;
-use alloc::format;
 
-use palisade_types::{ConnId, Mutant, Refusal, Reply, RequestId, Time, shard_of};
+use palisade_types::{ConnId, Refusal, Reply, RequestId, Time};
 use palisade_wire::Request;
 
 use crate::action::Actions;
+use crate::foreign;
 use crate::lead::Proof;
 use crate::refusals::bad;
 use crate::replica::access::need_of_watch;
@@ -34,7 +34,7 @@ impl Shard {
             return;
         }
         if self.replica.config.wal.shards > 1
-            && let Some(refusal) = self.of_another_shard(&request)
+            && let Some(refusal) = foreign::refusal(&self.replica.config, &request)
         {
             return self.replica.refuse(conn, id, refusal, out);
         }
@@ -64,15 +64,6 @@ impl Shard {
         if let Err(refusal) = taken {
             self.replica.refuse(conn, id, refusal, out);
         }
-    }
-
-    /// Two shards that granted one key would make two holders, so no node relies on its clients' routing.
-    fn of_another_shard(&self, request: &Request) -> Option<Refusal> {
-        let (own, shards) = (self.replica.config.shard, self.replica.config.wal.shards);
-        let key = request.routed_by()?;
-        let home = shard_of(key, shards);
-        (home != own && !self.replica.config.mutants.has(Mutant::OtherShardsKeyTaken))
-            .then(|| bad(&format!("{key} belongs to shard {home} of {shards}, and this is shard {own}")))
     }
 
     /// Every node takes what a client says that is not served here, and answers with who leads.

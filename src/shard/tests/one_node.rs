@@ -18,6 +18,8 @@ mod cores;
 mod deaths;
 #[path = "one_node/disks.rs"]
 mod disks;
+#[path = "one_node/foreign.rs"]
+mod foreign;
 #[path = "one_node/golden.rs"]
 mod golden;
 #[path = "one_node/once.rs"]

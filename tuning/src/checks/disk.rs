@@ -40,7 +40,7 @@ const P99_MAX: u64 = 200_000;
 /// The least log a node can be configured for: four segments of 32 MiB.
 const SPACE_MIN: u64 = 128 << 20;
 /// What the log may grow to by default (`log_bytes_max`).
-const SPACE_WANTED: u64 = 8 << 30;
+pub(super) const SPACE_WANTED: u64 = 8 << 30;
 
 /// All checks of the directory; `path` is the nearest directory that exists.
 pub(super) fn checks(root: &Root, dir: &Path, path: &Path, options: Options) -> Vec<Check> {

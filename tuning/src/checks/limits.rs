@@ -5,20 +5,20 @@ use crate::parse::{self, Limit};
 use crate::root::{Root, Unread};
 
 /// glommio refuses to build an executor below this.
-const LOCKED_MIN: u64 = 512 << 10;
+pub(super) const LOCKED_MIN: u64 = 512 << 10;
 /// Enough for the rings of a node, whatever else the user runs.
 const LOCKED_WANTED: u64 = 64 << 20;
 /// The number of CAP_IPC_LOCK, which lifts the limit.
 const CAP_IPC_LOCK: u32 = 14;
 
 /// Below this a node refuses clients in ordinary use: it keeps 64 descriptors for itself.
-const FILES_MIN: u64 = 1_024;
+pub(super) const FILES_MIN: u64 = 1_024;
 /// 10,000 clients, and the same again while they reconnect and the old connections linger.
 const FILES_WANTED: u64 = 20_000;
 
 const LIMITS: &str = "/proc/self/limits";
 
-fn limit(root: &Root, name: &str) -> Result<Limit, Unread> {
+pub(super) fn limit(root: &Root, name: &str) -> Result<Limit, Unread> {
     root.parse(LIMITS, |text| parse::limit(text, name))
 }
 

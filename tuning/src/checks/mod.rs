@@ -7,6 +7,7 @@ mod kernel;
 mod limits;
 mod memory;
 mod network;
+pub(crate) mod shards;
 mod virt;
 
 use std::io;

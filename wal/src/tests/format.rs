@@ -3,7 +3,7 @@
 use alloc::vec;
 use alloc::vec::Vec;
 use palisade_types::hash::hash128;
-use palisade_types::{LogIndex, Mutants, Term, Time};
+use palisade_types::{LogIndex, Mutants, ShardId, Term, Time};
 
 use super::{Run, SHARD, config, formatted, hard, identity, recover};
 use crate::*;
@@ -178,6 +178,27 @@ fn identity_and_boot_record() {
         assert_eq!((u32_at(page, 55), u32_at(page, 59)), (1, 3), "shards, voters");
         assert_eq!((u32_at(page, 63), u32_at(page, 67), u32_at(page, 71)), (1, 2, 3));
         assert_eq!(u32_at(page, 75), identity().limits.sessions);
+    }
+}
+
+#[test]
+fn identities_of_several_shards_have_format_2_and_name_their_shard() {
+    let sharded = Identity { shards: 4, ..identity() };
+    for (shard, number, golden) in
+        [(None, u32::MAX, 0x9e6acd87d988f1ba), (Some(ShardId(3)), 3, 0x6b70a38393c18434)]
+    {
+        let file = identity_file_of(&sharded, shard);
+        for page in file.chunks(PAGE) {
+            assert_eq!((&page[..4], u16_at(page, 4), u32_at(page, 55)), (&b"PIDN"[..], 2, 4));
+            check_owner(page, number);
+        }
+        assert_eq!(hash128(&file) as u64, golden, "the bytes are promised");
+        let read = read_identity(&file).unwrap();
+        assert_eq!((read.identity, read.shard), (sharded.clone(), shard));
+    }
+    for (shards, shard) in [(4, Some(ShardId(4))), (1, Some(ShardId(0))), (65, None), (0, None)] {
+        let file = identity_file_of(&Identity { shards, ..identity() }, shard);
+        assert!(matches!(read_identity(&file), Err(RecoverError::Damaged { .. })), "{shard:?} of {shards}");
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod notes;
 mod parts;
 mod pools;
 mod set_limits;
+mod shards;
 mod standbys;
 mod tokens;
 
@@ -654,6 +655,7 @@ pub(crate) fn version_7() -> Vec<(String, Message)> {
         pools::all(),
         findings::all(),
         parts::all(),
+        shards::all(),
     ]
     .concat()
 }

@@ -1,6 +1,7 @@
 //! `doctor`: the host under a node, and who should run on which CPU of it.
 
 use palisade_datadir::config::{self, NodeConfig};
+use palisade_datadir::shards::shard_dirs;
 use palisade_tuning::{Io, Options, Placement, Topology};
 use serde_json::json;
 
@@ -11,8 +12,6 @@ use crate::output::Output;
 
 /// The host should not carry a node as it is.
 const NOT_FIT: u8 = 1;
-/// The default. Whether socket cores pay depends on the clients, not on the host.
-const CORES: usize = 1;
 
 /// Examines the host and prints what it found.
 pub(crate) fn run(global: &Global, args: &DoctorArgs) -> Result<u8, Failure> {
@@ -24,9 +23,12 @@ pub(crate) fn run(global: &Global, args: &DoctorArgs) -> Result<u8, Failure> {
     if dir.join(config::FILE).exists() {
         super::node::warn_unless_servable(&dir);
     }
-    let report = palisade_tuning::examine_for(&dir, options, io);
+    let mut report = palisade_tuning::examine_for(&dir, options, io);
+    let shards = shard_dirs(&dir).map_or(1, |shards| shards.len());
+    report.checks.extend((shards > 1).then(|| palisade_tuning::examine_shards(&dir, shards)));
+    // A core for each. Whether socket cores pay depends on the clients, not on the host.
     let placement =
-        Topology::of_host().map(|host| palisade_tuning::plan(&host.cores, &host.siblings, CORES, false));
+        Topology::of_host().map(|host| palisade_tuning::plan(&host.cores, &host.siblings, shards, false));
     let mut out = Output::new(global.json);
     out.line(
         || {

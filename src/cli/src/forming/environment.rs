@@ -5,7 +5,7 @@ use std::path::Path;
 
 use palisade_datadir::config::{self, ConfigError, NodeConfig, environment};
 use palisade_datadir::format::{FormatError, FormatSpec};
-use palisade_types::{Name, NodeId};
+use palisade_types::{Name, NodeId, SHARDS_MAX};
 
 use super::refusal;
 use crate::connect;
@@ -15,6 +15,7 @@ use crate::exit::Failure;
 pub(crate) const PEERS: &str = "PALISADE_PEERS";
 pub(super) const NAME: &str = "PALISADE_CLUSTER_NAME";
 pub(super) const REPLACE: &str = "PALISADE_REPLACE";
+pub(super) const SHARDS: &str = "PALISADE_SHARDS";
 const NODE: &str = "PALISADE_NODE";
 pub(crate) const LISTEN: &str = "PALISADE_LISTEN";
 const INSECURE: &str = "PALISADE_INSECURE";
@@ -40,6 +41,7 @@ impl Wanted {
             None => node_of(&connect::host(), &peers)?,
         };
         let spec = FormatSpec {
+            shards: shards()?.unwrap_or(1),
             listen: parsed(LISTEN, "IP:PORT")?,
             insecure: is_yes(INSECURE)?,
             ..FormatSpec::new(name, node, peers)
@@ -71,6 +73,17 @@ impl Wanted {
 /// The founders, if the node is to form itself. A mounted file may list them, if the environment names the cluster.
 pub(super) fn founders(dir: &Path) -> Option<String> {
     environment(PEERS).or_else(|| environment(NAME).and_then(|_| NodeConfig::peers_of_new(dir)))
+}
+
+/// How many shards the environment asks for, if it says.
+pub(super) fn shards() -> Result<Option<u32>, Failure> {
+    let form = format!("a number from 1 to {SHARDS_MAX}");
+    match parsed(SHARDS, &form)? {
+        Some(count) if !(1..=SHARDS_MAX).contains(&count) => {
+            Err(refusal(format!("{SHARDS} is {count}: it must be {form}")))
+        }
+        count => Ok(count),
+    }
 }
 
 fn parsed<T: std::str::FromStr>(name: &str, form: &str) -> Result<Option<T>, Failure> {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use palisade_client::{ClusterReport, CredentialFiles};
 use palisade_datadir::config::{Config, NodeConfig, Security};
+use palisade_datadir::directory::peek_identity;
 use palisade_datadir::format::{FormatError, format};
 use palisade_datadir::volume::{self, Volume};
 use palisade_server::{Pending, ServeError, Startup};
@@ -19,13 +20,14 @@ use palisade_wal::{IDENTITY_FILE, Identity};
 use tokio::runtime::Runtime;
 
 pub(crate) use self::environment::{LISTEN, PEERS};
-use self::environment::{NAME, REPLACE, Wanted};
+use self::environment::{NAME, REPLACE, SHARDS, Wanted};
 use crate::args::Global;
 use crate::commands::node::serve_failure;
 use crate::connect::advice;
 use crate::connect::credentials;
 use crate::connect::endpoint_status;
 use crate::exit::{self, Failure};
+use crate::output::remark;
 
 /// How long a peer may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -54,6 +56,13 @@ pub(crate) fn prepare(global: &Global, dir: &Path, startup: &mut Startup) -> Res
         let found = volume::examine(dir).map_err(unusable)?;
         if found != Volume::Used {
             form(global, dir, &found, &Wanted::read(dir, &peers)?, startup)?;
+        }
+        if let (Ok(Some(asked)), Ok(Identity { shards, .. })) = (environment::shards(), peek_identity(dir))
+            && asked != shards
+        {
+            remark(&format!(
+                "warning: {SHARDS} is {asked}, and this cluster has {shards}: only a restore changes that"
+            ));
         }
     }
     replace::promote_in_background(dir, startup.pending())
@@ -117,7 +126,7 @@ fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Fa
         return Ok(());
     }
     Err(refusal(format!(
-        "{}: formatted as node {} of {}, with another name, number or list of peers than the environment has now. \
+        "{}: formatted as node {} of {}, with another name, number, list of peers or count of shards than the environment has now. \
          It has never taken part: empty it, or set the variables as they were",
         dir.display(),
         identity.node,
@@ -165,7 +174,7 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
         // The others finished forming while this founder was down.
         Volume::Unused(identity) if identity.is_founder() && is_member(report, identity) => Ok(()),
         _ if wanted.may_replace => {
-            replace::enter(dir, &found, wanted, startup, &survey, report.charter.cluster).await
+            replace::enter(dir, &found, wanted, startup, &survey, &report.charter).await
         }
         _ => Err(Halt::Fail(refusal(format!(
             "{}: the cluster {name} exists, and this directory has none of its data. If the volume of {address} is \

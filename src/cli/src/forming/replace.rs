@@ -3,22 +3,25 @@
 //! It marks and formats its directory, removes the old member, adds itself as a learner, starts, and promotes itself.
 //! The removal comes before the addition because two members cannot share an address. Each attempt derives the next
 //! step from the directory and the leader's list of members, so the process may be killed anywhere.
+//!
+//! With several shards it takes each step in all of them, under one number.
 
 use std::path::Path;
 
-use palisade_client::{CallError, Client, ClusterId, ClusterReport, MembersError, NodeId, Operator, Refusal};
+use palisade_client::{CallError, Client, ClusterReport, MembersError, NodeId, Operator, Refusal};
 use palisade_datadir::config::NodeConfig;
-use palisade_datadir::join::{Newcomer, join};
+use palisade_datadir::join::{Newcomer, join_shard};
+use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_datadir::volume::{self, Volume};
 use palisade_server::{Pending, Startup};
-use palisade_wal::Identity;
+use palisade_types::shards::{all_shards, shard_address};
+use palisade_types::{Charter, ShardId};
 
 use super::environment::{PEERS, Wanted};
 use super::{ANSWER_WITHIN, Halt, act_as_node, is_member, persist, refusal, runtime, unusable};
 use crate::commands::member;
 use crate::connect;
 use crate::connect::endpoint_status::Survey;
-use crate::dev::layout;
 use crate::exit::{self, Failure};
 
 /// What `palisade acts` shows for each step.
@@ -35,6 +38,21 @@ impl From<CallError> for Halt {
     }
 }
 
+/// This node's place in one shard.
+struct Seat {
+    shard: ShardId,
+    client: Client,
+    report: ClusterReport,
+    /// With the port of the shard.
+    address: String,
+}
+
+impl Seat {
+    fn is_taken_by(&self, joined: &[ShardDir]) -> bool {
+        joined.iter().any(|own| own.shard == self.shard && is_member(&self.report, &own.identity))
+    }
+}
+
 /// Makes the directory that of a learner. Success means that its addition is committed.
 pub(super) async fn enter(
     dir: &Path,
@@ -42,36 +60,65 @@ pub(super) async fn enter(
     wanted: &Wanted,
     startup: &Startup,
     survey: &Survey,
-    cluster: ClusterId,
+    charter: &Charter,
 ) -> Result<(), Halt> {
-    let client = connect::client_in(cluster, wanted.endpoints(), ANSWER_WITHIN)?;
-    let report = match (client.members().await, survey.trouble()) {
-        (Err(_), Some(trouble)) => return Err(Halt::Wait(format!("the cluster has no quorum: {trouble}"))),
-        (answer, _) => answer?.value,
-    };
-    let operator = operator(&client)?;
-    let identity = match found {
-        Volume::Unused(identity) if is_member(&report, identity) => identity.clone(),
-        _ => {
-            check_certificate(startup, next_number(&report), wanted)?;
-            let old = predecessor(dir, wanted, survey, &report)?;
-            // First, so that no member is removed for a directory that cannot be written.
-            let identity = make_directory(dir, found, wanted, &report, old)?;
-            if let Some(old) = old {
-                operator.change_voters(None, Some(old), REASON).await?;
-                tracing::info!(%old, "the member whose volume is lost is removed");
-            }
-            identity
-        }
-    };
+    let seats = seats(wanted, survey, charter).await?;
+    let mut joined =
+        if let Volume::Unused(_) = found { shard_dirs(dir).map_err(unusable)? } else { Vec::new() };
+    let node = number(&seats, &joined);
+    joined.retain(|own| (own.identity.cluster, own.identity.node) == (charter.cluster, node));
+    let mut vacated = Vec::new();
+    for seat in seats.iter().filter(|seat| !seat.is_taken_by(&joined)) {
+        check_certificate(startup, node, wanted)?;
+        vacated.push((seat, predecessor(dir, wanted, survey, seat)?));
+    }
+    // First, so that no member is removed for a directory that cannot be written.
+    if !vacated.is_empty() {
+        joined = make_directory(dir, found, wanted, node, &vacated)?;
+    }
+    for (seat, old) in vacated.into_iter().filter_map(|(seat, old)| Some((seat, old?))) {
+        operator(&seat.client)?.change_voters(None, Some(old), REASON).await?;
+        tracing::info!(%old, "the member whose volume is lost is removed");
+    }
     // Also if the list has it: the leader lists members that are not committed yet.
-    operator.add_member(identity.node, identity.incarnation, wanted.address(), REASON).await?;
-    tracing::info!(node = %identity.node, "added as a learner");
+    for (seat, own) in seats.iter().zip(&joined) {
+        operator(&seat.client)?.add_member(node, own.identity.incarnation, &seat.address, REASON).await?;
+    }
+    tracing::info!(%node, "added as a learner");
     Ok(())
 }
 
-fn next_number(report: &ClusterReport) -> NodeId {
-    NodeId(report.highest.0.saturating_add(1))
+/// Asks the leader of each shard for its members.
+async fn seats(wanted: &Wanted, survey: &Survey, charter: &Charter) -> Result<Vec<Seat>, Halt> {
+    let all = connect::client_in(charter.cluster, wanted.endpoints(), ANSWER_WITHIN)?;
+    let mut seats = Vec::new();
+    for shard in all_shards(charter.shards) {
+        let client = all.shard(shard);
+        let report = match (client.members().await, survey.trouble()) {
+            (Err(_), Some(trouble)) => {
+                return Err(Halt::Wait(format!("the cluster has no quorum: {trouble}")));
+            }
+            (Err(CallError::Unavailable { .. }), _) if charter.shards > 1 => {
+                return Err(Halt::Wait(format!(
+                    "no leader of shard {shard} answers at the addresses of {PEERS}"
+                )));
+            }
+            (answer, _) => answer?.value,
+        };
+        let address = shard_address(wanted.address(), shard).unwrap_or_default();
+        seats.push(Seat { shard, client, report, address });
+    }
+    Ok(seats)
+}
+
+/// The number of the directory, if a shard lists it and the others would take it. Else the next that is free in all.
+fn number(seats: &[Seat], joined: &[ShardDir]) -> NodeId {
+    let is_open =
+        |node: &NodeId| seats.iter().all(|seat| seat.is_taken_by(joined) || *node > seat.report.highest);
+    let own = joined.first().map(|own| own.identity.node).filter(is_open);
+    let highest = seats.iter().map(|seat| seat.report.highest.0).max().unwrap_or_default();
+    own.filter(|_| seats.iter().any(|seat| seat.is_taken_by(joined)))
+        .unwrap_or(NodeId(highest.saturating_add(1)))
 }
 
 /// No member is removed for a node that the others would then refuse.
@@ -87,11 +134,10 @@ fn predecessor(
     dir: &Path,
     wanted: &Wanted,
     survey: &Survey,
-    report: &ClusterReport,
+    Seat { shard, report, address, .. }: &Seat,
 ) -> Result<Option<NodeId>, Halt> {
-    let address = wanted.address();
     let Some(row) = report.members.iter().find(|row| row.member.address.as_str() == address) else {
-        if volume::is_replacing_in(dir, report.charter.cluster) || has_vacancy(wanted, report) {
+        if volume::is_replacing_in(dir, report.charter.cluster) || has_vacancy(wanted, *shard, report) {
             return Ok(None);
         }
         return Err(Halt::Fail(refusal(format!(
@@ -113,38 +159,41 @@ fn predecessor(
 
 /// Whether the cluster is that of the peers and is short of a member. So it is if the volume was lost again between
 /// the removal and the addition.
-fn has_vacancy(wanted: &Wanted, report: &ClusterReport) -> bool {
-    let is_peer = |address: &str| wanted.spec.peers.values().any(|peer| peer == address);
+fn has_vacancy(wanted: &Wanted, shard: ShardId, report: &ClusterReport) -> bool {
+    let is_peer = |address: &str| {
+        wanted.spec.peers.values().any(|peer| shard_address(peer, shard).as_deref() == Some(address))
+    };
     report.members.len() < report.charter.founders.len()
         && report.members.iter().all(|row| is_peer(row.member.address.as_str()))
 }
 
-/// Formats the directory under the next free number, unless an earlier attempt has.
+/// Formats the directory under this number for these seats, each with the member that leaves it, as far as no earlier
+/// attempt has. Returns all its shards.
 fn make_directory(
     dir: &Path,
     found: &Volume,
     wanted: &Wanted,
-    report: &ClusterReport,
-    old: Option<NodeId>,
-) -> Result<Identity, Failure> {
-    let (cluster, node) = (report.charter.cluster, next_number(report));
+    node: NodeId,
+    seats: &[(&Seat, Option<NodeId>)],
+) -> Result<Vec<ShardDir>, Failure> {
+    let cluster = seats[0].0.report.charter.cluster;
     if !volume::is_replacing_in(dir, cluster) {
         volume::begin_replacing(dir, cluster).map_err(unusable)?;
     }
     match found {
-        Volume::Unused(identity) if (identity.cluster, identity.node) == (cluster, node) => {
-            return Ok(identity.clone());
-        }
+        Volume::Unused(identity) if (identity.cluster, identity.node) == (cluster, node) => {}
         // A rejected founder, or a newcomer whose number another has taken meanwhile.
         Volume::Unused(_) | Volume::Used => volume::discard(dir).map_err(unusable)?,
         Volume::Empty => {}
     }
     let (address, spec) = (wanted.address().to_owned(), &wanted.spec);
     let newcomer = Newcomer { node, address, listen: spec.listen, insecure: spec.insecure };
-    let identity =
-        join(dir, &report.charter, &member::voters_but(report, old), &newcomer).map_err(unusable)?;
+    for (Seat { shard, report, .. }, old) in seats {
+        join_shard(dir, *shard, &report.charter, &member::voters_but(report, *old), &newcomer)
+            .map_err(unusable)?;
+    }
     tracing::info!(%node, "formatted as a replacement");
-    Ok(identity)
+    shard_dirs(dir).map_err(unusable)
 }
 
 /// If a replacement is under way, makes the node a voter once it has caught up. It is not ready before that, so that
@@ -154,9 +203,8 @@ pub(super) fn promote_in_background(dir: &Path, pending: Pending) -> Result<(), 
         return Ok(());
     }
     // The start itself says what is wrong with these files.
-    let (Ok(Some(identity)), Ok(config)) = (layout::identity(dir), NodeConfig::read(dir)) else {
-        return Ok(());
-    };
+    let (Ok(shards), Ok(config)) = (shard_dirs(dir), NodeConfig::read(dir)) else { return Ok(()) };
+    let identity = shards[0].identity.clone();
     act_as_node(dir, &config.security);
     pending.set(&format!("joining: {}", catching_up(identity.node)));
     let (dir, runtime) = (dir.to_owned(), runtime()?);
@@ -167,7 +215,7 @@ pub(super) fn promote_in_background(dir: &Path, pending: Pending) -> Result<(), 
                 config.base.peers.into_values().collect(),
                 ANSWER_WITHIN,
             )?;
-            persist(&pending, async || promote(&dir, &client, &identity).await).await
+            persist(&pending, async || promote(&dir, &client, &shards).await).await
         });
         if let Err(error) = done {
             tracing::error!(%error, "this node cannot promote itself");
@@ -177,14 +225,17 @@ pub(super) fn promote_in_background(dir: &Path, pending: Pending) -> Result<(), 
     spawned.map(drop).map_err(|e| Failure::new(exit::OS, format!("cannot start a thread: {e}")))
 }
 
-async fn promote(dir: &Path, client: &Client, identity: &Identity) -> Result<(), Halt> {
-    let node = identity.node;
-    if !is_member(&client.members().await?.value, identity) {
-        return Err(Halt::Wait(format!("the cluster does not list this directory as node {node}")));
-    }
-    match operator(client)?.change_voters(Some(node), None, REASON).await {
-        Ok(_) | Err(CallError::Refused(Refusal::Members(MembersError::Votes(_)))) => {}
-        Err(error) => return Err(error.into()),
+async fn promote(dir: &Path, client: &Client, shards: &[ShardDir]) -> Result<(), Halt> {
+    let node = shards[0].identity.node;
+    for ShardDir { shard, identity, .. } in shards {
+        let client = client.shard(*shard);
+        if !is_member(&client.members().await?.value, identity) {
+            return Err(Halt::Wait(format!("the cluster does not list this directory as node {node}")));
+        }
+        match operator(&client)?.change_voters(Some(node), None, REASON).await {
+            Ok(_) | Err(CallError::Refused(Refusal::Members(MembersError::Votes(_)))) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     if let Err(error) = volume::end_replacing(dir) {
         tracing::warn!(%error, "the next start will check again that this node votes");

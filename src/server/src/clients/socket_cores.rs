@@ -16,10 +16,10 @@ use palisade_types::{ConnId, Time};
 use self::worker::{Mail, Worker};
 use crate::exit::{fatal, start_again};
 use crate::heartbeat::Heartbeat;
-use crate::inbox::Inbox;
 use crate::mailbox::Mailbox;
 use crate::process::host::pin;
 use crate::sockets::{Order, Sockets};
+use crate::views::CoreView;
 
 /// The descriptors of one socket core: its epoll set, its bell and its ring.
 pub(crate) const DESCRIPTORS: usize = 3;
@@ -49,14 +49,15 @@ impl SocketCores {
         cpus: &[Option<usize>],
         spin: Duration,
         lender: &Sockets,
-        inbox: &Arc<Inbox>,
+        view: &CoreView,
     ) -> io::Result<SocketCores> {
         let start = |(&cpu, number)| {
-            let worker = Worker::new(lender.borrower(CoreId(number))?, Arc::clone(inbox), spin)?;
+            let name = view.core_name(number);
+            let worker = Worker::new(lender.borrower(CoreId(number))?, Arc::clone(&view.inbox), spin)?;
             let (mailbox, heartbeat) = (Arc::clone(&worker.mailbox), Arc::clone(&worker.heartbeat));
-            let thread = std::thread::Builder::new().name(format!("core-{number}")).spawn(move || {
+            let thread = std::thread::Builder::new().name(format!("core-{name}")).spawn(move || {
                 pin(cpu);
-                worker.run().unwrap_or_else(|error| fatal(&format!("the sockets of core {number}: {error}")));
+                worker.run().unwrap_or_else(|error| fatal(&format!("the sockets of core {name}: {error}")));
             })?;
             Ok(Handle { mailbox, orders: Vec::new(), heartbeat, looks_in_vain: 0, thread })
         };

@@ -2,6 +2,7 @@
 //! cluster forms. The result of the formation is stored in BOOT before the node votes.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use palisade_shard::{Astray, Formation, Founding, Showing, Stranger, Verdict, starts};
 use palisade_types::{
@@ -12,8 +13,14 @@ use palisade_wal::slots::Staged;
 use palisade_wal::{BOOT_FILE, BootRecord, DiskOp, Identity, OpId, Slots};
 use palisade_wire::{PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN, common_version};
 
+use crate::exit::start_again;
+
 /// Starts of nodes that the log does not know yet, at most: with all members they fit BOOT.
 const NEWCOMERS_MAX: usize = 16;
+
+/// Those with whom the first of a node's shards was formed. The others must be formed with the same, or they would differ
+/// in the identity of the cluster, of which cursors and signed fences know only one.
+pub(crate) type Founders = Arc<OnceLock<Vec<(NodeId, Incarnation)>>>;
 
 /// The members as this node knows them.
 pub(crate) struct Members {
@@ -24,6 +31,7 @@ pub(crate) struct Members {
     /// What is to be.
     wanted: BootRecord,
     formation: Formation,
+    founders: Founders,
     storing: Option<Storing>,
     /// What others have on record of members: by who said so, and of whom.
     heard: BTreeMap<(NodeId, NodeId), Start>,
@@ -60,6 +68,7 @@ impl Members {
         boot: Slots<BootRecord>,
         holds: Holding,
         supports: ClusterVersion,
+        founders: Founders,
     ) -> Members {
         let formation =
             Formation::new(identity.node, identity.incarnation, &identity.voters, &boot.value().members);
@@ -71,6 +80,7 @@ impl Members {
             boot,
             wanted,
             formation,
+            founders,
             storing: None,
             heard,
             holds,
@@ -212,8 +222,18 @@ impl Members {
         let node = hello.node;
         // Once it is formed, nobody is let in with another directory than the one on record.
         let same_incarnation = self.is_formed() || self.is_ours(node, hello.incarnation);
-        match self.formation.on_peer(node, hello.incarnation) {
+        let founder = self.founders.get().into_iter().flatten().find(|(founder, _)| *founder == node);
+        let verdict = match founder {
+            Some(&(_, known)) if !self.is_formed() && known != hello.incarnation => {
+                Verdict::Refuse(Stranger::OtherIncarnation { node, shown: hello.incarnation, known })
+            }
+            _ => self.formation.on_peer(node, hello.incarnation),
+        };
+        match verdict {
             Verdict::Accept => {}
+            Verdict::Store(all) if *self.founders.get_or_init(|| all.clone()) != all => {
+                start_again("a founder was formatted anew while the shards were being formed")
+            }
             Verdict::Store(all) => self.wanted.members = all,
             Verdict::Refuse(stranger @ (Stranger::OtherIncarnation { .. } | Stranger::Left(_))) => {
                 return Err((RefusedReason::Outdated, stranger.to_string()));

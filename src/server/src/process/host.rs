@@ -12,7 +12,7 @@ use crate::disk::Plan;
 use crate::error::ServeError;
 use crate::sys::{self, Limit};
 
-/// glommio refuses to build a ring below this.
+/// glommio refuses to build a ring below this. Each shard has its own.
 const LOCKED_MEMORY_MIN: u64 = 512 << 10;
 /// Descriptors kept for files and administration.
 const FILES_RESERVED: usize = 64;
@@ -22,16 +22,16 @@ const LINKS_MAX: usize = 3 * (MEMBERS_MAX - 1);
 /// are seen at once, and who has the least time left comes first.
 const PENDING: (usize, usize) = (16, 16_384);
 
-/// Decides how to reach the disk.
+/// Decides how so many shards reach the disk.
 ///
 /// # Errors
 /// When io_uring is demanded, and the host lacks something for it.
-pub(crate) fn plan(io: Io) -> Result<Plan, ServeError> {
+pub(crate) fn plan(io: Io, shards: usize) -> Result<Plan, ServeError> {
     // Where threads are asked for, no ring is tried: a filter of system calls may kill for that.
     if io == Io::Threads {
         return Ok(Plan::Threads("as configured".to_owned()));
     }
-    match (allows_ring(), io) {
+    match (allows_ring(LOCKED_MEMORY_MIN * shards as u64), io) {
         (allowed, Io::IoUring) => allowed.map(|()| Plan::Ring),
         (Ok(()), _) => Ok(Plan::RingOrThreads),
         (Err(ServeError::IoUring(error)), _) => Ok(Plan::Threads(format!("io_uring is not usable: {error}"))),
@@ -43,11 +43,11 @@ pub(crate) fn plan(io: Io) -> Result<Plan, ServeError> {
 }
 
 /// Raises the soft limit of locked memory to the hard one, and tries a ring.
-fn allows_ring() -> Result<(), ServeError> {
+fn allows_ring(needed: u64) -> Result<(), ServeError> {
     let bytes = sys::raise_limit(Limit::LockedMemory).map_err(host)?;
     match palisade_tuning::try_io_uring() {
         Err(error) if error.raw_os_error() != Some(libc::ENOMEM) => Err(ServeError::IoUring(error)),
-        _ if bytes < LOCKED_MEMORY_MIN => Err(ServeError::LockedMemory { bytes, needed: LOCKED_MEMORY_MIN }),
+        _ if bytes < needed => Err(ServeError::LockedMemory { bytes, needed }),
         tried => tried.map_err(|_| ServeError::MemoryLocked { bytes }),
     }
 }

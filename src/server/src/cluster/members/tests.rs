@@ -21,7 +21,7 @@ fn start(identity: Identity, record: BootRecord, nonce: u128) -> Members {
     let mut record = record;
     record.starts.begin(StartNonce(nonce));
     boot.commit(boot.stage(record));
-    Members::new(ShardId(0), identity, boot, Holding::default(), ClusterVersion::NEWEST)
+    Members::new(ShardId(0), identity, boot, Holding::default(), ClusterVersion::NEWEST, Founders::default())
 }
 
 fn first(node: u32) -> Members {
@@ -269,4 +269,32 @@ fn a_member_that_dials_a_newer_one_does_not_complete_a_formation_at_that_address
         assert_eq!(one.met(&hello), Err(RefusedReason::Stranger));
     }
     assert_eq!(one.missing(), [NodeId(3)]);
+}
+
+#[test]
+fn a_peer_of_another_shard_is_a_wrong_address_and_ends_nobody() {
+    let all = formed();
+    // Each shard has starts of its own, so node 2 has none of these on record.
+    let mut other = start(identity(1, 11), BootRecord::default(), 999);
+    let mut hello = all[1].hello(NodeId(1));
+    assert!(other.is_outdated(&hello).is_some(), "in the same shard it would be an old copy");
+    hello.shard = ShardId(1);
+    assert_eq!(other.is_outdated(&hello), None);
+    let (reason, text) = other.meet(&hello, false, Holding::default()).unwrap_err();
+    assert!(reason == RefusedReason::Stranger && text.contains("has met shard 1 of node 2"), "{text}");
+}
+
+#[test]
+fn all_shards_of_a_node_are_formed_with_the_same_founders() {
+    let (mut early, mut late) = (first(1), first(1));
+    late.founders = Arc::clone(&early.founders);
+    for peer in [2, 3] {
+        early.met(&first(peer).hello(NodeId(1))).unwrap();
+    }
+    let anew = start(identity(2, 77), BootRecord::default(), 5);
+    assert_eq!(late.met(&anew.hello(NodeId(1))), Err(RefusedReason::Outdated));
+    for peer in [2, 3] {
+        late.met(&first(peer).hello(NodeId(1))).unwrap();
+    }
+    assert!(late.is_formed() && late.cluster_identity() == early.cluster_identity());
 }

@@ -29,6 +29,20 @@ pub(crate) struct Leader {
     pub(crate) part: Part,
 }
 
+impl Leader {
+    /// Whoever expects one shard would measure a part of several, and not know it.
+    pub(crate) fn must_lead(&self, part: Part) -> Result<()> {
+        let Part { shard, shards } = self.part;
+        (self.part == part).then_some(()).ok_or_else(|| {
+            BenchError::Usage(format!(
+                "{} is shard {shard} of {shards}: only `load` measures a running cluster of several shards, at its nodes' \
+                 first ports. Name a cluster of one shard",
+                self.address
+            ))
+        })
+    }
+}
+
 pub(crate) fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     let target = address.to_socket_addrs()?.next().ok_or(ErrorKind::AddrNotAvailable)?;
     TcpStream::connect_timeout(&target, timeout)
@@ -103,14 +117,7 @@ pub(crate) fn to_leader(
 ) -> Result<(Poller, Leader)> {
     let attempt = || {
         let leader = find_leader(endpoints).ok_or_else(|| BenchError::NoLeader(endpoints.to_vec()))?;
-        if leader.part != part {
-            let Part { shard, shards } = leader.part;
-            return Err(BenchError::Usage(format!(
-                "{} is shard {shard} of {shards}: only `load` measures a cluster of several shards, at its nodes' first \
-                 ports. Name a cluster of one shard, or start one with --nodes",
-                leader.address
-            )));
-        }
+        leader.must_lead(part)?;
         let mut poller = Poller::new(clock)?;
         for _ in 0..connections {
             let hello = add(&mut poller, &leader.address)?;

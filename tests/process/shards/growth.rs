@@ -9,7 +9,7 @@ use palisade_types::shards::{all_shards, shard_of};
 
 use crate::backup::now;
 use crate::shell::has;
-use crate::support::{Cluster, PATIENCE, Process, one_cluster, until};
+use crate::support::{Cluster, PATIENCE, one_cluster, until};
 
 fn client(cluster: &Cluster) -> Client {
     let mut config = ClientConfig::new(cluster.endpoints());
@@ -23,10 +23,16 @@ fn keys(kind: &str) -> Vec<String> {
     all_shards(4).filter_map(key).collect()
 }
 
-/// The words that restore one node of a cluster, into the place of a directory that is there.
-fn restore(cluster: &Cluster, node: u16, backup: &str) -> String {
+/// Restores all nodes in the place of their directories, with their settings, and starts them.
+fn restore(cluster: &mut Cluster, words: &str) {
     let peers: Vec<String> = (1..=3).map(|n| format!("{n}={}", cluster.endpoint(n))).collect();
-    format!("palisade restore {backup} --cluster test --node {node} --peers {} node-{node}", peers.join(","))
+    let restore =
+        format!("palisade restore {words} --as-of {} --cluster test --peers {}", now(), peers.join(","));
+    for node in 1..=3 {
+        cluster.prints(&format!("mv node-{node}/palisade.toml .; rm -r node-{node}"));
+        cluster.prints(&format!("{restore} --node {node} node-{node}; mv palisade.toml node-{node}"));
+    }
+    cluster.start_all();
 }
 
 /// Stops a cluster for good, and restores what the most advanced of its nodes have into so many shards.
@@ -42,14 +48,7 @@ fn grow(mut old: Cluster, from: u32, to: u32) -> Cluster {
     for node in nodes {
         old.prints(&format!("palisade backup --force --offline node-{node} {saved}"));
     }
-    let as_of = now();
-    for node in 1..=3 {
-        let restore = format!("{} --shards {to} --no-wait --as-of {as_of}", restore(&new, node, "saved"));
-        new.prints(&format!(
-            "mv node-{node}/palisade.toml .; rm -r node-{node}; {restore}; mv palisade.toml node-{node}"
-        ));
-    }
-    new.start_all();
+    restore(&mut new, &format!("saved --shards {to} --no-wait"));
     new
 }
 
@@ -69,18 +68,10 @@ fn rise(cluster: &Cluster, epochs: &mut BTreeMap<String, Epoch>) {
 fn from_one_shard_to_two_and_four_every_fence_rises_no_slot_runs_again_and_quarantines_hold() {
     let _one = one_cluster();
     let (mut cluster, mut epochs) = (Cluster::start(), BTreeMap::new());
-    // So high that the wall clock is of no use to later restores.
+    // Epochs so high that the wall clock is of no use to later restores.
     cluster.prints("palisade backup first");
     cluster.kill_all();
-    let as_of = now();
-    for node in 1..=3 {
-        let restore =
-            format!("{} --as-of {as_of} --epoch-floor {}", restore(&cluster, node, "first"), 1_u64 << 60);
-        cluster.prints(&format!(
-            "mv node-{node}/palisade.toml .; rm -r node-{node}; {restore}; mv palisade.toml node-{node}"
-        ));
-    }
-    cluster.start_all();
+    restore(&mut cluster, &format!("first --epoch-floor {}", 1_u64 << 60));
     rise(&cluster, &mut epochs);
     let holder = client(&cluster).session().ttl(Duration::from_secs(3_600)).open().expect("a session");
     let closed = |key: &String| holder.advisory(key.as_str()).quarantine().acquire().expect("a grant");
@@ -95,7 +86,7 @@ fn from_one_shard_to_two_and_four_every_fence_rises_no_slot_runs_again_and_quara
             cluster
                 .prints(&format!("palisade once {job} --slot of-{from} -- palisade note set {job}-{from}"));
         }
-        // Their epochs are the highest, and live on only in the floor.
+        // Their epochs live on only in the floor.
         for key in keys("gone") {
             cluster.prints(&format!("palisade retire {key}"));
         }
@@ -146,7 +137,9 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
 
     // Hosts add their files, and a later file replaces an earlier one only on demand.
     has(&cluster.prints("palisade backup --offline node-1/1 part"), "cannot be restored yet: add shard 0");
-    let new = |backup: &str| restore(&cluster, 1, backup).replace(" node-1", " new");
+    let new = |backup: &str| {
+        format!("palisade restore {backup} --cluster test --node 1 --peers 1={} new", cluster.endpoint(1))
+    };
     cluster.ends(&new("part"), 78, "lacks 0");
     has(&cluster.prints("palisade backup --offline node-1 part"), "of shard 1 it had all that this node has");
     cluster.ends("palisade backup --offline node-1 saved >/dev/null", 1, "has more of shards 0,1");
@@ -165,8 +158,9 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
     cluster.ends(&new("mixed"), 78, "take all files from a backup of one cluster");
 
     // Whoever ends the wait has no node, and can begin again.
-    let mut waiting: Process = cluster.spawn(&format!("{} --shards 4", new("saved")));
-    until("it waits", || waiting.stderr().contains("waiting until 1 h").then_some(()));
+    let mut waiting = cluster.spawn(&format!("{} --shards 4", new("saved")));
+    until("it waits", || waiting.stderr().contains('\n').then_some(()));
+    has(&waiting.stderr(), "waiting until 1 h");
     assert!(waiting.ended().is_none());
     waiting.kill();
     assert!(!cluster.path("new/IDENTITY").exists());

@@ -21,7 +21,7 @@ use crate::wire::connect::{Leader, await_leader};
 
 const LAYOUT: &str = "\
 mix             {mix}, {locks}, {pace}
-load            {sessions} sessions, {connections} connections, {idle} idle sessions, {nodes} nodes, {shards} shards, {seconds:.1} s
+load            {sessions} sessions, {connections} connections, {idle} idle sessions, {nodes} nodes{sharded}, {seconds:.1} s
 {unit} {operations_per_s:.0}
 latency us      p50 {p50_us}  p90 {p90_us}  p99 {p99_us}  p99.9 {p999_us}  max {max_us}
 CPU us/op       servers {server_cpu_us_per_op} (the leader's consensus {consensus_cpu_us_per_op})  \
@@ -156,7 +156,12 @@ fn text(options: &Options, report: &Report) -> String {
     let unit = if report.number("acquisitions_per_s").is_some() { "acquisitions/s" } else { "operations/s" };
     let class = if options.fenced { "fenced" } else { "advisory" };
     let locks = format!("{class}{}", if options.client { " through the client crate" } else { "" });
-    report.clone().and(report! { "locks": locks, "pace": pace, "unit": format!("{unit:<15}") }).text(LAYOUT)
+    let sharded =
+        report.number("shards").filter(|n| *n > 1.0).map(|n| format!(", {n} shards")).unwrap_or_default();
+    report
+        .clone()
+        .and(report! { "sharded": sharded, "locks": locks, "pace": pace, "unit": format!("{unit:<15}") })
+        .text(LAYOUT)
 }
 
 /// A line for each step of the distribution: its upper end in microseconds, the share of operations at or below

@@ -15,7 +15,7 @@ use crate::cluster::DEFAULT_ENDPOINTS;
 use crate::error::{BenchError, Result};
 use crate::measure::{Histogram, histogram};
 use crate::report::{Report, latency_ms, quantile_ms, report};
-use crate::wire::{Handler, Outbox, Poller, Turn, connect};
+use crate::wire::{Handler, Outbox, Part, Poller, Turn, connect};
 
 /// Revisions whose first arrival is remembered; older ones are forgotten together.
 const REVISIONS_MAX: usize = 1 << 16;
@@ -65,6 +65,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
     let is_prefix = options.prefix || options.key.is_empty();
     let selector = if is_prefix { Selector::prefix(&options.key) } else { Selector::key(&options.key) };
     let selector = selector.map_err(|e| BenchError::Usage(format!("--key: {e}")))?;
+    connect::find_leader(&options.endpoints).map_or(Ok(()), |leader| leader.must_lead(Part::WHOLE))?;
     let clock = Clock::start();
     let mut poller = Poller::new(clock)?;
     let connections = 0..options.connections as usize;

@@ -96,6 +96,15 @@ pub(crate) fn room(configured: usize, taken: usize, shards: usize) -> Result<Roo
     let limit = sys::raise_limit(Limit::Files).map_err(host)?;
     let room =
         room_within(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(taken) / shards, configured);
+    if room.clients == 0 && shards > 1 {
+        let why = format!(
+            "only {limit} files may be open: raise it (ulimit -n, LimitNOFILE=) to 1,024 for each of the {shards}"
+        );
+        return Err(ServeError::Host {
+            what: "dividing the open files among the shards",
+            error: io::Error::other(why),
+        });
+    }
     if room.clients == 0 {
         return Err(ServeError::Files { limit });
     }

@@ -181,6 +181,7 @@ func TestRegisteredKeysAreListedAndFollowed(t *testing.T) {
 
 func TestAFullSessionSaysWhatToDoAndAListHasPages(t *testing.T) {
 	client, prefix := cluster(t)
+	prefix = "{" + prefix + "}" // The limit is that of one shard.
 	const most, workers = 1000, 50
 	results := make(chan error, most)
 	for worker := range workers {

@@ -88,7 +88,8 @@ test("closing loses locks, and ends waits and watches", CLUSTER, async (t) => {
 });
 
 test("a burst fills the session, and one more key is refused with the way out", CLUSTER, async (t) => {
-  const [client, prefix] = [clientOf(t), fresh()];
+  // The limit is that of one shard.
+  const [client, prefix] = [clientOf(t), `{${fresh()}}`];
   const many = (take) => Promise.all(Array.from({ length: 1000 }, (_, n) => take(`${prefix}/${n}`)));
   const locks = await many((key) => client.lock(key, ADVISORY));
   await assert.rejects(client.lock(prefix, ADVISORY), { code: "limit_reached", message: /further client/ });

@@ -23,6 +23,9 @@ def before_call(_: schemathesis.HookContext, case: schemathesis.Case, options: d
             if isinstance(text, str) and (parts := CURSOR.fullmatch(text)):
                 fields[name] = f"{parts[1]}0100{parts[2]}"
     body = case.body
+    # Bytes that were meant to be no JSON may be blank, which counts as no body.
+    if isinstance(body, bytes) and body and not body.strip():
+        case.body = body + b"?"
     if not isinstance(body, dict):
         return
     if type(body.get("wait_ms")) is int and 1 < body["wait_ms"] <= 60_000:

@@ -102,6 +102,9 @@ class Tasks(WithCluster, unittest.TestCase):
         self.run_with(main)
 
     def test_a_client_holds_and_awaits_as_many_keys_as_a_session_can(self):
+        # The limit is that of one shard.
+        self.key = f"{{{self.key}}}"
+
         async def main(client):
             keys = [f"{self.key}/{number}" for number in range(1000)]
             threads, sockets = threading.active_count(), len(os.listdir("/dev/fd"))

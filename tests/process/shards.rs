@@ -8,3 +8,4 @@ mod node;
 mod reads;
 mod sessions;
 mod watch;
+mod whole;

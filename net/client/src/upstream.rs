@@ -86,7 +86,8 @@ impl KnownLayout {
         *known = Some(layout);
     }
 
-    fn shards(&self) -> Option<u32> {
+    /// How many there are, unless no node has greeted yet.
+    pub fn shards(&self) -> Option<u32> {
         Some(self.0.0.load(Ordering::Relaxed)).filter(|shards| *shards > 0)
     }
 }

@@ -5,22 +5,29 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
+use palisade_types::SHARDS_MAX;
+use palisade_wire::RENEW_SESSIONS_MAX;
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
 
-use crate::fields::Object;
+use crate::fields::{Object, PART_BYTES_MAX};
 use crate::problem::{Code, Problem};
 
-/// The longest value fits even if each of its bytes is escaped, and so does the longest list of renewals.
-const BODY_BYTES_MAX: usize = 128 << 10;
+/// The longest value fits even if each of its bytes is escaped, and so does the longest list of renewals in one shard.
+pub(crate) const BODY_BYTES_MAX: usize = 128 << 10;
 const BODY_WITHIN: Duration = Duration::from_secs(10);
 
-pub(crate) async fn receive(body: Body) -> Result<Bytes, Problem> {
-    let too_large = || Problem::new(Code::TooLarge, format!("send a body of at most {BODY_BYTES_MAX} bytes"));
-    if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
+/// A list of renewals may name each session in every shard. A proxy that knows no number yet must not turn it away.
+pub(crate) fn list_bytes_max(shards: Option<u32>) -> usize {
+    BODY_BYTES_MAX + (shards.unwrap_or(SHARDS_MAX) as usize - 1) * RENEW_SESSIONS_MAX * PART_BYTES_MAX
+}
+
+pub(crate) async fn receive(body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
+    let too_large = || Problem::new(Code::TooLarge, format!("send a body of at most {bytes_max} bytes"));
+    if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_large());
     }
-    match tokio::time::timeout(BODY_WITHIN, Limited::new(body, BODY_BYTES_MAX).collect()).await {
+    match tokio::time::timeout(BODY_WITHIN, Limited::new(body, bytes_max).collect()).await {
         Ok(Ok(whole)) => Ok(whole.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
         Ok(Err(_)) => Err(Problem::new(Code::BadRequest, "the body broke off: send the request again")),
@@ -68,7 +75,7 @@ mod tests {
     use serde::Deserialize;
 
     use super::*;
-    use crate::fields::{Name, Whole};
+    use crate::fields::{Name, Session, Whole};
 
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -89,6 +96,18 @@ mod tests {
             parse("\u{feff} {\"key\": \"ä\", \"inner\": {\"count\": 3.0}}\r\n".as_bytes()).unwrap();
         assert_eq!((key.0.as_str(), inner.unwrap().0.count.0), ("ä", 3));
         assert!(parse::<Outer>(br#"{"key": "k", "inner": null}"#).unwrap().inner.is_none());
+    }
+
+    #[test]
+    fn the_longest_list_of_the_longest_sessions_fits() {
+        for shards in [1, 4, SHARDS_MAX] {
+            let session = format!("0{}.{:032x}", "-9999999999999999999".repeat(shards as usize), 1);
+            let read: Session = serde_json::from_value(session.clone().into()).unwrap();
+            assert_eq!(read.parts().count(), shards as usize);
+            let body = format!("{:#}", serde_json::json!({"sessions": vec![session; RENEW_SESSIONS_MAX]}));
+            assert!(body.len() <= list_bytes_max(Some(shards)).min(list_bytes_max(None)), "{shards}");
+        }
+        assert_eq!(list_bytes_max(Some(1)), BODY_BYTES_MAX);
     }
 
     #[test]

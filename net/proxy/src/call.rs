@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::HeaderMap;
 use bytes::Bytes;
 use palisade_client::upstream::Identity;
-use palisade_types::{Reply, SessionToken};
+use palisade_types::SessionToken;
 use palisade_wire::Request;
 use tokio::time::Instant;
 
@@ -51,11 +51,6 @@ impl Call {
     /// Completes when the proxy has been asked to end. What waits must answer then.
     pub(crate) async fn stopping(&self) {
         self.shared.stopping().await;
-    }
-
-    /// Sends a request for the session with this token.
-    pub(crate) async fn command(&self, token: SessionToken, request: Request) -> Result<Reply, Problem> {
-        Ok(self.entry.call(with_token(token, request)).await?.reply)
     }
 }
 

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
-use palisade_types::{Cause, SHARDS_MAX, SessionId, SessionToken, Value};
+use palisade_types::{Cause, LogIndex, SHARDS_MAX, SessionId, SessionToken, ShardId, Value};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Unexpected, Visitor};
@@ -105,7 +105,7 @@ text_field!(SessionName, |text| session_id(text).ok_or_else(|| "give a `session_
 fn session_id(text: &str) -> Option<SessionId> {
     let (shard, opened) = text.split_once('-')?;
     let (shard, opened) = (digits(shard, 9)?, digits(opened, 19)?);
-    Some(SessionId { shard: palisade_types::ShardId(shard), opened: palisade_types::LogIndex(opened) })
+    Some(SessionId { shard: ShardId(shard), opened: LogIndex(opened) })
 }
 
 #[derive(Clone, Copy)]
@@ -121,23 +121,62 @@ fn token(text: &str) -> Option<SessionToken> {
     is_hex.then(|| u128::from_str_radix(text, 16).ok().map(SessionToken))?
 }
 
-#[derive(Clone, Copy)]
-pub(crate) struct Session(pub(crate) (SessionToken, SessionId));
+/// What each further part adds to the text of a [`Session`].
+pub(crate) const PART_BYTES_MAX: usize = 20;
+
+/// The token, the first part, and of a whole session when those in the shards from 1 on were opened: `0-17-9-12.TOKEN`.
+#[derive(Clone)]
+pub(crate) struct Session((SessionToken, SessionId, Vec<LogIndex>));
 
 text_field!(Session, session, {
-    "description": "The secret handle of a session. Whoever has it acts for the session. Treat it as opaque.",
-    "pattern": r"^[0-9]{1,9}-[0-9]{1,19}\.[0-9a-fA-F]{32}$",
+    "description": "The secret handle of a session, and of its parts in all shards if it is whole. Whoever has it acts \
+                    for the session. Treat it as opaque.",
+    "pattern": r"^([0-9]{1,9}-[0-9]{1,19}|0(-[0-9]{1,19}){2,64})\.[0-9a-fA-F]{32}$",
 });
 
-fn session(text: &str) -> Result<(SessionToken, SessionId), String> {
-    let parts = text.split_once('.').and_then(|(id, secret)| token(secret).zip(session_id(id)));
-    parts.ok_or_else(|| "give the whole `session` of the answer that opened it, not its `session_id`".into())
+fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogIndex>), String> {
+    let read = || {
+        let (ids, secret) = text.split_once('.')?;
+        let (first, rest) = ids.split_at(ids.match_indices('-').nth(1).map_or(ids.len(), |(at, _)| at));
+        let further = rest.split('-').skip(1).map(|opened| digits(opened, 19).map(LogIndex));
+        let further: Vec<_> = further.collect::<Option<_>>()?;
+        let fits = further.is_empty() || (first.starts_with("0-") && further.len() < SHARDS_MAX as usize);
+        fits.then_some((token(secret)?, session_id(first)?, further))
+    };
+    read().ok_or_else(|| "give the whole `session` of the answer that opened it, not its `session_id`".into())
+}
+
+impl Session {
+    /// `further` are the parts in the shards 1, 2 and so on, if `first` is in shard 0.
+    pub(crate) fn new(token: SessionToken, first: SessionId, further: &[SessionId]) -> Session {
+        Session((token, first, further.iter().map(|part| part.opened).collect()))
+    }
+
+    pub(crate) fn token(&self) -> SessionToken {
+        self.0.0
+    }
+
+    /// That of its first part.
+    pub(crate) fn id(&self) -> SessionId {
+        self.0.1
+    }
+
+    pub(crate) fn parts(&self) -> impl Iterator<Item = SessionId> {
+        let further =
+            (1..).zip(&self.0.2).map(|(shard, &opened)| SessionId { shard: ShardId(shard), opened });
+        [self.id()].into_iter().chain(further)
+    }
+
+    pub(crate) fn part_in(&self, shard: ShardId) -> Option<SessionId> {
+        self.parts().find(|part| part.shard == shard)
+    }
 }
 
 impl Serialize for Session {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let (token, id) = self.0;
-        to.collect_str(&format_args!("{id}.{token}"))
+        let (token, id, further) = &self.0;
+        let further = fmt::from_fn(|f| further.iter().try_for_each(|opened| write!(f, "-{}", opened.0)));
+        to.collect_str(&format_args!("{id}{further}.{token}"))
     }
 }
 
@@ -321,12 +360,17 @@ mod tests {
 
     #[test]
     fn a_handle_comes_back_as_it_went_out_and_nothing_shorter_is_one() {
-        let text = format!("0-17.{:032x}", 0xabc);
-        assert_eq!(to_value(from_value::<Session>(json!(text)).unwrap()).unwrap(), json!(text));
-        for end in 0..text.len() {
-            assert!(from_value::<Session>(json!(text[..end])).is_err(), "{end}");
+        for ids in ["0-17", "3-17", "0-17-9-12"] {
+            let text = format!("{ids}.{:032x}", 0xabc);
+            assert_eq!(to_value(from_value::<Session>(json!(text)).unwrap()).unwrap(), json!(text));
+            for end in 0..text.len() {
+                assert!(from_value::<Session>(json!(text[..end])).is_err(), "{end}");
+            }
+            assert!(from_value::<Session>(json!(text.replacen(".0", ".+", 1))).is_err());
         }
-        assert!(from_value::<Session>(json!(text.replacen(".0", ".+", 1))).is_err());
+        for ids in ["1-17-9", "0-17-", "0-17--9", "0-17-+9", &format!("0{}", "-1".repeat(65))] {
+            assert!(from_value::<Session>(json!(format!("{ids}.{:032x}", 1))).is_err(), "{ids}");
+        }
     }
 
     #[test]

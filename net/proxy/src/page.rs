@@ -68,7 +68,7 @@ where
     }
     let read = TABLE.iter().find(|operation| operation.path == head.uri.path())?.read.as_ref()?;
     let answered = async {
-        let body = body::receive(body).await?;
+        let body = body::receive(body, body::BODY_BYTES_MAX).await?;
         // The node judges tokens and TLS.
         Door { is_private: false, lacks_tls: false, checks_host: false }.screen(&head.headers, true)?;
         read(Reader::Node(host, Box::new(move |shard, query| Box::pin(ask(shard, query)))), body).await

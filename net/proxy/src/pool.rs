@@ -106,7 +106,7 @@ enum Found {
 
 pub(crate) struct Pool {
     cluster: ClientConfig,
-    layout: KnownLayout,
+    pub(crate) layout: KnownLayout,
     tokens_max: usize,
     state: Mutex<State>,
 }

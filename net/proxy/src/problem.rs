@@ -115,7 +115,7 @@ pub(crate) struct Facts {
     pub(crate) ticket: Option<u64>,
     /// Of `ticket_finished`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    outcome: Option<Outcome>,
+    pub(crate) outcome: Option<Outcome>,
     /// Of `class_mismatch`: the class that the key has, unless it is a job's.
     #[serde(skip_serializing_if = "Option::is_none")]
     class: Option<Class>,
@@ -172,8 +172,9 @@ impl Problem {
 
     pub(crate) fn other_shard(key: &str, shard: ShardId, session: SessionId) -> Problem {
         let detail = format!(
-            "{key} is in shard {shard}, and session {session} in shard {}: open a session or a further part with \
-             this `key`, and use that. Keys with the same {{tag}} are in one shard",
+            "{key} is in shard {shard}, and session {session} takes only keys of shard {}, because it was opened for \
+             a key. Open one for all keys: POST /v1/sessions/open without `key` and `near`. Keys with the same \
+             {{tag}} are in one shard",
             session.shard
         );
         Problem::with(Code::OtherShard, detail, Facts { shard: Some(shard.0), ..Facts::default() })

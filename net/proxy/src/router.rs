@@ -14,6 +14,7 @@ use crate::link::Link;
 use crate::operation::Operation;
 use crate::page;
 use crate::problem::{Code, Problem};
+use crate::quota::Lane;
 use crate::screen::Door;
 use crate::shared::Shared;
 
@@ -59,8 +60,12 @@ async fn handle(
     let (mut head, body) = request.into_parts();
     let Origin { link, door } = head.extensions.remove().expect("every connection names itself");
     let serving = link.serve();
+    let bytes_max = match operation {
+        Some(Operation { lane: Lane::Lists, .. }) => body::list_bytes_max(shared.pool.layout.shards()),
+        _ => body::BODY_BYTES_MAX,
+    };
     // Before any refusal, so that the connection can carry the next request.
-    let body = body::receive(body).await?;
+    let body = body::receive(body, bytes_max).await?;
     let file = page::file(&head.method, head.uri.path());
     door.screen(
         &head.headers,

@@ -7,6 +7,7 @@ mod overview;
 mod reads;
 mod sessions;
 mod slots;
+mod tickets;
 pub(crate) mod tie;
 mod writes;
 

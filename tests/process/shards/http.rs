@@ -31,7 +31,7 @@ pub(crate) fn until_newest(cluster: &Cluster, shards: u32) {
     });
 }
 
-fn four_shards(settings: &str) -> Cluster {
+pub(super) fn four_shards(settings: &str) -> Cluster {
     let mut cluster = Cluster::format_sharded(4, &format!("{CALM}\n{settings}"));
     cluster.start_all();
     until_newest(&cluster, 4);
@@ -39,7 +39,7 @@ fn four_shards(settings: &str) -> Cluster {
 }
 
 /// A key in each shard, in the order of their shards.
-fn keys(name: &str) -> [String; 4] {
+pub(super) fn keys(name: &str) -> [String; 4] {
     let key_in = |shard| (0..).map(|n| format!("{name}{n}")).find(|key| shard_of(key, 4) == ShardId(shard));
     [0, 1, 2, 3].map(|shard| key_in(shard).expect("a key"))
 }
@@ -74,7 +74,9 @@ fn a_caller_needs_no_hash_and_a_session_takes_no_key_of_another_shard() {
     }
     let other = self::keys("other");
     let claim = json!({"session": sessions[0], "ticket": 2, "key": other[2], "advisory": true});
-    assert_eq!(proxy.post(ACQUIRE, &claim).is(409, "other_shard")["shard"], 2);
+    let refusal = proxy.post(ACQUIRE, &claim).is(409, "other_shard");
+    assert_eq!(refusal["shard"], 2);
+    has(refusal["detail"].as_str().expect("a text"), "/v1/sessions/open without `key` and `near`");
     let put = json!({"session": sessions[0], "ticket": 2, "key": other[2], "value": "v"});
     proxy.post("/v1/keys/put", &put).is(409, "other_shard");
 
@@ -134,12 +136,11 @@ fn a_dead_shard_is_named_and_stops_only_those_who_use_it() {
     let failing = [
         slow(RENEW, json!({"session": sessions[1], "parts": [sessions[0]]})),
         slow(OPEN, json!({"key": keys[0]})),
+        slow(OPEN, json!({"owner": "whole", "ttl_ms": 3_600_000})),
         slow("/v1/locks/list", json!({})),
     ];
     let mut many = slow("/v1/sessions/renew-many", json!({"sessions": sessions}));
-    for open in [json!({"near": keys[0]}), json!({"secret": format!("{:032x}", 4)})] {
-        assert_ne!(insist(&proxy, OPEN, &open)["shard"], 0);
-    }
+    assert_ne!(insist(&proxy, OPEN, &json!({"near": keys[0]}))["shard"], 0);
     has(&proxy.get("/readyz").text, "not ready: shard 0: no leader answers");
     assert_eq!(proxy.get("/readyz/traffic").text, "ready\n");
     for mut caller in failing {
@@ -148,6 +149,10 @@ fn a_dead_shard_is_named_and_stops_only_those_who_use_it() {
     includes(&many.answer().ok(), json!({"failed": [{"code": "unavailable"}]}));
     let rest = insist(&proxy, "/v1/locks/list", &json!({"shards": [1, 2, 3]}));
     assert_eq!(rest["items"].as_array().map(Vec::len), Some(3));
+    until("the parts that nobody was told of are closed", || {
+        let listed = insist(&proxy, "/v1/sessions/list", &json!({"shards": [1, 2, 3]}));
+        (!listed.to_string().contains("whole")).then_some(())
+    });
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Asks for locks, leaderships and runs of jobs. A wait is a long poll: the claim keeps its place between requests.
 
 use std::num::NonZeroU16;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -14,12 +13,12 @@ use palisade_wire::{Query, Request, Wait};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use super::sessions::{self, Open, Opened};
+use super::sessions::{Open, Opened, Untold};
+use super::tickets::ask_for_key;
 use crate::answer::{self, Answer, JSON, Shape};
-use crate::call::{Call, with_token};
+use crate::call::Call;
 use crate::fields::{Digits, Hex, Name, Object, Session, Text, Ticket, Whole, given};
 use crate::operation::Operation;
-use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::rows::{Holder, Note, Run};
 use crate::rules;
@@ -56,6 +55,7 @@ macro_rules! claim_request {
             /// The number of the claim in its session. A repeat has the same.
             ticket: Option<Ticket>,
             /// In the place of `session` and `ticket`: the claim gets ticket 1 of a new session, in the shard of its key.
+            /// That session takes no keys of other shards.
             open: Option<Object<Open>>,
             /// Absent or 0: do not queue. Otherwise queue, and answer within this time.
             wait_ms: Option<Whole<0, 60_000>>,
@@ -66,7 +66,8 @@ macro_rules! claim_request {
         impl $name {
             fn claim(&mut self) -> Result<Claim, Problem> {
                 let wait = Duration::from_millis(self.wait_ms.map_or(0, |ms| ms.0));
-                Ok(Claim { owner: Owner::of(self.session, self.ticket, self.open.take(), &self.key)?, wait })
+                let owner = Owner::of(self.session.take(), self.ticket, self.open.take(), &self.key)?;
+                Ok(Claim { owner, key: self.key.0.clone(), wait })
             }
         }
     };
@@ -211,6 +212,7 @@ impl Owner {
 
 struct Claim {
     owner: Owner,
+    key: Key,
     wait: Duration,
 }
 
@@ -220,23 +222,27 @@ impl Claim {
         call: &Call,
         request: impl FnOnce(SessionId, palisade_types::Ticket, Wait) -> Request,
     ) -> Result<Claimed, Problem> {
-        let (mut wait, mut untold) = (self.wait, Untold(None));
-        let (Session((token, id)), ticket, opened) = match self.owner {
+        let (mut wait, mut untold) = (self.wait, None);
+        let (session, ticket, opened) = match self.owner {
             Owner::Known(session, ticket) => (session, ticket, None),
             Owner::New(open) => {
                 let has_secret = open.secret.is_some();
                 let opened = open.send(call).await?;
-                untold.0 = (!has_secret).then(|| (Arc::clone(&call.entry), opened.session));
+                untold = (!has_secret).then(|| Untold::new(&call.entry, opened.session.clone()));
                 // The caller cannot renew before it has the answer.
                 wait = wait.min(Duration::from_millis(opened.ttl_ms.into()) / 3);
-                (opened.session, palisade_types::Ticket(1), Some(opened))
+                (opened.session.clone(), palisade_types::Ticket(1), Some(opened))
             }
         };
-        let request = request(id, ticket, if wait.is_zero() { Wait::No } else { Wait::Forever });
-        let is_job = matches!(request, Request::OnceOnOffer { .. });
+        let mut is_job = false;
+        let request = |part| {
+            let request = request(part, ticket, if wait.is_zero() { Wait::No } else { Wait::Forever });
+            is_job = matches!(request, Request::OnceOnOffer { .. });
+            request
+        };
         let answer = tokio::select! {
             biased;
-            answer = call.entry.claim(with_token(token, request), wait) => answer,
+            answer = ask_for_key(&call.entry, &session, ticket, &self.key, request, wait) => answer,
             () = call.stopping(), if !wait.is_zero() => return Err(Problem::stopping()),
         };
         let state = match answer {
@@ -247,21 +253,8 @@ impl Claim {
             }
             answer => State::of(answer?)?,
         };
-        untold.0 = None;
+        untold.into_iter().for_each(Untold::told);
         Ok(Claimed { state, opened, ticket: ticket.0, of: None })
-    }
-}
-
-/// A session whose secret only the proxy knows. It is closed if its request fails, or its caller hangs up.
-struct Untold(Option<(Arc<Entry>, Session)>);
-
-impl Drop for Untold {
-    fn drop(&mut self) {
-        if let (Some((entry, session)), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current())
-        {
-            // If that fails too, the session expires.
-            runtime.spawn(async move { sessions::end(&entry, session).await });
-        }
     }
 }
 

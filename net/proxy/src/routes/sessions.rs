@@ -1,13 +1,16 @@
 //! Opens, renews and closes sessions. The proxy passes life on and makes none.
 //!
-//! A session lives in one shard. For keys of others its caller opens further *parts*: ordinary sessions with the same
-//! secret, and each with tickets of its own, because a shard keeps only so many gaps between finished tickets.
+//! With several shards a session has *parts*: ordinary sessions with one secret. One that is opened for no key is *whole*:
+//! it has a part in every shard, and its handle names them all. Any other lives in one shard, and for keys of others its
+//! caller opens further parts, each with a handle and tickets of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client::upstream::Renewal;
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
+use palisade_types::shards::all_shards;
 use palisade_types::{Refusal, Reply, SHARDS_MAX, SessionId, SessionToken, ShardId, Ticket, shard_of};
 use palisade_wire::{RENEW_SESSIONS_MAX, Request};
 use schemars::JsonSchema;
@@ -58,54 +61,101 @@ pub(super) struct Open {
     pub(super) owner: Option<Name>,
     /// A free tag, such as the uid of a pod.
     pub(super) incarnation: Option<Name>,
-    /// Open it in the shard of this key. This goes before `near`.
+    /// Open it only in the shard of this key. This goes before `near`. Without both it is whole: it takes all keys, at
+    /// the price of a command in every shard for each request, and ends if any shard is down for its TTL.
     pub(super) key: Option<Name>,
     /// The same, but in another shard if that one does not answer.
     pub(super) near: Option<String>,
 }
 
-#[derive(Clone, Copy, Serialize, JsonSchema)]
+#[derive(Serialize, JsonSchema)]
 pub(super) struct Opened {
     pub(super) session: Session,
     session_id: SessionName,
     /// Count it from when you sent the first try.
     pub(super) ttl_ms: u32,
-    /// If the cluster has several: the one whose keys this session takes.
+    /// If it takes the keys of only one of several shards: which.
     #[serde(skip_serializing_if = "Option::is_none")]
     shard: Option<u32>,
+    /// If it is whole: its names in all shards, as holders and events show them. The first is `session_id`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session_ids: Option<Vec<SessionName>>,
 }
 
 impl Open {
-    pub(super) async fn send(self, call: &Call) -> Result<Opened, Problem> {
+    /// Answers only when all parts are open, so none ends before a lease that is counted from the first try.
+    pub(super) async fn send(&self, call: &Call) -> Result<Opened, Problem> {
         let (entry, token) = (&call.entry, self.secret.map_or_else(draw, |secret| Ok(secret.0))?);
         let shards = entry.shards().await?;
-        let shard = if let Some(key) = &self.key {
-            shard_of(&key.0, shards)
-        } else {
-            // A repeat comes to the same shard.
-            let by_secret = || ShardId((token.0 % u128::from(shards)) as u32);
-            let wish = self.near.as_ref().map_or_else(by_secret, |near| shard_of(near, shards));
-            let ttl = self.ttl_ms.map_or(TTL_DEFAULT, |ttl| Duration::from_millis(ttl.0));
-            entry.working_shard(wish, NEAR_WITHIN.min(ttl / 6)).await?
+        let only = match (&self.key, &self.near) {
+            (Some(key), _) => Some(shard_of(&key.0, shards)),
+            (None, Some(near)) => {
+                let ttl = self.ttl_ms.map_or(TTL_DEFAULT, |ttl| Duration::from_millis(ttl.0));
+                Some(entry.working_shard(shard_of(near, shards), NEAR_WITHIN.min(ttl / 6)).await?)
+            }
+            (None, None) => None,
         };
-        let (id, ttl_ms) = self.send_to(entry, shard, token).await?;
-        let shard = (shards > 1).then_some(shard.0);
-        Ok(Opened { session: Session((token, id)), session_id: SessionName(id), ttl_ms, shard })
+        let open = |shard| async move {
+            let (part, ttl_ms) = self.send_to(entry, shard, token).await?;
+            let untold = self.secret.is_none().then(|| Untold::new(entry, Session::new(token, part, &[])));
+            Ok::<_, Problem>((part, ttl_ms, untold))
+        };
+        let wanted = all_shards(shards).filter(|shard| only.is_none_or(|only| only == *shard));
+        let asked: Several<_> = wanted.map(|shard| (shard, open(shard))).collect();
+        // All are awaited, so that the failure of one leaves no other behind.
+        let opened: Result<Vec<_>, _> = asked.all().await.into_iter().map(|(_, opened)| opened).collect();
+        let (mut parts, mut ttl_ms) = (Vec::new(), u32::MAX);
+        for (part, of_part, untold) in opened? {
+            parts.push(part);
+            ttl_ms = ttl_ms.min(of_part);
+            untold.into_iter().for_each(Untold::told);
+        }
+        let (&first, further) = parts.split_first().ok_or_else(Problem::unexpected)?;
+        Ok(Opened {
+            session: Session::new(token, first, further),
+            session_id: SessionName(first),
+            ttl_ms,
+            shard: only.filter(|_| shards > 1).map(|shard| shard.0),
+            session_ids: (!further.is_empty()).then(|| parts.iter().copied().map(SessionName).collect()),
+        })
     }
 
     /// Returns the session and its TTL.
     async fn send_to(
-        self,
+        &self,
         entry: &Entry,
         shard: ShardId,
         token: SessionToken,
     ) -> Result<(SessionId, u32), Problem> {
         let ttl_ms = self.ttl_ms.map_or(0, |ttl| ttl.0 as u32);
-        let [owner, incarnation] = [self.owner, self.incarnation].map(|tag| tag.map(|name| name.0));
+        let [owner, incarnation] = [&self.owner, &self.incarnation].map(|tag| tag.clone().map(|name| name.0));
         let open = with_token(token, Request::OpenSession { token, ttl_ms, owner, incarnation });
         match entry.call_at(shard, open).await?.reply {
             Reply::Opened { session, ttl_ms, .. } => Ok((session, ttl_ms)),
             _ => Err(Problem::unexpected()),
+        }
+    }
+}
+
+/// A session in one shard whose secret only the proxy knows. It is closed if its request fails, or its caller hangs up.
+pub(super) struct Untold(Option<(Arc<Entry>, Session)>);
+
+impl Untold {
+    pub(super) fn new(entry: &Arc<Entry>, session: Session) -> Untold {
+        Untold(Some((Arc::clone(entry), session)))
+    }
+
+    pub(super) fn told(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Untold {
+    fn drop(&mut self) {
+        if let (Some((entry, session)), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current())
+        {
+            // If that fails too, the session expires.
+            runtime.spawn(async move { end(&entry, session.token(), session.id()).await });
         }
     }
 }
@@ -143,23 +193,45 @@ async fn shard_of_key(call: Call, WhichShard { key }: WhichShard) -> Result<Json
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct WholeSession {
+struct WithParts {
     session: Session,
-    /// All its further parts, in other shards.
+    /// All further parts that you have opened for it, in other shards.
     #[schemars(length(max = PARTS_MAX))]
     parts: Option<Vec<Session>>,
 }
 
-impl WholeSession {
-    fn handles(self) -> Result<Handles, Problem> {
-        let parts = self.parts.unwrap_or_default();
-        if parts.len() > PARTS_MAX {
+pub(super) fn handles_of(session: &Session) -> impl Iterator<Item = (SessionToken, SessionId)> {
+    session.parts().map(|part| (session.token(), part))
+}
+
+/// For each part, the `session_id` under which the caller knows it.
+struct Names(BTreeSet<(SessionId, SessionId)>);
+
+impl Names {
+    fn new<'a>(sessions: impl Iterator<Item = &'a Session>) -> Names {
+        Names(sessions.flat_map(|session| session.parts().map(|part| (part, session.id()))).collect())
+    }
+
+    /// More than one only if a part is named both alone and in its whole.
+    fn of(&self, part: SessionId) -> impl Iterator<Item = SessionId> {
+        let from = (part, SessionId::default());
+        self.0.range(from..).take_while(move |(named, _)| *named == part).map(|(_, name)| *name)
+    }
+}
+
+impl WithParts {
+    fn all(&self) -> impl Iterator<Item = &Session> {
+        [&self.session].into_iter().chain(self.parts.iter().flatten())
+    }
+
+    fn handles(&self) -> Result<Handles, Problem> {
+        if self.parts.as_ref().is_some_and(|parts| parts.len() > PARTS_MAX) {
             return Err(Problem::bad_field(
                 "parts",
                 format!("a session has at most {PARTS_MAX} further ones"),
             ));
         }
-        let mut all = [self.session].into_iter().chain(parts).map(|part| part.0).collect();
+        let mut all = self.all().flat_map(handles_of).collect();
         match take_ambiguous(&mut all).first() {
             Some(id) => {
                 Err(Problem::new(Code::NotAllowed, format!("session {id} is named with two secrets")))
@@ -202,10 +274,10 @@ pub(super) async fn renew_parts(entry: &Entry, parts: Handles) -> Result<Vec<(Se
     Ok(asked.all_or_problem().await?.concat())
 }
 
-async fn renew(call: Call, request: WholeSession) -> Result<Json<Renewed>, Problem> {
-    let id = request.session.0.1;
-    let mut lost = Lost::of(renew_parts(&call.entry, request.handles()?).await?);
-    let own = lost.extract_if(.., |lost| lost.session_id.0 == id).next();
+async fn renew(call: Call, request: WithParts) -> Result<Json<Renewed>, Problem> {
+    let lost = renew_parts(&call.entry, request.handles()?).await?;
+    let mut lost = Lost::of(lost, &Names::new(request.all()));
+    let own = lost.extract_if(.., |lost| lost.session_id.0 == request.session.id()).next();
     let lost_tickets = own.map(|own| own.tickets).unwrap_or_default();
     Ok(Json(Renewed { lost_tickets, lost: (!lost.is_empty()).then_some(lost) }))
 }
@@ -227,7 +299,7 @@ struct RenewedMany {
 #[derive(Serialize, JsonSchema)]
 struct Failed {
     session_id: SessionName,
-    /// `session_ended` or `not_allowed`. Or `unavailable`: its shard has not renewed it, and another has answered.
+    /// `session_ended` or `not_allowed`. Or `unavailable`: a shard of it has not renewed it, and another has answered.
     code: Code,
     /// As in the problem `session_ended`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -242,9 +314,11 @@ struct Lost {
 }
 
 impl Lost {
-    fn of(claims: Vec<(SessionId, Ticket)>) -> Vec<Lost> {
+    fn of(claims: Vec<(SessionId, Ticket)>, names: &Names) -> Vec<Lost> {
         let mut by_session = BTreeMap::<_, Vec<_>>::new();
-        claims.into_iter().for_each(|(id, ticket)| by_session.entry(id).or_default().push(ticket.0));
+        for (part, ticket) in claims {
+            names.of(part).for_each(|id| by_session.entry(id).or_default().push(ticket.0));
+        }
         by_session.into_iter().map(|(id, tickets)| Lost { session_id: SessionName(id), tickets }).collect()
     }
 }
@@ -276,20 +350,27 @@ async fn renew_many(call: Call, RenewMany { sessions }: RenewMany) -> Result<Jso
             format!("it has {} sessions: send at most {RENEW_SESSIONS_MAX} in one request", sessions.len());
         return Err(Problem::bad_field("sessions", why));
     }
-    let mut sessions: Vec<_> = sessions.into_iter().map(|session| session.0).collect();
+    let names = Names::new(sessions.iter());
+    let mut sessions: Vec<_> = sessions.iter().flat_map(handles_of).collect();
     let ambiguous = take_ambiguous(&mut sessions);
     let (Renewal { mut refused, lost }, unanswered) = renew_each(&call.entry, sessions).await?;
     refused
         .extend(ambiguous.into_iter().map(|id| (id, Refusal::not_allowed("it is named with two secrets"))));
-    let failed = refused.into_iter().map(|(id, refusal)| match Problem::from(refusal) {
+    let refused = refused.into_iter().map(|(part, refusal)| match Problem::from(refusal) {
         Problem { code: code @ (Code::SessionEnded | Code::NotAllowed), facts, .. } => {
-            Ok(Failed { session_id: SessionName(id), code, cause: facts.cause })
+            Ok((part, code, facts.cause))
         }
         passing => Err(passing),
     });
-    let silent = |(_, id)| Ok(Failed { session_id: SessionName(id), code: Code::Unavailable, cause: None });
-    let failed = failed.chain(unanswered.into_iter().map(silent)).collect::<Result<_, _>>()?;
-    Ok(Json(RenewedMany { failed, lost: Lost::of(lost) }))
+    let silent = unanswered.into_iter().map(|(_, part)| Ok((part, Code::Unavailable, None)));
+    let (mut failed, mut named) = (Vec::new(), BTreeSet::new());
+    // A session is named once, and its end goes before the silence of another shard.
+    for failure in refused.chain(silent) {
+        let (part, code, cause) = failure?;
+        let new = names.of(part).filter(|id| named.insert(*id));
+        failed.extend(new.map(|id| Failed { session_id: SessionName(id), code, cause }));
+    }
+    Ok(Json(RenewedMany { failed, lost: Lost::of(lost, &names) }))
 }
 
 /// Takes out the sessions that are named with two secrets: the answer could not say which of them was right.
@@ -302,8 +383,8 @@ fn take_ambiguous(sessions: &mut Handles) -> BTreeSet<SessionId> {
     ambiguous
 }
 
-/// Closes a session, unless it has ended.
-pub(super) async fn end(entry: &Entry, Session((token, session)): Session) -> Result<(), Problem> {
+/// Closes a part, unless it has ended.
+async fn end(entry: &Entry, token: SessionToken, session: SessionId) -> Result<(), Problem> {
     match entry.call(with_token(token, Request::CloseSession { session })).await {
         Err(problem) if problem.code != Code::SessionEnded => Err(problem),
         _ => Ok(()),
@@ -312,25 +393,22 @@ pub(super) async fn end(entry: &Entry, Session((token, session)): Session) -> Re
 
 /// Closes the part that a session may have in a shard. Only an open finds it by the secret, and makes one if there is none.
 /// So an open that is still on its way finds the part ended.
-pub(super) async fn end_in(
-    entry: &Entry,
-    shard: ShardId,
-    Session((token, known)): Session,
-) -> Result<(), Problem> {
-    if shard == known.shard {
-        return end(entry, Session((token, known))).await;
+pub(super) async fn end_in(entry: &Entry, shard: ShardId, session: &Session) -> Result<(), Problem> {
+    let token = session.token();
+    if let Some(known) = session.part_in(shard) {
+        return end(entry, token, known).await;
     }
     match Open::default().send_to(entry, shard, token).await {
-        Ok((part, _)) => end(entry, Session((token, part))).await,
+        Ok((part, _)) => end(entry, token, part).await,
         // A part that lives is found whatever the limits.
         Err(Problem { code: Code::SessionEnded | Code::LimitReached, .. }) => Ok(()),
         Err(problem) => Err(problem),
     }
 }
 
-async fn close(call: Call, request: WholeSession) -> Result<Json<Empty>, Problem> {
+async fn close(call: Call, request: WithParts) -> Result<Json<Empty>, Problem> {
     let parts = request.handles()?.into_iter();
-    let asked: Several<_> = parts.map(|part| (part.1.shard, end(&call.entry, Session(part)))).collect();
+    let asked: Several<_> = parts.map(|(token, part)| (part.shard, end(&call.entry, token, part))).collect();
     // A shard that fails must not keep the others from hearing of it.
     asked.all().await.into_iter().try_for_each(|(_, closed)| closed).map(|()| Json(Empty {}))
 }

@@ -19,7 +19,7 @@ use tokio::io::Interest;
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
-use super::sessions::{end_in, renew_parts};
+use super::sessions::{end_in, handles_of, renew_parts};
 use crate::answer::{Answer, Empty, JSON, Shape, response};
 use crate::call::Call;
 use crate::fields::Session;
@@ -40,7 +40,7 @@ pub(super) fn operations() -> Vec<Operation> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct OneSession {
-    /// Any part of it. All with its secret are tied, also those that are opened later.
+    /// It, or any part of it. All with its secret are tied, also those that are opened later.
     session: Session,
 }
 
@@ -73,7 +73,7 @@ async fn tie(call: Call, OneSession { session }: OneSession) -> Result<Tied, Pro
         biased;
         () = call.stopping() => return Err(Problem::stopping()),
         () = hung_up(&socket) => {}
-        verified = renew_parts(&call.entry, vec![session.0]) => drop(verified?),
+        verified = renew_parts(&call.entry, handles_of(&session).collect()) => drop(verified?),
     }
     let (mut line, body) = Channel::<Bytes, Infallible>::new(1);
     // There is room, and the body is still here.
@@ -82,7 +82,7 @@ async fn tie(call: Call, OneSession { session }: OneSession) -> Result<Tied, Pro
         tokio::select! {
             biased;
             () = call.stopping() => {}
-            () = hung_up(&socket) => close(&call, session).await,
+            () = hung_up(&socket) => close(&call, &session).await,
         }
         // The answer ends only now, when the close with which the caller will react means nothing any more.
         drop((line, counted));
@@ -111,7 +111,7 @@ async fn hung_up(socket: &UnixStream) {
     std::future::pending().await
 }
 
-async fn close(call: &Call, session: Session) {
+async fn close(call: &Call, session: &Session) {
     call.shared.metrics.ties_broken.add(1);
     let in_shard = |shard: ShardId| insist(move || end_in(&call.entry, shard, session));
     let everywhere = async {
@@ -119,7 +119,7 @@ async fn close(call: &Call, session: Session) {
         Several::of_all(shards, in_shard).all().await.into_iter().try_for_each(|(_, closed)| closed)
     };
     if !matches!(timeout(CLOSE_WITHIN, everywhere).await, Ok(Ok(()))) {
-        tracing::warn!(session = %session.0.1, "cannot close the session of a caller that has hung up");
+        tracing::warn!(session = %session.id(), "cannot close the session of a caller that has hung up");
     }
 }
 

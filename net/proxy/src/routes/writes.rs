@@ -1,10 +1,13 @@
 //! Releases, and the commands that finish their own ticket.
 
+use std::time::Duration;
+
 use palisade_types::{Reply, SessionId, Value};
 use palisade_wire::Request;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::tickets::{ask_all, ask_for_key};
 use crate::answer::{Empty, Json};
 use crate::call::Call;
 use crate::fields::{Hex, Name, Session, Text, Ticket, Whole, given};
@@ -49,14 +52,8 @@ pub(super) fn operations() -> Vec<Operation> {
 
 type Written = Result<Json<Empty>, Problem>;
 
-async fn write(
-    call: Call,
-    Session((token, session)): Session,
-    ticket: Ticket,
-    request: impl FnOnce(SessionId, palisade_types::Ticket) -> Request,
-) -> Written {
-    let ticket = palisade_types::Ticket(ticket.0);
-    match call.command(token, request(session, ticket)).await {
+fn written(ticket: palisade_types::Ticket, answer: Result<Reply, Problem>) -> Written {
+    match answer {
         Ok(Reply::PutDone { .. } | Reply::Deleted { .. }) => Ok(Json(Empty {})),
         Ok(Reply::Finished { outcome: palisade_types::Outcome::Done, .. }) => Ok(Json(Empty {})),
         Ok(_) => Err(Problem::unexpected()),
@@ -65,9 +62,27 @@ async fn write(
     }
 }
 
+async fn write_key(
+    call: Call,
+    (session, ticket): (Session, Ticket),
+    Name(key): Name,
+    request: impl FnOnce(SessionId, palisade_types::Ticket, palisade_types::Key) -> Request,
+) -> Written {
+    let ticket = palisade_types::Ticket(ticket.0);
+    let request = |part| request(part, ticket, key.clone());
+    let answer = ask_for_key(&call.entry, &session, ticket, &key, request, Duration::ZERO).await;
+    written(ticket, answer.map(|answer| answer.reply))
+}
+
 /// A write under a grant. Its fields are checked, so what the cluster calls a bad request is a conflict with that grant.
-fn under(holds: palisade_types::Ticket, written: Written) -> Written {
-    match written {
+async fn write_under(
+    call: Call,
+    (session, ticket): (Session, Ticket),
+    holds: palisade_types::Ticket,
+    request: impl Fn(SessionId, palisade_types::Ticket) -> Request,
+) -> Written {
+    let ticket = palisade_types::Ticket(ticket.0);
+    match written(ticket, ask_all(&call.entry, &session, ticket, |part| request(part, ticket)).await) {
         Err(problem) if problem.code == Code::BadRequest => {
             let mut problem = problem.conflict(Code::TicketMismatch);
             problem.detail.insert_str(0, "`holds` is no grant that allows this: ");
@@ -96,8 +111,10 @@ struct Released {
 }
 
 async fn release(call: Call, request: Release) -> Result<Json<Released>, Problem> {
-    let (Session((token, session)), ticket) = (request.session, palisade_types::Ticket(request.ticket.0));
-    match call.command(token, Request::Release { session, ticket }).await? {
+    let ticket = palisade_types::Ticket(request.ticket.0);
+    match ask_all(&call.entry, &request.session, ticket, |session| Request::Release { session, ticket })
+        .await?
+    {
         Reply::Finished { outcome, .. } => Ok(Json(Released { outcome: outcome.into() })),
         _ => Err(Problem::unexpected()),
     }
@@ -118,8 +135,8 @@ struct Proclaim {
 
 async fn proclaim(call: Call, request: Proclaim) -> Written {
     let (leads, value) = (palisade_types::Ticket(request.holds.0), value(request.value, request.value_hex)?);
-    let command = |session, ticket| Request::Proclaim { session, ticket, leads, value };
-    under(leads, write(call, request.session, request.ticket, command).await)
+    let command = |session, ticket| Request::Proclaim { session, ticket, leads, value: value.clone() };
+    write_under(call, (request.session, request.ticket), leads, command).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -141,8 +158,9 @@ struct SetNote {
 async fn set_note(call: Call, request: SetNote) -> Written {
     let (holds, value) = (palisade_types::Ticket(request.holds.0), value(request.value, request.value_hex)?);
     let release = request.release == Some(true);
-    let command = |session, ticket| Request::SetNote { session, ticket, holds, value, release };
-    under(holds, write(call, request.session, request.ticket, command).await)
+    let command =
+        |session, ticket| Request::SetNote { session, ticket, holds, value: value.clone(), release };
+    write_under(call, (request.session, request.ticket), holds, command).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -165,7 +183,7 @@ async fn finish(call: Call, request: Finish) -> Written {
         Some(true) => Request::StopRun { session, ticket, holds, status },
         _ => Request::FinishRun { session, ticket, holds, status },
     };
-    under(holds, write(call, request.session, request.ticket, command).await)
+    write_under(call, (request.session, request.ticket), holds, command).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -181,14 +199,9 @@ struct Put {
 }
 
 async fn put(call: Call, request: Put) -> Written {
-    let (key, value) = (request.key.0, value(request.value, request.value_hex)?);
-    write(call, request.session, request.ticket, |session, ticket| Request::Put {
-        session,
-        ticket,
-        key,
-        value,
-    })
-    .await
+    let value = value(request.value, request.value_hex)?;
+    let command = |session, ticket, key| Request::Put { session, ticket, key, value };
+    write_key(call, (request.session, request.ticket), request.key, command).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -200,6 +213,7 @@ struct Delete {
     key: Name,
 }
 
-async fn delete(call: Call, Delete { session, ticket, key: Name(key) }: Delete) -> Written {
-    write(call, session, ticket, |session, ticket| Request::Delete { session, ticket, key }).await
+async fn delete(call: Call, Delete { session, ticket, key }: Delete) -> Written {
+    write_key(call, (session, ticket), key, |session, ticket, key| Request::Delete { session, ticket, key })
+        .await
 }

@@ -1,0 +1,145 @@
+//! Brings a request with a ticket to the parts of its session. A session in one shard is the case of one part.
+//!
+//! The caller of a whole session has one counter, and a shard keeps only so many gaps between finished tickets. So each
+//! ticket is *spent*, which is finished as refused, in all parts but the one that carries its request out.
+
+use std::time::Duration;
+
+use palisade_client::upstream::Answer;
+use palisade_types::{Reply, SessionId, SessionToken, Ticket, shard_of};
+use palisade_wire::Request;
+
+use crate::call::with_token;
+use crate::fields::Session;
+use crate::pool::Entry;
+use crate::problem::{Code, Problem};
+use crate::rows::Outcome;
+use crate::shards::Several;
+
+/// Sends a claim or a write to the part in the shard of its key, once its ticket is spent in all others. So a ticket is
+/// never open in two parts, whatever its caller does, and what [`ask_all`] sends acts in one at most.
+pub(super) async fn ask_for_key(
+    entry: &Entry,
+    session: &Session,
+    ticket: Ticket,
+    key: &str,
+    request: impl FnOnce(SessionId) -> Request,
+    wait: Duration,
+) -> Result<Answer, Problem> {
+    // Without a part there, the first gets the refusal.
+    let own = session.part_in(shard_of(key, entry.shards().await?)).unwrap_or(session.id());
+    let others = session.parts().filter(|part| *part != own);
+    let spent: Several<_> =
+        others.map(|part| (part.shard, spend(entry, session.token(), part, ticket))).collect();
+    spent.all_or_problem().await?;
+    entry.claim(with_token(session.token(), request(own)), wait).await
+}
+
+/// Fails if the ticket has served another request in this part, with the problem that one shard would have.
+///
+/// A write under the grant of its own ticket can never be carried out: an open ticket is a mismatch, and any other holds
+/// nothing. So however late it comes, it finishes a new ticket and changes nothing else. A cancel would withdraw a claim
+/// that waits. Of such writes, the end of a run is the one that a shard takes as readily as a release.
+async fn spend(
+    entry: &Entry,
+    token: SessionToken,
+    session: SessionId,
+    ticket: Ticket,
+) -> Result<(), Problem> {
+    let void = Request::FinishRun { session, ticket, holds: ticket, status: 0 };
+    let Err(problem) = entry.call(with_token(token, void)).await else { return Err(Problem::unexpected()) };
+    match (problem.code, problem.facts.outcome) {
+        // Now, or by an earlier try. If that try was for another key, the ticket is spent in the part of this one too.
+        (Code::BadRequest, _) | (_, Some(Outcome::Refused | Outcome::Unknown)) => Ok(()),
+        _ => Err(problem),
+    }
+}
+
+/// Sends what names no key to all parts, each of which finishes the ticket, and answers as the one that has the claim.
+pub(super) async fn ask_all(
+    entry: &Entry,
+    session: &Session,
+    ticket: Ticket,
+    request: impl Fn(SessionId) -> Request,
+) -> Result<Reply, Problem> {
+    let ask = |part| entry.call(with_token(session.token(), request(part)));
+    let asked: Several<_> = session.parts().map(|part| (part.shard, ask(part))).collect();
+    let answers = asked.all().await.into_iter().map(|(_, answer)| answer.map(|answer| answer.reply));
+    answers.max_by_key(|answer| Weight::of(answer, ticket)).unwrap_or_else(|| Err(Problem::unexpected()))
+}
+
+/// Which answer of the parts stands for the session: the last of these.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Weight {
+    /// `holds` is finished, as it is in all parts but one even while its grant lasts.
+    OfGrant(News),
+    OfRequest(News),
+    /// A part may not have finished the ticket, so the caller must repeat the request.
+    Unanswered,
+    Ended,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum News {
+    Spent,
+    Forgotten,
+    /// Also what a release makes of a ticket that a part has never seen.
+    Cancelled,
+    Problem,
+    Outcome,
+}
+
+impl Weight {
+    fn of(answer: &Result<Reply, Problem>, ticket: Ticket) -> Weight {
+        let news = |outcome| match outcome {
+            Outcome::Refused => News::Spent,
+            Outcome::Unknown => News::Forgotten,
+            Outcome::Cancelled => News::Cancelled,
+            _ => News::Outcome,
+        };
+        let Problem { code, facts, .. } = match answer {
+            Ok(Reply::Finished { outcome, .. }) => return Weight::OfRequest(news((*outcome).into())),
+            Ok(_) => return Weight::Unanswered,
+            Err(problem) => problem,
+        };
+        match (code, facts.outcome) {
+            (Code::SessionEnded | Code::ClusterReset, _) => Weight::Ended,
+            (Code::Unavailable | Code::NotYet | Code::TooManyRequests | Code::Unauthenticated, _) => {
+                Weight::Unanswered
+            }
+            (_, Some(outcome)) if facts.ticket == Some(ticket.0) => Weight::OfRequest(news(outcome)),
+            (_, Some(outcome)) => Weight::OfGrant(news(outcome)),
+            (_, None) => Weight::OfRequest(News::Problem),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_types::Outcome::{Cancelled, Done, Forced, Refused, Unknown};
+    use palisade_types::{Cause, Refusal};
+
+    use super::*;
+
+    #[test]
+    fn no_answer_of_a_part_that_has_only_spent_a_ticket_hides_that_of_another() {
+        let (session, ticket, holds) = (SessionId::default(), Ticket(2), Ticket(1));
+        let over = |ticket, outcome| Err(Refusal::TicketFinished { ticket, outcome }.into());
+        let ok = |outcome| Ok(Reply::Finished { session, ticket, outcome });
+        let ended = Err(Refusal::SessionEnded { session, cause: Cause::Closed }.into());
+        for (weaker, stronger) in [
+            (over(holds, Unknown), over(holds, Forced)),
+            (over(holds, Refused), over(holds, Cancelled)),
+            // A repeat of a write that was refused: the grant may well last.
+            (over(holds, Unknown), over(ticket, Refused)),
+            (over(ticket, Refused), Err(Problem::new(Code::LimitReached, ""))),
+            (over(ticket, Refused), over(ticket, Done)),
+            (ok(Unknown), ok(Cancelled)),
+            (ok(Cancelled), ok(Forced)),
+            (ok(Done), Err(Problem::busy("it is busy"))),
+            (Err(Problem::stopping()), ended),
+        ] {
+            assert!(Weight::of(&weaker, ticket) < Weight::of(&stronger, ticket), "{weaker:?} {stronger:?}");
+        }
+    }
+}

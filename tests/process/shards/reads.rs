@@ -251,8 +251,8 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
     let third = client.shard(ShardId(3));
     third.set_limits(LimitChanges::new([(ClusterLimit::Sessions, 77)]).unwrap(), LogIndex(0)).unwrap();
     third.apply_access(document(&[Verb::Read]), LogIndex(0)).unwrap();
-    has(&status(), "in shards 0, 1, 2, and 77 in shard 3");
-    has(&status(), "the access document of shard 3 differs from that of shards 0, 1, 2");
+    has(&status(), "in shards 0,1,2, and 77 in shard 3");
+    has(&status(), "the access document of shard 3 differs from that of shards 0,1,2");
     has(&fails(&cluster, "palisade limits", 0), "77 in shard 3");
 
     cluster.prints("palisade limits set claims=5000");
@@ -298,7 +298,7 @@ fn a_shard_that_is_down_is_named_and_holds_up_only_what_needs_it() {
     let (session, _guards) = spread(&client, "dead", &[1, 2, 3]);
 
     set_aside(&mut cluster, 2, &[3], true);
-    let is_settled = |it: &String| it.contains("healthy: 3 of 3 voters are up in shards 0, 1, 3");
+    let is_settled = |it: &String| it.contains("healthy: 3 of 3 voters are up in shards 0,1,3");
     let status = until("the others are whole", || {
         Some(status_at_a_terminal(&cluster, "")).filter(|it| it.starts_with("degraded") && is_settled(it))
     });

@@ -12,9 +12,10 @@ use palisade_types::shards::all_shards;
 use palisade_types::time::Span;
 use tokio::task::JoinHandle;
 
+use super::each_shard::named;
 use crate::args::{Global, ShardsArg};
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey, Surveyor};
-use crate::connect::shards::{self, Access, grouped, named, told};
+use crate::connect::shards::{self, Access, grouped, told};
 use crate::connect::{self, outage};
 use crate::exec::terminal;
 use crate::exit::{self, Failure};

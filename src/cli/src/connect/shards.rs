@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use palisade_client::{CallError, Client, ClusterLimit, Document, LimitsReport, LogIndex, ShardId};
 use palisade_types::shards::{all_shards, shard_of_prefix};
 
+use crate::commands::each_shard::named;
 use crate::connect;
 use crate::exit::{self, Failure};
 
@@ -36,12 +37,6 @@ pub(crate) async fn each<T: Send + 'static>(
             .push(task.await.map_err(|e| Failure::new(exit::SOFTWARE, format!("asking the cluster: {e}")))?);
     }
     Ok(results)
-}
-
-/// `shard 2`, or `shards 0, 1, 3`.
-pub(crate) fn named(shards: &[ShardId]) -> String {
-    let numbers: Vec<String> = shards.iter().map(ToString::to_string).collect();
-    format!("shard{} {}", if shards.len() == 1 { "" } else { "s" }, numbers.join(", "))
 }
 
 /// Each different thing once, in the order of their coming, with the shards that it is said of.

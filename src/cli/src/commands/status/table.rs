@@ -6,8 +6,9 @@ use palisade_client::{ClusterReport, MemberState, NodeId, NodeStatus, Overview, 
 
 use super::lines::{host_texts, link_texts};
 use crate::commands::access;
+use crate::commands::each_shard::named;
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
-use crate::connect::shards::{grouped, named, told};
+use crate::connect::shards::{grouped, told};
 use crate::exit::Failure;
 use crate::output::Output;
 use crate::output::table::{Table, WIDTH, wrap};

@@ -162,6 +162,7 @@ impl Core {
             return;
         }
         if call.is_greeting {
+            self.routing.has_greeted = true;
             self.drop_call(id);
             return self.event(Event::Greeted { call: id });
         }

@@ -423,6 +423,9 @@ impl Core {
         if self.connection.peer().is_some() {
             self.pump(now);
         }
+        if ::core::mem::take(&mut self.routing.has_greeted) {
+            return self.settle(now);
+        }
         self.untended = Some(now);
     }
 

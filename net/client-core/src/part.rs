@@ -14,6 +14,8 @@ pub(crate) struct Routing {
     pub(crate) shards: Option<u32>,
     /// The cluster is gone, and the other cores do not know yet.
     pub(crate) is_reset: bool,
+    /// A greeting is over, and the link that it kept may be of no use to those who are left.
+    pub(crate) has_greeted: bool,
     pub(crate) handoffs: Vec<Handoff>,
     /// Since when it has had work and no node.
     pub(crate) unreached_since: Option<Time>,

@@ -1,11 +1,11 @@
 //! The clients of the HTTP API, each through its driver, against real proxies and a real cluster. tests/CLIENTS.md
 //! says what is shown and how a client joins.
 
-/// Makes a test of each of these functions for each client. They get as many shards as `TEST_SHARDS` says, unless they
+/// Makes a test of each of these functions for each client. They get as many shards as `PALISADE_TEST_SHARDS` says, unless they
 /// name a number.
 macro_rules! for_each_client {
     ($($case:ident),+ $(,)?) => {
-        for_each_client!(shards = crate::clients::stage::shards(); $($case),+);
+        for_each_client!(shards = crate::support::shards(); $($case),+);
     };
     (shards = $shards:expr; $($case:ident),+ $(,)?) => {$(
         mod $case {

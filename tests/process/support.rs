@@ -280,9 +280,7 @@ impl Cluster {
 
     /// The same by another build.
     pub(crate) fn format_by(build: &Path, settings: &str) -> Cluster {
-        let asked = std::env::var("PALISADE_TEST_SHARDS").ok();
-        let shards = asked.map_or(1, |shards| shards.parse().expect("PALISADE_TEST_SHARDS is a number"));
-        Cluster::format_at(build, None, "127.0.0.1", settings, shards)
+        Cluster::format_at(build, None, "127.0.0.1", settings, shards().try_into().expect("a few"))
     }
 
     /// Starts three nodes that do not run.
@@ -517,4 +515,9 @@ fn format_at(build: &Path, dir: &Path, endpoints: &[String], node: u16) -> Comma
         .args(["format", "--cluster", "test", "--node", &node.to_string(), "--peers", &peers.join(",")])
         .arg(dir);
     command
+}
+
+/// How many shards a cluster has unless its test says so.
+pub(crate) fn shards() -> u32 {
+    std::env::var("PALISADE_TEST_SHARDS").map_or(1, |shards| shards.parse().expect("a number of shards"))
 }

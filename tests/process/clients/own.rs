@@ -6,8 +6,9 @@ use std::process::Command;
 use super::driver::epoch_of;
 use super::language::{Language, in_tree, is_installed, succeeds};
 use super::scene::Scene;
-use super::stage::{Stage, shards};
+use super::stage::Stage;
 use crate::shell::has;
+use crate::support::shards;
 use crate::support::{OURS, Process, half_the_host, note, program, until};
 
 fn command(folder: &Path, line: &str) -> Command {

@@ -16,11 +16,6 @@ const DOCUMENT: &str = r#"allow = [
     { who = ["token:narrow"], may = ["lock"], keys = ["narrow/"] },
 ]"#;
 
-/// How many shards the cluster of a case has.
-pub(super) fn shards() -> u32 {
-    std::env::var("TEST_SHARDS").map_or(1, |shards| shards.parse().expect("a number of shards"))
-}
-
 /// A `palisade proxy`, which can be started again at its address.
 pub(super) struct Proxy {
     pub(super) address: String,

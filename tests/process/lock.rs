@@ -1,9 +1,10 @@
 //! `palisade lock` with real commands: environment, statuses, signals, and the end of a command whose
 //! lock is lost.
 
+use palisade_types::shard_of;
 use rustix::process::{Pid, Signal};
 
-use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, until};
+use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, shards, until};
 
 /// Whether a process runs whose command line holds this.
 fn runs(mark: &str) -> bool {
@@ -33,7 +34,8 @@ fn statuses_environment_signals_and_refusals() {
         "-c",
         "echo $PALISADE_KEY $PALISADE_EPOCH $PALISADE_BARRIER $PALISADE_FENCE ${PALISADE_SESSION%%-*}; exit 5",
     ]);
-    assert_eq!((code, out.as_str()), (Some(5), "orders@eu 1 1 orders@eu@1/1 0"), "{err}");
+    let shard = shard_of("orders@eu", shards()).0;
+    assert_eq!((code, out), (Some(5), format!("orders@eu 1 1 orders@eu@1/1 {shard}")), "{err}");
     assert_eq!(status(&["--advisory", "k", "--", "sh", "-c", "kill -USR1 $$"]).0, Some(128 + 10));
     assert_eq!(status(&["--advisory", "k", "--", "/nonexistent"]).0, Some(127));
     assert_eq!(status(&["--advisory", "k", "--", "/etc/passwd"]).0, Some(126));

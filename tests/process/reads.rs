@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use palisade_client::{Client, ClientConfig, Consistency, LogIndex, Session};
+use palisade_client::{Client, ClientConfig, Consistency, LogIndex, Session, ShardId};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -21,11 +21,6 @@ fn run(test: impl AsyncFnOnce()) {
     runtime.block_on(test());
 }
 
-/// The node that leads, and says so.
-fn leader(cluster: &Cluster) -> u16 {
-    until("a leader", || (1..=3).find(|n| cluster.metric(*n, "palisade_leads") == 1))
-}
-
 /// Acquires and releases a key once and gives the epoch of the grant.
 async fn grant(session: &Session, key: &str) -> u64 {
     let guard = session.advisory(key).acquire().await.expect("a grant");
@@ -41,7 +36,7 @@ fn a_follower_shows_what_was_acknowledged_before_it_was_asked() {
     run(async || {
         let writer = client(cluster.endpoints());
         let session = writer.session().owner("writer").open().await.expect("a session");
-        let follower = leader(&cluster) % 3 + 1;
+        let follower = cluster.leader_of("k") % 3 + 1;
         let reader = client(vec![cluster.endpoint(follower)]).read_anywhere();
         for wanted in 1..=20 {
             assert_eq!(grant(&session, "k").await, wanted);
@@ -64,7 +59,7 @@ fn a_node_without_a_quorum_shows_the_past_to_who_asks_for_it_and_nothing_to_othe
         assert_eq!(grant(&session, "k").await, 1);
         session.close().await.expect("a close");
     });
-    let survivor = leader(&cluster) % 3 + 1;
+    let survivor = cluster.leader_of("k") % 3 + 1;
     let endpoint = cluster.endpoint(survivor);
     let ask = |cluster: &Cluster, words: &[&str]| {
         finish(cluster.command(words).args(["--endpoints", &endpoint, "--timeout", "2s"]))
@@ -108,7 +103,7 @@ fn every_verb_that_looks_asks_any_node_or_trusts_the_lease_where_it_is_told_to()
     let put = ["put", "svc/a", "here", "--", env!("CARGO_BIN_EXE_palisade")];
     let inside = |words: &[&str]| finish(cluster.command(put).args(words));
     assert_eq!(inside(&["get", "svc/a"]).stdout, "here");
-    let led = leader(&cluster);
+    let led = cluster.leader_of("k");
     let (led, follower) = (cluster.endpoint(led), cluster.endpoint(led % 3 + 1));
     for verb in [&["describe", "k"][..], &["locks"], &["sessions"], &["acts"], &["ls"]] {
         let by_lease = [verb, &["--by-lease", "--endpoints", &led]].concat();
@@ -150,12 +145,17 @@ fn programs_without_an_executor_have_readers_of_every_strength() {
     for reader in [client.read(), client.read_anywhere()] {
         assert_eq!(reader.describe("e").expect("a read").read.consistency, linearizable);
         assert_eq!(reader.locks(None, 10).expect("a page").rows.len(), 1);
-        assert_eq!(reader.sessions(None, 10).expect("a page").rows[0].session, session.id());
+        assert!(
+            reader.sessions(None, 10).expect("a page").rows.iter().any(|row| row.session == session.id())
+        );
         assert_eq!(reader.get("svc/a").expect("a read").value.expect("it is there").value[..], *b"here");
         assert_eq!(reader.values("svc/", None, 10).expect("a page").rows.len(), 1);
-        assert_eq!(reader.operator_acts(LogIndex(0), 10).expect("a page").rows.len(), 0);
         let leader = reader.leader("e").expect("a read").value.expect("somebody leads");
         assert_eq!(leader.fence, *led.fence());
+    }
+    let first = client.shard(ShardId(0));
+    for reader in [first.read(), first.read_anywhere()] {
+        assert_eq!(reader.operator_acts(LogIndex(0), 10).expect("a page").rows.len(), 0);
     }
     let by_lease = client.read_by_lease().get("svc/a").expect("a read");
     assert_eq!(by_lease.read.consistency, linearizable, "these nodes allow no other");
@@ -174,7 +174,7 @@ fn a_leader_that_was_stopped_shows_nothing_old_by_its_lease() {
         let session =
             writer.session().owner("writer").ttl(Duration::from_secs(60)).open().await.expect("a session");
         assert_eq!(grant(&session, "k").await, 1);
-        let led = leader(&cluster);
+        let led = cluster.leader_of("k");
         let reader = client(vec![cluster.endpoint(led)]).read_by_lease();
         let deadline = Instant::now() + PATIENCE;
         while reader.describe("k").await.expect("a read").read.consistency != Consistency::Lease {

@@ -33,7 +33,7 @@ fn a_second_key_of_a_resource_is_warned_of_the_first_listed_and_withdrawn() {
     assert_eq!(listed(&cluster, &["--conflicts"]), [expected]);
     let text = finish(&mut cluster.command(["resources"])).stdout;
     assert!(text.contains("CONFLICT") && text.contains("invoices, orders"), "{text}");
-    let leader = until("a leader", || (1..=3).find(|n| cluster.metric(*n, "palisade_leads") == 1));
+    let leader = cluster.leader_of("billing db");
     until("the metric says so", || {
         (cluster.metric(leader, "palisade_resource_conflicts") == 1).then_some(())
     });

@@ -11,7 +11,7 @@ use palisade_client::{Class, Client, ClientConfig, LogIndex, Mode, Refusal, Sess
 use palisade_types::{Key, OnDeath, Reply, RequestId, SessionToken, ShardId, Ticket};
 use palisade_wire::{ClientHello, Frames, Kind, Request, Wait, decode_reply};
 
-use crate::support::{Cluster, PATIENCE, finish, one_cluster, until};
+use crate::support::{CALM, Cluster, PATIENCE, finish, one_cluster};
 
 /// A connection to the leader that sends what it is told to.
 struct Raw {
@@ -21,10 +21,17 @@ struct Raw {
 }
 
 impl Raw {
+    /// It knows nothing of shards.
+    fn cluster() -> Cluster {
+        let mut cluster = Cluster::format_sharded(1, CALM);
+        cluster.start_all();
+        cluster
+    }
+
     fn connect(cluster: &Cluster) -> Raw {
         // It serves from here on.
         assert_eq!(finish(&mut cluster.command(["sessions"])).code, Some(0));
-        let led = until("a leader", || (1..=3).find(|n| cluster.metric(*n, "palisade_leads") == 1));
+        let led = cluster.leader_of("k");
         let stream = TcpStream::connect(cluster.endpoint(led)).expect("the leader listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
         let mut raw = Raw { stream, received: Vec::new(), next: 0 };
@@ -114,7 +121,7 @@ fn client(cluster: &Cluster) -> Client {
 #[test]
 fn without_a_session_nothing_is_acquired_and_none_is_made_for_it() {
     let _one = one_cluster();
-    let cluster = Cluster::start_steady("");
+    let cluster = Raw::cluster();
     let mut raw = Raw::connect(&cluster);
     for opened in [0, 1, u64::MAX] {
         let nobody = SessionId { shard: ShardId(0), opened: LogIndex(opened) };
@@ -130,7 +137,7 @@ fn without_a_session_nothing_is_acquired_and_none_is_made_for_it() {
 #[test]
 fn a_lock_is_freed_by_its_ticket_and_its_session_and_by_nobody_else() {
     let _one = one_cluster();
-    let cluster = Cluster::start_steady("");
+    let cluster = Raw::cluster();
     let (mut one, mut other) = (Raw::connect(&cluster), Raw::connect(&cluster));
     let (ours, theirs) = (one.open(1), other.open(2));
     let held = one.ask(&acquire(ours, 1));
@@ -157,7 +164,7 @@ fn the_simplest_use_keeps_its_lock_ten_times_the_ttl_under_one_epoch() {
     let cluster = Cluster::start_steady("");
     run(async || {
         let ttl = Duration::from_secs(2);
-        let session = client(&cluster).session().ttl(ttl).open().await.expect("a session");
+        let session = client(&cluster).session().near("k").ttl(ttl).open().await.expect("a session");
         let guard = session.advisory("k").acquire().await.expect("a grant");
         let observer = client(&cluster);
         let until = Instant::now() + 10 * ttl;
@@ -179,7 +186,7 @@ fn a_try_that_is_given_up_at_any_moment_keeps_neither_lock_nor_session() {
     run(async || {
         // This client lives on, and renews whatever it believes to have.
         let client = client(&cluster);
-        let kept = client.session().ttl(Duration::from_secs(600)).open().await.expect("a session");
+        let kept = client.session().near("k").ttl(Duration::from_secs(600)).open().await.expect("a session");
         for polls in 0..40_u32 {
             let session = client.session().ttl(Duration::from_secs(600));
             let mut tried = Box::pin(async {

@@ -9,7 +9,9 @@ use palisade_fence::{PublicKey, Verifier};
 use rustix::process::Signal;
 
 use super::gate::{Resource, answer, send_with, start_with};
-use super::support::{Cluster, PATIENCE, Process, finish, format, free_ports, one_cluster, palisade, until};
+use super::support::{
+    Cluster, PATIENCE, Process, finish, format, free_ports, one_cluster, palisade, shards, until,
+};
 
 /// Two private keys as `openssl genpkey -algorithm ed25519` writes them, and what `openssl pkey -pubout` makes of them.
 const OLD: [&str; 2] = [
@@ -55,7 +57,7 @@ fn identity(cluster: &Cluster) -> String {
             let line: serde_json::Value = serde_json::from_str(line).unwrap();
             line["cluster"].as_str().map(str::to_owned)
         });
-        said.collect::<Option<Vec<String>>>().filter(|all| all.len() == 3)
+        said.collect::<Option<Vec<String>>>().filter(|all| all.len() == 3 * shards() as usize)
     });
     assert!(all.iter().all(|one| *one == all[0]), "{all:?}");
     all[0].clone()

@@ -9,6 +9,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use palisade_types::shard_of;
 use rustix::process::{Pid, Signal};
 
 use crate::network::{Host, run_at};
@@ -458,6 +459,12 @@ impl Cluster {
         let values: Vec<u64> = values.collect();
         assert!(!values.is_empty(), "{name} is not in: {answer}");
         values.iter().sum()
+    }
+
+    /// The node that leads the shard of this key, and says so.
+    pub(crate) fn leader_of(&self, key: &str) -> u16 {
+        let series = format!("\npalisade_leads{{core=\"{}\"}} 1\n", shard_of(key, self.shards.into()).0);
+        until("a leader", || (1..=3).find(|node| self.ask(*node, "/metrics").contains(&series)))
     }
 
     /// `palisade` with this cluster as its endpoints.

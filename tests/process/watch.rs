@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use palisade_client::{Client, ClientConfig, Epoch, Happened, Listing, Selector, Session, Watch, WatchItem};
+use palisade_client::{
+    Client, ClientConfig, Epoch, Happened, Listing, Selector, Session, ShardId, Watch, WatchItem,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -17,7 +19,7 @@ struct Seen {
     /// The last epoch of each key, and whether it is held.
     keys: BTreeMap<String, (Epoch, bool)>,
     changes: u64,
-    revision: u64,
+    revisions: BTreeMap<ShardId, u64>,
 }
 
 impl Seen {
@@ -29,8 +31,9 @@ impl Seen {
             WatchItem::Row(event) => panic!("nothing is held at the beginning, but {event:?}"),
             WatchItem::Listed { .. } | WatchItem::Progress { .. } => {}
             WatchItem::Change { event, coalesced, .. } => {
-                assert!(!coalesced && event.revision.0 >= self.revision, "{event:?}");
-                self.revision = event.revision.0;
+                let revision = self.revisions.entry(event.session.shard).or_default();
+                assert!(!coalesced && event.revision.0 >= *revision, "{event:?}");
+                *revision = event.revision.0;
                 self.changes += 1;
                 let key = event.key.as_deref().expect("a key").to_owned();
                 let before = self.keys.insert(key.clone(), (Epoch(0), false)).unwrap_or((Epoch(0), false));
@@ -48,14 +51,15 @@ impl Seen {
         }
     }
 
-    /// Reads on until this key is held under this epoch.
-    async fn until_held(&mut self, watch: &mut Watch, key: &str, epoch: Epoch) {
+    /// Reads on until this key is held under this epoch, and so many changes have come. Those of other shards may lag.
+    async fn until_held(&mut self, watch: &mut Watch, key: &str, epoch: Epoch, changes: u64) {
         let reading = async {
-            while self.keys.get(key) != Some(&(epoch, true)) {
+            while self.keys.get(key) != Some(&(epoch, true)) || self.changes < changes {
                 self.take(watch.next().await.expect("the watch goes on"));
             }
         };
-        tokio::time::timeout(PATIENCE, reading).await.expect("the event arrives");
+        tokio::time::timeout(PATIENCE, reading).await.expect("the events arrive");
+        assert_eq!(self.changes, changes);
     }
 }
 
@@ -90,8 +94,7 @@ fn a_watch_survives_the_restart_of_every_node_without_a_gap_or_a_repeat() {
 
         restart_all(&mut cluster, &session).await;
         let mark = session.advisory("jobs/mark").acquire().await.expect("a grant");
-        seen.until_held(&mut watch, "jobs/mark", mark.fence().epoch()).await;
-        assert_eq!(seen.changes, 121);
+        seen.until_held(&mut watch, "jobs/mark", mark.fence().epoch(), 121).await;
         mark.release().await.expect("released");
 
         // Nobody reads the stream while everything is restarted once more; then all of it arrives.
@@ -104,8 +107,7 @@ fn a_watch_survives_the_restart_of_every_node_without_a_gap_or_a_repeat() {
         }
         churn(&session, 10).await;
         let mark = session.advisory("jobs/mark").acquire().await.expect("a grant");
-        seen.until_held(&mut watch, "jobs/mark", mark.fence().epoch()).await;
-        assert_eq!(seen.changes, 263);
+        seen.until_held(&mut watch, "jobs/mark", mark.fence().epoch(), 263).await;
     });
 }
 
@@ -122,24 +124,24 @@ fn lock(cluster: &Cluster, key: &str) {
 fn the_command_prints_changes_and_goes_on_from_a_cursor_after_everything_was_restarted() {
     let _one = one_cluster();
     let mut cluster = Cluster::start();
-    let mut watch = Process::start(&mut cluster.command(["--json", "--timeout", "60s", "watch", "jobs/"]));
+    let mut watch = Process::start(&mut cluster.command(["--json", "--timeout", "60s", "watch", "{jobs}/"]));
     assert_eq!(json(&mut watch)["what"], "listing");
     assert!(json(&mut watch)["cursor"].is_string());
     lock(&cluster, "other");
-    lock(&cluster, "jobs/1");
+    lock(&cluster, "{jobs}/1");
     let (granted, released) = (json(&mut watch), json(&mut watch));
-    assert_eq!((&granted["what"], &granted["key"]), (&"granted".into(), &"jobs/1".into()));
+    assert_eq!((&granted["what"], &granted["key"]), (&"granted".into(), &"{jobs}/1".into()));
     assert_eq!((&granted["owner"], &granted["epoch"]), (&"w".into(), &1.into()));
     assert_eq!((&released["what"], &released["cause"]), (&"released".into(), &"released".into()));
     watch.kill();
 
-    lock(&cluster, "jobs/2");
+    lock(&cluster, "{jobs}/2");
     for node in 1..=3 {
         cluster.kill_and_restart(node);
     }
-    lock(&cluster, "jobs/1");
+    lock(&cluster, "{jobs}/1");
     let cursor = granted["cursor"].as_str().expect("a cursor");
-    let flags = ["--json", "--timeout", "60s", "watch", "jobs/", "--from", cursor];
+    let flags = ["--json", "--timeout", "60s", "watch", "{jobs}/", "--from", cursor];
     let mut watch = Process::start(&mut cluster.command(flags));
     assert_eq!(json(&mut watch), released, "what followed the cursor, though no node has lived through it");
     let rest: Vec<Value> = (0..4).map(|_| json(&mut watch)).collect();
@@ -153,19 +155,19 @@ fn the_command_prints_changes_and_goes_on_from_a_cursor_after_everything_was_res
     assert_eq!(
         told,
         [
-            ("granted", "jobs/2", 1),
-            ("released", "jobs/2", 1),
-            ("granted", "jobs/1", 2),
-            ("released", "jobs/1", 2)
+            ("granted", "{jobs}/2", 1),
+            ("released", "{jobs}/2", 1),
+            ("granted", "{jobs}/1", 2),
+            ("released", "{jobs}/1", 2)
         ]
     );
     watch.kill();
 
     let other = format!("{}{}{}", &cursor[..2], "0123456789abcdef", &cursor[18..]);
-    let end = finish(&mut cluster.command(["watch", "jobs/", "--from", &other]));
+    let end = finish(&mut cluster.command(["watch", "{jobs}/", "--from", &other]));
     assert_eq!(end.code, Some(1));
     assert!(end.stderr.contains("another one, or was restored"), "{}", end.stderr);
-    let end = finish(&mut cluster.command(["watch", "jobs/", "--from", "nonsense"]));
+    let end = finish(&mut cluster.command(["watch", "{jobs}/", "--from", "nonsense"]));
     assert_eq!(end.code, Some(64), "{}", end.stderr);
 }
 

@@ -122,13 +122,14 @@ impl Members {
         Founding { charter, members: members.unwrap_or_default() }
     }
 
-    /// The log names the members, and that is committed. What is known of others is of no use any more.
+    /// The log names the members, and that is committed. What is known of those who have left is of no use any more.
+    /// Who is newer than this entry stays on record, or its next hello would look like that of a second process.
     pub(crate) fn on_members(&mut self, members: &MemberList) {
-        let is_member = |node: &NodeId| members.get(*node).is_some();
-        self.wanted.known.retain(|known| is_member(&known.node));
-        self.shown.retain(|node, _| is_member(node));
-        self.heard.retain(|(from, of), _| is_member(from) && is_member(of));
         self.formation.on_members(members.clone());
+        let stays = |node: &NodeId| !self.formation.has_left(*node);
+        self.wanted.known.retain(|known| stays(&known.node));
+        self.shown.retain(|node, _| stays(node));
+        self.heard.retain(|(from, of), _| stays(from) && stays(of));
     }
 
     /// See [`Formation::on_link_lost`].
@@ -300,7 +301,15 @@ impl Members {
             );
             return Err((RefusedReason::Version, text));
         }
-        if hello.cluster != own.cluster || hello.shards != own.shards {
+        if hello.shards != own.shards {
+            let text = format!(
+                "node {} has {} shards, and node {} has {}: format or restore all nodes with the same --shards or \
+                 PALISADE_SHARDS; if they were, check `peers`, and whose directory each node was started with",
+                own.node, own.shards, hello.node, hello.shards
+            );
+            return Err((RefusedReason::Cluster, text));
+        }
+        if hello.cluster != own.cluster {
             let text = format!(
                 "node {} belongs to cluster {} with {} shards, not to {} with {}: check `peers`, and whose directory each \
                  node was started with; nodes restored from a backup are one cluster only if all were given the same \

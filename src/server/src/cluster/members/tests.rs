@@ -126,6 +126,8 @@ fn whoever_restores_nodes_that_do_not_know_each_other_is_told_what_all_must_be_g
     let (reason, text) = one.meet(&hello, false, Holding::default()).unwrap_err();
     assert_eq!(reason, RefusedReason::Cluster);
     assert!(text.contains("--as-of") && text.len() < palisade_wire::TEXT_BYTES_MAX, "it is not cut: {text}");
+    let (_, text) = one.meet(&PeerHello { shards: 4, ..hello }, false, Holding::default()).unwrap_err();
+    assert!(text.contains("node 2 has 4") && text.contains("--shards"), "{text}");
 }
 
 #[test]
@@ -140,6 +142,28 @@ fn who_is_newer_than_the_log_is_let_in_and_of_many_few_starts_are_kept() {
     assert!(
         known.len() <= 2 + NEWCOMERS_MAX && [2, 3].iter().all(|n| known.iter().any(|k| k.node == NodeId(*n)))
     );
+}
+
+#[test]
+fn a_node_that_replays_the_changes_of_members_forgets_only_those_who_have_left() {
+    let mut all = formed();
+    let newest = PeerHello { node: NodeId(5), incarnation: Incarnation(55), ..all[1].hello(NodeId(1)) };
+    let one = &mut all[0];
+    one.met(&newest).unwrap();
+    let member = |n: u32| (NodeId(n), Incarnation(u128::from(n) * 11), Name::new(&format!("{n}:1")).unwrap());
+    let mut members = MemberList::initial((1..=3).map(member).collect());
+    for (new, old) in [(4, 2), (5, 3)] {
+        let (node, incarnation, address) = member(new);
+        let added = members.add_learner(node, incarnation, address).unwrap();
+        members = added.change_voters(Some(node), Some(NodeId(old))).unwrap().settled();
+        for step in [&added, &members] {
+            one.on_members(step);
+            one.settle();
+            let while_connected = one.meet(&newest, true, Holding::default());
+            assert_eq!(while_connected, Ok(Met::In { out: vec![] }), "{step:?}");
+        }
+    }
+    assert_eq!(one.boot.value().known.iter().map(|k| k.node.0).collect::<Vec<_>>(), [5]);
 }
 
 #[test]

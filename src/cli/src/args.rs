@@ -251,7 +251,7 @@ pub(crate) enum Verb {
     Doctor(DoctorArgs),
     /// Inspect or verify a stopped node's files.
     Log(LogArgs),
-    /// Back up a cluster into one file.
+    /// Back up a cluster into a file, or one for each shard.
     ///
     /// The file holds everything that the running cluster has acknowledged. After the loss of a majority, use
     /// --offline.

@@ -22,6 +22,7 @@ use crate::connect::advice;
 use crate::connect::credentials;
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
+use crate::forming::shards_asked;
 use crate::output;
 
 /// How often a port that is taken is looked at again.
@@ -31,8 +32,8 @@ const PORTS_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Runs the cluster until a signal ends it.
 pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
-    let layout =
-        Layout { dir: layout::locate(args.dir)?, nodes: args.nodes, shards: args.shards, port: args.port };
+    let shards = shards_asked(args.shards)?.unwrap_or(1);
+    let layout = Layout { dir: layout::locate(args.dir)?, nodes: args.nodes, shards, port: args.port };
     if let Some(remark) = usize::try_from(layout.nodes).ok().and_then(advice::even) {
         stdio::say(format_args!("palisade dev: {remark}"));
     }
@@ -97,6 +98,9 @@ async fn announce(
     let ready = async {
         // Nobody may be there to read it, or may be late: the nodes run all the same.
         let _ = output::print_aside(format!("ready: {}", layout.endpoints().join(","))).await;
+        if let Some(endpoints) = unusual_endpoints(layout) {
+            stdio::say(format_args!("palisade dev: for clients: export PALISADE_ENDPOINTS={endpoints}"));
+        }
         if let Some(dir) = client {
             stdio::say(format_args!(
                 "palisade dev: clients need a certificate: export {}",
@@ -121,13 +125,15 @@ async fn announce(
     }
 }
 
+/// The endpoints, unless clients find the nodes without being told.
+fn unusual_endpoints(layout: &Layout) -> Option<String> {
+    ((layout.port, layout.shards) != (DEFAULT_PORT, 1)).then(|| layout.endpoints().join(","))
+}
+
 /// What to try first, as this program was called.
 fn first_command(layout: &Layout, client: Option<&Path>) -> String {
     let program = std::env::args().next().unwrap_or_else(|| "palisade".to_owned());
-    let endpoints = match (layout.port, layout.shards) {
-        (DEFAULT_PORT, 1) => String::new(),
-        _ => format!(" --endpoints {}", layout.endpoints().join(",")),
-    };
+    let endpoints = unusual_endpoints(layout).map(|list| format!(" --endpoints {list}")).unwrap_or_default();
     let option = |dir| format!(" --credentials {}", credentials::quoted(&credentials::absolute(dir)));
     let credentials = client.map(option).unwrap_or_default();
     format!("{program}{endpoints}{credentials} lock --advisory demo -- echo mine")

@@ -139,7 +139,11 @@ impl Crew {
         if !is_formed || self.accepted.fetch_sub(1, Ordering::AcqRel) == 1 {
             rejected(&why, is_formed);
         }
-        tracing::error!(why, "this shard must not go on with its directory, and ends now; the others go on");
+        tracing::error!(
+            dir = %dir.display(),
+            why,
+            "this shard must not go on with its directory, and ends now; the others go on, and need theirs"
+        );
         let text =
             format!("it has ended at this node: {why}. If it was meant to leave, delete {}", dir.display());
         view.set_fate(Fate::Rejected(text));

@@ -180,12 +180,28 @@ fn dev_puts_its_nodes_as_far_apart_as_they_have_shards() {
     let mut running = Process::start(&mut dev("4"));
     let endpoints = [1, 5, 9].map(|n| format!("127.0.0.1:{}", port + n)).join(",");
     assert_eq!(running.line(), format!("ready: {endpoints}"));
+    let export = format!("export PALISADE_ENDPOINTS={endpoints}");
+    until("the line for clients", || running.stderr().contains(&export).then_some(()));
     let lock = ["--endpoints", &endpoints, "lock", "--advisory", &keys(4)[3], "--", "true"];
     assert_eq!(finish(palisade().args(lock)).code, Some(0));
     running.signal(Signal::TERM);
     running.wait();
     let end = finish(&mut dev("2"));
     assert!(end.code == Some(78) && end.stderr.contains("made with --nodes 3 --shards 4"), "{}", end.stderr);
+}
+
+#[test]
+fn format_takes_the_number_of_shards_from_its_option_or_else_from_the_environment() {
+    let dir = tempfile::tempdir().unwrap();
+    let format = |name: &str, variable: &str, option: &[&str]| {
+        let mut command = palisade();
+        command.args(["format", "--cluster", "test", "--node", "1", "--peers", "1=127.0.0.1:7400"]);
+        finish(command.args(option).arg(dir.path().join(name)).env("PALISADE_SHARDS", variable))
+    };
+    has(&format("a", "4", &[]).stdout, "node 1 of test with 4 shards (");
+    has(&format("b", "4", &["--shards", "2"]).stdout, "node 1 of test with 2 shards (");
+    has(&format("c", "", &[]).stdout, "node 1 of test (");
+    has(&format("d", "four", &[]).stderr, "PALISADE_SHARDS");
 }
 
 #[test]

@@ -21,11 +21,11 @@ pub(crate) struct DevArgs {
     /// Number of nodes, 1 to 9.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub(crate) nodes: u32,
-    /// Number of shards, 1 to 64.
+    /// Number of shards, 1 to 64 [default: PALISADE_SHARDS, or 1].
     ///
     /// Each takes a port of each node, so the nodes lie further apart. The output names them.
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
-    pub(crate) shards: u32,
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
+    pub(crate) shards: Option<u32>,
     /// Where the nodes keep their data [default: palisade/dev in the user's state directory].
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
@@ -57,9 +57,9 @@ pub(crate) struct FormatArgs {
     /// All initial nodes, including this one: 1=HOST:PORT,2=HOST:PORT,…
     #[arg(long, value_name = "LIST")]
     pub(crate) peers: String,
-    /// Number of shards, 1 to 64, the same on all nodes [default: 1, or as in the backup].
+    /// Number of shards, 1 to 64, the same on all nodes [default: PALISADE_SHARDS, or 1].
     ///
-    /// Shard i listens on the node's port plus i. Only a restore changes their number, to a multiple.
+    /// Shard i listens on the node's port plus i. A restore keeps the number of its backup, unless it is given a multiple.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
     pub(crate) shards: Option<u32>,
     /// Where this node listens [default: its address in --peers].

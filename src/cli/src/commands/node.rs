@@ -15,6 +15,7 @@ use crate::args::{FormatArgs, Global, LogFormat, ServeArgs};
 use crate::connect::advice;
 use crate::dev::layout::format_failure;
 use crate::exit::Failure;
+use crate::forming;
 use crate::output::{Output, remark};
 
 /// Makes the directory of one node.
@@ -35,7 +36,7 @@ pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
         remark(&said);
     }
     let mut spec = FormatSpec::new(cluster, NodeId(args.node), peers);
-    spec.shards = args.shards.unwrap_or(1);
+    spec.shards = forming::shards_asked(args.shards)?.unwrap_or(1);
     spec.listen = args.listen;
     spec.insecure = args.insecure;
     let own = spec.peers.get(&spec.node).map(String::as_str).unwrap_or_default();
@@ -55,6 +56,8 @@ pub(crate) fn warn_unless_servable(dir: &Path) {
 /// Says whose a directory is that was made.
 pub(crate) fn said(out: &mut Output, args: &FormatArgs, identity: &Identity) -> Result<(), Failure> {
     warn_unless_servable(&args.dir);
+    let shards =
+        if identity.shards > 1 { format!(" with {} shards", identity.shards) } else { String::new() };
     out.line(
         || {
             json!({
@@ -67,7 +70,7 @@ pub(crate) fn said(out: &mut Output, args: &FormatArgs, identity: &Identity) -> 
         },
         || {
             format!(
-                "{}: node {} of {} (cluster {}, incarnation {})",
+                "{}: node {} of {}{shards} (cluster {}, incarnation {})",
                 args.dir.display(),
                 identity.node,
                 identity.cluster_name,

@@ -17,6 +17,7 @@ use super::node;
 use crate::args::{Global, RestoreArgs};
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
+use crate::forming::shards_asked;
 use crate::output::progress::Progress;
 use crate::output::{Output, remark};
 
@@ -58,7 +59,7 @@ pub(crate) fn verify(global: &Global, backup: &Path) -> Result<u8, Failure> {
 pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure> {
     let (spec, began, now) = (node::spec(&args.node)?, clock::now(), wall_ms() / 1_000);
     let mut start = Start::at(args.as_of.unwrap_or(now));
-    (start.epoch_floor, start.shards) = (Epoch(args.epoch_floor), args.node.shards);
+    (start.epoch_floor, start.shards) = (Epoch(args.epoch_floor), shards_asked(args.node.shards)?);
     let mut progress = Some(reading("restore", &args.file));
     // The old cluster has stopped before this began.
     let wait = |ttl: Duration| {

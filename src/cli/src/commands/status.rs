@@ -33,7 +33,7 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
     let time = global.timeout.min(STATUS_TIME);
     palisade_dial::look_up(&global.endpoints, global.timeout - time).await;
     let client = connect::quiet_client(global, time)?;
-    let surveyor = Surveyor::new(&global.endpoints, time)?;
+    let surveyor = Surveyor::new(&global.endpoints, time);
     let (shards, mut surveys, leaders) = match meant.shard[..] {
         [] => look_at_all(&client, surveyor).await?,
         _ => look_at_some(&client, surveyor, meant).await?,
@@ -77,8 +77,8 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
     if troubles.is_empty() {
         return Ok(0);
     }
-    let is_silent = surveys.iter().all(Survey::is_silent);
-    let step = if is_silent { outage::next_step(global, &surveys[0]) } else { "" };
+    let silent = surveys.iter().rfind(|survey| survey.is_silent());
+    let step = silent.map_or("", |survey| outage::next_step(global, survey));
     Err(Failure::new(exit::UNAVAILABLE, format!("{}{step}", troubles.join("\n"))))
 }
 
@@ -92,14 +92,16 @@ async fn look_at_all(client: &Client, surveyor: Surveyor) -> Result<Look, Failur
         let (client, surveyor) = (client.clone(), surveyor.clone());
         async move {
             let shards = client.shards().await.ok()?;
-            Some(look_at(&client, surveyor, all_shards(shards).skip(1).collect()).await)
+            Some((shards, look_at(&client, surveyor, all_shards(shards).skip(1).collect()).await))
         }
     });
     let (mut surveys, mut leaders) = look_at(client, surveyor, vec![ShardId(0)]).await?;
-    let shards = surveys[0].shards.unwrap_or(1);
+    let mut shards = surveys[0].shards.unwrap_or(1);
     if shards > 1
-        && let Ok(Some(others)) = others.await
+        && let Ok(Some((count, others))) = others.await
     {
+        // Nodes that were formatted differently do not agree on it.
+        shards = count;
         let (more, more_leaders) = others?;
         surveys.extend(more);
         leaders.extend(more_leaders);

@@ -55,13 +55,13 @@ pub(crate) async fn take(endpoints: &[String], within: Duration) -> Result<Surve
 
 /// As [`take`], but an endpoint with which authentication fails is only one that does not answer.
 pub(crate) async fn ask_all(endpoints: &[String], within: Duration) -> Result<Survey, Failure> {
-    Surveyor::new(endpoints, within)?.ask(ShardId(0)).await
+    Surveyor::new(endpoints, within).ask(ShardId(0)).await
 }
 
-/// A client for each endpoint.
+/// Asks each shard of each endpoint by a client of its own, because a client remembers only its last trouble.
 #[derive(Clone)]
 pub(crate) struct Surveyor {
-    clients: Vec<(String, Client)>,
+    endpoints: Vec<String>,
     within: Duration,
 }
 
@@ -74,17 +74,17 @@ struct Heard {
 }
 
 impl Surveyor {
-    pub(crate) fn new(endpoints: &[String], within: Duration) -> Result<Surveyor, Failure> {
-        let client = |endpoint: &String| Ok((endpoint.clone(), client_of_node(endpoint, within)?));
-        Ok(Surveyor { clients: endpoints.iter().map(client).collect::<Result<_, Failure>>()?, within })
+    pub(crate) fn new(endpoints: &[String], within: Duration) -> Surveyor {
+        Surveyor { endpoints: endpoints.to_vec(), within }
     }
 
     pub(crate) async fn ask(self, shard: ShardId) -> Result<Survey, Failure> {
-        let asked = self.clients.into_iter().map(|(node, client)| {
+        let asked = self.endpoints.into_iter().map(|node| {
+            let client = client_of_node(&node, self.within)?.shard(shard);
             let moved = shard_address(&node, shard).filter(|_| shard != ShardId(0));
-            hear(client.shard(shard), moved.unwrap_or(node), self.within)
+            Ok(hear(client, moved.unwrap_or(node), self.within))
         });
-        let heard = shards::each(asked).await?;
+        let heard = shards::each(asked.collect::<Result<Vec<_>, Failure>>()?).await?;
         let applied = |it: &&Heard| it.seen.answer.as_ref().map_or(0, |status| status.applied.0);
         let newest = heard.iter().filter(|it| it.cluster.is_some()).max_by_key(applied);
         let cluster = newest.and_then(|it| it.cluster.clone());

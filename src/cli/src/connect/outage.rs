@@ -19,7 +19,9 @@ pub(crate) fn next_step(global: &Global, survey: &Survey) -> &'static str {
     if !survey.is_silent() {
         return "";
     }
-    if is_default(global) {
+    if survey.shard != ShardId(0) {
+        "; if a shard has moved to other hosts, add them to --endpoints or PALISADE_ENDPOINTS"
+    } else if is_default(global) {
         "; where no cluster is running yet, `palisade dev` starts one on this machine; for one elsewhere set --endpoints \
          or PALISADE_ENDPOINTS"
     } else {
@@ -53,7 +55,7 @@ pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
 
 /// The survey of the shard that explains most: one in trouble, and among those the one that was heard of last.
 async fn look(global: &Global, last: &str) -> Result<Survey, Failure> {
-    let surveyor = Surveyor::new(&global.endpoints, global.timeout.min(LAST_LOOK))?;
+    let surveyor = Surveyor::new(&global.endpoints, global.timeout.min(LAST_LOOK));
     let heard_of =
         last.strip_prefix("shard ").and_then(|rest| rest.split_once(':')?.0.parse().ok()).map(ShardId);
     let first = surveyor.clone().ask(ShardId(0)).await?.authenticated()?;
@@ -130,5 +132,6 @@ mod tests {
         assert!(explanation(&survey, "db3:7401: DNS fails", "").ends_with("\n  db3:7401: DNS fails"));
         assert!(!explanation(&survey, "db2:7401: DNS fails", "").contains("DNS"));
         assert!(!next_step(&global, &survey).contains("palisade dev"));
+        assert!(next_step(&global, &Survey { shard: ShardId(2), ..survey }).contains("has moved"));
     }
 }

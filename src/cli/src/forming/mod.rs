@@ -57,15 +57,20 @@ pub(crate) fn prepare(global: &Global, dir: &Path, startup: &mut Startup) -> Res
         if found != Volume::Used {
             form(global, dir, &found, &Wanted::read(dir, &peers)?, startup)?;
         }
-        if let (Ok(Some(asked)), Ok(Identity { shards, .. })) = (environment::shards(), peek_identity(dir))
-            && asked != shards
-        {
-            remark(&format!(
-                "warning: {SHARDS} is {asked}, and this cluster has {shards}: only a restore changes that"
-            ));
-        }
+    }
+    if let (Ok(Some(asked)), Ok(Identity { shards, .. })) = (environment::shards(), peek_identity(dir))
+        && asked != shards
+    {
+        remark(&format!(
+            "warning: {SHARDS} is {asked}, and this cluster has {shards}: only a restore changes that"
+        ));
     }
     replace::promote_in_background(dir, startup.pending())
+}
+
+/// How many shards a new cluster is to have, if the option or else the environment says.
+pub(crate) fn shards_asked(option: Option<u32>) -> Result<Option<u32>, Failure> {
+    option.map_or_else(environment::shards, |count| Ok(Some(count)))
 }
 
 /// The configuration and the number of a node that would form itself in an empty directory.

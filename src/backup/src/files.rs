@@ -37,8 +37,3 @@ pub(crate) fn header_of(file: &Path) -> Result<BackupHeader, BackupError> {
     let mut pull = pull_from(File::open(file).map_err(|e| BackupError::Unreadable(e.to_string()))?);
     Ok(BackupReader::begin(&mut pull)?.header().clone())
 }
-
-/// As `--shard` takes them.
-pub(crate) fn listed(shards: &[ShardId]) -> String {
-    shards.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-}

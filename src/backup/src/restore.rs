@@ -14,7 +14,7 @@ use palisade_types::shards::all_shards;
 use palisade_types::{Epoch, SHARDS_MAX};
 use palisade_wal::{BackupHeader, BackupReader, FirstFile, Identity, first_files};
 
-use crate::files::{file_of, header_of, listed, shards_in};
+use crate::files::{file_of, header_of, shards_in};
 use crate::take::pull_from;
 
 /// Epochs of a second: no key of the old cluster is granted more often than this, ever since it began.
@@ -197,14 +197,15 @@ fn files_of(backup: &Path) -> Result<Vec<PathBuf>, MakeError> {
     let files: Vec<PathBuf> = there.iter().map(|shard| file_of(backup, *shard)).collect();
     let Some(first) = files.first() else { return Ok(files) };
     let shards = header_of(first).map_err(bad(first))?.shards;
-    let missing: Vec<_> = all_shards(shards.min(SHARDS_MAX)).filter(|shard| !there.contains(shard)).collect();
+    let missing = all_shards(shards.min(SHARDS_MAX)).filter(|shard| !there.contains(shard));
+    let missing: Vec<String> = missing.map(|shard| file_of(backup, shard).display().to_string()).collect();
     if missing.is_empty() {
         return Ok(files);
     }
     let why = format!(
-        "of its {shards} shards it lacks {}: copy their files here, or add them with `palisade backup --offline` on a \
-         stopped node that has them",
-        listed(&missing)
+        "of its {shards} shards it lacks {}: copy them here, or add them with `palisade backup --offline` on a stopped \
+         node that has them",
+        missing.join(", ")
     );
     Err(unfit(backup, why))
 }

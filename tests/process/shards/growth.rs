@@ -140,7 +140,7 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
     let new = |backup: &str| {
         format!("palisade restore {backup} --cluster test --node 1 --peers 1={} new", cluster.endpoint(1))
     };
-    cluster.ends(&new("part"), 78, "lacks 0");
+    cluster.ends(&new("part"), 78, "lacks part/shard-0.backup");
     has(&cluster.prints("palisade backup --offline node-1 part"), "of shard 1 it had all that this node has");
     cluster.ends("palisade backup --offline node-1 saved >/dev/null", 1, "has more of shards 0,1");
 
@@ -153,7 +153,10 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
         "not shard 1",
     );
     has(&cluster.prints(&new("saved")), "restored into 2 shards");
-    cluster.ends("palisade backup --offline new saved", 1, "no backup of this node's cluster");
+    for force in ["", "--force"] {
+        let mixing = format!("palisade backup --offline new saved {force}");
+        cluster.ends(&mixing, 1, "no backup of this node's cluster");
+    }
     cluster.prints("palisade backup --offline new mixed; cp saved/shard-1.backup mixed; rm -r new");
     cluster.ends(&new("mixed"), 78, "take all files from a backup of one cluster");
 

@@ -29,7 +29,7 @@ pub enum ShardsError {
     },
     /// Files would be mixed.
     #[error(
-        "{}: it is no backup of this node's cluster; it is left alone: name a new directory (--force writes over it)",
+        "{}: it is no backup of this node's cluster; it is left alone: name a new directory",
         .0.display()
     )]
     OtherCluster(PathBuf),
@@ -88,10 +88,8 @@ pub fn take_offline_shards(dir: &Path, backup: &Path, force: bool) -> Result<Tak
     let _node = directory::lock(dir)?;
     let (identity, shards) = (directory::peek_identity(dir)?, shard_dirs(dir)?);
     let backup = directory_named(backup, identity.shards)?;
-    let earlier = match headers_in(&backup, &identity) {
-        Err(ShardsError::OtherCluster(_)) if force => Vec::new(),
-        found => found?,
-    };
+    // Also with `force`, which is how one merges: it must not cost a backup that a slip of the name has met.
+    let earlier = headers_in(&backup, &identity)?;
     let staging = earlier.is_empty().then(|| Staging::begin(&backup, force)).transpose()?;
     let into = staging.as_ref().map_or(&backup, |staging| &staging.dir);
     let mut taken = TakenShards::default();

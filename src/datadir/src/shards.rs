@@ -71,6 +71,19 @@ pub fn shard_dirs(dir: &Path) -> Result<Vec<ShardDir>, DirectoryError> {
     Ok(found)
 }
 
+/// A founder had all shards. This warns of those that are gone: moved away, or on a volume that is not mounted.
+pub fn lacking(dir: &Path, identity: &Identity, shards: &[ShardDir]) -> Option<String> {
+    let lacking = all_shards(identity.shards).filter(|shard| shards.iter().all(|own| own.shard != *shard));
+    let lacking: Vec<String> =
+        lacking.map(|shard| dir.join(shard.to_string()).display().to_string()).collect();
+    (identity.is_founder() && !lacking.is_empty()).then(|| {
+        format!(
+            "this node runs without the shards of {}: unless they have moved, put them back",
+            lacking.join(", ")
+        )
+    })
+}
+
 /// One of the several shards of this node, if the directory has it.
 pub(crate) fn find(dir: &Path, shard: ShardId, node: &Identity) -> Result<Option<ShardDir>, DirectoryError> {
     let dir = dir.join(shard.to_string());

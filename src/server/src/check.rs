@@ -6,9 +6,8 @@ use std::path::Path;
 use palisade_datadir::config::{Config, ConfigError, NodeConfig};
 use palisade_datadir::directory;
 use palisade_datadir::passed::{self, Passed};
-use palisade_datadir::shards::{ShardDir, shard_dirs};
+use palisade_datadir::shards::{lacking, shard_dirs};
 use palisade_types::NodeId;
-use palisade_types::shards::all_shards;
 use palisade_wal::Identity;
 
 use crate::error::ServeError;
@@ -30,19 +29,6 @@ pub fn check(dir: &Path) -> Result<Vec<String>, ServeError> {
     let shards = shard_dirs(dir)?;
     all.of_shards(dir, &shards)?;
     Ok(check_new(dir, &all, identity.node)?.into_iter().chain(lacking(dir, &identity, &shards)).collect())
-}
-
-/// A founder had all shards. It lacks those that have moved away, and those whose volume is not mounted.
-pub(crate) fn lacking(dir: &Path, identity: &Identity, shards: &[ShardDir]) -> Option<String> {
-    let lacking = all_shards(identity.shards).filter(|shard| shards.iter().all(|own| own.shard != *shard));
-    let lacking: Vec<String> =
-        lacking.map(|shard| dir.join(shard.to_string()).display().to_string()).collect();
-    (identity.is_founder() && !lacking.is_empty()).then(|| {
-        format!(
-            "this node runs without the shards of {}: unless they have moved, put them back",
-            lacking.join(", ")
-        )
-    })
 }
 
 /// The same for a node that is yet to be formatted.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use palisade_datadir::config::{Config, NodeConfig};
 use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
 use palisade_datadir::format::read_random;
-use palisade_datadir::shards::{ShardDir, shard_dirs};
+use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
 use palisade_fence::SigningKey;
 use palisade_os::clock;
 use palisade_shard::{Machine, ShardConfig, read_state, version_needed};
@@ -20,7 +20,7 @@ use palisade_types::{Block, NodeId, ShardId, Term};
 use palisade_wal::{Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
-use crate::check::{check_members, lacking, pass_trials, place};
+use crate::check::{check_members, pass_trials, place};
 use crate::clients::Clients;
 use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::Cluster;

@@ -192,7 +192,9 @@ fn under_load_shards_move_from_three_hosts_to_six_and_no_session_is_lost() {
         let voters = nodes(&site.ask("member list"), |row| row["suffrage"] == "voter");
         assert_eq!(voters, [[1, 2, 3], [1, 2, 3], [4, 5, 6], [4, 5, 6]]);
         until("the newest node is linked to those that came before it", || {
-            let is_down = |row: &Value| row.to_string().contains("another process");
+            let is_down = |row: &Value| {
+                row["links"].as_array().into_iter().flatten().any(|link| !link["down"].is_null())
+            };
             (!site.ask("status").iter().any(is_down)).then_some(())
         });
         site.ask("transfer --to 1");

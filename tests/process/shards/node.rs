@@ -117,6 +117,7 @@ fn a_shard_that_is_removed_ends_alone_and_the_node_with_its_last() {
     fs::remove_dir_all(cluster.path("node-3/0")).unwrap();
     until_says(cluster.port(3), "/metrics", &format!("{warning} 0"));
     cluster.stop_node(3);
+    has(&finish(&mut cluster.shell("palisade log verify node-3")).stderr, "without the shards of node-3/0");
     cluster.start_node(3);
     until_ready(&cluster, 3);
     has(&cluster.log_of(3), "this node runs without the shards of");

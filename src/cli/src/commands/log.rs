@@ -2,14 +2,14 @@
 
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::inspect::{NodeView, inspect};
-use palisade_datadir::shards::shard_dirs;
+use palisade_datadir::shards::{lacking, shard_dirs};
 use palisade_types::{LogIndex, ShardId, Term};
 use palisade_wal::{HardView, Note, RecoverError, SegmentView, ShardView, SnapshotView};
 use serde_json::{Value, json};
 
 use crate::args::{Global, LogArgs, LogVerb};
 use crate::exit::{self, Failure};
-use crate::output::Output;
+use crate::output::{Output, remark};
 
 /// Shows or checks a directory.
 pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
@@ -17,8 +17,13 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
     let refused = |e: DirectoryError| Failure::new(exit::CONFIG, e.to_string());
     let mut views = Vec::new();
     // What is wrong with the identity of the only shard, its own inspection says.
-    if directory::peek_identity(&at.dir).is_ok_and(|identity| identity.shards > 1) {
-        for shard in shard_dirs(&at.dir).map_err(refused)? {
+    if let Some(identity) = directory::peek_identity(&at.dir).ok().filter(|identity| identity.shards > 1) {
+        let shards = shard_dirs(&at.dir).map_err(refused)?;
+        // The directory of one shard is looked at alone.
+        if let Some(text) = lacking(&at.dir, &identity, &shards).filter(|_| shards[0].dir != at.dir) {
+            remark(&format!("warning: {text}"));
+        }
+        for shard in shards {
             views.push(inspect(&shard.dir).map_err(refused)?);
         }
     } else {

@@ -126,9 +126,10 @@ async fn hear(client: Client, endpoint: String, within: Duration) -> Heard {
     let (health, mut answer, host, cluster) = ask(&client, &endpoint, within).await;
     let access = access_of(&client, answer.as_ref().ok()).await;
     let overview = overview_of(&client, answer.is_ok()).await;
-    // The client remembers one trouble for all shards of the node.
+    // The client also dials shard 0, so its last trouble may be of that port.
     if let Err(CallError::Unavailable { last, .. }) = &mut answer
-        && let Some((_, said)) = last.strip_prefix("shard ").and_then(|rest| rest.split_once(": "))
+        && let named = last.strip_prefix("shard ").and_then(|rest| Some(rest.split_once(": ")?.1))
+        && let Some(said) = named.or((client.named_shard() != Some(ShardId(0))).then_some(last.as_str()))
     {
         let is_its_own = said.strip_prefix(&endpoint).is_some_and(|rest| rest.starts_with(':'));
         *last = if is_its_own { said.to_owned() } else { format!("{endpoint}: does not answer") };

@@ -98,7 +98,9 @@ async fn announce(
     let ready = async {
         // Nobody may be there to read it, or may be late: the nodes run all the same.
         let _ = output::print_aside(format!("ready: {}", layout.endpoints().join(","))).await;
-        if let Some(endpoints) = unusual_endpoints(layout) {
+        // Shards move the nodes off the ports that clients try, though nobody asked for other ports.
+        if layout.shards > 1 {
+            let endpoints = layout.endpoints().join(",");
             stdio::say(format_args!("palisade dev: for clients: export PALISADE_ENDPOINTS={endpoints}"));
         }
         if let Some(dir) = client {
@@ -125,15 +127,13 @@ async fn announce(
     }
 }
 
-/// The endpoints, unless clients find the nodes without being told.
-fn unusual_endpoints(layout: &Layout) -> Option<String> {
-    ((layout.port, layout.shards) != (DEFAULT_PORT, 1)).then(|| layout.endpoints().join(","))
-}
-
 /// What to try first, as this program was called.
 fn first_command(layout: &Layout, client: Option<&Path>) -> String {
     let program = std::env::args().next().unwrap_or_else(|| "palisade".to_owned());
-    let endpoints = unusual_endpoints(layout).map(|list| format!(" --endpoints {list}")).unwrap_or_default();
+    let endpoints = match (layout.port, layout.shards) {
+        (DEFAULT_PORT, 1) => String::new(),
+        _ => format!(" --endpoints {}", layout.endpoints().join(",")),
+    };
     let option = |dir| format!(" --credentials {}", credentials::quoted(&credentials::absolute(dir)));
     let credentials = client.map(option).unwrap_or_default();
     format!("{program}{endpoints}{credentials} lock --advisory demo -- echo mine")

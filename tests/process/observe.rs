@@ -125,14 +125,14 @@ fn an_observer_misses_no_leader_and_no_proclamation_while_every_node_is_restarte
             leads.proclaim(format!("{node} before")).await.expect("it leads");
             cluster.kill_and_restart(node);
             leads.proclaim(format!("{node} after")).await.expect("it leads");
-            let fence = leads.fence().clone();
+            let (fence, holder) = (leads.fence().clone(), leads.session());
             leads.resign().await.expect("it led");
             let epoch = u64::from(node);
             for value in [format!("{node}"), format!("{node} before"), format!("{node} after")] {
                 let told = next(&mut observer).await;
                 assert_eq!(said(&told), (epoch, Some(value)));
                 let leader = told.leader.expect("somebody leads");
-                assert_eq!((leader.fence, leader.session), (fence.clone(), session.id()));
+                assert_eq!((leader.fence, leader.session), (fence.clone(), holder));
             }
             let told = next(&mut observer).await;
             assert_eq!((said(&told), told.present, told.coalesced), ((epoch, None), None, false));

@@ -122,17 +122,26 @@ pub(crate) fn compare(surveys: &mut [Survey]) {
     }
 }
 
+/// The shard that a client's last trouble begins with, if it does, and the rest of it.
+pub(super) fn split_shard(trouble: &str) -> (Option<ShardId>, &str) {
+    trouble
+        .strip_prefix("shard ")
+        .and_then(|rest| rest.split_once(": "))
+        .and_then(|(number, said)| Some((Some(ShardId(number.parse().ok()?)), said)))
+        .unwrap_or((None, trouble))
+}
+
 async fn hear(client: Client, endpoint: String, within: Duration) -> Heard {
     let (health, mut answer, host, cluster) = ask(&client, &endpoint, within).await;
     let access = access_of(&client, answer.as_ref().ok()).await;
     let overview = overview_of(&client, answer.is_ok()).await;
     // The client also dials shard 0, so its last trouble may be of that port.
-    if let Err(CallError::Unavailable { last, .. }) = &mut answer
-        && let named = last.strip_prefix("shard ").and_then(|rest| Some(rest.split_once(": ")?.1))
-        && let Some(said) = named.or((client.named_shard() != Some(ShardId(0))).then_some(last.as_str()))
-    {
-        let is_its_own = said.strip_prefix(&endpoint).is_some_and(|rest| rest.starts_with(':'));
-        *last = if is_its_own { said.to_owned() } else { format!("{endpoint}: does not answer") };
+    if let Err(CallError::Unavailable { last, .. }) = &mut answer {
+        let (named, said) = split_shard(last);
+        if named.is_some() || client.named_shard() != Some(ShardId(0)) {
+            let is_its_own = said.strip_prefix(&endpoint).is_some_and(|rest| rest.starts_with(':'));
+            *last = if is_its_own { said.to_owned() } else { format!("{endpoint}: does not answer") };
+        }
     }
     let cluster_id = cluster.as_ref().map(|report| report.charter.cluster);
     let seen = EndpointStatus { endpoint, node: None, cluster_id, host, access, health, answer };

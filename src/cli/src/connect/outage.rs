@@ -56,8 +56,7 @@ pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
 /// The survey of the shard that explains most: one in trouble, and among those the one that was heard of last.
 async fn look(global: &Global, last: &str) -> Result<Survey, Failure> {
     let surveyor = Surveyor::new(&global.endpoints, global.timeout.min(LAST_LOOK));
-    let heard_of =
-        last.strip_prefix("shard ").and_then(|rest| rest.split_once(':')?.0.parse().ok()).map(ShardId);
+    let (heard_of, _) = endpoint_status::split_shard(last);
     let first = surveyor.clone().ask(ShardId(0)).await?.authenticated()?;
     let others: Vec<ShardId> = all_shards(first.shards.unwrap_or(1)).skip(1).collect();
     if others.is_empty() {

@@ -72,7 +72,11 @@ pub fn shard_dirs(dir: &Path) -> Result<Vec<ShardDir>, DirectoryError> {
 }
 
 /// A founder had all shards. This warns of those that are gone: moved away, or on a volume that is not mounted.
+/// The directory of one shard lacks none.
 pub fn lacking(dir: &Path, identity: &Identity, shards: &[ShardDir]) -> Option<String> {
+    if shards.iter().any(|own| own.dir == dir) {
+        return None;
+    }
     let lacking = all_shards(identity.shards).filter(|shard| shards.iter().all(|own| own.shard != *shard));
     let lacking: Vec<String> =
         lacking.map(|shard| dir.join(shard.to_string()).display().to_string()).collect();

@@ -19,8 +19,7 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
     // What is wrong with the identity of the only shard, its own inspection says.
     if let Some(identity) = directory::peek_identity(&at.dir).ok().filter(|identity| identity.shards > 1) {
         let shards = shard_dirs(&at.dir).map_err(refused)?;
-        // The directory of one shard is looked at alone.
-        if let Some(text) = lacking(&at.dir, &identity, &shards).filter(|_| shards[0].dir != at.dir) {
+        if let Some(text) = lacking(&at.dir, &identity, &shards) {
             remark(&format!("warning: {text}"));
         }
         for shard in shards {

@@ -89,6 +89,18 @@ fn the_directory_of_another_shard_or_node_is_refused_and_one_that_is_gone_is_not
 }
 
 #[test]
+fn a_founder_lacks_the_shards_that_are_gone_and_the_directory_of_one_shard_lacks_none() {
+    let dir = formatted(3);
+    let warning =
+        |dir: &Path| lacking(dir, &directory::peek_identity(dir).unwrap(), &shard_dirs(dir).unwrap());
+    assert_eq!(warning(dir.path()), None);
+    let gone = dir.path().join("1");
+    fs::remove_dir_all(&gone).unwrap();
+    assert!(warning(dir.path()).unwrap().contains(&format!("shards of {}:", gone.display())));
+    assert_eq!(warning(&dir.path().join("2")), None);
+}
+
+#[test]
 fn an_interrupted_format_is_repeated_with_any_number_of_shards_but_never_over_a_log() {
     let dir = formatted(4);
     let again = |shards| {

@@ -1,7 +1,9 @@
 //! Calls that fail: the node ends at once with status 74 and names the call, nothing counts that it could not write,
 //! the others go on, and on a disk that works again it is one of them.
 
+use palisade_datadir::inspect::inspect;
 use palisade_disk_faults::{Call, Cut, Fault, Rule};
+use palisade_wal::{Note, RepairKind};
 
 use super::{Machines, QUICK, end_of, grants_go_on, nothing_is_lost, under_load};
 use crate::kill::{eventually, everybody_caught_up, leader, status};
@@ -14,15 +16,26 @@ fn ended(end: &Finished, code: i32, says: &[&str]) {
     assert!(says.iter().all(|word| last.concat().contains(word)), "{says:?} is not said: {}", end.stderr);
 }
 
-/// `palisade log verify` of a node that is stopped finds nothing wrong, but perhaps a mark without its batch: they are
-/// two writes, and the disk may begin to fail between them.
-fn verifies(machines: &Machines, node: u16) {
-    let end = finish(palisade().args(["log", "verify"]).arg(machines.cluster.node_dir(node)));
-    let said = format!("{}{}", end.stdout, end.stderr);
-    let lacks_batch =
-        |line: &str| line.contains("dropped 0 bytes") || line.contains("the next start mends it");
-    let is_half_written = end.code == Some(1) && said.contains("its mark") && said.lines().all(lacks_batch);
-    assert!(end.code == Some(0) || is_half_written, "{:?}: {said}", end.code);
+/// Starts a node again whose disk has failed, and waits until it is whole. A batch and its mark are two writes, and the
+/// disk may begin to fail between them: `log verify` finds that or nothing. Returns whether commands were in doubt.
+async fn comes_back(machines: &mut Machines, node: u16) -> bool {
+    machines.disk(node).heal();
+    let dir = machines.cluster.node_dir(node);
+    let (_, shard) = inspect(&dir).expect("a node's directory").shards.remove(0);
+    let found = shard.start.expect("nothing is damaged");
+    let lacks_batch = found.notes.iter().any(|note| matches!(note, Note::SuspectTail { .. }));
+    let end = finish(palisade().args(["log", "verify"]).arg(&dir));
+    assert_eq!(end.code, Some(lacks_batch.into()), "{}{}", end.stdout, end.stderr);
+    machines.cluster.start_node(node);
+    let Some(doubt) = found.repair else { return false };
+    assert!(matches!(doubt.kind, RepairKind::Suspect { .. }), "{doubt}");
+    repair_ends(machines, node).await;
+    true
+}
+
+async fn repair_ends(machines: &Machines, node: u16) {
+    const OVER: &str = "the repair is over";
+    eventually(OVER, || async { machines.cluster.log_of(node).contains(OVER).then_some(()) }).await;
 }
 
 fn follower(leader: u16) -> u16 {
@@ -89,12 +102,32 @@ fn the_others_go_on_without_a_node_whose_disk_failed_and_take_it_back() {
             let end = end_of(&mut machines.cluster, fails).await;
             ended(&end, 74, &["the disk failed", "shard-0000/wal-", says]);
             grants_go_on(ledger, 50).await;
-            machines.disk(fails).heal();
-            verifies(machines, fails);
-            machines.cluster.start_node(fails);
+            comes_back(machines, fails).await;
             grants_go_on(ledger, 50).await;
         }
         everybody_caught_up(&machines.cluster).await;
+    });
+}
+
+/// It cannot tell whether it has acknowledged that batch, and so doubts its log until it has a leader's.
+#[test]
+fn a_node_whose_disk_failed_between_a_mark_and_its_batch_is_made_whole() {
+    let _half = half_the_host();
+    let Some(mut machines) = Machines::start(QUICK) else { return };
+    under_load(&mut machines, async |machines, _, ledger| {
+        // The second write from now is often a batch with commands, but not always.
+        for _ in 0..60 {
+            everybody_caught_up(&machines.cluster).await;
+            let fails = follower(leader(&machines.cluster).await);
+            machines.disk(fails).fail(Rule::every(&[Call::Write], Fault::Io).of("wal-").nth(2));
+            ended(&end_of(&mut machines.cluster, fails).await, 74, &["the disk failed", "error 5"]);
+            let was_in_doubt = comes_back(machines, fails).await;
+            grants_go_on(ledger, 50).await;
+            if was_in_doubt {
+                return everybody_caught_up(&machines.cluster).await;
+            }
+        }
+        panic!("the disk never failed between the two");
     });
 }
 
@@ -134,10 +167,7 @@ fn a_log_that_cannot_be_read_is_fetched_from_the_others() {
         machines.cluster.kill_node(node);
         machines.disk(node).fail(Rule::every(&[Call::Read], Fault::Io).of("wal-0000000000000001"));
         machines.cluster.start_node(node);
-        eventually("the repair is over", || async {
-            machines.cluster.log_of(node).contains("the repair is over").then_some(())
-        })
-        .await;
+        repair_ends(machines, node).await;
         grants_go_on(ledger, 50).await;
         machines.disk(node).heal();
         everybody_caught_up(&machines.cluster).await;

@@ -34,9 +34,10 @@ async fn grants(watch: &mut Watch, count: usize) {
 async fn outlive(cluster: &Cluster, signal: Signal) {
     let first = leader(cluster).await;
     let [holder, waiter, watcher] = [(); 3].map(|()| patient(cluster, first));
+    // The sessions show that the leader serves. Before that it would turn the watch away, to a follower.
+    let (holding, waiting) = (session(&holder).await, session(&waiter).await);
     let mut watch = watcher.watch(Selector::prefix("k").expect("a prefix")).start();
     while !matches!(watch.next().await.expect("the watch begins"), WatchItem::Listed { .. }) {}
-    let (holding, waiting) = (session(&holder).await, session(&waiter).await);
     let guard = holding.advisory("k").acquire().await.expect("it is free");
     let clients = [(&holder, 2), (&waiter, 2), (&watcher, 1)];
 

@@ -3,7 +3,7 @@
 
 use palisade_datadir::inspect::inspect;
 use palisade_disk_faults::{Call, Cut, Fault, Rule};
-use palisade_wal::{Note, RepairKind};
+use palisade_wal::{Note, Repair, RepairKind};
 
 use super::{Machines, QUICK, end_of, grants_go_on, nothing_is_lost, under_load};
 use crate::kill::{eventually, everybody_caught_up, leader, status};
@@ -23,9 +23,16 @@ async fn comes_back(machines: &mut Machines, node: u16) -> bool {
     let dir = machines.cluster.node_dir(node);
     let (_, shard) = inspect(&dir).expect("a node's directory").shards.remove(0);
     let found = shard.start.expect("nothing is damaged");
-    let lacks_batch = found.notes.iter().any(|note| matches!(note, Note::SuspectTail { .. }));
+    let lacking = found.notes.iter().find(|note| matches!(note, Note::SuspectTail { bytes: 0, .. }));
     let end = finish(palisade().args(["log", "verify"]).arg(&dir));
-    assert_eq!(end.code, Some(lacks_batch.into()), "{}{}", end.stdout, end.stderr);
+    assert_eq!(end.code, Some(lacking.is_some().into()), "{}{}", end.stdout, end.stderr);
+    if let Some(note) = lacking {
+        let wrong: Vec<_> = found.repair.iter().map(Repair::to_string).chain([note.to_string()]).collect();
+        // What to do is indented.
+        let said: Vec<_> =
+            end.stdout.lines().chain(end.stderr.lines()).filter(|l| !l.starts_with(' ')).collect();
+        assert_eq!(said, wrong);
+    }
     machines.cluster.start_node(node);
     let Some(doubt) = found.repair else { return false };
     assert!(matches!(doubt.kind, RepairKind::Suspect { .. }), "{doubt}");

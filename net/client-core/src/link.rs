@@ -154,8 +154,8 @@ pub(crate) struct Link<T> {
     pub(crate) stands_by: bool,
     /// The node has shown that it is at work on the handshake.
     pub(crate) is_in_line: bool,
-    /// It was pinged since anything last arrived.
-    pub(crate) is_pinged: bool,
+    /// When it was pinged, unless anything has arrived since.
+    pub(crate) pinged_at: Option<Time>,
     /// The node has answered a request or a ping.
     pub(crate) has_answered: bool,
     /// It has been pinged at all.
@@ -185,7 +185,7 @@ impl<T> Link<T> {
             report_at: Time::ZERO,
             stands_by: false,
             is_in_line: false,
-            is_pinged: false,
+            pinged_at: None,
             has_answered: false,
             is_patient: false,
             awaited: RequestId(0),
@@ -306,7 +306,7 @@ impl<T> Link<T> {
     /// Asks for a sign of life.
     pub(crate) fn ping(&mut self, now: Time, id: RequestId) {
         self.send(now, id, None, &Request::Status);
-        (self.is_pinged, self.is_patient) = (true, true);
+        (self.pinged_at, self.is_patient) = (Some(now), true);
     }
 
     /// Unless something has just arrived, something must within this time. Returns whether that doubt is new.
@@ -328,7 +328,7 @@ impl<T> Link<T> {
 
     pub(crate) fn receive(&mut self, now: Time, bytes: &[u8]) {
         (self.heard, self.grace, self.doubted_until) = (now, (Time::ZERO, 0), Time::FAR);
-        self.is_pinged = false;
+        self.pinged_at = None;
         self.input.0.extend_from_slice(bytes);
     }
 

@@ -254,6 +254,10 @@ impl Upstream {
             Input::Tick => {
                 if let Some(error) = self.connection.overdue(now, LEFT) {
                     self.close_link(now, error);
+                } else if now >= self.relay_due()
+                    && let Some(left) = self.connection.take_relay(now, &mut self.endpoints)
+                {
+                    self.link_down(now, left);
                 }
                 self.renewals.tick(now);
                 while let Some(call) = self.timers.take_due(now) {
@@ -318,7 +322,13 @@ impl Upstream {
 
     /// When to hand over [`Input::Tick`]; [`Time::FAR`] when nothing is due.
     pub fn next_deadline(&self) -> Time {
-        self.connection.deadline(!self.is_idle()).min(self.timers.next()).min(self.renewals.deadline())
+        let own = self.timers.next().min(self.renewals.deadline()).min(self.relay_due());
+        self.connection.deadline(!self.is_idle()).min(own)
+    }
+
+    /// A caller with a short TTL would have lost its lease at the end of the silence timeout.
+    fn relay_due(&self) -> Time {
+        if self.renewals.is_empty() { Time::FAR } else { self.connection.relay_due() }
     }
 
     /// How many frames of renewals have been sent.

@@ -3,17 +3,46 @@
 //! A relayed link is a link to the leader like any other: the follower only carries its bytes. It lasts until it breaks or
 //! the leader changes. The next link is then dialed directly, so nothing is remembered of a fault that may be over.
 
+use ::core::time::Duration;
 use alloc::vec::Vec;
 use palisade_types::Time;
 use palisade_wire::Request;
 
-use super::{Connection, next_request};
-use crate::api::{LinkId, Relay};
-use crate::endpoints::Endpoints;
+use super::search::Reason;
+use super::{Connection, Left, next_request};
+use crate::api::{LinkError, LinkId, Relay};
+use crate::endpoints::{Endpoints, Health};
+
+/// How long a leader has for the answer to a ping, if the owner cannot wait for the silence timeout.
+const PING_OF_HURRIED: Duration = Duration::from_millis(300);
 
 impl<T> Connection<T> {
     pub(crate) fn relay(&self, id: LinkId) -> Option<&Relay> {
         self.link.as_ref().filter(|link| link.id == id)?.relay.as_ref()
+    }
+
+    /// When a hurried owner should call [`Connection::take_relay`]. A relayed link has the usual patience, so a leader that
+    /// is only far away or slow is left once at most.
+    pub(crate) fn relay_due(&self) -> Time {
+        let direct = self.link.as_ref().filter(|link| self.config.uses_relays && link.relay.is_none());
+        match direct.and_then(|link| link.peer().zip(link.pinged_at)) {
+            Some((leader, pinged_at)) if self.sides.peers().any(|peer| peer.relays_to(leader.node)) => {
+                pinged_at + PING_OF_HURRIED
+            }
+            _ => Time::FAR,
+        }
+    }
+
+    /// Gives the main link up, and dials the same leader through a follower at once.
+    pub(crate) fn take_relay(&mut self, now: Time, endpoints: &mut Endpoints) -> Option<Left<T>> {
+        let leader = self.peer()?.node;
+        let left = self.leave(now, LinkError::Silent, false);
+        if let Some(route) = endpoints.route(leader) {
+            self.address.clone_from(&route.address);
+        }
+        endpoints.record_end(&self.address, Health::Stalled, now, Some(now));
+        self.search.go_at_once(now, Reason::Named);
+        left
     }
 
     /// The relay for the next main link, unless it is dialed directly. Each follower has its turn, and then the direct way.

@@ -98,7 +98,7 @@ impl Search {
         self.streak.ways - 1
     }
 
-    fn go_at_once(&mut self, now: Time, reason: Reason) {
+    pub(super) fn go_at_once(&mut self, now: Time, reason: Reason) {
         (self.reason, self.dial_at, self.haste_at) = (reason, now, now);
     }
 }
@@ -348,7 +348,7 @@ impl<T> Connection<T> {
     }
 
     /// The link ceases to be the main link. It is closed, or kept as a side link.
-    fn leave(&mut self, now: Time, error: LinkError, keeps: bool) -> Option<Left<T>> {
+    pub(super) fn leave(&mut self, now: Time, error: LinkError, keeps: bool) -> Option<Left<T>> {
         let mut link = self.link.take()?;
         let unanswered = link.disown(|_| true);
         self.search.leave_at = Time::FAR;

@@ -290,7 +290,7 @@ impl<T> Connection<T> {
         let Some(link) = self.link.as_mut().filter(|link| link.peer().is_some_and(is_fit)) else {
             return Time::FAR;
         };
-        if !link.is_asked() || link.is_pinged {
+        if !link.is_asked() || link.pinged_at.is_some() {
             return Time::FAR;
         }
         let at = link.silent_since() + patience;

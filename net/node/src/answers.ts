@@ -1,11 +1,39 @@
 // Tells Palisade's answer to a request from the answers of load balancers, caches and other services.
 
-import type { IncomingMessage } from "node:http";
-
 import { Miss, RefusedError } from "./errors.js";
 import { NOT_PALISADE } from "./http.js";
-import { decode, isObject, type Fields } from "./json.js";
-import type { Problem } from "./types.js";
+import { decode, isObject, parse, type Fields } from "./json.js";
+import type { Head } from "./response.js";
+import type { Holder, Note, Problem, RunRecord } from "./types.js";
+
+export const BATCH = "/v1/batch";
+export const WAIT = "/v1/wait";
+/** The field of a wait that has the request of each ticket's claim. JSON leaves symbols out. */
+export const CLAIMS = Symbol("claims");
+
+/** A page of a list can have 1,000 values of 16 KiB, and JSON can write six characters for a byte. */
+const LIST_CHARS_MAX = 128 << 20;
+const ANSWER_CHARS_MAX = 16 << 20;
+/** A grant can have such a value as its note. */
+const GRANT_CHARS_MAX = 128 << 10;
+
+/** The answer to a claim. */
+export interface Answer {
+  state: "granted" | "queued" | "done" | "given_up";
+  ticket: number;
+  key: string;
+  fence: string;
+  epoch: bigint;
+  barrier: bigint;
+  signature?: string;
+  /** Of a grant, its place in the pool. */
+  place?: number;
+  /** The size of the pool, if it is not the one that was asked for. */
+  of?: number;
+  note?: Note;
+  holder?: Holder;
+  run?: RunRecord;
+}
 
 /** What the head of an answer says. */
 export interface Envelope {
@@ -16,12 +44,30 @@ export interface Envelope {
   retryAfterMs?: number;
 }
 
-export function checkEnvelope({ statusCode: status = 0, headers }: IncomingMessage, nonce: string): Envelope {
-  const { "palisade-answer": echo, "palisade-cluster": cluster, "retry-after": retryAfter = "", date = "" } = headers;
+export function checkEnvelope({ status, headers }: Head, nonce: string): Envelope {
+  const echo = headers.get("palisade-answer");
   if (echo !== undefined && echo !== nonce) throw new Miss("sent the answer to another request, as a cache does");
-  const untilDate = Date.parse(retryAfter) - (Date.parse(date) || Date.now());
-  const retryAfterMs = (/^\d+$/.test(retryAfter) ? Number(retryAfter) * 1000 : untilDate) || undefined;
-  return { status, echoed: echo !== undefined, cluster: (cluster as string | undefined)?.toLowerCase(), retryAfterMs };
+  const cluster = headers.get("palisade-cluster")?.toLowerCase();
+  return { status, echoed: echo !== undefined, cluster, retryAfterMs: retryAfterMsOf(headers) };
+}
+
+function retryAfterMsOf(headers: Head["headers"]): number | undefined {
+  const given = headers.get("retry-after");
+  if (given === undefined) return undefined;
+  const untilDate = Date.parse(given) - (Date.parse(headers.get("date") ?? "") || Date.now());
+  return (/^\d+$/.test(given) ? Number(given) * 1000 : untilDate) || undefined;
+}
+
+interface Call {
+  path: string;
+  body: Fields;
+}
+
+/** The longest answer that is read. The calls of a batch whose answer is longer are sent again in smaller batches. */
+export function charsMaxOf(path: string, request: { calls?: Call[]; tickets?: number[] }): number {
+  const { calls = [], tickets = [] } = request;
+  if (path.endsWith("/list") || calls.some((call) => call.path.endsWith("/list"))) return LIST_CHARS_MAX;
+  return ANSWER_CHARS_MAX + (calls.length + tickets.length) * GRANT_CHARS_MAX;
 }
 
 type Check = (body: Fields, request: Fields, envelope: Envelope) => boolean;
@@ -36,8 +82,27 @@ const isClaim: Check = ({ ticket, state, fence, epoch, key }, request, { status 
   if (ticket !== request.ticket) return false;
   if (status === 202) return state === "queued" && Boolean(request.wait_ms);
   if (state !== "granted") return "slot" in request && (state === "done" || state === "given_up");
-  const pool = isText(key) ? /^(.*)#\d+$/s.exec(key)?.[1] : undefined;
-  return isText(fence) && isDigits(epoch) && (request.of ? pool : key) === request.key;
+  const asked = request.of && isText(key) ? /^(.*)#\d+$/s.exec(key)?.[1] : key;
+  return isText(fence) && isDigits(epoch) && asked === request.key;
+};
+
+const isBatch: Check = ({ answers }, request, { echoed }) => {
+  const calls = request.calls as Call[];
+  const fits = (answer: unknown, index: number): boolean => {
+    if (!isObject(answer) || !isNumber(answer.status) || !isObject(answer.body)) return false;
+    return isReal(calls[index]!.path, calls[index]!.body, { status: answer.status, echoed }, answer.body);
+  };
+  return echoed && Array.isArray(answers) && answers.length === calls.length && answers.every(fits);
+};
+
+const isWait: Check = ({ granted, ask_again }, request, envelope) => {
+  const claims = (request as { [CLAIMS]?: Map<unknown, Fields> })[CLAIMS]!;
+  const isGrant = (grant: unknown): boolean => {
+    if (!isObject(grant) || grant.state !== "granted" || !claims.has(grant.ticket)) return false;
+    return isClaim(grant, claims.get(grant.ticket)!, envelope);
+  };
+  if (!Array.isArray(granted) || !Array.isArray(ask_again)) return false;
+  return granted.every(isGrant) && ask_again.every((ticket) => claims.has(ticket));
 };
 
 /** All other paths are writes, closes and ties. */
@@ -48,6 +113,8 @@ const CHECKS: Record<string, Check | undefined> = {
   "/v1/locks/acquire": isClaim,
   "/v1/elections/campaign": isClaim,
   "/v1/jobs/once": isClaim,
+  [BATCH]: isBatch,
+  [WAIT]: isWait,
   "/v1/release": ({ outcome }) => isText(outcome),
   "/v1/keys/shard": ({ shard, shards }) => isNumber(shard) && isNumber(shards) && shard >= 0 && shard < shards,
   "/v1/cluster/id": ({ cluster }) => isText(cluster),
@@ -67,17 +134,22 @@ export function isProblem({ code, status }: Fields): boolean {
   return isText(code) && isNumber(status) && status >= 400;
 }
 
-/** The decoded body, if it is a real answer to this request. That may be a problem. */
-export function checkBody(path: string, request: object, envelope: Envelope, body?: Fields): Fields {
-  const { status, retryAfterMs } = envelope;
+function isReal(path: string, request: Fields, envelope: Envelope, body: Fields): boolean {
+  const { status } = envelope;
   const check = CHECKS[path] ?? isEmpty;
   const succeeded = status === 200 || (status === 202 && check === isClaim);
-  const real =
-    body && (succeeded ? check(body, request as Fields, envelope) : isProblem(body) && body.status === status);
-  const answer = real ? decode(body) : undefined;
+  return succeeded ? check(body, request, envelope) : isProblem(body) && body.status === status;
+}
+
+/** The decoded body, if it is a real answer to this request. That may be a problem. No text is one that is too long. */
+export function checkBody(path: string, request: object, envelope: Envelope, text?: string): Fields {
+  const { status, retryAfterMs } = envelope;
+  const body = parse(text ?? "");
+  const answer = body && isReal(path, request as Fields, envelope, body) ? decode(body) : undefined;
   if (answer) return answer;
   if (isPassing(status)) throw new Miss(`status ${status}`, { retryAfterMs });
-  throw new Miss(`answered with status ${status}, but ${NOT_PALISADE}`, { wrong: true, retryAfterMs });
+  const tooLarge = status === 413 || (text === undefined && envelope.echoed);
+  throw new Miss(`answered with status ${status}, but ${NOT_PALISADE}`, { wrong: true, retryAfterMs, tooLarge });
 }
 
 function isPassing(status: number): boolean {
@@ -87,9 +159,9 @@ function isPassing(status: number): boolean {
 /** A `Miss` if the request is to be retried, and otherwise the refusal. */
 export function errorOf(problem: Problem, retryAfterMs?: number): Miss | RefusedError {
   const { status, code, field, detail = code } = problem;
-  if (isPassing(status)) return new Miss(detail, { retryAfterMs: Number(problem.retryAfterMs) || retryAfterMs });
+  if (isPassing(status)) return new Miss(detail, { code, retryAfterMs: Number(problem.retryAfterMs) || retryAfterMs });
   const refusal = new RefusedError(problem);
   const mayBeOneProxy =
     status === 401 || code === "no_route" || code === "foreign_origin" || (code === "bad_request" && !field);
-  return mayBeOneProxy ? new Miss(refusal.message, { refusal }) : refusal;
+  return mayBeOneProxy ? new Miss(refusal.message, { code, refusal }) : refusal;
 }

@@ -5,8 +5,7 @@ import type { Cluster } from "./cluster.js";
 import { misconfigured, Miss, problemOf, UnavailableError } from "./errors.js";
 import type { Exchange } from "./http.js";
 import type { Lane, Route, Routes } from "./routes.js";
-import { after, afterSilence, atDeadline, backoff, ignore, onAbort, throwIfAborted } from "./waiting.js";
-import type { Signals, Turns } from "./waiting.js";
+import { after, afterSilence, atDeadline, backoff, ignore, onAbort, throwIfAborted, type Signals } from "./waiting.js";
 
 /** How long one proxy may take to answer, beyond the time that it was asked to wait. */
 export const ANSWER_MS = 5000;
@@ -18,7 +17,9 @@ const OPEN_MAX = 8;
 
 /** One request, sent over one route. */
 export class Attempt {
-  readonly sentAt = now();
+  readonly sentAt: number;
+  /** Of the pause after it. The calls of a batch share it, so that they are retried together. */
+  readonly jitter: number;
   closed = false;
   exchange?: Exchange;
   /** The watch that checks which cluster has answered. */
@@ -26,14 +27,26 @@ export class Attempt {
   /** Why it has not been sent yet. */
   obstacle?: string;
 
+  /** How many attempts that it carries are open. */
+  #carried = 0;
+
   constructor(
     readonly route: Route,
     readonly lane: Lane,
     /** A retry goes on a new connection. */
-    readonly isRetry: boolean,
-  ) {}
+    public isRetry: boolean,
+    /** The request that carries it, perhaps with attempts of other calls. */
+    readonly carrier?: Attempt,
+  ) {
+    this.sentAt = carrier?.sentAt ?? now();
+    this.jitter = carrier?.jitter ?? Math.random();
+    if (!carrier) return;
+    carrier.#carried++;
+    carrier.isRetry ||= isRetry;
+  }
 
   close(): void {
+    if (!this.closed && this.carrier && --this.carrier.#carried === 0) this.carrier.close();
     this.closed = true;
     this.exchange?.close();
     this.check?.close();
@@ -42,10 +55,14 @@ export class Attempt {
 
 export interface Repeat {
   signals: Signals;
+  /** By default `calls`. */
+  lane?: Lane;
   /** When to give up. By default never, once the client has had a real answer. */
   until?: number;
   /** Whether to go on after any refusal but the end of the session. */
   stubborn?: boolean;
+  /** Whether to go on while the token is refused. */
+  outlastsToken?: boolean;
   /** Whether to give up as soon as every URL has led to another cluster than the pinned one. */
   brief?: boolean;
   /** Whether to give up as soon as every route has failed. */
@@ -54,8 +71,6 @@ export interface Repeat {
   waitMs?: () => number;
   /** Of a request about a session's life: how much time it has left. */
   leftMs?: () => number;
-  /** Bounds how many attempts are under way, not counting those that are overdue. */
-  turns?: Turns;
   /** Attempts that outlive the call stay in this list. Whoever gives it closes them. */
   open?: Attempt[];
   /** Whether the application loses a key if the outage lasts. Only that is worth a warning. */
@@ -64,18 +79,29 @@ export interface Repeat {
   onMiss?: (error: () => Error) => void;
 }
 
+/**
+ * Has the next attempt of a call made, now or later: by `sendAlone`, or by `nextRoute` and `begin`.
+ * The result is called when that attempt is no longer needed, or has failed or is overdue.
+ */
+export type Dispatch<T> = (call: Attempts<T>) => () => void;
+
 export class Attempts<T> {
   readonly result: Promise<T>;
   readonly #lane: Lane;
   readonly #open: Attempt[];
-  readonly #misses = new Map<Route, Miss>();
+  #lastMisses?: Map<Route, Miss>;
   #failures = 0;
   #route?: Route;
+  /** The route of the next attempt, if the last one says nothing against it. */
+  #again?: Route;
+  #isRetry = false;
   /** The attempt whose failure or silence starts the next one. */
   #newest?: Attempt;
   #over = false;
-  #settle!: { resolve: (answer: T) => void; reject: (error: unknown) => void };
+  #resolve!: (answer: T) => void;
+  #reject!: (error: unknown) => void;
   #cancelTimer = ignore;
+  #cancelDispatch = ignore;
   #cancelDeadline = ignore;
   readonly #forget: () => void;
 
@@ -84,86 +110,129 @@ export class Attempts<T> {
     readonly cluster: Cluster,
     readonly path: string,
     readonly repeat: Repeat,
-    readonly send: (attempt: Attempt) => Promise<T>,
+    readonly dispatch: Dispatch<T>,
   ) {
     const { signals, until = Infinity } = repeat;
     throwIfAborted(signals);
-    this.#lane = repeat.leftMs ? "life" : "calls";
+    this.#lane = repeat.lane ?? "calls";
     this.#open = repeat.open ?? [];
-    this.result = new Promise((resolve, reject) => (this.#settle = { resolve, reject }));
-    this.#forget = onAbort(signals, (reason) => this.#giveUp(reason));
+    this.result = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+    this.#forget = onAbort(signals, (reason) => this.giveUp(reason));
     if (until < Infinity || !cluster.answered) {
       this.#cancelDeadline = atDeadline(until < Infinity ? until : now() + OUTAGE_MS, () => {
         if (until === Infinity && cluster.answered) return;
         if (this.#newest) this.#note(this.#newest, silenceOf(this.#newest));
-        this.#giveUp(this.#refusal() ?? routes.unavailable(this.#misses));
+        this.giveUp(this.#refusal() ?? routes.unavailable(this.#misses));
       });
     }
     this.#schedule(0);
   }
 
-  /** The next attempt begins after this rest, and when a URL may be used again. */
-  #schedule(restMs: number): void {
-    const { turns, leftMs } = this.repeat;
-    this.#cancelTimer();
-    this.#newest = undefined;
-    turns?.leave(this.#start);
-    const pausedMs = this.routes.next(this.#lane, this.#route).site.pausedUntil[this.#lane] - now();
-    const ms = Math.min(Math.max(restMs, pausedMs), (leftMs?.() ?? Infinity) / 3);
-    // Reading the lease may have ended the session, and with it this call.
-    if (this.#over) return;
-    const proceed = turns ? () => turns.join(this.#start) : this.#start;
-    if (ms > 0) this.#cancelTimer = after(ms, proceed);
-    else proceed();
+  /** Nothing if the call is over, or if it must pause first. It is then dispatched again. */
+  nextRoute(): Route | undefined {
+    // The turn may come from a call that the same signal has ended a moment earlier.
+    if (this.#over || this.repeat.signals.some(isAborted)) return undefined;
+    const route = this.#again ?? this.routes.next(this.#lane, this.#route);
+    const pauseMs = this.#lane === "life" ? 0 : route.site.pauseMs(this.#lane);
+    if (pauseMs === 0) return route;
+    this.#again = undefined;
+    this.#cancelTimer = after(pauseMs, () => this.#schedule(0));
+    return undefined;
   }
 
-  readonly #start = (again?: Route): void => {
-    const intervalMs = this.#intervalMs();
-    // The turn may come from a call that the same signal has ended a moment earlier.
-    if (this.#over || this.repeat.signals.some((signal) => signal?.aborted)) return;
-    const route = again ?? this.routes.next(this.#lane, this.#route);
-    const pausedMs = route.site.pausedUntil[this.#lane] - now();
-    if (this.#lane === "calls" && pausedMs > 0) {
-      this.#cancelTimer = after(pausedMs, () => this.#schedule(0));
-      return;
-    }
-    const attempt = new Attempt(route, this.#lane, this.#route !== undefined);
-    [this.#route, this.#newest] = [route, attempt];
+  /** Whoever sends the attempt reports on it: by `silent`, and by `succeeded`, `failed` or `withdraw`. */
+  begin(route: Route, carrier?: Attempt): Attempt {
+    const attempt = (this.#newest = new Attempt(route, this.#lane, this.#isRetry, carrier));
+    this.#route = route;
+    this.#again = undefined;
+    this.#isRetry = true;
     if (this.#open.length >= OPEN_MAX) this.#open.splice(OPEN_MAX / 2, 1)[0]!.close();
     this.#open.push(attempt);
-    this.#cancelTimer = afterSilence(intervalMs, () => this.#missed(attempt, silenceOf(attempt)));
-    this.send(attempt).then(
-      (answer) => this.#succeeded(attempt, answer),
-      (error: unknown) => this.#failed(attempt, error),
+    return attempt;
+  }
+
+  /** Makes the next attempt as a request of its own. */
+  sendAlone(send: (attempt: Attempt) => Promise<T>): void {
+    const patienceMs = this.patienceMs();
+    const route = this.nextRoute();
+    if (!route) return;
+    const attempt = this.begin(route);
+    this.#cancelTimer = afterSilence(patienceMs, () => this.silent(attempt));
+    send(attempt).then(
+      (answer) => this.succeeded(attempt, answer),
+      (error: unknown) => this.failed(attempt, error),
     );
-  };
+  }
 
   /** How long an attempt may be silent before the next one starts. A call with little time does not wait as long. */
-  #intervalMs(): number {
+  patienceMs(): number {
     const { leftMs, waitMs, until = Infinity } = this.repeat;
     if (leftMs) return Math.min(Math.max(leftMs() / 6, 50), 3000);
     const wait = waitMs?.() ?? 0;
-    return wait + Math.min(Math.max((until - now() - wait) / 2, 500), ANSWER_MS);
+    return wait + (until === Infinity ? ANSWER_MS : Math.min(Math.max((until - now() - wait) / 2, 500), ANSWER_MS));
   }
 
-  #succeeded(attempt: Attempt, answer: T): void {
-    if (attempt.closed) return;
-    const earlier = this.#open.splice(0, this.#open.indexOf(attempt) + 1).slice(0, -1);
-    for (const other of earlier) other.close();
-    if (this.#end(true)) this.#settle.resolve(answer);
+  silent(attempt: Attempt): void {
+    if (!attempt.closed) this.#missed(attempt, silenceOf(attempt));
   }
 
-  #failed(attempt: Attempt, error: unknown): void {
+  succeeded(attempt: Attempt, answer: T): void {
     if (attempt.closed) return;
-    attempt.close();
-    this.#open.splice(this.#open.indexOf(attempt), 1);
+    for (let earlier; (earlier = this.#open.shift()) && earlier !== attempt; ) earlier.close();
+    if (this.#end(true)) this.#resolve(answer);
+  }
+
+  failed(attempt: Attempt, error: unknown): void {
+    if (!this.#close(attempt)) return;
     const problem = problemOf(error);
     if (problem && problem.status !== 410 && this.repeat.stubborn) error = new Miss((error as Error).message);
-    if (!(error instanceof Miss)) return this.#giveUp(error);
-    if (!error.facts.stale) return this.#missed(attempt, error);
-    if (this.#over || attempt !== this.#newest) return;
+    if (!(error instanceof Miss)) this.giveUp(error);
+    else if (error.facts.stale) this.#repeatOnRoute(attempt, true);
+    else this.#missed(attempt, error);
+  }
+
+  /** The attempt has to travel in another way. That is no failure of the call or of its route. */
+  withdraw(attempt: Attempt): void {
+    if (this.#close(attempt)) this.#repeatOnRoute(attempt, false);
+  }
+
+  giveUp(error: unknown): void {
+    if (this.#end(problemOf(error) !== undefined)) this.#reject(error);
+  }
+
+  /** The latest failure on each route. */
+  get #misses(): Map<Route, Miss> {
+    return (this.#lastMisses ??= new Map<Route, Miss>());
+  }
+
+  /** The next attempt begins after this rest, and when a URL may be used again. */
+  #schedule(restMs: number): void {
     this.#cancelTimer();
-    this.#start(attempt.route);
+    this.#cancelDispatch();
+    this.#newest = undefined;
+    const pauseMs = (this.#again ?? this.routes.next(this.#lane, this.#route)).site.pauseMs(this.#lane);
+    const ms = Math.min(Math.max(restMs, pauseMs), (this.repeat.leftMs?.() ?? Infinity) / 3);
+    // Reading the lease may have ended the session, and with it this call.
+    if (this.#over) return;
+    if (ms > 0) this.#cancelTimer = after(ms, () => (this.#cancelDispatch = this.dispatch(this)));
+    else this.#cancelDispatch = this.dispatch(this);
+  }
+
+  /** Returns whether the attempt was open. */
+  #close(attempt: Attempt): boolean {
+    if (attempt.closed) return false;
+    attempt.close();
+    this.#open.splice(this.#open.indexOf(attempt), 1);
+    return true;
+  }
+
+  #repeatOnRoute(attempt: Attempt, needsNewConnection: boolean): void {
+    if (this.#over || attempt !== this.#newest) return;
+    [this.#again, this.#isRetry] = [attempt.route, needsNewConnection || attempt.isRetry];
+    this.#schedule(0);
   }
 
   #note({ route }: Attempt, miss: Miss): void {
@@ -176,20 +245,21 @@ export class Attempts<T> {
     if (this.#over) return;
     const { routes, repeat } = this;
     repeat.onMiss?.(() => routes.unavailable(this.#misses));
+    if (this.#over) return;
     const isNewest = attempt === this.#newest;
     if (isNewest) this.#failures++;
     const { all } = routes;
     if (this.#failures >= ATTEMPTS_MIN && all.every((route) => this.#misses.has(route))) {
       const mayAnswer = this.#open.some(({ sentAt }) => now() - sentAt < ANSWER_MS);
       const verdict = mayAnswer ? undefined : this.#verdict();
-      if (verdict) return this.#giveUp(verdict);
+      if (verdict) return this.giveUp(verdict);
       const message = (): string =>
         `retrying ${this.path}, which fails at every URL (${routes.describe(this.#misses)})`;
       routes.stuck(this, repeat.isUrgent?.() ? "warn" : "info", message);
     }
     if (!isNewest) return;
     const rounds = this.#failures / all.length;
-    this.#schedule(attempt.closed && Number.isInteger(rounds) ? backoff(rounds - 1) : 0);
+    this.#schedule(attempt.closed && Number.isInteger(rounds) ? backoff(rounds - 1, attempt.jitter) : 0);
   }
 
   /** Why further attempts are of no use, now that every route has failed. */
@@ -207,11 +277,8 @@ export class Attempts<T> {
   }
 
   #refusal(): Error | undefined {
-    return [...this.#misses.values()].find(({ facts }) => facts.refusal)?.facts.refusal;
-  }
-
-  #giveUp(error: unknown): void {
-    if (this.#end(problemOf(error) !== undefined)) this.#settle.reject(error);
+    const refusals = [...this.#misses.values()].map(({ facts }) => facts.refusal);
+    return refusals.find((refusal) => refusal && !(this.repeat.outlastsToken && refusal.problem.status === 401));
   }
 
   /** Returns whether the call was still running. */
@@ -221,14 +288,19 @@ export class Attempts<T> {
     this.#forget();
     this.#cancelTimer();
     this.#cancelDeadline();
-    if (!this.repeat.open) for (const attempt of this.#open.splice(0)) attempt.close();
+    if (!this.repeat.open) while (this.#open.length > 0) this.#open.pop()!.close();
     this.routes.ended(this, answered);
-    this.repeat.turns?.leave(this.#start);
+    this.#cancelDispatch();
     return true;
   }
 }
 
-function silenceOf({ route, sentAt, obstacle }: Attempt): Miss {
+function isAborted(signal: Signals[number]): boolean {
+  return signal?.aborted === true;
+}
+
+function silenceOf(attempt: Attempt): Miss {
+  const { route, sentAt, obstacle } = attempt.carrier ?? attempt;
   const whose = route.site.awaitsDns ? " from DNS" : "";
   return new Miss(obstacle ?? `no answer${whose} in ${Math.round(now() - sentAt)} ms`);
 }

@@ -1,14 +1,18 @@
 // Asks for a lock, a leadership or a job, and waits for it.
 
+import type { Answer } from "./answers.js";
 import { now } from "./clock.js";
 import { BusyError, LostError, problemOf, UnavailableError } from "./errors.js";
-import { TURNS } from "./proxies.js";
+import type { Position } from "./lines.js";
+import { PLAIN_MAX } from "./proxies.js";
 import { TICKETS_MAX, type Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
-import type { Holder, LostReason, Note, RunRecord, WaitOptions } from "./types.js";
-import { atMost, backoff, ignore, pause, throwIfAborted, type Signals } from "./waiting.js";
+import type { LostReason, WaitOptions } from "./types.js";
+import { atMost, backoff, ignore, pause, throwIfAborted, Trigger, waitFor, type Signals } from "./waiting.js";
 
-const WAIT_MS_MAX = 60_000;
+/** So many claims of a session wait on their first request, for so long. A short wait then needs no second one. */
+const POLLS_MAX = 2;
+const FIRST_WAIT_MS = 1000;
 /** How long a wait that is over still listens for its last answer, and for that to its withdrawal. */
 const GRACE_MS = 1000;
 /** How long each request may take even if the timeout is shorter, as that of a call that does not queue is. */
@@ -16,58 +20,50 @@ const REQUEST_MS = 2000;
 /** Somebody has ended the session on purpose, which also ends the waits in it. */
 const DELIBERATE: readonly LostReason[] = ["evicted", "reported_dead", "closed"];
 
-export interface Answer {
-  state: "granted" | "queued" | "done" | "given_up";
-  fence: string;
-  epoch: bigint;
-  barrier: bigint;
-  signature?: string;
-  /** Of a grant, its place in the pool. */
-  place?: number;
-  /** The size of the pool, if it is not the one that was asked for. */
-  of?: number;
-  note?: Note;
-  holder?: Holder;
-  run?: RunRecord;
-}
-
 export interface Claim {
   key: string;
   session: Session;
   ticket: number;
-  taken: AbortController;
+  taken: Trigger;
+  position: Position;
   answer: Answer;
   caller?: AbortSignal;
 }
 
+interface Fields {
+  key: string;
+  shared?: boolean;
+  of?: number;
+}
+
 interface Wish {
-  sessions: Sessions;
   path: string;
-  fields: { key: string };
+  fields: Fields;
   queues: boolean;
   deadline: number;
   /** When to give up a request that begins now. */
   until: () => number;
   caller?: AbortSignal;
-  signals: Signals;
-  /** The session in which the claim is known to be queued. */
+  closed: Trigger;
+  /** The session in which the caller is known to be queued: at the cluster, or behind a claim that is. */
   queuedIn?: Session;
 }
 
 /** A claim that is granted, or that of a job whose slot is over. Any other leaves nothing behind. */
-export async function claim<F extends { key: string }>(
+export async function claim<F extends Fields>(
   sessions: Sessions,
   path: string,
   fields: F,
   { timeoutMs = Infinity, signal: caller }: WaitOptions,
-  closed: AbortSignal,
+  closed: Trigger,
 ): Promise<Claim> {
   if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
     throw new TypeError(`timeoutMs must be a number of milliseconds, 0 or more, not ${timeoutMs}`);
   }
-  const [deadline, signals] = [now() + timeoutMs, [caller, closed]];
-  const until = (): number => Math.max(deadline + GRACE_MS, now() + REQUEST_MS);
-  const wish: Wish = { sessions, path, fields, queues: timeoutMs > 0, deadline, until, caller, signals };
+  const signals = [caller, closed];
+  const deadline = timeoutMs === Infinity ? Infinity : now() + timeoutMs;
+  const until = (): number => (deadline === Infinity ? Infinity : Math.max(deadline + GRACE_MS, now() + REQUEST_MS));
+  const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed };
   const end = until();
   for (let tries = 1, rounds = 0; ; ) {
     const session = await sessions.open(fields.key, signals, until);
@@ -91,50 +87,105 @@ export async function claim<F extends { key: string }>(
   }
 }
 
-/** Asks under one ticket. */
+/** Waits behind the client's other callers of the key, and then asks under one ticket. */
 async function ask(session: Session, wish: Wish): Promise<Claim> {
-  const [{ key }, [ticket, taken]] = [wish.fields, session.draw()];
-  const signals = [...wish.signals, taken.signal];
+  const { fields, deadline, caller } = wish;
+  const { key } = fields;
+  const { lines } = session;
+  const taken = new Trigger();
+  const signals = [caller, wish.closed, taken, session.lost];
+  const position = lines.enter(key, !fields.shared && !fields.of, wish.queues);
+  const { line } = position;
+  const wasBehind = position.state === "behind";
+  let until = wish.until();
+  let ticket: number | undefined;
   try {
-    const answer = await wait(session, ticket, wish, signals);
-    session.remainingMs();
-    throwIfAborted([...signals, session.lost]);
-    if (answer.state !== "granted") session.forget(ticket);
-    return { key, session, ticket, taken, answer, caller: wish.caller };
-  } catch (error) {
-    const problem = problemOf(error);
-    if (problem?.code === "ticket_finished" || problem?.code === "held") {
-      session.forget(ticket);
-    } else {
-      const withdrawal = session.release(ticket).catch(ignore);
-      // After a request without an answer, the withdrawal is not worth the caller's time.
-      const graceMs = error instanceof UnavailableError ? 0 : Math.min(wish.deadline + GRACE_MS - now(), GRACE_MS);
-      if (graceMs > 0) await atMost(graceMs, withdrawal, wish.caller);
+    if (wasBehind) {
+      await turnOf(session, position, signals, deadline);
+      until = Math.max(until, now() + GRACE_MS);
     }
-    throw problem?.code === "held" ? new BusyError(key, problem.holder) : error;
+    ticket = session.draw(taken);
+    const answer = await wait(session, ticket, wish, position, signals, until);
+    session.remainingMs();
+    throwIfAborted(signals);
+    if (answer.state === "granted") {
+      line.isBusy = true;
+      line.holder = undefined;
+      lines.move(position, "holding");
+    } else {
+      lines.move(position, "left");
+      session.forget(ticket);
+    }
+    return { key, session, ticket, taken, position, answer, caller };
+  } catch (error) {
+    lines.move(position, "left");
+    if (wasBehind && line.isBusy) wish.queuedIn = session;
+    if (ticket !== undefined) await finish(session, ticket, wish, error);
+    const problem = problemOf(error);
+    if (problem?.code === "held") throw new BusyError(key, problem.holder);
+    const timedOut = error instanceof UnavailableError && wish.queuedIn === session && now() >= deadline;
+    throw timedOut ? new BusyError(key, line.holder) : error;
   }
 }
 
-async function wait(session: Session, ticket: number, wish: Wish, signals: Signals): Promise<Answer> {
-  const { sessions, path, fields, deadline } = wish;
-  const poll = (long: boolean, until: number): Promise<Answer> => {
-    const longest = long ? Math.min(session.ttlMs / 3, WAIT_MS_MAX) : 1;
-    const waitMs = (): number => (wish.queues ? Math.floor(Math.max(Math.min(deadline - now(), longest), 1)) : 0);
-    const body = (): object => ({ ...fields, ticket, wait_ms: waitMs() });
-    if (!long) return session.call(path, body, { signals, until, waitMs });
-    sessions.polling++;
-    const answer = session.call<Answer>(path, body, { signals, until, waitMs, turns: undefined });
-    return answer.finally(() => sessions.polling--);
+/** A caller whose time ends first steps aside. It then asks without waiting, to learn who holds the key. */
+async function turnOf({ lines }: Session, position: Position, signals: Signals, deadline: number): Promise<void> {
+  await waitFor(signals, deadline, (resolve) => {
+    position.onTurn = resolve;
+    return () => position.state === "behind" && lines.move(position, "aside");
+  });
+}
+
+/** Finishes the ticket of a claim that has failed. */
+async function finish(session: Session, ticket: number, wish: Wish, error: unknown): Promise<void> {
+  const code = problemOf(error)?.code;
+  if (code === "ticket_finished" || code === "held") return session.forget(ticket);
+  const withdrawal = session.release(ticket).catch(ignore);
+  // After a request without an answer, the withdrawal is not worth the caller's time.
+  const graceMs = error instanceof UnavailableError ? 0 : Math.min(wish.deadline + GRACE_MS - now(), GRACE_MS);
+  if (graceMs > 0) await atMost(graceMs, withdrawal, wish.caller);
+}
+
+async function wait(
+  session: Session,
+  ticket: number,
+  wish: Wish,
+  { state, line }: Position,
+  signals: Signals,
+  until: number,
+): Promise<Answer> {
+  const { path, fields, deadline } = wish;
+  const { proxies } = session;
+  const request = { session: session.handle, ticket, wait_ms: state === "aside" ? 0 : 1, ...fields };
+  const gather = (until: number): Promise<Answer> => session.call(path, () => request, { signals, until });
+  const poll = (until: number, longestMs = Infinity): Promise<Answer> => {
+    const waitMs = (): number => Math.floor(Math.max(Math.min(deadline - now(), session.waitMs, longestMs), 1));
+    return session.call(path, () => ({ ...request, wait_ms: waitMs() }), { signals, until, waitMs });
   };
-  // Of a burst of claims most are granted at once. Only those that must wait then take a connection of their own.
-  let answer = await poll(wish.queues && sessions.polling < TURNS, wish.until());
+  let answer: Answer;
+  if (request.wait_ms > 0 && session.polling < (proxies.isPlain ? PLAIN_MAX : POLLS_MAX)) {
+    session.polling++;
+    try {
+      answer = await poll(until, FIRST_WAIT_MS);
+    } finally {
+      session.polling--;
+    }
+  } else {
+    answer = await gather(until);
+  }
   while (answer.state === "queued") {
-    wish.queuedIn = session;
-    const { holder } = answer;
-    if (deadline - now() < 1) throw new BusyError(fields.key, holder);
-    answer = await poll(true, deadline + GRACE_MS).catch((error: unknown) => {
-      throw error instanceof UnavailableError && now() >= deadline ? new BusyError(fields.key, holder) : error;
-    });
+    [wish.queuedIn, line.isBusy, line.holder] = [session, true, answer.holder];
+    if (deadline - now() < 1) throw new BusyError(fields.key, answer.holder);
+    if (proxies.isPlain) {
+      answer = await poll(deadline + GRACE_MS);
+      continue;
+    }
+    const grant = await waitFor<Answer>(signals, deadline, (resolve, reject) =>
+      session.waits.add(ticket, { request, resolve, reject }),
+    );
+    if (grant && fields.of) [grant.place, grant.of] = [Number(grant.key.split("#").at(-1)), answer.of];
+    // At the deadline, too, the claim is repeated, so that the error names the present holder.
+    answer = grant ?? (await gather(Math.max(deadline, now()) + GRACE_MS));
   }
   return answer;
 }

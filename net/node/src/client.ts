@@ -13,7 +13,7 @@ import { checkOptions, resolveSettings } from "./settings.js";
 import { resolveSlot } from "./slots.js";
 import { claimTurn } from "./turn.js";
 import type * as types from "./types.js";
-import { ignore, pending } from "./waiting.js";
+import { ignore, pending, Trigger } from "./waiting.js";
 import { batches, members } from "./watch.js";
 
 function checkWork(work: unknown): void {
@@ -26,7 +26,7 @@ export class Client implements AsyncDisposable {
   readonly #proxies: Proxies;
   readonly #sessions: Sessions;
   readonly #registry: Registry;
-  readonly #closed = new AbortController();
+  readonly #closed = new Trigger();
   #closing?: Promise<void>;
 
   /** Takes the options, or just their `url`. */
@@ -50,7 +50,7 @@ export class Client implements AsyncDisposable {
       throw new TypeError("give a lock either the `resource` that its fence protects, or `advisory: true`");
     }
     const fields = { key, resource, advisory: advisory || undefined, shared, of };
-    const granted = await pending(claim(this.#sessions, "/v1/locks/acquire", fields, options, this.#closed.signal));
+    const granted = await pending(claim(this.#sessions, "/v1/locks/acquire", fields, options, this.#closed));
     if (granted.answer.of) this.#proxies.log.warn(`the pool ${key} has the size ${granted.answer.of}, not ${of}`);
     return holding(new Lock(granted), work);
   }
@@ -63,9 +63,7 @@ export class Client implements AsyncDisposable {
     checkOptions(options, "value", "timeoutMs", "signal");
     if (work) checkWork(work);
     const fields = { key, ...encodeValue(options.value ?? "") };
-    const granted = await pending(
-      claim(this.#sessions, "/v1/elections/campaign", fields, options, this.#closed.signal),
-    );
+    const granted = await pending(claim(this.#sessions, "/v1/elections/campaign", fields, options, this.#closed));
     return holding(new Leadership(granted), work);
   }
 
@@ -88,7 +86,7 @@ export class Client implements AsyncDisposable {
     if (work) checkWork(work);
     // A wrong value must not open a session.
     encodeValue(value);
-    return holding(await pending(this.#registry.register(key, value, this.#closed.signal, options.signal)), work);
+    return holding(await pending(this.#registry.register(key, value, this.#closed, options.signal)), work);
   }
 
   /**
@@ -100,7 +98,7 @@ export class Client implements AsyncDisposable {
     checkOptions(options, "slot", "schedule", "zone", "tries", "retryAfterMs", "timeoutMs", "signal");
     checkWork(work);
     const slot = await this.#slot(options);
-    const turn = await pending(claimTurn(this.#sessions, key, slot, options, this.#closed.signal));
+    const turn = await pending(claimTurn(this.#sessions, key, slot, options, this.#closed));
     if (turn.answer.state === "done") return { ran: false, record: turn.answer.run };
     if (turn.answer.state === "given_up") throw new GivenUpError(key, slot, turn.answer.run);
     const run = new Run(turn, slot);
@@ -150,7 +148,7 @@ export class Client implements AsyncDisposable {
   /** The present state of a key or prefix, and then every change. It resumes by itself. */
   async *watch(options: types.WatchOptions): AsyncGenerator<types.WatchEvent, void> {
     checkOptions(options, "key", "prefix", "cursor", "signal");
-    for await (const batch of batches(this.#proxies, options, this.#closed.signal)) {
+    for await (const batch of batches(this.#proxies, options, this.#closed)) {
       for (const event of batch) {
         options.signal?.throwIfAborted();
         yield event;
@@ -161,12 +159,12 @@ export class Client implements AsyncDisposable {
   /** The ephemeral keys that begin so, with their values: now, and anew whenever they have changed. */
   follow(prefix: string, options: types.CallOptions = {}): AsyncGenerator<Map<string, string>, void> {
     checkOptions(options, "signal");
-    return members(batches(this.#proxies, { prefix, signal: options.signal }, this.#closed.signal));
+    return members(batches(this.#proxies, { prefix, signal: options.signal }, this.#closed));
   }
 
   /** Loses and frees all that is held, and ends all calls and watches. In an outage it leaves the session to expire. */
   close(): Promise<void> {
-    if (!this.#closed.signal.aborted) {
+    if (!this.#closed.aborted) {
       this.#closed.abort(new PalisadeError("closed", "the client is closed"));
       this.#closing = pending(this.#sessions.close()).then(() => this.#proxies.close());
     }
@@ -188,9 +186,8 @@ export class Client implements AsyncDisposable {
 
   async #read<T>(path: string, fields: object, options: types.ReadOptions = {}): Promise<T> {
     checkOptions(options, "consistency", "signal");
-    const body = { ...fields, consistency: options.consistency };
-    const signals = [options.signal, this.#closed.signal];
-    const repeat = { signals, until: now() + OUTAGE_MS, brief: true, turns: this.#proxies.turns };
-    return pending(this.#proxies.call<T>(path, () => body, repeat));
+    const body: object = { ...fields, consistency: options.consistency };
+    const signals = [options.signal, this.#closed];
+    return pending(this.#sessions.shards.read<T>(path, body, { signals, until: now() + OUTAGE_MS, brief: true }));
   }
 }

@@ -99,6 +99,11 @@ export function problemOf(error: unknown): Problem | undefined {
   return error instanceof RefusedError ? error.problem : undefined;
 }
 
+/** @internal Whether a proxy, a load balancer or the client's own bound has refused a request for its size. */
+export function isTooLarge(error: unknown): boolean {
+  return error instanceof Miss ? error.facts.tooLarge === true : problemOf(error)?.status === 413;
+}
+
 export function misconfigured(message: string): PalisadeError {
   return new PalisadeError("misconfigured", message);
 }
@@ -115,6 +120,10 @@ export class Miss extends Error {
       /** A kept connection was closed before the answer began, which is no failure of the route. */
       stale?: boolean;
       retryAfterMs?: number;
+      /** Of the problem, if the answer was real. */
+      code?: string;
+      /** The request or its answer was too large. */
+      tooLarge?: boolean;
       /** What to report if no route does better. */
       refusal?: RefusedError;
     } = {},

@@ -7,7 +7,7 @@ import { LostError, problemOf } from "./errors.js";
 import { encodeValue, serializable } from "./json.js";
 import type { Session } from "./session.js";
 import type { CallOptions, LostReason, Note, Value } from "./types.js";
-import { abortable, atMost, ignore, onAbort, pending } from "./waiting.js";
+import { abortable, atMost, ignore, onAbort, pending, type Trigger } from "./waiting.js";
 
 /** How long the end of a block waits for its release. The release then goes on in the background. */
 const RELEASE_MS = 3000;
@@ -19,46 +19,39 @@ function unless(reason: LostReason): (error: unknown) => void {
   };
 }
 
+const unlessClosed = unless("closed");
+
 /** It does not keep the process alive, and is given up when the program ends. */
 export abstract class Held implements AsyncDisposable {
   readonly key: string;
   readonly #session: Session;
   /** The signal of the call that has asked for it. */
   readonly #caller?: AbortSignal;
-  readonly #lost = new AbortController();
-  readonly #ended: Promise<void>;
-  #end = ignore;
+  #lostBy?: LostError;
+  /** The controller and the promise are made when the application first asks for them. */
+  #lost?: AbortController;
+  #ended?: Promise<void>;
+  #resolveEnded = ignore;
+  readonly #forget: () => void;
+  readonly #onEnd?: () => void;
   #writes: Promise<unknown> = Promise.resolve();
   #release?: Promise<void>;
 
   /** @internal */
-  constructor(key: string, session: Session, caller?: AbortSignal, taken?: AbortSignal) {
+  constructor(key: string, session: Session, caller?: AbortSignal, taken?: Trigger, onEnd?: () => void) {
     this.key = key;
     this.#session = session;
     this.#caller = caller;
+    this.#onEnd = onEnd;
     session.held.add(this);
-    const signals = [session.lost, taken];
-    const lose = (reason: unknown): void => {
-      this.#end();
-      this.#lost.abort(reason);
-      // A session names all its keys in one warning.
-      if (reason !== session.lost.reason) session.proxies.log.warn(`lost ${key}: ${(reason as Error).message}`);
-    };
-    this.#ended = new Promise((resolve) => {
-      const forget = onAbort(signals, lose);
-      this.#end = () => {
-        forget();
-        session.held.delete(this);
-        resolve();
-      };
-    });
-    const aborted = signals.find((signal) => signal?.aborted);
-    if (aborted) lose(aborted.reason);
+    this.#forget = onAbort([session.lost, taken], (reason) => this.#lose(reason as LostError));
+    const aborted = session.lost.aborted ? session.lost : taken;
+    if (aborted?.aborted) this.#lose(aborted.reason as LostError);
   }
 
   /** How long it is still yours without a further renewal, by the clock now. 0 once it is lost or released. */
   get remainingMs(): number {
-    return this.#release || this.#lost.signal.aborted ? 0 : this.#session.remainingMs();
+    return this.#release || this.#lostBy ? 0 : this.#session.remainingMs();
   }
 
   /** Whether it is still yours, by the clock now. */
@@ -69,6 +62,8 @@ export abstract class Held implements AsyncDisposable {
   /** Aborts with a `LostError` at a loss, and not at a release. */
   get signal(): AbortSignal {
     this.#session.remainingMs();
+    this.#lost ??= new AbortController();
+    if (this.#lostBy) this.#lost.abort(this.#lostBy);
     return this.#lost.signal;
   }
 
@@ -80,7 +75,8 @@ export abstract class Held implements AsyncDisposable {
 
   /** Waits until it is lost or released, and keeps the process alive until then. */
   ended(): Promise<void> {
-    return pending(this.#ended);
+    if (this.#lostBy ?? this.#release) return Promise.resolve();
+    return pending((this.#ended ??= new Promise((resolve) => (this.#resolveEnded = resolve))));
   }
 
   /** Gives it up, and waits until the cluster knows. Throws `LostError` if it was lost before that. */
@@ -113,7 +109,7 @@ export abstract class Held implements AsyncDisposable {
     if (this.#release) return this.#release;
     if (!this.valid) return (this.#release = Promise.reject(this.#loss()!));
     this.#end();
-    return (this.#release = this.#writes.then(tell).catch(unless("closed")));
+    return (this.#release = this.#writes.then(tell).catch(unlessClosed));
   }
 
   /** @internal Writes take effect in the order of their calls, even those that nobody waits for any more. */
@@ -125,10 +121,25 @@ export abstract class Held implements AsyncDisposable {
     await pending(abortable(written, [signal]));
   }
 
+  #end(): void {
+    this.#forget();
+    this.#session.held.delete(this);
+    this.#resolveEnded();
+    this.#onEnd?.();
+  }
+
+  #lose(reason: LostError): void {
+    const session = this.#session;
+    this.#lostBy = reason;
+    this.#end();
+    this.#lost?.abort(reason);
+    // A session names all its keys in one warning.
+    if (reason !== session.lost.reason) session.proxies.log.warn(`lost ${this.key}: ${reason.message}`);
+  }
+
   #loss(): LostError | undefined {
     // While the session's listeners are being called, this one's turn may not have come yet.
-    return (this.#lost.signal.reason ?? (this.#release ? undefined : this.#session.lost.reason)) as
-      LostError | undefined;
+    return this.#lostBy ?? (this.#release ? undefined : (this.#session.lost.reason as LostError | undefined));
   }
 }
 
@@ -144,7 +155,8 @@ export class Lock extends Held {
 
   /** @internal */
   constructor(claim: Claim) {
-    super(claim.key, claim.session, claim.caller, claim.taken.signal);
+    const { key, session, caller, taken, position } = claim;
+    super(key, session, caller, taken, () => session.lines.move(position, "left"));
     this.#claim = claim;
     this.place = claim.answer.place;
     ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, note: this.#note } = claim.answer);
@@ -176,16 +188,16 @@ export class Lock extends Held {
   }
 
   /** @internal */
-  protected async writeAsHolder(path: string, fields: object): Promise<void> {
+  protected async writeAsHolder(path: string, fields: object, options?: { frees: boolean }): Promise<void> {
     const { session, ticket, taken } = this.#claim;
     try {
-      await session.write(path, { holds: ticket, ...fields });
+      await session.write(path, { holds: ticket, ...fields }, options);
     } catch (error) {
       const problem = problemOf(error);
       if (problem?.code !== "ticket_finished" || problem.ticket !== ticket) throw error;
       taken.abort(new LostError(problem.outcome === "forced" ? "forced" : "unknown"));
       void session.release(ticket);
-      throw taken.signal.reason;
+      throw taken.reason as LostError;
     }
   }
 
@@ -226,7 +238,7 @@ export class Run extends Lock {
     let recorded = false;
     await this.leave(async () => {
       try {
-        await this.writeAsHolder("/v1/jobs/finish", { status, stopped });
+        await this.writeAsHolder("/v1/jobs/finish", { status, stopped }, { frees: true });
         recorded = true;
       } finally {
         if (recorded) session.forget(ticket);
@@ -265,7 +277,7 @@ export class Registration extends Held {
   /** @internal */
   protected async giveUp(): Promise<void> {
     try {
-      if (this.#put) await this.#session.write("/v1/keys/delete", { key: this.key });
+      if (this.#put) await this.#session.write("/v1/keys/delete", { key: this.key }, { frees: true });
     } finally {
       this.#onGone();
     }

@@ -52,10 +52,14 @@ export function serializable<T extends object>(record: T): T {
   return Object.defineProperty(record, "toJSON", { value: toJSON, writable: true, configurable: true });
 }
 
+function nested(value: unknown): unknown {
+  return isObject(value) ? convert(value) : value;
+}
+
 function convert(given: Fields): Fields {
-  const nested = (value: unknown): unknown => (isObject(value) ? convert(value) : value);
   const result: Fields = {};
-  for (const [name, value] of Object.entries(given)) {
+  for (const name of Object.keys(given)) {
+    const value = given[name];
     if (value === null) continue;
     if (typeof value === "string" && (name === "value" || name === "value_hex")) {
       const bytes = Buffer.from(value, name === "value" ? "utf8" : "hex");
@@ -64,7 +68,7 @@ function convert(given: Fields): Fields {
     } else if (typeof value === "string" && BIGINTS.has(name)) {
       result[name] = BigInt(value);
     } else {
-      const camel = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+      const camel = name.includes("_") ? name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()) : name;
       result[camel] = Array.isArray(value) ? value.map(nested) : nested(value);
     }
   }

@@ -1,36 +1,36 @@
 // Sends requests, and lets only real answers of the right cluster through.
 
 import { randomUUID } from "node:crypto";
-import type { OutgoingHttpHeaders } from "node:http";
 
-import { checkBody, checkEnvelope, errorOf, type Envelope } from "./answers.js";
+import { BATCH, charsMaxOf, checkBody, checkEnvelope, errorOf, type Envelope } from "./answers.js";
 import { ANSWER_MS, Attempt, Attempts, type Repeat } from "./attempts.js";
+import { now } from "./clock.js";
 import { Cluster } from "./cluster.js";
 import { Miss } from "./errors.js";
 import { EventParser } from "./events.js";
-import { Exchange } from "./http.js";
-import { parse, type Fields } from "./json.js";
+import type { Exchange } from "./http.js";
+import type { Fields } from "./json.js";
 import type { Log } from "./log.js";
 import { Routes, type Site } from "./routes.js";
 import type { Settings } from "./settings.js";
 import type { Problem } from "./types.js";
-import { atMost, ignore, onAbort, pause, Turns } from "./waiting.js";
+import { atMost, ignore, onAbort, pause, Trigger, Turns } from "./waiting.js";
 
-/** Short requests under way, for each session and for reads. A burst of thousands needs no more connections. */
-export const TURNS = 64;
-/** A page of a list can have 1,000 values of 16 KiB, and JSON can write six characters for a byte. */
-const LIST_CHARS_MAX = 128 << 20;
-const ANSWER_CHARS_MAX = 16 << 20;
+/** How many requests of one kind are under way if they cannot go in batches. A burst needs no more connections. */
+export const PLAIN_MAX = 64;
+/** How long the client does without what a proxy or a load balancer has refused, before it tries that again. */
+export const FALLBACK_MS = 60_000;
 const PIPE_POLL_MS = 20;
 
 export class Proxies {
   readonly routes: Routes;
   readonly cluster: Cluster;
   readonly log: Log;
-  /** For calls without a session. */
-  readonly turns = new Turns(TURNS);
+  /** For the starts of watches. */
+  readonly turns = new Turns(PLAIN_MAX);
+  readonly closed = new Trigger();
   readonly #settings: Settings;
-  readonly #closed = new AbortController();
+  #plainUntil?: number;
   #warnedOfPin = false;
 
   constructor(settings: Settings) {
@@ -42,26 +42,45 @@ export class Proxies {
     };
   }
 
-  get closed(): AbortSignal {
-    return this.#closed.signal;
+  /** Whether to do without batches and shared waits. */
+  get isPlain(): boolean {
+    if (this.#plainUntil !== undefined && now() >= this.#plainUntil) this.#plainUntil = undefined;
+    return this.#plainUntil !== undefined;
   }
 
-  run<T>(path: string, repeat: Repeat, send: (attempt: Attempt) => Promise<T>): Promise<T> {
-    return new Attempts(this.routes, this.cluster, path, repeat, send).result;
+  fallBack(): void {
+    this.#plainUntil = now() + FALLBACK_MS;
+  }
+
+  /** Whether this failure of a batch or a wait shows a proxy or a leader of an earlier release. */
+  fallsBackAt(error: unknown): boolean {
+    const isEarlier = error instanceof Miss && (error.facts.code === "no_route" || error.facts.code === "not_yet");
+    if (isEarlier) this.fallBack();
+    return isEarlier;
+  }
+
+  /** Each attempt is a request of its own. With `turns`, it waits for one. */
+  run<T>(path: string, repeat: Repeat, send: (attempt: Attempt) => Promise<T>, turns?: Turns): Promise<T> {
+    return new Attempts<T>(this.routes, this.cluster, path, repeat, (call) => {
+      if (turns) return turns.join(() => call.sendAlone(send));
+      call.sendAlone(send);
+      return ignore;
+    }).result;
   }
 
   /** `body` is called for each attempt. */
-  async call<T>(path: string, body: () => object, repeat: Repeat, key?: string): Promise<T> {
+  call<T>(path: string, body: () => object, repeat: Repeat, key?: string): Promise<T> {
     return this.run(path, repeat, (attempt) => this.send<T>(attempt, path, body(), key));
   }
 
   /**
    * Makes one attempt. It throws a `Miss` or a `RefusedError`. The answer to a watch or a tie stays open.
    * `key` is watched if the proxy names no cluster. The default is the key of the request.
+   * `text` is the request as JSON, if the caller has that already.
    */
-  async send<T>(attempt: Attempt, path: string, request: object, key = subjectOf(request)): Promise<T> {
+  async send<T>(attempt: Attempt, path: string, request: object, key = subjectOf(request), text?: string): Promise<T> {
     const { route, lane, isRetry } = attempt;
-    const [envelope, answer] = await this.#ask(attempt, path, request);
+    const [envelope, answer] = await this.#ask(attempt, path, request, text);
     const error = envelope.status < 400 ? undefined : errorOf(answer as unknown as Problem, envelope.retryAfterMs);
     // A failed check would close the connection of a tie, which releases the locks.
     const isFinal = error ? !(error instanceof Miss) : path !== "/v1/sessions/tie";
@@ -69,32 +88,33 @@ export class Proxies {
       envelope.cluster ??= await this.#clusterAt(attempt, key, path === "/v1/sessions/open");
     }
     this.cluster.admit(route.site, envelope.cluster, answer.code === "other_cluster");
-    if (!(error instanceof Miss)) this.routes.answered(route, lane, isRetry);
+    // The answers inside a batch show whether the route works.
+    if (!(error instanceof Miss) && path !== BATCH) this.routes.answered(route, lane, isRetry);
     if (error) throw error;
     return answer as T;
   }
 
   close(): void {
-    this.#closed.abort();
+    this.closed.abort();
     for (const route of this.routes.all) route.drop();
   }
 
   /** A real answer, of whichever cluster. */
-  async #ask(attempt: Attempt, path: string, request: object): Promise<[Envelope, Fields]> {
+  async #ask(attempt: Attempt, path: string, request: object, text?: string): Promise<[Envelope, Fields]> {
     const nonce = randomUUID();
+    text ??= JSON.stringify(request);
     let exchange: Exchange | undefined;
-    while (!(exchange = this.#post(attempt, path, request, nonce))) await pause(PIPE_POLL_MS, []);
-    const response = await exchange.response;
-    const envelope = checkEnvelope(response, nonce);
-    const isStream = envelope.status === 200 && /^text\/event-stream/i.test(response.headers["content-type"] ?? "");
-    if (path === "/v1/watch" && isStream) return [envelope, {}];
+    while (!(exchange = this.#post(attempt, path, text, nonce))) await pause(PIPE_POLL_MS, []);
+    const head = await exchange.head();
+    const envelope = checkEnvelope(head, nonce);
+    const staysOpen = path === "/v1/watch" && envelope.status === 200;
+    if (staysOpen && /^text\/event-stream/i.test(head.headers.get("content-type") ?? "")) return [envelope, {}];
     const last = path === "/v1/sessions/tie" && envelope.status === 200 ? "\n" : undefined;
-    const text = await exchange.text(path.endsWith("/list") ? LIST_CHARS_MAX : ANSWER_CHARS_MAX, last);
-    return [envelope, checkBody(path, request, envelope, parse(text ?? ""))];
+    return [envelope, checkBody(path, request, envelope, await exchange.text(charsMaxOf(path, request), last))];
   }
 
   /** Nothing while a credential has not come out of its pipe. */
-  #post(attempt: Attempt, path: string, request: object, nonce: string): Exchange | undefined {
+  #post(attempt: Attempt, path: string, body: string, nonce: string): Exchange | undefined {
     if (attempt.closed) throw new Miss("the attempt was closed");
     const { route, lane, isRetry } = attempt;
     const { endpoint } = route.site;
@@ -103,11 +123,10 @@ export class Proxies {
     const awaited = (!bearer && token) || (!trusted && authorities);
     attempt.obstacle = awaited ? `not asked, because the pipe ${awaited.source} was not written and closed` : undefined;
     if (awaited) return undefined;
-    const headers: OutgoingHttpHeaders = { "content-type": "application/json", "palisade-request": nonce };
-    if (bearer) headers.authorization = `Bearer ${bearer}`;
-    if (this.cluster.wanted) headers["palisade-cluster"] = this.cluster.wanted;
-    const agent = route.agent(lane, isRetry, trusted);
-    return (attempt.exchange = new Exchange(endpoint, agent, path, headers, JSON.stringify(request)));
+    let headers = `content-type: application/json\r\npalisade-request: ${nonce}\r\n`;
+    if (bearer) headers += `authorization: Bearer ${bearer}\r\n`;
+    if (this.cluster.wanted) headers += `palisade-cluster: ${this.cluster.wanted}\r\n`;
+    return (attempt.exchange = route.pool(lane, isRetry, trusted).post(path, headers, body));
   }
 
   /** Finds a URL of another cluster now, and not only in a failover. `admit` logs it. */
@@ -153,7 +172,7 @@ export class Proxies {
 }
 
 /** A key that a request is about. */
-function subjectOf(request: { key?: string; prefix?: string }): string | undefined {
+export function subjectOf(request: { key?: string; prefix?: string }): string | undefined {
   return request.key ?? ("prefix" in request ? request.prefix || "any" : undefined);
 }
 

@@ -7,7 +7,7 @@ import { Registration } from "./held.js";
 import type { Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import type { Value } from "./types.js";
-import { abortable, backoff, ignore, pause } from "./waiting.js";
+import { abortable, backoff, ignore, pause, type Trigger } from "./waiting.js";
 
 export class Registry {
   readonly #sessions: Sessions;
@@ -17,7 +17,7 @@ export class Registry {
     this.#sessions = sessions;
   }
 
-  async register(key: string, value: Value, closed: AbortSignal, signal?: AbortSignal): Promise<Registration> {
+  async register(key: string, value: Value, closed: Trigger, signal?: AbortSignal): Promise<Registration> {
     for (let tries = 1; ; tries++) {
       try {
         return await this.#register(key, value, closed, signal);
@@ -27,7 +27,7 @@ export class Registry {
     }
   }
 
-  async #register(key: string, value: Value, closed: AbortSignal, signal?: AbortSignal): Promise<Registration> {
+  async #register(key: string, value: Value, closed: Trigger, signal?: AbortSignal): Promise<Registration> {
     const [signals, until] = [[signal, closed], now() + OUTAGE_MS];
     const session = await this.#sessions.open(key, signals, () => until);
     for (let earlier; (earlier = this.#keys.get(key));) {

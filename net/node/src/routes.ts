@@ -1,21 +1,23 @@
 // The ways to the cluster. A route is one address of one URL, and has the connections that are kept to it.
 
 import dns from "node:dns";
-import http from "node:http";
-import https from "node:https";
 import { isIP, type LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
 
 import { now } from "./clock.js";
 import { UnavailableError, type Miss } from "./errors.js";
+import { Pool } from "./http.js";
 import type { Endpoint, Settings } from "./settings.js";
 import { ignore } from "./waiting.js";
 
 /** A longer `Retry-After` would keep a released lock held, because its session is still renewed. */
 const PAUSE_MS_MAX = 60_000;
 
-/** Opens, renewals and closes have connections of their own, and do not pause because other calls are rate-limited. */
-export type Lane = "life" | "calls";
+/**
+ * Proxies limit the rate of each lane separately, so a lane pauses only when one of its own calls is told to.
+ * `life` is for opens, renewals and closes, which also have connections of their own.
+ */
+export type Lane = "life" | "releases" | "calls";
 
 export class Route {
   /** Its latest failure, unless it has answered since. */
@@ -24,7 +26,7 @@ export class Route {
   works = false;
   /** The cluster ID that a watch has shown since the last failure. It is empty if the client may not watch. */
   cluster?: string;
-  #agents: { [lane in Lane]?: http.Agent } = {};
+  #pools: { life?: Pool; calls?: Pool } = {};
   #trusted?: SecureContext;
 
   constructor(
@@ -38,26 +40,19 @@ export class Route {
   }
 
   /** With `fresh`, the next request gets a new connection. */
-  agent(lane: Lane, fresh: boolean, secureContext?: SecureContext): http.Agent {
+  pool(lane: Lane, fresh: boolean, secureContext?: SecureContext): Pool {
     if (secureContext !== this.#trusted) this.drop();
     this.#trusted = secureContext;
-    const agent = (this.#agents[lane] ??= new (this.site.endpoint.tls ? https : http).Agent({
-      keepAlive: true,
-      maxFreeSockets: 128,
-      lookup: this.#lookUp,
-      secureContext,
-    }));
-    if (fresh) closeIdle(agent);
-    return agent;
+    const kind = lane === "life" ? lane : "calls";
+    const pool = (this.#pools[kind] ??= new Pool(this.site.endpoint, this.#lookUp, secureContext));
+    if (fresh) pool.closeIdle();
+    return pool;
   }
 
   /** Closes the idle connections now, and the others when their requests end. */
   drop(): void {
-    for (const agent of Object.values(this.#agents)) {
-      agent.maxFreeSockets = 0;
-      closeIdle(agent);
-    }
-    this.#agents = {};
+    for (const pool of Object.values(this.#pools)) pool.close();
+    this.#pools = {};
   }
 
   /** Each new connection asks DNS again, but only a route without an address waits for the answer. */
@@ -74,21 +69,25 @@ export class Route {
   };
 }
 
-function closeIdle(agent: http.Agent): void {
-  for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
-}
-
 /** One URL. */
 export class Site {
   routes = [new Route(this)];
   failedAt = -Infinity;
-  readonly pausedUntil = { life: 0, calls: 0 };
+  readonly pausedUntil = { life: 0, releases: 0, calls: 0 };
   #lookingUp?: Promise<void>;
 
   constructor(readonly endpoint: Endpoint) {}
 
   get awaitsDns(): boolean {
     return this.#lookingUp !== undefined && this.routes[0]!.address === undefined;
+  }
+
+  /** How long this lane must not use the URL. */
+  pauseMs(lane: Lane): number {
+    if (this.pausedUntil[lane] === 0) return 0;
+    const ms = this.pausedUntil[lane] - now();
+    if (ms <= 0) this.pausedUntil[lane] = 0;
+    return Math.max(ms, 0);
   }
 
   /** The last addresses stay while DNS is down. */
@@ -132,25 +131,28 @@ export class Routes {
 
   /** The route for a first attempt, or the one after `last`. If all URLs are paused, that with the shortest pause. */
   next(lane: Lane, last?: Route): Route {
+    if (!last && this.#preferred.site.pauseMs(lane) === 0) return this.#preferred;
     const time = now();
     const freeAt = (route: Route): number => Math.max(route.site.pausedUntil[lane], time);
-    if (!last && freeAt(this.#preferred) === time) return this.#preferred;
     return this.#after(last ?? this.#preferred).reduce((best, route) => (freeAt(route) < freeAt(best) ? route : best));
   }
 
   failed(route: Route, lane: Lane, miss: Miss): void {
     const { site } = route;
+    const isNews = miss !== route.miss;
     [route.miss, route.works, route.cluster, site.failedAt] = [miss, false, undefined, now()];
     const pauseMs = Math.min(miss.facts.retryAfterMs ?? 0, PAUSE_MS_MAX);
     site.pausedUntil[lane] = Math.max(site.pausedUntil[lane], site.failedAt + pauseMs);
     // Behind a load balancer, only a new connection can reach another proxy.
     route.drop();
     if (this.#preferred === route) this.#preferred = this.#after(route)[0]!;
-    this.#settings.log.debug(`${route.name}: ${miss.message}`);
+    // The calls of a batch share its failure.
+    if (isNews) this.#settings.log.debug(`${route.name}: ${miss.message}`);
   }
 
   answered(route: Route, lane: Lane, isRetry: boolean): void {
-    [route.miss, route.works] = [undefined, true];
+    route.miss = undefined;
+    route.works = true;
     if (lane === "life") route.site.pausedUntil.life = 0;
     if (isRetry) this.#preferred = route;
     if (route !== this.#preferred) return;
@@ -167,8 +169,9 @@ export class Routes {
   }
 
   ended(call: object, answered: boolean): void {
+    if (!this.#outage) return;
     this.#stuck.delete(call);
-    if (!this.#outage || !answered || this.#stuck.size > 0) return;
+    if (!answered || this.#stuck.size > 0) return;
     this.#outage = undefined;
     this.#settings.log.info("Palisade answers again");
   }

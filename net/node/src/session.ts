@@ -1,11 +1,14 @@
 // A session in one shard: its lease, its renewals and its tickets.
 
 import type { Attempt, Repeat } from "./attempts.js";
+import type { Batches } from "./batches.js";
 import { now } from "./clock.js";
 import { LostError, problemOf } from "./errors.js";
-import { TURNS, type Proxies } from "./proxies.js";
+import { Lines } from "./lines.js";
+import type { Proxies } from "./proxies.js";
 import type { LostReason } from "./types.js";
-import { after, backoff, ignore, pause, Turns } from "./waiting.js";
+import { after, ignore, Trigger } from "./waiting.js";
+import { Waits } from "./waits.js";
 
 /** How often something is asked under a new ticket because the answer to the old one was missed. */
 export const TICKETS_MAX = 16;
@@ -15,7 +18,7 @@ const CLOSE_MS = 2000;
 const TICK_MS = 1000;
 /** So many of the keys that were lost with a session are named in the log. */
 const KEYS_LOGGED = 10;
-const FREES = ["/v1/keys/delete", "/v1/jobs/finish"];
+const WAIT_MS_MAX = 60_000;
 
 interface Opened {
   session: string;
@@ -31,12 +34,15 @@ export class Session {
   id?: string;
   /** What the application has. */
   readonly held = new Set<{ key: string }>();
+  /** Aborts with a `LostError`. */
+  readonly lost = new Trigger();
+  readonly lines = new Lines();
+  readonly waits = new Waits(this);
+  /** How many claims have their first request on a connection of their own. */
+  polling = 0;
 
-  readonly #lost = new AbortController();
-  /** Its own, so that the calls of a dead shard hold up no others. */
-  readonly #turns = new Turns(TURNS);
   /** The claims that are held or awaited, each with what to abort when an operator takes it. */
-  readonly #claims = new Map<number, AbortController>();
+  readonly #claims = new Map<number, Trigger>();
   readonly #releases = new Map<number, Promise<string>>();
   #tickets = 0;
 
@@ -50,14 +56,16 @@ export class Session {
 
   constructor(
     readonly proxies: Proxies,
+    /** Those of its shard. */
+    readonly batches: Batches,
     /** A key of its shard. */
     readonly key: string,
     public ttlMs: number,
   ) {}
 
-  /** Aborts with a `LostError`. */
-  get lost(): AbortSignal {
-    return this.#lost.signal;
+  /** The longest that a proxy is asked to wait. */
+  get waitMs(): number {
+    return Math.floor(Math.min(this.ttlMs / 3, WAIT_MS_MAX));
   }
 
   /** Why its latest open or renewal has not succeeded yet. */
@@ -84,10 +92,14 @@ export class Session {
     return opened.shard;
   }
 
-  call<T>(path: string, body: () => object, repeat: Partial<Repeat> = {}): Promise<T> {
+  /** The signals must include `lost`. A call that waits at the proxy is a request of its own. */
+  async call<T>(path: string, body: () => object, repeat: Repeat): Promise<T> {
     this.remainingMs();
-    const whole = { turns: this.#turns, ...repeat, signals: [...(repeat.signals ?? []), this.lost] };
-    return this.proxies.call<T>(path, () => ({ session: this.handle, ...body() }), whole, this.key).catch(this.heed);
+    try {
+      return await (repeat.waitMs ? this.proxies : this.batches).call<T>(path, body, repeat, this.key);
+    } catch (error) {
+      return this.heed(error);
+    }
   }
 
   /** Throws an error of one of its requests on. Status 410 ends the session, whichever request has got it. */
@@ -98,11 +110,10 @@ export class Session {
     throw this.lost.reason;
   };
 
-  /** A ticket for a claim, and what aborts when an operator takes that claim. End it by `release` or `forget`. */
-  draw(): [number, AbortController] {
-    const taken = new AbortController();
+  /** A ticket for a claim. `taken` aborts when an operator takes the claim. End it by `release` or `forget`. */
+  draw(taken: Trigger): number {
     this.#claims.set(++this.#tickets, taken);
-    return [this.#tickets, taken];
+    return this.#tickets;
   }
 
   /** The cluster has finished this ticket. */
@@ -115,21 +126,23 @@ export class Session {
     this.forget(ticket);
     let release = this.#releases.get(ticket);
     if (!release) {
-      release = this.call<{ outcome: string }>("/v1/release", () => ({ ticket }), { stubborn: true })
-        .then(({ outcome }) => outcome)
-        .finally(() => this.#releases.delete(ticket));
+      release = this.#release(ticket);
       release.catch(ignore);
       this.#releases.set(ticket, release);
     }
     return release;
   }
 
-  /** Retries a write until it is answered or the session is lost, so that no later write can overtake it. */
-  async write(path: string, fields: object): Promise<void> {
+  /**
+   * Retries a write until it is answered or the session is lost, so that no later write can overtake it.
+   * A write that `frees` a key outlasts a change of the token. A token that stays wrong ends the session.
+   */
+  async write(path: string, fields: object, { frees = false } = {}): Promise<void> {
     for (let tries = 1; ; tries++) {
       const ticket = ++this.#tickets;
       try {
-        await this.#outlastToken(path, { ticket, ...fields });
+        const body = { session: this.handle, ticket, ...fields };
+        await this.call(path, () => body, { signals: [this.lost], outlastsToken: frees });
         return;
       } catch (error) {
         const problem = problemOf(error);
@@ -149,7 +162,7 @@ export class Session {
     this.held.clear();
     this.lose("closed");
     if (this.handle === undefined) return;
-    const repeat = { signals: [], until: now() + CLOSE_MS, leftMs: () => CLOSE_MS, hasty: true };
+    const repeat: Repeat = { signals: [], lane: "life", until: now() + CLOSE_MS, leftMs: () => CLOSE_MS, hasty: true };
     await this.proxies
       .call("/v1/sessions/close", () => ({ session: this.handle }), repeat, this.key)
       .catch((error: Error) => this.proxies.log.info(`session ${this.id} is left to expire: ${error.message}`));
@@ -159,28 +172,27 @@ export class Session {
     if (this.lost.aborted) return;
     this.#cancelTick();
     const [error, keys] = [new LostError(reason, cause && { cause }), [...this.held].map(({ key }) => key)];
-    this.#lost.abort(error);
+    this.lost.abort(error);
     for (const renewal of this.#renewals.splice(0)) renewal.close();
     const more = keys.length > KEYS_LOGGED ? ` and ${keys.length - KEYS_LOGGED} more keys` : "";
     const named = keys.slice(0, KEYS_LOGGED).join(", ");
     if (named) this.proxies.log.warn(`lost ${named}${more}: ${error.message}`);
   }
 
-  /** A write that frees a key outlasts a change of the token. A token that stays wrong ends the session. */
-  async #outlastToken(path: string, body: object): Promise<unknown> {
-    for (let rounds = 0; ; rounds++) {
-      try {
-        return await this.call(path, () => body);
-      } catch (error) {
-        if (problemOf(error)?.status !== 401 || !FREES.includes(path)) throw error;
-      }
-      await pause(backoff(rounds), [this.lost]);
+  async #release(ticket: number): Promise<string> {
+    const body = { session: this.handle, ticket };
+    const repeat: Repeat = { signals: [this.lost], lane: "releases", stubborn: true };
+    try {
+      return (await this.call<{ outcome: string }>("/v1/release", () => body, repeat)).outcome;
+    } finally {
+      this.#releases.delete(ticket);
     }
   }
 
   #life(): Repeat {
     return {
       signals: [this.lost],
+      lane: "life",
       leftMs: () => this.remainingMs(),
       isUrgent: () => this.held.size > 0,
       onMiss: (error) => (this.#lastMiss = error),

@@ -4,24 +4,15 @@ import { randomBytes } from "node:crypto";
 
 import { now } from "./clock.js";
 import { LostError, problemOf, UnavailableError } from "./errors.js";
-import { TURNS, type Proxies } from "./proxies.js";
+import type { Proxies } from "./proxies.js";
 import { Session } from "./session.js";
 import type { Settings } from "./settings.js";
+import { Shards, type Shard } from "./shards.js";
 import { Tie } from "./tie.js";
-import { abortable, atDeadline, backoff, ignore, pause, pending, throwIfAborted, Turns } from "./waiting.js";
+import { abortable, atDeadline, backoff, ignore, onAbort, pause, pending, throwIfAborted } from "./waiting.js";
 import type { Signals } from "./waiting.js";
 
 const LOST_KEPT = 1024;
-/** Of so many keys a client remembers the shards. */
-const KEYS_KEPT = 10_000;
-
-/** Nothing in a cluster with one shard, whose answers name none. */
-type Shard = number | undefined;
-
-interface Sharded {
-  shard: number;
-  shards: number;
-}
 
 interface Entry {
   session: Session;
@@ -46,21 +37,17 @@ function closeAtExit(): void {
 }
 
 export class Sessions {
-  /** How many claims wait at a proxy, each on a connection. */
-  polling = 0;
+  readonly shards: Shards;
   readonly #proxies: Proxies;
   readonly #settings: Settings;
   readonly #entries = new Map<Shard, Entry>();
   #family?: Family;
   #lostIds: string[] = [];
-  readonly #shards = new Map<string, number>();
-  #hasOneShard = false;
-  /** One question goes first, because its answer may spare all others. */
-  readonly #questions = new Turns(1);
 
   constructor(proxies: Proxies, settings: Settings) {
     this.#proxies = proxies;
     this.#settings = settings;
+    this.shards = new Shards(proxies);
     proxies.cluster.onMoved = () => {
       this.#forgetShards();
       for (const { session } of [...this.#entries.values()]) session.lose("cluster_reset");
@@ -69,9 +56,10 @@ export class Sessions {
 
   /** The open session that takes this key. `until` says when a request that begins now is to be given up. */
   async open(key: string, signals: Signals, until: () => number): Promise<Session> {
+    const { shards } = this;
     const end = until();
     for (let rounds = 0; ; rounds++) {
-      const shard = this.#knowsShardOf(key) ? this.#shardOf(key) : await this.#askForShard(key, signals, until());
+      const shard = shards.knows(key) ? shards.of(key) : await shards.lookUp(key, { signals, until: until() });
       throwIfAborted(signals);
       // Finding a session lost tells the application, which may begin the next one immediately.
       this.#entries.get(shard)?.session.remainingMs();
@@ -109,31 +97,10 @@ export class Sessions {
     await Promise.all([...this.#entries.values()].map(({ session }) => session.close()));
   }
 
-  #knowsShardOf(key: string): boolean {
-    return this.#hasOneShard || this.#shards.has(key);
-  }
-
   /** The secret goes too, because it may have opened a session in a shard that is not on record. */
   #forgetShards(): void {
     this.#family = undefined;
-    this.#shards.clear();
-    this.#hasOneShard = false;
-  }
-
-  #askForShard(key: string, signals: Signals, until: number): Promise<Shard> {
-    return this.#proxies.run("/v1/keys/shard", { signals, until, turns: this.#questions }, async (attempt) => {
-      if (!this.#knowsShardOf(key)) {
-        const { shard, shards } = await this.#proxies.send<Sharded>(attempt, "/v1/keys/shard", { key });
-        if (this.#shards.size >= KEYS_KEPT) this.#shards.clear();
-        this.#shards.set(key, shard);
-        [this.#hasOneShard, this.#questions.limit] = [shards === 1, TURNS];
-      }
-      return this.#shardOf(key);
-    });
-  }
-
-  #shardOf(key: string): Shard {
-    return this.#hasOneShard ? undefined : this.#shards.get(key);
+    this.shards.forget();
   }
 
   /** The open goes on if its callers give up, so that a slow cluster still gives the next call a session. */
@@ -147,14 +114,15 @@ export class Sessions {
   }
 
   #begin(key: string, shard: Shard): Entry {
-    const [session, family] = [new Session(this.#proxies, key, this.#settings.ttlMs), this.#familyFor(shard)];
+    const session = new Session(this.#proxies, this.shards.batchesOf(shard), key, this.#settings.ttlMs);
+    const family = this.#familyFor(shard);
     const entry: Entry = { session, opened: Promise.resolve(), isOpen: false };
     this.#entries.set(shard, entry);
     family.shards.add(shard);
     family.living.add(session);
     if (live.size === 0) process.on("beforeExit", closeAtExit);
     live.add(session);
-    session.lost.addEventListener("abort", () => {
+    onAbort([session.lost], () => {
       this.#entries.delete(shard);
       if (session.id !== undefined) this.#lostIds = [...this.#lostIds.slice(-LOST_KEPT), session.id];
       family.living.delete(session);
@@ -173,7 +141,7 @@ export class Sessions {
       this.#forgetShards();
       session.lose("unknown");
     }
-    session.lost.throwIfAborted();
+    throwIfAborted([session.lost]);
     if (tie) await abortable(tie.made(), [session.lost]);
     entry.isOpen = true;
   }

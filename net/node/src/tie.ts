@@ -6,12 +6,12 @@ import type { Proxies } from "./proxies.js";
 import type { Route } from "./routes.js";
 import type { Session } from "./session.js";
 import { isUnix } from "./settings.js";
-import { after, backoff, onAbort, pause } from "./waiting.js";
+import { after, backoff, onAbort, pause, Trigger } from "./waiting.js";
 
 export class Tie {
   readonly #routes: Route[];
   /** Closes the connections, and with them the sessions. */
-  readonly #cut = new AbortController();
+  readonly #cut = new Trigger();
   /** The routes that keep failing, each with its refusal if it has given one. */
   readonly #failing = new Map<Route, RefusedError | undefined>();
   #made?: Promise<void>;
@@ -43,7 +43,7 @@ export class Tie {
       // The shard of one session may be down, so they take turns.
       const open = [...this.sessions].filter(({ handle }) => handle !== undefined);
       const [session, attempt] = [open[rounds % open.length], new Attempt(route, "calls", false)];
-      const forget = onAbort([this.#cut.signal, this.proxies.closed], () => attempt.close());
+      const forget = onAbort([this.#cut, this.proxies.closed], () => attempt.close());
       let pauseMs = 0;
       try {
         if (session) {

@@ -4,7 +4,7 @@ import { claim, type Claim } from "./claim.js";
 import { now } from "./clock.js";
 import type { Sessions } from "./sessions.js";
 import type { OnceOptions } from "./types.js";
-import { pause } from "./waiting.js";
+import { pause, type Trigger } from "./waiting.js";
 
 const TIMEOUT_MS = 3_600_000;
 
@@ -14,7 +14,7 @@ export async function claimTurn(
   key: string,
   slot: string,
   { tries: most = 2, retryAfterMs = 0, timeoutMs = TIMEOUT_MS, signal }: OnceOptions,
-  closed: AbortSignal,
+  closed: Trigger,
 ): Promise<Claim> {
   if (typeof retryAfterMs !== "number" || !(retryAfterMs >= 0)) {
     throw new TypeError(`retryAfterMs must be a number of milliseconds, 0 or more, not ${retryAfterMs}`);

@@ -1,9 +1,10 @@
 // Ways to wait. No timer or socket of the client keeps the process alive: only `pending` does.
 
 import { clearImmediate, clearInterval, clearTimeout, now, setImmediate, setInterval, setTimeout } from "./clock.js";
+import { Queue, type Link } from "./queue.js";
 
 /** Any one of them ends the wait. */
-export type Signals = readonly (AbortSignal | undefined)[];
+export type Signals = readonly (AbortSignal | Trigger | undefined)[];
 
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /** A timer that fires this late shows that the event loop was blocked. */
@@ -14,32 +15,78 @@ const MAKE_UP_MS = 2000;
 const REQUEST_TURNS = 4;
 /** How long a caller that has given up still waits for the release of its claim. */
 const MOMENT_MS = 250;
-const listeners = new WeakMap<AbortSignal, Set<(reason: unknown) => void>>();
+
+type Listener = (reason: unknown) => void;
 
 export function ignore(): void {}
 
-export function throwIfAborted(signals: Signals): void {
-  for (const signal of signals) signal?.throwIfAborted();
+/** An `AbortController` and its signal in one. Those are too costly to make for each claim. */
+export class Trigger {
+  aborted = false;
+  reason: unknown;
+  readonly listeners = new Queue<Listener>();
+
+  abort(reason?: unknown): void {
+    if (this.aborted) return;
+    [this.aborted, this.reason] = [true, reason];
+    callAll(this.listeners, reason);
+  }
 }
+
+function callAll(listeners: Queue<Listener>, reason: unknown): void {
+  for (let listener; (listener = listeners.shift()); ) listener(reason);
+}
+
+export function throwIfAborted(signals: Signals): void {
+  for (const signal of signals) if (signal?.aborted) throw signal.reason;
+}
+
+/** All share one listener of an application's signal, because Node warns of more than ten. */
+const shared = new WeakMap<AbortSignal, Queue<Listener>>();
 
 function dispatch(this: AbortSignal): void {
-  for (const listener of listeners.get(this) ?? []) listener(this.reason);
+  callAll(shared.get(this)!, this.reason);
 }
 
-/** Listens until the result is called. All share one listener of a signal, because Node warns of more than ten. */
-export function onAbort(signals: Signals, listener: (reason: unknown) => void): () => void {
-  const given = signals.filter((signal) => signal !== undefined);
-  for (const signal of given) {
-    const all = listeners.get(signal) ?? new Set();
-    if (all.size === 0) signal.addEventListener("abort", dispatch);
-    listeners.set(signal, all.add(listener));
-  }
-  return () => {
-    for (const signal of given) {
-      const all = listeners.get(signal);
-      if (all?.delete(listener) && all.size === 0) signal.removeEventListener("abort", dispatch);
-    }
-  };
+function listen(signal: AbortSignal | Trigger, listener: Listener): Link<Listener> {
+  if (signal instanceof Trigger) return signal.listeners.push(listener);
+  const listeners = shared.get(signal) ?? new Queue();
+  if (listeners.size === 0) signal.addEventListener("abort", dispatch);
+  shared.set(signal, listeners);
+  return listeners.push(listener);
+}
+
+function unlisten(signal: AbortSignal | Trigger, link: Link<Listener>): void {
+  if (signal instanceof Trigger) return signal.listeners.remove(link);
+  const listeners = shared.get(signal)!;
+  listeners.remove(link);
+  if (listeners.size === 0) signal.removeEventListener("abort", dispatch);
+}
+
+/** Listens until the result is called. */
+export function onAbort(signals: Signals, listener: Listener): () => void {
+  const links = signals.map((signal) => signal && listen(signal, listener));
+  return () => links.forEach((link, index) => link && unlisten(signals[index]!, link));
+}
+
+/**
+ * Waits for what `subscribe` reports later, or for nothing once the deadline has come. However the wait ends, the
+ * subscription is cancelled in the same instant, so that nothing is handed to a caller that has left.
+ */
+export function waitFor<T>(
+  signals: Signals,
+  deadline: number,
+  subscribe: (resolve: (value?: T) => void, reject: Listener) => () => void,
+): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    throwIfAborted(signals);
+    const ending = (settle: typeof reject) => (value?: unknown) => {
+      for (const cancel of cancels.splice(0)) cancel();
+      settle(value);
+    };
+    const [succeed, fail] = [ending(resolve), ending(reject)];
+    const cancels = [onAbort(signals, fail), after(Math.ceil(deadline - now()), succeed), subscribe(succeed, fail)];
+  });
 }
 
 /** Stops waiting at a signal. The work itself goes on. */
@@ -54,7 +101,11 @@ export function abortable<T>(work: Promise<T>, signals: Signals): Promise<T> {
 
 /** Calls back later, unless the result is called first. */
 export function after(ms: number, callback: () => void): () => void {
-  if (ms > TIMER_MS_MAX) return ignore;
+  if (ms === Infinity) return ignore;
+  if (ms > TIMER_MS_MAX) {
+    let cancel = after(TIMER_MS_MAX, () => (cancel = after(ms - TIMER_MS_MAX, callback)));
+    return () => cancel();
+  }
   const timer = setTimeout(callback, Math.max(ms, 1)).unref();
   return () => clearTimeout(timer);
 }
@@ -81,60 +132,71 @@ export function atDeadline(deadline: number, callback: () => void, turns = REQUE
 }
 
 export function pause(ms: number, signals: Signals): Promise<void> {
-  let cancel = ignore;
-  return abortable(new Promise<void>((resolve) => (cancel = after(ms, resolve))), signals).finally(cancel);
+  return waitFor(signals, now() + ms, () => ignore);
 }
 
 /** How long to pause after so many rounds have failed. */
-export function backoff(rounds: number): number {
-  return Math.min(25 * 2 ** rounds, 1000) * (0.5 + Math.random() / 2);
+export function backoff(rounds: number, jitter = Math.random()): number {
+  return Math.min(25 * 2 ** rounds, 1000) * (0.5 + jitter / 2);
 }
 
 /** Waits for the work, but no longer than this, and only for a moment after the signal has aborted. */
 export function atMost(ms: number, work: Promise<unknown>, signal?: AbortSignal): Promise<unknown> {
-  const cancels: (() => void)[] = [];
   return new Promise((resolve, reject) => {
-    work.then(resolve, reject);
-    const within = (ms: number): void => void cancels.push(after(ms, () => resolve(undefined)));
-    within(signal?.aborted ? MOMENT_MS : ms);
-    const forget = onAbort([signal], () => within(MOMENT_MS));
-    cancels.push(forget);
-  }).finally(() => cancels.forEach((cancel) => cancel()));
+    const end = (settle: typeof reject, value?: unknown): void => {
+      for (const cancel of cancels) cancel();
+      settle(value);
+    };
+    const cancels = [after(signal?.aborted ? MOMENT_MS : ms, () => end(resolve))];
+    if (signal) cancels.push(onAbort([signal], () => cancels.push(after(MOMENT_MS, () => end(resolve)))));
+    work.then(
+      (value) => end(resolve, value),
+      (error) => end(reject, error),
+    );
+  });
+}
+
+/** How many calls the application waits for, and the one timer that keeps the process alive for them. */
+let awaited = 0;
+let keepAlive: NodeJS.Timeout | undefined;
+
+function fulfilled<T>(value: T): T {
+  if (--awaited === 0) clearInterval(keepAlive);
+  return value;
+}
+
+function rejected(error: unknown): never {
+  throw fulfilled(error);
 }
 
 /** Keeps the process alive while the application waits for this. */
 export function pending<T>(work: Promise<T>): Promise<T> {
-  const timer = setInterval(ignore, TIMER_MS_MAX);
-  return work.finally(() => clearInterval(timer));
+  if (awaited++ === 0) keepAlive = setInterval(ignore, TIMER_MS_MAX);
+  return work.then(fulfilled, rejected);
 }
 
 /** Lets a number of tasks work at a time, in the order in which they came. */
 export class Turns {
-  readonly #working = new Set<() => void>();
-  readonly #waiting = new Set<() => void>();
-  /** It sees later additions. A new one each time would have to skip all that were deleted. */
-  readonly #order = this.#waiting.values();
+  readonly #waiting = new Queue<() => void>();
 
-  constructor(public limit: number) {}
+  constructor(private free: number) {}
 
-  /** Calls `start` now, or when it has its turn. */
-  join(start: () => void): void {
-    this.#waiting.add(start);
+  /** Calls `start` now, or when it has its turn. The result gives up the turn, or the position in the queue. */
+  join(start: () => void): () => void {
+    let link: Link<() => void> | undefined = this.#waiting.push(start);
     this.#pass();
-  }
-
-  /** Gives up the turn, or the position in the queue. */
-  leave(start: () => void): void {
-    if (this.#working.delete(start)) this.#pass();
-    else this.#waiting.delete(start);
+    return () => {
+      if (link?.isLinked) this.#waiting.remove(link);
+      else if (link) this.free++;
+      link = undefined;
+      this.#pass();
+    };
   }
 
   #pass(): void {
-    while (this.#waiting.size > 0 && this.#working.size < this.limit) {
-      const next = this.#order.next().value!;
-      this.#waiting.delete(next);
-      this.#working.add(next);
-      next();
+    while (this.free > 0 && this.#waiting.size > 0) {
+      this.free--;
+      this.#waiting.shift()!();
     }
   }
 }

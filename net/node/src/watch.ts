@@ -7,7 +7,8 @@ import { EventParser, type ServerEvent } from "./events.js";
 import { decode, parse, serializable } from "./json.js";
 import type { Proxies } from "./proxies.js";
 import type { KeyEvent, Problem, WatchEvent, WatchOptions } from "./types.js";
-import { abortable, afterSilence, backoff, ignore, onAbort, pause, pending, type Signals } from "./waiting.js";
+import { abortable, afterSilence, backoff, ignore, onAbort, pause, pending, throwIfAborted } from "./waiting.js";
+import type { Signals, Trigger } from "./waiting.js";
 
 /** A proxy sends `progress` three times as often. */
 const SILENCE_MS = 15_000;
@@ -49,10 +50,10 @@ class Position {
 export async function* batches(
   proxies: Proxies,
   { key, prefix, cursor, signal }: WatchOptions,
-  closed: AbortSignal,
+  closed: Trigger,
 ): AsyncGenerator<WatchEvent[], void> {
   const [position, signals] = [new Position(cursor), [signal, closed]];
-  closed.throwIfAborted();
+  throwIfAborted([closed]);
   // A round is a stream that has ended since the last cursor came.
   for (let rounds = 0; ; rounds++) {
     let [stream, forget]: [Attempt | undefined, () => void] = [undefined, ignore];
@@ -92,10 +93,8 @@ export async function* batches(
 }
 
 async function connect(proxies: Proxies, body: object, signals: Signals): Promise<Attempt> {
-  return proxies.run("/v1/watch", { signals, turns: proxies.turns }, async (attempt) => {
-    await proxies.send(attempt, "/v1/watch", body);
-    return attempt;
-  });
+  const send = (attempt: Attempt): Promise<Attempt> => proxies.send(attempt, "/v1/watch", body).then(() => attempt);
+  return proxies.run("/v1/watch", { signals }, send, proxies.turns);
 }
 
 function read(stream: Attempt, signals: Signals): Promise<string> {

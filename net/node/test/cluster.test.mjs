@@ -48,13 +48,58 @@ test("a signal ends waits with its reason, and keeps no listener", CLUSTER, asyn
   for await (const members of client.follow(key, { signal: stop.signal })) if (members) break;
   assert.deepEqual(getEventListeners(stop.signal, "abort"), []);
   const waits = Promise.allSettled(Array.from({ length: 20 }, () => client.lock(key, options)));
-  await untilWaiting(client, key, 20);
+  await untilWaiting(client, key, 2);
   stop.abort("enough");
   assert.deepEqual(new Set((await waits).map(({ reason }) => reason)), new Set(["enough"]));
   await untilWaiting(client, key, 0);
   assert.deepEqual(getEventListeners(stop.signal, "abort"), []);
   assert.ok(lock.valid);
   await assert.rejects(client.lock(fresh(), options), (reason) => reason === "enough");
+});
+
+test("1,100 callers of one key neither fill their session nor starve another client", CLUSTER, async (t) => {
+  const [client, other, key, order] = [clientOf(t), clientOf(t), `{${fresh()}}`, []];
+  const lock = await client.lock(key, ADVISORY);
+  const stop = new AbortController();
+  const wait = (who, name) => who.lock(key, { ...ADVISORY, signal: stop.signal }, () => order.push(name));
+  const waits = Promise.allSettled(Array.from({ length: 1100 }, () => wait(client, "own")));
+  await untilWaiting(client, key, 2);
+  await client.lock(`${key}/unrelated`, { ...ADVISORY, timeoutMs: 0 });
+  const rival = wait(other, "other");
+  await untilWaiting(client, key, 3);
+  await lock.release();
+  await rival;
+  stop.abort();
+  await waits;
+  assert.equal(order.indexOf("other"), 2);
+  await other.lock(key, ADVISORY);
+});
+
+test("locks, places of a pool and turns of a job all reach their waiters", CLUSTER, async (t) => {
+  const [holder, client, prefix] = [clientOf(t), clientOf(t), `{${fresh()}}`];
+  const keys = Array.from({ length: 20 }, (_, n) => `${prefix}/${n}`);
+  const [pool, job] = [`${prefix}/pool`, `${prefix}/job`];
+  const held = await Promise.all(keys.map((key) => holder.lock(key, ADVISORY)));
+  for (let place = 0; place < 2; place++) held[keys.length] = await holder.lock(pool, { ...ADVISORY, of: 2 });
+  let waits;
+  const fail = async () => {
+    waits = keys.map((key) => client.lock(key, ADVISORY));
+    waits.push(client.lock(pool, { ...ADVISORY, of: 2 }), client.once(job, { slot: "s" }, () => "ran"));
+    for (const key of [...keys, pool, job]) await untilWaiting(client, key, 1);
+    throw new RangeError();
+  };
+  await assert.rejects(holder.once(job, { slot: "s" }, fail), RangeError);
+  await Promise.all(held.map((lock) => lock.release()));
+  const [place, run] = (await Promise.all(waits)).slice(-2);
+  assert.deepEqual([place.place, run.value], [1, "ran"]);
+});
+
+test("an argument that the proxy or JSON refuses fails only its own call of a batch", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t), `{${fresh()}}`];
+  await client.register(key, "v");
+  const calls = [`${key}\ud800`, 1n, "", key].map((key) => client.get(key).catch((error) => error));
+  const [half, bigint, empty, good] = await Promise.all(calls);
+  assert.deepEqual([half.code, bigint.name, empty.code, good.value], ["bad_request", "TypeError", "bad_request", "v"]);
 });
 
 test("disposal releases once, and a release is no loss", CLUSTER, async (t) => {

@@ -19,6 +19,14 @@ export const CLUSTER = { skip: !process.env.PALISADE_URL && "SKIPPED: PALISADE_U
 
 export const fresh = () => `node/${randomUUID()}`;
 
+export const times = (length, make) => Array.from({ length }, (_, n) => make(n));
+
+/** A promise that the test fulfils with `open`. */
+export function gate() {
+  let open;
+  return Object.assign(new Promise((resolve) => (open = resolve)), { open });
+}
+
 export function clientOf(t, options) {
   const client = new Client(options);
   t.after(() => client.close());
@@ -81,6 +89,7 @@ export async function listen(t, server, path) {
 
 const GRANT = { state: "granted", fence: "k@1/1", epoch: "1", barrier: "1" };
 export const granted = ({ ticket, key }) => ({ ...GRANT, ticket, key });
+export const queued = ({ ticket }) => ({ state: "queued", ticket });
 export const READ = { consistency: "linearizable", revision: "1" };
 export const silent = () => undefined;
 
@@ -91,20 +100,30 @@ const WILLING = {
   "sessions/renew": () => ({ lost_tickets: [] }),
   "locks/acquire": granted,
   release: () => ({ outcome: "released" }),
+  wait: ({ tickets }) => ({ granted: [], ask_again: tickets }),
 };
 
 /**
  * A proxy that agrees to everything, but for the paths in `routes`. A route returns the answer, a problem, or nothing
  * if it is silent or answers by itself. The server emits each request's body under its path, and lists them in `seen`.
+ * It does so for each call of a batch too, unless `routes` has `batch`. That route gets the usual one as well.
  */
 export async function mock(t, routes = {}, socketPath) {
-  const server = http.createServer(async (request, response) => {
-    const [path, body] = [request.url.slice("/v1/".length), await json(request).catch(() => ({}))];
+  const serve = async (url, body, request, response) => {
+    const path = url.slice("/v1/".length);
     server.seen.push({ path, body, headers: request.headers, socket: request.socket });
     server.emit(path, body);
-    const answer = await (routes[path] ?? WILLING[path] ?? (() => ({})))(body, response);
-    const status = answer?.status ?? (answer?.state === "queued" ? 202 : 200);
-    if (answer) response.writeHead(status).end(JSON.stringify(answer));
+    const batch = async ({ calls }) => {
+      response.setHeader("palisade-answer", request.headers["palisade-request"]);
+      const answers = await Promise.all(calls.map((call) => serve(call.path, call.body, request, response)));
+      return answers.every(Boolean) ? { answers } : undefined;
+    };
+    const answer = await (routes[path] ?? { ...WILLING, batch }[path] ?? (() => ({})))(body, response, batch);
+    return answer && { status: answer.status ?? (answer.state === "queued" ? 202 : 200), body: answer };
+  };
+  const server = http.createServer(async (request, response) => {
+    const answer = await serve(request.url, await json(request).catch(() => ({})), request, response);
+    if (answer) response.writeHead(answer.status).end(JSON.stringify(answer.body));
   });
   server.seen = [];
   server.bodies = (path) => server.seen.filter((seen) => seen.path === path).map(({ body }) => body);

@@ -1,0 +1,213 @@
+// Gathers calls into batches. Each call keeps its own attempts, so a batch only carries one attempt of each.
+
+import { BATCH, errorOf } from "./answers.js";
+import { ANSWER_MS, Attempt, Attempts, type Repeat } from "./attempts.js";
+import { now, setImmediate } from "./clock.js";
+import { isTooLarge, Miss } from "./errors.js";
+import { FALLBACK_MS, PLAIN_MAX, type Proxies } from "./proxies.js";
+import { Queue } from "./queue.js";
+import type { Route } from "./routes.js";
+import type { Problem } from "./types.js";
+import { afterSilence, ignore } from "./waiting.js";
+
+const IN_FLIGHT_MAX = 2;
+const CALLS_MAX = 256;
+const BYTES_MAX = 128 << 10;
+/** What a batch adds to the path and the body of a call. */
+const FRAMING_BYTES = '{"calls":[{"path":"","body":}]}'.length;
+
+interface Call {
+  attempts: Attempts<unknown>;
+  body: () => object;
+  /** What to watch if the proxy names no cluster. */
+  key?: string;
+}
+
+/** A call as it is sent. */
+interface Rider {
+  path: string;
+  body: object;
+  text: string;
+  call: Call;
+  attempt: Attempt;
+}
+
+interface Answered {
+  status: number;
+  body: object;
+}
+
+/** A batch, or the plain request of a lone call. It is closed when all its calls have closed their attempts. */
+class Flight extends Attempt {
+  readonly riders: Rider[] = [];
+  bytes = 0;
+  #patienceMs = Infinity;
+  #cancelTimer = ignore;
+
+  constructor(
+    route: Route,
+    /** Frees its place. */
+    readonly onLanded: (flight: Flight) => void,
+  ) {
+    super(route, "calls", false);
+  }
+
+  /** If it is unanswered so long after it was sent, it stays open, but its calls start their next attempts. */
+  limitPatience(ms: number): void {
+    if (ms >= this.#patienceMs) return;
+    this.#patienceMs = ms;
+    this.#cancelTimer();
+    this.#cancelTimer = afterSilence(Math.ceil(this.sentAt + ms - now()), () => {
+      this.land();
+      for (const { call, attempt } of this.riders) call.attempts.silent(attempt);
+    });
+  }
+
+  land(): void {
+    this.#cancelTimer();
+    this.onLanded(this);
+  }
+
+  override close(): void {
+    super.close();
+    this.land();
+  }
+}
+
+export class Batches {
+  /** Whether to send one call at a time. */
+  isSerial = false;
+  readonly #releases = new Queue<Call>();
+  readonly #others = new Queue<Call>();
+  /** The requests that are neither answered nor overdue. */
+  readonly #flights = new Set<Flight>();
+  #isDue = false;
+  /** What a load balancer is taken to accept, since it has refused a batch as too large. */
+  #reduced?: { bytes: number; until: number };
+
+  constructor(
+    readonly proxies: Proxies,
+    readonly callsMax = CALLS_MAX,
+  ) {}
+
+  /** As `Proxies.call`. The call must not wait at the proxy. */
+  call<T>(path: string, body: () => object, repeat: Repeat, key?: string): Promise<T> {
+    const { routes, cluster } = this.proxies;
+    const queue = repeat.lane === "releases" ? this.#releases : this.#others;
+    return new Attempts<unknown>(routes, cluster, path, repeat, (attempts) => {
+      const link = queue.push({ attempts, body, key });
+      if (this.#hasPlace) this.#flushSoon();
+      else this.#hurry(attempts.patienceMs());
+      return () => queue.remove(link);
+    }).result as Promise<T>;
+  }
+
+  get #hasPlace(): boolean {
+    return this.#flights.size < (this.isSerial ? 1 : this.proxies.isPlain ? PLAIN_MAX : IN_FLIGHT_MAX);
+  }
+
+  /** A call with little time must not spend it behind requests to a silent proxy. */
+  #hurry(patienceMs: number): void {
+    if (patienceMs < ANSWER_MS) for (const flight of this.#flights) flight.limitPatience(Math.round(patienceMs));
+  }
+
+  /** At the end of this turn of the event loop. */
+  #flushSoon(): void {
+    if (this.#isDue || this.#releases.size + this.#others.size === 0) return;
+    this.#isDue = true;
+    setImmediate(this.#flush);
+  }
+
+  readonly #flush = (): void => {
+    this.#isDue = false;
+    while (this.#hasPlace && this.#releases.size + this.#others.size > 0) {
+      const flight = this.#board();
+      if (flight) void this.#fly(flight);
+    }
+  };
+
+  readonly #landed = (flight: Flight): void => {
+    if (this.#flights.delete(flight)) this.#flushSoon();
+  };
+
+  /** Takes the first call, and those after it that fit and are due on the same route. */
+  #board(): Flight | undefined {
+    const bytesMax = this.#reduced && now() < this.#reduced.until ? this.#reduced.bytes : BYTES_MAX;
+    let seats = this.isSerial || this.proxies.isPlain ? 1 : this.callsMax;
+    let flight: Flight | undefined;
+    for (const queue of [this.#releases, this.#others]) {
+      for (let link = queue.first, next; link && seats > 0; link = next, seats--) {
+        next = link.next;
+        const call = link.value;
+        const { attempts } = call;
+        const route = attempts.nextRoute();
+        if (route && flight && route !== flight.route) continue;
+        const body = call.body();
+        const text = route && encode(attempts, body);
+        if (!route || !text) {
+          queue.remove(link);
+          continue;
+        }
+        const bytes = Buffer.byteLength(text) + attempts.path.length + FRAMING_BYTES;
+        if (flight && flight.bytes + bytes > bytesMax) return flight;
+        queue.remove(link);
+        flight ??= new Flight(route, this.#landed);
+        flight.bytes += bytes;
+        flight.riders.push({ path: attempts.path, body, text, call, attempt: attempts.begin(route, flight) });
+      }
+    }
+    return flight;
+  }
+
+  async #fly(flight: Flight): Promise<void> {
+    const { riders } = flight;
+    let patienceMs = Infinity;
+    for (const { call } of riders) patienceMs = Math.min(patienceMs, call.attempts.patienceMs());
+    this.#flights.add(flight);
+    flight.limitPatience(patienceMs);
+    try {
+      await (riders.length === 1 ? this.#sendPlain(flight, riders[0]!) : this.#sendBatch(flight));
+    } catch (error) {
+      const isUnfit = riders.length > 1 && (this.proxies.fallsBackAt(error) || this.#shrinksAt(error, flight));
+      for (const { call, attempt } of riders) {
+        if (isUnfit) call.attempts.withdraw(attempt);
+        else call.attempts.failed(attempt, error);
+      }
+    }
+    flight.land();
+  }
+
+  async #sendPlain(flight: Flight, { path, body, text, call, attempt }: Rider): Promise<void> {
+    call.attempts.succeeded(attempt, await this.proxies.send(flight, path, body, call.key, text));
+  }
+
+  async #sendBatch(flight: Flight): Promise<void> {
+    const { riders, route } = flight;
+    const text = `{"calls":[${riders.map(({ path, text }) => `{"path":"${path}","body":${text}}`).join()}]}`;
+    const [request, { key }] = [{ calls: riders }, riders[0]!.call];
+    const { answers } = await this.proxies.send<{ answers: Answered[] }>(flight, BATCH, request, key, text);
+    riders.forEach(({ call, attempt }, index) => {
+      const { status, body } = answers[index]!;
+      const error = status < 400 ? undefined : errorOf(body as Problem);
+      if (!(error instanceof Miss)) this.proxies.routes.answered(route, attempt.lane, attempt.isRetry);
+      if (error) call.attempts.failed(attempt, error);
+      else call.attempts.succeeded(attempt, body);
+    });
+  }
+
+  /** Whether the batch or its answer was too large. */
+  #shrinksAt(error: unknown, { bytes }: Flight): boolean {
+    if (!isTooLarge(error)) return false;
+    this.#reduced = { bytes: bytes / 2, until: now() + FALLBACK_MS };
+    return true;
+  }
+}
+
+/** An argument that JSON cannot express ends only its own call. */
+function encode(attempts: Attempts<unknown>, body: object): string | undefined {
+  try {
+    return JSON.stringify(body);
+  } catch (error) {
+    return void attempts.giveUp(error);
+  }
+}

@@ -1,0 +1,103 @@
+// Queues the callers of a session that want the same key, so that only the first few have claims at the cluster.
+
+import { Queue, type Link } from "./queue.js";
+import type { Holder } from "./types.js";
+import { ignore } from "./waiting.js";
+
+/** How many claims may wait for one key. With two, the next is in the cluster's queue before the key passes on. */
+const EXCLUSIVE_MAX = 2;
+const SHARED_MAX = 16;
+/** How many waiting claims of a session may be sent ahead, while it holds or awaits their key already. */
+const AHEAD_MAX = 64;
+
+/** The callers of one key. */
+class Line {
+  readonly behind = new Queue<Position>();
+  /** All its positions, in any state. */
+  members = 0;
+  /** The claims that were sent and still wait. */
+  waiting = 0;
+  exclusiveHolders = 0;
+  /** Whether the cluster has queued or granted one of the claims. */
+  isBusy = false;
+  /** As the cluster has named it last. */
+  holder?: Holder;
+  /** Set while only `AHEAD_MAX` keeps its first caller from being sent. */
+  stalled?: Link<Line>;
+
+  constructor(readonly key: string) {}
+}
+
+/** `behind` is in the client's queue, and `aside` has skipped it. `sent` and `ahead` count as waiting claims. */
+type State = "behind" | "aside" | "sent" | "ahead" | "holding" | "left";
+
+/** One caller, from its call until it gives up or releases. */
+export class Position {
+  state: State = "aside";
+  link?: Link<Position>;
+  /** Called when it is no longer `behind`, because its claim may be sent. */
+  onTurn = ignore;
+
+  constructor(
+    readonly line: Line,
+    readonly isExclusive: boolean,
+  ) {}
+}
+
+export class Lines {
+  readonly #lines = new Map<string, Line>();
+  readonly #stalled = new Queue<Line>();
+  #ahead = 0;
+
+  /** A caller that does not wait skips the queue. */
+  enter(key: string, isExclusive: boolean, waits: boolean): Position {
+    let line = this.#lines.get(key);
+    if (!line) this.#lines.set(key, (line = new Line(key)));
+    line.members++;
+    const position = new Position(line, isExclusive);
+    if (waits) this.move(position, "behind");
+    return position;
+  }
+
+  /** Sends the callers whose turn has come by this change. */
+  move(position: Position, state: "behind" | "aside" | "holding" | "left"): void {
+    if (position.state === "left") return;
+    const { line } = position;
+    this.#set(position, state);
+    if (state === "left" && --line.members === 0) this.#lines.delete(line.key);
+    this.#advance(line);
+    while (this.#ahead < AHEAD_MAX && this.#stalled.first) this.#advance(this.#stalled.first.value);
+  }
+
+  #advance(line: Line): void {
+    let isStalled = false;
+    for (let first; (first = line.behind.first?.value); ) {
+      const isAhead = line.waiting + line.exclusiveHolders > 0;
+      if (line.waiting >= (first.isExclusive ? EXCLUSIVE_MAX : SHARED_MAX)) break;
+      if ((isStalled = isAhead && this.#ahead >= AHEAD_MAX)) break;
+      this.#set(first, isAhead ? "ahead" : "sent");
+      first.onTurn();
+    }
+    if (isStalled) {
+      line.stalled ??= this.#stalled.push(line);
+    } else if (line.stalled) {
+      this.#stalled.remove(line.stalled);
+      line.stalled = undefined;
+    }
+  }
+
+  #set(position: Position, state: State): void {
+    const { line } = position;
+    if (position.link) line.behind.remove(position.link);
+    this.#count(position, -1);
+    position.state = state;
+    this.#count(position, 1);
+    position.link = state === "behind" ? line.behind.push(position) : undefined;
+  }
+
+  #count({ line, state, isExclusive }: Position, change: number): void {
+    if (state === "sent" || state === "ahead") line.waiting += change;
+    if (state === "ahead") this.#ahead += change;
+    if (state === "holding" && isExclusive) line.exclusiveHolders += change;
+  }
+}

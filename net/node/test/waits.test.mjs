@@ -1,0 +1,150 @@
+// Callers of one client that wait: together at the proxy, and in the client's queue of a key.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { ADVISORY, clientOf, gate, granted, mock, queued, silent, times } from "./support.mjs";
+
+/** A proxy that queues every claim. `answer` ends its newest wait, and a new wait ends the previous one. */
+async function queueing(t, routes) {
+  const wait = () => {
+    proxy.answer?.();
+    return new Promise((resolve) => (proxy.answer = (lists) => resolve({ granted: [], ask_again: [], ...lists })));
+  };
+  const proxy = await mock(t, { "locks/acquire": queued, wait, ...routes });
+  proxy.claims = () => proxy.bodies("locks/acquire");
+  /** Until the newest wait names so many tickets, and that ticket among them. */
+  proxy.untilNamed = async (count, ticket) => {
+    for (let waits = proxy.bodies("wait"); ; waits = proxy.bodies("wait")) {
+      const { tickets = [] } = waits.at(-1) ?? {};
+      if (tickets.length === count && (!ticket || tickets.includes(ticket))) return;
+      await proxy.until("wait", waits.length + 1);
+    }
+  };
+  return [proxy, clientOf(t, { url: proxy.url, ttlMs: 3_600_000 })];
+}
+
+/** Calls that the end of the test closes. */
+function unawaited(calls) {
+  void Promise.allSettled(calls);
+  return calls;
+}
+
+test("all queued claims share a wait, which brings their grants and outlasts a caller that leaves", async (t) => {
+  const [[proxy, client], stop] = [await queueing(t), new AbortController()];
+  const signalOf = (n) => (n === 0 ? stop.signal : undefined);
+  const locks = unawaited(times(50, (n) => client.lock(`k${n}`, { ...ADVISORY, of: 3, signal: signalOf(n) })));
+  await proxy.untilNamed(50);
+  assert.deepEqual(
+    proxy.claims().flatMap(({ wait_ms }) => (wait_ms > 1 ? [wait_ms] : [])),
+    [1000, 1000],
+  );
+  stop.abort();
+  await assert.rejects(locks[0], { name: "AbortError" });
+  proxy.answer({ granted: [granted({ ticket: 1, key: "k0#0" }), granted({ ticket: 8, key: "k7#2" })] });
+  assert.equal((await locks[7]).place, 2);
+  await proxy.untilNamed(48);
+  assert.deepEqual([proxy.claims().length, proxy.bodies("release").map(({ ticket }) => ticket)], [50, [1]]);
+});
+
+test("a wait's grant of another key or ticket is not believed", async (t) => {
+  const [proxy, client] = await queueing(t);
+  const lock = client.lock("k", ADVISORY);
+  const grants = [granted({ ticket: 1, key: "other" }), granted({ ticket: 2, key: "k" })];
+  for (const [index, grant] of [...grants, { ...granted({ ticket: 1, key: "k" }), epoch: "9" }].entries()) {
+    await proxy.until("wait", index + 1);
+    proxy.answer({ granted: [grant] });
+  }
+  assert.equal((await lock).epoch, 9n);
+});
+
+test("a third wait closes the oldest, if that does not end", async (t) => {
+  const [proxy, client] = await queueing(t, { wait: silent });
+  for (const count of [1, 2, 3]) {
+    unawaited([client.lock(`k${count}`, ADVISORY)]);
+    await proxy.untilNamed(count);
+  }
+  const sockets = proxy.seen.filter(({ path }) => path === "wait").map(({ socket }) => socket);
+  if (!sockets[0].destroyed) await new Promise((resolve) => sockets[0].on("close", resolve));
+  assert.deepEqual([sockets[1].destroyed, sockets[2].destroyed], [false, false]);
+});
+
+test("each claim waits on its own if the proxy or its leader knows no shared wait", async (t) => {
+  for (const [status, code] of [
+    [404, "no_route"],
+    [503, "not_yet"],
+  ]) {
+    const acquire = (body) => (body.wait_ms > 1000 ? granted(body) : queued(body));
+    const [proxy, client] = await queueing(t, { "locks/acquire": acquire, wait: () => ({ status, code }) });
+    for (const key of ["a", "b"]) await client.lock(key, ADVISORY);
+    assert.equal(proxy.bodies("wait").length, 1);
+  }
+});
+
+test("two callers of a key have claims, or sixteen if it is shared, and 64 of a session are sent ahead", async (t) => {
+  for (const [keys, options, claims] of [
+    [1, {}, 2],
+    [1, { shared: true }, 16],
+    [1, { of: 100 }, 16],
+    [100, {}, 164],
+  ]) {
+    const [proxy, client] = await queueing(t);
+    unawaited(times(400, (n) => client.lock(`k${n % keys}`, { ...ADVISORY, ...options })));
+    await proxy.untilNamed(claims);
+    await client.get("k");
+    assert.equal(proxy.claims().length, claims);
+  }
+});
+
+test("callers of a key get their claims in order, past those that have left", async (t) => {
+  const [[proxy, client], stop] = [await queueing(t), new AbortController()];
+  const signalOf = (n) => (n % 3 === 2 ? stop.signal : undefined);
+  const locks = unawaited(times(9, (n) => client.lock("k", { resource: String(n), signal: signalOf(n) })));
+  await proxy.untilNamed(2);
+  stop.abort();
+  for (const [index, n] of [0, 1, 3, 4].entries()) {
+    proxy.answer({ granted: [granted({ ticket: index + 1, key: "k" })] });
+    await (await locks[n]).release();
+    await proxy.untilNamed(2, index + 3);
+  }
+  const claims = proxy.claims().sort((a, b) => a.ticket - b.ticket);
+  assert.equal(claims.map(({ resource }) => resource).join(""), "013467");
+});
+
+test("a key that has no claim ahead gets one when its holder releases", async (t) => {
+  const acquire = (body) => (body.key === "own" ? granted(body) : queued(body));
+  const [proxy, client] = await queueing(t, { "locks/acquire": acquire });
+  unawaited(times(128, (n) => client.lock(`k${n % 64}`, ADVISORY)));
+  await proxy.untilNamed(128);
+  const held = await client.lock("own", ADVISORY);
+  const next = client.lock("own", ADVISORY);
+  await client.get("k");
+  assert.equal(proxy.claims().length, 129);
+  await Promise.all([held.release(), next]);
+});
+
+test("a timeout in the client's queue names the present holder, and a try skips the queue", async (t) => {
+  const held = { status: 409, code: "held", holder: { owner: "present" } };
+  const [proxy, client] = await queueing(t, { "locks/acquire": (body) => (body.wait_ms ? queued(body) : held) });
+  unawaited(times(3, () => client.lock("k", ADVISORY)));
+  await proxy.untilNamed(2);
+  for (const timeoutMs of [0, 1]) {
+    await assert.rejects(client.lock("k", { ...ADVISORY, timeoutMs }), { code: "busy", message: /present/ });
+  }
+  assert.deepEqual([proxy.claims().length, proxy.bodies("release")], [4, []]);
+});
+
+test("an eviction ends the callers in the client's queue too, and an expiry ends none", async (t) => {
+  for (const cause of ["evicted", "expired"]) {
+    const ends = gate();
+    const [proxy, client] = await queueing(t, {
+      "locks/acquire": (body) => (proxy.bodies("sessions/open").length > 1 ? granted(body) : queued(body)),
+      wait: () => ends.then(() => ({ status: 410, code: "session_ended", cause })),
+    });
+    const calls = Promise.allSettled(times(10, () => client.lock("k", ADVISORY, () => "held")));
+    await proxy.untilNamed(2);
+    ends.open();
+    const results = new Set((await calls).map(({ value, reason }) => value ?? reason.reason));
+    assert.deepEqual([...results], [cause === "evicted" ? cause : "held"]);
+  }
+});

@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -24,28 +25,19 @@ type Grant struct {
 
 // SetNote leaves up to 16 KiB for later holders. An empty note removes it. A shared lock cannot write it.
 func (g *Grant) SetNote(ctx context.Context, note string) error {
-	return g.writeWhileValid(ctx, "/v1/notes/set", fields{"holds": g.ticket}.withValue(note))
+	return g.writeWhileValid(ctx, "/v1/notes/set", fields{}.with("holds", g.ticket).withValue(note))
 }
 
-type claimAnswer struct {
-	State     string   `json:"state"`
-	Fence     string   `json:"fence"`
-	Epoch     uint64   `json:"epoch,string"`
-	Barrier   uint64   `json:"barrier,string"`
-	Signature string   `json:"signature"`
-	Place     int      `json:"place"`
-	Of        int      `json:"of"`
-	Note      wireNote `json:"note"`
-	Holder    Holder   `json:"holder"`
-	Run       lastRun  `json:"run"`
-}
+// How long before its deadline a caller that waits asks who holds the key, at most.
+const inquiryTime = 500 * time.Millisecond
 
-// A wish is a claim that is not granted yet.
+// A wish is what a caller asks for, in whichever session.
 type wish struct {
-	path, key string
-	request   fields
-	queues    bool
-	holder    *Holder // Who was last heard to hold the key.
+	path, key        string
+	fields           fields
+	queues           bool
+	isShared, isPool bool
+	holder           *Holder // Who was last heard to hold the key.
 }
 
 // obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
@@ -55,9 +47,11 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 		ctx, cancel = c.patient(ctx, false)
 		defer cancel()
 	}
-	w.request["key"] = w.key
+	if w.fields = w.fields.with("key", w.key); w.fields.err != nil {
+		return nil, w.fields.err
+	}
 	err = c.inSession(ctx, w.key, w.queues, func(s *session) (err error) {
-		grant, err = w.claim(ctx, s)
+		grant, err = w.claim(ctx, s, w.queues)
 		return err
 	})
 	if held := refused(err, "held"); held != nil {
@@ -69,63 +63,143 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 	return grant, err
 }
 
-// claim asks under a new ticket, and finishes that ticket unless it returns a grant.
-func (w *wish) claim(ctx context.Context, s *session) (*Grant, error) {
-	ticket := s.tickets.Add(1)
-	h := s.claim(ticket, w.key)
-	answer, err := w.pursue(ctx, h, ticket)
-	if err == nil && answer.State == "granted" {
-		if err = h.Err(); err == nil {
-			h.isGiven.Store(true)
-			return answer.grant(h, w.key, ticket), nil
+// claim waits for its turn, asks under a new ticket, and finishes that ticket unless it returns a grant.
+func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, error) {
+	c := &claim{turn: turn{isShared: w.isShared || w.isPool}}
+	s.lines.join(&c.turn, w.key, queues)
+	if c.admitted != nil {
+		if grant, isOver, err := w.awaitTurn(ctx, s, &c.turn); isOver {
+			s.lines.leave(&c.turn)
+			return grant, err
 		}
 	}
-	isFinished := err == nil || refused(err, "held") != nil || refused(err, "ticket_finished") != nil
-	if isFinished && h.Err() != errForced {
-		s.forget(ticket)
-	} else {
-		h.stop(ErrReleased)
+	s.record(c, s.tickets.Add(1), w.key)
+	answer, err := w.pursue(ctx, c, queues)
+	if err == nil && answer.state == granted {
+		if err = c.Err(); err == nil {
+			self := Holder{SessionID: s.id, Owner: s.client.owner, Epoch: answer.Epoch, Shared: w.isShared}
+			s.lines.hold(&c.turn, self)
+			c.isGiven.Store(true)
+			answer.Hold = &c.Hold
+			return &answer.Grant, nil
+		}
 	}
-	if err != nil {
+	if w.holder != nil || c.admitted != nil {
+		w.recall(s, &c.turn)
+	}
+	held := refused(err, "held")
+	if held != nil {
+		s.lines.hear(&c.turn, held.Holder)
+	}
+	if (err == nil || held != nil || refused(err, "ticket_finished") != nil) && c.Err() != errForced {
+		s.forget(c.ticket)
+	} else {
+		c.stop(ErrReleased)
+	}
+	if err != nil || answer.state == slotDone {
 		return nil, err
 	}
-	return nil, answer.slotOver(w.key)
+	return nil, &givenUp{w.key, *answer.run}
+}
+
+// awaitTurn waits in the session's line, and tells whether the call is over without a claim of that turn.
+func (w *wish) awaitTurn(ctx context.Context, s *session, t *turn) (grant *Grant, isOver bool, err error) {
+	began := s.client.proxies.now()
+	for alarm, lead := beforeDeadline(ctx); ctx.Err() == nil; {
+		select {
+		case <-t.admitted:
+			if ctx.Err() == nil {
+				return nil, false, nil
+			}
+		case <-alarm:
+			// Callers whose deadlines are close together share one inquiry.
+			if s.lines.mayInquire(t, lead) {
+				if grant, err := w.claim(ctx, s, false); err == nil || errors.Is(err, ErrGivenUp) {
+					return grant, true, err
+				}
+			}
+		case <-s.ctx.Done():
+			w.recall(s, t)
+			return nil, true, context.Cause(s.ctx)
+		case <-ctx.Done():
+		}
+	}
+	w.recall(s, t)
+	if w.holder != nil {
+		return nil, true, context.Cause(ctx)
+	}
+	return nil, true, s.client.proxies.unanswered(ctx, began)
+}
+
+// recall takes the latest holder that any caller has heard of. In an outage that says nothing about the key.
+func (w *wish) recall(s *session, t *turn) {
+	if !s.client.proxies.inOutage.Load() {
+		w.holder = cmp.Or(s.lines.lastHolder(t), w.holder)
+	}
+}
+
+// beforeDeadline returns an alarm that rings so long before the deadline of ctx, if there is one. A caller then asks
+// who holds the key. After the deadline that would be too late, because the call has to end on time.
+func beforeDeadline(ctx context.Context) (alarm <-chan time.Time, lead time.Duration) {
+	deadline, has := ctx.Deadline()
+	if !has {
+		return nil, 0
+	}
+	left := time.Until(deadline)
+	lead = min(left/2, inquiryTime)
+	return time.After(left - lead), lead
 }
 
 // pursue asks under one ticket for as long as the claim is queued.
-func (w *wish) pursue(ctx context.Context, h *Hold, ticket uint64) (claimAnswer, error) {
-	ctx, cancel := within(ctx, h.ctx)
-	defer cancel()
-	w.request["ticket"] = ticket
-	for {
-		var wait time.Duration
-		if w.queues {
-			wait = min(h.session.client.ttl/3, time.Minute)
-			// An answer before the deadline tells a key that is held from a cluster that is away.
-			if deadline, has := ctx.Deadline(); has && w.holder == nil {
-				wait = max(min(wait, time.Until(deadline)/4), time.Millisecond)
-			}
-			w.request["wait_ms"] = wait.Milliseconds()
+func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer, error) {
+	s, ps := c.session, c.session.client.proxies
+	r := request{
+		path: w.path, fields: w.fields, session: s, ticket: c.ticket, key: w.key,
+		isClaim: true, isPool: w.isPool, isHasty: !w.queues,
+	}
+	var alarm <-chan time.Time
+	for isFirst := true; ; isFirst = false {
+		in, hasOwn := s.lane, false
+		switch {
+		case !queues:
+		case ps.isPlain():
+			in, r.wait = nil, w.shorten(ctx, s.longestWait())
+		// Under load a request of its own would cost the claim more than it saves.
+		case isFirst && !s.lane.isCrowded() && s.waits.takeOwn():
+			in, r.wait, hasOwn = nil, w.shorten(ctx, min(s.longestWait(), ownWaitTime)), true
+		default:
+			r.wait = time.Millisecond
 		}
-		r := request{path: w.path, fields: w.request, wait: wait, isHasty: !w.queues}
-		answer, err := call[claimAnswer](ctx, h.session, r)
-		if err != nil || answer.State != "queued" {
+		got, err := ps.ask(ctx, c.ctx, in, newCall(r))
+		if hasOwn {
+			s.waits.returnOwn()
+		}
+		answer, _ := got.result.(*claimAnswer)
+		if err != nil || answer.state != queued {
 			return answer, err
 		}
-		w.holder = &answer.Holder
+		w.holder = answer.holder
+		s.lines.hear(&c.turn, *answer.holder)
+		if isFirst {
+			alarm, _ = beforeDeadline(ctx)
+		}
+		if ps.isPlain() {
+			continue
+		}
+		grant, err := s.awaitGrant(ctx, c.ctx, r, alarm)
+		if grant != nil {
+			grant.poolSize = answer.poolSize
+		}
+		if grant != nil || err != nil {
+			return grant, err
+		}
 	}
 }
 
-func (a claimAnswer) grant(h *Hold, key string, ticket uint64) *Grant {
-	return &Grant{
-		Hold: h, Key: key, Fence: a.Fence, Epoch: a.Epoch, Barrier: a.Barrier, Signature: a.Signature,
-		Note: a.Note.public().Value, ticket: ticket, place: a.Place, poolSize: a.Of,
+// shorten makes a first wait end before the deadline. The answer tells a key that is held from a cluster that is away.
+func (w *wish) shorten(ctx context.Context, wait time.Duration) time.Duration {
+	if deadline, has := ctx.Deadline(); has && w.holder == nil {
+		return max(min(wait, time.Until(deadline)/4), time.Millisecond)
 	}
-}
-
-func (a claimAnswer) slotOver(key string) error {
-	if a.State == "done" {
-		return nil
-	}
-	return &givenUp{key, a.Run}
+	return wait
 }

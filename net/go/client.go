@@ -56,9 +56,12 @@ type Client struct {
 	tied     bool
 	routines *group // Its context ends when the client is closed.
 	closing  func() error
+	lookups  *lane // For calls that a proxy answers alone.
+	lists    *lane // For reads that need every shard.
 
 	mu          sync.Mutex
 	sessions    map[int]*session // The latest of each shard.
+	lanes       map[int]*lane    // Of shards.
 	family      *family          // The one that new sessions join, if any.
 	shards      map[string]shard // Of keys.
 	hasOneShard bool
@@ -86,6 +89,9 @@ func New(config Config) (*Client, error) {
 		owner:    cmp.Or(config.Owner, fmt.Sprintf("%s:%d", cmp.Or(host, "unknown"), os.Getpid())),
 		tied:     config.Tied,
 		routines: newGroup(),
+		lookups:  &lane{ps: proxies},
+		lists:    &lane{ps: proxies},
+		lanes:    map[int]*lane{},
 		sessions: map[int]*session{},
 		shards:   map[string]shard{},
 		ids:      map[string]bool{},
@@ -132,18 +138,17 @@ func (c *Client) awaitResults() {
 	ctx, cancel := context.WithTimeout(context.Background(), c.proxies.patience())
 	defer cancel()
 	for _, t := range results {
-		_ = c.await(ctx, t)
+		_ = c.proxies.await(ctx, t)
 	}
 }
 
 // patient returns a context that also ends with the client. If ctx has no deadline, it ends after a while, so that a
 // wrong URL is an error and no silence. For a call that waits, it does so only if the cluster has never answered.
 func (c *Client) patient(ctx context.Context, waits bool) (context.Context, func()) {
-	ctx, cancel := within(ctx, c.routines.ctx)
+	ctx, giveUp, cancel := within(ctx, c.routines.ctx)
 	if _, has := ctx.Deadline(); has || (waits && c.proxies.reached.Load()) {
 		return ctx, cancel
 	}
-	ctx, giveUp := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(c.proxies.patience(), func() {
 		if !waits || !c.proxies.reached.Load() {
 			giveUp(errNoAnswer)
@@ -151,7 +156,6 @@ func (c *Client) patient(ctx context.Context, waits bool) (context.Context, func
 	})
 	return ctx, func() {
 		timer.Stop()
-		giveUp(nil)
 		cancel()
 	}
 }

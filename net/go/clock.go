@@ -58,15 +58,15 @@ func pause(ctx context.Context, round int) bool {
 	return sleep(ctx, backoff(round))
 }
 
-// within returns a context that also ends with other, and then has its cause.
-func within(ctx, other context.Context) (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
+// within returns a context that also ends with other, and then has its cause. Call release when it is not needed.
+func within(ctx, other context.Context) (_ context.Context, cancel context.CancelCauseFunc, release func()) {
+	ctx, cancel = context.WithCancelCause(ctx)
 	follow := func() { cancel(context.Cause(other)) }
 	if other.Err() != nil {
 		follow()
 	}
 	stop := context.AfterFunc(other, follow)
-	return ctx, func() {
+	return ctx, cancel, func() {
 		stop()
 		cancel(nil)
 	}

@@ -223,7 +223,8 @@ func TestRegisterWaitsForTheKeyOfItsOwnLostSession(t *testing.T) {
 		for s.tickets.Load() < 2 {
 			_, _ = client.Get(background, key)
 		}
-		_, _ = query[struct{}](background, client, "/v1/sessions/close", fields{"session": entry.session.handle})
+		closing := entry.session.newCall(request{path: "/v1/sessions/close"})
+		_, _ = client.proxies.ask(background, background, nil, closing)
 	}()
 	_, err = client.Register(background, key, "new")
 	check(t, err)

@@ -2,7 +2,6 @@ package palisade
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -10,14 +9,17 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"math/rand/v2"
 	"net"
 	"net/http"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
 
 const (
-	idleMax        = 64 // Connections of one route and lane.
+	idleMax        = 1024 // Connections of one route and pool. Only plain requests need more than a few.
 	idleTime       = time.Minute
 	headerBytesMax = 64 << 10
 	stagger        = 250 * time.Millisecond // How long a connection may take before another address is tried too.
@@ -25,9 +27,9 @@ const (
 
 // Renewals have connections of their own, which other requests cannot use up.
 const (
-	callLane = iota
-	renewalLane
-	lanes
+	callPool = iota
+	renewalPool
+	pools
 )
 
 var errHungUp = errors.New("the connection was closed without an answer")
@@ -39,6 +41,7 @@ type connection struct {
 	output io.Writer
 	input  io.LimitedReader
 	reader *bufio.Reader
+	buffer []byte      // For requests.
 	expiry *time.Timer // Runs while the connection is idle.
 }
 
@@ -72,17 +75,17 @@ func (ps *proxies) dial(ctx context.Context, a *attempt) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if hasOthers && a.hurry != nil {
-		defer time.AfterFunc(stagger, a.hurry).Stop()
+	if hasOthers && a.flight != nil {
+		defer time.AfterFunc(stagger, func() { a.flight.hurry(a) }).Stop()
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(ip, a.port))
 }
 
 // take returns the connection that was used last, or nil.
-func (ps *proxies) take(r *route, lane int) *connection {
+func (ps *proxies) take(r *route, pool int) *connection {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	for idle := &r.idle[lane]; len(*idle) > 0; {
+	for idle := &r.idle[pool]; len(*idle) > 0; {
 		c := (*idle)[len(*idle)-1]
 		if *idle = (*idle)[:len(*idle)-1]; c.expiry.Stop() {
 			return c
@@ -92,15 +95,19 @@ func (ps *proxies) take(r *route, lane int) *connection {
 }
 
 // keep takes a connection whose answer has been read to its end.
-func (ps *proxies) keep(r *route, lane int, c *connection) {
+func (ps *proxies) keep(r *route, pool int, c *connection) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if len(r.idle[lane]) == idleMax {
-		r.idle[lane][0].discard()
-		r.idle[lane] = r.idle[lane][1:]
+	if len(r.idle[pool]) == idleMax {
+		r.idle[pool][0].discard()
+		r.idle[pool] = r.idle[pool][1:]
 	}
-	c.expiry = time.AfterFunc(idleTime, c.close)
-	r.idle[lane] = append(r.idle[lane], c)
+	if c.expiry == nil {
+		c.expiry = time.AfterFunc(idleTime, c.close)
+	} else {
+		c.expiry.Reset(idleTime)
+	}
+	r.idle[pool] = append(r.idle[pool], c)
 }
 
 func (c *connection) discard() {
@@ -110,41 +117,40 @@ func (c *connection) discard() {
 
 // hangUp closes the idle connections. The next connection may reach another proxy.
 func (r *route) hangUp() {
-	for lane, idle := range r.idle {
+	for pool, idle := range r.idle {
 		for _, c := range idle {
 			c.discard()
 		}
-		r.idle[lane] = nil
+		r.idle[pool] = nil
 	}
 	r.isVetted = false
 }
 
 // post sends a request and reads the head of the answer. The connection is closed when ctx ends, unless the body has
 // been read to its end and closed before. It follows no redirect, and uses no web proxy.
-func (ps *proxies) post(ctx context.Context, a *attempt, r *request) (*http.Response, error) {
-	lane := callLane
-	if r.lease != nil {
-		lane = renewalLane
+func (ps *proxies) post(ctx context.Context, a *attempt) (*http.Response, error) {
+	pool := callPool
+	if a.request.lease != nil {
+		pool = renewalPool
 	}
 	var c *connection
 	if !a.isFresh {
-		c = ps.take(a.route, lane)
+		c = ps.take(a.route, pool)
 	}
 	for ; ; c = nil {
 		wasIdle := c != nil
-		request, err := http.NewRequest(http.MethodPost, a.base+r.path, bytes.NewReader(r.body))
-		if err == nil && !wasIdle {
-			c, err = ps.connect(ctx, a)
+		if !wasIdle {
+			var err error
+			if c, err = ps.connect(ctx, a); err != nil {
+				return nil, err
+			}
 		}
-		if err != nil {
-			return nil, err
-		}
-		ps.stamp(request.Header)
 		detach := context.AfterFunc(ctx, c.close)
-		response, err := c.roundTrip(request)
-		// A server may close an idle connection, and some say 408 first. That is no failure of the route.
+		response, err := c.roundTrip(ps.encode(c, a))
+		// A server may close an idle connection, and some say 408 first. That is no failure of the route. But a call
+		// that has ended must not be sent again.
 		isStale := errors.Is(err, errHungUp) || (err == nil && response.StatusCode == 408 && response.Close)
-		if wasIdle && isStale && ctx.Err() == nil {
+		if wasIdle && isStale && ctx.Err() == nil && !slices.ContainsFunc(a.calls, (*call).isOver) {
 			c.close()
 			continue
 		}
@@ -152,8 +158,8 @@ func (ps *proxies) post(ctx context.Context, a *attempt, r *request) (*http.Resp
 			return nil, explain(err)
 		}
 		response.Body = reusable{response.Body, func() {
-			if !response.Close && c.reader.Buffered() == 0 && detach() {
-				ps.keep(a.route, lane, c)
+			if !a.isLast && !response.Close && c.reader.Buffered() == 0 && detach() {
+				ps.keep(a.route, pool, c)
 			}
 		}}
 		return response, nil
@@ -171,15 +177,38 @@ func (b reusable) Close() error {
 	return nil
 }
 
-func (c *connection) roundTrip(request *http.Request) (*http.Response, error) {
+// encode gives the attempt a new ID, and returns its request in the connection's buffer.
+func (ps *proxies) encode(c *connection, a *attempt) []byte {
+	a.id = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
+	b := a.request.appendBody(c.buffer[:0])
+	size := len(b)
+	add := func(parts ...string) {
+		for _, part := range parts {
+			b = append(b, part...)
+		}
+	}
+	add("POST ", a.prefix, a.request.path, " HTTP/1.1\r\nHost: ", a.authority, "\r\nUser-Agent: Go-http-client/1.1",
+		"\r\nContent-Type: application/json\r\nContent-Length: ", strconv.Itoa(size), "\r\nPalisade-Request: ", a.id)
+	if id := ps.clusterID(); id != "" {
+		add("\r\nPalisade-Cluster: ", id)
+	}
+	if token := ps.token.get(); token != "" {
+		add("\r\nAuthorization: Bearer ", token)
+	}
+	add("\r\n\r\n")
+	c.buffer = append(b, b[:size]...)
+	return c.buffer[size:]
+}
+
+func (c *connection) roundTrip(request []byte) (*http.Response, error) {
 	c.input.N = headerBytesMax
 	// A server may refuse a request before it has read all of it, so an answer counts even if the write has failed.
-	unwritten := request.Write(c.output)
+	_, unwritten := c.output.Write(request)
 	if _, err := c.reader.Peek(1); err != nil {
 		return nil, fmt.Errorf("%w: %w", errHungUp, cmp.Or(unwritten, err))
 	}
 	for {
-		response, err := http.ReadResponse(c.reader, request)
+		response, err := http.ReadResponse(c.reader, nil)
 		if err != nil || response.StatusCode >= http.StatusOK {
 			c.input.N = math.MaxInt64
 			return response, err

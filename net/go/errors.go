@@ -106,6 +106,9 @@ func (r *refusal) Unwrap() error { return &r.Problem }
 
 // refused returns the refusal in err if it has this code.
 func refused(err error, code string) *refusal {
+	if err == nil {
+		return nil // Before r, which is allocated.
+	}
 	var r *refusal
 	if errors.As(err, &r) && r.Code == code {
 		return r

@@ -119,16 +119,15 @@ func (f *family) tie(ctx context.Context, socket *route, first chan<- error) {
 			continue
 		}
 		connected, disconnect := context.WithCancel(ctx)
-		r := s.own(request{path: tiePath, fields: fields{}})
-		_ = r.encode()
-		answer, err := ps.exchange(connected, &attempt{route: socket, isFresh: true}, &r)
+		r := &request{path: tiePath, session: s, key: s.key}
+		answer, err := ps.exchange(connected, &attempt{route: socket, request: r, isFresh: true})
 		if first != nil {
 			first <- err
 			first = nil
 		}
 		switch {
 		case err == nil:
-			_, _ = io.Copy(io.Discard, answer.stream)
+			_, _ = io.Copy(io.Discard, answer.result.(*stream))
 			round, hasWarned = 0, false
 		case errors.Is(err, ErrLost):
 			round = 0 // The other sessions may have ended too.

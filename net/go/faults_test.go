@@ -321,8 +321,8 @@ func TestAWatchResumesBehindWhatWasDealtWith(t *testing.T) {
 	}
 	equal(t, strings.Join(seen, ","), "listingfalse false,row\xfffalse false,changefalse false,listingtrue false,"+
 		"listed1false false,change2false false,progress4false false,false true")
-	for _, cursor := range []string{"", "", `"cursor":"2",`, `"cursor":"4",`, ""} {
-		equal(t, <-m.got("/v1/watch"), "{"+cursor+`"key":"k"}`)
+	for _, cursor := range []string{"", "", `,"cursor":"2"`, `,"cursor":"4"`, ""} {
+		equal(t, <-m.got("/v1/watch"), `{"key":"k"`+cursor+"}")
 	}
 }
 
@@ -331,23 +331,36 @@ func TestCloseEndsAllCallsAndLeavesNoGoroutine(t *testing.T) {
 	client := connect(t, Config{URL: m.URL})
 	held := lock(t, client, "k")
 	<-m.got("/v1/locks/acquire")
-	calls := map[string]func() error{
-		"/v1/locks/acquire": func() error { _, err := client.Lock(background, "k", fenced); return err },
-		"/v1/keys/put":      func() error { _, err := client.Register(background, "k", "v"); return err },
-		"/v1/keys/get":      func() error { _, err := client.Get(background, "k"); return err },
-		"/v1/notes/set":     func() error { return held.SetNote(background, "n") },
-		"/v1/watch": func() (err error) {
+	s := held.session
+	locks := func(key string) func() error {
+		return func() error { _, err := client.Lock(background, key, fenced); return err }
+	}
+	arrives := func(path string) func() bool { return func() bool { return len(m.got(path)) > 0 } }
+	m.will(acquirePath, isQueued, isQueued, silence)
+	m.always(silence)
+	calls := []struct {
+		run        func() error
+		isUnderWay func() bool
+	}{
+		{locks("k"), arrives(waitPath)},
+		{locks("k"), func() bool { return len(m.got(waitPath)) == 2 }},
+		{locks("k"), func() bool { return inLineFor(s, "k") == 1 }},
+		{locks("other"), func() bool { return len(m.got(acquirePath)) == 3 }},
+		{func() error { _, err := client.Register(background, "k", "v"); return err }, arrives("/v1/keys/put")},
+		{func() error { _, err := client.Get(background, "k"); return err }, arrives("/v1/keys/get")},
+		{func() error { return held.SetNote(background, "n") }, s.lane.isCrowded},
+		{func() (err error) {
 			for _, err = range client.Follow(background, "") {
 			}
 			return err
-		},
+		}, arrives(watchPath)},
 	}
 	ended := make(chan error)
-	for path, call := range calls {
-		m.will(path, silence)
-		go func() { ended <- call() }()
-		<-m.got(path)
+	for _, call := range calls {
+		go func() { ended <- call.run() }()
+		until(call.isUnderWay)
 	}
+	m.will("/v1/sessions/close", usual)
 	check(t, client.Close())
 	check(t, client.Close())
 	is(t, context.Cause(held.Context()), ErrClosed)
@@ -355,14 +368,14 @@ func TestCloseEndsAllCallsAndLeavesNoGoroutine(t *testing.T) {
 	equal(t, len(m.got("/v1/sessions/close")), 1)
 	for _, call := range calls {
 		is(t, <-ended, ErrClosed)
-		is(t, call(), ErrClosed)
+		is(t, call.run(), ErrClosed)
 	}
 
 	// Goroutines that have been told to end need a moment to do so.
 	for giveUp := time.Now().Add(time.Minute); ; runtime.Gosched() {
 		buffer := make([]byte, 1<<20)
 		_, others, _ := strings.Cut(string(buffer[:runtime.Stack(buffer, true)]), "\n\n")
-		if !strings.Contains(others, "palisade.(") && !strings.Contains(others, "palisade.race") {
+		if !strings.Contains(others, "palisade.(") {
 			break
 		}
 		if time.Now().After(giveUp) {

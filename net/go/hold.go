@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -16,15 +15,13 @@ type Hold struct {
 	ctx     context.Context
 	end     context.CancelCauseFunc
 	giveUp  func() *task  // Tells the cluster, once.
-	turn    chan struct{} // Full while a write may still take effect.
+	writing chan struct{} // Full while a write may still take effect.
 	isGiven atomic.Bool   // The application has it, and no longer waits for it.
 }
 
-func newHold(s *session, key string, giveUp func() error) *Hold {
-	h := &Hold{session: s, key: key, turn: make(chan struct{}, 1)}
+func (h *Hold) init(s *session, key string, giveUp func() *task) {
+	h.session, h.key, h.giveUp, h.writing = s, key, giveUp, make(chan struct{}, 1)
 	h.ctx, h.end = context.WithCancelCause(s.ctx)
-	h.giveUp = sync.OnceValue(func() *task { return s.client.start(giveUp) })
-	return h
 }
 
 // Context ends with the hold. Do the work under it. Its [context.Cause] is that which [Hold.Err] returns.
@@ -65,35 +62,38 @@ func (h *Hold) force() {
 
 func (h *Hold) release(ctx context.Context) error {
 	told := h.stop(ErrReleased)
-	if err := h.Err(); !errors.Is(err, ErrReleased) {
+	if err := context.Cause(h.ctx); !errors.Is(err, ErrReleased) {
 		return err
 	}
-	return h.session.client.await(ctx, told)
+	return h.session.client.proxies.await(ctx, told)
 }
 
-// write makes one write at a time. One that was given up keeps its turn until its ticket is finished, or it could
+// write makes one write at a time. One that was given up holds up the next until its ticket is finished, or it could
 // arrive late and undo the next.
-func (h *Hold) write(ctx context.Context, path string, request fields) error {
-	s, began := h.session, h.session.client.proxies.now()
+func (h *Hold) write(ctx context.Context, r request) error {
+	s, ps := h.session, h.session.client.proxies
+	began := ps.now()
 	select {
-	case h.turn <- struct{}{}:
+	case h.writing <- struct{}{}:
 	case <-ctx.Done():
-		return s.client.proxies.unanswered(ctx, began)
+		return ps.unanswered(ctx, began)
 	}
-	unfinished, err := s.write(ctx, path, request)
-	if unfinished == 0 {
-		<-h.turn
-	} else if !s.client.routines.spawn(func() { _ = s.release(unfinished); <-h.turn }) {
-		<-h.turn
+	unfinished, err := s.write(ctx, r)
+	finish := func() {
+		_, _ = ps.ask(context.Background(), s.ctx, s.lane, s.newRelease(unfinished))
+		<-h.writing
+	}
+	if unfinished == 0 || !s.client.routines.spawn(finish) {
+		<-h.writing
 	}
 	return err
 }
 
 // writeWhileValid is write, for as long as the hold lasts.
-func (h *Hold) writeWhileValid(ctx context.Context, path string, request fields) error {
-	ctx, cancel := within(ctx, h.Context())
+func (h *Hold) writeWhileValid(ctx context.Context, path string, content fields) error {
+	ctx, _, cancel := within(ctx, h.Context())
 	defer cancel()
-	err := h.write(ctx, path, request)
+	err := h.write(ctx, request{path: path, fields: content})
 	if refused(err, "ticket_finished") != nil {
 		h.force()
 		return h.Err()

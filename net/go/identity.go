@@ -136,9 +136,9 @@ func (ps *proxies) survey(known *endpoint) {
 		ps.routines.spawn(func() {
 			ctx, cancel := context.WithTimeout(ps.routines.ctx, lookupTime)
 			defer cancel()
-			r := &request{path: "/v1/cluster/id", body: []byte("{}")}
+			r := &request{path: "/v1/cluster/id"}
 			for _, route := range ps.routesOf(ctx, e) {
-				_, _ = ps.exchange(ctx, &attempt{route: route}, r)
+				_, _ = ps.exchange(ctx, &attempt{route: route, request: r, isLast: true})
 			}
 		})
 	}
@@ -175,18 +175,15 @@ func (ps *proxies) vet(ctx context.Context, at *route, r *request) (id string, e
 func (ps *proxies) watchForID(ctx context.Context, at *route, key string) (string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := &request{path: watchPath, fields: fields{"key": key}}
-	if err := r.encode(); err != nil {
-		return "", err
-	}
-	answer, err := ps.send(ctx, &attempt{route: at}, r)
+	r := keyed(watchPath, key)
+	answer, err := ps.send(ctx, &attempt{route: at, request: &r})
 	switch {
 	case err != nil || answer.cluster != "":
 		return answer.cluster, err
 	case answer.refusal != nil:
 		return "", answer.refusal
 	}
-	for events := newEventReader(answer.stream); ; {
+	for events := newEventReader(answer.result.(*stream)); ; {
 		m, err := events.next()
 		switch {
 		case err != nil:

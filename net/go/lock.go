@@ -41,16 +41,19 @@ func (c *Client) lock(ctx context.Context, key string, options LockOptions, queu
 	if options.Advisory == (options.Resource != "") {
 		return nil, errors.New("palisade: set either Resource, to name what the lock protects, or Advisory")
 	}
-	request := fields{"shared": options.Shared}
+	w := wish{path: "/v1/locks/acquire", key: key, queues: queues, isShared: options.Shared, isPool: options.Of != 0}
 	if options.Advisory {
-		request["advisory"] = true
+		w.fields = w.fields.with("advisory", true)
 	} else {
-		request["resource"] = options.Resource
+		w.fields = w.fields.with("resource", options.Resource)
 	}
-	if options.Of != 0 {
-		request["of"] = options.Of
+	if w.isShared {
+		w.fields = w.fields.with("shared", true)
 	}
-	grant, err := c.obtain(ctx, wish{path: "/v1/locks/acquire", key: key, request: request, queues: queues})
+	if w.isPool {
+		w.fields = w.fields.with("of", options.Of)
+	}
+	grant, err := c.obtain(ctx, w)
 	if err != nil {
 		return nil, err
 	}
@@ -72,8 +75,8 @@ type Leadership struct{ *Grant }
 
 // Campaign waits until this client leads the election or ctx ends. Others read the value with [Reader.Leader].
 func (c *Client) Campaign(ctx context.Context, key, value string) (*Leadership, error) {
-	request := fields{}.withValue(value)
-	grant, err := c.obtain(ctx, wish{path: "/v1/elections/campaign", key: key, request: request, queues: true})
+	content := fields{}.withValue(value)
+	grant, err := c.obtain(ctx, wish{path: "/v1/elections/campaign", key: key, fields: content, queues: true})
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +85,7 @@ func (c *Client) Campaign(ctx context.Context, key, value string) (*Leadership, 
 
 // Proclaim replaces the leader's value.
 func (l *Leadership) Proclaim(ctx context.Context, value string) error {
-	return l.writeWhileValid(ctx, "/v1/elections/proclaim", fields{"holds": l.ticket}.withValue(value))
+	return l.writeWhileValid(ctx, "/v1/elections/proclaim", fields{}.with("holds", l.ticket).withValue(value))
 }
 
 // Resign lets the next candidate lead. It behaves as [Lock.Unlock] does.

@@ -94,8 +94,8 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot string) (*Grant, e
 		tries = 1
 	}
 	for {
-		request := fields{"slot": slot, "tries": tries}
-		grant, err := c.obtain(ctx, wish{path: "/v1/jobs/once", key: job.Key, request: request, queues: !job.NoWait})
+		content := fields{}.with("slot", slot).with("tries", tries)
+		grant, err := c.obtain(ctx, wish{path: oncePath, key: job.Key, fields: content, queues: !job.NoWait})
 		var over *givenUp
 		if !errors.As(err, &over) || over.last.Tries >= most {
 			return grant, err
@@ -145,12 +145,12 @@ func (c *Client) record(ctx context.Context, g *Grant, status int, stopped bool)
 	})
 	c.results[t] = true
 	c.mu.Unlock()
-	if err := c.await(ctx, t); ctx.Err() == nil {
+	if err := c.proxies.await(ctx, t); ctx.Err() == nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeoutCause(context.Background(), grace, errNoAnswer)
 	defer cancel()
-	return c.await(ctx, t)
+	return c.proxies.await(ctx, t)
 }
 
 // finish records the result of a run, which also releases the job. It tries for as long as the session lives.
@@ -161,7 +161,9 @@ func (g *Grant) finish(status int, stopped bool) error {
 	if err := g.Err(); !errors.Is(err, ErrReleased) {
 		return err
 	}
-	err := g.write(s.ctx, "/v1/jobs/finish", fields{"holds": g.ticket, "status": status, "stopped": stopped})
+	content := fields{}.with("holds", g.ticket).with("status", status).with("stopped", stopped)
+	// The result of a job outlasts a change of the token. A token that stays wrong ends the session.
+	err := g.write(s.ctx, request{path: "/v1/jobs/finish", fields: content, outlastsToken: true})
 	finished := refused(err, "ticket_finished")
 	// Nothing but an earlier try of this write can have released the grant.
 	if err == nil || (finished != nil && finished.Outcome == "released") {

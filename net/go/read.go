@@ -1,9 +1,11 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -118,7 +120,7 @@ func (w wireItem) public(asOf AsOf) Item {
 
 // Describe tells the state of a lock, an election or a job.
 func (r Reader) Describe(ctx context.Context, key string) (Description, error) {
-	return read[Description](ctx, r, "/v1/locks/describe", fields{"key": key})
+	return read[Description](ctx, r, keyed("/v1/locks/describe", key))
 }
 
 // Leader returns the leader of an election, or [ErrNotFound].
@@ -129,7 +131,7 @@ func (r Reader) Leader(ctx context.Context, key string) (Leader, error) {
 			Leader
 			Hex hexBytes `json:"value_hex"`
 		} `json:"leader"`
-	}](ctx, r, "/v1/elections/leader", fields{"key": key})
+	}](ctx, r, keyed("/v1/elections/leader", key))
 	if err != nil || answer.Found == nil {
 		return Leader{AsOf: answer.AsOf}, notFound(err, "leader of", key)
 	}
@@ -143,7 +145,7 @@ func (r Reader) Get(ctx context.Context, key string) (Item, error) {
 	answer, err := read[struct {
 		AsOf
 		Found *wireItem `json:"item"`
-	}](ctx, r, "/v1/keys/get", fields{"key": key})
+	}](ctx, r, keyed("/v1/keys/get", key))
 	if err != nil || answer.Found == nil {
 		return Item{AsOf: answer.AsOf}, notFound(err, "ephemeral key", key)
 	}
@@ -155,7 +157,7 @@ func (r Reader) Note(ctx context.Context, key string) (Note, error) {
 	answer, err := read[struct {
 		AsOf
 		Found *wireNote `json:"note"`
-	}](ctx, r, "/v1/notes/get", fields{"key": key})
+	}](ctx, r, keyed("/v1/notes/get", key))
 	if err != nil || answer.Found == nil {
 		return Note{AsOf: answer.AsOf}, notFound(err, "note of", key)
 	}
@@ -165,14 +167,16 @@ func (r Reader) Note(ctx context.Context, key string) (Note, error) {
 
 // List yields the ephemeral keys with a prefix, in order. Each 1,000 of them are a read of their own.
 func (r Reader) List(ctx context.Context, prefix string) iter.Seq2[Item, error] {
-	return pages(ctx, r, "/v1/keys/list", "prefix", prefix, func(w wireItem, asOf AsOf) (Item, string) {
+	content := fields{}.with("prefix", prefix)
+	list := request{path: "/v1/keys/list", fields: content, key: cmp.Or(prefix, anyKey), isList: true}
+	return pages(ctx, r, list, func(w wireItem, asOf AsOf) (Item, string) {
 		return w.public(asOf), w.Key
 	})
 }
 
 // Runs yields the slots of a job that are on record, newest first.
 func (r Reader) Runs(ctx context.Context, key string) iter.Seq2[SlotRun, error] {
-	return pages(ctx, r, "/v1/jobs/runs", "key", key, func(run SlotRun, asOf AsOf) (SlotRun, string) {
+	return pages(ctx, r, keyed("/v1/jobs/runs", key), func(run SlotRun, asOf AsOf) (SlotRun, string) {
 		run.AsOf = asOf
 		return run, strconv.FormatUint(run.Epoch, 10)
 	})
@@ -185,36 +189,51 @@ func notFound(err error, what, key string) error {
 	return fmt.Errorf("%w: there is no %s %q", ErrNotFound, what, key)
 }
 
-func read[T any](ctx context.Context, r Reader, path string, request fields) (T, error) {
-	request["consistency"] = r.consistency
-	return query[T](ctx, r.client, path, request)
+// keyed returns a request about one key.
+func keyed(path, key string) request {
+	return request{path: path, fields: fields{}.with("key", key), key: key}
 }
 
-// query makes a request that needs no session.
-func query[T any](ctx context.Context, c *Client, path string, content fields) (T, error) {
+// read sends a read with the other calls of its shard, or with the other lists.
+func read[T any](ctx context.Context, reader Reader, r request) (none T, _ error) {
+	c := reader.client
 	ctx, cancel := c.patient(ctx, false)
 	defer cancel()
-	return ask[T](ctx, c.proxies, request{path: path, fields: content, key: content.subject(), isHasty: true})
+	in := c.lists
+	if !r.isList {
+		at, err := c.shardOf(ctx, r.key)
+		if err != nil {
+			return none, err
+		}
+		c.mu.Lock()
+		in = c.laneLocked(at)
+		c.mu.Unlock()
+	}
+	r.fields, r.isRead, r.isHasty = r.fields.with("consistency", string(reader.consistency)), true, true
+	return askFor[T](ctx, c.proxies, in, r)
 }
 
-// pages yields the items of a list that one field selects. convert also returns the name that the next page follows.
+// pages yields the items of a list. convert also returns the name that the next page follows.
 func pages[W, T any](
-	ctx context.Context, r Reader, path, field, value string, convert func(W, AsOf) (T, string),
+	ctx context.Context, r Reader, list request, convert func(W, AsOf) (T, string),
 ) iter.Seq2[T, error] {
+	list.fields = list.fields.with("limit", 1000)
+	list.fields.text = slices.Clip(list.fields.text) // So each page adds to a copy.
 	return func(yield func(T, error) bool) {
 		var item T
-		for request := (fields{field: value, "limit": 1000}); ; {
+		var after string
+		for next := list; ; next.fields = list.fields.with("after", after) {
 			page, err := read[struct {
 				AsOf
 				Items []W  `json:"items"`
 				More  bool `json:"more"`
-			}](ctx, r, path, request)
+			}](ctx, r, next)
 			if err != nil {
 				yield(*new(T), err)
 				return
 			}
 			for _, wire := range page.Items {
-				if item, request["after"] = convert(wire, page.AsOf); !yield(item, nil) {
+				if item, after = convert(wire, page.AsOf); !yield(item, nil) {
 					return
 				}
 			}

@@ -3,6 +3,7 @@ package palisade
 import (
 	"context"
 	"fmt"
+	"sync"
 )
 
 // A Registration is an ephemeral key of this client. It stands until Delete, or until the session is lost.
@@ -46,8 +47,8 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 		s.mu.Lock()
 		r, stands := s.keys[key]
 		if !stands {
-			r = &Registration{Key: key}
-			r.Hold = newHold(s, key, r.remove)
+			r = &Registration{Hold: &Hold{}, Key: key}
+			r.init(s, key, sync.OnceValue(func() *task { return s.client.start(r.remove) }))
 			s.keys[key] = r
 		}
 		s.mu.Unlock()
@@ -57,7 +58,7 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 		if r.Err() == nil {
 			return nil, fmt.Errorf("%w: this client has registered %q already: use Set to change it", ErrTaken, key)
 		}
-		if err := s.client.await(ctx, r.giveUp()); err != nil && ctx.Err() != nil {
+		if err := s.client.proxies.await(ctx, r.giveUp()); err != nil && ctx.Err() != nil {
 			return nil, err
 		}
 		if s.ctx.Err() != nil {
@@ -68,7 +69,7 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 
 // Set replaces the value.
 func (r *Registration) Set(ctx context.Context, value string) error {
-	return r.writeWhileValid(ctx, "/v1/keys/put", fields{"key": r.Key}.withValue(value))
+	return r.writeWhileValid(ctx, "/v1/keys/put", fields{}.with("key", r.Key).withValue(value))
 }
 
 // Delete removes the key. It behaves as [Lock.Unlock] does.
@@ -80,14 +81,14 @@ func (r *Registration) remove() error {
 	s := r.session
 	defer func() {
 		// A delete that is still on its way must not hit the next registration.
-		r.turn <- struct{}{}
-		<-r.turn
+		r.writing <- struct{}{}
+		<-r.writing
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.keys, r.Key)
 	}()
 	for round := 0; ; round++ {
-		err := r.write(s.ctx, "/v1/keys/delete", fields{"key": r.Key})
+		err := r.write(s.ctx, request{path: "/v1/keys/delete", fields: fields{}.with("key", r.Key)})
 		if !isDoubtful(err) || !pause(s.ctx, round) {
 			return err
 		}

@@ -1,16 +1,11 @@
 package palisade
 
 import (
-	"bytes"
-	"cmp"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"maps"
 	"net/http"
+	"strconv"
 	"time"
-	"unicode/utf8"
 )
 
 // How long an answer may take, beyond the wait that was asked for, before the next route is tried too.
@@ -18,66 +13,114 @@ const answerTime = 5 * time.Second
 
 // The paths whose answers or connections are treated specially.
 const (
-	openPath  = "/v1/sessions/open"
-	renewPath = "/v1/sessions/renew"
-	tiePath   = "/v1/sessions/tie"
-	watchPath = "/v1/watch"
+	openPath    = "/v1/sessions/open"
+	renewPath   = "/v1/sessions/renew"
+	tiePath     = "/v1/sessions/tie"
+	releasePath = "/v1/release"
+	oncePath    = "/v1/jobs/once"
+	batchPath   = "/v1/batch"
+	waitPath    = "/v1/wait"
+	watchPath   = "/v1/watch"
 )
 
-// fields are a JSON object.
-type fields map[string]any
+// anyKey stands for the key of a request that is about all keys.
+const anyKey = "any"
 
-// withValue adds bytes, which need not be UTF-8.
-func (f fields) withValue(value string) fields {
-	if utf8.ValidString(value) {
-		f["value"] = value
-	} else {
-		f["value_hex"] = hex.EncodeToString([]byte(value))
-	}
-	return f
-}
+// The most bytes that an answer can have.
+const (
+	answerBytesMax = 256 << 10 // A grant has a note, each byte of which can take six.
+	readBytesMax   = 4 << 20
+	listBytesMax   = 64 << 20
+)
 
-// subject is a key that the fields of a read or a watch select, or empty if they select none.
-func (f fields) subject() string {
-	if prefix, has := f["prefix"].(string); has {
-		return cmp.Or(prefix, "any")
-	}
-	return f.text("key")
-}
-
-// A request says what to send, and how long to keep trying.
+// A request says what to send, and how long to keep trying. It does not change once it has been sent.
 type request struct {
-	path   string
-	fields fields
-	key    string        // A key that the caller may watch, to learn the cluster of a proxy that does not name it.
-	wait   time.Duration // How long a proxy may hold the request.
+	path    string
+	fields  fields
+	session *session      // If set: its handle is sent, and status 410 ends it.
+	ticket  uint64        // Is sent unless it is 0.
+	wait    time.Duration // How long a proxy may hold the request. Is sent unless it is 0.
+	// The key of a claim. Otherwise one that the caller may watch, to learn a cluster that a proxy does not name.
+	key string
 
-	isHasty bool // It fails as soon as all URLs lead to other clusters than the pin.
-	insists bool // Only a success or status 410 ends it.
+	isClaim, isPool, isRead, isList bool
+
+	isHasty       bool // It fails as soon as all URLs lead to other clusters than the pin.
+	insists       bool // Only a success or status 410 ends it.
+	outlastsToken bool // Status 401 does not end it.
+
+	parts  []*request               // The calls of a batch, or the claims of a wait by rising ticket.
+	secret string                   // Of an open.
+	decode func(value) (any, error) // If set: makes the result of a success.
 
 	lease   func() time.Duration // If a lease depends on the request: how much of the lease is left.
 	due     func() time.Duration // If set: no attempt is sent before this time.
-	gone    func(error)          // If set: takes the refusal of any attempt that gets status 410.
 	failing func()               // If set: replaces the warning that all routes have failed.
-
-	body []byte
+	// If set: takes each success, with the time when its attempt was sent, and the request goes on.
+	repeat func(answer reply, sent time.Duration)
 }
 
-// encode fixes the content of the request. Its attempts may outlast the call, whose caller may reuse the fields.
-func (r *request) encode() error {
-	r.fields = maps.Clone(r.fields)
-	for name, value := range r.fields {
-		// Package json would replace the bytes, and so make one key of two.
-		if text, is := value.(string); is && !utf8.ValidString(text) {
-			return fmt.Errorf("palisade: the %s %q is not UTF-8", name, text)
-		}
+func decode[T any](body value) (any, error) {
+	var result T
+	err := json.Unmarshal(body, &result)
+	return result, err
+}
+
+func (r *request) appendBody(to []byte) []byte {
+	to = append(append(to, '{'), r.fields.text...)
+	if r.session != nil {
+		to = append(appendText(append(to, `"session":`...), r.session.handle), ',')
 	}
-	var body bytes.Buffer
-	encoder := json.NewEncoder(&body)
-	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(r.fields)
-	r.body = body.Bytes()
-	return err
+	if r.ticket != 0 {
+		to = append(strconv.AppendUint(append(to, `"ticket":`...), r.ticket, 10), ',')
+	}
+	if r.wait != 0 {
+		to = append(strconv.AppendInt(append(to, `"wait_ms":`...), r.wait.Milliseconds(), 10), ',')
+	}
+	switch r.path {
+	case batchPath:
+		to = append(to, `"calls":[`...)
+		for _, part := range r.parts {
+			to = append(append(append(to, `{"path":"`...), part.path...), `","body":`...)
+			to = append(part.appendBody(to), "},"...)
+		}
+		to = closeWith(to, ']')
+	case waitPath:
+		to = append(to, `"tickets":[`...)
+		for _, part := range r.parts {
+			to = append(strconv.AppendUint(to, part.ticket, 10), ',')
+		}
+		to = closeWith(to, ']')
+	}
+	return closeWith(to, '}')
+}
+
+// size is at least the number of bytes that a call adds to a batch, or that a batch has.
+func (r *request) size() int {
+	const frame = 96 // Names, numbers and brackets.
+	size := frame + len(r.path) + len(r.fields.text)
+	if r.session != nil {
+		size += len(r.session.handle)
+	}
+	for _, part := range r.parts {
+		size += part.size()
+	}
+	return size
+}
+
+// answerSize is the most bytes that a real answer can have.
+func (r *request) answerSize() int {
+	switch {
+	case r.isList:
+		return listBytesMax
+	case r.isRead:
+		return readBytesMax
+	}
+	size := 0
+	for _, part := range r.parts {
+		size += part.answerSize()
+	}
+	return max(size, answerBytesMax)
 }
 
 // interval is how long an attempt may be unanswered before another is started.
@@ -98,6 +141,9 @@ func (r *request) limit(pause time.Duration) time.Duration {
 
 // isSettledBy tells whether the outcome of an attempt is the answer to the request, and not a failure of the route.
 func (r *request) isSettledBy(err error) bool {
+	if err == nil {
+		return true
+	}
 	var no *refusal
-	return err == nil || (errors.As(err, &no) && no.isFinal() && (!r.insists || no.Status == http.StatusGone))
+	return errors.As(err, &no) && no.isFinal() && (!r.insists || no.Status == http.StatusGone)
 }

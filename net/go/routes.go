@@ -36,6 +36,7 @@ type proxies struct {
 	records     atomic.Int64
 	reached     atomic.Bool // There has been a real answer that was not from another cluster.
 	inOutage    atomic.Bool // A request has failed on all routes, and none has been answered since.
+	batchLimit  atomic.Pointer[batchLimit]
 
 	mu      sync.Mutex // Also guards the endpoints and their routes.
 	cluster identity
@@ -45,8 +46,9 @@ type proxies struct {
 // An endpoint is one URL.
 type endpoint struct {
 	address
-	routes    []*route      // At least one.
-	restUntil time.Duration // From Retry-After.
+	routes       []*route      // At least one.
+	restUntil    time.Duration // From the Retry-After of a balancer.
+	refusesUntil time.Duration // From the pause that a proxy has asked for.
 	standing
 
 	lookup        chan struct{} // Closed at the end of the look-up that is under way.
@@ -58,7 +60,7 @@ type endpoint struct {
 type route struct {
 	*endpoint
 	ip       string // Empty for a Unix socket, and until the name has been resolved.
-	idle     [lanes][]*connection
+	idle     [pools][]*connection
 	failure  error
 	shunned  time.Duration // When it last failed, or 0 if it has answered since. The lowest is tried first.
 	isVetted bool          // It names no cluster, and a watch has been used to check that.
@@ -181,7 +183,7 @@ func (ps *proxies) answered(r *route) {
 	} else if from := cmp.Or(ps.last, ps.endpoints[0].routes[0]); from != r && from.failure != nil {
 		ps.log(slog.LevelInfo, "failed over", "from", from.nameLocked(), "to", r.nameLocked(), "error", from.failure)
 	}
-	ps.last, r.failure, r.shunned, r.restUntil = r, nil, 0, 0
+	ps.last, r.failure, r.shunned, r.restUntil, r.refusesUntil = r, nil, 0, 0, 0
 }
 
 // failed makes later attempts begin elsewhere. It drops the route's connections, which may all lead to the one bad
@@ -191,7 +193,11 @@ func (ps *proxies) failed(r *route, why error) {
 	defer ps.mu.Unlock()
 	now := ps.now()
 	r.failure, r.shunned, r.failedAt = why, now, now
-	r.restUntil = max(r.restUntil, now+retryAfter(why))
+	until := &r.refusesUntil
+	if errors.As(why, new(deferral)) {
+		until = &r.restUntil
+	}
+	*until = max(*until, now+retryAfter(why))
 	r.hangUp()
 }
 

@@ -162,9 +162,9 @@ func (r *renewer) at(minute time.Duration) heldBack {
 }
 
 func (r *renewer) awaitLeaseFrom(minute time.Duration) {
-	for r.held.Remaining() != (minute+60)*time.Minute-time.Second-time.Duration(r.clock.Load()) {
-		time.Sleep(time.Millisecond)
-	}
+	until(func() bool {
+		return r.held.Remaining() == (minute+60)*time.Minute-time.Second-time.Duration(r.clock.Load())
+	})
 }
 
 func TestALateRenewalCountsAndClosesOnlyTheAttemptsBeforeIt(t *testing.T) {

@@ -19,31 +19,38 @@ var errOtherShard = fmt.Errorf("%w: the shards of the cluster have changed", Err
 type session struct {
 	client  *Client
 	family  *family
+	lane    *lane
 	key     string          // A key of its shard.
 	ctx     context.Context // Ends when the client stops believing in the session.
 	cancel  context.CancelCauseFunc
 	tickets atomic.Uint64
 	opened  chan struct{} // Closed when the cluster has opened the session.
 	ready   chan struct{} // Closed when claims may be sent.
-	handle  string        // Set before opened is closed.
+	handle  string        // Set before opened is closed, as is id.
+	id      string
+	lines   lines
+	waits   waits
 
 	mu      sync.Mutex
 	ttl     time.Duration
 	renewed time.Duration // When the latest renewal was sent that has succeeded, or the first attempt of the open.
-	claims  map[uint64]*Hold
+	claims  map[uint64]*claim
 	keys    map[string]*Registration
 }
 
-func newSession(c *Client, f *family, key string) *session {
+func newSession(c *Client, f *family, in *lane, key string) *session {
 	s := &session{
 		client:  c,
 		family:  f,
+		lane:    in,
 		key:     key,
+		lines:   lines{byKey: map[string]*line{}},
+		waits:   waits{added: make(chan struct{}, 1), queued: map[uint64]*call{}},
 		opened:  make(chan struct{}),
 		ready:   make(chan struct{}),
 		ttl:     c.ttl,
 		renewed: c.proxies.now(),
-		claims:  map[uint64]*Hold{},
+		claims:  map[uint64]*claim{},
 		keys:    map[string]*Registration{},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(c.routines.ctx)
@@ -100,8 +107,8 @@ func (s *session) warnLocked(message string, why any) {
 			keys = append(keys, h.key)
 		}
 	}
-	for _, h := range s.claims {
-		add(h)
+	for _, c := range s.claims {
+		add(&c.Hold)
 	}
 	for _, r := range s.keys {
 		add(r.Hold)
@@ -116,6 +123,7 @@ func (s *session) run(at shard) {
 	s.client.routines.spawn(func() {
 		for sleep(s.ctx, min(s.remaining(), glance)) {
 		}
+		s.abandonReleases()
 		s.family.leave(s)
 	})
 	if err := s.open(at); err != nil {
@@ -129,20 +137,23 @@ func (s *session) run(at shard) {
 			return
 		}
 		close(s.ready)
+		s.waitForAll()
 	})
 	s.end(s.renew())
 }
 
 func (s *session) open(at shard) error {
 	c := s.client
-	answer, err := ask[struct {
+	content := fields{}.with("secret", s.family.secret).with("ttl_ms", c.ttl.Milliseconds())
+	answer, err := askFor[struct {
 		Session string `json:"session"`
 		ID      string `json:"session_id"`
 		TTLMs   uint32 `json:"ttl_ms"`
 		Shard   *int   `json:"shard"` // If the cluster has several.
-	}](s.ctx, c.proxies, request{
+	}](s.ctx, c.proxies, nil, request{
 		path:    openPath,
-		fields:  fields{"secret": s.family.secret, "ttl_ms": c.ttl.Milliseconds(), "owner": c.owner, "key": s.key},
+		fields:  content.with("owner", c.owner).with("key", s.key),
+		secret:  s.family.secret,
 		key:     s.key,
 		isHasty: true,
 		lease:   s.leaseLeft,
@@ -159,7 +170,7 @@ func (s *session) open(at shard) error {
 	c.mu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.handle, s.ttl = answer.Session, min(s.ttl, time.Duration(answer.TTLMs)*time.Millisecond)
+	s.handle, s.id, s.ttl = answer.Session, answer.ID, min(s.ttl, time.Duration(answer.TTLMs)*time.Millisecond)
 	return nil
 }
 
@@ -169,7 +180,7 @@ type renewal struct {
 
 // renew keeps the session alive, and returns why it has ended.
 func (s *session) renew() error {
-	r := s.own(request{path: renewPath, fields: fields{}, insists: true, lease: s.leaseLeft})
+	r := s.newCall(request{path: renewPath, insists: true, lease: s.leaseLeft, decode: decode[renewal]})
 	r.due = func() time.Duration {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -181,16 +192,17 @@ func (s *session) renew() error {
 		defer s.mu.Unlock()
 		s.warnLocked("renewals are failing, retrying", why)
 	}
-	_, err := race(s.ctx, s.client.proxies, &r, decode[renewal], func(answer renewal, sent time.Duration) {
-		for _, ticket := range answer.Lost {
-			s.claim(ticket, "").force()
+	r.repeat = func(answer reply, sent time.Duration) {
+		for _, ticket := range answer.result.(renewal).Lost {
+			s.lose(ticket)
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.leaseLeftLocked() > 0 {
 			s.renewed = sent
 		}
-	})
+	}
+	_, err := s.client.proxies.ask(context.Background(), s.ctx, nil, r)
 	return err
 }
 
@@ -199,24 +211,16 @@ func (s *session) close() error {
 	patience := min(s.leaseLeft(), s.client.proxies.patience())
 	ctx, cancel := context.WithTimeoutCause(context.Background(), patience, errNoAnswer)
 	defer cancel()
-	r := s.own(request{path: "/v1/sessions/close", fields: fields{}, lease: s.leaseLeft})
+	r := s.newCall(request{path: "/v1/sessions/close", lease: s.leaseLeft})
 	r.failing = func() {} // The caller gets the error.
-	if _, err := ask[struct{}](ctx, s.client.proxies, r); !errors.Is(err, ErrLost) {
+	if _, err := s.client.proxies.ask(ctx, context.Background(), nil, r); !errors.Is(err, ErrLost) {
 		return err
 	}
 	return nil
 }
 
-// own puts a request in the name of the session.
-func (s *session) own(r request) request {
-	r.fields["session"] = s.handle
-	r.key, r.gone = s.key, s.end
-	return r
-}
-
-// call runs a request of the session until it is answered, or ctx or the session ends.
-func call[T any](ctx context.Context, s *session, r request) (T, error) {
-	ctx, cancel := within(ctx, s.ctx)
-	defer cancel()
-	return ask[T](ctx, s.client.proxies, s.own(r))
+// newCall makes a call in the name of the session.
+func (s *session) newCall(r request) *call {
+	r.session, r.key = s, s.key
+	return newCall(r)
 }

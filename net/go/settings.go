@@ -14,7 +14,9 @@ const defaultURL = "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703"
 
 // An address is one entry of the list of URLs.
 type address struct {
-	base       string // What a request's path is added to.
+	base       string // The URL.
+	authority  string // What requests send as their Host.
+	prefix     string // What a request's path is added to.
 	socket     string // The path of a Unix socket, if it is one.
 	host, port string // If it is not a socket.
 	private    bool   // Whether nobody on a network can read along.
@@ -60,7 +62,7 @@ func parseAddresses(list string) ([]address, error) {
 func parseAddress(typed string) (address, bool) {
 	if scheme, path, _ := strings.Cut(typed, ":"); strings.EqualFold(scheme, "unix") {
 		path = strings.TrimRight(strings.TrimPrefix(path, "//"), "/")
-		return address{base: "http://localhost", socket: path, private: true}, path != ""
+		return address{base: "http://localhost", authority: "localhost", socket: path, private: true}, path != ""
 	}
 	if !strings.Contains(typed, "://") {
 		typed = "http://" + typed
@@ -80,9 +82,18 @@ func parseAddress(typed string) (address, bool) {
 	}
 	ip, _ := netip.ParseAddr(u.Hostname())
 	private := u.Scheme == "https" || ip.IsLoopback() || strings.EqualFold(u.Hostname(), "localhost")
-	base := (&url.URL{Scheme: u.Scheme, Host: u.Host}).String() + strings.TrimRight(u.EscapedPath(), "/")
-	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
-	return address{base: base, host: u.Hostname(), port: port, private: private}, true
+	prefix, authority := strings.TrimRight(u.EscapedPath(), "/"), u.Host
+	if ip.Zone() != "" { // It has a meaning only on this host.
+		authority = strings.Replace(authority, "%"+ip.Zone(), "", 1)
+	}
+	return address{
+		base:      (&url.URL{Scheme: u.Scheme, Host: u.Host}).String() + prefix,
+		authority: authority,
+		prefix:    prefix,
+		host:      u.Hostname(),
+		port:      cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]),
+		private:   private,
+	}, true
 }
 
 // trim removes what editors and shells leave around a value.

@@ -45,6 +45,13 @@ func (c *Client) inSession(ctx context.Context, key string, waits bool, work fun
 
 // session returns the open session that takes a key. It opens one if there is none, or if the last is lost.
 func (c *Client) session(ctx context.Context, key string, waits bool) (*session, error) {
+	c.mu.Lock()
+	at, isKnown := c.shardLocked(key)
+	s := c.sessions[at.Number]
+	c.mu.Unlock()
+	if isKnown && s != nil && isClosed(s.ready) && s.remaining() > 0 && ctx.Err() == nil {
+		return s, nil
+	}
 	ctx, cancel := c.patient(ctx, waits)
 	defer cancel()
 	began := c.proxies.now()
@@ -79,18 +86,31 @@ func (c *Client) awaitSession(ctx context.Context, key string) (*session, error)
 	return s, context.Cause(s.ctx)
 }
 
+func (c *Client) shardLocked(key string) (at shard, isKnown bool) {
+	if c.hasOneShard {
+		return shard{0, 1}, true
+	}
+	at, isKnown = c.shards[key]
+	return at, isKnown
+}
+
+func (c *Client) laneLocked(at shard) *lane {
+	if c.lanes[at.Number] == nil {
+		c.lanes[at.Number] = &lane{ps: c.proxies}
+	}
+	return c.lanes[at.Number]
+}
+
 func (c *Client) shardOf(ctx context.Context, key string) (shard, error) {
 	c.mu.Lock()
-	at, isKnown := c.shards[key]
-	if c.hasOneShard {
-		at, isKnown = shard{0, 1}, true
-	}
+	at, isKnown := c.shardLocked(key)
 	c.mu.Unlock()
 	if isKnown {
 		return at, nil
 	}
-	r := request{path: "/v1/keys/shard", fields: fields{"key": key}, key: key, isHasty: true}
-	at, err := ask[shard](ctx, c.proxies, r)
+	r := keyed("/v1/keys/shard", key)
+	r.isHasty = true
+	at, err := askFor[shard](ctx, c.proxies, c.lookups, r)
 	if err != nil {
 		return at, err
 	}
@@ -121,7 +141,7 @@ func (c *Client) sessionOrNew(at shard, key string) (*session, error) {
 		}
 		c.family = f
 	}
-	s := newSession(c, c.family, key)
+	s := newSession(c, c.family, c.laneLocked(at), key)
 	c.sessions[at.Number], c.family.members = s, append(c.family.members, s)
 	c.routines.spawn(func() { s.run(at) })
 	return s, nil

@@ -21,10 +21,12 @@ func (c *Client) slotOf(ctx context.Context, job Job) (string, error) {
 	if job.Slot != "" || job.Schedule == "" || job.Zone == "" {
 		return "", errors.New("palisade: give either Slot, or Schedule and its Zone, such as Europe/Berlin or UTC")
 	}
-	request := fields{"schedule": job.Schedule, "zone": job.Zone, "time": time.Now().Unix()}
-	answer, err := query[struct {
+	content := fields{}.with("schedule", job.Schedule).with("zone", job.Zone).with("time", time.Now().Unix())
+	ctx, cancel := c.patient(ctx, false)
+	defer cancel()
+	answer, err := askFor[struct {
 		Slot string `json:"slot"`
-	}](ctx, c, "/v1/jobs/slot", request)
+	}](ctx, c.proxies, c.lookups, request{path: "/v1/jobs/slot", fields: content, isHasty: true})
 	return answer.Slot, err
 }
 

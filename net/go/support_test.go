@@ -118,15 +118,21 @@ type mock struct {
 	otherwise http.HandlerFunc
 }
 
+type object = map[string]any
+
 // usual answers as a proxy of the previous release does, which sends no headers of its own.
 func usual(w http.ResponseWriter, r *http.Request) {
-	var asked fields
+	if r.URL.Path == batchPath || r.URL.Path == waitPath {
+		problem(404, "no_route", "")(w, r)
+		return
+	}
+	var asked object
 	_ = json.NewDecoder(r.Body).Decode(&asked)
-	read := fields{"consistency": "linearizable", "revision": "1"}
-	answer, has := map[string]fields{
+	read := object{"consistency": "linearizable", "revision": "1"}
+	answer, has := map[string]object{
 		"/v1/keys/shard": {"shard": 0, "shards": 1},
 		"/v1/cluster/id": {"cluster": w.Header().Get("Palisade-Cluster")},
-		openPath:         {"session": "0-1." + asked.text("secret"), "session_id": "0-1", "ttl_ms": asked["ttl_ms"]},
+		openPath:         {"session": "0-1." + fmt.Sprint(asked["secret"]), "session_id": "0-1", "ttl_ms": asked["ttl_ms"]},
 		renewPath:        {"lost_tickets": []int{}},
 		"/v1/release":    {"outcome": "released"},
 		"/v1/keys/get":   read,
@@ -136,7 +142,7 @@ func usual(w http.ResponseWriter, r *http.Request) {
 		},
 	}[r.URL.Path]
 	if !has {
-		answer = fields{}
+		answer = object{}
 	}
 	_ = json.NewEncoder(w).Encode(answer)
 }
@@ -174,7 +180,7 @@ func (m *mock) got(path string) chan string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.bodies[path] == nil {
-		m.bodies[path] = make(chan string, 1000)
+		m.bodies[path] = make(chan string, 10_000)
 	}
 	return m.bodies[path]
 }
@@ -229,6 +235,13 @@ func (j journal) await(words string) string {
 		if line := <-j; strings.Contains(line, words) {
 			return line
 		}
+	}
+}
+
+// until waits for a state that no event announces.
+func until(isReached func() bool) {
+	for !isReached() {
+		time.Sleep(time.Millisecond)
 	}
 }
 

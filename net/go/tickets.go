@@ -2,18 +2,12 @@ package palisade
 
 import (
 	"context"
-	"errors"
 	"fmt"
 )
 
 var errForced = fmt.Errorf("%w: an operator has released the key by force", ErrLost)
 
-// A task is work for the cluster that goes on whether or not its caller still waits. It ends with its session.
-type task struct {
-	done chan struct{}
-	err  error
-}
-
+// start runs work as a task. The work must end with its session.
 func (c *Client) start(work func() error) *task {
 	t := &task{done: make(chan struct{})}
 	finish := func(err error) {
@@ -26,75 +20,116 @@ func (c *Client) start(work func() error) *task {
 	return t
 }
 
-func (c *Client) await(ctx context.Context, t *task) error {
-	began := c.proxies.now()
-	select {
-	case <-t.done:
-		return t.err
-	case <-ctx.Done():
-		return c.proxies.unanswered(ctx, began)
-	}
+// A claim is a ticket that asks for a key or holds it.
+type claim struct {
+	Hold
+	turn
+	ticket    uint64
+	releasing *call // Under the session's mutex.
 }
 
-// claim returns the hold of a ticket. It is on record before the claim is sent, so a loss can overtake the grant.
-func (s *session) claim(ticket uint64, key string) *Hold {
+// record gives a claim its ticket. It is on record before it is sent, so a loss can overtake the grant.
+func (s *session) record(c *claim, ticket uint64, key string) {
+	c.ticket = ticket
+	c.init(s, key, c.giveBack)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.claims[ticket] == nil {
-		s.claims[ticket] = newHold(s, key, func() error {
-			defer s.forget(ticket)
-			return s.release(ticket)
-		})
+	s.claims[ticket] = c
+}
+
+// lose gives up a ticket whose key an operator has released. The client may have finished the ticket before.
+func (s *session) lose(ticket uint64) {
+	s.mu.Lock()
+	c := s.claims[ticket]
+	s.mu.Unlock()
+	if c == nil {
+		c = &claim{}
+		s.record(c, ticket, "")
 	}
-	return s.claims[ticket]
+	c.force()
 }
 
 // forget drops a claim whose ticket is finished.
 func (s *session) forget(ticket uint64) {
 	s.mu.Lock()
-	h := s.claims[ticket]
+	c := s.claims[ticket]
 	delete(s.claims, ticket)
 	s.mu.Unlock()
-	if h != nil {
-		h.end(ErrReleased)
+	if c != nil {
+		c.end(ErrReleased)
+		s.lines.leave(&c.turn)
 	}
 }
 
-// release finishes a ticket. No refusal stops it: a claim that stayed would be renewed for as long as the client lives.
-func (s *session) release(ticket uint64) error {
-	answer, err := call[struct {
-		Outcome string `json:"outcome"`
-	}](s.ctx, s, request{path: "/v1/release", fields: fields{"ticket": ticket}, insists: true})
-	if answer.Outcome == "forced" {
-		return errForced
+// giveBack releases the ticket, once. The release goes on until it is answered, or abandonReleases ends it.
+func (c *claim) giveBack() *task {
+	s := c.session
+	s.mu.Lock()
+	release, isFirst := c.releasing, c.releasing == nil
+	if isFirst {
+		release = s.newRelease(c.ticket)
+		release.then, c.releasing = released, release
 	}
-	return err
+	s.mu.Unlock()
+	if !isFirst {
+		return &release.task
+	}
+	if s.ctx.Err() != nil {
+		release.abandon(context.Cause(s.ctx))
+	} else {
+		s.lane.add(release)
+	}
+	s.lines.leave(&c.turn)
+	return &release.task
+}
+
+func released(release *call) {
+	if release.answer.isForced {
+		release.err = errForced
+	}
+	release.session.forget(release.ticket)
+}
+
+// abandonReleases is for a session that has ended.
+func (s *session) abandonReleases() {
+	var releases []*call
+	s.mu.Lock()
+	for _, c := range s.claims {
+		if c.releasing != nil {
+			releases = append(releases, c.releasing)
+		}
+	}
+	s.mu.Unlock()
+	for _, release := range releases {
+		release.abandon(context.Cause(s.ctx))
+	}
+}
+
+// newRelease finishes a ticket. No refusal stops it: a claim that stayed would be renewed for as long as the client
+// lives.
+func (s *session) newRelease(ticket uint64) *call {
+	return s.newCall(request{path: releasePath, ticket: ticket, insists: true})
 }
 
 // write carries a write out under a ticket of its own. It returns that ticket if it may not be finished, or else 0.
-func (s *session) write(ctx context.Context, path string, content fields) (uint64, error) {
-	began := s.client.proxies.now()
+func (s *session) write(ctx context.Context, r request) (uint64, error) {
+	ps := s.client.proxies
+	began := ps.now()
 	for ctx.Err() == nil {
-		ticket := s.tickets.Add(1)
-		content["ticket"] = ticket
-		r := request{path: path, fields: content}
-		_, err := call[struct{}](ctx, s, r)
-		// The result of a job outlasts a change of the token. A token that stays wrong ends the session.
-		for round := 0; path == "/v1/jobs/finish" && errors.Is(err, ErrUnauthenticated) && pause(ctx, round); round++ {
-			_, err = call[struct{}](ctx, s, r)
-		}
+		r.ticket = s.tickets.Add(1)
+		_, err := ps.ask(ctx, s.ctx, s.lane, s.newCall(r))
 		finished := refused(err, "ticket_finished")
 		switch {
 		case err == nil:
 			return 0, nil
 		case finished == nil:
-			return ticket, err
-		case finished.Ticket != ticket:
+			return r.ticket, err
+		case finished.Ticket != r.ticket:
 			return 0, err
 		case finished.Outcome == "done":
 			return 0, nil
 		}
 		// The real answer was missed, and a new ticket gets it again.
 	}
-	return 0, s.client.proxies.unanswered(ctx, began)
+	return 0, ps.unanswered(ctx, began)
 }

@@ -1,11 +1,11 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"maps"
 	"time"
@@ -147,33 +147,30 @@ func (w *watch) run(ctx context.Context, ps *proxies) error {
 	return ps.unanswered(ctx, began)
 }
 
-func (w *watch) request() *request {
-	content := fields{"prefix": w.selector.Prefix}
-	if w.selector.Key != "" {
-		content = fields{"key": w.selector.Key}
+func (w *watch) request() request {
+	r := keyed(watchPath, w.selector.Key)
+	if w.selector.Key == "" {
+		r.fields, r.key = fields{}.with("prefix", w.selector.Prefix), cmp.Or(w.selector.Prefix, anyKey)
 	}
 	if w.cursor != "" {
-		content["cursor"] = w.cursor
+		r.fields = r.fields.with("cursor", w.cursor)
 	}
-	return &request{path: watchPath, fields: content, key: content.subject()}
+	return r
 }
 
 // stream yields the events of one connection. It returns its route, if it got one, and why it has ended.
 func (w *watch) stream(ctx context.Context, ps *proxies) (*route, error) {
-	type source struct {
-		from   *route
-		events io.Reader
-	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	read := func(from *route, answer reply) (source, error) { return source{from, answer.stream}, nil }
-	opened, err := race(ctx, ps, w.request(), read, nil)
+	answer, err := ps.ask(ctx, context.Background(), nil, newCall(w.request()))
 	if err != nil {
 		return nil, err
 	}
+	events := answer.result.(*stream)
+	context.AfterFunc(ctx, events.from.cancel)
 	silence := time.AfterFunc(silenceMax, func() { cancel(errNoAnswer) })
 	defer silence.Stop()
-	for reader := newEventReader(opened.events); ctx.Err() == nil; {
+	for reader := newEventReader(events); ctx.Err() == nil; {
 		silence.Reset(silenceMax)
 		m, err := reader.next()
 		silence.Stop() // The time that the caller takes is no silence.
@@ -181,10 +178,10 @@ func (w *watch) stream(ctx context.Context, ps *proxies) (*route, error) {
 			err = w.deliver(m, reader.hasNext())
 		}
 		if err == errEnough || (err != nil && ctx.Err() == nil) {
-			return opened.from, err
+			return events.from.route, err
 		}
 	}
-	return opened.from, context.Cause(ctx)
+	return events.from.route, context.Cause(ctx)
 }
 
 func (w *watch) deliver(m message, hasNext bool) error {

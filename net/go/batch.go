@@ -1,0 +1,144 @@
+package palisade
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	flightsMax          = 2 // Of one lane.
+	batchCallsMax       = 256
+	batchBytesMax       = 128 << 10
+	batchAnswerBytesMax = 8 * listBytesMax
+	// How long the client goes by the refusal of a batch or a wait. A proxy or a balancer may change.
+	adaptTime = time.Minute
+)
+
+// errFallback ends a wait for many claims, each of which then has to wait on a request of its own.
+var errFallback = errors.New("the proxy cannot wait for many claims")
+
+// A lane gathers calls that depend on the same shard, while it has no place for another flight.
+type lane struct {
+	ps *proxies
+
+	mu               sync.Mutex
+	flights          int
+	releases, others []*call // Some may be over.
+}
+
+func (l *lane) add(calls ...*call) {
+	l.mu.Lock()
+	for _, c := range calls {
+		queue := &l.others
+		if c.path == releasePath {
+			queue = &l.releases
+		}
+		// While both flights hang, callers may come and go for any length of time.
+		if len(*queue) == cap(*queue) {
+			*queue = slices.DeleteFunc(*queue, (*call).isOver)
+			*queue = slices.Grow(*queue, len(*queue))
+		}
+		*queue = append(*queue, c)
+	}
+	l.dispatchAndUnlock()
+}
+
+// landed frees the place of a flight, and takes its unanswered calls back after a pause.
+func (l *lane) landed(left []*call, pause time.Duration) {
+	if len(left) > 0 {
+		time.AfterFunc(pause, func() { l.add(left...) })
+	}
+	l.mu.Lock()
+	l.flights--
+	l.dispatchAndUnlock()
+}
+
+// isCrowded tells whether calls are waiting for a place.
+func (l *lane) isCrowded() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.releases)+len(l.others) > 0
+}
+
+// dispatchAndUnlock fills the free places. Plain requests need none.
+func (l *lane) dispatchAndUnlock() {
+	for len(l.releases)+len(l.others) > 0 && (l.flights < flightsMax || l.ps.isPlain()) {
+		if calls := l.takeLocked(l.ps.batchSize()); len(calls) > 0 {
+			l.flights++
+			l.mu.Unlock()
+			l.ps.fly(l, calls)
+			l.mu.Lock()
+		}
+	}
+	l.mu.Unlock()
+}
+
+// takeLocked returns the calls of the next flight. The first call may have any size, because it can go alone.
+func (l *lane) takeLocked(sizeMax int) []*call {
+	var calls []*call
+	size, answerSize := 0, 0
+	for _, queue := range []*[]*call{&l.releases, &l.others} {
+		for ; len(*queue) > 0; (*queue)[0], *queue = nil, (*queue)[1:] {
+			c := (*queue)[0]
+			if c.isOver() {
+				continue
+			}
+			size, answerSize = size+c.size(), answerSize+c.answerSize()
+			if len(calls) > 0 && (len(calls) == batchCallsMax || size > sizeMax || answerSize > batchAnswerBytesMax) {
+				return calls
+			}
+			calls = append(calls, c)
+		}
+	}
+	return calls
+}
+
+// requestFor returns a plain request for a call that is alone, and otherwise a batch.
+func requestFor(calls []*call) *request {
+	if len(calls) == 1 {
+		return &calls[0].request
+	}
+	batch := &request{path: batchPath, key: calls[0].key, parts: make([]*request, len(calls))}
+	for i, c := range calls {
+		batch.parts[i] = &c.request
+	}
+	return batch
+}
+
+// A batchLimit is the size that batches keep to for a while. With size 0, all requests are plain.
+type batchLimit struct {
+	size  int
+	until time.Duration
+}
+
+func (ps *proxies) batchSize() int {
+	limit := ps.batchLimit.Load()
+	if limit != nil && ps.now() < limit.until {
+		return limit.size
+	}
+	return batchBytesMax
+}
+
+// isPlain tells whether each call and each wait needs a request of its own.
+func (ps *proxies) isPlain() bool { return ps.batchSize() == 0 }
+
+// adapt tells whether a batch or a wait has failed only for what it is. If so, later requests take another form.
+func (ps *proxies) adapt(r *request, why error) bool {
+	isTooLarge := errors.Is(why, page(http.StatusRequestEntityTooLarge)) || refused(why, "too_large") != nil
+	limit := &batchLimit{until: ps.now() + adaptTime}
+	switch {
+	case r.parts == nil:
+		return false
+	case r.path == batchPath && isTooLarge:
+		limit.size = min(r.size()/2, ps.batchSize())
+	case refused(why, "no_route") != nil:
+	case r.path == waitPath && (isTooLarge || refused(why, "not_yet") != nil):
+	default:
+		return false
+	}
+	ps.batchLimit.Store(limit)
+	return true
+}

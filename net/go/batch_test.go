@@ -1,0 +1,228 @@
+package palisade
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+)
+
+const acquirePath, getPath = "/v1/locks/acquire", "/v1/keys/get"
+
+func echo(answer http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		with("Palisade-Answer", r.Header.Get("Palisade-Request"), answer)(w, r)
+	}
+}
+
+// batch answers each call as the mock would answer it alone.
+func (m *mock) batch(w http.ResponseWriter, r *http.Request) {
+	var asked struct {
+		Calls []struct {
+			Path string
+			Body json.RawMessage
+		}
+	}
+	_ = json.NewDecoder(r.Body).Decode(&asked)
+	var answers []object
+	for _, call := range asked.Calls {
+		got := httptest.NewRecorder()
+		m.ServeHTTP(got, httptest.NewRequest("POST", call.Path, bytes.NewReader(call.Body)).WithContext(r.Context()))
+		answers = append(answers, object{"status": got.Code, "body": json.RawMessage(got.Body.Bytes())})
+	}
+	_ = json.NewEncoder(w).Encode(object{"answers": answers})
+}
+
+// A jam is a client whose two places are taken, so that its calls gather until one place is opened.
+type jam struct {
+	*mock
+	client  *Client
+	held    *Lock
+	open    func()
+	patient context.Context // With a deadline, so that the client sets none.
+}
+
+func newJam(t *testing.T) *jam {
+	m, gate := newMock(t), make(chan struct{})
+	m.always(echo(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == batchPath {
+			m.batch(w, r)
+		} else {
+			usual(w, r)
+		}
+	}))
+	j := &jam{mock: m, client: connect(t, Config{URL: m.URL, TTL: time.Hour}), open: func() { close(gate) }}
+	j.client.proxies.now = func() time.Duration { return time.Hour } // No attempt becomes overdue.
+	patient, cancel := context.WithTimeout(background, time.Hour)
+	t.Cleanup(cancel)
+	j.patient, j.held = patient, lock(t, j.client, "held")
+	<-m.got(acquirePath)
+	m.will(getPath, after(gate, usual), silence)
+	for range flightsMax {
+		go j.client.Get(patient, "k")
+		<-m.got(getPath)
+	}
+	return j
+}
+
+// gather makes a call, and returns when it waits for a place.
+func (j *jam) gather(call func() error) <-chan error {
+	l := j.held.session.lane
+	count := func() int {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return len(l.releases) + len(l.others)
+	}
+	before, ended := count(), make(chan error, 1)
+	go func() { ended <- call() }()
+	until(func() bool { return count() > before })
+	return ended
+}
+
+func (j *jam) try(ctx context.Context, key string) <-chan error {
+	return j.gather(func() error { _, err := j.client.TryLock(ctx, key, fenced); return err })
+}
+
+func (j *jam) tryMany(count int) (all []<-chan error) {
+	for n := range count {
+		all = append(all, j.try(j.patient, fmt.Sprint("k", n)))
+	}
+	return all
+}
+
+func succeed(t *testing.T, all ...<-chan error) {
+	t.Helper()
+	for _, ended := range all {
+		check(t, <-ended)
+	}
+}
+
+func TestGatheredCallsShareABatchWithReleasesFirst(t *testing.T) {
+	j := newJam(t)
+	all := append(j.tryMany(batchCallsMax+1), j.gather(func() error { return j.held.Unlock(background) }))
+	j.open()
+	succeed(t, all...)
+	first := <-j.got(batchPath)
+	has(t, first, `{"calls":[{"path":"/v1/release"`)
+	equal(t, strings.Count(first, `"path"`), batchCallsMax)
+	equal(t, strings.Count(<-j.got(batchPath), `"path"`), 2)
+}
+
+func TestEachCallOfABatchHasItsOwnOutcome(t *testing.T) {
+	j := newJam(t)
+	j.will(acquirePath, usual, problem(409, "held", `,"holder":{"owner":"rival"}`), problem(503, "unavailable", ""))
+	all := j.tryMany(3)
+	j.open()
+	succeed(t, all[0], all[2])
+	says(t, <-all[1], "held by rival")
+	equal(t, len(j.got(batchPath)), 1)
+}
+
+func TestStatus410InABatchEndsTheSession(t *testing.T) {
+	j := newJam(t)
+	j.will(acquirePath, usual, problem(410, "session_ended", ""))
+	j.tryMany(2)
+	j.open()
+	<-j.held.Context().Done()
+	is(t, j.held.Err(), ErrLost)
+}
+
+func TestABatchIsRetriedUnlessAllOfItsAnswerIsReal(t *testing.T) {
+	grant := func(ticket int, key string) string {
+		return fmt.Sprintf(`{"status":200,"body":{"state":"granted","ticket":%d,"key":%q,"fence":"no","epoch":"1"}}`,
+			ticket, key)
+	}
+	answers := func(each ...string) http.HandlerFunc {
+		return respond(200, `{"answers":[`+strings.Join(each, ",")+`]}`)
+	}
+	for _, answer := range []http.HandlerFunc{
+		answers(grant(2, "k0"), grant(3, "k1")),
+		echo(answers(grant(2, "k0"))),
+		echo(answers(grant(2, "k0"), grant(3, "k1"), grant(4, "k2"))),
+		echo(answers(grant(3, "k1"), grant(2, "k0"))),
+		echo(answers(grant(2, "k0"), `{"status":410,"body":{}}`)),
+	} {
+		j := newJam(t)
+		j.will(batchPath, answer)
+		all := j.tryMany(2)
+		j.open()
+		succeed(t, all...)
+		equal(t, <-j.got(batchPath), <-j.got(batchPath))
+		check(t, j.held.Err())
+	}
+}
+
+func TestACallerThatLeavesABatchIsLeftOutOfTheRetryAndReleased(t *testing.T) {
+	j, fail := newJam(t), make(chan struct{})
+	j.will(batchPath, after(fail, hangUp))
+	ctx, cancel := context.WithCancel(background)
+	leaver, stayers := j.try(ctx, "leaver"), j.tryMany(2)
+	j.open()
+	has(t, <-j.got(batchPath), "leaver")
+	cancel()
+	is(t, <-leaver, context.Canceled)
+	close(fail)
+	succeed(t, stayers...)
+	has(t, <-j.got(releasePath), `"ticket":2`)
+	equal(t, len(j.got(acquirePath)), 2)
+}
+
+func TestCallsThatPauseHoldUpNoRelease(t *testing.T) {
+	j, tooMany := newJam(t), problem(429, "too_many_requests", `,"retry_after_ms":60000`)
+	j.will(acquirePath, tooMany, tooMany)
+	j.tryMany(2)
+	j.open()
+	<-j.got(batchPath)
+	check(t, j.held.Unlock(background))
+	equal(t, len(j.got(acquirePath)), 2)
+}
+
+func TestBatchesKeepToTheSizeThatIsAccepted(t *testing.T) {
+	j := newJam(t)
+	j.will(batchPath, respond(413, "a page"))
+	all := j.tryMany(8)
+	j.open()
+	succeed(t, all...)
+	refused := <-j.got(batchPath)
+	equal(t, len(<-j.got(batchPath)) < len(refused), true)
+
+	j = newJam(t)
+	large := j.gather(func() error { return j.held.SetNote(background, strings.Repeat("x", batchBytesMax)) })
+	all = append(j.tryMany(2), large)
+	j.open()
+	succeed(t, all...)
+	equal(t, len(<-j.got(batchPath)) < batchBytesMax, true)
+}
+
+func TestAProxyWithoutBatchesGetsPlainRequestsForAMinute(t *testing.T) {
+	j := newJam(t)
+	j.will(batchPath, usual)
+	all := j.tryMany(5)
+	j.open()
+	succeed(t, all...)
+	equal(t, len(j.got(batchPath)), 1)
+	equal(t, j.client.proxies.failures(), "")
+	equal(t, j.client.proxies.batchLimit.Load().until, time.Hour+time.Minute)
+}
+
+func TestFieldsAndValuesAgreeWithPackageJSON(t *testing.T) {
+	for _, text := range []string{"", `"\`, "a\x00\n\x1f\x7f", `}],:{[ \"`, "ü\u2028😀"} {
+		var decoded map[string]string
+		check(t, json.Unmarshal((&request{fields: fields{}.with("key", text)}).appendBody(nil), &decoded))
+		equal(t, decoded["key"], text)
+
+		nested := object{"a": []any{object{"b": text}, nil}, "b": text, "c": nil, "d": 7}
+		encoded, err := json.MarshalIndent(nested, "", " ")
+		check(t, err)
+		got := parseValue(encoded)
+		equal(t, got.get("b").text(), text)
+		equal(t, got.get("c") == nil, true)
+		equal(t, got.get("d").number(), 7)
+		equal(t, parseValue(encoded[:len(encoded)-1]) == nil, true)
+	}
+}

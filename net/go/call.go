@@ -1,0 +1,108 @@
+package palisade
+
+import (
+	"context"
+	"sync/atomic"
+)
+
+// A task is work for the cluster that goes on whether or not its caller still waits.
+type task struct {
+	done chan struct{}
+	err  error // Set before done is closed.
+}
+
+// A call is a request on its way to its answer.
+type call struct {
+	request
+	task
+	answer reply       // Set before done is closed.
+	then   func(*call) // If set: runs before done is closed, and may change the error.
+
+	isEnded atomic.Bool
+	flight  atomic.Pointer[flight] // The latest that has carried it.
+	tour    *tour                  // Only the flight that carries the call uses it.
+}
+
+func newCall(r request) *call {
+	return &call{request: r, task: task{done: make(chan struct{})}}
+}
+
+func (c *call) isOver() bool { return c.isEnded.Load() }
+
+// finish gives the call its outcome, and tells whether that was the first.
+func (c *call) finish(answer *reply, err error) bool {
+	if c.isEnded.Swap(true) {
+		return false
+	}
+	if c.err = err; answer != nil {
+		c.answer = *answer
+	}
+	if c.then != nil {
+		c.then(c)
+	}
+	close(c.done)
+	return true
+}
+
+// abandon ends a call that has no answer yet. Other calls of its batch go on.
+func (c *call) abandon(err error) {
+	if c.finish(nil, err) {
+		if f := c.flight.Load(); f != nil {
+			f.notice(f.step)
+		}
+	}
+}
+
+// ask runs a call until it is answered, or ctx or life ends. Without a lane it has a request of its own.
+func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, error) {
+	began := ps.now()
+	if ctx.Err() == nil && life.Err() == nil {
+		ps.start(in, c)
+	}
+	select {
+	case <-c.done:
+		return &c.answer, c.err
+	case <-life.Done():
+	case <-ctx.Done():
+	}
+	if ctx.Err() == nil {
+		c.abandon(context.Cause(life))
+	} else {
+		if f := c.flight.Load(); f != nil && ctx.Err() == context.DeadlineExceeded {
+			f.notice(f.giveUp)
+		}
+		c.abandon(ps.unanswered(ctx, began))
+	}
+	<-c.done
+	return &c.answer, c.err
+}
+
+func (ps *proxies) start(in *lane, c *call) {
+	switch {
+	case c.fields.err != nil:
+		c.finish(nil, c.fields.err)
+	case in != nil:
+		in.add(c)
+	default:
+		ps.fly(nil, []*call{c})
+	}
+}
+
+// askFor runs a request that depends on no session, and decodes the answer.
+func askFor[T any](ctx context.Context, ps *proxies, in *lane, r request) (T, error) {
+	r.decode = decode[T]
+	answer, err := ps.ask(ctx, context.Background(), in, newCall(r))
+	result, _ := answer.result.(T)
+	return result, err
+}
+
+// await waits for a task, or until ctx ends.
+func (ps *proxies) await(ctx context.Context, t *task) error {
+	began := ps.now()
+	select {
+	case <-t.done:
+		return t.err
+	case <-ctx.Done():
+		return ps.unanswered(ctx, began)
+	}
+}

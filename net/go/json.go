@@ -1,0 +1,211 @@
+package palisade
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"strconv"
+	"unicode/utf8"
+)
+
+// Package json would cost as much as all the rest of a call. So the client uses it to validate answers and to decode
+// rare ones, but writes its requests and finds the fields of common answers itself.
+
+// fields are the members of a JSON object, each followed by a comma. As with append, use only the result of with.
+type fields struct {
+	text []byte
+	err  error
+}
+
+// with adds a string, a bool or an integer.
+func (f fields) with(name string, content any) fields {
+	if f.text == nil {
+		f.text = make([]byte, 0, 96)
+	}
+	f.text = append(appendText(f.text, name), ':')
+	switch v := content.(type) {
+	case string:
+		if !utf8.ValidString(v) {
+			f.err = fmt.Errorf("palisade: the %s %s is not UTF-8", name, strconv.Quote(v))
+		}
+		f.text = appendText(f.text, v)
+	case bool:
+		f.text = strconv.AppendBool(f.text, v)
+	case int:
+		f.text = strconv.AppendInt(f.text, int64(v), 10)
+	case int64:
+		f.text = strconv.AppendInt(f.text, v, 10)
+	case uint64:
+		f.text = strconv.AppendUint(f.text, v, 10)
+	default:
+		panic("palisade: the field " + name + " has no JSON form")
+	}
+	f.text = append(f.text, ',')
+	return f
+}
+
+// withValue adds bytes, which need not be UTF-8.
+func (f fields) withValue(value string) fields {
+	if utf8.ValidString(value) {
+		return f.with("value", value)
+	}
+	return f.with("value_hex", hex.EncodeToString([]byte(value)))
+}
+
+func appendText(to []byte, text string) []byte {
+	to = append(to, '"')
+	for i := range len(text) {
+		switch c := text[i]; {
+		case c == '"' || c == '\\':
+			to = append(to, '\\', c)
+		case c < ' ':
+			to = hex.AppendEncode(append(to, `\u00`...), []byte{c})
+		default:
+			to = append(to, c)
+		}
+	}
+	return append(to, '"')
+}
+
+// closeWith ends an object or a list whose members are each followed by a comma.
+func closeWith(to []byte, bracket byte) []byte {
+	return append(bytes.TrimSuffix(to, []byte(",")), bracket)
+}
+
+// A value is valid JSON without space around it. It is nil if it is absent.
+type value []byte
+
+// parseValue returns nil unless the text is JSON.
+func parseValue(text []byte) value {
+	if !json.Valid(text) {
+		return nil
+	}
+	return bytes.TrimSpace(text)
+}
+
+// The kinds of values.
+const aText, aNumber, aBool, aList, anObject = '"', '0', 't', '[', '{'
+
+func (v value) kind() byte {
+	switch {
+	case len(v) == 0:
+		return 0
+	case v[0] == 'f':
+		return aBool
+	case v[0] == '-' || ('0' <= v[0] && v[0] <= '9'):
+		return aNumber
+	}
+	return v[0]
+}
+
+// cut takes the next name or value from the inside of an object or a list. At their end it returns nil.
+func cut(inside []byte) (first value, rest []byte) {
+	isGap := func(c byte) bool { return c == ',' || c == ':' || c <= ' ' }
+	for len(inside) > 0 && isGap(inside[0]) {
+		inside = inside[1:]
+	}
+	if len(inside) == 0 {
+		return nil, nil
+	}
+	end := 0
+	for depth := 0; end < len(inside) && (depth > 0 || !isGap(inside[end])); end++ {
+		switch inside[end] {
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth--
+		case '"':
+			for end++; inside[end] != '"'; end++ {
+				if inside[end] == '\\' {
+					end++
+				}
+			}
+		}
+	}
+	return inside[:end], inside[end:]
+}
+
+// inside is what stands between the brackets or quotes of a value of this kind, and nil for any other value.
+func (v value) inside(kind byte) []byte {
+	if v.kind() != kind {
+		return nil
+	}
+	return v[1 : len(v)-1]
+}
+
+// items yields the values of a list.
+func (v value) items() iter.Seq[value] {
+	return func(yield func(value) bool) {
+		for item, rest := cut(v.inside(aList)); item != nil && yield(item); {
+			item, rest = cut(rest)
+		}
+	}
+}
+
+// members yields the names and values of an object, except for null.
+func (v value) members() iter.Seq2[[]byte, value] {
+	return func(yield func([]byte, value) bool) {
+		for name, rest := cut(v.inside(anObject)); name != nil; name, rest = cut(rest) {
+			var member value
+			if member, rest = cut(rest); member[0] != 'n' && !yield(name.inside(aText), member) {
+				return
+			}
+		}
+	}
+}
+
+func (v value) get(wanted string) value {
+	for name, member := range v.members() {
+		if string(name) == wanted {
+			return member
+		}
+	}
+	return nil
+}
+
+// text is empty unless the value is a string.
+func (v value) text() string {
+	if inside := v.inside(aText); bytes.IndexByte(inside, '\\') < 0 {
+		return string(inside)
+	}
+	var unescaped string
+	_ = json.Unmarshal(v, &unescaped)
+	return unescaped
+}
+
+// number is -1 unless the value is an integer.
+func (v value) number() int64 {
+	number, err := strconv.ParseInt(string(v), 10, 64)
+	if err != nil {
+		return -1
+	}
+	return number
+}
+
+// digits reads a number that is sent as a string.
+func (v value) digits() (uint64, error) {
+	return strconv.ParseUint(string(v.inside(aText)), 10, 64)
+}
+
+// A shape has the names and kinds of some members of an object.
+type shape map[string]byte
+
+func (v value) has(members shape) bool {
+	for name, kind := range members {
+		if v.get(name).kind() != kind {
+			return false
+		}
+	}
+	return true
+}
+
+// hexBytes is the field value_hex of an answer. At most one of it and the field value is set.
+type hexBytes string
+
+func (h *hexBytes) UnmarshalText(digits []byte) error {
+	value, err := hex.AppendDecode(nil, digits)
+	*h = hexBytes(value)
+	return err
+}

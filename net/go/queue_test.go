@@ -1,0 +1,216 @@
+package palisade
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+)
+
+func isQueued(w http.ResponseWriter, r *http.Request) {
+	var asked object
+	_ = json.NewDecoder(r.Body).Decode(&asked)
+	respond(202, fmt.Sprintf(`{"state":"queued","ticket":%v,"holder":{"owner":"first"},"of":3}`, asked["ticket"]))(w, r)
+}
+
+func inLineFor(s *session, key string) int {
+	s.lines.mu.Lock()
+	defer s.lines.mu.Unlock()
+	if l := s.lines.byKey[key]; l != nil {
+		return l.callers.Len()
+	}
+	return 0
+}
+
+type outcome struct {
+	*Lock
+	err error
+}
+
+func waitFor(ctx context.Context, client *Client, key string, options LockOptions) <-chan outcome {
+	ended := make(chan outcome, 1)
+	go func() {
+		held, err := client.Lock(ctx, key, options)
+		ended <- outcome{held, err}
+	}()
+	return ended
+}
+
+func TestOneWaitNamesAllQueuedClaimsAndOutlastsACaller(t *testing.T) {
+	m, grant := newMock(t), make(chan struct{})
+	client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+	granted := func(ticket int, key string) string {
+		const form = `{"ask_again":[],"granted":[{"state":"granted","ticket":%d,"key":%q,"fence":"f","epoch":"1"}]}`
+		return fmt.Sprintf(form, ticket, key)
+	}
+	m.will(acquirePath, isQueued, isQueued)
+	m.will(waitPath, silence, after(grant, respond(200, granted(7, "pool#1"))), respond(200, granted(2, "other#1")),
+		respond(200, granted(2, "pool#2")))
+	ctx, cancel := context.WithCancel(background)
+	leaver := waitFor(ctx, client, "k", fenced)
+	has(t, <-m.got(waitPath), `"tickets":[1]`)
+	stayer := waitFor(background, client, "pool", LockOptions{Advisory: true, Of: 5})
+	has(t, <-m.got(waitPath), `"tickets":[1,2]`)
+	cancel()
+	is(t, (<-leaver).err, context.Canceled)
+	has(t, <-m.got(releasePath), `"ticket":1`)
+	close(grant)
+	got := <-stayer
+	check(t, got.err)
+	equal(t, fmt.Sprint(got.Key, got.Place, got.poolSize), "pool2 3")
+	equal(t, len(m.got(acquirePath)), 2)
+}
+
+func TestAThirdWaitClosesTheOldest(t *testing.T) {
+	m, closed := newMock(t), make(chan struct{})
+	client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+	m.will(acquirePath, isQueued, isQueued, isQueued)
+	m.will(waitPath, func(w http.ResponseWriter, r *http.Request) { silence(w, r); close(closed) }, silence, silence)
+	for _, key := range []string{"a", "b", "c"} {
+		waitFor(background, client, key, fenced)
+		<-m.got(waitPath)
+	}
+	<-closed
+}
+
+func TestAClaimAsksAgainIfTheWaitSaysSoOrIsNotServed(t *testing.T) {
+	for _, each := range []struct {
+		answer http.HandlerFunc
+		waitMs int
+	}{
+		{respond(200, `{"granted":[],"ask_again":[1]}`), 1},
+		{problem(404, "no_route", ""), 60_000},
+		{problem(503, "not_yet", ""), 60_000},
+	} {
+		m := newMock(t)
+		m.will(acquirePath, isQueued)
+		m.will(waitPath, each.answer)
+		lock(t, connect(t, Config{URL: m.URL, TTL: time.Hour}), "k")
+		has(t, <-m.got(acquirePath), `"ticket":1,"wait_ms":1000}`)
+		has(t, <-m.got(acquirePath), fmt.Sprintf(`"ticket":1,"wait_ms":%d}`, each.waitMs))
+		equal(t, len(m.got(waitPath)), 1)
+	}
+}
+
+func TestQueuedCallersGoOnInANewSession(t *testing.T) {
+	m, expire := newMock(t), make(chan struct{})
+	client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+	s := lock(t, client, "held").session
+	m.will(acquirePath, isQueued, isQueued)
+	m.will(waitPath, after(expire, problem(410, "session_ended", "")), silence)
+	var all []<-chan outcome
+	for range claimsMax {
+		all = append(all, waitFor(background, client, "k", fenced))
+		<-m.got(waitPath)
+	}
+	all = append(all, waitFor(background, client, "k", fenced))
+	until(func() bool { return inLineFor(s, "k") == 1 })
+	close(expire)
+	for _, ended := range all {
+		check(t, (<-ended).err)
+	}
+	equal(t, len(m.got(openPath)), 2)
+}
+
+func TestOnlyAFewCallersOfAKeyAreAdmittedAndSparesPassOn(t *testing.T) {
+	ls := lines{byKey: map[string]*line{}}
+	var all []*turn
+	join := func(key string, isShared bool) *turn {
+		all = append(all, &turn{isShared: isShared})
+		ls.join(all[len(all)-1], key, true)
+		return all[len(all)-1]
+	}
+	for range sharedClaimsMax {
+		equal(t, join("shared", true).stage, waiting)
+	}
+	equal(t, join("shared", true).stage, inLine)
+	first, second, third, fourth := join("k", false), join("k", false), join("k", false), join("k", true)
+	equal(t, fmt.Sprint(second.stage, third.stage, fourth.stage), fmt.Sprint(waiting, inLine, inLine))
+	ls.leave(third)
+	equal(t, fourth.stage, waiting)
+
+	for n := 0; ls.spares < sparesMax; n++ {
+		join(fmt.Sprint(n), false)
+		join(fmt.Sprint(n), false)
+	}
+	owner, starved := join("late", false), join("late", false)
+	ls.hold(owner, Holder{})
+	ls.hold(first, Holder{})
+	equal(t, starved.stage, inLine)
+	ls.leave(second)
+	equal(t, starved.stage, waiting)
+
+	for _, each := range all {
+		ls.leave(each)
+	}
+	equal(t, len(ls.byKey)+ls.spares+ls.starved.Len(), 0)
+}
+
+func TestCallersOfOneKeyAreServedInOrderAndLeaveNothingBehind(t *testing.T) {
+	client, key := cluster(t)
+	held := lock(t, client, key)
+	s := held.session
+	var ordered, leavers []<-chan outcome
+	for n := range 6 {
+		ordered = append(ordered, waitFor(background, client, key, fenced))
+		awaitWaiters(t, client, key, min(n+1, claimsMax))
+		until(func() bool { return inLineFor(s, key) == max(n+1-claimsMax, 0) })
+	}
+	ctx, cancel := context.WithCancel(background)
+	for range 5000 {
+		leavers = append(leavers, waitFor(ctx, client, key, fenced))
+	}
+	until(func() bool { return inLineFor(s, key) == 5004 })
+	cancel()
+	for _, ended := range leavers {
+		is(t, (<-ended).err, context.Canceled)
+	}
+	for n, ended := range ordered {
+		awaitWaiters(t, client, key, min(len(ordered)-n, claimsMax))
+		check(t, held.Unlock(background))
+		got := <-ended
+		check(t, got.err)
+		held = got.Lock
+	}
+	check(t, held.Unlock(background))
+	equal(t, s.tickets.Load(), 7)
+	equal(t, len(s.lines.byKey)+len(s.claims), 0)
+}
+
+func TestATimeoutNamesThePresentHolder(t *testing.T) {
+	for _, ahead := range []int{0, claimsMax} {
+		m := newMock(t)
+		m.always(func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Path {
+			case waitPath:
+				silence(w, r)
+			case acquirePath:
+				problem(409, "held", `,"holder":{"owner":"second"}`)(w, r)
+			default:
+				usual(w, r)
+			}
+		})
+		client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+		m.will(acquirePath, isQueued)
+		for n := range ahead {
+			if n > 0 {
+				m.will(acquirePath, isQueued)
+			}
+			waitFor(background, client, "k", fenced)
+			<-m.got(waitPath)
+		}
+		// On a slow machine the deadline passes before the answer.
+		var busy *BusyError
+		for wait := 100 * time.Millisecond; busy == nil || busy.Holder.Owner != "second"; wait *= 2 {
+			ctx, cancel := context.WithTimeout(background, wait)
+			errors.As((<-waitFor(ctx, client, "k", fenced)).err, &busy)
+			cancel()
+			if ahead == 0 {
+				m.will(acquirePath, isQueued)
+			}
+		}
+	}
+}

@@ -367,8 +367,9 @@ impl Core {
                     self.lose_session(*handle, &LostReason::Ended(cause));
                 }
             }
-            // These concern the connection, or watches, which have connections of their own.
+            // These concern the connection, or proxies and watches, which have connections of their own.
             Push::LeaderChanged { .. }
+            | Push::AwaitedElsewhere { .. }
             | Push::MembersChanged { .. }
             | Push::Dismissed { .. }
             | Push::Events { .. }

@@ -121,7 +121,8 @@ fn cluster_version_of(protocol: u16) -> ClusterVersion {
         VERSION_ERRANDS => ClusterVersion::ROLL_CALL,
         VERSION_NOTES => ClusterVersion::NOTES,
         VERSION_ACCESS => ClusterVersion::ACCESS,
-        _ => ClusterVersion::LIMITS,
+        VERSION_STANDBYS => ClusterVersion::LIMITS,
+        _ => ClusterVersion::NEWEST,
     }
 }
 

@@ -3,6 +3,7 @@
 //! Callers keep their tokens, tickets and leases. So this only asks, repeats at the next leader what was not answered,
 //! and waits for the end of a queued claim. It answers nothing that the leader has not answered after the call was made.
 
+mod awaits;
 mod calls;
 mod renewals;
 
@@ -57,6 +58,14 @@ pub struct Renewal {
     pub lost: Vec<(SessionId, Ticket)>,
 }
 
+/// The claims of an [`Request::Await`] that have stopped waiting.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Awaited {
+    pub granted: BTreeMap<Ticket, Answer>,
+    /// To get the result of one of these, repeat its request.
+    pub ask_again: BTreeSet<Ticket>,
+}
+
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -82,6 +91,8 @@ pub enum Action {
     LinkDown { endpoint: String, error: LinkError },
     /// The end of an [`Upstream::call`].
     Answered { call: CallId, result: Result<Answer, Failure> },
+    /// The same if its request is an [`Request::Await`].
+    Awaited { call: CallId, result: Result<Awaited, Failure> },
     /// The end of an [`Upstream::renew`].
     Renewed { call: CallId, result: Result<Renewal, Failure> },
     /// The end of an [`Upstream::greet`].
@@ -206,7 +217,8 @@ impl Upstream {
     }
 
     /// Asks what needs no attached session. If the answer is `Queued`, the call goes on until the claim has its end or
-    /// `wait` is over, and then gets the one or the other.
+    /// `wait` is over, and then gets the one or the other. An [`Request::Await`], whose tickets must be sorted, goes on
+    /// until one of its claims has its end, `wait` is over, or the session has a later one.
     pub fn call(&mut self, now: Time, call: CallId, request: Request, wait: Duration) {
         self.begin_call(call, Call::new(now, request, wait));
     }
@@ -397,7 +409,7 @@ impl Upstream {
                     self.reply(now, request.what, reply, signature)?
                 }
                 Incoming::Leader(before) => self.leader_changed(now, before),
-                Incoming::Push(push, signature) => self.claim_pushed(push, signature),
+                Incoming::Push(push, signature) => self.claim_pushed(now, push, signature),
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use palisade_client_core::upstream::{
-    Action, Answer, CallId, Failure, PATIENCE, PATIENCE_MAX, Renewal, Upstream,
+    Action, Answer, Awaited, CallId, Failure, PATIENCE, PATIENCE_MAX, Renewal, Upstream,
 };
 use palisade_client_core::{CoreConfig, Input, LinkId};
 use palisade_types::{
@@ -27,6 +27,7 @@ struct Proxy {
     link: Option<LinkId>,
     requests: VecDeque<(RequestId, Request)>,
     answers: BTreeMap<u64, Result<Reply, Failure>>,
+    awaits: BTreeMap<u64, Result<Awaited, Failure>>,
     renewals: BTreeMap<u64, Result<Renewal, Failure>>,
     /// The number of shards.
     greetings: BTreeMap<u64, Result<u32, Failure>>,
@@ -43,6 +44,7 @@ impl Proxy {
             link: None,
             requests: VecDeque::new(),
             answers: BTreeMap::new(),
+            awaits: BTreeMap::new(),
             renewals: BTreeMap::new(),
             greetings: BTreeMap::new(),
         }
@@ -75,6 +77,7 @@ impl Proxy {
                 Action::Answered { call, result } => {
                     assert!(self.answers.insert(call.0, result.map(|Answer { reply, .. }| reply)).is_none());
                 }
+                Action::Awaited { call, result } => assert!(self.awaits.insert(call.0, result).is_none()),
                 Action::Renewed { call, result } => assert!(self.renewals.insert(call.0, result).is_none()),
                 Action::Greeted { call, result } => {
                     assert!(self.greetings.insert(call.0, result.map(|layout| layout.shards)).is_none());
@@ -483,4 +486,109 @@ fn no_read_or_renewal_gets_the_answer_to_an_earlier_one_and_no_command_is_retrie
     p.upstream.withdraw(CallId(5));
     p.cut();
     assert!(p.requests.is_empty() && p.upstream.next_deadline() == Time::FAR);
+}
+
+#[test]
+fn a_renewal_leaves_a_silent_leader_for_a_relay_within_a_second_and_a_slow_one_never() {
+    for (is_cut, is_renewing) in [(true, true), (true, false), (false, true)] {
+        let config = CoreConfig { uses_relays: true, ..CoreConfig::new((1..=3).map(endpoint).collect()) };
+        let mut upstream = Upstream::new(config, 1, START).unwrap();
+        upstream.allow_side_links(ALLOWED);
+        let mut c = Cluster::new(upstream);
+        c.node(1).state = State::Syncing;
+        c.client.greet(c.now, CallId(1));
+        c.advance(5_000);
+        if is_cut {
+            c.cut(1);
+        }
+        match is_renewing {
+            true => c.client.renew(c.now, CallId(2), vec![with_token(7)]),
+            false => c.client.call(c.now, CallId(2), acquire(7), POLL),
+        }
+        c.advance(900);
+        let is_relayed = c.links_at(1).into_iter().any(|link| c.client.relay(link).is_some());
+        assert_eq!(is_relayed, is_cut && is_renewing, "cut: {is_cut}, renewing: {is_renewing}");
+    }
+}
+
+fn awaiting(ask_again: &[u64]) -> Reply {
+    Reply::Awaiting { ask_again: ask_again.iter().copied().map(Ticket).collect() }
+}
+
+fn grant_of(ticket: u64) -> Push {
+    Push::Granted { session: session_id(7), ticket: Ticket(ticket), fence: fence(ticket) }
+}
+
+impl Proxy {
+    /// Awaits the tickets 1 to 3.
+    fn await_three(&mut self, call: u64) {
+        let request = Request::Await { session: session_id(7), tickets: (1..=3).map(Ticket).collect() };
+        let request = Request::WithToken { token: SessionToken(7), request: Box::new(request) };
+        self.upstream.call(self.now, CallId(call), request, POLL);
+        self.run();
+    }
+
+    /// The granted tickets and those to ask for again, if the await has ended by now.
+    fn awaited(&mut self, call: u64) -> Option<(Vec<u64>, Vec<u64>)> {
+        self.advance(Duration::ZERO);
+        let Awaited { granted, ask_again } = self.awaits.get(&call)?.as_ref().unwrap();
+        Some((granted.keys().map(|it| it.0).collect(), ask_again.iter().map(|it| it.0).collect()))
+    }
+}
+
+#[test]
+fn an_await_ends_with_all_news_of_its_own_tickets_that_has_arrived_together() {
+    let mut p = Proxy::new();
+    p.await_three(1);
+    p.answer(&awaiting(&[]));
+    p.push(&grant_of(4));
+    assert_eq!(p.awaited(1), None);
+    let offer = Push::Offered { session: session_id(7), ticket: Ticket(2) };
+    p.bytes(|out| [grant_of(3), offer, grant_of(1), grant_of(3)].iter().for_each(|push| push.encode(out)));
+    assert_eq!(p.awaited(1), Some((vec![1, 3], vec![2])));
+
+    p.await_three(2);
+    p.answer(&awaiting(&[2]));
+    assert_eq!(p.awaited(2), Some((vec![], vec![2])));
+}
+
+#[test]
+fn an_await_with_a_wrong_token_learns_of_no_grant() {
+    let mut p = Proxy::new();
+    p.await_three(1);
+    p.push(&grant_of(1));
+    assert_eq!(p.awaited(1), None);
+    let ended = Refusal::SessionEnded { session: session_id(7), cause: Cause::Forgotten };
+    p.answer(&Reply::Refused(ended.clone()));
+    assert_eq!(p.awaits[&1], Err(Failure::Refused(ended)));
+}
+
+#[test]
+fn an_await_ends_at_its_time_or_when_a_later_one_is_accepted_here_or_elsewhere() {
+    let (mut p, nothing) = (Proxy::new(), Some((vec![], vec![])));
+    p.await_three(1);
+    p.answer(&awaiting(&[]));
+    p.await_three(2);
+    // This concerns the first, because the leader has not yet answered the second.
+    p.push(&Push::AwaitedElsewhere { session: session_id(7) });
+    assert_eq!((p.awaited(1), p.awaited(2)), (nothing.clone(), None));
+    p.answer(&awaiting(&[]));
+    p.await_three(3);
+    assert_eq!(p.awaited(2), None);
+    p.answer(&awaiting(&[]));
+    assert_eq!((p.awaited(2), p.awaited(3)), (nothing.clone(), None));
+    p.advance(POLL);
+    assert_eq!(p.awaited(3), nothing);
+}
+
+#[test]
+fn an_await_is_sent_again_on_the_next_link_and_not_to_an_earlier_release() {
+    let mut p = Proxy::new();
+    p.await_three(1);
+    let request = p.answer(&awaiting(&[]));
+    p.cut();
+    assert_eq!(p.answer(&awaiting(&[])), request);
+    p.version = 7;
+    p.cut();
+    assert!(matches!(p.awaits[&1], Err(Failure::Refused(Refusal::NotYet { .. }))));
 }

@@ -11,9 +11,9 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub use palisade_client_core::scatter;
-pub use palisade_client_core::upstream::{Answer, PATIENCE, Renewal};
+pub use palisade_client_core::upstream::{Answer, Awaited, PATIENCE, Renewal};
 use palisade_client_core::{CoreConfig, Layout};
-use palisade_types::{ClusterId, ClusterIdentity, Refusal, SessionId, SessionToken, ShardId};
+use palisade_types::{ClusterId, ClusterIdentity, Refusal, SessionId, SessionToken, ShardId, Ticket};
 use palisade_wire::Request;
 
 use crate::config::ClientConfig;
@@ -237,6 +237,24 @@ impl Upstream {
         if before.is_some() && before != self.0.known.shards() {
             return Err(Failure::Unavailable("the cluster has another number of shards now".to_owned()));
         }
+        result.map_err(|failure| self.failed_at(shard, failure))
+    }
+
+    /// Waits so long until one of these queued claims stops waiting. A later such call for the session ends this one.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn await_any(
+        &self,
+        shard: ShardId,
+        (token, session): (SessionToken, SessionId),
+        mut tickets: Vec<Ticket>,
+        wait: Duration,
+    ) -> Result<Awaited, Failure> {
+        tickets.sort_unstable();
+        tickets.dedup();
+        let request = Request::WithToken { token, request: Box::new(Request::Await { session, tickets }) };
+        let result = self.lanes(shard)?.calls.await_any(request, wait).await;
         result.map_err(|failure| self.failed_at(shard, failure))
     }
 

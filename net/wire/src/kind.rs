@@ -165,6 +165,8 @@ kinds! {
     WithToken = 0x01c0, Request, since 7;
     /// [`crate::Request::RenewWithTokens`].
     RenewWithTokens = 0x01c1, Request, since 7;
+    /// [`crate::Request::Await`].
+    Await = 0x01c2, Request, since 8;
     /// [`crate::Request::SetLimits`].
     SetLimits = 0x01d0, Request, since 7;
     /// [`crate::Query::Limits`].
@@ -274,6 +276,8 @@ kinds! {
     HealthIs = 0x02b0, Reply, since 7;
     /// `Reply::RenewedWithTokens`.
     RenewedWithTokens = 0x02c0, Reply, since 7;
+    /// `Reply::Awaiting`.
+    Awaiting = 0x02c1, Reply, since 8;
     /// `Reply::Limits`.
     LimitsAre = 0x02d0, Reply, since 7;
     /// `Reply::Leader`.
@@ -313,6 +317,8 @@ kinds! {
     PushDismissed = 0x0308, Push, since 7;
     /// [`crate::Push::Offered`].
     PushOffered = 0x0309, Push, since 7;
+    /// [`crate::Push::AwaitedElsewhere`].
+    PushAwaitedElsewhere = 0x030a, Push, since 8;
     /// [`crate::Push::Events`].
     PushEvents = 0x0310, Push, since 1;
     /// [`crate::Push::Progress`].
@@ -337,6 +343,7 @@ impl Kind {
             Kind::OpenSession
                 | Kind::OpenSessionFor
                 | Kind::CloseSession
+                | Kind::Await
                 | Kind::Acquire
                 | Kind::Release
                 | Kind::Cancel

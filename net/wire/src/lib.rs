@@ -60,6 +60,8 @@ pub const EVENTS_BYTES_MAX: usize = EVENTS_BODY_BYTES_MAX - push::EVENTS_HEAD_BY
 pub const RENEW_SESSIONS_MAX: usize = 1_000;
 /// The most sessions that one request attaches, or renews by their tokens.
 pub const ATTACH_SESSIONS_MAX: usize = 500;
+/// The most tickets that one [`Request::Await`] names.
+pub const AWAIT_TICKETS_MAX: usize = 1_000;
 /// The longest explaining text in a message, in bytes; longer ones are cut when they are encoded.
 pub const TEXT_BYTES_MAX: usize = 512;
 /// The longest credentials a client shows, in bytes.

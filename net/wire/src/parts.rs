@@ -207,3 +207,17 @@ pub(crate) fn put_sessions(w: &mut Writer<'_>, sessions: &[SessionId]) {
     w.u32(sessions.len() as u32);
     sessions.iter().for_each(|session| w.session(*session));
 }
+
+pub(crate) fn tickets(r: &mut Reader<'_>) -> Result<Vec<Ticket>, DecodeError> {
+    let count = r.u32()? as usize;
+    if count > crate::AWAIT_TICKETS_MAX {
+        return Err(DecodeError::TooLong { what: "the list of tickets", max: crate::AWAIT_TICKETS_MAX });
+    }
+    (0..count).map(|_| r.u64().map(Ticket)).collect()
+}
+
+pub(crate) fn put_tickets(w: &mut Writer<'_>, tickets: &[Ticket]) {
+    assert!(tickets.len() <= crate::AWAIT_TICKETS_MAX, "{} tickets in one message", tickets.len());
+    w.u32(tickets.len() as u32);
+    tickets.iter().for_each(|ticket| w.u64(ticket.0));
+}

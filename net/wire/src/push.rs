@@ -69,6 +69,8 @@ pub enum Push {
         /// The node's term, by which the news of several nodes is ordered. 0 if it is not said, as before [`VERSION_STANDBYS`].
         term: Term,
     },
+    /// Another connection has sent a later [`crate::Request::Await`] for this session.
+    AwaitedElsewhere { session: SessionId },
     /// A standby has to make room. The connection is closed after it.
     Dismissed {
         /// No standby should come to this node before so many milliseconds have passed.
@@ -136,6 +138,7 @@ impl Push {
             Push::Granted { .. } => Kind::PushGranted,
             Push::GrantedWithNote(_) => Kind::PushGrantedWithNote,
             Push::Offered { .. } => Kind::PushOffered,
+            Push::AwaitedElsewhere { .. } => Kind::PushAwaitedElsewhere,
             Push::SlotOver { .. } => Kind::PushSlotOver,
             Push::Finished { .. } => Kind::PushFinished,
             Push::SessionEnded { .. } => Kind::PushSessionEnded,
@@ -177,6 +180,7 @@ impl Push {
                     w.u64(term.0);
                 }
             }
+            Push::AwaitedElsewhere { session } => w.session(*session),
             Push::Dismissed { retry_after_ms } => w.u32(*retry_after_ms),
             Push::MembersChanged { members } => put_members(&mut w, members),
             Push::Events { watch, present, coalesced, continued, upto, events } => {
@@ -240,6 +244,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Push, DecodeError> {
             leader: r.opt_node()?,
             term: Term(if r.remaining() >= size_of::<u64>() { r.u64()? } else { 0 }),
         },
+        Kind::PushAwaitedElsewhere => Push::AwaitedElsewhere { session: r.session()? },
         Kind::PushDismissed => Push::Dismissed { retry_after_ms: r.u32()? },
         Kind::PushMembersChanged => Push::MembersChanged { members: members(&mut r)? },
         Kind::PushEvents => return events(r),

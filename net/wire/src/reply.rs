@@ -20,7 +20,10 @@ use crate::health::{health, put_health};
 use crate::host::{host, put_host};
 use crate::members::{put_report, report};
 use crate::once::{note_row, noted_grant, put_note_row, put_noted_grant, put_run, run};
-use crate::parts::{claim, consistency, fence, outcome, put_claim, put_consistency, put_fence, put_outcome};
+use crate::parts::{
+    claim, consistency, fence, outcome, put_claim, put_consistency, put_fence, put_outcome, put_tickets,
+    tickets,
+};
 use crate::refusal::{put_refusal, refusal};
 use crate::rows::{
     description, holder, list, lock_row, operator_row, put_description, put_holder, put_lock_row,
@@ -67,6 +70,7 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::Host(_) => Kind::HostIs,
         Reply::AttachedMany { .. } => Kind::AttachedMany,
         Reply::RenewedWithTokens { .. } => Kind::RenewedWithTokens,
+        Reply::Awaiting { .. } => Kind::Awaiting,
         Reply::Limits { .. } => Kind::LimitsAre,
         Reply::Access { .. } => Kind::AccessIs,
         Reply::Actors { .. } => Kind::Actors,
@@ -145,6 +149,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
             }
         }
         Reply::RenewedWithTokens { refused, lost } => put_renewed(w, version, refused, lost),
+        Reply::Awaiting { ask_again } => put_tickets(w, ask_again),
         Reply::SessionClosed { session } => w.session(*session),
         Reply::Granted { session, ticket, fence } => {
             put_claim(w, *session, *ticket);
@@ -381,6 +386,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             refused: list(&mut r, |r| Ok((r.session()?, refusal(r)?)))?,
             lost: list(&mut r, claim)?,
         },
+        Kind::Awaiting => Reply::Awaiting { ask_again: tickets(&mut r)? },
         Kind::LimitsAre => {
             Reply::Limits { read: read(&mut r)?, report: Box::new(LimitsReport::decode(&mut r)?) }
         }

@@ -247,6 +247,12 @@ pub enum Request {
         /// Each with its token. The answer speaks of sessions, so none should be here twice.
         sessions: Vec<(SessionToken, SessionId)>,
     },
+    /// From now on, the end of each wait of the session is pushed to this connection too. It writes nothing to the log.
+    Await {
+        session: SessionId,
+        /// At most [`crate::AWAIT_TICKETS_MAX`] claims, whose waits may have ended already.
+        tickets: Vec<Ticket>,
+    },
     /// Makes this connection a standby: it gives up its attachments and watches, and only hears who leads. Any node answers,
     /// with `Reply::Leader`. The next request that [uses the node](Request::uses_node) makes it an ordinary one again.
     StandBy,
@@ -316,6 +322,7 @@ impl Request {
             Request::SetAccess { .. } => Kind::SetAccess,
             Request::WithToken { .. } => Kind::WithToken,
             Request::RenewWithTokens { .. } => Kind::RenewWithTokens,
+            Request::Await { .. } => Kind::Await,
             Request::StandBy => Kind::StandBy,
             Request::Unreached { .. } => Kind::Unreached,
             Request::OnceOnOffer { .. } => Kind::OnceOnOffer,
@@ -356,6 +363,7 @@ impl Request {
     pub fn session(&self) -> Option<SessionId> {
         match *self.inner() {
             Request::CloseSession { session }
+            | Request::Await { session, .. }
             | Request::Acquire { session, .. }
             | Request::Release { session, .. }
             | Request::Cancel { session, .. }

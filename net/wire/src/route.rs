@@ -44,6 +44,7 @@ impl Request {
             | Request::Renew { .. }
             | Request::RenewWithTokens { .. }
             | Request::CloseSession { .. }
+            | Request::Await { .. }
             | Request::Release { .. }
             | Request::Cancel { .. }
             | Request::Downgrade { .. }

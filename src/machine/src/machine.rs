@@ -492,6 +492,12 @@ impl Machine {
         })
     }
 
+    /// Whether an open claim is a job's. Its turn may only be an offer, which a repeat of its request takes.
+    pub fn is_job(&self, session: SessionId, ticket: Ticket) -> bool {
+        let claim = self.find_session(session).and_then(|slot| self.sessions.records[slot].open.find(ticket));
+        claim.is_some_and(|claim| self.locks.records[self.claims.records[claim].lock].is_job())
+    }
+
     /// Whether a ticket is open or finished, or its session is gone: not if nothing that was applied has named it.
     pub fn has_seen(&self, session: SessionId, ticket: Ticket) -> bool {
         let record = self.find_session(session).map(|slot| &self.sessions.records[slot]);

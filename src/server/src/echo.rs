@@ -144,6 +144,7 @@ impl Echo {
             | Request::AttachMany { .. }
             | Request::WithToken { .. }
             | Request::RenewWithTokens { .. }
+            | Request::Await { .. }
             | Request::SetAccess { .. }
             | Request::SetLimits { .. }
             | Request::StandBy

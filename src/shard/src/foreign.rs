@@ -29,6 +29,7 @@ fn find_session(request: &Request, is_meant: &dyn Fn(&SessionId) -> bool) -> Opt
     match request {
         Request::Attach { session, .. }
         | Request::CloseSession { session }
+        | Request::Await { session, .. }
         | Request::Acquire { session, .. }
         | Request::AcquirePlace { session, .. }
         | Request::Release { session, .. }

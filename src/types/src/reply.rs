@@ -624,6 +624,11 @@ pub enum Reply {
         /// All claims of the renewed sessions that were released by force, and not yet by their owners.
         lost: Vec<(SessionId, Ticket)>,
     },
+    /// The ends of the session's waits are pushed to this connection. So are the grants that named claims have already.
+    Awaiting {
+        /// The other named claims that do not wait. To get the result of one, repeat its request.
+        ask_again: Vec<Ticket>,
+    },
     /// The access document, or only who the client is.
     Access {
         /// How new the answer is.

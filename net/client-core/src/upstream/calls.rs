@@ -12,7 +12,8 @@ use palisade_types::reply::Consistency;
 use palisade_types::{Refusal, Reply, RequestId, SessionId, SessionToken, Signature, Ticket, Time};
 use palisade_wire::{Push, Request};
 
-use super::{Action, Answer, CallId, Failure, Patience, Upstream, What};
+use super::awaits::ALL;
+use super::{Action, Answer, Awaited, CallId, Failure, Patience, Upstream, What};
 use crate::link::Peer;
 use crate::session::retry_after;
 
@@ -51,6 +52,8 @@ pub(super) struct Call {
     patience: Patience,
     /// Until when a claim that is queued waits here.
     wait_until: Time,
+    /// What an await has heard so far.
+    awaited: Option<Box<Awaited>>,
 }
 
 impl Call {
@@ -67,10 +70,20 @@ impl Call {
             | Request::AcquirePlace { session, ticket, .. }
             | Request::OnceOnOffer { session, ticket, .. }
             | Request::Once { session, ticket, .. } => (Rank::Usual, Some((session, ticket))),
+            Request::Await { session, .. } => (Rank::Usual, Some((session, ALL))),
             _ => (Rank::Usual, None),
         };
         let (patience, wait_until) = (Patience::new(now), now + wait);
-        Call { request, rank, claim, stage: Stage::Unsent, attempts: 0, patience, wait_until }
+        let awaited = matches!(request.inner(), Request::Await { .. }).then(Box::default);
+        Call { request, rank, claim, stage: Stage::Unsent, attempts: 0, patience, wait_until, awaited }
+    }
+
+    /// The action that ends it.
+    fn end(self, call: CallId, result: Result<Answer, Failure>) -> Action {
+        match self.awaited {
+            Some(awaited) => Action::Awaited { call, result: result.map(|_| *awaited) },
+            None => Action::Answered { call, result },
+        }
     }
 
     /// Of a command, the token of its session.
@@ -133,6 +146,22 @@ impl Calls {
         }
     }
 
+    /// The awaits of a session that the leader has answered, each with its tickets and what it has heard.
+    pub(super) fn each_await(
+        &mut self,
+        session: SessionId,
+        mut visit: impl FnMut(CallId, &[Ticket], &mut Awaited),
+    ) {
+        for (.., id) in self.by_claim.range((session, ALL, CallId(0))..=(session, ALL, CallId(u64::MAX))) {
+            if let Some(Call { stage: Stage::Queued(_), request, awaited: Some(awaited), .. }) =
+                self.all.get_mut(id)
+                && let Request::Await { tickets, .. } = request.inner()
+            {
+                visit(*id, tickets, awaited);
+            }
+        }
+    }
+
     /// The calls for one claim of a session, or for all.
     fn of(&self, session: SessionId, ticket: Option<Ticket>) -> Vec<CallId> {
         let (first, last) = ticket.map_or((Ticket(0), Ticket(u64::MAX)), |ticket| (ticket, ticket));
@@ -144,7 +173,7 @@ impl Calls {
 impl Upstream {
     pub(super) fn begin_call(&mut self, id: CallId, mut call: Call) {
         if self.calls.unsent.len() >= UNSENT_MAX && call.rank != Rank::Frees {
-            return self.actions.push_back(Action::Answered { call: id, result: Err(Failure::Overloaded) });
+            return self.actions.push_back(call.end(id, Err(Failure::Overloaded)));
         }
         if let Some(Call { stage: Stage::Sent(request, early), wait_until, .. }) =
             self.calls.take_equal(&call)
@@ -164,9 +193,9 @@ impl Upstream {
     }
 
     pub(super) fn end_call(&mut self, id: CallId, result: Result<Answer, Failure>) {
-        if self.calls.remove(id).is_some() {
+        if let Some(call) = self.calls.remove(id) {
             self.timers.clear(id);
-            self.actions.push_back(Action::Answered { call: id, result });
+            self.actions.push_back(call.end(id, result));
         }
     }
 
@@ -204,22 +233,31 @@ impl Upstream {
                 self.timers.set(id, again);
             }
             Reply::Refused(refusal) => self.end_call(id, Err(Failure::Refused(refusal))),
-            Reply::Queued { .. } => {
+            Reply::Queued { .. } | Reply::Awaiting { .. } => {
                 self.connection.expect_push(now);
-                let queued = Stage::Queued(Box::new(Answer { reply, signature }));
+                let ask_again =
+                    if let Reply::Awaiting { ask_again } = &reply { Some(ask_again.clone()) } else { None };
+                let (claim, queued) = (call.claim, Stage::Queued(Box::new(Answer { reply, signature })));
                 match ::core::mem::replace(&mut call.stage, queued) {
                     Stage::Sent(_, Some(end)) => self.end_call(id, *end),
                     _ => self.timers.set(id, call.wait_until),
+                }
+                if let Some(((session, _), ask_again)) = claim.zip(ask_again) {
+                    self.await_answered(now, id, session, &ask_again);
                 }
             }
             reply => self.end_call(id, Ok(Answer { reply, signature })),
         }
     }
 
-    pub(super) fn claim_pushed(&mut self, push: Push, signature: Option<Signature>) {
+    pub(super) fn claim_pushed(&mut self, now: Time, push: Push, signature: Option<Signature>) {
         let (answer, refusal) = (|reply| Ok(Answer { reply, signature }), |why| Err(Failure::Refused(why)));
         let (session, ticket, end) = match push {
-            Push::Offered { session, ticket } => return self.claim_offered(session, ticket),
+            Push::Offered { session, ticket } => {
+                self.wait_ended(now, session, ticket, None);
+                return self.claim_offered(session, ticket);
+            }
+            Push::AwaitedElsewhere { session } => return self.replace_awaits(now, session, None),
             Push::Granted { session, ticket, fence } => {
                 (session, Some(ticket), answer(Reply::Granted { session, ticket, fence }))
             }
@@ -237,6 +275,9 @@ impl Upstream {
             }
             _ => return,
         };
+        if let Some(ticket) = ticket {
+            self.wait_ended(now, session, ticket, end.as_ref().ok());
+        }
         for id in self.calls.of(session, ticket) {
             match self.calls.all.get_mut(&id).map(|call| &mut call.stage) {
                 Some(Stage::Queued(_)) => self.end_call(id, end.clone()),

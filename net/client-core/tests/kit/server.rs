@@ -133,6 +133,7 @@ impl Server {
             | Request::AttachMany { .. }
             | Request::WithToken { .. }
             | Request::RenewWithTokens { .. }
+            | Request::Await { .. }
             | Request::SetAccess { .. }
             | Request::SetLimits { .. }
             | Request::StandBy

@@ -11,9 +11,10 @@ use palisade_client_core::{CoreConfig, Input, Layout, LinkError};
 use palisade_types::{SessionId, SessionToken, Time};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use super::{Answer, CLIENT, Counters, Failure, KnownLayout, Renewal};
+use super::{Answer, Awaited, CLIENT, Counters, Failure, KnownLayout, Renewal};
 use crate::client::Trouble;
 use crate::clock;
 use crate::config::ClientConfig;
@@ -32,6 +33,7 @@ type Reply<T> = oneshot::Sender<Result<T, Failure>>;
 
 enum Order {
     Call(CallId, Request, Duration, Reply<Answer>),
+    Await(CallId, Request, Duration, Reply<Awaited>),
     Renew(CallId, Vec<(SessionToken, SessionId)>, Reply<Renewal>),
     Greet(CallId, Reply<Layout>),
     Withdraw(CallId),
@@ -73,6 +75,7 @@ impl Lane {
             core,
             links,
             calls: HashMap::new(),
+            awaits: HashMap::new(),
             renewals: HashMap::new(),
             greetings: HashMap::new(),
             known,
@@ -88,6 +91,10 @@ impl Lane {
 
     pub(super) async fn call(&self, request: Request, wait: Duration) -> Result<Answer, Failure> {
         self.ask(|call, reply| Order::Call(call, request, wait, reply)).await
+    }
+
+    pub(super) async fn await_any(&self, request: Request, wait: Duration) -> Result<Awaited, Failure> {
+        self.ask(|call, reply| Order::Await(call, request, wait, reply)).await
     }
 
     pub(super) async fn renew(&self, sessions: Vec<(SessionToken, SessionId)>) -> Result<Renewal, Failure> {
@@ -126,6 +133,7 @@ struct Task {
     core: core::Upstream,
     links: Links,
     calls: HashMap<CallId, Reply<Answer>>,
+    awaits: HashMap<CallId, Reply<Awaited>>,
     renewals: HashMap<CallId, Reply<Renewal>>,
     greetings: HashMap<CallId, Reply<Layout>>,
     known: Option<KnownLayout>,
@@ -140,11 +148,12 @@ struct Task {
 impl Task {
     async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Order>) {
         let (mut orders, mut alarm, mut alarm_at) = (Vec::new(), pin!(sleep(NAP)), Time::FAR);
+        let mut now = clock::now();
         loop {
             // Nearly every call moves the deadline back. An alarm that rings too early costs less than to set it anew.
             let deadline = self.core.next_deadline();
             if deadline < alarm_at {
-                alarm.set(sleep(deadline.since(clock::now()).min(NAP)));
+                alarm.set(sleep(deadline.since(now).min(NAP)));
                 alarm_at = deadline;
             }
             tokio::select! {
@@ -156,6 +165,8 @@ impl Task {
                     alarm_at = Time::FAR;
                     self.core.handle(clock::now(), Input::Tick);
                 }
+                // The alarm would take up to a millisecond, and a grant may be waiting for it.
+                () = yield_now(), if deadline <= now => self.core.handle(clock::now(), Input::Tick),
                 count = inbox.recv_many(&mut orders, ORDERS_PER_TURN) => {
                     if count == 0 {
                         return;
@@ -165,7 +176,8 @@ impl Task {
                     orders.drain(..).for_each(|order| self.take(now, order));
                 }
             }
-            self.act();
+            now = clock::now();
+            self.act(now);
         }
     }
 
@@ -187,6 +199,11 @@ impl Task {
                 self.calls.insert(call, reply);
                 self.core.call(now, call, request, wait);
             }
+            Order::Await(call, request, wait, reply) => {
+                self.counters.requests += 1;
+                self.awaits.insert(call, reply);
+                self.core.call(now, call, request, wait);
+            }
             Order::Renew(call, sessions, reply) => {
                 self.counters.renewals += sessions.len() as u64;
                 self.renewals.insert(call, reply);
@@ -199,6 +216,7 @@ impl Task {
             Order::Withdraw(call) => {
                 self.greetings.remove(&call);
                 self.calls.remove(&call);
+                self.awaits.remove(&call);
                 self.renewals.remove(&call);
                 self.core.withdraw(call);
             }
@@ -213,8 +231,7 @@ impl Task {
         }
     }
 
-    fn act(&mut self) {
-        let now = clock::now();
+    fn act(&mut self, now: Time) {
         while let Some(action) = self.core.poll_action(now) {
             match action {
                 Action::Dial { link, endpoint } => self.links.dial(link, endpoint, &self.core),
@@ -230,6 +247,7 @@ impl Task {
                 }
                 Action::LinkDown { endpoint, error } => self.link_down(&endpoint, &error),
                 Action::Answered { call, result } => finish(self.calls.remove(&call), result, &self.trouble),
+                Action::Awaited { call, result } => finish(self.awaits.remove(&call), result, &self.trouble),
                 Action::Renewed { call, result } => {
                     finish(self.renewals.remove(&call), result, &self.trouble)
                 }
@@ -253,6 +271,7 @@ impl Task {
     fn reject(&mut self, rejection: Option<AuthenticationError>) {
         let Some(failure) = rejection.map(Failure::from) else { return };
         fail_all(&mut self.calls, &mut self.core, &failure);
+        fail_all(&mut self.awaits, &mut self.core, &failure);
         fail_all(&mut self.renewals, &mut self.core, &failure);
         fail_all(&mut self.greetings, &mut self.core, &failure);
     }

@@ -13,7 +13,7 @@ use super::{Request, Wait};
 use crate::frame::{Frame, begin};
 use crate::parts::{
     claim, class, consistency, mode, on_death, put_claim, put_class, put_consistency, put_mode, put_on_death,
-    put_sessions, sessions, value,
+    put_sessions, put_tickets, sessions, tickets, value,
 };
 use crate::{ATTACH_SESSIONS_MAX, Group, Kind, MessageError, Query};
 
@@ -54,6 +54,10 @@ impl Request {
             Request::Attach { token, session } => put_token(w, *token, *session),
             Request::Renew { sessions } => put_sessions(w, sessions),
             Request::CloseSession { session } => w.session(*session),
+            Request::Await { session, tickets } => {
+                w.session(*session);
+                put_tickets(w, tickets);
+            }
             Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
                 put_claim(w, *session, *ticket);
                 put_class(w, *class);
@@ -247,6 +251,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
         },
         Kind::AttachMany => Request::AttachMany { sessions: tokens(&mut r)? },
         Kind::RenewWithTokens => Request::RenewWithTokens { sessions: tokens(&mut r)? },
+        Kind::Await => Request::Await { session: r.session()?, tickets: tickets(&mut r)? },
         Kind::WithToken => with_token(&mut r)?,
         Kind::SetLimits => {
             Request::SetLimits { if_revision: LogIndex(r.u64()?), changes: LimitChanges::decode(&mut r)? }

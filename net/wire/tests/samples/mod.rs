@@ -663,5 +663,12 @@ pub(crate) fn version_7() -> Vec<(String, Message)> {
 pub(crate) fn version_8() -> Vec<(String, Message)> {
     let hello = ClientHello { version_min: 1, version_max: 8, cluster: None, credentials: vec![] };
     let errand = Errand::Relay { leader: NodeId(2) };
-    vec![("client hello, asks for a relay".to_owned(), Message::ClientHello(hello, Some(errand)))]
+    let (id, session, tickets) = (RequestId(0xa1b2), session(), vec![Ticket(7), Ticket(9)]);
+    let samples = [
+        ("client hello, asks for a relay", Message::ClientHello(hello, Some(errand))),
+        ("request await", Message::Request(id, Request::Await { session, tickets })),
+        ("reply awaiting", Message::Reply(id, Reply::Awaiting { ask_again: vec![Ticket(9)] })),
+        ("push awaited elsewhere", Message::Push(Push::AwaitedElsewhere { session })),
+    ];
+    samples.map(|(name, message)| (name.to_owned(), message)).into()
 }

@@ -54,19 +54,13 @@ impl Lead {
         match effect {
             Effect::Reply(reply) => self.answer(replica, now, origin, reply, out),
             Effect::Granted { session, ticket, fence } => {
-                if let Some(conn) = self.end_wait(session, ticket) {
-                    out.pushes.push((conn, grant_push(replica, session, ticket, fence)));
-                }
+                self.end_wait(session, ticket, || grant_push(replica, session, ticket, fence), out)
             }
             Effect::Offered { session, ticket } => {
-                out.pushes.extend(
-                    self.end_wait(session, ticket).map(|conn| (conn, Push::Offered { session, ticket })),
-                );
+                self.end_wait(session, ticket, || Push::Offered { session, ticket }, out)
             }
             Effect::SlotOver { session, ticket, run } => {
-                if let Some(conn) = self.end_wait(session, ticket) {
-                    out.pushes.push((conn, Push::SlotOver { session, ticket, run }));
-                }
+                self.end_wait(session, ticket, || Push::SlotOver { session, ticket, run }, out)
             }
             Effect::Forced { session, ticket } => {
                 if let Some(conn) = self.attachments.conn_of(session) {
@@ -74,9 +68,8 @@ impl Lead {
                 }
             }
             Effect::Dismissed { session, ticket } => {
-                if let Some(conn) = self.end_wait(session, ticket) {
-                    out.pushes.push((conn, Push::Finished { session, ticket, outcome: Outcome::Refused }));
-                }
+                let push = || Push::Finished { session, ticket, outcome: Outcome::Refused };
+                self.end_wait(session, ticket, push, out)
             }
             Effect::SessionOpened { session, ttl_ms } => {
                 if self.serving {
@@ -100,19 +93,40 @@ impl Lead {
         }
     }
 
-    /// A claim waits no longer. Returns the connection that last asked for it.
-    fn end_wait(&mut self, session: SessionId, ticket: Ticket) -> Option<ConnId> {
+    /// A claim waits no longer. The connection that last asked for it is told.
+    fn end_wait(
+        &mut self,
+        session: SessionId,
+        ticket: Ticket,
+        push: impl FnOnce() -> Push,
+        out: &mut Actions,
+    ) {
         self.waits.stop(session, ticket);
-        self.askers.take(session, ticket).or_else(|| self.attachments.conn_of(session))
+        let asker = self.askers.take(session, ticket).or_else(|| self.attachments.conn_of(session));
+        self.tell(asker, session, push, out);
+    }
+
+    /// Pushes the end of a wait to its asker, and to the connection that awaits all claims of the session.
+    fn tell(
+        &self,
+        asker: Option<ConnId>,
+        session: SessionId,
+        push: impl FnOnce() -> Push,
+        out: &mut Actions,
+    ) {
+        let awaiter = self.askers.awaiter(session);
+        let Some(first) = asker.or(awaiter) else { return };
+        let push = push();
+        out.pushes.extend(awaiter.filter(|conn| *conn != first).map(|conn| (conn, push.clone())));
+        out.pushes.push((first, push));
     }
 
     /// A claim is withdrawn, and whoever last asked for it may still wait. An attached connection that has withdrawn its own
     /// claim needs only its answer.
     fn push_withdrawn(&mut self, session: SessionId, ticket: Ticket, proof: Proof, out: &mut Actions) {
         let attached = || self.attachments.conn_of(session).filter(|_| proof == Proof::Token);
-        if let Some(conn) = self.askers.take(session, ticket).or_else(attached) {
-            out.pushes.push((conn, Push::Finished { session, ticket, outcome: Outcome::Cancelled }));
-        }
+        let asker = self.askers.take(session, ticket).or_else(attached);
+        self.tell(asker, session, || Push::Finished { session, ticket, outcome: Outcome::Cancelled }, out);
     }
 
     fn answer(
@@ -194,15 +208,17 @@ impl Lead {
         reply: Reply,
         out: &mut Actions,
     ) {
-        let Some(conn) = self.end_wait(session, ticket) else { return };
         match reply {
             Reply::Finished { outcome, .. } => {
-                out.pushes.push((conn, Push::Finished { session, ticket, outcome }));
+                self.end_wait(session, ticket, || Push::Finished { session, ticket, outcome }, out)
             }
             Reply::Granted { fence, .. } => {
-                out.pushes.push((conn, grant_push(replica, session, ticket, fence)))
+                self.end_wait(session, ticket, || grant_push(replica, session, ticket, fence), out)
             }
-            _ => {}
+            _ => {
+                self.waits.stop(session, ticket);
+                self.askers.take(session, ticket);
+            }
         }
     }
 }
@@ -219,7 +235,7 @@ fn with_note(
     Some(Box::new(NotedGrant { session, ticket, fence: fence.clone(), note }))
 }
 
-fn grant_push(replica: &Replica, session: SessionId, ticket: Ticket, fence: Fence) -> Push {
+pub(super) fn grant_push(replica: &Replica, session: SessionId, ticket: Ticket, fence: Fence) -> Push {
     match with_note(replica, session, ticket, &fence) {
         Some(grant) if !replica.config.mutants.has(Mutant::PushedGrantLacksNote) => {
             Push::GrantedWithNote(grant)

@@ -1,5 +1,5 @@
 //! Which connection last asked for a queued claim by its session's token: the end of the wait is pushed there. Claims of
-//! attached sessions are not listed.
+//! attached sessions are not listed. One more connection may await all claims of a session.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -9,6 +9,9 @@ use palisade_types::{ConnId, SessionId, Ticket};
 
 /// Claims of closed connections that a step forgets.
 const FORGET: usize = 1_000;
+
+/// Stands for all claims of a session. No claim has this ticket.
+const ALL: Ticket = Ticket(0);
 
 type Claim = (SessionId, Ticket);
 
@@ -27,6 +30,18 @@ impl Askers {
         self.take(session, ticket);
         self.conn_of.insert((session, ticket), conn);
         self.claims_of.entry(conn).or_default().insert((session, ticket));
+    }
+
+    /// This connection awaits all claims of the session from now on. Returns the one that did before.
+    pub(crate) fn await_all(&mut self, conn: ConnId, session: SessionId) -> Option<ConnId> {
+        let before = self.awaiter(session);
+        self.asked(conn, session, ALL);
+        before
+    }
+
+    #[inline]
+    pub(crate) fn awaiter(&self, session: SessionId) -> Option<ConnId> {
+        self.conn_of.get(&(session, ALL)).copied()
     }
 
     /// Forgets a claim. Returns who asked for it.
@@ -80,7 +95,10 @@ impl Askers {
     /// Nothing outlives its wait.
     pub(crate) fn check(&self, machine: &Machine) {
         for &(session, ticket) in self.conn_of.keys() {
-            let waits = matches!(machine.claim(session, ticket), Some(ClaimView::Queued));
+            let waits = match ticket {
+                ALL => machine.session(session).is_some(),
+                _ => matches!(machine.claim(session, ticket), Some(ClaimView::Queued)),
+            };
             assert!(waits, "an asker of {session}, ticket {ticket}, which does not wait");
         }
         assert_eq!(self.conn_of.len(), self.claims_of.values().map(BTreeSet::len).sum::<usize>());

@@ -9,7 +9,8 @@ use core::mem::take;
 
 use palisade_raft::{AskId, RoundError, RoundId};
 use palisade_types::{
-    ConnId, Key, LogIndex, Mutant, Name, NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, Time,
+    ConnId, Key, LogIndex, Mutant, Name, NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, Ticket,
+    Time,
 };
 
 use crate::action::Actions;
@@ -54,6 +55,8 @@ pub(crate) enum Item {
     },
     /// The same for many sessions.
     AttachMany { conn: ConnId, id: RequestId, sessions: Vec<(SessionToken, SessionId)> },
+    /// A connection waits for these claims of a session.
+    Await { conn: ConnId, id: RequestId, session: SessionId, tickets: Vec<Ticket> },
     /// A key claims a resource, as it did not long ago.
     Claim {
         /// Who asks.
@@ -76,6 +79,7 @@ impl Item {
             Item::Renew { conn, id, .. }
             | Item::Attach { conn, id, .. }
             | Item::AttachMany { conn, id, .. }
+            | Item::Await { conn, id, .. }
             | Item::Claim { conn, id, .. } => (*conn, *id),
             Item::RenewWithTokens(renewals) => (renewals.conn, renewals.id),
             Item::WithToken(command) => (command.conn, command.id),
@@ -192,6 +196,7 @@ impl Rounds {
         self.served_in_turn += match &item {
             Some(Item::Renew { sessions, .. }) => sessions.len().max(1),
             Some(Item::AttachMany { sessions, .. }) => sessions.len().max(1),
+            Some(Item::Await { tickets, .. }) => tickets.len().max(1),
             Some(Item::RenewWithTokens(renewals)) => renewals.len().max(1),
             _ => 1,
         };
@@ -238,6 +243,10 @@ impl Lead {
             }
             Item::AttachMany { conn, id, sessions } => {
                 let reply = self.attach_many(replica, conn, &sessions, out);
+                out.replies.push((conn, id, reply));
+            }
+            Item::Await { conn, id, session, tickets } => {
+                let reply = self.serve_await(replica, conn, session, tickets, out);
                 out.replies.push((conn, id, reply));
             }
             Item::Claim { conn, id, resource, key } => {

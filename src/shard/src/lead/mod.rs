@@ -10,6 +10,7 @@ mod admission;
 mod answers;
 mod askers;
 mod attachments;
+mod awaits;
 mod callers;
 mod confirmation;
 mod expiry;

@@ -108,6 +108,10 @@ impl Lead {
                 let command = CommandRef::Delete { session, ticket, key: &key };
                 self.submit(replica, command, origin, Priority::Release)
             }
+            Request::Await { session, tickets } => {
+                self.rounds.join(Item::Await { conn, id, session, tickets });
+                Ok(())
+            }
             request if request.session().is_some() => {
                 self.take_kept(replica, now, (conn, id), proof, &request)
             }

@@ -80,6 +80,7 @@ impl Lead {
             Request::OpenSession { .. } | Request::OpenSessionFor { .. } | Request::Operate { .. } => {
                 screen_deed(replica, conn, request).map(|()| None)?
             }
+            Request::Await { .. } => None,
             // No rate may keep an administrator from lifting it.
             Request::SetAccess { .. } | Request::SetLimits { .. } => {
                 return screen_deed(replica, conn, request);

@@ -3,6 +3,7 @@
 use super::*;
 
 const PROXIES: [ConnId; 3] = [ConnId(11), ConnId(12), ConnId(13)];
+const AWAITER: ConnId = ConnId(14);
 
 fn with_token(token: u128, request: Request) -> Request {
     Request::WithToken { token: SessionToken(token), request: Box::new(request) }
@@ -10,6 +11,11 @@ fn with_token(token: u128, request: Request) -> Request {
 
 fn renew(sessions: &[(u128, SessionId)]) -> Request {
     Request::RenewWithTokens { sessions: sessions.iter().map(|&(n, id)| (SessionToken(n), id)).collect() }
+}
+
+/// With token 2.
+fn await_of(session: SessionId, tickets: impl IntoIterator<Item = u64>) -> Request {
+    with_token(2, Request::Await { session, tickets: tickets.into_iter().map(Ticket).collect() })
 }
 
 fn operate(act: OperatorAct) -> Request {
@@ -65,7 +71,7 @@ fn an_open_attaches_nothing_and_its_connection_counts_as_one_that_keeps_sessions
 }
 
 #[test]
-fn every_end_of_a_wait_is_pushed_to_the_connection_that_last_asked() {
+fn every_end_of_a_wait_is_pushed_to_the_connection_that_last_asked_and_to_the_one_that_awaits_all() {
     for end in ["grant", "timeout", "release", "cancel", "close", "slot over"] {
         let mut node = Node::start();
         let (holder, session, ticket) = (node.open(1, 0), node.open_roaming(PROXIES[0], 2, 0), Ticket(1));
@@ -80,6 +86,7 @@ fn every_end_of_a_wait_is_pushed_to_the_connection_that_last_asked() {
         for conn in &PROXIES[..2] {
             assert!(matches!(node.ask_on(*conn, with_token(2, claim(session))), Reply::Queued { .. }));
         }
+        assert_eq!(node.ask_on(AWAITER, await_of(session, [1])), Reply::Awaiting { ask_again: vec![] });
         match end {
             "grant" => drop(node.ask(Request::Release { session: holder, ticket })),
             "slot over" => drop(node.ask(once::finish(holder, 2, 1, 0))),
@@ -88,7 +95,10 @@ fn every_end_of_a_wait_is_pushed_to_the_connection_that_last_asked() {
             "cancel" => drop(node.ask_on(PROXIES[1], with_token(2, Request::Cancel { session, ticket }))),
             _ => drop(node.ask_on(PROXIES[2], with_token(2, Request::CloseSession { session }))),
         }
+        let awaited =
+            node.pushes.iter().position(|(conn, _)| *conn == AWAITER).map(|at| node.pushes.remove(at).1);
         let [(conn, push)] = &node.pushes[..] else { panic!("{end}: {:?}", node.pushes) };
+        assert_eq!(awaited.as_ref(), Some(push), "{end}");
         let fits = match push {
             Push::Granted { .. } => end == "grant",
             Push::SlotOver { .. } => end == "slot over",
@@ -166,4 +176,46 @@ fn an_answer_has_all_lost_claims_of_a_session_or_refuses_it_for_now() {
     };
     assert_eq!(answer(&sessions), (vec![(sessions[2].1, Refusal::Busy { retry_after_ms: 20 })], 2_000));
     assert_eq!(answer(&sessions[2..]), (vec![], 1_000));
+}
+
+#[test]
+fn an_await_makes_up_for_the_ends_that_it_has_missed_and_costs_no_entry() {
+    let mut node = Node::start();
+    let (holder, session) = (node.open(1, 0), node.open_roaming(PROXIES[0], 2, 0));
+    for (ticket, key) in [(1, "waits"), (2, "granted"), (3, "forced")] {
+        node.epoch(holder, ticket, key);
+        node.ask_on(PROXIES[0], with_token(2, acquire(session, ticket, key, Wait::Forever)));
+    }
+    node.ask(pools::on_offer(holder, 4, "mon"));
+    node.ask_on(PROXIES[0], with_token(2, pools::on_offer(session, 4, "mon")));
+    (2..=4).for_each(|ticket| _ = node.ask(Request::Release { session: holder, ticket: Ticket(ticket) }));
+    node.ask(force("forced", 2));
+    node.pushes.clear();
+
+    let before = node.shard.applied();
+    let reply = node.ask_on(AWAITER, await_of(session, 1..=5));
+    // The job's turn is only an offer, and the last ticket was never used.
+    assert_eq!(reply, Reply::Awaiting { ask_again: [3, 4, 5].map(Ticket).into() });
+    assert!(
+        matches!(node.pushes[..], [(AWAITER, Push::Granted { ticket: Ticket(2), .. })]),
+        "{:?}",
+        node.pushes
+    );
+    assert_eq!(node.shard.applied(), before);
+}
+
+#[test]
+fn a_later_await_replaces_that_of_another_connection_but_not_with_a_wrong_token() {
+    let mut node = Node::start();
+    let (holder, session) = (node.open(1, 0), node.open_roaming(PROXIES[0], 2, 0));
+    node.epoch(holder, 1, "k");
+    node.ask_on(PROXIES[0], with_token(2, acquire(session, 1, "k", Wait::Forever)));
+    node.ask_on(PROXIES[1], await_of(session, [1]));
+    node.ask_on(PROXIES[1], await_of(session, [1]));
+    node.ask_on(PROXIES[2], with_token(3, Request::Await { session, tickets: vec![Ticket(1)] }));
+    assert_eq!(node.pushes, []);
+    node.ask_on(PROXIES[0], await_of(session, [1]));
+    assert_eq!(std::mem::take(&mut node.pushes), [(PROXIES[1], Push::AwaitedElsewhere { session })]);
+    node.ask(Request::Release { session: holder, ticket: Ticket(1) });
+    assert!(matches!(node.pushes[..], [(conn, Push::Granted { .. })] if conn == PROXIES[0]));
 }

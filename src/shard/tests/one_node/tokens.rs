@@ -12,6 +12,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::Acquire { session, .. }
         | Request::Release { session, .. }
         | Request::Cancel { session, .. }
+        | Request::Await { session, .. }
         | Request::Downgrade { session, .. }
         | Request::Campaign { session, .. }
         | Request::Proclaim { session, .. }
@@ -64,6 +65,7 @@ pub(crate) fn all(session: SessionId) -> Vec<Request> {
         Request::Downgrade { session, ticket: Ticket(9), holds: Ticket(1) },
         Request::Cancel { session, ticket: Ticket(10) },
         Request::Release { session, ticket: Ticket(2) },
+        Request::Await { session, tickets: vec![Ticket(3)] },
         Request::Renew { sessions: vec![session] },
         Request::CloseSession { session },
     ]

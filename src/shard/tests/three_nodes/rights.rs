@@ -43,6 +43,7 @@ fn request(what: &str, session: SessionId) -> Request {
         "AttachMany" => Request::AttachMany { sessions: vec![(token, session)] },
         "Renew" => Request::Renew { sessions: vec![session] },
         "RenewWithTokens" => Request::RenewWithTokens { sessions: vec![(token, session)] },
+        "Await" => Request::Await { session, tickets: vec![ticket] },
         "CloseSession" => Request::CloseSession { session },
         "Release" => Request::Release { session, ticket: holds },
         "Cancel" => Request::Cancel { session, ticket: holds },

@@ -326,6 +326,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
         Request::SetAccess { .. } => "set access",
         Request::Renew { .. } | Request::RenewWithTokens { .. } => "renew",
         Request::WithToken { request, .. } => kind_of_request(request),
+        Request::Await { .. } => "await",
         Request::CloseSession { .. } => "close",
         Request::Acquire { .. } => "acquire",
         Request::Release { .. } => "release",

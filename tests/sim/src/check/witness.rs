@@ -513,6 +513,7 @@ impl Witness {
             // What watches are told is held against the log by its own check.
             Push::LeaderChanged { .. }
             | Push::Dismissed { .. }
+            | Push::AwaitedElsewhere { .. }
             | Push::MembersChanged { .. }
             | Push::Events { .. }
             | Push::Progress { .. }

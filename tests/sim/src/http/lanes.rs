@@ -137,7 +137,10 @@ impl World {
                         self.send_to_node(conn, NodeInput::Bytes { conn, bytes });
                     }
                 }
-                Action::LinkUp { .. } | Action::LinkDown { .. } | Action::Greeted { .. } => {
+                Action::LinkUp { .. }
+                | Action::LinkDown { .. }
+                | Action::Greeted { .. }
+                | Action::Awaited { .. } => {
                     self.trace.line(|| format!("c{client}, of p{}: {action:?}", at / 2));
                 }
                 Action::Answered { call, result } => {

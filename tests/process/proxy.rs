@@ -1,5 +1,6 @@
 //! `palisade proxy` in front of a real cluster.
 
+mod batches;
 pub(crate) mod kit;
 mod limits;
 mod openapi;

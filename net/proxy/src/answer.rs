@@ -31,7 +31,21 @@ impl Shape {
     }
 }
 
-pub(crate) trait Answer {
+/// The status and the JSON of an answer within a batch.
+pub(crate) struct Part(pub(crate) StatusCode, pub(crate) Vec<u8>);
+
+impl Part {
+    pub(crate) fn new(status: StatusCode, what: &impl Serialize) -> Part {
+        let mut body = Vec::with_capacity(256);
+        serde_json::to_writer(&mut body, what).expect("answers have only strings as keys");
+        Part(status, body)
+    }
+}
+
+pub(crate) trait Answer: Sized {
+    /// How it becomes a part of a batch's answer, if it can.
+    const PART: Option<fn(Self) -> Part> = None;
+
     fn respond(self) -> Response;
 
     fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape>;
@@ -46,8 +60,7 @@ pub(crate) fn response(status: StatusCode, media_type: &'static str, body: impl 
 
 /// The body ends with a line break, for terminals.
 pub(crate) fn json(status: StatusCode, media_type: &'static str, what: &impl Serialize) -> Response {
-    let mut body = Vec::with_capacity(256);
-    serde_json::to_writer(&mut body, what).expect("answers have only strings as keys");
+    let Part(status, mut body) = Part::new(status, what);
     body.push(b'\n');
     response(status, media_type, body)
 }
@@ -56,6 +69,8 @@ pub(crate) fn json(status: StatusCode, media_type: &'static str, what: &impl Ser
 pub(crate) struct Json<T>(pub(crate) T);
 
 impl<T: Serialize + JsonSchema> Answer for Json<T> {
+    const PART: Option<fn(Self) -> Part> = Some(|Json(what)| Part::new(StatusCode::OK, &what));
+
     fn respond(self) -> Response {
         json(StatusCode::OK, JSON, &self.0)
     }

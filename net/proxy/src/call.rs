@@ -83,7 +83,7 @@ impl Arrival {
             None if headers.contains_key(echo::REQUEST) => pin::identify(&entry).await?,
             None => {}
         }
-        Ok(Call { shared, entry, headers, serving: serving.admitted(), permit })
+        Ok(Call { shared, entry, headers, serving: Arc::new(serving.admitted()), permit, is_batched: false })
     }
 }
 
@@ -92,11 +92,25 @@ pub(crate) struct Call {
     pub(crate) shared: Arc<Shared>,
     pub(crate) entry: Arc<Entry>,
     pub(crate) headers: HeaderMap,
-    pub(crate) serving: Serving,
+    pub(crate) serving: Arc<Serving>,
     pub(crate) permit: Permit,
+    /// It is one of the calls of a batch, and must not keep the others waiting.
+    pub(crate) is_batched: bool,
 }
 
 impl Call {
+    /// Admits one of the calls of this batch.
+    pub(crate) fn admit_part(&self, lane: Lane, now: Instant) -> Result<Call, Problem> {
+        Ok(Call {
+            permit: self.permit.another_in(lane, now)?,
+            shared: Arc::clone(&self.shared),
+            entry: Arc::clone(&self.entry),
+            headers: HeaderMap::new(),
+            serving: Arc::clone(&self.serving),
+            is_batched: true,
+        })
+    }
+
     /// Completes when the proxy has been asked to end. What waits must answer then.
     pub(crate) async fn stopping(&self) {
         self.shared.server.stopping().await;

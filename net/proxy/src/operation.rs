@@ -8,14 +8,15 @@ use bytes::Bytes;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 
-use crate::answer::{Answer, Shape};
+use crate::answer::{Answer, Part, Shape};
 use crate::call::{Arrival, Call};
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
 use crate::reader::Reader;
 use crate::{body, echo, pin};
 
-type Handling = Pin<Box<dyn Future<Output = Result<Response, Problem>> + Send>>;
+type Handling<T = Response> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send>>;
+type Batched = dyn Fn(Call, &[u8]) -> Result<Handling<Part>, Problem> + Send + Sync;
 type Read = dyn Fn(Reader, Bytes) -> Handling + Send + Sync;
 
 pub(crate) struct Operation {
@@ -34,6 +35,8 @@ pub(crate) struct Operation {
     pub(crate) handle: Box<dyn Fn(Arrival) -> Handling + Send + Sync>,
     /// Of one that only reads: the same for any reader.
     pub(crate) read: Option<Box<Read>>,
+    /// Of one that can be in a batch: the same for a call that is admitted already.
+    pub(crate) batched: Option<Box<Batched>>,
 }
 
 pub(crate) struct RequestBody {
@@ -60,6 +63,12 @@ impl Operation {
             drop(body);
             handler(call, request).await
         };
+        let batched = A::PART.map(|part| -> Box<Batched> {
+            Box::new(move |call, body| {
+                let request = body::parse(body)?;
+                Ok(Box::pin(async move { handler(call, request).await.map(part) }))
+            })
+        });
         let is_required = body::parse::<R>(b"").is_err();
         Operation {
             method: Method::POST,
@@ -67,6 +76,7 @@ impl Operation {
             refusals: vec![Code::ClusterReset, Code::OtherCluster, Code::NotYet],
             headers: vec![echo::DESCRIPTION, pin::DESCRIPTION],
             request: Some(RequestBody { schema: SchemaGenerator::subschema_for::<R>, is_required }),
+            batched,
             ..Operation::get(path, summary, handle)
         }
     }
@@ -110,6 +120,7 @@ impl Operation {
             headers: Vec::new(),
             request: None,
             read: None,
+            batched: None,
             shapes: A::shapes,
             handle: Box::new(move |arrival| Box::pin(async move { handler(arrival).await.map(A::respond) })),
         }
@@ -117,6 +128,11 @@ impl Operation {
 
     pub(crate) fn lane(self, lane: Lane) -> Operation {
         Operation { lane, ..self }
+    }
+
+    /// Keeps it out of batches, because it must not wait for other calls, or they for it.
+    pub(crate) fn alone(self) -> Operation {
+        Operation { batched: None, ..self }
     }
 
     pub(crate) fn public(self) -> Operation {

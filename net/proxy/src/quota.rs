@@ -26,6 +26,8 @@ pub(crate) enum Lane {
     Lists,
     /// Releases and closes.
     Endings,
+    /// Batches. Each of their calls counts in its own lane too.
+    Batches,
     /// Health and metrics.
     Probes,
 }
@@ -108,7 +110,11 @@ pub(crate) struct Permit {
 impl Permit {
     /// Counts one more request of the same caller.
     pub(crate) fn another(&self) -> Result<Permit, Problem> {
-        self.quotas.admit(self.caller, self.lane, Instant::now())
+        self.another_in(self.lane, Instant::now())
+    }
+
+    pub(crate) fn another_in(&self, lane: Lane, now: Instant) -> Result<Permit, Problem> {
+        self.quotas.admit(self.caller, lane, now)
     }
 }
 

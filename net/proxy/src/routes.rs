@@ -1,5 +1,6 @@
 //! All operations, with one module for each family.
 
+mod batch;
 mod claims;
 mod cluster;
 mod findings;
@@ -10,6 +11,7 @@ mod sessions;
 mod slots;
 mod tickets;
 pub(crate) mod tie;
+mod waits;
 mod writes;
 
 use std::sync::LazyLock;
@@ -22,18 +24,23 @@ use crate::answer::{Answer, JSON, Shape, response};
 use crate::openapi;
 use crate::operation::Operation;
 
+static BY_PATH: batch::ByPath =
+    LazyLock::new(|| table().into_iter().map(|operation| (operation.path, operation)).collect());
+
 pub(crate) fn table() -> Vec<Operation> {
     let document = Operation::get("/openapi.json", "This document.", |_| async { Ok(Document) });
     let families = [
         sessions::operations(),
         tie::operations(),
         claims::operations(),
+        waits::operations(),
         slots::operations(),
         writes::operations(),
         reads::operations(),
         overview::operations(),
         cluster::operations(),
         findings::operations(),
+        batch::operations(&BY_PATH),
         crate::watch::operations(),
         health::operations(),
     ];

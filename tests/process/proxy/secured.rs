@@ -7,6 +7,7 @@ use palisade_tls::rustls::{ClientConnection, StreamOwned};
 use palisade_types::ClusterVersion;
 use serde_json::{Value, json};
 
+use super::batches::batch;
 use super::kit::{Caller, Proxy, includes};
 use crate::shell::has;
 use crate::support::{Cluster, one_cluster, until};
@@ -74,6 +75,14 @@ fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
     as_("bob").post("/v1/sessions/close", &renewal).is(403, "not_allowed");
     let renewed = as_("bob").post("/v1/sessions/renew-many", &json!({"sessions": [session]})).ok();
     includes(&renewed, json!({"failed": [{"code": "not_allowed"}]}));
+    let calls = batch([(ACQUIRE, lock("secret-key")), ("/v1/sessions/close", renewal.clone())]);
+    includes(
+        &as_("bob").post("/v1/batch", &calls).ok(),
+        json!({"answers": [{"status": 403}, {"status": 403}]}),
+    );
+    proxy.unix().post("/v1/batch", &calls).is(401, "unauthenticated");
+    let wait = json!({"session": session, "tickets": [1], "wait_ms": 0});
+    as_("bob").post("/v1/wait", &wait).is(403, "not_allowed");
     as_("carol").post(ACQUIRE, &lock("bob/2")).is(429, "too_many_requests");
     for path in ["/metrics", "/status"] {
         assert_eq!(

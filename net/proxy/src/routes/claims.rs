@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::sessions::{Open, Opened, Untold};
 use super::tickets::ask_for_key;
-use crate::answer::{self, Answer, JSON, Shape};
+use crate::answer::{self, Answer, JSON, Part, Shape};
 use crate::call::Call;
 use crate::fields::{Digits, Hex, Name, Object, Session, Text, Ticket, Whole, given};
 use crate::operation::Operation;
@@ -234,10 +234,12 @@ impl Claim {
                 (opened.session.clone(), palisade_types::Ticket(1), Some(opened))
             }
         };
+        let queues = if wait.is_zero() { Wait::No } else { Wait::Forever };
+        let wait = if call.is_batched { Duration::ZERO } else { wait };
         let again = (!wait.is_zero()).then(|| request.clone());
         let mut is_job = false;
         let request = |part| {
-            let request = request(part, ticket, if wait.is_zero() { Wait::No } else { Wait::Forever });
+            let request = request(part, ticket, queues);
             is_job = matches!(request, Request::OnceOnOffer { .. });
             request
         };
@@ -272,7 +274,7 @@ impl Claim {
 
 /// What has become of a claim. The fields of a session are there if the request has opened it.
 #[derive(Serialize, JsonSchema)]
-struct Claimed {
+pub(super) struct Claimed {
     #[serde(flatten)]
     state: State,
     ticket: u64,
@@ -342,10 +344,22 @@ impl State {
     }
 }
 
+impl Claimed {
+    /// For a claim of a session that was open before.
+    pub(super) fn of(ticket: palisade_types::Ticket, answer: upstream::Answer) -> Result<Claimed, Problem> {
+        Ok(Claimed { state: State::of(answer)?, ticket: ticket.0, of: None, opened: None })
+    }
+
+    fn status(&self) -> StatusCode {
+        if matches!(self.state, State::Queued { .. }) { StatusCode::ACCEPTED } else { StatusCode::OK }
+    }
+}
+
 impl Answer for Claimed {
+    const PART: Option<fn(Self) -> Part> = Some(|claimed| Part::new(claimed.status(), &claimed));
+
     fn respond(self) -> Response {
-        let is_queued = matches!(self.state, State::Queued { .. });
-        answer::json(if is_queued { StatusCode::ACCEPTED } else { StatusCode::OK }, JSON, &self)
+        answer::json(self.status(), JSON, &self)
     }
 
     fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape> {

@@ -41,8 +41,11 @@ pub(super) fn operations() -> Vec<Operation> {
         .refuses(&[Code::LimitReached, Code::SessionEnded]),
         Operation::post("/v1/sessions/renew", "Renew a session for its TTL, from when you sent this.", renew)
             .refuses(&[Code::SessionEnded])
-            .lane(Lane::Renewals),
-        Operation::post("/v1/sessions/renew-many", "Renew several sessions.", renew_many).lane(Lane::Lists),
+            .lane(Lane::Renewals)
+            .alone(),
+        Operation::post("/v1/sessions/renew-many", "Renew several sessions.", renew_many)
+            .lane(Lane::Lists)
+            .alone(),
         Operation::post("/v1/sessions/close", "End a session, and release its locks and keys.", close)
             .lane(Lane::Endings),
         Operation::post("/v1/keys/shard", "Name the shard of a key.", shard_of_key),

@@ -1,0 +1,130 @@
+//! Many calls in one request. Each is admitted, handled and counted like a request of its own.
+
+use std::collections::HashMap;
+use std::io::Write;
+use std::sync::LazyLock;
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use futures_util::future::join_all;
+use schemars::{JsonSchema, SchemaGenerator, json_schema};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+use tokio::time::Instant;
+
+use crate::answer::{Answer, JSON, Part, Shape, response};
+use crate::call::Call;
+use crate::fields::Object;
+use crate::operation::Operation;
+use crate::problem::{Code, Problem};
+use crate::quota::Lane;
+
+const CALLS_MAX: usize = 256;
+
+pub(super) type ByPath = LazyLock<HashMap<&'static str, Operation>>;
+
+pub(super) fn operations(all: &'static ByPath) -> Vec<Operation> {
+    let handler = move |call, request| batch(all, call, request);
+    vec![Operation::post("/v1/batch", "Make many calls in one request.", handler).lane(Lane::Batches)]
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Batch {
+    /// They run at the same time, and each can fail on its own. No claim waits.
+    #[schemars(length(min = 1, max = CALLS_MAX))]
+    calls: Vec<Object<BatchedCall>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct BatchedCall {
+    /// That of a single request, but not of a renewal, a tie, a watch, a wait or a batch.
+    path: String,
+    /// The body of that request.
+    #[schemars(with = "Option<Map<String, Value>>")]
+    body: Option<Box<RawValue>>,
+}
+
+async fn batch(all: &'static ByPath, batch: Call, Batch { calls }: Batch) -> Result<Answers, Problem> {
+    if !(1..=CALLS_MAX).contains(&calls.len()) {
+        return Err(Problem::bad_field(
+            "calls",
+            format!("it has {} calls; send 1 to {CALLS_MAX}", calls.len()),
+        ));
+    }
+    // A body of the wrong type is a fault of the batch, as the schema says.
+    let has_bad_body = |Object(call): &Object<BatchedCall>| !call.body().starts_with(b"{");
+    if let Some(at) = calls.iter().position(has_bad_body) {
+        return Err(Problem::bad_field(&format!("calls[{at}].body"), "expected an object"));
+    }
+    let (now, mut answers) = (Instant::now(), Vec::with_capacity(calls.len()));
+    for Object(call) in &calls {
+        answers.push(answer(&batch, all.get(call.path.as_str()), call, now));
+    }
+    Ok(Answers(join_all(answers).await))
+}
+
+async fn answer(batch: &Call, operation: Option<&Operation>, call: &BatchedCall, now: Instant) -> Part {
+    let metrics = &batch.shared.metrics;
+    let part = handle(batch, operation, call, now).await.unwrap_or_else(|problem| {
+        metrics.refused(problem.code);
+        Part::new(problem.code.status(), &problem)
+    });
+    metrics.answered(operation.map_or("other", |operation| operation.path), part.0);
+    part
+}
+
+impl BatchedCall {
+    fn body(&self) -> &[u8] {
+        self.body.as_ref().map_or("{}", |body| body.get()).as_bytes()
+    }
+}
+
+async fn handle(
+    batch: &Call,
+    operation: Option<&Operation>,
+    call: &BatchedCall,
+    now: Instant,
+) -> Result<Part, Problem> {
+    let no_path = || Problem::new(Code::NoPath, "no call has this path; GET /openapi.json lists the paths");
+    let operation = operation.ok_or_else(no_path)?;
+    let alone =
+        || Problem::bad_field("path", format!("{} cannot be in a batch; send it alone", operation.path));
+    let handler = operation.batched.as_ref().ok_or_else(alone)?;
+    handler(batch.admit_part(operation.lane, now)?, call.body())?.await
+}
+
+struct Answers(Vec<Part>);
+
+impl Answer for Answers {
+    fn respond(self) -> Response {
+        let mut out =
+            Vec::with_capacity(self.0.iter().map(|Part(_, body)| body.len() + 24).sum::<usize>() + 16);
+        for (at, Part(status, body)) in self.0.iter().enumerate() {
+            let lead = if at == 0 { r#"{"answers":["# } else { "," };
+            // Writing to a Vec cannot fail.
+            let _ = write!(out, r#"{lead}{{"status":{},"body":"#, status.as_str());
+            out.extend_from_slice(body);
+            out.push(b'}');
+        }
+        out.extend_from_slice(b"]}\n");
+        response(StatusCode::OK, JSON, out)
+    }
+
+    fn shapes(_: &mut SchemaGenerator) -> Vec<Shape> {
+        let answer = json_schema!({
+            "type": "object",
+            "properties": {"status": {"type": "integer"}, "body": {"type": "object"}},
+            "required": ["status", "body"],
+        });
+        let schema = json_schema!({
+            "type": "object",
+            "properties": {"answers": {"type": "array", "items": answer}},
+            "required": ["answers"],
+        });
+        let description = "For each call, the status and the body that a single request would get.";
+        vec![Shape { status: StatusCode::OK, media_type: JSON, description, schema }]
+    }
+}

@@ -1,0 +1,69 @@
+//! Waits for many queued claims of a session in one request.
+
+use std::time::Duration;
+
+use palisade_client::upstream::Awaited;
+use palisade_wire::AWAIT_TICKETS_MAX;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::claims::Claimed;
+use crate::answer::Json;
+use crate::call::Call;
+use crate::fields::{Session, Ticket, Whole};
+use crate::operation::Operation;
+use crate::problem::{Code, Problem};
+
+pub(super) fn operations() -> Vec<Operation> {
+    let wait = Operation::post("/v1/wait", "Wait until one of several queued claims stops waiting.", wait);
+    vec![wait.refuses(&[Code::OtherShard, Code::SessionEnded]).alone()]
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Wait {
+    /// It must be in one shard. Its previous wait ends.
+    session: Session,
+    /// Those of claims that were answered with `queued`.
+    #[schemars(length(min = 1, max = AWAIT_TICKETS_MAX))]
+    tickets: Vec<Ticket>,
+    /// Answer within this time.
+    wait_ms: Whole<0, 60_000>,
+}
+
+/// Both lists are empty if all claims still wait.
+#[derive(Serialize, JsonSchema)]
+struct Waited {
+    /// A grant here has no `place` and no `of`.
+    granted: Vec<Claimed>,
+    /// The tickets of other claims that no longer wait. Repeat the request of such a claim to get its result.
+    ask_again: Vec<u64>,
+}
+
+async fn wait(call: Call, Wait { session, tickets, wait_ms }: Wait) -> Result<Json<Waited>, Problem> {
+    if !(1..=AWAIT_TICKETS_MAX).contains(&tickets.len()) {
+        let why = format!("it has {} tickets; send 1 to {AWAIT_TICKETS_MAX}", tickets.len());
+        return Err(Problem::bad_field("tickets", why));
+    }
+    if session.parts().count() > 1 {
+        let why = "this session has parts in several shards; open a session with `key` for each shard, or repeat each \
+                   claim with `wait_ms`";
+        return Err(Problem::new(Code::OtherShard, why));
+    }
+    let (entry, handle) = (&call.entry, (session.token(), session.id()));
+    let shard = entry.shard_of_session(session.id()).await?;
+    let tickets = tickets.iter().map(|ticket| palisade_types::Ticket(ticket.0)).collect();
+    let awaited = tokio::select! {
+        biased;
+        awaited = entry.upstream.await_any(shard, handle, tickets, Duration::from_millis(wait_ms.0)) => awaited,
+        () = call.stopping() => return Err(Problem::stopping()),
+        // The caller has probably gone, so the wait ends. One that has only closed its sending side gets an answer.
+        () = call.serving.link.stopped_sending() => Ok(Awaited::default()),
+    };
+    let Awaited { granted, ask_again } = awaited.map_err(|failure| entry.problem(failure).of_read())?;
+    let granted = granted.into_iter().map(|(ticket, grant)| Claimed::of(ticket, grant));
+    Ok(Json(Waited {
+        granted: granted.collect::<Result<_, _>>()?,
+        ask_again: ask_again.into_iter().map(|ticket| ticket.0).collect(),
+    }))
+}

@@ -1,0 +1,124 @@
+//! Many calls in one request, and one wait for many claims.
+
+use serde_json::{Value, json};
+
+use super::kit::{Proxy, includes};
+use crate::support::{Cluster, one_cluster, until};
+
+pub(super) fn batch(calls: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
+    let calls: Vec<_> = calls.into_iter().map(|(path, body)| json!({"path": path, "body": body})).collect();
+    json!({"calls": calls})
+}
+
+fn queue_for(session: &Value, ticket: u64, key: &str) -> (&'static str, Value) {
+    let body = json!({"session": session, "ticket": ticket, "key": key, "advisory": true, "wait_ms": 60_000});
+    ("/v1/locks/acquire", body)
+}
+
+fn release(session: &Value, ticket: u64) -> (&'static str, Value) {
+    ("/v1/release", json!({"session": session, "ticket": ticket}))
+}
+
+#[test]
+fn calls_travel_in_batches_and_claims_share_a_wait() {
+    let _one = one_cluster();
+    let cluster = super::cluster();
+    let both = [Proxy::start(&cluster, "a", ""), Proxy::start(&cluster, "b", "")];
+    each_call_gets_the_answer_of_a_single_request(&both);
+    a_bad_batch_or_wait_is_told_why(&both[0]);
+    one_wait_hears_of_claims_that_another_proxy_has_queued(&both);
+    quotas_count_each_call_in_its_own_lane(&cluster);
+}
+
+fn each_call_gets_the_answer_of_a_single_request(both: &[Proxy; 2]) {
+    let (session, _other) = (both[0].holder("{b}mine"), both[0].holder("{b}held"));
+    let calls = batch([
+        queue_for(&session, 2, "{b}free"),
+        queue_for(&session, 3, "{b}held"),
+        ("/v1/locks/acquire", json!({"session": session, "ticket": 4, "key": "{b}held"})),
+        release(&session, 1),
+        ("/v1/locks/describe", json!({"key": "{b}held"})),
+        ("/v1/cluster/id", Value::Null),
+        ("/v1/sessions/renew", json!({"session": session})),
+        ("/v1/batch", json!({})),
+        ("/v1/watch", json!({"prefix": ""})),
+        ("/v1/nothing", json!({})),
+    ]);
+    let alone = json!({"status": 400, "body": {"code": "bad_request", "field": "path"}});
+    // The second time is a retry.
+    for proxy in both {
+        let answers = json!([
+            {"status": 200, "body": {"state": "granted", "ticket": 2, "epoch": "1"}},
+            {"status": 202, "body": {"state": "queued", "ticket": 3, "place": 0}},
+            {"status": 400, "body": {"status": 400, "field": "resource"}},
+            {"status": 200, "body": {"outcome": "released"}},
+            {"status": 200, "body": {"holding": 1}},
+            {"status": 200},
+            alone, alone, alone,
+            {"status": 404, "body": {"code": "no_route"}},
+        ]);
+        includes(&proxy.post("/v1/batch", &calls).ok()["answers"], answers);
+    }
+    assert_eq!(both[1].tcp().metric(r#"requests_total{route="/v1/release",status="200"}"#), 1);
+}
+
+fn a_bad_batch_or_wait_is_told_why(proxy: &Proxy) {
+    let (session, id) = (proxy.holder("bad"), ("/v1/cluster/id", json!({})));
+    for (path, body, field) in [
+        ("/v1/batch", batch([]), "calls"),
+        ("/v1/batch", batch(vec![id.clone(); 257]), "calls"),
+        ("/v1/batch", batch([id.clone(), ("/v1/release", json!([1]))]), "calls[1].body"),
+        ("/v1/wait", json!({"session": session, "tickets": [], "wait_ms": 1}), "tickets"),
+        ("/v1/wait", json!({"session": session, "tickets": vec![1; 1_001], "wait_ms": 1}), "tickets"),
+    ] {
+        assert_eq!(proxy.post(path, &body).is(400, "bad_request")["field"], field);
+    }
+    proxy.post("/v1/batch", &batch(vec![id; 256])).ok();
+}
+
+fn one_wait_hears_of_claims_that_another_proxy_has_queued([a, b]: &[Proxy; 2]) {
+    let (holder, session) = (a.holder("{w}holder"), a.holder("{w}waiter"));
+    for session in [&holder, &session] {
+        a.post("/v1/batch", &batch((2..=201).map(|n| queue_for(session, n, &format!("{{w}}{n}"))))).ok();
+    }
+    let wait = |tickets: &[u64]| json!({"session": session, "tickets": tickets, "wait_ms": 60_000});
+    let mut tickets: Vec<u64> = (2..=201).collect();
+
+    // Whichever wait reaches the leader later ends the other, and only one remains to hear of the grant.
+    let (done, ended) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        for proxy in [a, b, b] {
+            scope.spawn(|| done.send(proxy.post("/v1/wait", &wait(&tickets)).ok()).unwrap());
+        }
+        (0..2).for_each(|_| assert_eq!(ended.recv().unwrap(), json!({"granted": [], "ask_again": []})));
+        a.post("/v1/batch", &batch([release(&holder, 7)])).ok();
+    });
+    let grant = json!({"state": "granted", "ticket": 7, "key": "{w}7", "epoch": "2"});
+    includes(&ended.recv().unwrap(), json!({"granted": [grant], "ask_again": []}));
+
+    // These are granted while nobody waits.
+    a.post("/v1/batch", &batch((2..=200).map(|n| release(&holder, n)))).ok();
+    while tickets != [201] {
+        let answer = b.post("/v1/wait", &wait(&tickets)).ok();
+        let granted = answer["granted"].as_array().unwrap();
+        assert!(!granted.is_empty());
+        tickets.retain(|ticket| granted.iter().all(|grant| grant["ticket"] != *ticket));
+    }
+    a.post("/v1/batch", &batch([release(&session, 201)])).ok();
+    assert_eq!(b.post("/v1/wait", &wait(&tickets)).ok(), json!({"granted": [], "ask_again": [201]}));
+    a.post("/v1/sessions/close", &json!({"session": session})).ok();
+    b.post("/v1/wait", &wait(&tickets)).is(410, "session_ended");
+}
+
+fn quotas_count_each_call_in_its_own_lane(cluster: &Cluster) {
+    let proxy = Proxy::start(cluster, "narrow", "--requests-max 4");
+    let session = proxy.holder("{q}1");
+    let claims = (2..=7).map(|n| queue_for(&session, n, &format!("{{q}}{n}")));
+    let calls = batch(claims.chain([release(&session, 1)]));
+    // A call that is answered at once frees its place for the next one.
+    until("two calls are over the quota", || {
+        let answers = proxy.post("/v1/batch", &calls).ok();
+        let statuses: Vec<_> = (0..7).map(|at| answers["answers"][at]["status"].clone()).collect();
+        (statuses == [200, 200, 200, 200, 429, 429, 200]).then_some(())
+    });
+}

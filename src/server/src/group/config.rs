@@ -38,6 +38,9 @@ pub(crate) fn shard_config(
     shard.raft.log_keep_bytes = shard.snapshot_every(0) / 4;
     shard.lease_reads = config.lease_reads;
     shard.block_gap = config.batch_gap;
+    // A node pays for the blocks of all its shards, and keys spread evenly over them. So it is the node's load that
+    // counts as light or not.
+    shard.light_commands = shard.light_commands.div_ceil(shard.wal.shards);
     shard.block_commands = config.batch_commands;
     shard.watch.per_node = config.watches_max;
     shard.watch.per_connection = config.watches_per_connection;

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import time
+from collections.abc import Sequence
 from typing import Any
 
 from ._errors import Failure, Unusable, refusal
@@ -20,41 +21,99 @@ CAMPAIGN = "/v1/elections/campaign"
 ONCE = "/v1/jobs/once"
 PUT = "/v1/keys/put"
 WATCH = "/v1/watch"
+RELEASE = "/v1/release"
+BATCH = "/v1/batch"
+WAIT = "/v1/wait"
+CLOSE = "/v1/sessions/close"
+FREES = (RELEASE, CLOSE, "/v1/keys/delete", "/v1/jobs/finish")
 
 WHICH_PORT = "The HTTP API has a port of its own, 7701 to 7703 under `palisade dev`"
 # A maintenance page may ask for a pause of hours, and be gone in a minute.
 PAUSE_MAX = 60.0
 
-# A shape is a type, a pattern of a text, a list of one shape, or the shapes of fields. `?` marks an optional field.
+
+class Shape:
+    """The fields of an object. Each is a type, a pattern of a text, a shape, or a list of one of those.
+
+    `?` marks an optional field.
+    """
+
+    def __init__(self, fields: dict[str, Any]) -> None:
+        self._fields = [(name.rstrip("?"), name[-1] == "?", kind) for name, kind in fields.items()]
+
+    def fits(self, value: Any) -> bool:
+        if type(value) is not dict:
+            return False
+        for name, is_optional, kind in self._fields:
+            field = value.get(name)
+            if type(field) is not kind and not (is_optional if field is None else _fits(field, kind)):
+                return False
+        return True
+
+
+def _fits(value: Any, kind: Any) -> bool:
+    if type(kind) is re.Pattern:
+        return type(value) is str and kind.fullmatch(value) is not None
+    if type(kind) is list:
+        return type(value) is list and all(_fits(item, kind[0]) for item in value)
+    return kind.fits(value) if type(kind) is Shape else type(value) is kind
+
+
 _DIGITS = re.compile(r"[0-9]{1,20}")
+_FENCE = re.compile(r".+(?:@|%40)[0-9]+/[0-9]+")
 _VALUE = {"value?": str, "value_hex?": re.compile(r"(?:[0-9a-fA-F]{2})*")}
-_HOLDER = {"session_id": str, "epoch": _DIGITS, "shared": bool, "held_ms": int, "standing": str}
-_RUN = {"slot": str, "state": str, "tries": int, "epoch": _DIGITS, "ago_ms": int, "time": str}
-_ITEM = {"key": str, **_VALUE}
 _READ = {"consistency": str, "revision": _DIGITS}
-_PROBLEM = {"code": str, "status": int, "holder?": _HOLDER, "retry_after_ms?": int}
-_GRANT = {"fence": re.compile(r".+(@|%40)[0-9]+/[0-9]+"), "key": str, "epoch": _DIGITS, "note?": _VALUE, "place?": int}
-_STATES = {"granted": _GRANT, "queued": {"holder?": _HOLDER}, "done": {"run?": _RUN}, "given_up": {"run?": _RUN}}
-CHANGE = {"what": str, "space": str, "key": str, "revision": _DIGITS, "epoch?": _DIGITS, **_VALUE}
+_NOTE = Shape(_VALUE)
+_HOLDER = Shape({"session_id": str, "epoch": _DIGITS, "shared": bool, "held_ms": int, "standing": str})
+_RUN = Shape({"slot": str, "state": str, "tries": int, "epoch": _DIGITS, "ago_ms": int, "time": str})
+_ITEM = Shape({"key": str, **_VALUE})
+_PROBLEM = Shape({"code": str, "status": int, "holder?": _HOLDER, "retry_after_ms?": int})
+_STATES = {
+    "granted": Shape({"ticket": int, "fence": _FENCE, "key": str, "epoch": _DIGITS, "note?": _NOTE, "place?": int}),
+    "queued": Shape({"ticket": int, "holder?": _HOLDER}),
+    "done": Shape({"ticket": int, "run?": _RUN}),
+    "given_up": Shape({"ticket": int, "run?": _RUN}),
+}
+_WAITED = Shape({"granted": [Shape({"state": str, "ticket": int})], "ask_again": [int]})
+CHANGE = Shape({"what": str, "space": str, "key": str, "revision": _DIGITS, "epoch?": _DIGITS, **_VALUE})
 READS = {
-    "/v1/keys/get": {**_READ, "item?": _ITEM},
-    "/v1/keys/list": {**_READ, "items": [_ITEM], "more": bool},
-    "/v1/notes/get": {**_READ, "note?": _VALUE},
-    "/v1/jobs/runs": {**_READ, "items": [_RUN], "more": bool},
-    "/v1/elections/leader": {**_READ, "leader?": {"session_id": str, "epoch": _DIGITS, **_VALUE}},
-    "/v1/locks/describe": {**_READ, "epoch": _DIGITS, "holding": int, "holders": [_HOLDER], "waiting": int},
+    "/v1/keys/get": Shape({**_READ, "item?": _ITEM}),
+    "/v1/keys/list": Shape({**_READ, "items": [_ITEM], "more": bool}),
+    "/v1/notes/get": Shape({**_READ, "note?": _NOTE}),
+    "/v1/jobs/runs": Shape({**_READ, "items": [_RUN], "more": bool}),
+    "/v1/elections/leader": Shape({**_READ, "leader?": Shape({"session_id": str, "epoch": _DIGITS, **_VALUE})}),
+    "/v1/locks/describe": Shape({**_READ, "epoch": _DIGITS, "holding": int, "holders": [_HOLDER], "waiting": int}),
 }
 _SHAPES = {
     **READS,
-    OPEN: {"session": str, "ttl_ms": int, "shard?": int},
-    RENEW: {"lost_tickets": [int]},
-    "/v1/release": {"outcome": str},
-    "/v1/keys/shard": {"shard": int, "shards": int},
-    "/v1/jobs/slot": {"slot": str},
-    "/v1/cluster/id": {"cluster": str},
+    OPEN: Shape({"session": str, "ttl_ms": int, "shard?": int}),
+    RENEW: Shape({"lost_tickets": [int]}),
+    RELEASE: Shape({"outcome": str}),
+    "/v1/keys/shard": Shape({"shard": int, "shards": int}),
+    "/v1/jobs/slot": Shape({"slot": str}),
+    "/v1/cluster/id": Shape({"cluster": str}),
 }
 
 _decode = json.JSONDecoder().decode
+_encode = json.JSONEncoder(check_circular=False, separators=(",", ":")).encode
+
+
+class Request:
+    """The `parts` of a batch are its calls, and those of a wait are the requests of its claims."""
+
+    __slots__ = ("body", "parts", "path", "size", "text")
+
+    def __init__(self, path: str, body: Json, parts: Sequence[Request] = ()) -> None:
+        self.path = path
+        self.body = body
+        self.parts = parts
+        if path == BATCH:
+            calls = ",".join([f'{{"path":"{part.path}","body":{part.text}}}' for part in parts])
+            self.text: str = f'{{"calls":[{calls}]}}'
+        else:
+            self.text = _encode(body)
+        # With what a batch puts around it.
+        self.size = len(self.text) + len(path) + 20
 
 
 def parse(body: bytes | bytearray) -> Json | None:
@@ -66,22 +125,6 @@ def parse(body: bytes | bytearray) -> Json | None:
     return parsed if isinstance(parsed, dict) else None
 
 
-def fits(value: Any, shape: Any) -> bool:
-    if type(shape) is type:
-        return type(value) is shape
-    if type(shape) is list:
-        return type(value) is list and all(fits(item, shape[0]) for item in value)
-    if type(shape) is not dict:
-        return type(value) is str and shape.fullmatch(value) is not None
-    if type(value) is not dict:
-        return False
-    for name, inner in shape.items():
-        field = value.get(name.rstrip("?"))
-        if not (name[-1] == "?" if field is None else fits(field, inner)):
-            return False
-    return True
-
-
 def check_envelope(response: Response, request_id: str) -> bool:
     """Says whether the answer names its request. Proxies of older releases do not."""
     named = response.fields.get(b"palisade-answer")
@@ -90,34 +133,65 @@ def check_envelope(response: Response, request_id: str) -> bool:
     return named is not None
 
 
-def is_real(path: str, request: Json, status: int, answer: Json | None, is_named: bool) -> bool:
+def is_real(request: Request, status: int, answer: Any, is_named: bool) -> bool:
     """Whether a proxy may have sent this body in answer to this request."""
-    if answer is None:
+    if type(answer) is not dict:
         return False
     if status >= 400:
-        return fits(answer, _PROBLEM) and answer["status"] == status
+        return is_problem(answer) and answer["status"] == status
+    path = request.path
     if path in (ACQUIRE, CAMPAIGN, ONCE):
-        return _answers_claim(path, request, status, answer)
+        return _answers_claim(path, request.body, status, answer)
     if status != 200 or path == WATCH:
         return False
+    if path == BATCH:
+        return is_named and _answers_batch(request.parts, answer.get("answers"))
+    if path == WAIT:
+        return _answers_wait(request.parts, answer)
     if path not in _SHAPES:
         return is_named or not answer
-    if not fits(answer, _SHAPES[path]):
+    if not _SHAPES[path].fits(answer):
         return False
     if path == OPEN:
-        return bool(answer["session"].endswith(request["secret"]) and answer["ttl_ms"] > 0)
+        return bool(answer["session"].endswith(request.body["secret"]) and answer["ttl_ms"] > 0)
     return path != "/v1/keys/shard" or bool(0 <= answer["shard"] < answer["shards"])
 
 
-def _answers_claim(path: str, request: Json, status: int, answer: Json) -> bool:
-    if not fits(answer, {"state": str, "ticket": int}) or answer["ticket"] != request["ticket"]:
+def is_problem(answer: Json) -> bool:
+    return _PROBLEM.fits(answer) and answer["status"] >= 400
+
+
+def _answers_batch(calls: Sequence[Request], answers: Any) -> bool:
+    if type(answers) is not list or len(answers) != len(calls):
         return False
-    state = answer["state"]
-    if state not in _STATES or status != (202 if state == "queued" else 200) or not fits(answer, _STATES[state]):
+    for call, item in zip(calls, answers, strict=True):
+        status = item.get("status") if type(item) is dict else None
+        if type(status) is not int or not is_real(call, status, item.get("body"), True):
+            return False
+    return True
+
+
+def _answers_wait(claims: Sequence[Request], answer: Json) -> bool:
+    if not _WAITED.fits(answer):
+        return False
+    named = {claim.body["ticket"]: claim for claim in claims}
+    return all(ticket in named for ticket in answer["ask_again"]) and all(
+        (claim := named.get(grant["ticket"])) and grant["state"] == "granted" and is_real(claim, 200, grant, True)
+        for grant in answer["granted"]
+    )
+
+
+def _answers_claim(path: str, request: Json, status: int, answer: Json) -> bool:
+    state = answer.get("state")
+    if type(state) is not str or state not in _STATES or not _STATES[state].fits(answer):
+        return False
+    if answer["ticket"] != request["ticket"] or status != (202 if state == "queued" else 200):
         return False
     if state == "granted":
+        if answer["key"] == request["key"]:
+            return True
         pool, _, place = answer["key"].rpartition("#")
-        return bool(answer["key"] == request["key"] or ("of" in request and pool == request["key"] and place.isdigit()))
+        return bool("of" in request and pool == request["key"] and _DIGITS.fullmatch(place))
     return "wait_ms" in request if state == "queued" else path == ONCE
 
 
@@ -133,9 +207,12 @@ def failure_of_stranger(status: int) -> Failure:
     return Unusable(f"answered with status {status}. {advice}")
 
 
-def error_of(problem: Json) -> Exception:
+def error_of(problem: Json, path: str) -> Exception:
     """`Refused` for the cluster's last word, and `Failure` where another route or moment may do better."""
     status, code = problem["status"], problem["code"]
+    # These are no fault of the route. The calls or claims then go in another way.
+    if (path in (BATCH, WAIT) and code in ("no_route", "bad_request")) or (path, code) == (WAIT, "not_yet"):
+        return refusal(problem)
     if code == "no_route":
         return Unusable("has no such route: does the URL have a path too many, or is the proxy too old?")
     failure = Failure(str(problem.get("detail") or code))
@@ -148,9 +225,9 @@ def error_of(problem: Json) -> Exception:
     return failure
 
 
-def pause_of(response: Response, problem: Json | None) -> float:
+def pause_of(response: Response | None, problem: Json | None) -> float:
     """For how many seconds the server wants no further request."""
-    asked = response.fields.get(b"retry-after", b"").decode("ascii", "ignore")
+    asked = response.fields.get(b"retry-after", b"").decode("ascii", "ignore") if response else ""
     if problem and problem.get("retry_after_ms") is not None:
         pause = min(max(problem["retry_after_ms"], 0), PAUSE_MAX * 1000) / 1000
     elif not asked or asked.isdigit():

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
-from collections.abc import AsyncIterator, Callable, Hashable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from contextvars import Context
+from typing import Any
 
-from ._io import NEVER, Signal, Sockets, now
+from ._bells import Sockets
+from ._io import NEVER, Bell, Io, Signal, now
 
 
 def call_from_anywhere(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
@@ -16,83 +18,80 @@ def call_from_anywhere(loop: asyncio.AbstractEventLoop, callback: Callable[[], o
         loop.call_soon_threadsafe(callback)
 
 
-class _Nap:
-    """Ends at a time, or when it is woken. `asyncio.wait_for` would cost a task, and can swallow a cancellation."""
+class _Bell:
+    """`asyncio.wait_for` would cost a task, and can swallow a cancellation."""
+
+    __slots__ = ("_future", "loop")
 
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
         self._future: asyncio.Future[None] = self.loop.create_future()
 
-    def wake(self) -> None:
-        if not self._future.done():
+    def ring(self) -> None:
+        if asyncio._get_running_loop() is not self.loop:
+            call_from_anywhere(self.loop, self.ring)
+        elif not self._future.done():
             self._future.set_result(None)
 
-    def wake_from_anywhere(self) -> None:
-        call_from_anywhere(self.loop, self.wake)
-
-    async def take(self, until: float) -> None:
-        if self._future.done():
-            self._future = self.loop.create_future()
-        timer = None if until == NEVER else self.loop.call_later(until - now(), self.wake)
+    async def sleep(self, until: float) -> None:
+        timer = None if until == NEVER else self.loop.call_later(until - now(), self.ring)
         try:
             await self._future
         finally:
             if timer:
                 timer.cancel()
+        self._future = self.loop.create_future()
 
 
-class _Lane:
-    def __init__(self) -> None:
-        self.inside: set[_Nap] = set()
-        self.waiting: OrderedDict[_Nap, None] = OrderedDict()
+class _Asyncio:
+    """The `Io` of whichever loop is running."""
 
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
 
-class Asyncio:
-    """The `Io` of one client, on whichever loop is running."""
+    def bell(self) -> Bell:
+        return _Bell()
 
-    def __init__(self) -> None:
-        self._lanes: dict[tuple[asyncio.AbstractEventLoop, Hashable], _Lane] = {}
+    async def sleep(self, bell: Any, until: float) -> None:
+        await bell.sleep(until)
 
     async def wait(self, signal: Signal, until: float, sockets: Sockets = ()) -> None:
-        nap = _Nap()
+        bell = _Bell()
         try:
-            signal.listen(nap.wake_from_anywhere)
+            signal.listen(bell.ring)
             for fd, writes in sockets:
-                nap.loop.add_reader(fd, nap.wake)
+                bell.loop.add_reader(fd, bell.ring)
                 if writes:
-                    nap.loop.add_writer(fd, nap.wake)
-            await nap.take(until)
+                    bell.loop.add_writer(fd, bell.ring)
+            await bell.sleep(until)
         finally:
-            signal.listeners.discard(nap.wake_from_anywhere)
+            signal.forget(bell.ring)
             for fd, writes in sockets:
-                nap.loop.remove_reader(fd)
+                bell.loop.remove_reader(fd)
                 if writes:
-                    nap.loop.remove_writer(fd)
+                    bell.loop.remove_writer(fd)
 
-    @asynccontextmanager
-    async def turn(self, lane: Hashable, width: int, until: Callable[[], float]) -> AsyncIterator[None]:
-        nap = _Nap()
-        name = (nap.loop, lane)
-        line = self._lanes.get(name) or self._lanes.setdefault(name, _Lane())
-        try:
-            if len(line.inside) < width:
-                line.inside.add(nap)
+    async def let_others_run(self) -> None:
+        await asyncio.sleep(0)
+
+    def start(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
+        """The work is not a task, so that a program which cancels or awaits all tasks does not meet it."""
+        loop, coroutine, context = asyncio.get_running_loop(), None, Context()
+
+        def step(_: object = None) -> None:
+            nonlocal coroutine
+            coroutine = coroutine or work()
+            try:
+                awaited = coroutine.send(None)
+            except StopIteration:
+                return
+            if awaited is None:
+                loop.call_soon(step, context=context)
             else:
-                line.waiting[nap] = None
-                while nap not in line.inside and now() < until():
-                    await nap.take(until())
-                line.waiting.pop(nap, None)
-            yield
-        finally:
-            line.waiting.pop(nap, None)
-            line.inside.discard(nap)
-            if line.waiting and len(line.inside) < width:
-                following, _ = line.waiting.popitem(last=False)
-                line.inside.add(following)
-                following.wake()
-            if not line.inside and self._lanes.get(name) is line:
-                del self._lanes[name]
+                awaited.add_done_callback(step, context=context)
 
-    def is_full(self, lane: Hashable, width: int) -> bool:
-        line = self._lanes.get((asyncio.get_running_loop(), lane))
-        return line is not None and len(line.inside) >= width
+        loop.call_soon(step, context=context)
+        return True
+
+
+ASYNCIO: Io = _Asyncio()

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-import json
 import os
 from typing import Protocol
 
 from ._answers import (
+    BATCH,
+    FREES,
     OPEN,
     READS,
     RENEW,
     TIE,
+    WAIT,
     WATCH,
+    Request,
     check_envelope,
     error_of,
     failure_of_stranger,
@@ -29,10 +32,11 @@ from ._routes import Route, Url
 from ._settings import Settings
 
 BODY_MAX = 1024 * 1024
+# A grant with a note of 16 KiB, each byte escaped.
+GRANT_MAX = 128 * 1024
 # A page of 1,000 values of 16 KiB, each byte escaped.
 PAGE_MAX = 128 * 1024 * 1024
-
-_encode = json.JSONEncoder(separators=(",", ":")).encode
+_PAGED = ("/v1/keys/list", "/v1/jobs/runs")
 
 
 class Sender(Protocol):
@@ -45,10 +49,9 @@ class Sender(Protocol):
 class Attempt:
     """It never waits. Call `advance` once to send the request, and then whenever the connection may have news."""
 
-    def __init__(
-        self, sender: Sender, route: Route, path: str, request: Json, may_reuse: bool, key: str | None = None
-    ) -> None:
+    def __init__(self, sender: Sender, route: Route, request: Request, may_reuse: bool, key: str | None = None) -> None:
         self.route = route
+        self.request = request
         self.sent = now()
         self.answer: Json = {}
         # The cluster that has answered, if that is known.
@@ -58,8 +61,7 @@ class Attempt:
         # There is none until DNS has answered.
         self.connection: Connection | None = None
         self._sender = sender
-        self._path = path
-        self._request = request
+        self._path = path = request.path
         self._id = ""
         # A key to watch if the answer names no cluster. Without a key, the answer says nothing about the cluster.
         self._key = key
@@ -100,9 +102,16 @@ class Attempt:
             self.connection, self._is_reused = None, False
             self.body.clear()
             return self.advance()
-        if len(self.body) > (PAGE_MAX if self._path in READS and response.status == 200 else BODY_MAX):
+        if len(self.body) > BODY_MAX and (response.status != 200 or len(self.body) > self._body_max()):
             raise Malformed("sent an answer that is too long")
         return bool(response.status) and self._check(response)
+
+    def _body_max(self) -> int:
+        if self._path == BATCH:
+            return sum(PAGE_MAX if call.path in _PAGED else BODY_MAX for call in self.request.parts)
+        if self._path == WAIT:
+            return GRANT_MAX * len(self.request.parts)
+        return PAGE_MAX if self._path in READS else BODY_MAX
 
     def _send(self) -> None:
         if self.route.address is None:
@@ -110,7 +119,7 @@ class Attempt:
         if (address := self.route.address) is None:
             return
         settings, endpoint = self._sender.settings, self.route.url.endpoint
-        self._id, text = os.urandom(8).hex(), _encode(self._request)
+        self._id, text = os.urandom(8).hex(), self.request.text
         request = (
             f"POST {endpoint.prefix}{self._path} HTTP/1.1\r\nHost: {endpoint.authority}\r\n"
             f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\nPalisade-Request: {self._id}\r\n"
@@ -133,9 +142,12 @@ class Attempt:
         if not response.done and not (status == 200 and self._path == TIE and b"\n" in self.body):
             return False
         answer = parse(self.body)
-        if answer is None or not is_real(self._path, self._request, status, answer, is_named):
+        if answer is None or not is_real(self.request, status, answer, is_named):
+            if status == 413 and self._path in (BATCH, WAIT):
+                self.close()
+                raise refusal({"code": "too_large", "status": status})
             failure = failure_of_stranger(status)
-            failure.pause = pause_of(response, None)
+            failure.pause, failure.pauses_frees = pause_of(response, None), True
             raise failure
         self.answer = answer
         return self._identify(response, is_named)
@@ -147,14 +159,14 @@ class Attempt:
         if status == 421 and self.answer["code"] == "other_cluster":
             raise cluster.reject(route.url, named)
         # A failed check would close the connection of a tie, which releases the locks.
-        is_final = self._path != TIE if status < 400 else isinstance(error_of(self.answer), Refused)
+        is_final = self._path != TIE if status < 400 else isinstance(error_of(self.answer, self._path), Refused)
         if not (named or is_named) and is_final and self._key and (cluster.id or cluster.pin):
             if not cluster.id:
                 cluster.warn_unchecked(route.url, "only a cluster ID of 16 digits can be checked at an older proxy")
             elif self._path != OPEN and route.cluster in (cluster.id, ""):
                 named = route.cluster or None
             else:
-                self._inquiry = _Inquiry(Attempt(self._sender, route, WATCH, {"key": self._key}, False))
+                self._inquiry = _Inquiry(Attempt(self._sender, route, Request(WATCH, {"key": self._key}), False))
                 return self._inquire(self._inquiry, response)
         return self._accept(response, named)
 
@@ -174,9 +186,10 @@ class Attempt:
         self.cluster = named
         if self._sender.cluster.admit(self.route.url, named, response.status < 300 and bool(self._key)):
             self._sender.on_identified(self.route.url)
-        error = error_of(self.answer) if response.status >= 400 else None
+        error = error_of(self.answer, self._path) if response.status >= 400 else None
         if isinstance(error, Failure):
             error.pause = pause_of(response, self.answer)
+            error.pauses_frees = any(part.path in FREES for part in (self.request, *self.request.parts))
         elif self._path != TIE and (error or self._path != WATCH) and self.connection:
             kept, self.connection = self.connection, None
             if response.reusable:

@@ -7,20 +7,21 @@ import threading
 from collections.abc import Callable
 from functools import partial
 
-from ._answers import PUT
+from ._answers import PUT, Request
 from ._callers import Block, Caller, is_on_loop
 from ._core import Core
 from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
-from ._proxies import Terms
+from ._proxies import Race, Terms
+from ._queues import Place
 from ._records import Json, holder_of
 from ._runtime import INFO, WARNING, log
 from ._session import FORCED, Ticket
 
-# A wait takes a connection, so an event loop has only so many at a time, and so many of them for one key.
-POLLS = 128
-POLLS_OF_A_KEY = 16
-# The first wait is short, to find a dead proxy soon. So are all waits while others need a turn.
+# How many claims of a session wait on requests of their own, and how many of tasks at a proxy without a shared wait.
+POLLS = 2
+PLAIN_POLLS = 128
+# The first wait is short, to find a dead proxy soon.
 SHORT_WAIT = 1.0
 # How long after its timeout a caller still waits for an answer.
 GRACE = 1.0
@@ -57,6 +58,9 @@ class Claim:
         self._path = path
         self._names: list[tuple[object, bool, str]] = []
         self._queued: Json = {}
+        self._place: Place | None = None
+        # Whether another caller of this client wanted its key first.
+        self._is_behind = False
         self._patience = self._deadline = NEVER
 
     @property
@@ -93,8 +97,36 @@ class Claim:
         if "of" not in fields and self._would_wait_for_itself(io, timeout):
             raise RuntimeError(f"{self.key!r} is not re-entrant, and this thread or task has it already")
         self._patience, self._deadline = self.core.patience(), NEVER if timeout is None else now() + timeout
-        async with io.turn((self._path, self.key), POLLS_OF_A_KEY, lambda: self._deadline):
-            return await self._insist(io, {"key": self.key, **fields})
+        queues, is_shared = self.core.queues, "of" in fields or bool(fields.get("shared"))
+        self._place = place = Place((self._path == PUT, self.key), is_shared, io.loop(), self.abandon)
+        self._is_behind = timeout != 0 and queues.join(place, io)
+        if self._is_behind and not place.is_admitted:
+            await self._until_admitted(io, place)
+        answer = await self._insist(io, {"key": self.key, **fields})
+        if self.ticket and self.grant:
+            queues.hold(place)
+            self.ticket.lost.listen(self._leave_queue)
+        else:
+            self._leave_queue()
+        return answer
+
+    async def _until_admitted(self, io: Io, place: Place) -> None:
+        """A caller whose time or patience ends here leaves the queue and asks, so that its error names the cause."""
+        core = self.core
+        assert place.bell is not None
+        while not (place.is_admitted or place.failure or core.closed.is_set):
+            until = self._deadline if core.proxies.cluster.is_reached else min(self._deadline, self._patience)
+            if now() >= until:
+                return core.queues.leave(place)
+            await io.sleep(place.bell, until)
+        if place.failure:
+            raise LockLost(place.failure)
+        return None
+
+    def _leave_queue(self) -> None:
+        if place := self._place:
+            self.core.queues.leave(place)
+            self._place = None
 
     def _would_wait_for_itself(self, io: Io, timeout: float | None) -> bool:
         own, of_thread = (self.core.claims.get(name) for name in self._names)
@@ -113,7 +145,9 @@ class Claim:
             return Terms(stop, self._patience, NEVER, is_wait=True)
         if self._queued:
             return Terms(stop, deadline, max(deadline, now()) + GRACE, is_wait=True)
-        return Terms(stop, max(deadline, now() + GRACE), max(deadline + GRACE, now() + LEAST_TIME), now() < deadline)
+        time = now()
+        least = max(self.began_at + LEAST_TIME, time + GRACE) if self._is_behind else time + LEAST_TIME
+        return Terms(stop, max(deadline, time + GRACE), max(deadline + GRACE, least), time < deadline)
 
     async def _insist(self, io: Io, fields: Json) -> Json:
         """Asks under one ticket after the other."""
@@ -154,7 +188,10 @@ class Claim:
                 elif session.remaining() or not (was_ready or session.has_lapsed):
                     raise
                 elif self._queued and not session.has_lapsed:
-                    raise LockLost(f"the wait for {self.key!r} is over: {session.end_reason}") from None
+                    why = f"the wait for {self.key!r} is over: {session.end_reason}"
+                    if self._place:
+                        self.core.queues.fail(self._place, why)
+                    raise LockLost(why) from None
                 if now() >= last_try and (misses > 1 or not code):
                     raise session.failure() from None
                 ticket.abandon()
@@ -181,41 +218,74 @@ class Claim:
         return None
 
     async def _queue(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
-        queues, is_first = now() < self._deadline, True
-        while True:
-            try:
-                if queues:
-                    answer = await self._poll(io, ticket, fields, is_first)
-                else:
-                    answer = await ticket.send(io, self._path, fields, self._terms(ticket.session.ended))
-            except Refused as error:
-                if error.code != "held":
-                    raise
-                ticket.finish()
-                raise self._busy(error.problem) from None
-            if answer["state"] == "granted":
-                return self._believe(ticket, answer)
-            if answer["state"] != "queued":
-                ticket.finish()
-                return answer
-            self._queued, is_first = answer, False
+        try:
             if now() >= self._deadline:
-                try:
-                    await ticket.withdraw(io, ticket.session.terms(now(), now() + HURRY))
-                except Error:
-                    ticket.abandon()
-                raise self._busy(answer)
+                answer = await ticket.send(io, self._path, fields, self._terms(ticket.session.ended))
+            else:
+                answer = await self._ask(io, ticket, fields)
+            while answer["state"] == "queued":
+                self._queued = answer
+                if now() >= self._deadline:
+                    try:
+                        await ticket.withdraw(io, ticket.session.terms(now(), now() + HURRY))
+                    except Error:
+                        ticket.abandon()
+                    raise self._busy(answer)
+                answer = await self._wait(io, ticket, fields)
+        except Refused as error:
+            if error.code != "held":
+                raise
+            ticket.finish()
+            raise self._busy(error.problem) from None
+        if answer["state"] == "granted":
+            return self._believe(ticket, answer)
+        ticket.finish()
+        return answer
 
-    async def _poll(self, io: Io, ticket: Ticket, fields: Json, is_first: bool) -> Json:
-        polls, ended, ttl = ("polls", ticket.session.shard), ticket.session.ended, self.core.settings.ttl
-        if is_first and io.is_full(polls, POLLS):
-            return await ticket.send(io, self._path, {**fields, "wait_ms": 1}, self._terms(ended))
-        async with io.turn(polls, POLLS, lambda: self._deadline):
-            if self._queued and not is_first and now() >= self._deadline:
-                return self._queued
-            longest = SHORT_WAIT if is_first or io.is_full(polls, POLLS) else 60.0
-            wait_ms = max(1, min(math.ceil(min(longest, self._deadline - now()) * 1000), int(ttl * 1000 / 3)))
-            return await ticket.send(io, self._path, {**fields, "wait_ms": wait_ms}, self._terms(ended), has_turn=True)
+    async def _ask(self, io: Io, ticket: Ticket, fields: Json) -> Json:
+        """The first request. In a crowd, a batch is cheaper unless the claim is likely to wait."""
+        session = ticket.session
+        lane = session.lanes.of(io, session.shard)
+        if (self._is_behind or not lane.is_busy) and (answer := await self._poll(io, ticket, fields, SHORT_WAIT)):
+            return answer
+        return await lane.send(ticket.call(self._path, {**fields, "wait_ms": 1}, self._terms(session.ended)))
+
+    async def _wait(self, io: Io, ticket: Ticket, fields: Json) -> Json:
+        """Returns the next answer of a queued claim. At the deadline it asks again, to name the present holder."""
+        session, fields = ticket.session, {**fields, "wait_ms": 1}
+        if not session.proxies.is_plain:
+            claim = Request(self._path, {"ticket": ticket.number, **fields})
+            if grant := await session.waits.wait(io, session, claim, self._deadline, self._abandon_if_orphaned):
+                if "of" in fields and grant["key"] != self.key:
+                    grant.update(place=int(grant["key"].rpartition("#")[2]), of=self._queued.get("of"))
+                return grant
+        elif answer := await self._poll(io, ticket, fields, NEVER):
+            return answer
+        else:
+            # All claims without a connection together ask about `PLAIN_POLLS` times a second.
+            await io.wait(session.ended, min(self._deadline, now() + jitter(len(session.tickets) / PLAIN_POLLS)))
+        return await ticket.send(io, self._path, fields, self._terms(session.ended))
+
+    async def _poll(self, io: Io, ticket: Ticket, fields: Json, longest: float) -> Json | None:
+        """Waits on a request of its own, or returns None if too many claims do."""
+        session = ticket.session
+        try:
+            session.polling.add(ticket)
+            most = POLLS if not session.proxies.is_plain else NEVER if io is BLOCKING else PLAIN_POLLS
+            if len(session.polling) > most:
+                return None
+            wait_ms = max(1, math.ceil(min(min(longest, self._deadline - now()) * 1000, session.waits.wait_ms)))
+            call = ticket.call(self._path, {**fields, "wait_ms": wait_ms}, self._terms(session.ended))
+            return (await Race(session.proxies, call, call.terms, session.shard).finish(io)).answer
+        except Refused as error:
+            session.hear(error)
+            raise
+        finally:
+            session.polling.discard(ticket)
+
+    def _abandon_if_orphaned(self) -> None:
+        if (place := self._place) and place.is_orphaned:
+            self.abandon()
 
     async def _put(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         deadline = self._deadline
@@ -338,6 +408,7 @@ class Claim:
                 self.ticket.lost.listeners.clear()
         self.ended_at = min(self.ended_at, now())
         self._forget()
+        self._leave_queue()
 
     def review(self) -> None:
         if not self.remaining():

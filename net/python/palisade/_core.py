@@ -15,7 +15,9 @@ from typing import Protocol
 from ._callers import Caller, modules_on_stack
 from ._errors import Closed, Error
 from ._io import BLOCKING, Io, Signal, now, run
+from ._lanes import LISTS, Call
 from ._proxies import Proxies, Terms
+from ._queues import Queues
 from ._records import Json
 from ._runtime import Worker, flush_log, green_select, spawn_for_application
 from ._session import Session, Ticket, close
@@ -42,6 +44,8 @@ class Core:
         self.proxies = Proxies(settings)
         self.shards = Shards(self.proxies, weakref.ref(self))
         self.closed = Signal()
+        self.queues = Queues()
+        self.closed.listen(self.queues.wake_all)
         self.callbacks = Worker("on-lost", spawn_for_application)
         # The grants, by the caller or the thread that has taken them, the kind of key, and the key.
         self.claims: dict[tuple[object, bool, str], Holding] = {}
@@ -77,10 +81,14 @@ class Core:
     def review(self) -> None:
         for claim in self.claims.copy().values():
             claim.review()
+        self.queues.abandon_orphans()
 
     async def read(self, io: Io, path: str, body: Json) -> Json:
         self.check_open()
-        return await self.proxies.call(io, path, body, Terms(self.closed, self.patience()), ("reads", None))
+        terms, shards = Terms(self.closed, self.patience()), self.shards
+        key = body.get("key")
+        lane = await shards.lane_of_read(io, key, terms) if isinstance(key, str) else shards.lanes.of(io, LISTS)
+        return await lane.send(Call(path, body, terms))
 
     async def close(self, io: Io) -> None:
         with self.mutex:

@@ -64,6 +64,8 @@ class Failure(OSError):
 
     # For how many seconds the server wants no further request.
     pause = 0.0
+    # Whether that includes releases. A proxy that defers another call still wants keys to be freed.
+    pauses_frees = False
     # Whether a proxy of the cluster has asked for a retry.
     is_real = False
     # What to report if no route does better.

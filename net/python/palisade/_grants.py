@@ -32,7 +32,7 @@ class Grants:
 
     def add(self, claim: Claim) -> None:
         claim.caller.latest[self], claim.previous = claim, None
-        for earlier in self._held():
+        for earlier in self._held() if self._open else ():
             if earlier.caller is claim.caller and not earlier.is_block and not earlier.remaining():
                 self._open.pop(earlier, None)
             elif not earlier.is_block and earlier.why_lost():

@@ -8,19 +8,20 @@ Ctrl-C and cancellation then are the same thing: an exception out of an `await`.
 from __future__ import annotations
 
 import os
-import select
 import time
-from collections.abc import Callable, Coroutine, Hashable, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from collections import deque
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from functools import partial
 from threading import TIMEOUT_MAX
 from typing import Any, Protocol, TypeVar
 
+from ._bells import GreenBell, Sockets, ThreadBell, poll
 from ._errors import Error
-from ._runtime import GREEN_GLANCE, green_select, original
+from ._runtime import green_library, spawn
 
 T = TypeVar("T")
-# Descriptors to read from, each with whether there is also something to write.
-Sockets = Sequence[tuple[int, bool]]
+Work = Callable[[], Coroutine[Any, Any, None]]
 
 # Leases run on while the machine sleeps. Where there is no CLOCK_BOOTTIME, as on macOS, CLOCK_MONOTONIC does.
 _CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
@@ -29,9 +30,7 @@ _CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 GLANCE = 1.0
 NEVER = float("inf")
 
-
-def now() -> float:
-    return time.clock_gettime(_CLOCK)
+now: Callable[[], float] = partial(time.clock_gettime, _CLOCK)
 
 
 class Signal:
@@ -41,73 +40,106 @@ class Signal:
 
     def __init__(self) -> None:
         self.is_set = False
-        self.listeners: set[Callable[[], object]] = set()
+        # They are called in the order in which they came.
+        self.listeners: dict[Callable[[], object], bool] = {}
 
     def set(self) -> None:
         self.is_set = True
-        while self.listeners:
-            try:
-                listener = self.listeners.pop()
-            except KeyError:
-                return
-            listener()
+        for listener in self.listeners.copy():
+            if self.listeners.pop(listener, False):
+                listener()
 
     def listen(self, listener: Callable[[], object]) -> None:
-        self.listeners.add(listener)
+        self.listeners[listener] = True
         if self.is_set:
             self.set()
+
+    def forget(self, listener: Callable[[], object]) -> None:
+        self.listeners.pop(listener, None)
+
+
+class Bell(Protocol):
+    def ring(self) -> None:
+        """Ends the present sleep of its owner, or else the next. Any thread may ring, also twice."""
+
+
+class Loop(Protocol):
+    def is_closed(self) -> bool: ...
 
 
 class Io(Protocol):
     """The ways to wait. All times are readings of `now`."""
 
+    def loop(self) -> Loop | None:
+        """The event loop of the caller, if it waits on one."""
+
+    def bell(self) -> Bell:
+        """A bell that the caller owns."""
+
+    async def sleep(self, bell: Bell, until: float) -> None: ...
+
     async def wait(self, signal: Signal, until: float, sockets: Sockets = ()) -> None:
         """Waits for a signal or a socket. A thread that waits for sockets misses the signal until it returns."""
 
-    def turn(self, lane: Hashable, width: int, until: Callable[[], float]) -> AbstractAsyncContextManager[None]:
-        """Lets `width` callers into a lane at a time, and everybody after `until`, which may move on meanwhile."""
+    async def let_others_run(self) -> None:
+        """Waits for the next turn of an event loop."""
 
-    def is_full(self, lane: Hashable, width: int) -> bool:
-        """Says whether `turn` would wait."""
+    def start(self, work: Work) -> bool:
+        """Starts work in the background, where it waits through this `Io`. Says whether that was possible."""
 
 
 class _Blocking:
-    """Has no lanes: a program's threads are few enough to have a connection each."""
+    def __init__(self) -> None:
+        self._work: deque[Work] = deque()
+        self._idle: deque[ThreadBell] = deque()
+        os.register_at_fork(after_in_child=self._work.clear)
+        os.register_at_fork(after_in_child=self._idle.clear)
+
+    def loop(self) -> None:
+        return None
+
+    def bell(self) -> Bell:
+        return GreenBell(library) if (library := green_library()) else ThreadBell()
+
+    async def sleep(self, bell: Any, until: float) -> None:
+        bell.sleep(min(max(0.0, until - now()), TIMEOUT_MAX))
 
     async def wait(self, signal: Signal, until: float, sockets: Sockets = ()) -> None:
-        green = green_select()
         if sockets:
-            _poll(green, sockets, max(0.0, until - now()))
-        elif green:
-            pause = 0.001
-            while not signal.is_set and (left := until - now()) > 0:
-                green.select([], [], [], min(pause, left))
-                pause = min(pause * 2, GREEN_GLANCE)
-        else:
-            bell = original("_thread", "allocate_lock")()
-            bell.acquire()
+            return poll(sockets, max(0.0, until - now()))
+        bell = self.bell()
+        try:
+            signal.listen(bell.ring)
+            return await self.sleep(bell, until)
+        finally:
+            signal.forget(bell.ring)
+
+    async def let_others_run(self) -> None:
+        pass
+
+    def start(self, work: Work) -> bool:
+        self._work.append(work)
+        try:
+            self._idle.pop().ring()
+        except IndexError:
+            return spawn("carrier", self._serve)
+        return True
+
+    def _serve(self) -> None:
+        """The thread stays for a moment, because more work is likely."""
+        bell, idle_since = ThreadBell(), now()
+        while self._work or now() < idle_since + GLANCE:
             try:
-                signal.listen(bell.release)
-                bell.acquire(timeout=min(max(0.0, until - now()), TIMEOUT_MAX))
-            finally:
-                signal.listeners.discard(bell.release)
-
-    def turn(self, lane: Hashable, width: int, until: Callable[[], float]) -> AbstractAsyncContextManager[None]:
-        return nullcontext()
-
-    def is_full(self, lane: Hashable, width: int) -> bool:
-        return False
-
-
-def _poll(green: Any, sockets: Sockets, seconds: float) -> None:
-    """The system's `select` takes no descriptor above 1023. That of eventlet does, and eventlet has no `poll`."""
-    if new_poll := getattr(green, "poll", None) if green else original("select", "poll"):
-        poll = new_poll()
-        for fd, writes in sockets:
-            poll.register(fd, select.POLLIN | (select.POLLOUT if writes else 0))
-        poll.poll(seconds * 1000)
-    else:
-        (green or select).select([fd for fd, _ in sockets], [fd for fd, writes in sockets if writes], [], seconds)
+                work = self._work.popleft()
+            except IndexError:
+                self._idle.append(bell)
+                bell.sleep(0 if self._work else GLANCE)
+                with suppress(ValueError):
+                    self._idle.remove(bell)
+                continue
+            run(work())
+            del work
+            idle_since = now()
 
 
 BLOCKING: Io = _Blocking()

@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
-from ._answers import OPEN, RENEW, WHICH_PORT
+from ._answers import FREES, OPEN, RENEW, WHICH_PORT, Request
 from ._attempt import Attempt
 from ._cluster import Cluster
 from ._errors import Error, Failure, OtherCluster, Refused, Unavailable, Unusable
@@ -22,10 +22,8 @@ from ._settings import Settings
 # How long an attempt may take beyond the wait that it has asked for, before the next one starts beside it.
 ANSWER_TIME = 5.0
 ATTEMPTS_MAX = 8
-# How many requests of an event loop are under way at a time in each lane.
-CALLS = 32
-# A kind of request and its shard, so that a dead shard holds up no other.
-Lane = tuple[str, int | None]
+# For how long a client does without batches and shared waits when a proxy has none.
+FALLBACK_TIME = 60.0
 
 
 class Terms(NamedTuple):
@@ -51,28 +49,15 @@ class Proxies:
         self.outages: dict[int | None, int] = {}
         # A key of each shard's session, which the client can watch to check the cluster of an older proxy.
         self.keys: dict[int | None, str] = {}
-        self._answered: dict[Lane, float] = {}
+        self._plain_until = 0.0
 
-    async def call(self, io: Io, path: str, body: Json, terms: Terms, lane: Lane = ("calls", None)) -> Json:
-        began = now()
-        async with io.turn(lane, CALLS, lambda: self.turn_ends(lane, began, terms)):
-            try:
-                answered = await Race(self, path, body, self.after_turn(lane, began, terms), lane[1]).finish(io)
-            except Refused:
-                self._answered[lane] = now()
-                raise
-            self._answered[lane] = now()
-            return answered.answer
+    @property
+    def is_plain(self) -> bool:
+        """Whether each call and each wait is a request of its own."""
+        return bool(self._plain_until) and now() < self._plain_until
 
-    def after_turn(self, lane: Lane, began: float, terms: Terms) -> Terms:
-        """The time behind calls that were being answered is no outage, and does not count."""
-        late = self._answered.get(lane, began) - began
-        return terms._replace(patience=terms.patience + late, limit=terms.limit + late) if late > 0 else terms
-
-    def turn_ends(self, lane: Lane, began: float, terms: Terms) -> float:
-        _, patience, limit, is_wait = self.after_turn(lane, began, terms)
-        last = max(began, self._answered.get(lane, began))
-        return limit if is_wait and self.cluster.is_reached else min(limit, max(patience, last + ANSWER_TIME))
+    def fall_back(self) -> None:
+        self._plain_until = now() + FALLBACK_TIME
 
     def on_identified(self, url: Url) -> None:
         """Asks the other URLs for their cluster, so that a wrong one is in the log before it is needed."""
@@ -83,7 +68,7 @@ class Proxies:
 
     def _probe(self, url: Url) -> None:
         with suppress(Error):
-            run(Race(self, "/v1/cluster/id", {}, Terms(Signal(), now()), only=url).finish(BLOCKING))
+            run(Race(self, Request("/v1/cluster/id", {}), Terms(Signal(), now()), only=url).finish(BLOCKING))
 
     def describe(self, failures: Iterable[tuple[object, Failure]]) -> str:
         return "; ".join(f"{where}: {self._explain(failure)}" for where, failure in failures)
@@ -110,6 +95,11 @@ def _subject(body: Json) -> str | None:
     return (body["prefix"] or "any") if "prefix" in body else None
 
 
+def _pace(left: float) -> float:
+    """How long an attempt runs alone, if its request has so many seconds."""
+    return min(max(left / 3, 0.5), ANSWER_TIME)
+
+
 class Race:
     """The attempts of one request. No timer ends an attempt, so an answer that comes in time is never discarded.
 
@@ -117,18 +107,19 @@ class Race:
     """
 
     def __init__(
-        self, proxies: Proxies, path: str, body: Json, terms: Terms, shard: int | None = None, only: Url | None = None
+        self, proxies: Proxies, request: Request, terms: Terms, shard: int | None = None, only: Url | None = None
     ) -> None:
+        # In a batch it differs between attempts, and is that of the latest one to be answered.
+        self.request = request
         self.terms = terms
         # Whether the application loses a key if an outage lasts. Only that is worth a warning.
-        self.is_urgent: Callable[[], bool] = lambda: False
+        self.is_urgent: Callable[[], bool] = bool
         self.failures: dict[Route, Failure] = {}
         self._proxies = proxies
-        self._path = path
-        self._body = body
+        self._path = path = request.path
         self._shard = shard
         self._only = only
-        self._key = proxies.keys.get(shard) if "session" in body else _subject(body)
+        self._key = proxies.keys.get(shard) if "session" in request.body else _subject(request.body)
         self._is_lease = path in (OPEN, RENEW)
         self._open: list[Attempt] = []
         # The attempt that was started last, until it fails or is overdue, and when the next one is due.
@@ -158,6 +149,19 @@ class Race:
         self._latest, self._due = None, max(due, self._due if self._open else due)
         self.failures, self._round, self._failed, self._backoff = {}, set(), 0, 0.02
 
+    def hurry(self, limit: float) -> None:
+        """Starts the next attempt early enough for a call that ends at this time."""
+        if self._latest:
+            self._due = min(self._due, self._latest.sent + _pace(limit - self._latest.sent))
+
+    def time_out(self) -> None:
+        if self._latest:
+            self.fail(self._latest, Failure("gave no answer in time"))
+
+    @property
+    def is_open(self) -> bool:
+        return bool(self._open)
+
     @property
     def has_failed_everywhere(self) -> bool:
         return all(route in self.failures or now() < self._free_at(route) for route in self._routes())
@@ -171,57 +175,84 @@ class Race:
         """Starts what is due, waits, and reads. It judges only after reading, since this process may have stalled."""
         stop, patience, limit, _ = self.terms
         if stop.is_set or now() >= limit:
-            if self._latest and not stop.is_set:
-                self.fail(self._latest, Failure("gave no answer in time"))
+            if not stop.is_set:
+                self.time_out()
             raise self._error()
-        self._start_due()
-        sockets = [awaited.interest for attempt in self._open if (awaited := attempt.awaited)]
-        # DNS has no socket to wait for.
-        until = min(now() + (longest if len(sockets) == len(self._open) else 0.005), self._due, limit)
+        sockets, until = self.prepare(min(now() + longest, limit))
         await io.wait(stop, min(until, patience) if patience > now() else until, sockets)
         if now() >= max(limit, until + GLANCE / 2) and not (self._is_lease or self._has_stalled):
             # The time was lost here, perhaps before the request was even sent.
             self.terms, self._has_stalled = self.terms._replace(limit=now() + GLANCE), True
-        return next((attempt for attempt in self._open.copy() if self._has_succeeded(attempt)), None)
+        return self.read()
+
+    def prepare(self, until: float) -> tuple[list[tuple[int, bool]], float]:
+        """Starts what is due. Returns the sockets to wait for, and until when at the latest."""
+        due, sockets = self._start_due(), self.sockets()
+        # DNS has no socket to wait for.
+        return sockets, min(until, due, NEVER if len(sockets) == len(self._open) else now() + 0.005)
+
+    def sockets(self) -> list[tuple[int, bool]]:
+        return [awaited.interest for attempt in self._open if (awaited := attempt.awaited)]
+
+    def read(self) -> Attempt | None:
+        """Returns the attempt that has succeeded, if one has. Raises `Refused` if the cluster has said no."""
+        for attempt in self._open.copy():
+            if self._has_succeeded(attempt):
+                return attempt
+        return None
+
+    def _request_for(self, route: Route) -> Request | None:
+        return self.request
+
+    def _has_frees(self) -> bool:
+        return self._path in FREES
 
     def _routes(self) -> list[Route]:
         return self._only.routes if self._only else self._proxies.routes.in_order()
 
     def _free_at(self, route: Route) -> float:
         since, until = route.url.pause
-        return min(until, since + (self.terms.limit - since) / 3) if self._is_lease and until > now() else until
+        if until == -NEVER or until <= now():
+            return until
+        if self._is_lease:
+            return min(until, since + (self.terms.limit - since) / 3)
+        return route.url.pause_of_frees[1] if self._has_frees() else until
 
-    def _start_due(self) -> None:
+    def _start_due(self) -> float:
+        """Returns when to look again."""
         while True:
-            if self._latest and now() >= self._due:
+            time = now()
+            if self._latest:
+                if time < self._due:
+                    return self._due
                 self._note(self._latest.route, Failure("gave no answer in time"))
                 self._latest = None
-            if self._latest:
-                return
-            routes, time = self._routes(), now()
+            routes = self._routes()
             free = [route for route in routes if self._free_at(route) <= time]
             if self._failed or not free:
                 self._give_up_if_due()
             if time < self._due:
-                return
+                return self._due
             if not free:
-                self._due = min(map(self._free_at, routes))
-                return
+                return min(map(self._free_at, routes))
             if self._round.issuperset(free):
                 self._round.clear()
-            self._start(next(route for route in free if route not in self._round))
+            route = next(route for route in free if route not in self._round) if self._round else free[0]
+            if (request := self._request_for(route)) is None:
+                return NEVER
+            self._start(route, request)
 
-    def _start(self, route: Route) -> None:
+    def _start(self, route: Route, request: Request) -> None:
         if len(self._open) == ATTEMPTS_MAX:
             self._open.pop(ATTEMPTS_MAX // 2).close()
         self._round.add(route)
-        left = self.terms.limit - now()
+        self._latest = attempt = Attempt(self._proxies, route, request, not self._failed, self._key)
+        left = self.terms.limit - attempt.sent
         if self._is_lease:
-            self._due = now() + min(max(left / 6, 0.05), 3.0)
+            self._due = attempt.sent + min(max(left / 6, 0.05), 3.0)
         else:
-            wait = self._body.get("wait_ms", 0) / 1000
-            self._due = now() + wait + min(max((left - wait) / 3, 0.5), ANSWER_TIME)
-        self._latest = attempt = Attempt(self._proxies, route, self._path, self._body, not self._failed, self._key)
+            wait = request.body.get("wait_ms", 0) / 1000
+            self._due = attempt.sent + wait + _pace(left - wait)
         self._open.append(attempt)
         self._has_succeeded(attempt)
 
@@ -246,6 +277,7 @@ class Race:
     def _win(self, attempt: Attempt) -> None:
         while (earlier := self._open.pop(0)) is not attempt:
             earlier.close()
+        self.request = attempt.request
         if self._only:
             return
         proxies = self._proxies
@@ -282,21 +314,26 @@ class Race:
             log(level, "%s fails, and is retried: %s", doing, proxies.unavailable(self.failures))
 
     def _give_up_if_due(self) -> None:
-        if self._path == RENEW or not self.has_failed_everywhere:
-            return
-        cluster, failures, (_, patience, limit, is_wait) = self._proxies.cluster, self.failures.values(), self.terms
-        is_patient = now() < patience or (is_wait and cluster.is_reached and limit == NEVER)
+        _, patience, limit, is_wait = self.terms
+        if (
+            self._path != RENEW
+            and self.has_failed_everywhere
+            and not self._goes_on(now() < patience, limit != NEVER, is_wait)
+        ):
+            raise self._error()
+
+    def _goes_on(self, has_patience: bool, has_limit: bool, is_wait: bool) -> bool:
+        """Whether a call with such terms is tried further, now that every route has failed."""
+        cluster, failures = self._proxies.cluster, self.failures.values()
+        is_patient = has_patience or (is_wait and cluster.is_reached and not has_limit)
         if self._refusal():
             # One proxy may be at fault, so a route that asks for a retry, or is merely slow, gets its chance.
             may_pass = any(failure.is_real for failure in failures) or 0 < len(self._open) < 3
-            goes_on = self._failed < 2 or (may_pass and is_patient)
-        elif failures and all(isinstance(failure, (Unusable, NotHttp)) for failure in failures):
+            return self._failed < 2 or (may_pass and is_patient)
+        if failures and all(isinstance(failure, (Unusable, NotHttp)) for failure in failures):
             is_elsewhere = cluster.is_pinned and all(isinstance(failure, OtherCluster) for failure in failures)
-            goes_on = is_patient and (is_wait and cluster.is_confirmed if is_elsewhere else cluster.is_reached)
-        else:
-            goes_on = is_patient or (bool(self._open) and limit != NEVER)
-        if not goes_on:
-            raise self._error()
+            return is_patient and (is_wait and cluster.is_confirmed if is_elsewhere else cluster.is_reached)
+        return is_patient or (bool(self._open) and has_limit)
 
     def _refusal(self) -> Refused | None:
         return next((failure.refusal for failure in self.failures.values() if failure.refusal), None)

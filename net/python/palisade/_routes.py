@@ -11,7 +11,8 @@ from ._io import NEVER, Signal, now
 from ._runtime import original, spawn
 from ._settings import Endpoint
 
-IDLE_MAX = 32
+# As many as an event loop has in use at a proxy without batches. No more are kept than were needed at one time.
+IDLE_MAX = 256
 
 
 class Route:
@@ -51,7 +52,7 @@ class Url:
         self.failure: Failure | None = None
         self.failed_at = -NEVER
         # From when and until when its server wants no requests.
-        self.pause = (-NEVER, -NEVER)
+        self.pause = self.pause_of_frees = (-NEVER, -NEVER)
         self._is_name = not fixed
         self._lookup: Signal | None = None
         self._lookup_failure = ""
@@ -113,6 +114,8 @@ class Routes:
 
     def in_order(self) -> list[Route]:
         routes, preferred = [route for url in self.urls for route in url.routes], self.preferred
+        if routes[0] is preferred:
+            return routes
         # DNS may have taken the address away.
         same_url = [at for at, route in enumerate(routes) if route.url is preferred.url]
         first = routes.index(preferred) if preferred in routes else same_url[0]
@@ -126,6 +129,8 @@ class Routes:
         url.failure, url.failed_at = Failure(*failure.args), now()
         if failure.pause:
             url.pause = (now(), now() + failure.pause)
+            if failure.pauses_frees:
+                url.pause_of_frees = url.pause
         routes = self.in_order()
         if routes[0] is route:
             self.preferred = routes[1 % len(routes)]

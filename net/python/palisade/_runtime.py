@@ -16,7 +16,7 @@ from importlib import import_module
 from typing import Any
 
 INFO, WARNING, ERROR = 20, 30, 40
-# No portable call wakes a greenlet from another thread, so greenlets look for news this often.
+# How often a greenlet looks for callbacks and log records that the client's threads want to have run.
 GREEN_GLANCE = 0.05
 
 _own_threads: set[int] = set()
@@ -26,9 +26,10 @@ _has_messenger = False
 
 
 def _patcher() -> str | None:
-    for name, question in (("gevent.monkey", "is_module_patched"), ("eventlet.patcher", "is_monkey_patched")):
-        if (is_patched := getattr(sys.modules.get(name), question, None)) and is_patched("socket"):
-            return name
+    if "gevent.monkey" in sys.modules or "eventlet.patcher" in sys.modules:
+        for name, question in (("gevent.monkey", "is_module_patched"), ("eventlet.patcher", "is_monkey_patched")):
+            if (is_patched := getattr(sys.modules.get(name), question, None)) and is_patched("socket"):
+                return name
     return None
 
 
@@ -44,11 +45,15 @@ def _is_own_thread() -> bool:
     return original("_thread", "get_ident")() in _own_threads
 
 
+def green_library() -> str | None:
+    """The name of the library if the caller is a greenlet."""
+    return patcher.partition(".")[0] if (patcher := _patcher()) and not _is_own_thread() else None
+
+
 def green_select() -> Any:
     """The cooperative `select` module if the caller is a greenlet, and otherwise None."""
-    if not (patcher := _patcher()) or _is_own_thread():
-        return None
-    return import_module("gevent.select" if patcher == "gevent.monkey" else "eventlet.green.select")
+    library = green_library()
+    return library and import_module("gevent.select" if library == "gevent" else "eventlet.green.select")
 
 
 def spawn(name: str, work: Callable[[], object]) -> bool:

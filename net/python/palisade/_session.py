@@ -7,14 +7,14 @@ import os
 from collections.abc import Callable
 from typing import Protocol
 
-from ._answers import OPEN, RENEW
+from ._answers import CLOSE, OPEN, RELEASE, RENEW, Request
 from ._errors import Error, Refused, Unavailable
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
-from ._proxies import ANSWER_TIME, CALLS, Proxies, Race, Terms
+from ._lanes import Call, Lanes
+from ._proxies import ANSWER_TIME, Proxies, Race, Terms
 from ._records import Json
 from ._runtime import INFO, WARNING, Worker, log, spawn
-
-_FREES = ("/v1/release", "/v1/keys/delete", "/v1/jobs/finish")
+from ._waits import Waits
 
 FORCED = "an operator has released it by force"
 FORKED = "it belongs to the process that this one was forked from"
@@ -36,6 +36,7 @@ class Ticket:
         "deletion",
         "given_up",
         "holds",
+        "is_swept",
         "loss",
         "lost",
         "number",
@@ -49,7 +50,7 @@ class Ticket:
         self.number = 0
         # The key, once the application has been told that it holds it.
         self.holds = ""
-        self.given_up = False
+        self.given_up = self.is_swept = False
         self.loss = ""
         self.lost = Signal()
         self.writes: set[Ticket] = set()
@@ -82,6 +83,7 @@ class Ticket:
             self.lost.set()
 
     def finish(self) -> None:
+        self.session.polling.discard(self)
         self.session.tickets.discard(self)
 
     def abandon(self) -> None:
@@ -93,6 +95,16 @@ class Ticket:
             self.session.sweeper.add(self._sweep)
 
     def _sweep(self) -> None:
+        """It does not wait for a plain release, so that the tickets of a crowd go in batches."""
+        if self.is_swept or not self.is_open:
+            return
+        self.is_swept, session = True, self.session
+        call = self.call(RELEASE, {}, session.terms(NEVER))
+        call.wake = lambda: self.finish() if isinstance(call.outcome, dict) else session.sweeper.add(self._insist)
+        if self.deletes is not None or not session.lanes.of(BLOCKING, session.shard).post(call):
+            self._insist()
+
+    def _insist(self) -> None:
         while self.is_open and self.session.remaining():
             try:
                 run(self.withdraw(BLOCKING, self.session.terms(NEVER)))
@@ -109,7 +121,7 @@ class Ticket:
             await self.settle(io, terms)
         if not self.session.remaining():
             raise self.session.failure()
-        outcome = str((await self.send(io, "/v1/release", {}, terms))["outcome"])
+        outcome = str((await self.send(io, RELEASE, {}, terms))["outcome"])
         # A put whose outcome is no longer known may have been done.
         if self.deletes is not None and outcome in ("done", "unknown"):
             await self._delete(io, terms)
@@ -134,22 +146,11 @@ class Ticket:
             if not write.is_open:
                 self.writes.discard(write)
 
-    async def send(self, io: Io, path: str, fields: Json, terms: Terms, has_turn: bool = False) -> Json:
-        session = self.session
-        frees = ("frees", session.shard)
-        if path not in _FREES and io.is_full(frees, CALLS):
-            # What frees a key goes before what asks for one, or a crowd of tasks would fill the session.
-            began = now()
-            async with io.turn(frees, CALLS, lambda: session.proxies.turn_ends(frees, began, terms)):
-                terms = session.proxies.after_turn(frees, began, terms)
-        body = {"session": session.handle, "ticket": self.number, **fields}
-        try:
-            if has_turn:
-                return (await Race(session.proxies, path, body, terms, session.shard).finish(io)).answer
-            return await session.proxies.call(io, path, body, terms, frees if path in _FREES else session.calls)
-        except Refused as error:
-            session.hear(error)
-            raise
+    def call(self, path: str, fields: Json, terms: Terms) -> Call:
+        return Call(path, {"session": self.session.handle, "ticket": self.number, **fields}, terms, self.session.hear)
+
+    async def send(self, io: Io, path: str, fields: Json, terms: Terms) -> Json:
+        return await self.session.lanes.of(io, self.session.shard).send(self.call(path, fields, terms))
 
 
 class Session:
@@ -158,17 +159,21 @@ class Session:
     def __init__(
         self,
         proxies: Proxies,
+        lanes: Lanes,
         opening: Json,
         shard: int | None,
         owner: Callable[[], Owner | None],
         on_open: Callable[[Session], object],
     ) -> None:
         self.proxies = proxies
+        self.lanes = lanes
         # None if the cluster has only one.
         self.shard = shard
-        self.calls = ("calls", shard)
         self.handle = ""
         self.tickets: set[Ticket] = set()
+        # The claims that wait on requests of their own.
+        self.polling: set[Ticket] = set()
+        self.waits = Waits(proxies.settings.ttl / 3)
         self.ready = Signal()
         self.ended = Signal()
         self.end_reason = ""
@@ -184,7 +189,7 @@ class Session:
         self._ttl = proxies.settings.ttl
         self._renewed = now()
         self._error: Error | None = None
-        self._race = Race(proxies, OPEN, opening, self._lease_terms(), shard)
+        self._race = Race(proxies, Request(OPEN, opening), self._lease_terms(), shard)
         self.key = proxies.keys[shard] = opening["key"]
 
     def start(self) -> None:
@@ -290,7 +295,8 @@ class Session:
         return self.remaining() > 0
 
     async def _renew(self) -> None:
-        self._race = race = Race(self.proxies, RENEW, {"session": self.handle}, self._lease_terms(), self.shard)
+        renewal = Request(RENEW, {"session": self.handle})
+        self._race = race = Race(self.proxies, renewal, self._lease_terms(), self.shard)
         race.is_urgent = lambda: any(ticket.holds for ticket in self.tickets.copy())
         race.repeat(self._renewed + self._ttl / 3, self._deadline())
         # An open that took long has used up much of its lease, so a renewal comes before the first claim.
@@ -340,7 +346,7 @@ async def close(io: Io, sessions: list[Session], limit: float) -> None:
         session.end(CLOSED)
     terms = Terms(Signal(), limit, limit)
     races = [
-        Race(session.proxies, "/v1/sessions/close", {"session": session.handle}, terms, session.shard)
+        Race(session.proxies, Request(CLOSE, {"session": session.handle}), terms, session.shard)
         for session in alive
         if session.handle
     ]

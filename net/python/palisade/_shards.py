@@ -6,14 +6,13 @@ import os
 import socket
 from collections.abc import Callable
 
-from ._io import Io, now
+from ._io import Io
+from ._lanes import LOOKUPS, Call, Lane, Lanes
 from ._proxies import Proxies, Terms
 from ._session import RESET, Owner, Session
 from ._tie import Tie
 
 KEYS_KEPT = 10_000
-# Until the number of shards is known, a crowd of tasks asks through one of them.
-_FIRST = ("first lookup", None)
 
 
 class _Family:
@@ -38,6 +37,7 @@ class _Family:
 class Shards:
     def __init__(self, proxies: Proxies, owner: Callable[[], Owner | None]) -> None:
         self.sessions: dict[int | None, Session] = {}
+        self.lanes = Lanes(proxies)
         self._proxies = proxies
         self._owner = owner
         self._family: _Family | None = None
@@ -47,18 +47,22 @@ class Shards:
 
     async def shard_of(self, io: Io, key: str, terms: Terms) -> int | None:
         """None if the cluster has only one."""
-        if not self._count:
-            began = now()
-            async with io.turn(_FIRST, 1, lambda: self._proxies.turn_ends(_FIRST, began, terms)):
-                if not self._count:
-                    return await self._look_up(io, key, terms)
         if self._count == 1:
             return None
         shard = self._of_keys.get(key)
         return await self._look_up(io, key, terms) if shard is None else shard
 
+    async def lane_of_read(self, io: Io, key: str, terms: Terms) -> Lane:
+        """A read that has no company needs no lookup, unless the cluster is known to have several shards."""
+        if not self._count and (lane := self.lanes.of(io, None)).is_idle:
+            return lane
+        return self.lanes.of(io, await self.shard_of(io, key, terms))
+
     async def _look_up(self, io: Io, key: str, terms: Terms) -> int | None:
-        answer = await self._proxies.call(io, "/v1/keys/shard", {"key": key}, terms)
+        lane = self.lanes.of(io, LOOKUPS)
+        answer = await lane.send(Call("/v1/keys/shard", {"key": key}, terms))
+        if answer["shards"] == 1 != self._count:
+            lane.answer_all(answer)
         if len(self._of_keys) >= KEYS_KEPT or answer["shards"] != self._count:
             self._of_keys.clear()
         self._count, self._of_keys[key] = answer["shards"], answer["shard"]
@@ -74,7 +78,7 @@ class Shards:
         family, settings = self._family, self._proxies.settings
         owner = settings.owner or f"{socket.gethostname()}:{os.getpid()}"
         opening = {"secret": family.secret, "ttl_ms": round(settings.ttl * 1000), "owner": owner, "key": key}
-        session = Session(self._proxies, opening, shard, self._owner, family.on_open)
+        session = Session(self._proxies, self.lanes, opening, shard, self._owner, family.on_open)
         family.sessions[shard] = self.sessions[shard] = session
         return session
 

@@ -1,4 +1,4 @@
-"""The blocking API. Every request runs on the calling thread."""
+"""The blocking API."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from ._answers import TIE
+from ._answers import TIE, Request
 from ._attempt import Attempt
 from ._errors import Failure, Refused
 from ._io import BLOCKING, GLANCE, Signal, jitter, now, run
@@ -45,9 +45,9 @@ class Tie:
             if usable and now() >= route.url.pause[1]:
                 # The proxy renews the session that is named, so a dead shard must not be asked each time.
                 session = usable[failed % len(usable)]
-                request = {"session": session.handle}
+                request = Request(TIE, {"session": session.handle})
                 try:
-                    run(self._hold(Attempt(self._proxies, route, TIE, request, False, session.key)))
+                    run(self._hold(Attempt(self._proxies, route, request, False, session.key)))
                     failed = 0
                 except (Refused, Failure) as error:
                     self._hear(route, session, error)

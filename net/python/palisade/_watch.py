@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Protocol, TypeVar
 
-from ._answers import CHANGE, WATCH, error_of, fits, is_real, parse
+from ._answers import CHANGE, WATCH, Request, error_of, is_problem, parse
 from ._attempt import Attempt
 from ._connection import Connection
 from ._core import Core
@@ -67,7 +67,7 @@ class Stream:
                 while not self.events and not self._closed.is_set:
                     await self._advance(core, io)
             finally:
-                core.closed.listeners.discard(self.close)
+                core.closed.forget(self.close)
         return None if self._closed.is_set else self.events.popleft()
 
     async def _advance(self, core: Core, io: Io) -> None:
@@ -105,7 +105,8 @@ class Stream:
         pause, self._backoff = jitter(self._backoff), min(self._backoff * 2 + 0.02, 1.0)
         await io.wait(self._closed, now() + pause)
         terms = Terms(self._closed, core.patience(), is_wait=True)
-        attempt = await Race(core.proxies, WATCH, {**self._selector, "cursor": self._cursor}, terms).finish(io)
+        request = Request(WATCH, {**self._selector, "cursor": self._cursor})
+        attempt = await Race(core.proxies, request, terms).finish(io)
         assert attempt.connection is not None
         self._pid, self._heard_at = core.pid, now()
         return attempt, attempt.connection, EventStream()
@@ -127,9 +128,7 @@ class Stream:
         if (data := parse(message.data)) is None:
             raise Malformed("sent an event that is not JSON")
         if message.event == "error":
-            is_problem = fits(data, {"status": int}) and data["status"] >= 400
-            is_problem = is_problem and is_real(WATCH, {}, data["status"], data, False)
-            raise error_of(data) if is_problem else Malformed("sent a malformed error")
+            raise error_of(data, WATCH) if is_problem(data) else Malformed("sent a malformed error")
         if message.event == "listing":
             self._is_listing, self._cursor = True, None
             self._since_cursor.clear()
@@ -138,7 +137,7 @@ class Stream:
             self._is_listing = False
             self.events.append(Event("listed", cursor=message.id))
         elif message.event in ("row", "change"):
-            if not fits(data, CHANGE):
+            if not CHANGE.fits(data):
                 raise Malformed("sent a malformed change")
             event = _event_of(message.event, data)
             if (digest := hash(repr(event))) not in self._since_cursor:

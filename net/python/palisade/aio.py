@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec,
 
 from . import _reads
 from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
-from ._asyncio import Asyncio, call_from_anywhere
+from ._asyncio import ASYNCIO, call_from_anywhere
 from ._callers import Block, exit_of_block, is_on_loop
 from ._claim import Claim
 from ._core import DEFAULT
@@ -320,9 +320,7 @@ class Watch(Generic[T]):
 class Client(BaseClient):
     """`palisade.Client` for any number of tasks and event loops. `on_lost` runs on the loop, and may be async."""
 
-    @functools.cached_property
-    def _io(self) -> Io:
-        return Asyncio()
+    _io = ASYNCIO
 
     def lock(
         self,

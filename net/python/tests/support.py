@@ -22,6 +22,7 @@ ROOT = Path(__file__).resolve().parents[1]
 # Far longer than anything takes. It only turns a hang into a failure.
 PATIENCE = 60
 HOUR = 3600
+EACH = object()
 
 # Tests that expect a warning say so with `assertLogs`.
 logging.getLogger("palisade").addHandler(logging.NullHandler())
@@ -140,14 +141,25 @@ def granting(path, body, **headers):
         "/v1/release": {"outcome": "released"},
         "/v1/keys/get": {"item": {"key": key, "value": key}, "consistency": "linearizable", "revision": "1"},
     }
-    return response(answers.get(path, {}), **headers)
+    return EACH if path == "/v1/batch" else response(answers.get(path, {}), **headers)
+
+
+def _batch(replies, head):
+    if not all(replies):
+        return b""
+    answers = [{"status": int(reply[9:12]), "body": json.loads(reply.partition(b"\r\n\r\n")[2])} for reply in replies]
+    return response({"answers": answers}, Palisade_Answer=head["Palisade-Request"])
 
 
 class Server:
-    """Answers each request by the bytes that `answer(path, body)` returns, and closes the connection at None."""
+    """Answers each request by the bytes that `answer(path, body)` returns, and closes the connection at None.
+
+    A batch for which it returns `EACH` gets the answers of its calls, and none if one of those is silent.
+    """
 
     def __init__(self, test, answer, keep_alive=True, tls=None):
         self.heads = []
+        self.requests = []
         self.connections = 0
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"127.0.0.1:{self._listener.getsockname()[1]}"
@@ -168,7 +180,10 @@ class Server:
             while line := requests.readline():
                 head = dict(field.decode().strip().split(": ", 1) for field in iter(requests.readline, b"\r\n"))
                 self.heads.append(head)
-                reply = answer(line.split()[1].decode(), json.loads(requests.read(int(head["Content-Length"]))))
+                path, body = line.split()[1].decode(), json.loads(requests.read(int(head["Content-Length"])))
+                self.requests.append((path, body))
+                if (reply := answer(path, body)) is EACH:
+                    reply = _batch([answer(call["path"], call["body"]) for call in body["calls"]], head)
                 connection.sendall(reply or b"")
                 if reply is None or not keep_alive:
                     return

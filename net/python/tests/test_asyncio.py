@@ -116,7 +116,7 @@ class Tasks(WithCluster, unittest.TestCase):
 
             lock, sockets = self.lock(client), [len(os.listdir("/dev/fd"))]
             self.assertEqual(len(set(await asyncio.gather(*(work() for _ in range(100))))), 100)
-            self.assertLess(max(sockets) - sockets[0], 50)
+            self.assertLess(max(sockets) - sockets[0], 20)
 
         self.run_with(main)
 
@@ -135,7 +135,7 @@ class Tasks(WithCluster, unittest.TestCase):
                 while not (await first.describe(keys[-1])).waiting:
                     pass
                 self.assertLess(threading.active_count() - threads, 10)
-                self.assertLess(len(os.listdir("/dev/fd")) - sockets, 250)
+                self.assertLess(len(os.listdir("/dev/fd")) - sockets, 30)
             self.assertTrue(all(await waiters))
 
         self.run_with(main)

@@ -32,6 +32,29 @@ class Greenlets(WithCluster):
         self.assertEqual(self.output(self.patched(source)), "[1, 2, 3, 4, 5] True\n")
         self.until_claims(0, 0)
 
+    def test_a_crowd_waits_together_and_outlasts_the_timeouts_of_some(self):
+        source = f"""
+            import time, palisade
+            from {self.library} import Timeout
+            client, rival = palisade.Client(ttl=3600), palisade.Client(ttl=3600)
+            keys = [f"{{KEY}}/{{number}}" for number in range(20)]
+            held = [rival.lock(key, advisory=True).acquire() for key in keys]
+
+            def work(key, seconds):
+                try:
+                    with Timeout(seconds), client.lock(key, advisory=True) as lock:
+                        return lock.valid
+                except Timeout:
+                    return False
+
+            hasty = [spawn(work, key, number / 1000) for number, key in enumerate(keys)]
+            patient = [spawn(work, key, None) for key in keys * 3]
+            print(any(map(result, hasty)))
+            rival.close()
+            print(all(map(result, patient)))
+        """
+        self.assertEqual(self.output(self.patched(source)), "False\nTrue\n")
+
     def test_a_greenlet_that_never_yields_keeps_its_lock_and_hears_of_a_loss(self):
         source = """
             import ctypes, threading, palisade

@@ -9,10 +9,12 @@ import tempfile
 import threading
 import unittest
 import warnings
+from unittest import mock
 
 import palisade
+from palisade._io import BLOCKING
 
-from .support import HOUR, ROOT, WithCluster, in_thread, until
+from .support import HOUR, PATIENCE, ROOT, WithCluster, in_thread, until
 
 
 class CtrlC(WithCluster, unittest.TestCase):
@@ -87,6 +89,35 @@ class CtrlC(WithCluster, unittest.TestCase):
                 break
             until(lambda: not session.tickets)
             self.assertEqual(self.client.describe(self.key)[3:6], (0, (), 0), at)
+        self.assertGreater(at, 100)
+
+    def test_at_any_point_of_a_queue_a_batch_or_a_shared_wait_it_leaves_nothing_and_stops_nobody_else(self):
+        def cycle():
+            # Its calls are gathered, as in a crowd.
+            lane.is_crowded = True
+            with self.lock():
+                pass
+
+        def rival():
+            with self.lock():
+                inside.set()
+                until(lambda: is_over or session.waits._waiters)
+
+        self.lock().acquire().release()
+        core = self.client._core()
+        (session,) = core.shards.sessions.values()
+        lane, is_over = session.lanes.of(BLOCKING, session.shard), False
+        with mock.patch("palisade._claim.POLLS", 0):
+            for at in itertools.count(step=3):
+                inside, is_over = threading.Event(), False
+                other = in_thread(rival)
+                self.assertTrue(inside.wait(PATIENCE))
+                was_interrupted, is_over = self.interrupted(at, cycle, (KeyboardInterrupt, TimeoutError)[at % 2]), True
+                other.result(PATIENCE)
+                until(lambda: not session.tickets and lane.is_idle)
+                self.assertEqual((core.queues._lines, core.queues._extras, self.claims()), ({}, set(), (0, 0)), at)
+                if not was_interrupted:
+                    break
         self.assertGreater(at, 100)
 
 

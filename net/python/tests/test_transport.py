@@ -45,7 +45,7 @@ class Transport(Programs, unittest.TestCase):
 
         server, keys = Server(self, granting), [str(number) for number in range(200)]
         self.assertEqual(asyncio.run(crowd(palisade.aio.Client(server.url, patience=0))), keys)
-        self.assertLessEqual(server.connections, 32)
+        self.assertLessEqual(server.connections, 4)
 
     def test_a_connection_that_was_closed_while_idle_is_no_failure(self):
         client = palisade.Client(Server(self, granting, keep_alive=False).url, patience=0)

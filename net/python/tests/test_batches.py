@@ -1,0 +1,198 @@
+"""Calls that travel together, against servers that the tests control."""
+
+import asyncio
+import threading
+import unittest
+from unittest import mock
+
+import palisade
+
+from .support import HOUR, PATIENCE, Server, granting, in_thread, problem, response, until
+
+ACQUIRE, BATCH, GET, RELEASE, WAIT = "/v1/locks/acquire", "/v1/batch", "/v1/keys/get", "/v1/release", "/v1/wait"
+KEYS = [f"k{number}" for number in range(40)]
+
+
+def calls_of(server):
+    """The paths and bodies in each request."""
+    return [
+        [(call["path"], call["body"]) for call in body["calls"]] if path == BATCH else [(path, body)]
+        for path, body in server.requests.copy()
+    ]
+
+
+async def soon(condition):
+    return await asyncio.to_thread(until, condition)
+
+
+class Batches(unittest.TestCase):
+    def run_with(self, answer, main):
+        """The client knows its cluster, and has a session, before `main` begins."""
+
+        async def within():
+            async with palisade.aio.Client(self.server.url, ttl=HOUR, patience=PATIENCE) as client:
+                await client.lock("first", advisory=True).acquire(blocking=False)
+                self.server.requests.clear()
+                return await asyncio.wait_for(main(client), PATIENCE)
+
+        self.server = Server(self, answer)
+        return asyncio.run(within())
+
+    def read_all(self, answer):
+        async def main(client):
+            self.assertEqual(await asyncio.gather(*map(client.get, KEYS)), KEYS)
+
+        self.run_with(answer, main)
+
+    def test_the_calls_of_one_turn_share_a_request(self):
+        self.read_all(granting)
+        self.assertEqual(sorted(len(calls) for calls in calls_of(self.server) if calls[0][0] == GET), [1, 39])
+
+    def test_threads_gather_behind_two_requests(self):
+        def answer(path, body):
+            go_on.wait(PATIENCE if path == GET else 0)
+            return granting(path, body)
+
+        go_on, server = threading.Event(), Server(self, answer)
+        with palisade.Client(server.url, ttl=HOUR) as client, mock.patch("palisade._proxies.ANSWER_TIME", HOUR):
+            client.lock("first", advisory=True).acquire()
+            server.requests.clear()
+            reads = [in_thread(client.get, key) for key in KEYS]
+            lane = client._core().shards.lanes.of(palisade._io.BLOCKING, None)
+            until(lambda: len(lane.others) + sum(map(len, calls_of(server))) == len(KEYS) and len(server.requests) == 2)
+            go_on.set()
+            self.assertEqual([read.result(PATIENCE) for read in reads], KEYS)
+            self.assertLessEqual(len(server.requests), 4)
+
+    def test_a_call_that_ends_in_a_silent_batch_is_left_out_of_the_retry_that_serves_the_others(self):
+        async def main(client):
+            reads = [asyncio.create_task(client.get(key)) for key in KEYS]
+            attempt = asyncio.create_task(client.lock("hasty", advisory=True).acquire(blocking=False))
+            await soon(lambda: len(self.server.requests) > 1)
+            reads.pop(1).cancel()
+            with self.assertRaises(palisade.Unavailable):
+                await attempt
+            self.server.requests.clear()
+            silent.clear()
+            self.assertEqual(await asyncio.gather(*reads), [KEYS[0], *KEYS[2:]])
+            asked = {body.get("key") for calls in calls_of(self.server) for _, body in calls}
+            self.assertEqual(asked & {KEYS[1], "hasty"}, set())
+
+        silent = {BATCH}
+        with mock.patch("palisade._claim.LEAST_TIME", 0.1), mock.patch("palisade._proxies.ANSWER_TIME", 1):
+            self.run_with(lambda path, body: b"" if path in silent else granting(path, body), main)
+
+    def test_releases_go_first(self):
+        async def main(client):
+            lock = await client.lock("held", advisory=True).acquire()
+            await asyncio.gather(*(client.get(str(key)) for key in range(600)), lock.release())
+
+        self.run_with(granting, main)
+        self.assertIn(RELEASE, [calls[0][0] for calls in calls_of(self.server) if len(calls) > 1][:2])
+
+    def test_claims_that_must_pause_hold_up_no_release(self):
+        def answer(path, body):
+            if path == ACQUIRE and body["key"] in KEYS:
+                return response({"status": 429, "code": "too_many_requests", "retry_after_ms": 60_000}, 429)
+            return granting(path, body)
+
+        async def main(client):
+            lock = await client.lock("held", advisory=True).acquire()
+            claims = asyncio.gather(*(client.lock(key, advisory=True).acquire() for key in KEYS))
+            await soon(lambda: client._core().proxies.routes.urls[0].failure)
+            await asyncio.wait_for(lock.release(), PATIENCE / 2)
+            claims.cancel()
+            await asyncio.gather(claims, return_exceptions=True)
+
+        self.run_with(answer, main)
+
+    def test_a_call_that_keeps_failing_or_is_refused_concerns_no_other(self):
+        def answer(path, body):
+            failures = {"busy": (503, "unavailable"), "secret": (403, "not_allowed"), "odd": (400, "bad_request")}
+            return problem(*failures[body["key"]]) if body.get("key") in failures else granting(path, body)
+
+        async def main(client):
+            failing = asyncio.gather(*(client.get("busy") for _ in range(5)))
+            secret, odd, *values = await asyncio.gather(
+                *map(client.get, ["secret", "odd", *KEYS]), return_exceptions=True
+            )
+            self.assertEqual(
+                (secret.code, odd.code, values, await client.get("k")), ("not_allowed", "bad_request", KEYS, "k")
+            )
+            failing.cancel()
+            await asyncio.gather(failing, return_exceptions=True)
+
+        self.run_with(answer, main)
+
+    def test_an_answer_that_does_not_fit_each_call_is_no_answer(self):
+        def answer(path, body):
+            if path != BATCH or not lies:
+                return granting(path, body)
+            false = {"status": 200, "body": {"consistency": "stale", "revision": "1"}}
+            named = {"Palisade_Answer": self.server.heads[-1]["Palisade-Request"]}
+            answers, headers = lies.pop()([false] * len(body["calls"]), named)
+            return response({"answers": answers}, **headers)
+
+        lies = [
+            lambda answers, _: (answers, {}),
+            lambda answers, named: (answers[1:], named),
+            lambda answers, named: ([*answers[1:], {"status": 200, "body": {}}], named),
+        ]
+        self.read_all(answer)
+
+    def test_a_batch_that_a_balancer_finds_too_large_is_split(self):
+        self.read_all(
+            lambda path, body: response("too large", 413) if len(body.get("calls", ())) > 5 else granting(path, body)
+        )
+        self.assertTrue(any(1 < len(calls) <= 5 for calls in calls_of(self.server)))
+
+    def test_a_proxy_without_batches_gets_plain_requests_and_keeps_its_connections(self):
+        async def main(client):
+            for _ in range(5):
+                self.assertEqual(await asyncio.gather(*map(client.get, KEYS)), KEYS)
+
+        self.run_with(lambda path, body: problem(404, "no_route") if path == BATCH else granting(path, body), main)
+        self.assertEqual([path for path, _ in self.server.requests].count(BATCH), 1)
+        self.assertLessEqual(self.server.connections, len(KEYS) + 2)
+
+    def test_claims_wait_on_their_own_where_there_is_no_shared_wait(self):
+        async def main(client):
+            self.assertTrue(all(await asyncio.gather(*(client.lock(key, advisory=True).acquire() for key in KEYS))))
+
+        for refusal in (problem(404, "no_route"), problem(503, "not_yet")):
+
+            def answer(path, body, refusal=refusal):
+                if path == ACQUIRE and 0 < body.get("wait_ms", 0) <= 1000:
+                    return response({"state": "queued", "ticket": body["ticket"]}, 202)
+                return refusal if path == WAIT else granting(path, body)
+
+            self.run_with(answer, main)
+
+    def test_a_shared_wait_takes_no_grant_of_another_key_or_ticket(self):
+        def answer(path, body):
+            if path == ACQUIRE and "wait_ms" in body:
+                return response({"state": "queued", "ticket": body["ticket"]}, 202)
+            if path != WAIT:
+                return granting(path, body)
+            grant = {"state": "granted", "ticket": body["tickets"][0], "key": "k", "epoch": "1", "fence": "k@1/1"}
+            return response({"granted": [grant | changes.pop()], "ask_again": []})
+
+        async def main(client):
+            return (await client.lock("k", advisory=True).acquire()).epoch
+
+        changes = [{"epoch": "7"}, {"key": "other"}, {"ticket": 99}, {"fence": None}]
+        self.assertEqual(self.run_with(answer, main), 7)
+
+    def test_an_event_loop_that_stops_with_calls_in_flight_holds_up_nobody_and_can_go_on(self):
+        server = Server(self, granting)
+        client, loop = palisade.aio.Client(server.url, patience=PATIENCE), asyncio.new_event_loop()
+        self.addCleanup(loop.close)
+
+        async def read_all():
+            return await asyncio.gather(*map(client.get, KEYS))
+
+        stopped = loop.create_task(read_all())
+        while len(server.requests) < 2:
+            loop.run_until_complete(asyncio.sleep(0))
+        self.assertEqual(in_thread(asyncio.run, read_all()).result(PATIENCE), KEYS)
+        self.assertEqual(loop.run_until_complete(stopped), KEYS)

@@ -5,6 +5,8 @@
 ///
 /// - `a, b`: of these functions of a scene, with as many shards as `PALISADE_TEST_SHARDS` says.
 /// - `shards = 4; a, b`: the same with this number of shards.
+/// - `uncrowded; ...`: either of these for cases that `PALISADE_TEST_BATCHES` leaves alone, because they make their own
+///   batches, pass by the meddler, or have no call that a batch can carry.
 /// - `a = function`: of a function of the language.
 macro_rules! for_each_client {
     ($($case:ident),+ $(,)?) => {
@@ -12,6 +14,12 @@ macro_rules! for_each_client {
     };
     (shards = $shards:expr; $($case:ident),+ $(,)?) => {$(
         for_each_client!($case = |language| crate::clients::scene::play(language, $shards, $case));
+    )+};
+    (uncrowded; $($case:ident),+ $(,)?) => {
+        for_each_client!(uncrowded; shards = crate::support::shards(); $($case),+);
+    };
+    (uncrowded; shards = $shards:expr; $($case:ident),+ $(,)?) => {$(
+        for_each_client!($case = |language| $case(&Scene::new(Some(language), $shards)));
     )+};
     ($(#[$attribute:meta])* $case:ident = $run:expr $(,)?) => {
         mod $case {
@@ -54,6 +62,7 @@ macro_rules! for_each_client {
 
 mod alone;
 mod balancer;
+mod crowd;
 mod driver;
 mod http;
 mod language;
@@ -66,6 +75,7 @@ mod weather;
 
 mod cases {
     mod answers;
+    mod batches;
     mod clusters;
     mod ends;
     mod keys;
@@ -73,6 +83,7 @@ mod cases {
     mod locks;
     mod outages;
     mod proxies;
+    mod queues;
     mod repeats;
     mod waits;
     mod with_shards;

@@ -1,7 +1,7 @@
 //! A client at work: its driver's process, which takes commands and answers them in any order.
 
 use std::collections::HashMap;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -27,15 +27,54 @@ pub(super) fn allowed(arrived: Instant, ttl: Duration) -> Instant {
     arrived + ttl - margin + rounding
 }
 
+/// The way to a driver's stdin.
+pub(super) struct Commands {
+    stdin: Mutex<Option<ChildStdin>>,
+    next_id: AtomicU64,
+    waiting: Waiting,
+}
+
+impl Commands {
+    /// A command that makes a claim, a key or a stream gets a new name.
+    fn complete(&self, op: &str, command: &mut Value) -> u64 {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        (command["id"], command["op"]) = (id.into(), op.into());
+        if ["lock", "elect", "put", "follow"].contains(&op) {
+            command["name"] = format!("name-{id}").into();
+        }
+        id
+    }
+
+    fn write(&self, id: u64, command: &Value) -> io::Result<Receiver<(Value, Instant)>> {
+        let (sender, answer) = channel();
+        locked(&self.waiting).insert(id, sender);
+        let line = format!("{command}\n");
+        locked(&self.stdin).as_ref().ok_or(io::ErrorKind::BrokenPipe)?.write_all(line.as_bytes())?;
+        Ok(answer)
+    }
+
+    /// Sends a command whose answer does not matter, and returns its ID, unless the driver has ended.
+    pub(super) fn post(&self, op: &str, mut command: Value) -> Option<u64> {
+        let id = self.complete(op, &mut command);
+        self.write(id, &command).ok().map(|_| id)
+    }
+
+    pub(super) fn is_unanswered(&self, id: u64) -> bool {
+        locked(&self.waiting).contains_key(&id)
+    }
+}
+
+/// What is done before each command that the test asks.
+type Prelude = Box<dyn Fn(&Value) + Send + Sync>;
+
 /// Killed when dropped.
 pub(super) struct Driver {
     pub(super) owner: String,
     ttl: Duration,
     log: Arc<Mutex<String>>,
     child: Mutex<Child>,
-    stdin: Mutex<Option<ChildStdin>>,
-    next_id: AtomicU64,
-    waiting: Waiting,
+    pub(super) commands: Arc<Commands>,
+    pub(super) prelude: Prelude,
 }
 
 impl Driver {
@@ -73,24 +112,19 @@ impl Driver {
         });
         (options["ttl_ms"], options["owner"]) = ((ttl.as_millis() as u64).into(), owner.into());
         let (stdin, owner, next_id) = (Mutex::new(child.stdin.take()), owner.to_owned(), AtomicU64::new(1));
-        let driver = Driver { owner, ttl, log, child: Mutex::new(child), stdin, next_id, waiting };
+        let (commands, prelude) = (Arc::new(Commands { stdin, next_id, waiting }), Box::new(|_: &Value| ()));
+        let driver = Driver { owner, ttl, log, child: Mutex::new(child), commands, prelude };
         driver.run("client", options);
         driver
     }
 
-    /// Sends a command. One that makes a claim, a key or a stream gets a new name.
+    /// Sends a command.
     pub(super) fn ask(&self, op: &str, mut command: Value) -> Asked<'_> {
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        (command["id"], command["op"]) = (id.into(), op.into());
-        if ["lock", "elect", "put", "follow"].contains(&op) {
-            command["name"] = format!("name-{id}").into();
-        }
-        let (sender, answer) = channel();
-        locked(&self.waiting).insert(id, sender);
+        let id = self.commands.complete(op, &mut command);
+        (self.prelude)(&command);
         let sent = Instant::now();
-        let line = format!("{command}\n");
-        let written = locked(&self.stdin).as_ref().expect("an open stdin").write_all(line.as_bytes());
-        written.unwrap_or_else(|e| panic!("{} does not read: {e}", self.owner));
+        let answer = self.commands.write(id, &command);
+        let answer = answer.unwrap_or_else(|e| panic!("{} does not read: {e}", self.owner));
         Asked { driver: self, command, sent, answer }
     }
 
@@ -135,7 +169,7 @@ impl Driver {
 
     /// Has it end as an ordinary program does.
     pub(super) fn exit(&self) {
-        locked(&self.stdin).take();
+        locked(&self.commands.stdin).take();
         let status = until("the driver ends", || locked(&self.child).try_wait().expect("a child"));
         assert!(status.success(), "{status}");
     }

@@ -4,10 +4,14 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::PATIENCE;
 
+pub(super) const BATCH: &str = "/v1/batch";
+
+/// Problems that a proxy has with a request before it looks at its calls.
+const OF_A_REQUEST: [&str; 5] = ["unauthenticated", "no_route", "other_cluster", "too_large", "too_slow"];
 /// Headers that describe one connection or one body, and so are not passed on.
 const OF_ONE_HOP: [&str; 4] = ["connection", "keep-alive", "content-length", "transfer-encoding"];
 
@@ -78,6 +82,32 @@ impl Request {
         self.path == "/v1/sessions/open" || self.body["open"].is_object()
     }
 
+    /// The calls of a batch, each with the batch's headers. Any other request is its own only call.
+    pub(super) fn calls(&self) -> Vec<Request> {
+        let Some(calls) = self.body["calls"].as_array() else { return vec![self.clone()] };
+        let call = |call: &Value| Request {
+            prefix: self.prefix.clone(),
+            path: call["path"].as_str().expect("a call with a path").to_owned(),
+            headers: self.headers.clone(),
+            body: call["body"].clone(),
+        };
+        calls.iter().map(call).collect()
+    }
+
+    /// Lets a function change the body of each call, given its path.
+    pub(super) fn change_calls(&mut self, change: impl Fn(&str, &mut Value)) {
+        let mut calls = self.calls();
+        calls.iter_mut().for_each(|call| change(&call.path, &mut call.body));
+        *self = if self.path == BATCH { Request::batch_of(&calls) } else { calls.remove(0) };
+    }
+
+    /// The reverse of [`Request::calls`].
+    pub(super) fn batch_of(calls: &[Request]) -> Request {
+        let all: Vec<Value> =
+            calls.iter().map(|call| json!({ "path": call.path, "body": call.body })).collect();
+        Request { path: BATCH.to_owned(), body: json!({ "calls": all }), ..calls[0].clone() }
+    }
+
     /// Sends it to `HOST:PORT` or `unix:PATH`, and reads the head of the answer.
     pub(super) fn begin(&self, proxy: &str) -> io::Result<(Answer, Body)> {
         let body = self.body.to_string();
@@ -130,10 +160,32 @@ impl Answer {
 
     pub(super) fn problem(status: u16, code: &str) -> Answer {
         let detail = "the meddler says so";
-        Answer::new(
-            status,
-            serde_json::json!({ "status": status, "code": code, "title": code, "detail": detail }),
-        )
+        Answer::new(status, json!({ "status": status, "code": code, "title": code, "detail": detail }))
+    }
+
+    /// Whether it can only be the answer to a whole request, and not to one call of a batch.
+    pub(super) fn is_for_a_request(&self) -> bool {
+        self.body.is_string() || OF_A_REQUEST.iter().any(|code| self.body["code"] == *code)
+    }
+
+    /// What this answer to a batch says to one call. A failure of the batch is the failure of each call.
+    pub(super) fn part(&self, index: usize) -> Answer {
+        let part = &self.body["answers"][index];
+        let Some(status) = part["status"].as_u64() else { return self.clone() };
+        Answer { status: status as u16, headers: self.headers.clone(), body: part["body"].clone() }
+    }
+
+    /// The answer to a batch that has these parts, under the headers of this answer.
+    pub(super) fn around(self, parts: &[Answer]) -> Answer {
+        let all: Vec<Value> =
+            parts.iter().map(|part| json!({ "status": part.status, "body": part.body })).collect();
+        Answer { status: 200, body: json!({ "answers": all }), ..self }
+            .with("content-type", "application/json")
+    }
+
+    /// The grant in the answer to a claim, or the first in the answer to a wait.
+    pub(super) fn grant(&self) -> &Value {
+        self.body.get("granted").map_or(&self.body, |grants| &grants[0])
     }
 
     pub(super) fn with(mut self, name: &str, value: &str) -> Answer {

@@ -55,3 +55,20 @@ pub(super) fn in_turn(lies: Vec<Answer>) -> impl Fn(Call) + Send + Sync {
     let told = AtomicUsize::new(0);
     move |call| call.answer(lies[told.fetch_add(1, Ordering::Relaxed) % lies.len()].clone())
 }
+
+/// Changes the real answer to this attempt, and to each next one, in one of these ways. All else in it is right, so the
+/// client must notice just that change, and try again.
+pub(super) fn falsify(mut call: Call, attempts: Trap, changes: &[fn(&mut Value)]) {
+    let replayed = call.forward();
+    for change in changes {
+        let mut lie = call.forward();
+        change(&mut lie.body);
+        let what = format!("another attempt at {} after {}", call.request.path, lie.body);
+        call.answer(lie);
+        call = attempts.expect(&what);
+    }
+    call.answer(replayed);
+    let last = attempts.expect("another attempt after a replayed answer");
+    drop(attempts);
+    last.pass();
+}

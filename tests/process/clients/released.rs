@@ -12,7 +12,7 @@ use super::lies::{disbelieves, foreign};
 use super::meddler::{ACQUIRE, NOTE, RELEASE};
 use super::scene::{HOUR, SHORT, Scene};
 use super::stage::Proxy;
-use super::standby::Standby;
+use super::standby::{Standby, falls_back};
 use crate::support::{free_ports, note, program};
 
 /// The first release with the HTTP API.
@@ -64,6 +64,7 @@ fn at_a_released_proxy(language: Language, shards: u32) {
     proxy.until_serving();
     scene.meddler.use_proxies(vec![proxy.address.clone()]);
     works(&scene, &scene.client(SHORT));
+    falls_back(&scene, &scene.client(HOUR), "no_route");
 
     let (meddler, key) = (&scene.meddler, scene.key("pinned"));
     let pinned = |pin: &str| scene.start(scene.driver().env("PALISADE_CLUSTER_ID", pin), HOUR);

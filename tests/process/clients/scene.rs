@@ -11,9 +11,11 @@ use std::time::Duration;
 use palisade_types::{ShardId, shard_of};
 use serde_json::{Value, json};
 
-use super::driver::Driver;
+use super::crowd;
+use super::driver::{Asked, Driver};
+use super::http::Answer;
 use super::language::Language;
-use super::meddler::{ACQUIRE, CLUSTER_ID, Meddler, RELEASE};
+use super::meddler::{ACQUIRE, CLUSTER_ID, Call, Meddler, RELEASE, Tally, WAIT};
 use super::stage::{Proxy, Stage, list, post};
 use crate::support::{finish, until};
 
@@ -22,8 +24,29 @@ pub(super) const HOUR: Duration = Duration::from_secs(3600);
 /// For cases that wait for a renewal, or for the end of a lease.
 pub(super) const SHORT: Duration = Duration::from_secs(6);
 
+/// What a client of one shard may use: 7, and 4 for lists and shard lookups.
+pub(super) const CONNECTIONS_MAX: usize = 11;
+
+/// With `PALISADE_TEST_BATCHES` each client has a crowd, and the case fails unless its own calls were in batches. A
+/// stall of the client can let a call slip through alone, so a case that passes without a batch is played again.
 pub(super) fn play(language: Language, shards: u32, case: fn(&Scene)) {
-    case(&Scene::new(Some(language), shards));
+    let (is_crowded, _stage) = (std::env::var_os("PALISADE_TEST_BATCHES").is_some(), Stage::shared(shards));
+    let is_shown = (0..3).any(|_| {
+        let mut scene = Scene::new(Some(language), shards);
+        scene.is_crowded = is_crowded;
+        case(&scene);
+        let Tally { in_batches, alone } = scene.meddler.tally();
+        eprintln!("calls of the case: {in_batches} in batches, {alone} alone");
+        !is_crowded || in_batches > 0
+    });
+    assert!(is_shown, "no call of the case was in a batch");
+}
+
+/// The request whose answer brings a grant.
+#[derive(Clone, Copy)]
+pub(super) enum Source {
+    Claim,
+    SharedWait,
 }
 
 pub(super) struct Scene {
@@ -32,6 +55,7 @@ pub(super) struct Scene {
     pub(super) meddler: Meddler,
     pub(super) stage: Arc<Stage>,
     clients: Cell<u32>,
+    is_crowded: bool,
 }
 
 impl Scene {
@@ -41,7 +65,7 @@ impl Scene {
         let (stage, number) = (Stage::shared(shards), MADE.fetch_add(1, Ordering::Relaxed));
         let name = format!("scene-{number}");
         let meddler = Meddler::start(&name, stage.proxies.clone(), number);
-        Scene { language, name, meddler, stage, clients: Cell::new(0) }
+        Scene { language, name, meddler, stage, clients: Cell::new(0), is_crowded: false }
     }
 
     pub(super) fn key(&self, name: &str) -> String {
@@ -85,7 +109,14 @@ impl Scene {
 
     pub(super) fn start_with(&self, driver: &mut Command, ttl: Duration, options: Value) -> Driver {
         self.clients.set(self.clients.get() + 1);
-        Driver::start_with(driver, &format!("{}-{}", self.name, self.clients.get()), ttl, options)
+        let mut client =
+            Driver::start_with(driver, &format!("{}-{}", self.name, self.clients.get()), ttl, options);
+        let port = format!(":{}", self.meddler.doors[0].port());
+        let mut values = driver.get_envs().filter_map(|(_, value)| value?.to_str());
+        if self.is_crowded && values.any(|urls| urls.contains(&port)) {
+            crowd::surround(&mut client, &self.meddler, self.stage.shards);
+        }
+        client
     }
 
     /// A client whose session for the key `k` is open, so that its next claim is the one that a case means.
@@ -93,6 +124,28 @@ impl Scene {
         let client = self.client(ttl);
         client.lock(&self.key_beside_k(&client.owner));
         client
+    }
+
+    /// Has the client wait for a free key. Returns the request that brings the grant, and the answer that it awaits.
+    pub(super) fn catch_grant<'a>(
+        &self,
+        client: &'a Driver,
+        key: &str,
+        source: Source,
+    ) -> (Asked<'a>, Call, Answer) {
+        let rival = self.rival();
+        let (path, ticket) = match source {
+            Source::Claim => (ACQUIRE, None),
+            Source::SharedWait => (WAIT, Some(rival.claim(key))),
+        };
+        let (_short, trap) = (self.meddler.shorten_claims(), self.meddler.trap(path));
+        let asked = client.wait_for(key);
+        let mut call = trap.next();
+        drop(trap);
+        ticket.into_iter().for_each(|ticket| rival.release(ticket));
+        let answer = call.forward();
+        assert_eq!(answer.grant()["state"], "granted", "{}", answer.body);
+        (asked, call, answer)
     }
 
     /// A proxy that the case may stop.

@@ -6,7 +6,8 @@ use crate::clients::driver::Driver;
 use crate::clients::scene::{HOUR, Scene};
 use crate::support::until;
 
-for_each_client!(a_close_releases_all, an_exit_releases_all, a_tied_crash_releases_all);
+for_each_client!(a_close_releases_all, an_exit_releases_all);
+for_each_client!(uncrowded; a_tied_crash_releases_all);
 
 fn releases_all(scene: &Scene, client: &Driver, end: impl FnOnce()) {
     let key = scene.key("k");

@@ -6,8 +6,10 @@ use crate::clients::driver::Held;
 use crate::clients::meddler::{Call, WATCH};
 use crate::clients::scene::{HOUR, Scene};
 
+for_each_client!(a_follower_sees_keys_come_and_go,);
+
 for_each_client!(
-    a_follower_sees_keys_come_and_go,
+    uncrowded;
     a_follower_misses_nothing_when_its_stream_is_cut,
     a_follower_leaves_a_silent_stream,
     a_follower_reads_events_with_any_end_of_line,

@@ -8,8 +8,8 @@ use serde_json::json;
 
 use crate::clients::driver::{Asked, Held, allowed, epoch_of};
 use crate::clients::http::Answer;
-use crate::clients::meddler::{ACQUIRE, Call, NOTE, RELEASE, RENEW, Rule, Trap, opens};
-use crate::clients::scene::{HOUR, SHORT, Scene};
+use crate::clients::meddler::{Call, NOTE, RELEASE, RENEW, Rule, Trap, opens};
+use crate::clients::scene::{HOUR, SHORT, Scene, Source};
 use crate::support::until;
 
 for_each_client!(
@@ -21,11 +21,16 @@ for_each_client!(
     an_answer_that_arrives_while_the_client_is_stopped_counts,
     an_eviction_is_noticed_and_the_next_call_opens_a_new_session,
     status_410_ends_the_session_whichever_request_gets_it,
-    status_410_for_a_tie_ends_the_session,
     a_forced_release_is_noticed_and_spares_the_other_locks,
     a_forced_release_is_noticed_after_300_other_cycles,
     a_lost_ticket_is_released_although_a_write_has_told_of_it,
     a_grant_that_is_overtaken_by_its_loss_is_not_believed,
+    a_grant_of_the_shared_wait_that_is_overtaken_by_its_loss_is_not_believed,
+);
+
+for_each_client!(
+    uncrowded;
+    status_410_for_a_tie_ends_the_session,
 );
 
 /// By this much a client that counts from an answer believes too long.
@@ -250,26 +255,30 @@ fn a_lost_ticket_is_released_although_a_write_has_told_of_it(scene: &Scene) {
 }
 
 fn a_grant_that_is_overtaken_by_its_loss_is_not_believed(scene: &Scene) {
+    disbelieves_an_overtaken_grant(scene, Source::Claim);
+}
+
+fn a_grant_of_the_shared_wait_that_is_overtaken_by_its_loss_is_not_believed(scene: &Scene) {
+    disbelieves_an_overtaken_grant(scene, Source::SharedWait);
+}
+
+fn disbelieves_an_overtaken_grant(scene: &Scene, source: Source) {
     let (client, key) = (scene.client_in_session(SHORT), scene.key("k"));
     let _hidden = hide_losses(scene);
-    let claims = scene.meddler.trap(ACQUIRE);
-    let asked = client.wait_for(&key);
-    let mut claim = claims.next();
-    drop(claims);
-    let grant = claim.forward();
-    let forced = epoch_of(&grant.body);
+    let (asked, call, answer) = scene.catch_grant(&client, &key, source);
+    let forced = epoch_of(answer.grant());
     scene.force_release(&key, forced);
 
     let renewals = scene.meddler.trap(RENEW);
     let mut renewal = renewals.next();
     let news = renewal.forward();
-    assert_eq!(news.body["lost_tickets"], json!([claim.request.body["ticket"]]));
+    assert_eq!(news.body["lost_tickets"], json!([answer.grant()["ticket"]]));
     renewal.answer(news);
     let told = Instant::now();
     // The client has taken the news in when it renews again. No later renewal repeats them.
     let again = std::iter::repeat_with(|| renewals.next()).find(|call| call.arrived > told);
     drop((renewals, again));
-    claim.answer(grant);
+    call.answer(answer);
     match asked.end() {
         Ok(lock) => assert!(lock.epoch() > forced || !lock.is_valid(), "it believes in a lost grant"),
         Err((kind, message)) => assert_eq!(kind, "lost", "{message}"),

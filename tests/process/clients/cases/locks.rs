@@ -6,7 +6,7 @@ use palisade_types::Fence;
 use serde_json::{Value, json};
 
 use crate::clients::driver::{Asked, Held, epoch_of};
-use crate::clients::meddler::{ACQUIRE, RELEASE};
+use crate::clients::meddler::{ACQUIRE, RELEASE, waits};
 use crate::clients::scene::{HOUR, Scene};
 use crate::support::until;
 
@@ -72,7 +72,7 @@ fn a_waiter_keeps_its_place_in_the_queue(scene: &Scene) {
     let (client, first, last, key) =
         (scene.client_in_session(ttl), scene.rival(), scene.rival(), scene.key("k"));
     let ticket = first.claim(&key);
-    let polls = scene.meddler.trap(ACQUIRE);
+    let polls = scene.meddler.trap(waits);
     let waiter = client.wait_for(&key);
     for poll in 0..3 {
         let mut call = polls.next();

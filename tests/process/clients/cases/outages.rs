@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::clients::http::Answer;
-use crate::clients::meddler::{ACQUIRE, CAMPAIGN, Call, RELEASE, WATCH, all};
+use crate::clients::meddler::{ACQUIRE, Call, RELEASE, WATCH, all};
 use crate::clients::scene::{HOUR, SHORT, Scene};
 use crate::clients::standby::Standby;
 use crate::support::until;
@@ -22,14 +22,15 @@ fn waits_and_watches_outlast_a_moment_of_404(scene: &Scene) {
     let standby = Standby::begin(scene, &client);
     let attempts = scene.meddler.trap(all);
     scene.meddler.hang_up();
-    // Each request is refused twice as often as there are routes, and comes once more.
-    let mut refused = BTreeMap::from([ACQUIRE, CAMPAIGN, WATCH].map(|path| (path.to_owned(), 0)));
+    // Each claim and the watch are refused twice as often as there are routes, and come once more.
+    let mut refused = BTreeMap::<String, u32>::new();
     until("both waits and the watch go on after several refusals", || {
         if let Some(call) = attempts.try_next() {
-            refused.entry(call.request.path.clone()).and_modify(|count| *count += 1);
+            let watch = (call.request.path == WATCH).then(|| WATCH.to_owned());
+            call.claims().into_iter().chain(watch).for_each(|what| *refused.entry(what).or_default() += 1);
             call.answer(Answer::page(404));
         }
-        refused.values().all(|count| *count > 4).then_some(())
+        (refused.values().filter(|count| **count > 4).count() == 3).then_some(())
     });
     drop(attempts);
     standby.takes_over();

@@ -17,8 +17,12 @@ for_each_client!(
     every_request_has_the_path_prefix_of_its_url,
     a_token_gives_its_rights_and_no_others,
     a_token_is_read_from_a_pipe_only_once,
-    tls_trusts_only_the_given_authorities,
     a_redirect_is_not_followed,
+);
+
+for_each_client!(
+    uncrowded;
+    tls_trusts_only_the_given_authorities,
 );
 
 fn a_client_begins_behind_a_dead_and_a_half_dead_proxy(scene: &Scene) {

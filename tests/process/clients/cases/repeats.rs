@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::clients::driver::{Asked, Driver, epoch_of};
 use crate::clients::http::Answer;
 use crate::clients::meddler::{ACQUIRE, CAMPAIGN, Call, Filter, NOTE, RELEASE, opens};
-use crate::clients::scene::{HOUR, Scene};
+use crate::clients::scene::{HOUR, Scene, Source};
 use crate::clients::weather::weather;
 
 for_each_client!(
@@ -34,7 +34,7 @@ fn losing<'a>(
 fn a_lost_answer_gives_no_second_session(scene: &Scene) {
     let client = scene.client(HOUR);
     let (asked, lost) = losing(scene, opens, || client.wait_for(&scene.key("k")));
-    asked.done();
+    asked.done().release();
     assert_eq!(scene.only_session_of(&client)["session_id"], lost.body["session_id"]);
 }
 
@@ -48,6 +48,9 @@ fn a_lost_answer_gives_no_second_grant(scene: &Scene) {
         let seen = scene.describe(&key);
         assert_eq!((&seen["holding"], epoch_of(&seen)), (&json!(0), lock.epoch()));
     }
+    let (asked, wait, lost) = scene.catch_grant(&client, &key, Source::SharedWait);
+    drop(wait);
+    assert_eq!(asked.done().answer["fence"], lost.grant()["fence"]);
     let elect = || client.ask("elect", json!({ "key": scene.key("election"), "value": "v" }));
     let (asked, lost) = losing(scene, CAMPAIGN, elect);
     assert_eq!(asked.done().answer["fence"], lost.body["fence"]);

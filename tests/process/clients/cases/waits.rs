@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::clients::meddler::{ACQUIRE, CAMPAIGN, Call, RELEASE, opens};
-use crate::clients::scene::{HOUR, Scene};
+use crate::clients::scene::{HOUR, Scene, Source};
 
 for_each_client!(
     a_cancelled_wait_leaves_the_queue_although_its_release_is_lost,
@@ -58,14 +58,12 @@ fn an_acquire_that_arrives_after_its_cancel_takes_nothing(scene: &Scene) {
 
 fn a_grant_that_crosses_the_cancel_is_given_back(scene: &Scene) {
     let (client, key) = (scene.client_in_session(HOUR), scene.key("k"));
-    let claims = scene.meddler.trap(ACQUIRE);
-    let waiter = client.wait_for(&key);
-    let mut claim = claims.next();
-    let grant = claim.forward();
-    assert_eq!(grant.body["state"], "granted");
-    waiter.cancel();
-    claim.answer(grant);
-    scene.until_claims(&key, 0, 0);
+    for source in [Source::Claim, Source::SharedWait] {
+        let (waiter, call, grant) = scene.catch_grant(&client, &key, source);
+        waiter.cancel();
+        call.answer(grant);
+        scene.until_claims(&key, 0, 0);
+    }
 }
 
 fn a_grant_that_crosses_the_timeout_is_given_back(scene: &Scene) {

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use palisade_types::{ShardId, shard_of};
 use serde_json::{Value, json};
 
-use crate::clients::driver::{Driver, Held, allowed};
+use crate::clients::driver::{Asked, Driver, Held, allowed};
 use crate::clients::http::Answer;
-use crate::clients::meddler::{Call, RELEASE, RENEW, opens};
+use crate::clients::meddler::{Call, RELEASE, RENEW, SHARD, opens};
 use crate::clients::scene::{HOUR, SHORT, Scene};
 use crate::support::until;
 
@@ -18,6 +19,12 @@ for_each_client!(
     a_forced_release_spares_the_same_ticket_of_another_shard,
     a_silent_shard_holds_up_only_its_own_claims,
     a_close_reaches_all_sessions,
+);
+
+for_each_client!(
+    uncrowded;
+    shards = 4;
+    a_dead_shard_holds_up_no_call_of_another,
     a_tie_reaches_the_sessions_that_came_after_it,
 );
 
@@ -26,10 +33,15 @@ fn session_of(scene: &Scene, key: &str) -> String {
     scene.meddler.claim_of(key).expect("a claim")["session"].as_str().expect("a handle").to_owned()
 }
 
+fn opens_in(shard: u32, call: &Call) -> bool {
+    opens(call) && call.request.body["key"].as_str().is_some_and(|key| shard_of(key, 4) == ShardId(shard))
+}
+
 fn a_session_is_opened_at_first_use_and_numbers_its_own_tickets(scene: &Scene) {
     let client = scene.client(HOUR);
     let keys = [2, 0, 2, 3, 0, 3, 2].map(|shard| scene.key_in(shard, "k"));
-    keys.iter().for_each(|key| client.lock(key).release());
+    // A crowd uses tickets only around claims that may wait.
+    keys.iter().for_each(|key| client.ask_lock(key, false, Some(0)).done().release());
     let (mut tickets, mut openings) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeSet::new());
     for request in scene.meddler.exchanges().into_iter().map(|seen| seen.request) {
         let body = &request.body;
@@ -50,10 +62,9 @@ fn a_shard_that_is_down_ends_only_its_own_locks_and_can_be_used_again(scene: &Sc
     let (kept, lost) = (client.lock(&keys[0]), client.lock(&keys[1]));
     // The client has nothing in shard 2 any more, and in shard 3 it will only have asked.
     client.lock(&keys[2]).release();
-    let asked = keys[3].clone();
-    let is_down = move |call: &Call| match call.request.body["session"].as_str() {
+    let is_down = |call: &Call| match call.request.body["session"].as_str() {
         Some(session) => !session.starts_with("0-"),
-        None => opens(call) && call.request.body["key"] == *asked,
+        None => opens_in(3, call),
     };
     let outage = scene.meddler.rule(is_down, |mut call| {
         if opens(&call) {
@@ -99,8 +110,7 @@ fn a_forced_release_spares_the_same_ticket_of_another_shard(scene: &Scene) {
 fn a_silent_shard_holds_up_only_its_own_claims(scene: &Scene) {
     let (client, key) = (scene.client(HOUR), scene.key_in(1, "k"));
     let first = client.lock(&scene.key_in(0, "k"));
-    let silent = key.clone();
-    let tries = scene.meddler.trap(move |call: &Call| opens(call) && call.request.body["key"] == *silent);
+    let tries = scene.meddler.trap(|call: &Call| opens_in(1, call));
     let _renewals = scene.meddler.trap(RENEW);
     let waiter = client.wait_for(&key);
     let mut open = tries.next();
@@ -114,6 +124,28 @@ fn a_silent_shard_holds_up_only_its_own_claims(scene: &Scene) {
         // A second open with the same secret renews nothing.
         lock.believes_at_most(end);
     }
+}
+
+fn a_dead_shard_holds_up_no_call_of_another(scene: &Scene) {
+    let client = scene.client(HOUR);
+    let _sessions = [0, 1].map(|shard| client.lock(&scene.key_in(shard, "k")));
+    let is_dead = |call: &Call| {
+        let names_it = call.request.body["key"].as_str().is_some_and(|key| shard_of(key, 4) == ShardId(1));
+        names_it && call.request.path != SHARD
+    };
+    let dead = scene.meddler.trap(is_dead);
+    let (mut stuck, mut others) = (Vec::new(), Vec::new());
+    for name in (0..20).map(|n| format!("{n}-")) {
+        stuck.push(client.wait_for(&scene.key_in(1, &name)));
+        stuck.push(client.ask("get", json!({ "key": scene.key_in(1, &name) })));
+        others.push(client.wait_for(&scene.key_in(0, &name)));
+    }
+    let unanswered = dead.next();
+    let releases: Vec<Asked> = others.into_iter().map(|one| one.done().ask("release", json!({}))).collect();
+    releases.into_iter().for_each(|release| drop(release.done()));
+    assert_eq!(client.run("get", json!({ "key": scene.key_in(0, "k") }))["value"], Value::Null);
+    drop((dead, unanswered));
+    stuck.into_iter().for_each(|call| drop(call.done()));
 }
 
 fn locks_in_three_shards<'a>(scene: &Scene, client: &'a Driver, name: &str) -> [Held<'a>; 3] {

@@ -9,7 +9,7 @@ use crate::clients::scene::{SHORT, Scene};
 use crate::clients::standby::Standby;
 use crate::support::{free_ports, shards};
 
-for_each_client!(nginx_hides_restarts_and_a_hung_proxy, haproxy_hides_restarts_and_a_hung_proxy);
+for_each_client!(uncrowded; nginx_hides_restarts_and_a_hung_proxy, haproxy_hides_restarts_and_a_hung_proxy);
 
 fn nginx_hides_restarts_and_a_hung_proxy(scene: &Scene) {
     hides_restarts_and_a_hung_proxy(scene, Kind::Nginx);

@@ -10,11 +10,11 @@ use tokio::task::JoinSet;
 
 use super::window::{Samples, Window, gather, in_batches, lifetime};
 use super::{PeerError, RENEW_EVERY, failover, fresh_name};
-use crate::commands::compare::failover::Pulse;
 use crate::commands::load::Workload;
 use crate::driver::Mix;
 use crate::measure::Measured;
 use crate::measure::cpu::Sampler;
+use crate::measure::probe::Pulse;
 use crate::tls;
 
 /// In seconds. It outlasts a failover without a renewal.

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use super::install::Program;
 use super::{PeerError, etcd, etcd_watch, redis, zookeeper};
 use crate::cluster::others::{Node, etcd_nodes, free_ports};
-use crate::commands::compare::failover::Probe;
 use crate::commands::compare::presets::{Arrangement, Peer};
 use crate::commands::load::Workload;
 use crate::error::BenchError;
@@ -17,6 +16,7 @@ use crate::idlers::Idlers;
 use crate::measure::Measured;
 use crate::measure::cpu::{Sampler, Usage};
 use crate::measure::delivery::{Deliveries, WatchLoad};
+use crate::measure::probe::Probe;
 use crate::process::{Process, log_tail};
 use crate::tls::Secured;
 

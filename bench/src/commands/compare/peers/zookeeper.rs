@@ -9,11 +9,11 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SessionSt
 
 use super::window::{Samples, Window, gather, in_batches};
 use super::{PeerError, failover, fresh_name};
-use crate::commands::compare::failover::Pulse;
 use crate::commands::load::Workload;
 use crate::driver::Mix;
 use crate::measure::Measured;
 use crate::measure::cpu::Sampler;
+use crate::measure::probe::Pulse;
 
 /// The client renews by itself, well before this.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,6 +3,7 @@ package palisade
 import (
 	"context"
 	"sync/atomic"
+	"time"
 )
 
 // A task is work for the cluster that goes on whether or not its caller still waits.
@@ -55,7 +56,7 @@ func (c *call) abandon(err error) {
 
 // ask runs a call until it is answered, or ctx or life ends. Without a lane it has a request of its own.
 func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, error) {
-	began := ps.now()
+	began := time.Now()
 	if ctx.Err() == nil && life.Err() == nil {
 		ps.start(in, c)
 	}
@@ -98,7 +99,7 @@ func askFor[T any](ctx context.Context, ps *proxies, in *lane, r request) (T, er
 
 // await waits for a task, or until ctx ends.
 func (ps *proxies) await(ctx context.Context, t *task) error {
-	began := ps.now()
+	began := time.Now()
 	select {
 	case <-t.done:
 		return t.err

@@ -104,7 +104,7 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 
 // awaitTurn waits in the session's line, and tells whether the call is over without a claim of that turn.
 func (w *wish) awaitTurn(ctx context.Context, s *session, t *turn) (grant *Grant, isOver bool, err error) {
-	began := s.client.proxies.now()
+	began := time.Now()
 	for alarm, lead := beforeDeadline(ctx); ctx.Err() == nil; {
 		select {
 		case <-t.admitted:

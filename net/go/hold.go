@@ -72,7 +72,7 @@ func (h *Hold) release(ctx context.Context) error {
 // arrive late and undo the next.
 func (h *Hold) write(ctx context.Context, r request) error {
 	s, ps := h.session, h.session.client.proxies
-	began := ps.now()
+	began := time.Now()
 	select {
 	case h.writing <- struct{}{}:
 	case <-ctx.Done():

@@ -216,9 +216,10 @@ func (ps *proxies) patience() time.Duration {
 }
 
 // unanswered is the error of a call whose context has ended while it had been waiting for the cluster since began.
-func (ps *proxies) unanswered(ctx context.Context, began time.Duration) error {
+func (ps *proxies) unanswered(ctx context.Context, began time.Time) error {
 	cause := context.Cause(ctx)
-	isSuspect := ps.inOutage.Load() || ps.now()-began >= silenceMin
+	deadline, _ := ctx.Deadline()
+	isSuspect := ps.inOutage.Load() || deadline.Sub(began) >= silenceMin
 	if cause != errNoAnswer && (ctx.Err() != context.DeadlineExceeded || !isSuspect) {
 		return cause
 	}

@@ -117,7 +117,6 @@ func TestNoAnswerIsReadBeyondItsLimit(t *testing.T) {
 
 func TestADeadlineThatHasPassedSaysNothingOfTheCluster(t *testing.T) {
 	client := connect(t, Config{URL: newMock(t).URL})
-	client.proxies.now = func() time.Duration { return time.Hour }
 	held := lock(t, client, "k")
 	expired, cancel := context.WithTimeout(background, 0)
 	defer cancel()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 )
 
 // The client remembers the shards of at most this many keys.
@@ -22,7 +23,7 @@ type shard struct {
 // inSession calls work in the session of a key. It calls it again if the session is lost before work has got
 // anything, or is of another shard. If waits is set, an outage does not end it.
 func (c *Client) inSession(ctx context.Context, key string, waits bool, work func(*session) error) error {
-	began := c.proxies.now()
+	began := time.Now()
 	for round, misses := 0, 0; ; round++ {
 		s, err := c.session(ctx, key, waits)
 		if err != nil {
@@ -54,7 +55,7 @@ func (c *Client) session(ctx context.Context, key string, waits bool) (*session,
 	}
 	ctx, cancel := c.patient(ctx, waits)
 	defer cancel()
-	began := c.proxies.now()
+	began := time.Now()
 	for round := 0; ctx.Err() == nil; round++ {
 		s, err := c.awaitSession(ctx, key)
 		// An open that outlasts its lease is begun anew, because the lease counts from its first attempt.

@@ -3,6 +3,7 @@ package palisade
 import (
 	"context"
 	"fmt"
+	"time"
 )
 
 var errForced = fmt.Errorf("%w: an operator has released the key by force", ErrLost)
@@ -114,7 +115,7 @@ func (s *session) newRelease(ticket uint64) *call {
 // write carries a write out under a ticket of its own. It returns that ticket if it may not be finished, or else 0.
 func (s *session) write(ctx context.Context, r request) (uint64, error) {
 	ps := s.client.proxies
-	began := ps.now()
+	began := time.Now()
 	for ctx.Err() == nil {
 		r.ticket = s.tickets.Add(1)
 		_, err := ps.ask(ctx, s.ctx, s.lane, s.newCall(r))

@@ -120,7 +120,7 @@ func (w *watch) run(ctx context.Context, ps *proxies) error {
 	if w.selector.Key != "" && w.selector.Prefix != "" {
 		return errors.New("palisade: watch either a Key or a Prefix")
 	}
-	began := ps.now()
+	began := time.Now()
 	for round := 0; ctx.Err() == nil; round++ {
 		sent := ps.now()
 		from, err := w.stream(ctx, ps)

@@ -22,6 +22,7 @@ const NODES: usize = 3;
 /// The node that is made to lead all shards, and killed.
 const VICTIM: usize = 0;
 const POLL: Duration = Duration::from_millis(50);
+const CPU: &str = "server_cpu_us_per_op";
 
 pub(super) const IDLE: &[Row] = &[
     ("one_percent", "a node with one shard, % of a CPU", 3),
@@ -36,9 +37,13 @@ pub(super) const RATE: &[Row] = &[
     ("1.server_cpu_us_per_op", "1 shard, us of the nodes' CPU a cycle", 1),
     ("2.server_cpu_us_per_op", "2 shards", 1),
     ("4.server_cpu_us_per_op", "4 shards", 1),
+    ("four_to_one", "4 shards, as a ratio to 1 shard", 2),
     ("1.operations_per_s", "1 shard, cycles/s reached", 0),
     ("2.operations_per_s", "2 shards", 0),
     ("4.operations_per_s", "4 shards", 0),
+    ("1.p50_us", "1 shard, median latency in us", 0),
+    ("2.p50_us", "2 shards", 0),
+    ("4.p50_us", "4 shards", 0),
     ("1.p99_us", "1 shard, p99 in us", 0),
     ("2.p99_us", "2 shards", 0),
     ("4.p99_us", "4 shards", 0),
@@ -86,10 +91,13 @@ impl Clusters<'_> {
         let measure = |nth: usize| {
             let mut load = load::Options { rate: Some(self.options.rate), ..self.options.load() };
             (load.target.endpoints, load.target.pids) = (self.all[nth].endpoints(), self.all[nth].pids());
-            let figures = ["server_cpu_us_per_op", "operations_per_s", "p99_us", "others_cores"];
+            let figures = [CPU, "operations_per_s", "p50_us", "p99_us", "others_cores"];
             Ok(load::measure(&load)?.1.only(&figures))
         };
-        self.options.by_turns(measure, |[one, two, four]| report! { "1": one, "2": two, "4": four })
+        self.options.by_turns(measure, |[one, two, four]: [Report; 3]| {
+            let ratio = four.number(CPU).zip(one.number(CPU)).map(|(four, one)| four / one);
+            report! { "1": one, "2": two, "4": four, "four_to_one": ratio }
+        })
     }
 
     pub(super) fn failovers(&mut self) -> Result<Vec<Report>> {

@@ -175,8 +175,8 @@ export class Attempts<T> {
     return wait + (until === Infinity ? ANSWER_MS : Math.min(Math.max((until - now() - wait) / 2, 500), ANSWER_MS));
   }
 
-  silent(attempt: Attempt): void {
-    if (!attempt.closed) this.#missed(attempt, silenceOf(attempt));
+  silent(attempt: Attempt, miss = silenceOf(attempt)): void {
+    if (!attempt.closed) this.#missed(attempt, miss);
   }
 
   succeeded(attempt: Attempt, answer: T): void {
@@ -299,7 +299,7 @@ function isAborted(signal: Signals[number]): boolean {
   return signal?.aborted === true;
 }
 
-function silenceOf(attempt: Attempt): Miss {
+export function silenceOf(attempt: Attempt): Miss {
   const { route, sentAt, obstacle } = attempt.carrier ?? attempt;
   const whose = route.site.awaitsDns ? " from DNS" : "";
   return new Miss(obstacle ?? `no answer${whose} in ${Math.round(now() - sentAt)} ms`);

@@ -1,7 +1,7 @@
 // Gathers calls into batches. Each call keeps its own attempts, so a batch only carries one attempt of each.
 
 import { BATCH, errorOf } from "./answers.js";
-import { ANSWER_MS, Attempt, Attempts, type Repeat } from "./attempts.js";
+import { ANSWER_MS, Attempt, Attempts, silenceOf, type Repeat } from "./attempts.js";
 import { now, setImmediate } from "./clock.js";
 import { isTooLarge, Miss } from "./errors.js";
 import { FALLBACK_MS, PLAIN_MAX, type Proxies } from "./proxies.js";
@@ -59,7 +59,8 @@ class Flight extends Attempt {
     this.#cancelTimer();
     this.#cancelTimer = afterSilence(Math.ceil(this.sentAt + ms - now()), () => {
       this.land();
-      for (const { call, attempt } of this.riders) call.attempts.silent(attempt);
+      const miss = silenceOf(this);
+      for (const { call, attempt } of this.riders) call.attempts.silent(attempt, miss);
     });
   }
 

@@ -138,6 +138,8 @@ export class Proxies {
       await atMost(ANSWER_MS, this.send(attempt, "/v1/cluster/id", {}).catch(ignore));
       forget();
       attempt.close();
+      // The client may never use this route, so it keeps no connection there.
+      attempt.route.drop();
     }
   }
 

@@ -30,8 +30,9 @@ type attempt struct {
 // No timer ends an attempt: one that is slow stays open while the next is made, so no answer is discarded for being
 // late. A flight has no goroutine of its own. Whoever has news for it takes its next step.
 type flight struct {
-	ps   *proxies
-	lane *lane // If set, the flight returns its calls to this lane for a pause, and so frees its place.
+	ps      *proxies
+	lane    *lane // If set, the flight returns its calls to this lane for a pause, and so frees its place.
+	isBatch bool  // It began with several calls.
 
 	mu      sync.Mutex
 	calls   []*call       // Empty once the flight has ended.
@@ -43,7 +44,7 @@ type flight struct {
 }
 
 func (ps *proxies) fly(in *lane, calls []*call) {
-	f := &flight{ps: ps, lane: in, calls: calls}
+	f := &flight{ps: ps, lane: in, isBatch: len(calls) > 1, calls: calls}
 	f.notice(func() {
 		for _, c := range calls {
 			c.flight.Store(f)
@@ -93,7 +94,7 @@ func (f *flight) land(pause time.Duration) {
 		f.timer.Stop()
 	}
 	if f.lane != nil {
-		f.lane.landed(left, pause)
+		f.lane.landed(f, left, pause)
 	}
 }
 

@@ -25,7 +25,7 @@ type lane struct {
 	ps *proxies
 
 	mu               sync.Mutex
-	flights          int
+	flights, batches int     // Some flights are batches.
 	releases, others []*call // Some may be over.
 }
 
@@ -47,27 +47,31 @@ func (l *lane) add(calls ...*call) {
 }
 
 // landed frees the place of a flight, and takes its unanswered calls back after a pause.
-func (l *lane) landed(left []*call, pause time.Duration) {
+func (l *lane) landed(f *flight, left []*call, pause time.Duration) {
 	if len(left) > 0 {
 		time.AfterFunc(pause, func() { l.add(left...) })
 	}
 	l.mu.Lock()
-	l.flights--
+	if l.flights--; f.isBatch {
+		l.batches--
+	}
 	l.dispatchAndUnlock()
 }
 
-// isCrowded tells whether calls are waiting for a place.
+// isCrowded tells whether calls are waiting for a place, or are in a batch because they had to.
 func (l *lane) isCrowded() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.releases)+len(l.others) > 0
+	return l.batches+len(l.releases)+len(l.others) > 0
 }
 
 // dispatchAndUnlock fills the free places. Plain requests need none.
 func (l *lane) dispatchAndUnlock() {
 	for len(l.releases)+len(l.others) > 0 && (l.flights < flightsMax || l.ps.isPlain()) {
 		if calls := l.takeLocked(l.ps.batchSize()); len(calls) > 0 {
-			l.flights++
+			if l.flights++; len(calls) > 1 {
+				l.batches++
+			}
 			l.mu.Unlock()
 			l.ps.fly(l, calls)
 			l.mu.Lock()

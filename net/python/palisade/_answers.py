@@ -96,6 +96,7 @@ _SHAPES = {
 
 _decode = json.JSONDecoder().decode
 _encode = json.JSONEncoder(check_circular=False, separators=(",", ":")).encode
+_quote = json.encoder.encode_basestring_ascii
 
 
 class Request:
@@ -110,6 +111,9 @@ class Request:
         if path == BATCH:
             calls = ",".join([f'{{"path":"{part.path}","body":{part.text}}}' for part in parts])
             self.text: str = f'{{"calls":[{calls}]}}'
+        elif path == RELEASE:
+            # Half of all calls are releases, and the encoder takes longer to start than this to finish.
+            self.text = f'{{"session":{_quote(body["session"])},"ticket":{body["ticket"]}}}'
         else:
             self.text = _encode(body)
         # With what a batch puts around it.

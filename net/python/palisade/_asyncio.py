@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from contextvars import Context
+from functools import partial
 from typing import Any
 
 from ._bells import Sockets
@@ -21,48 +22,68 @@ def call_from_anywhere(loop: asyncio.AbstractEventLoop, callback: Callable[[], o
 class _Bell:
     """`asyncio.wait_for` would cost a task, and can swallow a cancellation."""
 
-    __slots__ = ("_future", "loop")
+    __slots__ = ("_future", "_is_used", "loop")
 
-    def __init__(self) -> None:
-        self.loop = asyncio.get_running_loop()
-        self._future: asyncio.Future[None] = self.loop.create_future()
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
+        self._future: asyncio.Future[None] = loop.create_future()
+        self._is_used = False
 
     def ring(self) -> None:
-        if asyncio._get_running_loop() is not self.loop:
-            call_from_anywhere(self.loop, self.ring)
-        elif not self._future.done():
+        if asyncio._get_running_loop() is self.loop:
+            self.ring_nearby()
+        else:
+            call_from_anywhere(self.loop, self.ring_nearby)
+
+    def ring_nearby(self) -> None:
+        if not self._future.done():
             self._future.set_result(None)
 
-    async def sleep(self, until: float) -> None:
-        timer = None if until == NEVER else self.loop.call_later(until - now(), self.ring)
+    def sleep(self, until: float) -> Awaitable[None]:
+        if self._is_used:
+            self._future = self.loop.create_future()
+        self._is_used = True
+        return self._future if until == NEVER else self._sleep_until(until)
+
+    async def _sleep_until(self, until: float) -> None:
+        timer = self.loop.call_later(until - now(), self.ring_nearby)
         try:
             await self._future
         finally:
-            if timer:
-                timer.cancel()
-        self._future = self.loop.create_future()
+            timer.cancel()
+
+
+def _step(loop: asyncio.AbstractEventLoop, coroutine: Coroutine[Any, Any, None], _: object = None) -> None:
+    try:
+        awaited = coroutine.send(None)
+    except StopIteration:
+        return
+    if awaited is None:
+        loop.call_soon(_step, loop, coroutine)
+    else:
+        awaited.add_done_callback(partial(_step, loop, coroutine))
 
 
 class _Asyncio:
     """The `Io` of whichever loop is running."""
 
-    def loop(self) -> asyncio.AbstractEventLoop:
-        return asyncio.get_running_loop()
+    loop = staticmethod(asyncio.get_running_loop)
 
-    def bell(self) -> Bell:
-        return _Bell()
+    def bell(self, loop: Any) -> Bell:
+        return _Bell(loop)
 
-    async def sleep(self, bell: Any, until: float) -> None:
-        await bell.sleep(until)
+    def sleep(self, bell: Any, until: float) -> Awaitable[None]:
+        sleeping: Awaitable[None] = bell.sleep(until)
+        return sleeping
 
     async def wait(self, signal: Signal, until: float, sockets: Sockets = ()) -> None:
-        bell = _Bell()
+        bell = _Bell(asyncio.get_running_loop())
         try:
             signal.listen(bell.ring)
             for fd, writes in sockets:
-                bell.loop.add_reader(fd, bell.ring)
+                bell.loop.add_reader(fd, bell.ring_nearby)
                 if writes:
-                    bell.loop.add_writer(fd, bell.ring)
+                    bell.loop.add_writer(fd, bell.ring_nearby)
             await bell.sleep(until)
         finally:
             signal.forget(bell.ring)
@@ -76,21 +97,8 @@ class _Asyncio:
 
     def start(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
         """The work is not a task, so that a program which cancels or awaits all tasks does not meet it."""
-        loop, coroutine, context = asyncio.get_running_loop(), None, Context()
-
-        def step(_: object = None) -> None:
-            nonlocal coroutine
-            coroutine = coroutine or work()
-            try:
-                awaited = coroutine.send(None)
-            except StopIteration:
-                return
-            if awaited is None:
-                loop.call_soon(step, context=context)
-            else:
-                awaited.add_done_callback(step, context=context)
-
-        loop.call_soon(step, context=context)
+        loop = asyncio.get_running_loop()
+        loop.call_soon(lambda: _step(loop, work()), context=Context())
         return True
 
 

@@ -66,7 +66,7 @@ class Attempt:
         # A key to watch if the answer names no cluster. Without a key, the answer says nothing about the cluster.
         self._key = key
         self._inquiry: _Inquiry | None = None
-        self._is_reused = may_reuse and path not in (WATCH, TIE)
+        self.is_reused = may_reuse and path not in (WATCH, TIE)
         if route.address is None:
             route.url.look_up()
 
@@ -85,23 +85,13 @@ class Attempt:
         """Says whether a real success has come. Raises `Refused` for a real refusal, and `Failure` for all else."""
         if self._inquiry and self.connection:
             return self._inquire(self._inquiry, self.connection.response)
-        try:
-            if self.connection is None:
-                self._send()
-                return False
-            self.body += self.connection.read()
-            response = self.connection.response
-            if response.status == 408 and self._is_reused and b"palisade-answer" not in response.fields:
-                raise Unanswered
-        except Unanswered:
-            if not self._is_reused:
-                raise
-            # Servers close idle connections, some with a 408, which says nothing about their health.
-            self.close()
-            self.route.drop_connections()
-            self.connection, self._is_reused = None, False
-            self.body.clear()
-            return self.advance()
+        if self.connection is None:
+            self._send()
+            return False
+        self.body += self.connection.read()
+        response = self.connection.response
+        if response.status == 408 and self.is_reused and b"palisade-answer" not in response.fields:
+            raise Unanswered
         if len(self.body) > BODY_MAX and (response.status != 200 or len(self.body) > self._body_max()):
             raise Malformed("sent an answer that is too long")
         return bool(response.status) and self._check(response)
@@ -125,9 +115,9 @@ class Attempt:
             f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\nPalisade-Request: {self._id}\r\n"
             f"{self._sender.cluster.header}{settings.authorization()}\r\n{text}"
         )
-        self.connection = self.route.take(self._path in (OPEN, RENEW)) if self._is_reused else None
+        self.connection = self.route.take(self._path in (OPEN, RENEW)) if self.is_reused else None
         if self.connection is None:
-            self._is_reused = False
+            self.is_reused = False
             self.route.url.look_up()
             tls = settings.tls() if settings.tls and endpoint.scheme == "https" else None
             self.connection = Connection(address, tls, endpoint.host)

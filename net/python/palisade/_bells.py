@@ -67,6 +67,8 @@ class ThreadBell:
             # It was rung twice.
             raise_if_foreign(error)
 
+    ring_nearby = ring
+
     def sleep(self, seconds: float) -> None:
         self._lock.acquire(True, seconds)
 
@@ -119,6 +121,8 @@ class GreenBell:
 
     def ring(self) -> None:
         self._hub.wake(self._semaphore)
+
+    ring_nearby = ring
 
     def sleep(self, seconds: float) -> None:
         self._hub.sleep(self._semaphore, seconds)

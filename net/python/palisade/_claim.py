@@ -40,13 +40,13 @@ class Claim:
         self.key = key
         self.caller = Caller.current()
         self.thread = threading.current_thread()
-        self.is_on_loop = is_on_loop()
+        self.is_on_loop = False
         self.ticket: Ticket | None = None
         self.grant: Json = {}
         self.is_block = is_block
         self.block: Block | None = None
         # Is told how its block ends.
-        self.on_leave: Callable[[BaseException | None], object] = lambda _: None
+        self.on_leave: Callable[[BaseException | None], object] | None = None
         # Whether its block has raised.
         self.is_cut_short = False
         # Until it is granted, the grant that its caller had before.
@@ -91,14 +91,16 @@ class Claim:
 
     async def take(self, io: Io, fields: Json, timeout: float | None) -> Json:
         """Returns the grant, or the answer that a job's slot is over."""
+        is_put, loop = self._path == PUT, io.loop()
+        self.is_on_loop = loop is not None or is_on_loop()
         # One caller may hold several places.
-        takers = [self] if "of" in fields else [self.caller, self.thread]
-        self._names = [(taker, self._path == PUT, self.key) for taker in takers]
+        own = (self if "of" in fields else self.caller, is_put, self.key)
+        self._names = [own] if "of" in fields else [own, (self.thread, is_put, self.key)]
         if "of" not in fields and self._would_wait_for_itself(io, timeout):
             raise RuntimeError(f"{self.key!r} is not re-entrant, and this thread or task has it already")
         self._patience, self._deadline = self.core.patience(), NEVER if timeout is None else now() + timeout
         queues, is_shared = self.core.queues, "of" in fields or bool(fields.get("shared"))
-        self._place = place = Place((self._path == PUT, self.key), is_shared, io.loop(), self.abandon)
+        self._place = place = Place((is_put, self.key), is_shared, loop, self.abandon)
         self._is_behind = timeout != 0 and queues.join(place, io)
         if self._is_behind and not place.is_admitted:
             await self._until_admitted(io, place)
@@ -129,7 +131,7 @@ class Claim:
             self._place = None
 
     def _would_wait_for_itself(self, io: Io, timeout: float | None) -> bool:
-        own, of_thread = (self.core.claims.get(name) for name in self._names)
+        own, of_thread = map(self.core.claims.get, self._names)
         if own and own.ticket and own.ticket.remaining():
             return True
         if not (of_thread and of_thread.ticket and of_thread.ticket.remaining()) or timeout == 0:
@@ -156,11 +158,15 @@ class Claim:
             ticket, was_ready = None, False
             try:
                 self.core.check_open()
-                shard = await self.core.shards.shard_of(io, self.key, self._terms(self.core.closed))
+                shards = self.core.shards
+                shard = (
+                    None if shards.count == 1 else await shards.shard_of(io, self.key, self._terms(self.core.closed))
+                )
                 if not (ticket := await self._new_ticket(io, shard)):
                     continue
                 session = ticket.session
-                if not (was_ready := await session.until_ready(io, self._terms(session.ended))):
+                was_ready = session.is_ready or await session.until_ready(io, self._terms(session.ended))
+                if not was_ready:
                     raise session.failure()
                 session.draw(ticket)
                 # The end of the program may have passed over the ticket while it had no number.
@@ -385,7 +391,8 @@ class Claim:
         if ticket.given_up:
             return
         # An exception may be the end of the caller's time.
-        terms = ticket.session.terms(*((now(), now() + HURRY) if self.is_cut_short else (self.core.patience(),)))
+        session = ticket.session
+        terms = session.terms(now(), now() + HURRY) if self.is_cut_short else session.terms(self.core.patience())
         try:
             if await ticket.withdraw(io, terms) == "forced":
                 ticket.record_loss(FORCED)
@@ -401,7 +408,7 @@ class Claim:
     def abandon(self) -> None:
         """Leaves to the background whatever is not yet released."""
         if self.ticket:
-            self.ticket.loss = self.why_lost() if self.grant else ""
+            self.ticket.loss = self.ticket.why_lost() if self.grant else ""
             self.ticket.abandon()
             if not self.ticket.loss:
                 # They refer to the handle, which would then live as long as its caller.
@@ -410,14 +417,14 @@ class Claim:
         self._forget()
         self._leave_queue()
 
-    def review(self) -> None:
+    def review(self) -> bool:
+        """Says whether the application has dropped the object through which it could release the key."""
         if not self.remaining():
             self._forget()
-        elif self._path != PUT and self._user() is None:
-            # Its thread may be a greenlet, which a thread of the client must not touch.
-            self.core.callbacks.add(self._warn_if_orphaned)
+            return False
+        return self._path != PUT and self._user() is None
 
-    def _warn_if_orphaned(self) -> None:
+    def warn_if_orphaned(self) -> None:
         if self._user() is None and not self.thread.is_alive():
             self._user = object
             log(WARNING, "%r stays held: its thread has ended, and its object was dropped without a release", self.key)

@@ -34,7 +34,9 @@ class Holding(Protocol):
     is_on_loop: bool
     grant: Json
 
-    def review(self) -> None: ...
+    def review(self) -> bool: ...
+
+    def warn_if_orphaned(self) -> None: ...
 
 
 class Core:
@@ -79,8 +81,14 @@ class Core:
         return session
 
     def review(self) -> None:
-        for claim in self.claims.copy().values():
-            claim.review()
+        if dropped := [claim for claim in set(self.claims.copy().values()) if claim.review()]:
+
+            def warn() -> None:
+                for claim in dropped:
+                    claim.warn_if_orphaned()
+
+            # Their threads may be greenlets, which a thread of the client must not touch.
+            self.callbacks.add(warn)
         self.queues.abandon_orphans()
 
     async def read(self, io: Io, path: str, body: Json) -> Json:

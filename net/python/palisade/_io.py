@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from threading import TIMEOUT_MAX
@@ -18,7 +18,7 @@ from typing import Any, Protocol, TypeVar
 
 from ._bells import GreenBell, Sockets, ThreadBell, poll
 from ._errors import Error
-from ._runtime import green_library, spawn
+from ._runtime import green_library, original, spawn
 
 T = TypeVar("T")
 Work = Callable[[], Coroutine[Any, Any, None]]
@@ -62,6 +62,9 @@ class Bell(Protocol):
     def ring(self) -> None:
         """Ends the present sleep of its owner, or else the next. Any thread may ring, also twice."""
 
+    def ring_nearby(self) -> None:
+        """The same, but cheaper, for a caller on the owner's event loop if it has one."""
+
 
 class Loop(Protocol):
     def is_closed(self) -> bool: ...
@@ -73,16 +76,17 @@ class Io(Protocol):
     def loop(self) -> Loop | None:
         """The event loop of the caller, if it waits on one."""
 
-    def bell(self) -> Bell:
-        """A bell that the caller owns."""
+    def bell(self, loop: Loop | None) -> Bell:
+        """A bell that the caller on this event loop owns."""
 
-    async def sleep(self, bell: Bell, until: float) -> None: ...
+    def sleep(self, bell: Bell, until: float) -> Awaitable[None]:
+        """May return early."""
 
     async def wait(self, signal: Signal, until: float, sockets: Sockets = ()) -> None:
         """Waits for a signal or a socket. A thread that waits for sockets misses the signal until it returns."""
 
     async def let_others_run(self) -> None:
-        """Waits for the next turn of an event loop."""
+        """Lets the tasks or threads that are ready go first."""
 
     def start(self, work: Work) -> bool:
         """Starts work in the background, where it waits through this `Io`. Says whether that was possible."""
@@ -98,24 +102,27 @@ class _Blocking:
     def loop(self) -> None:
         return None
 
-    def bell(self) -> Bell:
+    def bell(self, loop: Loop | None) -> Bell:
         return GreenBell(library) if (library := green_library()) else ThreadBell()
 
     async def sleep(self, bell: Any, until: float) -> None:
-        bell.sleep(min(max(0.0, until - now()), TIMEOUT_MAX))
+        # An exception that another thread has set for this one, as time limits do, is raised only between sleeps.
+        bell.sleep(min(max(0.0, until - now()), GLANCE if type(bell) is ThreadBell else TIMEOUT_MAX))
 
     async def wait(self, signal: Signal, until: float, sockets: Sockets = ()) -> None:
         if sockets:
-            return poll(sockets, max(0.0, until - now()))
-        bell = self.bell()
+            poll(sockets, max(0.0, until - now()))
+            return
+        bell = self.bell(None)
         try:
             signal.listen(bell.ring)
-            return await self.sleep(bell, until)
+            while not signal.is_set and now() < until:
+                await self.sleep(bell, until)
         finally:
             signal.forget(bell.ring)
 
     async def let_others_run(self) -> None:
-        pass
+        original("time", "sleep")(0)
 
     def start(self, work: Work) -> bool:
         self._work.append(work)

@@ -18,7 +18,7 @@ from functools import cache
 from ._answers import BATCH, FREES, Request, error_of, pause_of
 from ._attempt import Attempt
 from ._errors import Failure, Refused, Unavailable
-from ._io import BLOCKING, GLANCE, NEVER, Io, Loop, Signal, now
+from ._io import BLOCKING, NEVER, Io, Loop, Signal, now
 from ._proxies import ANSWER_TIME, FALLBACK_TIME, Proxies, Race, Terms
 from ._records import Json
 from ._routes import Route
@@ -89,6 +89,7 @@ class Lane:
     def __init__(self, proxies: Proxies, io: Io, shard: int | None, calls_max: int) -> None:
         self.proxies = proxies
         self.io = io
+        self._loop = io.loop()
         self.shard = shard
         # What frees a key goes before what asks for one, or a crowd of callers would fill the session.
         self.frees: OrderedDict[Call, None] = OrderedDict()
@@ -118,8 +119,6 @@ class Lane:
                 await self._send_alone(call)
             self._leave(call)
         except BaseException:
-            # The interrupt may have come while a carrier was being called.
-            self._is_called = False
             self._leave(call)
             raise
         # An error that stayed in the call would be in a cycle with its traceback.
@@ -188,7 +187,7 @@ class Lane:
     def _takes_place(self, call: Call) -> bool:
         """The last place is left to a carrier. Without batches, each thread has a connection."""
         is_thread = self.io is BLOCKING and self.proxies.is_plain
-        if self.is_busy and not is_thread:
+        if (self.is_crowded or self.frees or self.others) and not is_thread:
             return False
         self._by_callers.add(call)
         if is_thread or len(self._by_callers) + len(self._carriers) < self._places():
@@ -205,24 +204,25 @@ class Lane:
 
     async def _gather(self, call: Call) -> bool:
         """Waits for the outcome. Returns False if no thread can be started, so that the caller must send its call."""
-        bell = self.io.bell()
-        call.wake = bell.ring
-        self._queue_of(call)[call] = None
+        bell = self.io.bell(self._loop)
+        call.wake = bell.ring_nearby
+        queue = self._queue_of(call)
+        queue[call] = None
         while call.outcome is None:
-            if not self._call_carrier() and self._queue_of(call).pop(call, True) is None:
+            if not self._call_carrier() and queue.pop(call, True) is None:
                 return False
-            # Another thread may be stuck in a signal handler just as it calls the carrier.
-            await self.io.sleep(bell, now() + GLANCE if self.io is BLOCKING else NEVER)
+            await self.io.sleep(bell, NEVER)
             if call.outcome is None:
+                # Another thread may be stuck in a signal handler just as it calls the carrier.
                 self._is_called = False
         return True
 
     def _leave(self, call: Call) -> None:
         call.is_over = True
         self._by_callers.discard(call)
-        if self.frees or self.others:
+        if call in self.others or call in self.frees:
             self._queue_of(call).pop(call, None)
-            self._call_carrier()
+        self._call_carrier()
 
     def _has_place(self, own: int = 0) -> bool:
         carriers = len(self._carriers) - own
@@ -231,11 +231,20 @@ class Lane:
     def _call_carrier(self) -> bool:
         if self._is_called or not ((self.frees or self.others) and self._has_place()):
             return True
-        self._is_called = True
-        if self.io.start(self._carry):
-            return True
-        self._is_called = False
-        return False
+        is_started = False
+        try:
+            self._is_called = True
+            is_started = self.io.start(self._carry)
+        finally:
+            if not is_started:
+                self._is_called = False
+        return is_started
+
+    async def _let_crowd_gather(self) -> None:
+        """The callers that were just answered are ready to add their next calls."""
+        count = 0
+        while self.is_crowded and count < (count := len(self.frees) + len(self.others)) < self._room()[0]:
+            await self.io.let_others_run()
 
     async def _carry(self) -> None:
         self._is_called, carrier = False, object()
@@ -244,6 +253,7 @@ class Lane:
             while (self.frees or self.others) and self._has_place():
                 self._carriers.add(carrier)
                 if self._has_place(own=1):
+                    await self._let_crowd_gather()
                     self.board(calls, may_overfill=False)
                 if calls:
                     self.is_crowded = len(calls) > 1
@@ -251,9 +261,6 @@ class Lane:
                     await _Flight(self, calls).fly()
                 self._put_back(calls)
                 self._carriers.discard(carrier)
-                if self.frees or self.others:
-                    # The callers that were just answered add their next calls.
-                    await self.io.let_others_run()
         except GeneratorExit:
             raise
         except BaseException as error:
@@ -308,13 +315,14 @@ class _Flight(Race):
             self.close()
 
     def _prune(self) -> bool:
-        self._calls[:] = [call for call in self._calls if not (call.is_over or self._is_stopped(call))]
+        self._calls[:] = self._wanted(self._calls)
         return bool(self._calls)
 
-    def _is_stopped(self, call: Call) -> bool:
-        if call.terms.stop.is_set:
-            call.settle(self._proxies.unavailable(self.failures))
-        return call.is_over
+    def _wanted(self, calls: list[Call]) -> list[Call]:
+        for call in calls:
+            if call.terms.stop.is_set and not call.is_over:
+                call.settle(self._proxies.unavailable(self.failures))
+        return [call for call in calls if not call.is_over]
 
     def _has_frees(self) -> bool:
         return bool(self._lane.frees) or any(call.path in FREES and not call.is_over for call in self._calls)
@@ -378,13 +386,12 @@ class _Flight(Race):
     def _review(self) -> None:
         self._ticks += 1
         time, soonest, overdue = now(), NEVER, []
-        for call in self._calls + self._gathered():
-            if not (call.is_over or self._is_stopped(call)):
-                limit = call.terms.limit + call.late
-                if time >= limit and self._ticks >= SILENT_TICKS:
-                    overdue.append(call)
-                elif limit < soonest:
-                    soonest = limit
+        for call in self._wanted(self._calls + self._gathered()):
+            limit = call.terms.limit + call.late
+            if time >= limit and self._ticks >= SILENT_TICKS:
+                overdue.append(call)
+            elif limit < soonest:
+                soonest = limit
         if overdue:
             error = self._proxies.unavailable(self.failures)
             for call in overdue:

@@ -128,6 +128,7 @@ class Race:
         self._round: set[Route] = set()
         self._failed = 0
         self._backoff = 0.02
+        self._may_reuse = True
         self._has_stalled = False
 
     async def finish(self, io: Io) -> Attempt:
@@ -146,6 +147,7 @@ class Race:
     def repeat(self, due: float, limit: float) -> None:
         """Goes on with the next renewal. The attempts that are still open can serve as that."""
         self.terms = self.terms._replace(limit=limit)
+        self._may_reuse = True
         self._latest, self._due = None, max(due, self._due if self._open else due)
         self.failures, self._round, self._failed, self._backoff = {}, set(), 0, 0.02
 
@@ -246,7 +248,7 @@ class Race:
         if len(self._open) == ATTEMPTS_MAX:
             self._open.pop(ATTEMPTS_MAX // 2).close()
         self._round.add(route)
-        self._latest = attempt = Attempt(self._proxies, route, request, not self._failed, self._key)
+        self._latest = attempt = Attempt(self._proxies, route, request, self._may_reuse and not self._failed, self._key)
         left = self.terms.limit - attempt.sent
         if self._is_lease:
             self._due = attempt.sent + min(max(left / 6, 0.05), 3.0)
@@ -269,10 +271,23 @@ class Race:
             self.fail(attempt, failure)
             return False
         except Failure as failure:
-            self.fail(attempt, failure.with_traceback(None))
+            if isinstance(failure, Unanswered) and attempt.is_reused:
+                self._redial(attempt)
+            else:
+                self.fail(attempt, failure.with_traceback(None))
             return False
         self._win(attempt)
         return True
+
+    def _redial(self, attempt: Attempt) -> None:
+        """Servers close idle connections, some with a 408, which says nothing about their health."""
+        attempt.close()
+        attempt.route.drop_connections()
+        self._open.remove(attempt)
+        self._may_reuse = False
+        if attempt is self._latest:
+            self._round.discard(attempt.route)
+            self._latest, self._due = None, -NEVER
 
     def _win(self, attempt: Attempt) -> None:
         while (earlier := self._open.pop(0)) is not attempt:

@@ -68,7 +68,7 @@ class Queues:
                 line.sent.add(place)
                 place.is_admitted = True
                 return False
-            place.bell = io.bell()
+            place.bell = io.bell(place.loop)
             line.queued[place] = None
             orphans = [other for other in line.sent.copy() if other.is_orphaned]
             self._admit(line)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import _thread
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from ._answers import CLOSE, OPEN, RELEASE, RENEW, Request
@@ -66,7 +66,7 @@ class Ticket:
         return 0.0 if self.given_up or self.loss else left
 
     def why_lost(self) -> str:
-        if self.session.remaining() == 0 and not self.given_up:
+        if not self.given_up and self.session.remaining() == 0:
             return self.loss or self.session.end_reason or FORKED
         return self.loss
 
@@ -88,23 +88,18 @@ class Ticket:
 
     def abandon(self) -> None:
         """Leaves the withdrawal to a thread, for a caller that cannot wait."""
-        self.given_up = True
+        self.given_up, session = True, self.session
         if not self.number:
             self.finish()
-        elif self.is_open and self.session.remaining():
-            self.session.sweeper.add(self._sweep)
+        elif self.is_open and not self.is_swept and session.remaining():
+            # Nobody waits for a plain release, so those of a crowd go in batches.
+            call = self.call(RELEASE, {}, session.terms(NEVER))
+            call.wake = lambda: self.finish() if isinstance(call.outcome, dict) else session.sweeper.add(self._sweep)
+            if self.deletes is not None or not session.lanes.of(BLOCKING, session.shard).post(call):
+                session.sweeper.add(self._sweep)
+            self.is_swept = True
 
     def _sweep(self) -> None:
-        """It does not wait for a plain release, so that the tickets of a crowd go in batches."""
-        if self.is_swept or not self.is_open:
-            return
-        self.is_swept, session = True, self.session
-        call = self.call(RELEASE, {}, session.terms(NEVER))
-        call.wake = lambda: self.finish() if isinstance(call.outcome, dict) else session.sweeper.add(self._insist)
-        if self.deletes is not None or not session.lanes.of(BLOCKING, session.shard).post(call):
-            self._insist()
-
-    def _insist(self) -> None:
         while self.is_open and self.session.remaining():
             try:
                 run(self.withdraw(BLOCKING, self.session.terms(NEVER)))
@@ -149,8 +144,8 @@ class Ticket:
     def call(self, path: str, fields: Json, terms: Terms) -> Call:
         return Call(path, {"session": self.session.handle, "ticket": self.number, **fields}, terms, self.session.hear)
 
-    async def send(self, io: Io, path: str, fields: Json, terms: Terms) -> Json:
-        return await self.session.lanes.of(io, self.session.shard).send(self.call(path, fields, terms))
+    def send(self, io: Io, path: str, fields: Json, terms: Terms) -> Awaitable[Json]:
+        return self.session.lanes.of(io, self.session.shard).send(self.call(path, fields, terms))
 
 
 class Session:
@@ -208,7 +203,7 @@ class Session:
         return ticket
 
     def _deadline(self) -> float:
-        return self._renewed + self._ttl - min(self._ttl / 10, 1.0)
+        return self._renewed + self._ttl - (1.0 if self._ttl > 10 else self._ttl / 10)
 
     def _lease_terms(self) -> Terms:
         return Terms(self.ended, NEVER, self._deadline(), is_wait=True)
@@ -223,6 +218,10 @@ class Session:
         cause = self.proxies.unavailable(self._race.failures) if self._race.failures else "this process did not run"
         self.end(f"its session was not renewed within the TTL of {self._ttl:g} s: {cause}", has_lapsed=True)
         return 0.0
+
+    @property
+    def is_ready(self) -> bool:
+        return self.ready.is_set and not self.end_reason
 
     @property
     def may_be_relied_on(self) -> bool:

@@ -41,35 +41,36 @@ class Shards:
         self._proxies = proxies
         self._owner = owner
         self._family: _Family | None = None
-        self._count = 0
+        # 0 while it is unknown.
+        self.count = 0
         self._of_keys: dict[str, int] = {}
         proxies.cluster.on_move = self._reset
 
     async def shard_of(self, io: Io, key: str, terms: Terms) -> int | None:
         """None if the cluster has only one."""
-        if self._count == 1:
+        if self.count == 1:
             return None
         shard = self._of_keys.get(key)
         return await self._look_up(io, key, terms) if shard is None else shard
 
     async def lane_of_read(self, io: Io, key: str, terms: Terms) -> Lane:
         """A read that has no company needs no lookup, unless the cluster is known to have several shards."""
-        if not self._count and (lane := self.lanes.of(io, None)).is_idle:
+        if not self.count and (lane := self.lanes.of(io, None)).is_idle:
             return lane
         return self.lanes.of(io, await self.shard_of(io, key, terms))
 
     async def _look_up(self, io: Io, key: str, terms: Terms) -> int | None:
         lane = self.lanes.of(io, LOOKUPS)
         answer = await lane.send(Call("/v1/keys/shard", {"key": key}, terms))
-        if answer["shards"] == 1 != self._count:
+        if answer["shards"] == 1 != self.count:
             lane.answer_all(answer)
-        if len(self._of_keys) >= KEYS_KEPT or answer["shards"] != self._count:
+        if len(self._of_keys) >= KEYS_KEPT or answer["shards"] != self.count:
             self._of_keys.clear()
-        self._count, self._of_keys[key] = answer["shards"], answer["shard"]
+        self.count, self._of_keys[key] = answer["shards"], answer["shard"]
         return None if answer["shards"] == 1 else int(answer["shard"])
 
     def forget(self) -> None:
-        self._count, self._of_keys, self._family = 0, {}, None
+        self.count, self._of_keys, self._family = 0, {}, None
 
     def new_session(self, shard: int | None, key: str) -> Session:
         """It is not yet started."""

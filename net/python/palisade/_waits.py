@@ -55,7 +55,7 @@ class Waits:
         self, io: Io, session: Waiting, claim: Request, deadline: float, on_told: Callable[[], object]
     ) -> Json | None:
         """Returns the grant of a queued claim, or None if the claim's request is to be repeated."""
-        number, waiter = claim.body["ticket"], _Waiter(claim, io.bell(), on_told)
+        number, waiter = claim.body["ticket"], _Waiter(claim, io.bell(io.loop()), on_told)
         try:
             self._waiters[number] = waiter
             if not self._busy.locked():

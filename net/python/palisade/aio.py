@@ -189,7 +189,10 @@ class _Held(_Handle):
     async def _exit(self, claim: Claim, error: BaseException | None) -> None:
         try:
             claim.is_cut_short = error is not None
-            claim.on_leave(error)
+            # The guard refers to the claim, and a cycle would leave both to the garbage collector.
+            on_leave, claim.on_leave = claim.on_leave, None
+            if on_leave:
+                on_leave(error)
             if not isinstance(error, GeneratorExit):
                 await self._leave(claim, error)
         finally:

@@ -112,6 +112,14 @@ class Locks(WithCluster, unittest.TestCase):
         self.assertEqual((follower.result(PATIENCE), lock.lost.is_set()), ([], True))
         self.until_claims(0, 0)
 
+    def test_dropped_locks_cost_the_thread_that_renews_one_chore_however_many_they_are(self):
+        for number in range(5):
+            self.client.lock(f"{self.key}/{number}", advisory=True).acquire()
+        gc.collect()
+        with mock.patch.object(self.client._core().callbacks, "add") as add:
+            self.client._core().review()
+        self.assertEqual(add.call_count, 1)
+
     def test_a_client_that_is_dropped_leaves_no_thread(self):
         before = set(threading.enumerate())
         with self.lock(palisade.Client(ttl=HOUR)):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import threading
 from collections.abc import Callable
 from functools import partial
@@ -126,7 +127,8 @@ class Claim:
         return None
 
     def _leave_queue(self) -> None:
-        if place := self._place:
+        # In a forked child, the mutex of the queues may belong to a thread that is gone.
+        if (place := self._place) and self.core.pid == os.getpid():
             self.core.queues.leave(place)
             self._place = None
 

@@ -70,10 +70,8 @@ class Queues:
                 return False
             place.bell = io.bell(place.loop)
             line.queued[place] = None
-            orphans = [other for other in line.sent.copy() if other.is_orphaned]
             self._admit(line)
-        for orphan in orphans:
-            orphan.abandon()
+        _abandon_orphans(line)
         return True
 
     def hold(self, place: Place) -> None:
@@ -103,10 +101,8 @@ class Queues:
                     _wake(place)
 
     def abandon_orphans(self) -> None:
-        with self._mutex:
-            orphans = [place for line in self._lines.copy().values() for place in line.sent.copy() if place.is_orphaned]
-        for orphan in orphans:
-            orphan.abandon()
+        for line in self._lines.copy().values():
+            _abandon_orphans(line)
 
     def _stop_waiting(self, place: Place) -> None:
         self._extras.discard(place)
@@ -136,6 +132,12 @@ class Queues:
             first.is_admitted = True
             _wake(first)
             line.queued.pop(first, None)
+
+
+def _abandon_orphans(line: _Line) -> None:
+    for place in line.sent.copy():
+        if place.is_orphaned:
+            place.abandon()
 
 
 def _wake(place: Place) -> None:

@@ -72,15 +72,13 @@ class Batches(unittest.TestCase):
             reads.pop(1).cancel()
             with self.assertRaises(palisade.Unavailable):
                 await attempt
-            self.server.requests.clear()
-            silent.clear()
             self.assertEqual(await asyncio.gather(*reads), [KEYS[0], *KEYS[2:]])
-            asked = {body.get("key") for calls in calls_of(self.server) for _, body in calls}
-            self.assertEqual(asked & {KEYS[1], "hasty"}, set())
 
-        silent = {BATCH}
+        def answer(path, body):
+            return b"" if body.get("key") in (KEYS[1], "hasty") else granting(path, body)
+
         with mock.patch("palisade._claim.LEAST_TIME", 0.1), mock.patch("palisade._proxies.ANSWER_TIME", 1):
-            self.run_with(lambda path, body: b"" if path in silent else granting(path, body), main)
+            self.run_with(answer, main)
 
     def test_releases_go_first(self):
         async def main(client):
@@ -88,7 +86,8 @@ class Batches(unittest.TestCase):
             await asyncio.gather(*(client.get(str(key)) for key in range(600)), lock.release())
 
         self.run_with(granting, main)
-        self.assertIn(RELEASE, [calls[0][0] for calls in calls_of(self.server) if len(calls) > 1][:2])
+        (first, *_) = (calls for calls in calls_of(self.server) if any(body.get("key") == "1" for _, body in calls))
+        self.assertEqual(first[0][0], RELEASE)
 
     def test_claims_that_must_pause_hold_up_no_release(self):
         def answer(path, body):

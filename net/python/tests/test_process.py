@@ -165,6 +165,25 @@ class Fork(WithCluster, unittest.TestCase):
         """
         self.assertEqual(self.output(self.script(source)), "12\n")
 
+    def test_a_child_leaves_its_parents_block_whatever_other_threads_were_doing(self):
+        source = """
+            import contextlib, os, threading, palisade
+            client, inside, done = palisade.Client(), threading.Event(), threading.Event()
+
+            def stay_inside():
+                with client._core().queues._mutex:
+                    inside.set()
+                    done.wait()
+
+            with contextlib.suppress(palisade.LockLost), client.lock(KEY, advisory=True):
+                threading.Thread(target=stay_inside).start()
+                inside.wait()
+                if child := os.fork():
+                    print(os.waitpid(child, 0)[1])
+                    done.set()
+        """
+        self.assertEqual(self.output(self.script(source)), "0\n")
+
     def test_a_child_of_multiprocessing_releases_when_its_threads_are_done(self):
         source = """
             import multiprocessing, threading, palisade

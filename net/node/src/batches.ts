@@ -6,7 +6,6 @@ import { now, setImmediate } from "./clock.js";
 import { isTooLarge, Miss } from "./errors.js";
 import { FALLBACK_MS, PLAIN_MAX, type Proxies } from "./proxies.js";
 import { Queue } from "./queue.js";
-import type { Route } from "./routes.js";
 import type { Problem } from "./types.js";
 import { afterSilence, ignore } from "./waiting.js";
 
@@ -16,20 +15,26 @@ const BYTES_MAX = 128 << 10;
 /** What a batch adds to the path and the body of a call. */
 const FRAMING_BYTES = '{"calls":[{"path":"","body":}]}'.length;
 
-interface Call {
-  attempts: Attempts<unknown>;
-  body: () => object;
-  /** What to watch if the proxy names no cluster. */
-  key?: string;
+// These are classes because V8 moves object literals that often survive a garbage collection to the old generation.
+// There they would keep the rest of their calls alive, which costs a fifth of a busy client's CPU.
+class Call {
+  constructor(
+    readonly attempts: Attempts<unknown>,
+    readonly body: () => object,
+    /** What to watch if the proxy names no cluster. */
+    readonly key?: string,
+  ) {}
 }
 
 /** A call as it is sent. */
-interface Rider {
-  path: string;
-  body: object;
-  text: string;
-  call: Call;
-  attempt: Attempt;
+class Rider {
+  constructor(
+    readonly path: string,
+    readonly body: object,
+    readonly text: string,
+    readonly call: Call,
+    readonly attempt: Attempt,
+  ) {}
 }
 
 interface Answered {
@@ -43,14 +48,8 @@ class Flight extends Attempt {
   bytes = 0;
   #patienceMs = Infinity;
   #cancelTimer = ignore;
-
-  constructor(
-    route: Route,
-    /** Frees its place. */
-    readonly onLanded: (flight: Flight) => void,
-  ) {
-    super(route, "calls", false);
-  }
+  /** Frees its place. */
+  onLanded = ignore;
 
   /** If it is unanswered so long after it was sent, it stays open, but its calls start their next attempts. */
   limitPatience(ms: number): void {
@@ -66,7 +65,7 @@ class Flight extends Attempt {
 
   land(): void {
     this.#cancelTimer();
-    this.onLanded(this);
+    this.onLanded();
   }
 
   override close(): void {
@@ -81,7 +80,7 @@ export class Batches {
   readonly #releases = new Queue<Call>();
   readonly #others = new Queue<Call>();
   /** The requests that are neither answered nor overdue. */
-  readonly #flights = new Set<Flight>();
+  readonly #flights = new Queue<Flight>();
   #isDue = false;
   /** What a load balancer is taken to accept, since it has refused a batch as too large. */
   #reduced?: { bytes: number; until: number };
@@ -96,7 +95,7 @@ export class Batches {
     const { routes, cluster } = this.proxies;
     const queue = repeat.lane === "releases" ? this.#releases : this.#others;
     return new Attempts<unknown>(routes, cluster, path, repeat, (attempts) => {
-      const link = queue.push({ attempts, body, key });
+      const link = queue.push(new Call(attempts, body, key));
       if (this.#hasPlace) this.#flushSoon();
       else this.#hurry(attempts.patienceMs());
       return () => queue.remove(link);
@@ -127,10 +126,6 @@ export class Batches {
     }
   };
 
-  readonly #landed = (flight: Flight): void => {
-    if (this.#flights.delete(flight)) this.#flushSoon();
-  };
-
   /** Takes the first call, and those after it that fit and are due on the same route. */
   #board(): Flight | undefined {
     const bytesMax = this.#reduced && now() < this.#reduced.until ? this.#reduced.bytes : BYTES_MAX;
@@ -152,9 +147,9 @@ export class Batches {
         const bytes = Buffer.byteLength(text) + attempts.path.length + FRAMING_BYTES;
         if (flight && flight.bytes + bytes > bytesMax) return flight;
         queue.remove(link);
-        flight ??= new Flight(route, this.#landed);
+        flight ??= new Flight(route, "calls", false);
         flight.bytes += bytes;
-        flight.riders.push({ path: attempts.path, body, text, call, attempt: attempts.begin(route, flight) });
+        flight.riders.push(new Rider(attempts.path, body, text, call, attempts.begin(route, flight)));
       }
     }
     return flight;
@@ -164,7 +159,11 @@ export class Batches {
     const { riders } = flight;
     let patienceMs = Infinity;
     for (const { call } of riders) patienceMs = Math.min(patienceMs, call.attempts.patienceMs());
-    this.#flights.add(flight);
+    const link = this.#flights.push(flight);
+    flight.onLanded = () => {
+      this.#flights.remove(link);
+      this.#flushSoon();
+    };
     flight.limitPatience(patienceMs);
     try {
       await (riders.length === 1 ? this.#sendPlain(flight, riders[0]!) : this.#sendBatch(flight));

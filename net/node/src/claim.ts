@@ -66,7 +66,8 @@ export async function claim<F extends Fields>(
   const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed };
   const end = until();
   for (let tries = 1, rounds = 0; ; ) {
-    const session = await sessions.open(fields.key, signals, until);
+    throwIfAborted(signals);
+    const session = sessions.find(fields.key) ?? (await sessions.open(fields.key, signals, until));
     try {
       return await ask(session, wish);
     } catch (error) {
@@ -163,15 +164,12 @@ async function wait(
     return session.call(path, () => ({ ...request, wait_ms: waitMs() }), { signals, until, waitMs });
   };
   let answer: Answer;
-  if (request.wait_ms > 0 && session.polling < (proxies.isPlain ? PLAIN_MAX : POLLS_MAX)) {
-    session.polling++;
-    try {
-      answer = await poll(until, FIRST_WAIT_MS);
-    } finally {
-      session.polling--;
-    }
-  } else {
-    answer = await gather(until);
+  // In a crowd most claims are granted immediately, and a batch is cheaper.
+  const isAlone = session.asking++ < (proxies.isPlain ? PLAIN_MAX : POLLS_MAX);
+  try {
+    answer = await (isAlone && request.wait_ms > 0 ? poll(until, FIRST_WAIT_MS) : gather(until));
+  } finally {
+    session.asking--;
   }
   while (answer.state === "queued") {
     [wish.queuedIn, line.isBusy, line.holder] = [session, true, answer.holder];

@@ -5,6 +5,7 @@ import { types } from "node:util";
 import type { Claim } from "./claim.js";
 import { LostError, problemOf } from "./errors.js";
 import { encodeValue, serializable } from "./json.js";
+import type { Link } from "./queue.js";
 import type { Session } from "./session.js";
 import type { CallOptions, LostReason, Note, Value } from "./types.js";
 import { abortable, atMost, ignore, onAbort, pending, type Trigger } from "./waiting.js";
@@ -32,6 +33,7 @@ export abstract class Held implements AsyncDisposable {
   #lost?: AbortController;
   #ended?: Promise<void>;
   #resolveEnded = ignore;
+  readonly #link: Link<{ key: string }>;
   readonly #forget: () => void;
   readonly #onEnd?: () => void;
   #writes: Promise<unknown> = Promise.resolve();
@@ -43,7 +45,7 @@ export abstract class Held implements AsyncDisposable {
     this.#session = session;
     this.#caller = caller;
     this.#onEnd = onEnd;
-    session.held.add(this);
+    this.#link = session.held.push(this);
     this.#forget = onAbort([session.lost, taken], (reason) => this.#lose(reason as LostError));
     const aborted = session.lost.aborted ? session.lost : taken;
     if (aborted?.aborted) this.#lose(aborted.reason as LostError);
@@ -123,7 +125,7 @@ export abstract class Held implements AsyncDisposable {
 
   #end(): void {
     this.#forget();
-    this.#session.held.delete(this);
+    this.#session.held.remove(this.#link);
     this.#resolveEnded();
     this.#onEnd?.();
   }
@@ -203,7 +205,8 @@ export class Lock extends Held {
 
   /** @internal */
   protected async giveUp(): Promise<void> {
-    if ((await this.#claim.session.release(this.#claim.ticket)) === "forced") throw new LostError("forced");
+    const { outcome } = await this.#claim.session.release(this.#claim.ticket);
+    if (outcome === "forced") throw new LostError("forced");
   }
 }
 
@@ -245,7 +248,7 @@ export class Run extends Lock {
         else void session.release(ticket);
       }
     });
-    if (!recorded) throw session.lost.reason ?? new LostError("released");
+    if (!recorded) throw (session.lost.reason as LostError | undefined) ?? new LostError("released");
   }
 }
 
@@ -293,8 +296,11 @@ export function refuseGenerator(): never {
 }
 
 /** @internal Runs the work if there is any, and then gives up what is held. An error of the work goes before a loss. */
-export async function holding<H extends Held, T>(held: H, work?: (held: H) => T): Promise<H | Awaited<T>> {
-  if (!work) return held;
+export function holding<H extends Held, T>(held: H, work?: (held: H) => T): H | Promise<Awaited<T>> {
+  return work ? during(held, work) : held;
+}
+
+async function during<H extends Held, T>(held: H, work: (held: H) => T): Promise<Awaited<T>> {
   let result: Awaited<T>;
   try {
     result = await work(held);

@@ -1,10 +1,14 @@
-// A first-in, first-out queue that any member can leave in constant time.
+// A first-in, first-out queue that any member can leave in constant time. A busy `Set` costs more, because V8 keeps
+// its former members alive until the next full garbage collection.
 
-export interface Link<T> {
-  readonly value: T;
+export class Link<T> {
   next?: Link<T>;
-  previous?: Link<T>;
-  isLinked: boolean;
+  isLinked = true;
+
+  constructor(
+    readonly value: T,
+    public previous?: Link<T>,
+  ) {}
 }
 
 export class Queue<T> {
@@ -13,7 +17,7 @@ export class Queue<T> {
   #last?: Link<T>;
 
   push(value: T): Link<T> {
-    const link: Link<T> = { value, next: undefined, previous: this.#last, isLinked: true };
+    const link = new Link(value, this.#last);
     if (this.#last) this.#last.next = link;
     else this.first = link;
     this.size++;
@@ -31,6 +35,10 @@ export class Queue<T> {
     link.next = link.previous = undefined;
     link.isLinked = false;
     this.size--;
+  }
+
+  *[Symbol.iterator](): Generator<T> {
+    for (let link = this.first; link; link = link.next) yield link.value;
   }
 
   shift(): T | undefined {

@@ -6,6 +6,7 @@ import { now } from "./clock.js";
 import { LostError, problemOf } from "./errors.js";
 import { Lines } from "./lines.js";
 import type { Proxies } from "./proxies.js";
+import { Queue } from "./queue.js";
 import type { LostReason } from "./types.js";
 import { after, ignore, Trigger } from "./waiting.js";
 import { Waits } from "./waits.js";
@@ -28,22 +29,28 @@ interface Opened {
   shard?: number;
 }
 
+interface Released {
+  outcome: string;
+}
+
 export class Session {
   /** The secret handle and the public name, once it is open. */
   handle?: string;
   id?: string;
   /** What the application has. */
-  readonly held = new Set<{ key: string }>();
+  readonly held = new Queue<{ key: string }>();
   /** Aborts with a `LostError`. */
   readonly lost = new Trigger();
   readonly lines = new Lines();
   readonly waits = new Waits(this);
-  /** How many claims have their first request on a connection of their own. */
-  polling = 0;
+  /** How many claims have had no answer yet. */
+  asking = 0;
 
   /** The claims that are held or awaited, each with what to abort when an operator takes it. */
   readonly #claims = new Map<number, Trigger>();
-  readonly #releases = new Map<number, Promise<string>>();
+  /** The lost tickets that are being released. Each renewal names them again. */
+  readonly #forced = new Set<number>();
+  readonly #releasing: Repeat = { signals: [this.lost], lane: "releases", stubborn: true };
   #tickets = 0;
 
   /** When the latest request that gave it a lease was sent. */
@@ -93,13 +100,9 @@ export class Session {
   }
 
   /** The signals must include `lost`. A call that waits at the proxy is a request of its own. */
-  async call<T>(path: string, body: () => object, repeat: Repeat): Promise<T> {
-    this.remainingMs();
-    try {
-      return await (repeat.waitMs ? this.proxies : this.batches).call<T>(path, body, repeat, this.key);
-    } catch (error) {
-      return this.heed(error);
-    }
+  call<T>(path: string, body: () => object, repeat: Repeat): Promise<T> {
+    if (this.remainingMs() === 0) return Promise.reject(this.lost.reason as LostError);
+    return (repeat.waitMs ? this.proxies : this.batches).call<T>(path, body, repeat, this.key).catch(this.heed);
   }
 
   /** Throws an error of one of its requests on. Status 410 ends the session, whichever request has got it. */
@@ -121,15 +124,12 @@ export class Session {
     this.#claims.delete(ticket);
   }
 
-  /** Finishes a ticket and returns its outcome. It fails only with the session, and need not be awaited. */
-  release(ticket: number): Promise<string> {
+  /** Finishes a ticket. It fails only with the session, and need not be awaited. */
+  release(ticket: number): Promise<Released> {
     this.forget(ticket);
-    let release = this.#releases.get(ticket);
-    if (!release) {
-      release = this.#release(ticket);
-      release.catch(ignore);
-      this.#releases.set(ticket, release);
-    }
+    const body = { session: this.handle, ticket };
+    const release = this.call<Released>("/v1/release", () => body, this.#releasing);
+    release.catch(ignore);
     return release;
   }
 
@@ -159,7 +159,8 @@ export class Session {
   /** Never fails: what cannot be closed expires. A lost session is left alone, for its work may still be stopping. */
   async close(): Promise<void> {
     if (this.remainingMs() === 0) return;
-    this.held.clear();
+    // What the application gives up on purpose is not logged as lost.
+    while (this.held.shift());
     this.lose("closed");
     if (this.handle === undefined) return;
     const repeat: Repeat = { signals: [], lane: "life", until: now() + CLOSE_MS, leftMs: () => CLOSE_MS, hasty: true };
@@ -177,16 +178,6 @@ export class Session {
     const more = keys.length > KEYS_LOGGED ? ` and ${keys.length - KEYS_LOGGED} more keys` : "";
     const named = keys.slice(0, KEYS_LOGGED).join(", ");
     if (named) this.proxies.log.warn(`lost ${named}${more}: ${error.message}`);
-  }
-
-  async #release(ticket: number): Promise<string> {
-    const body = { session: this.handle, ticket };
-    const repeat: Repeat = { signals: [this.lost], lane: "releases", stubborn: true };
-    try {
-      return (await this.call<{ outcome: string }>("/v1/release", () => body, repeat)).outcome;
-    } finally {
-      this.#releases.delete(ticket);
-    }
   }
 
   #life(): Repeat {
@@ -228,8 +219,10 @@ export class Session {
       .send<{ lostTickets: number[] }>(attempt, "/v1/sessions/renew", { session: this.handle }, this.key)
       .catch(this.heed);
     for (const ticket of lostTickets) {
+      if (this.#forced.has(ticket)) continue;
+      this.#forced.add(ticket);
       this.#claims.get(ticket)?.abort(new LostError("forced"));
-      void this.release(ticket);
+      this.release(ticket).then(() => this.#forced.delete(ticket), ignore);
     }
     if (this.remainingMs() === 0) return;
     [this.#leasedAt, this.#lastMiss] = [Math.max(this.#leasedAt, attempt.sentAt), undefined];

@@ -54,7 +54,13 @@ export class Sessions {
     };
   }
 
-  /** The open session that takes this key. `until` says when a request that begins now is to be given up. */
+  /** The session that takes this key, if it is open. */
+  find(key: string): Session | undefined {
+    const entry = this.shards.knows(key) ? this.#entries.get(this.shards.of(key)) : undefined;
+    return entry?.isOpen && entry.session.remainingMs() > 0 ? entry.session : undefined;
+  }
+
+  /** As `find`, but opens it if necessary. `until` says when a request that begins now is to be given up. */
   async open(key: string, signals: Signals, until: () => number): Promise<Session> {
     const { shards } = this;
     const end = until();

@@ -66,7 +66,9 @@ function unlisten(signal: AbortSignal | Trigger, link: Link<Listener>): void {
 /** Listens until the result is called. */
 export function onAbort(signals: Signals, listener: Listener): () => void {
   const links = signals.map((signal) => signal && listen(signal, listener));
-  return () => links.forEach((link, index) => link && unlisten(signals[index]!, link));
+  return () => {
+    for (let index = 0; index < links.length; index++) if (links[index]) unlisten(signals[index]!, links[index]!);
+  };
 }
 
 /**

@@ -88,7 +88,7 @@ impl Peer {
 
     /// The refusal of a request that it would not understand.
     pub(crate) fn too_new(self, request: &Request) -> Option<Refusal> {
-        let since = request.kind().min_version();
+        let since = request.kind().min_version().max(request.inner().kind().min_version());
         // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
         let (needed, present) = (cluster_version_of(since), cluster_version_of(self.version));
         (since > self.version).then(|| Refusal::NotYet { needed, present, held_by: alloc::vec![self.node] })

@@ -495,9 +495,9 @@ fn a_renewal_leaves_a_silent_leader_for_a_relay_within_a_second_and_a_slow_one_n
         let mut upstream = Upstream::new(config, 1, START).unwrap();
         upstream.allow_side_links(ALLOWED);
         let mut c = Cluster::new(upstream);
-        c.node(1).state = State::Syncing;
-        c.client.greet(c.now, CallId(1));
+        c.client.call(c.now, CallId(1), acquire(7), POLL);
         c.advance(5_000);
+        c.node(1).state = State::Syncing;
         if is_cut {
             c.cut(1);
         }
@@ -590,5 +590,6 @@ fn an_await_is_sent_again_on_the_next_link_and_not_to_an_earlier_release() {
     assert_eq!(p.answer(&awaiting(&[])), request);
     p.version = 7;
     p.cut();
+    p.advance(Duration::from_secs(1));
     assert!(matches!(p.awaits[&1], Err(Failure::Refused(Refusal::NotYet { .. }))));
 }

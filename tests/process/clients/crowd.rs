@@ -43,7 +43,7 @@ struct Crowd {
     /// One for each shard.
     lanes: Vec<Lane>,
     keys_of_names: Mutex<HashMap<String, String>>,
-    /// Opens and shard lookups that the case has caught. The crowd may be stuck behind such a one.
+    /// Opens, shard lookups and requests of crowds that the case has caught. The crowd may be stuck behind such a one.
     caught: AtomicUsize,
 }
 
@@ -66,6 +66,20 @@ struct Traffic {
     since: Instant,
     claims: [Claim; PLACES],
     claims_due: Instant,
+    /// Whether a claim of the crowd has come with a wait of its own, and whether one has come without.
+    has_waited: bool,
+    has_gathered: bool,
+}
+
+impl Traffic {
+    fn is_full(&self) -> bool {
+        self.kept - self.passed >= PLACES
+    }
+
+    /// A client may choose to gather all its claims while it is busy.
+    fn needs_claims(&self) -> bool {
+        self.has_waited || !self.has_gathered
+    }
 }
 
 #[derive(Clone, Copy, Default)]
@@ -79,15 +93,30 @@ impl Lane {
         let keys = (0..).map(|number| format!("{CROWD}{owner}/{number}"));
         let mut keys = keys.filter(|key| shard_of(key, shards) == shard);
         let [read_key, claim_keys @ ..] = [(); 1 + PLACES].map(|()| keys.next().expect("a key"));
-        let (reads, arrivals, kept, passed, claims) = Default::default();
+        let (reads, arrivals, kept, passed, claims, has_waited, has_gathered) = Default::default();
         let (pause, since, claims_due) = (PAUSE_MAX, Instant::now(), Instant::now());
-        let traffic = Mutex::new(Traffic { reads, arrivals, kept, passed, pause, since, claims, claims_due });
+        let traffic = Mutex::new(Traffic {
+            reads,
+            arrivals,
+            kept,
+            passed,
+            pause,
+            since,
+            claims,
+            claims_due,
+            has_waited,
+            has_gathered,
+        });
         Lane { read_key, claim_keys, traffic, changed: Condvar::new() }
     }
 
     fn change(&self, change: impl FnOnce(&mut Traffic)) {
         change(&mut locked(&self.traffic));
         self.changed.notify_all();
+    }
+
+    fn hurry(&self) {
+        self.change(|traffic| (traffic.pause, traffic.since) = (PAUSE_MIN, Instant::now()));
     }
 
     /// Waits until an instant that may change meanwhile, or is not known yet.
@@ -107,7 +136,7 @@ impl Lane {
         self.change(|traffic| (turn, traffic.kept) = (traffic.kept, traffic.kept + 1));
         let mut traffic = self.wait(|traffic| {
             // With two free places, a call of the case would leave alone. But the case itself may keep the other one.
-            let pause = if traffic.kept - turn < PLACES { PAUSE_MAX } else { traffic.pause };
+            let pause = if traffic.is_full() { traffic.pause } else { PAUSE_MAX };
             (traffic.passed == turn).then(|| traffic.since + pause)
         });
         traffic.passed += 1;
@@ -146,7 +175,8 @@ impl Crowd {
             self.read(lane);
             until(&|traffic| traffic.arrivals >= before + PLACES || self.reads(traffic) == 0);
         }
-        if ["lock", "elect", "once"].contains(&op) && command["timeout_ms"] != 0 {
+        let may_wait = ["lock", "elect", "once"].contains(&op) && command["timeout_ms"] != 0;
+        if may_wait && locked(&lane.traffic).needs_claims() {
             let is_settled = |claim: &Claim| claim.is_kept || self.is_over(claim);
             lane.change(|traffic| traffic.claims_due = Instant::now() + PATIENCE);
             until(&|traffic| traffic.claims.iter().all(is_settled));
@@ -157,10 +187,14 @@ impl Crowd {
                     *claim = Claim { command: self.commands.post("lock", lock), is_kept: false };
                 }
             }
+            lane.hurry();
             until(&|traffic| traffic.claims.iter().all(is_settled));
             lane.change(|traffic| traffic.claims_due = Instant::now() + CLAIMS_STAY);
         }
-        lane.change(|traffic| (traffic.pause, traffic.since) = (PAUSE_MIN, Instant::now()));
+        // A batch of the case may just have left a place free. If the case keeps that batch, the place stays taken.
+        let began = Instant::now();
+        drop(lane.wait(|traffic| Some(if traffic.is_full() { began } else { began + PAUSE_MAX / 3 })));
+        lane.hurry();
     }
 
     fn is_over(&self, claim: &Claim) -> bool {
@@ -189,6 +223,9 @@ impl Gate for Crowd {
                 if path == ACQUIRE && place(body).is_some() {
                     // Together with its resource, this is a bad request.
                     body["advisory"] = true.into();
+                    let (mut traffic, waits) = (locked(&lane.traffic), body["wait_ms"].as_u64() > Some(1));
+                    traffic.has_waited |= waits;
+                    traffic.has_gathered |= !waits;
                 }
             });
             if call.request.calls().iter().any(|one| one.path == GET && one.body["key"] == lane.read_key) {
@@ -208,7 +245,7 @@ impl Gate for Crowd {
     }
 
     fn notice_catch(&self, call: &Call) {
-        if call.request.calls().iter().any(|one| one.opens() || one.path == SHARD) {
+        if call.is_crowds || call.request.calls().iter().any(|one| one.opens() || one.path == SHARD) {
             self.caught.fetch_add(1, Ordering::Relaxed);
         }
     }

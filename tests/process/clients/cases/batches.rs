@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::clients::driver::{Asked, Driver, Held, epoch_of};
 use crate::clients::http::{Answer, BATCH};
 use crate::clients::lies::falsify;
-use crate::clients::meddler::{ACQUIRE, Call, Trap, WAIT, all};
+use crate::clients::meddler::{ACQUIRE, Call, RELEASE, Trap, WAIT, all};
 use crate::clients::scene::{CONNECTIONS_MAX, HOUR, Scene};
 use crate::clients::standby::falls_back;
 use crate::support::until;
@@ -203,15 +203,23 @@ fn a_pause_of_claims_holds_up_no_release(scene: &Scene) {
 fn a_release_overtakes_the_claims_that_have_gathered(scene: &Scene) {
     let client = scene.client(HOUR);
     let mut jam = Jam::begin(scene, &client);
+    let requests = scene.meddler.trap(|call: &Call| [BATCH, RELEASE].contains(&call.request.path.as_str()));
     // They fill more than two batches.
     let _callers = jam.callers("free", 600);
     assert!(jam.lock.is_valid());
     let release = jam.lock.ask("release", json!({}));
     until("the release has begun", || (!jam.lock.is_valid()).then_some(()));
-    let batches = scene.meddler.trap(BATCH);
+    let (begun, mut ahead) = (Instant::now(), 0);
     jam.reads.remove(0).pass();
+    let mut request = requests.next();
+    while request.request.calls().iter().all(|call| call.path != RELEASE) {
+        ahead += usize::from(request.arrived > begun);
+        request.pass();
+        request = requests.next();
+    }
     // The release may have been gathered just too late for the first.
-    (0..2).for_each(|_| batches.next().pass());
+    assert!(ahead <= 1, "{ahead} batches of claims were sent before the release");
+    request.pass();
     release.done();
 }
 

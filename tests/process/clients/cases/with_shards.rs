@@ -63,7 +63,8 @@ fn a_shard_that_is_down_ends_only_its_own_locks_and_can_be_used_again(scene: &Sc
     // The client has nothing in shard 2 any more, and in shard 3 it will only have asked.
     client.lock(&keys[2]).release();
     let is_down = |call: &Call| match call.request.body["session"].as_str() {
-        Some(session) => !session.starts_with("0-"),
+        // A claim of a crowd would go on waiting in ever new sessions.
+        Some(session) => !session.starts_with("0-") && !call.is_crowds,
         None => opens_in(3, call),
     };
     let outage = scene.meddler.rule(is_down, |mut call| {

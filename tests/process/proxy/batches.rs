@@ -87,8 +87,9 @@ fn one_wait_hears_of_claims_that_another_proxy_has_queued([a, b]: &[Proxy; 2]) {
     // Whichever wait reaches the leader later ends the other, and only one remains to hear of the grant.
     let (done, ended) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
-        for proxy in [a, b, b] {
-            scope.spawn(|| done.send(proxy.post("/v1/wait", &wait(&tickets)).ok()).unwrap());
+        for mut caller in [a, b, b].map(Proxy::tcp) {
+            let (done, body) = (done.clone(), wait(&tickets));
+            scope.spawn(move || done.send(caller.post("/v1/wait", &body).ok()).unwrap());
         }
         (0..2).for_each(|_| assert_eq!(ended.recv().unwrap(), json!({"granted": [], "ask_again": []})));
         a.post("/v1/batch", &batch([release(&holder, 7)])).ok();

@@ -66,7 +66,7 @@ struct Traffic {
     since: Instant,
     claims: [Claim; PLACES],
     claims_due: Instant,
-    /// Whether a claim of the crowd has come with a wait of its own, and whether one has come without.
+    /// Whether a claim of the crowd has come with a wait of its own beside the reads, and whether one has come without.
     has_waited: bool,
     has_gathered: bool,
 }
@@ -115,8 +115,8 @@ impl Lane {
         self.changed.notify_all();
     }
 
-    fn hurry(&self) {
-        self.change(|traffic| (traffic.pause, traffic.since) = (PAUSE_MIN, Instant::now()));
+    fn hurry(&self, pause: Duration) {
+        self.change(|traffic| (traffic.pause, traffic.since) = (pause, Instant::now()));
     }
 
     /// Waits until an instant that may change meanwhile, or is not known yet.
@@ -170,11 +170,7 @@ impl Crowd {
                 (is_stuck || is_so(&mut locked(&lane.traffic))).then_some(())
             });
         };
-        if self.reads(&mut locked(&lane.traffic)) == 0 {
-            let before = locked(&lane.traffic).arrivals;
-            self.read(lane);
-            until(&|traffic| traffic.arrivals >= before + PLACES || self.reads(traffic) == 0);
-        }
+        // The claims come first, because a client may gather all its claims once it is busy.
         let may_wait = ["lock", "elect", "once"].contains(&op) && command["timeout_ms"] != 0;
         if may_wait && locked(&lane.traffic).needs_claims() {
             let is_settled = |claim: &Claim| claim.is_kept || self.is_over(claim);
@@ -187,14 +183,20 @@ impl Crowd {
                     *claim = Claim { command: self.commands.post("lock", lock), is_kept: false };
                 }
             }
-            lane.hurry();
+            lane.hurry(PAUSE_MIN);
             until(&|traffic| traffic.claims.iter().all(is_settled));
-            lane.change(|traffic| traffic.claims_due = Instant::now() + CLAIMS_STAY);
         }
+        if self.reads(&mut locked(&lane.traffic)) == 0 {
+            let before = locked(&lane.traffic).arrivals;
+            self.read(lane);
+            until(&|traffic| traffic.arrivals >= before + PLACES || self.reads(traffic) == 0);
+        }
+        lane.change(|traffic| traffic.claims_due = traffic.claims_due.min(Instant::now() + CLAIMS_STAY));
         // A batch of the case may just have left a place free. If the case keeps that batch, the place stays taken.
         let began = Instant::now();
         drop(lane.wait(|traffic| Some(if traffic.is_full() { began } else { began + PAUSE_MAX / 3 })));
-        lane.hurry();
+        // A call may need a shard lookup first, and should not end that just when a place is free.
+        lane.hurry(if command["key"].is_string() { PAUSE_MIN * 5 } else { PAUSE_MIN });
     }
 
     fn is_over(&self, claim: &Claim) -> bool {
@@ -224,7 +226,7 @@ impl Gate for Crowd {
                     // Together with its resource, this is a bad request.
                     body["advisory"] = true.into();
                     let (mut traffic, waits) = (locked(&lane.traffic), body["wait_ms"].as_u64() > Some(1));
-                    traffic.has_waited |= waits;
+                    traffic.has_waited |= waits && traffic.arrivals > 0;
                     traffic.has_gathered |= !waits;
                 }
             });

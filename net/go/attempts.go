@@ -43,10 +43,13 @@ type flight struct {
 	timer   *time.Timer
 }
 
-func (ps *proxies) fly(in *lane, calls []*call) {
-	f := &flight{ps: ps, lane: in, isBatch: len(calls) > 1, calls: calls}
+func newFlight(ps *proxies, in *lane, calls []*call) *flight {
+	return &flight{ps: ps, lane: in, isBatch: len(calls) > 1, calls: calls}
+}
+
+func (f *flight) fly() {
 	f.notice(func() {
-		for _, c := range calls {
+		for _, c := range f.calls {
 			c.flight.Store(f)
 		}
 		f.step()
@@ -265,6 +268,14 @@ func (f *flight) restart(succeeded int) {
 		f.due = f.open[len(f.open)-1].sent + f.calls[0].interval()
 	}
 	f.step()
+}
+
+// leaveSilence starts the next attempt early if the newest is silent.
+func (f *flight) leaveSilence() {
+	if a := f.awaited; a != nil && f.ps.now()-a.sent >= silenceMin {
+		f.due = 0
+		f.step()
+	}
 }
 
 // giveUp remembers a silent route. Otherwise callers with short deadlines would never get past it.

@@ -2,6 +2,7 @@ package palisade
 
 import (
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -25,9 +26,12 @@ type lane struct {
 	ps *proxies
 
 	mu               sync.Mutex
-	flights, batches int     // Some flights are batches.
+	flights          map[*flight]bool
+	batches          int     // Some flights are batches.
 	releases, others []*call // Some may be over.
 }
+
+func newLane(ps *proxies) *lane { return &lane{ps: ps, flights: map[*flight]bool{}} }
 
 func (l *lane) add(calls ...*call) {
 	l.mu.Lock()
@@ -52,10 +56,20 @@ func (l *lane) landed(f *flight, left []*call, pause time.Duration) {
 		time.AfterFunc(pause, func() { l.add(left...) })
 	}
 	l.mu.Lock()
-	if l.flights--; f.isBatch {
+	if delete(l.flights, f); f.isBatch {
 		l.batches--
 	}
 	l.dispatchAndUnlock()
+}
+
+// hurry is for a call whose time has ended before it got a place. The next one must not spend its time in the same way.
+func (l *lane) hurry() {
+	l.mu.Lock()
+	flights := slices.Collect(maps.Keys(l.flights))
+	l.mu.Unlock()
+	for _, f := range flights {
+		f.notice(f.leaveSilence)
+	}
 }
 
 // isCrowded tells whether calls are waiting for a place, or are in a batch because they had to.
@@ -67,13 +81,14 @@ func (l *lane) isCrowded() bool {
 
 // dispatchAndUnlock fills the free places. Plain requests need none.
 func (l *lane) dispatchAndUnlock() {
-	for len(l.releases)+len(l.others) > 0 && (l.flights < flightsMax || l.ps.isPlain()) {
+	for len(l.releases)+len(l.others) > 0 && (len(l.flights) < flightsMax || l.ps.isPlain()) {
 		if calls := l.takeLocked(l.ps.batchSize()); len(calls) > 0 {
-			if l.flights++; len(calls) > 1 {
+			f := newFlight(l.ps, l, calls)
+			if l.flights[f] = true; f.isBatch {
 				l.batches++
 			}
 			l.mu.Unlock()
-			l.ps.fly(l, calls)
+			f.fly()
 			l.mu.Lock()
 		}
 	}

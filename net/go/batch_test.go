@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -225,4 +226,38 @@ func TestFieldsAndValuesAgreeWithPackageJSON(t *testing.T) {
 		equal(t, got.get("d").number(), 7)
 		equal(t, parseValue(encoded[:len(encoded)-1]) == nil, true)
 	}
+}
+
+func TestAStaleReadNeedsNeitherALookupNorAPlaceInItsShard(t *testing.T) {
+	j := newJam(t)
+	j.client.forgetShards()
+	<-j.got("/v1/keys/shard")
+	ctx, cancel := context.WithTimeout(background, time.Minute)
+	defer cancel()
+	_, err := j.client.Read(Stale).Get(ctx, "k")
+	is(t, err, ErrNotFound)
+	equal(t, len(j.got("/v1/keys/shard")), 0)
+}
+
+func TestACallThatTimesOutBehindSilentFlightsMovesThemOn(t *testing.T) {
+	silent, good := newMock(t), newMock(t)
+	client := connect(t, Config{URL: silent.URL + "," + good.URL, TTL: time.Hour})
+	var clock atomic.Int64 // No attempt becomes overdue.
+	client.proxies.now = func() time.Duration { return time.Hour + time.Duration(clock.Load()) }
+	held := []*Lock{lock(t, client, "a"), lock(t, client, "b")}
+	silent.always(silence)
+	for _, each := range held {
+		go each.Unlock(background)
+		<-silent.got(releasePath)
+	}
+	clock.Store(int64(silenceMin))
+	// On a slow machine a deadline passes before the call, or before the answer.
+	for wait := 10 * time.Millisecond; wait < time.Minute; wait *= 2 {
+		ctx, cancel := context.WithTimeout(background, wait)
+		_, err := client.TryLock(ctx, "k", fenced)
+		if cancel(); err == nil {
+			return
+		}
+	}
+	t.Fatal("no call has got past the silent proxy")
 }

@@ -69,8 +69,12 @@ func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, er
 	if ctx.Err() == nil {
 		c.abandon(context.Cause(life))
 	} else {
-		if f := c.flight.Load(); f != nil && ctx.Err() == context.DeadlineExceeded {
+		switch f := c.flight.Load(); {
+		case ctx.Err() != context.DeadlineExceeded:
+		case f != nil:
 			f.notice(f.giveUp)
+		case in != nil:
+			in.hurry()
 		}
 		c.abandon(ps.unanswered(ctx, began))
 	}
@@ -85,7 +89,7 @@ func (ps *proxies) start(in *lane, c *call) {
 	case in != nil:
 		in.add(c)
 	default:
-		ps.fly(nil, []*call{c})
+		newFlight(ps, nil, []*call{c}).fly()
 	}
 }
 

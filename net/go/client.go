@@ -57,7 +57,7 @@ type Client struct {
 	routines *group // Its context ends when the client is closed.
 	closing  func() error
 	lookups  *lane // For calls that a proxy answers alone.
-	lists    *lane // For reads that need every shard.
+	lists    *lane // For reads that need every shard, and for stale reads.
 
 	mu          sync.Mutex
 	sessions    map[int]*session // The latest of each shard.
@@ -89,8 +89,8 @@ func New(config Config) (*Client, error) {
 		owner:    cmp.Or(config.Owner, fmt.Sprintf("%s:%d", cmp.Or(host, "unknown"), os.Getpid())),
 		tied:     config.Tied,
 		routines: newGroup(),
-		lookups:  &lane{ps: proxies},
-		lists:    &lane{ps: proxies},
+		lookups:  newLane(proxies),
+		lists:    newLane(proxies),
 		lanes:    map[int]*lane{},
 		sessions: map[int]*session{},
 		shards:   map[string]shard{},

@@ -194,13 +194,14 @@ func keyed(path, key string) request {
 	return request{path: path, fields: fields{}.with("key", key), key: key}
 }
 
-// read sends a read with the other calls of its shard, or with the other lists.
+// read sends a read with the other calls of its shard, or with the lists. A stale read needs no leader, so it must not
+// wait with calls that do.
 func read[T any](ctx context.Context, reader Reader, r request) (none T, _ error) {
 	c := reader.client
 	ctx, cancel := c.patient(ctx, false)
 	defer cancel()
 	in := c.lists
-	if !r.isList {
+	if !r.isList && reader.consistency != Stale {
 		at, err := c.shardOf(ctx, r.key)
 		if err != nil {
 			return none, err

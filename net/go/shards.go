@@ -97,7 +97,7 @@ func (c *Client) shardLocked(key string) (at shard, isKnown bool) {
 
 func (c *Client) laneLocked(at shard) *lane {
 	if c.lanes[at.Number] == nil {
-		c.lanes[at.Number] = &lane{ps: c.proxies}
+		c.lanes[at.Number] = newLane(c.proxies)
 	}
 	return c.lanes[at.Number]
 }

@@ -24,12 +24,13 @@ type lines struct {
 
 // A line is all that a session has to do with one key.
 type line struct {
-	key     string
-	callers list.List // Their turns, the oldest first.
-	turns   int       // Those that have not ended.
-	waiting int       // Claims that were sent and wait.
-	owners  int       // Exclusive grants.
-	starved *list.Element
+	key      string
+	callers  list.List // Their turns, the oldest first.
+	turns    int       // Those that have not ended.
+	waiting  int       // Claims that were sent and wait.
+	owners   int       // Exclusive grants.
+	isShared bool      // Of the claims that wait.
+	starved  *list.Element
 
 	holder   Holder // Who was last heard to hold the key, if anybody.
 	inquired time.Time
@@ -75,6 +76,9 @@ func (ls *lines) admit(t *turn) bool {
 	l := t.line
 	switch {
 	case l.waiting == 0 && l.owners == 0:
+	case l.waiting > 0 && l.isShared != t.isShared:
+		// Claims can pass each other on their way, and a reader must not pass a writer.
+		return false
 	case l.waiting >= sharedClaimsMax || (l.waiting >= claimsMax && !t.isShared):
 		return false
 	case ls.spares == sparesMax:
@@ -86,7 +90,7 @@ func (ls *lines) admit(t *turn) bool {
 		t.isSpare = true
 		ls.spares++
 	}
-	t.stage = waiting
+	t.stage, l.isShared = waiting, t.isShared
 	l.waiting++
 	return true
 }
@@ -169,10 +173,11 @@ func (ls *lines) lastHolder(t *turn) *Holder {
 }
 
 // mayInquire tells whether a caller should ask who holds the key, because no other has done so within this time.
+// A shared lock or a pool may have room for all its callers, so each of those asks for itself.
 func (ls *lines) mayInquire(t *turn, within time.Duration) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if time.Since(t.line.inquired) < within {
+	if !t.isShared && time.Since(t.line.inquired) < within {
 		return false
 	}
 	t.line.inquired = time.Now()

@@ -127,10 +127,10 @@ func TestOnlyAFewCallersOfAKeyAreAdmittedAndSparesPassOn(t *testing.T) {
 		equal(t, join("shared", true).stage, waiting)
 	}
 	equal(t, join("shared", true).stage, inLine)
-	first, second, third, fourth := join("k", false), join("k", false), join("k", false), join("k", true)
+	first, second, third, fourth := join("k", false), join("k", false), join("k", false), join("k", false)
 	equal(t, fmt.Sprint(second.stage, third.stage, fourth.stage), fmt.Sprint(waiting, inLine, inLine))
 	ls.leave(third)
-	equal(t, fourth.stage, waiting)
+	equal(t, fourth.stage, inLine)
 
 	for n := 0; ls.spares < sparesMax; n++ {
 		join(fmt.Sprint(n), false)

@@ -17,6 +17,8 @@ class Line {
   members = 0;
   /** The claims that were sent and still wait. */
   waiting = 0;
+  /** Whether those are exclusive. */
+  isExclusive = false;
   exclusiveHolders = 0;
   /** Whether the cluster has queued or granted one of the claims. */
   isBusy = false;
@@ -74,7 +76,10 @@ export class Lines {
     for (let first; (first = line.behind.first?.value); ) {
       const isAhead = line.waiting + line.exclusiveHolders > 0;
       if (line.waiting >= (first.isExclusive ? EXCLUSIVE_MAX : SHARED_MAX)) break;
+      // Claims can pass each other on their way, and a reader must not pass a writer.
+      if (line.waiting > 0 && line.isExclusive !== first.isExclusive) break;
       if ((isStalled = isAhead && this.#ahead >= AHEAD_MAX)) break;
+      line.isExclusive = first.isExclusive;
       this.#set(first, isAhead ? "ahead" : "sent");
       first.onTurn();
     }

@@ -148,3 +148,14 @@ test("an eviction ends the callers in the client's queue too, and an expiry ends
     assert.deepEqual([...results], [cause === "evicted" ? cause : "held"]);
   }
 });
+
+test("a reader and a writer of one key are not sent together", async (t) => {
+  const [proxy, client] = await queueing(t);
+  const locks = unawaited(times(3, (n) => client.lock("k", { ...ADVISORY, shared: n !== 1 })));
+  for (const [index, lock] of locks.entries()) {
+    await proxy.untilNamed(1, index + 1);
+    assert.equal(proxy.claims().length, index + 1);
+    proxy.answer({ granted: [granted({ ticket: index + 1, key: "k" })] });
+    await lock;
+  }
+});

@@ -124,6 +124,9 @@ class Queues:
                 if line.sent or line.holder:
                     if len(line.sent) >= (AHEAD_SHARED if first.is_shared else AHEAD):
                         return
+                    # Claims can pass each other on their way, and a reader must not pass a writer.
+                    if any(other.is_shared != first.is_shared for other in line.sent.copy()):
+                        return
                     if len(self._extras) >= EXTRAS_MAX and first not in self._extras:
                         self._starved[line] = None
                         return

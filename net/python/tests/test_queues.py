@@ -53,6 +53,22 @@ class Crowds(WithCluster, unittest.TestCase):
             self.assertEqual(self.claims(), (1, 2))
         self.assertEqual([thread.result(PATIENCE) for thread in threads], list(range(2, 10)))
 
+    def test_readers_and_writers_do_not_pass_each_other(self):
+        async def work(number):
+            async with self.lock(self.tasks, shared=number % 2 == 0):
+                order.append(number)
+
+        async def main():
+            with self.lock(self.rival):
+                crowd = asyncio.gather(*map(work, range(8)))
+                await asyncio.to_thread(until, lambda: self.claims()[1] + self.queued() == 8)
+                self.assertEqual(self.claims(), (1, 1))
+            await asyncio.wait_for(crowd, PATIENCE)
+
+        order = []
+        asyncio.run(main())
+        self.assertEqual(order, list(range(8)))
+
     def test_callers_behind_the_clients_own_locks_stay_within_the_limit_of_the_session(self):
         async def main():
             locks = [self.tasks.lock(f"{self.key}/{number}", advisory=True) for number in range(600)]

@@ -174,8 +174,8 @@ impl Problem {
     pub(crate) fn other_shard(key: &str, shard: ShardId, session: SessionId) -> Problem {
         let detail = format!(
             "{key} is in shard {shard}, and session {session} takes only keys of shard {}, because it was opened for \
-             a key. Open one for all keys: POST /v1/sessions/open without `key` and `near`. Keys with the same \
-             {{tag}} are in one shard",
+             a key. Open a further session with this `key`, or one for all keys: POST /v1/sessions/open without `key` \
+             and `near`. Keys with the same {{tag}} are in one shard",
             session.shard
         );
         Problem::with(Code::OtherShard, detail, Facts { shard: Some(shard.0), ..Facts::default() })

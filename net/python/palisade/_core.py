@@ -94,7 +94,8 @@ class Core:
     async def read(self, io: Io, path: str, body: Json) -> Json:
         self.check_open()
         terms, shards = Terms(self.closed, self.patience()), self.shards
-        key = body.get("key")
+        # A stale read needs no leader, so it must not wait with calls that do.
+        key = None if body.get("consistency") == "stale" else body.get("key")
         lane = await shards.lane_of_read(io, key, terms) if isinstance(key, str) else shards.lanes.of(io, LISTS)
         return await lane.send(Call(path, body, terms))
 

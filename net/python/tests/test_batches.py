@@ -80,6 +80,17 @@ class Batches(unittest.TestCase):
         with mock.patch("palisade._claim.LEAST_TIME", 0.1), mock.patch("palisade._proxies.ANSWER_TIME", 1):
             self.run_with(answer, main)
 
+    def test_a_stale_read_does_not_wait_with_calls_that_need_a_leader(self):
+        async def main(client):
+            reads = [asyncio.create_task(client.get(key)) for key in KEYS]
+            await soon(lambda: len(self.server.requests) > 1)
+            self.assertEqual(await client.get("old", consistency="stale"), "old")
+            for read in reads:
+                read.cancel()
+
+        with mock.patch("palisade._proxies.ANSWER_TIME", HOUR):
+            self.run_with(lambda path, body: b"" if body.get("key") in KEYS else granting(path, body), main)
+
     def test_releases_go_first(self):
         async def main(client):
             lock = await client.lock("held", advisory=True).acquire()

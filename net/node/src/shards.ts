@@ -75,10 +75,11 @@ export class Shards {
   }
 
   /** One read at a time goes with the lists if its shard is not known, so that a lone read needs no lookup. */
-  async read<T>(path: string, body: { key?: string }, repeat: Repeat): Promise<T> {
+  async read<T>(path: string, body: { key?: string; consistency?: string }, repeat: Repeat): Promise<T> {
     const { key } = body;
     const sendBy = (batches: Batches): Promise<T> => batches.call(path, () => body, repeat, subjectOf(body));
-    if (key === undefined) return sendBy(this.#lists);
+    // A stale read needs no leader, so it must not wait with calls that do.
+    if (key === undefined || body.consistency === "stale") return sendBy(this.#lists);
     if (this.knows(key)) return sendBy(this.batchesOf(this.of(key)));
     if (this.#readsBlindly) return sendBy(this.batchesOf(await this.lookUp(key, repeat)));
     this.#readsBlindly = true;

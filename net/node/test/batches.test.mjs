@@ -59,6 +59,13 @@ test("calls gather behind two requests, releases go first, and a cancelled call 
   assert.ok(proxy.bodies("keys/get").every(({ key }) => key !== "cancelled"));
 });
 
+test("a stale read does not travel with calls that need a leader", async (t) => {
+  const proxy = await mock(t, { "keys/get": echo });
+  const [client] = await started(t, proxy);
+  await Promise.all([client.get("a"), client.get("b"), client.get("old", { consistency: "stale" })]);
+  assert.deepEqual(sizes(proxy), [2]);
+});
+
 test("a cancellation ends only its own call of a batch, and the last one closes the connection", async (t) => {
   const [answers, stops] = [gate(), times(2, () => new AbortController())];
   const proxy = await mock(t, { "keys/get": ({ key }) => (key === "k" ? answers.then(() => READ) : undefined) });

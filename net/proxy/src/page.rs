@@ -94,6 +94,11 @@ where
     if head.method != Method::POST {
         return file(&head.method, head.uri.path());
     }
+    if head.uri.path() == routes::batch::PATH {
+        // This makes clients send their reads one by one.
+        body::discard(body).await;
+        return Some(Problem::new(Code::NoPath, "the administration port takes no batches").respond());
+    }
     let read = TABLE.iter().find(|operation| operation.path == head.uri.path())?.read.as_ref()?;
     let hides_values = access == Access::NoValues;
     let allowed = match access {

@@ -1,6 +1,6 @@
 //! All operations, with one module for each family.
 
-mod batch;
+pub(crate) mod batch;
 mod claims;
 mod cluster;
 mod findings;

@@ -144,9 +144,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         }
         Reply::Renewed { refused } | Reply::AttachedMany { refused } => {
             w.u32(refused.len() as u32);
-            for refusal in refused {
-                put_refusal(w, version, refusal);
-            }
+            refused.iter().for_each(|refusal| put_refusal(w, version, refusal));
         }
         Reply::RenewedWithTokens { refused, lost } => put_renewed(w, version, refused, lost),
         Reply::Awaiting { ask_again } => put_tickets(w, ask_again),

@@ -28,6 +28,23 @@ fn calls_travel_in_batches_and_claims_share_a_wait() {
     a_bad_batch_or_wait_is_told_why(&both[0]);
     one_wait_hears_of_claims_that_another_proxy_has_queued(&both);
     quotas_count_each_call_in_its_own_lane(&cluster);
+    the_reads_of_a_batch_have_a_bound_together(&both[0]);
+}
+
+fn the_reads_of_a_batch_have_a_bound_together(proxy: &Proxy) {
+    let session = proxy.holder("{big}");
+    for ticket in 2..=16 {
+        let (key, value) = (format!("{{big}}{ticket}"), "v".repeat(16_000));
+        proxy
+            .post("/v1/keys/put", &json!({"session": session, "ticket": ticket, "key": key, "value": value}))
+            .ok();
+    }
+    let lists = vec![("/v1/keys/list", json!({"prefix": "{big}", "consistency": "stale"})); 150];
+    until("the last lists are refused", || {
+        let answer = proxy.post("/v1/batch", &batch(lists.iter().cloned()));
+        assert!(answer.text.len() < 33 << 20);
+        answer.text.contains(r#""code":"too_large""#).then_some(())
+    });
 }
 
 fn each_call_gets_the_answer_of_a_single_request(both: &[Proxy; 2]) {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io::Write;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -20,13 +21,16 @@ use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
 
+pub(crate) const PATH: &str = "/v1/batch";
 const CALLS_MAX: usize = 256;
+/// The answers to the reads of one batch, together. The longest answers about single keys fit.
+const READ_BYTES_MAX: usize = 32 << 20;
 
 pub(super) type ByPath = LazyLock<HashMap<&'static str, Operation>>;
 
 pub(super) fn operations(all: &'static ByPath) -> Vec<Operation> {
     let handler = move |call, request| batch(all, call, request);
-    vec![Operation::post("/v1/batch", "Make many calls in one request.", handler).lane(Lane::Batches)]
+    vec![Operation::post(PATH, "Make many calls in one request.", handler).lane(Lane::Batches)]
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -59,21 +63,12 @@ async fn batch(all: &'static ByPath, batch: Call, Batch { calls }: Batch) -> Res
     if let Some(at) = calls.iter().position(has_bad_body) {
         return Err(Problem::bad_field(&format!("calls[{at}].body"), "expected an object"));
     }
-    let (now, mut answers) = (Instant::now(), Vec::with_capacity(calls.len()));
+    let batch = Running { call: batch, began: Instant::now(), read_bytes: AtomicUsize::new(0) };
+    let mut answers = Vec::with_capacity(calls.len());
     for Object(call) in &calls {
-        answers.push(answer(&batch, all.get(call.path.as_str()), call, now));
+        answers.push(batch.answer(all.get(call.path.as_str()), call));
     }
     Ok(Answers(join_all(answers).await))
-}
-
-async fn answer(batch: &Call, operation: Option<&Operation>, call: &BatchedCall, now: Instant) -> Part {
-    let metrics = &batch.shared.metrics;
-    let part = handle(batch, operation, call, now).await.unwrap_or_else(|problem| {
-        metrics.refused(problem.code);
-        Part::new(problem.code.status(), &problem)
-    });
-    metrics.answered(operation.map_or("other", |operation| operation.path), part.0);
-    part
 }
 
 impl BatchedCall {
@@ -82,18 +77,43 @@ impl BatchedCall {
     }
 }
 
-async fn handle(
-    batch: &Call,
-    operation: Option<&Operation>,
-    call: &BatchedCall,
-    now: Instant,
-) -> Result<Part, Problem> {
-    let no_path = || Problem::new(Code::NoPath, "no call has this path; GET /openapi.json lists the paths");
-    let operation = operation.ok_or_else(no_path)?;
-    let alone =
-        || Problem::bad_field("path", format!("{} cannot be in a batch; send it alone", operation.path));
-    let handler = operation.batched.as_ref().ok_or_else(alone)?;
-    handler(batch.admit_part(operation.lane, now)?, call.body())?.await
+/// What the calls of a batch share.
+struct Running {
+    call: Call,
+    began: Instant,
+    read_bytes: AtomicUsize,
+}
+
+impl Running {
+    async fn answer(&self, operation: Option<&Operation>, call: &BatchedCall) -> Part {
+        let metrics = &self.call.shared.metrics;
+        let part = self.handle(operation, call).await.unwrap_or_else(|problem| {
+            metrics.refused(problem.code);
+            Part::new(problem.code.status(), &problem)
+        });
+        metrics.answered(operation.map_or("other", |operation| operation.path), part.0);
+        part
+    }
+
+    async fn handle(&self, operation: Option<&Operation>, call: &BatchedCall) -> Result<Part, Problem> {
+        let no_path =
+            || Problem::new(Code::NoPath, "no call has this path; GET /openapi.json lists the paths");
+        let operation = operation.ok_or_else(no_path)?;
+        let alone =
+            || Problem::bad_field("path", format!("{} cannot be in a batch; send it alone", operation.path));
+        let handler = operation.batched.as_ref().ok_or_else(alone)?;
+        let part = handler(self.call.admit_part(operation.lane, self.began)?, call.body())?.await?;
+        let bytes = part.1.len();
+        if operation.read.is_some()
+            && self.read_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_BYTES_MAX
+        {
+            let why = format!(
+                "the reads of a batch can return at most {READ_BYTES_MAX} bytes; send this one again"
+            );
+            return Err(Problem::new(Code::TooLarge, why));
+        }
+        Ok(part)
+    }
 }
 
 struct Answers(Vec<Part>);

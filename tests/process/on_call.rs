@@ -31,6 +31,8 @@ fn waiters_are_found_and_a_session_leads_to_its_keys() {
         found["items"].get(1).map(|second| json!([found["items"][0]["key"], second["key"]]))
     });
     assert_eq!(keys, json!(["c", "a"]));
+    // Clients then send their reads one by one.
+    assert_eq!(post(&cluster, 1, "batch", "-d '{}'").1["code"], "no_route");
 
     let seen = cluster.object("describe a");
     let of = |claim: &Value| cluster.object(&format!("sessions {}", claim["session"]))["claims"][0].clone();

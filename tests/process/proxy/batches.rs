@@ -106,19 +106,21 @@ fn one_wait_hears_of_claims_that_another_proxy_has_queued([a, b]: &[Proxy; 2]) {
     std::thread::scope(|scope| {
         for mut caller in [a, b, b].map(Proxy::tcp) {
             let (done, body) = (done.clone(), wait(&tickets));
-            scope.spawn(move || done.send(caller.post("/v1/wait", &body).ok()).unwrap());
+            scope.spawn(move || done.send(caller.post("/v1/wait", &body).ok()).expect("a receiver"));
         }
-        (0..2).for_each(|_| assert_eq!(ended.recv().unwrap(), json!({"granted": [], "ask_again": []})));
+        (0..2).for_each(|_| {
+            assert_eq!(ended.recv().expect("an answer"), json!({"granted": [], "ask_again": []}))
+        });
         a.post("/v1/batch", &batch([release(&holder, 7)])).ok();
     });
     let grant = json!({"state": "granted", "ticket": 7, "key": "{w}7", "epoch": "2"});
-    includes(&ended.recv().unwrap(), json!({"granted": [grant], "ask_again": []}));
+    includes(&ended.recv().expect("an answer"), json!({"granted": [grant], "ask_again": []}));
 
     // These are granted while nobody waits.
     a.post("/v1/batch", &batch((2..=200).map(|n| release(&holder, n)))).ok();
     while tickets != [201] {
         let answer = b.post("/v1/wait", &wait(&tickets)).ok();
-        let granted = answer["granted"].as_array().unwrap();
+        let granted = answer["granted"].as_array().expect("a list");
         assert!(!granted.is_empty());
         tickets.retain(|ticket| granted.iter().all(|grant| grant["ticket"] != *ticket));
     }

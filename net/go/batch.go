@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	flightsMax          = 2 // Of one lane.
-	batchCallsMax       = 256
+	flightsMax          = 2   // Of one lane.
+	batchCallsMax       = 128 // A crowd then fills both flights, so client and servers work at the same time.
 	batchBytesMax       = 128 << 10
 	batchAnswerBytesMax = 8 * listBytesMax
 	// How long the client goes by the refusal of a batch or a wait. A proxy or a balancer may change.

@@ -10,7 +10,8 @@ import type { Problem } from "./types.js";
 import { afterSilence, ignore } from "./waiting.js";
 
 const IN_FLIGHT_MAX = 2;
-const CALLS_MAX = 256;
+/** Half of what a proxy accepts. A crowd then fills both places, so client and servers work at the same time. */
+const CALLS_MAX = 128;
 const BYTES_MAX = 128 << 10;
 /** What a batch adds to the path and the body of a call. */
 const FRAMING_BYTES = '{"calls":[{"path":"","body":}]}'.length;

@@ -22,10 +22,10 @@ const echo = ({ key }) => ({ ...READ, item: { key } });
 test("the calls of one turn share a request and get their own answers, and a lone call is plain", async (t) => {
   const proxy = await mock(t, { "keys/get": echo });
   const [client] = await started(t, proxy);
-  const items = await Promise.all(times(300, (n) => client.get(`k${n}`)));
+  const items = await Promise.all(times(200, (n) => client.get(`k${n}`)));
   assert.ok(items.every(({ key }, n) => key === `k${n}`));
   await client.get("alone");
-  assert.deepEqual(sizes(proxy).sort(), [256, 44]);
+  assert.deepEqual(sizes(proxy).sort(), [128, 72]);
 });
 
 test("many callers need five connections, and keep them", async (t) => {
@@ -49,13 +49,13 @@ test("calls gather behind two requests, releases go first, and a cancelled call 
     await proxy.until("keys/get", count);
   }
   calls.push(assert.rejects(client.get("cancelled", { signal: stop.signal }), { name: "AbortError" }));
-  calls.push(...times(256, () => client.get("k")));
+  calls.push(...times(128, () => client.get("k")));
   await setImmediate();
   calls.push(lock.release());
   stop.abort();
   answers.open();
   await Promise.all(calls);
-  assert.deepEqual([sizes(proxy), proxy.bodies("batch")[0].calls[0].path], [[256], "/v1/release"]);
+  assert.deepEqual([sizes(proxy), proxy.bodies("batch")[0].calls[0].path], [[128], "/v1/release"]);
   assert.ok(proxy.bodies("keys/get").every(({ key }) => key !== "cancelled"));
 });
 

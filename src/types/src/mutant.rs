@@ -163,6 +163,12 @@ mutants! {
     W5: SessionKeyLossNotWatched = 54,
     /// A watch of several shards says that all is to be forgotten, and only the shard that has to lists anew.
     W6: OneShardListsAlone = 190,
+    /// A watch that a node turns away forgets its cursor on the way to another connection.
+    W7: MovedWatchForgetsCursor = 192,
+    /// A listing whose connection is lost does not begin again: the watch goes on with the changes.
+    W8: BrokenListingGoesOn = 193,
+    /// Of the watches on a connection that is lost, only one is asked for again.
+    W9: OneWatchAskedAgain = 194,
 
     // Snapshots.
     /// Finished tickets are missing from a snapshot: a command that is sent again runs again.
@@ -305,6 +311,14 @@ mutants! {
     SH5: ResourceClaimedInKeysShard = 184,
     /// A node takes the keys of other shards.
     SH6: OtherShardsKeyTaken = 185,
+
+    // Proxies.
+    /// A proxy sends every renewal to the first shard.
+    PX1: RenewalGoesToFirstShard = 195,
+    /// An await that one leader has answered is not repeated at the next.
+    PX2: AwaitNotRepeated = 196,
+    /// A proxy passes on a call that was routed by another number of shards than the cluster has.
+    PX3: RoutingNotChecked = 197,
 }
 
 /// Makes the released lists of mutants, by the place of their tests.

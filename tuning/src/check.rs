@@ -4,10 +4,10 @@ use serde::Serialize;
 
 use crate::root::Unread;
 
-/// What to make of what was found.
+/// The result of a check. JSON has it in the field `verdict`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Verdict {
+pub enum CheckStatus {
     /// As it should be.
     Good,
     /// Means nothing on this host, or was not asked for.
@@ -18,15 +18,15 @@ pub enum Verdict {
     Bad,
 }
 
-impl Verdict {
-    /// The word of the verdict in a report.
+impl CheckStatus {
+    /// The word for this status in a report.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
-            Verdict::Good => "good",
-            Verdict::NotApplicable => "n/a",
-            Verdict::Advice => "ADVICE",
-            Verdict::Bad => "BAD",
+            CheckStatus::Good => "good",
+            CheckStatus::NotApplicable => "n/a",
+            CheckStatus::Advice => "ADVICE",
+            CheckStatus::Bad => "BAD",
         }
     }
 }
@@ -38,7 +38,7 @@ pub struct Check {
     pub name: &'static str,
     pub found: String,
     /// What to make of it.
-    pub verdict: Verdict,
+    pub verdict: CheckStatus,
     /// Why it matters.
     pub why: String,
     /// What to do about it: a command where there is one.
@@ -48,13 +48,18 @@ pub struct Check {
 }
 
 impl Check {
-    fn new(name: &'static str, verdict: Verdict, found: impl Into<String>, why: impl Into<String>) -> Check {
+    fn new(
+        name: &'static str,
+        verdict: CheckStatus,
+        found: impl Into<String>,
+        why: impl Into<String>,
+    ) -> Check {
         Check { name, found: found.into(), verdict, why: why.into(), remedy: None, undo: None }
     }
 
     /// As it should be.
     pub(crate) fn good(name: &'static str, found: impl Into<String>, why: impl Into<String>) -> Check {
-        Check::new(name, Verdict::Good, found, why)
+        Check::new(name, CheckStatus::Good, found, why)
     }
 
     /// Means nothing here.
@@ -63,17 +68,17 @@ impl Check {
         found: impl Into<String>,
         why: impl Into<String>,
     ) -> Check {
-        Check::new(name, Verdict::NotApplicable, found, why)
+        Check::new(name, CheckStatus::NotApplicable, found, why)
     }
 
     /// Works, can be better.
     pub(crate) fn advice(name: &'static str, found: impl Into<String>, why: impl Into<String>) -> Check {
-        Check::new(name, Verdict::Advice, found, why)
+        Check::new(name, CheckStatus::Advice, found, why)
     }
 
     /// Do not run like this.
     pub(crate) fn bad(name: &'static str, found: impl Into<String>, why: impl Into<String>) -> Check {
-        Check::new(name, Verdict::Bad, found, why)
+        Check::new(name, CheckStatus::Bad, found, why)
     }
 
     /// What could not be read is said, never passed over.

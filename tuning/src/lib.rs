@@ -18,7 +18,7 @@ mod topology;
 
 use std::path::Path;
 
-pub use check::{Check, Verdict};
+pub use check::{Check, CheckStatus};
 pub use io::Io;
 pub use placement::{Placement, pin_current_thread, plan};
 pub use report::Report;

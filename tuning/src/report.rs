@@ -5,7 +5,7 @@ use std::fmt::{self, Write};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::check::{Check, Verdict};
+use crate::check::{Check, CheckStatus};
 use crate::checks::names;
 
 /// Where the text of a check begins.
@@ -24,12 +24,12 @@ impl Report {
     /// Whether nothing is bad.
     #[must_use]
     pub fn is_fit(&self) -> bool {
-        self.count(Verdict::Bad) == 0
+        self.count(CheckStatus::Bad) == 0
     }
 
     /// How many checks have a verdict.
     #[must_use]
-    pub fn count(&self, verdict: Verdict) -> usize {
+    pub fn count(&self, verdict: CheckStatus) -> usize {
         self.checks.iter().filter(|c| c.verdict == verdict).count()
     }
 
@@ -38,8 +38,8 @@ impl Report {
     pub fn to_json(&self) -> Value {
         json!({
             "fit": self.is_fit(),
-            "bad": self.count(Verdict::Bad),
-            "advice": self.count(Verdict::Advice),
+            "bad": self.count(CheckStatus::Bad),
+            "advice": self.count(CheckStatus::Advice),
             "checks": self.checks.iter().map(|c| json!({
                 "name": c.name,
                 "found": c.found,
@@ -65,8 +65,8 @@ impl Report {
             found(names::CLOCK),
             found(names::GOVERNOR),
             found(names::LOAD),
-            self.count(Verdict::Bad),
-            self.count(Verdict::Advice)
+            self.count(CheckStatus::Bad),
+            self.count(CheckStatus::Advice)
         )
     }
 }
@@ -77,7 +77,7 @@ impl fmt::Display for Report {
         let width = self.checks.iter().map(|c| c.name.len()).max().unwrap_or(0);
         for check in &self.checks {
             writeln!(f, "{:<INDENT$}{:<width$}  {}", check.verdict.word(), check.name, check.found)?;
-            if matches!(check.verdict, Verdict::Advice | Verdict::Bad) {
+            if matches!(check.verdict, CheckStatus::Advice | CheckStatus::Bad) {
                 f.write_str(&set("why", &check.why))?;
                 // Commands stay on one line, to be copied.
                 for (label, text) in [("do", &check.remedy), ("undo", &check.undo)] {
@@ -89,7 +89,8 @@ impl fmt::Display for Report {
         }
         let verdict = if self.is_fit() { "fit" } else { "not fit" };
         let [bad, advice, good, none] =
-            [Verdict::Bad, Verdict::Advice, Verdict::Good, Verdict::NotApplicable].map(|v| self.count(v));
+            [CheckStatus::Bad, CheckStatus::Advice, CheckStatus::Good, CheckStatus::NotApplicable]
+                .map(|v| self.count(v));
         writeln!(f, "{verdict}: {bad} bad, {advice} advice, {good} good, {none} not applicable")
     }
 }

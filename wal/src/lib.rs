@@ -35,7 +35,7 @@
 //! 1. The interface to the driver: `config`, `op`, `source`.
 //! 2. The bytes: `page`, `batch`, `segment`; then the small files: `identity`, `slots`, `hard`, `boot`.
 //! 3. Writing: `writer`, `flight`, `writer/background`, `free`.
-//! 4. Recovery: `recover`, with `files`, `scan` and `verdict`. It reports through `note` and `error`.
+//! 4. Recovery: `recover`, with `files`, `scan` and `diagnosis`. It reports through `note` and `error`.
 //! 5. Snapshots: `archive`, `snapshots`, `writer/snapshot_api`.
 //! 6. Damage: `scrub`, `repair`, `inspect`.
 //! 7. Backups: `backup`, `first`.
@@ -51,6 +51,7 @@ pub mod backup;
 mod batch;
 pub mod boot;
 mod config;
+mod diagnosis;
 #[cfg(any(test, feature = "sim"))]
 pub mod disk;
 pub mod error;
@@ -72,7 +73,6 @@ pub mod segment;
 pub mod slots;
 mod snapshots;
 pub mod source;
-mod verdict;
 pub mod writer;
 
 pub use archive::{read_snapshot, snapshot_file};

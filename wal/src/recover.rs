@@ -10,6 +10,7 @@ use palisade_types::{Block, Edge, HardState, LogIndex, Mutant, Mutants, ShardId,
 
 use crate::archive::{LogStart, SnapshotHeader};
 use crate::boot::is_alone;
+use crate::diagnosis::{Diagnosis, Evidence, judge};
 use crate::error::{RecoverError, check_owner};
 use crate::files::Files;
 use crate::hard::{HardRecord, hard_state_file};
@@ -22,7 +23,6 @@ use crate::segment::{DATA_START, Mark, Opening, SegmentHeader, segment_file};
 use crate::slots::Slots;
 use crate::snapshots::Removal;
 use crate::source::{Source, SourceError};
-use crate::verdict::{Evidence, Verdict, judge};
 
 /// Where the writer goes on. Made by [`recover_shard`] alone.
 #[derive(Clone, Debug)]
@@ -491,15 +491,15 @@ fn check_tail(
     let (file, offset) = site(live, seq);
     let bytes = live.iter().map(|s| s.junk).sum();
     match judge(evidence) {
-        Verdict::Damaged => {
+        Diagnosis::Damaged => {
             let what = format!("batch {seq} is unreadable, and it was acknowledged ({evidence:?})");
             Err(RecoverError::Damaged { file, offset, what })
         }
-        Verdict::Suspect => {
+        Diagnosis::Suspect => {
             notes.push(Note::SuspectTail { file: file.clone(), offset, bytes, batch: seq });
             Ok(marked.map(|mark| Suspect { mark, file, offset }))
         }
-        Verdict::Torn => {
+        Diagnosis::Torn => {
             if bytes > 0 {
                 notes.push(Note::TornTail { file, offset, bytes, batch: seq });
             }

@@ -96,7 +96,7 @@ pub use palisade_types::access::{
 };
 pub use palisade_types::findings::{SessionClaim, SessionKeys};
 pub use palisade_types::health::{Health, Reason, Trouble};
-pub use palisade_types::overview::{Load, MemberState, Overview, Verdict};
+pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview, Verdict};
 pub use palisade_types::reply::{
     ClusterReport, Consistency, HostStatus, LinkStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
 };

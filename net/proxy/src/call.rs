@@ -11,9 +11,9 @@ use palisade_wire::Request;
 use tokio::time::Instant;
 
 use crate::pool::{Entry, Key};
+use crate::precheck::Ingress;
 use crate::problem::Problem;
 use crate::quota::{Caller, Lane, Permit};
-use crate::screen::Door;
 use crate::shared::Shared;
 use crate::{echo, pin};
 
@@ -28,15 +28,15 @@ pub(crate) enum PlainLinks {
 /// The connection that a request comes from.
 #[derive(Clone)]
 pub(crate) struct Origin {
-    pub(crate) door: Door,
+    pub(crate) ingress: Ingress,
     links: PlainLinks,
     /// Kept while the connection is open, so that the nodes go on counting a plain client.
     plain: OnceLock<Arc<Entry>>,
 }
 
 impl Origin {
-    pub(crate) fn new(door: Door, links: PlainLinks) -> Origin {
-        Origin { door, links, plain: OnceLock::new() }
+    pub(crate) fn new(ingress: Ingress, links: PlainLinks) -> Origin {
+        Origin { ingress, links, plain: OnceLock::new() }
     }
 
     /// The entry of the caller, once a node has accepted its token, or that it has none.
@@ -46,7 +46,7 @@ impl Origin {
         peer: Peer,
         headers: &HeaderMap,
     ) -> Result<Arc<Entry>, Problem> {
-        let identity = self.door.token(headers)?.map_or_else(|| shared.tokenless.clone(), Identity::Token);
+        let identity = self.ingress.token(headers)?.map_or_else(|| shared.tokenless.clone(), Identity::Token);
         let key = match (Key::of(&identity), self.links) {
             (Key::Anonymous, PlainLinks::WithoutToken | PlainLinks::Always) => Key::Plain(None),
             (Key::Token(hash), PlainLinks::Always) => Key::Plain(Some(hash)),

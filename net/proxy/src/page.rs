@@ -10,10 +10,10 @@ use palisade_wire::Query;
 
 use crate::answer::response;
 use crate::operation::Operation;
+use crate::precheck::Ingress;
 use crate::problem::{Code, Problem};
 use crate::reader::{Answering, Reader};
 pub use crate::reader::{Host, Unanswered};
-use crate::screen::Door;
 use crate::{body, routes};
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -107,8 +107,8 @@ where
         Access::All | Access::NoValues => Ok(()),
     };
     // The node judges tokens and TLS.
-    let door = Door { is_private: false, lacks_tls: false, checks_host: false };
-    if let Err(problem) = door.screen(&head.headers, true).and(allowed) {
+    let ingress = Ingress { is_private: false, lacks_tls: false, checks_host: false };
+    if let Err(problem) = ingress.precheck(&head.headers, true).and(allowed) {
         body::discard(body).await;
         return Some(problem.respond());
     }

@@ -121,11 +121,11 @@ impl Key {
     }
 }
 
-type Verdict = Result<Arc<Entry>, Problem>;
+type EntryResult = Result<Arc<Entry>, Problem>;
 
 enum Found {
     Entry(Arc<Entry>),
-    OnTrial(watch::Receiver<Option<Verdict>>),
+    OnTrial(watch::Receiver<Option<EntryResult>>),
 }
 
 pub(crate) struct Pool {
@@ -140,7 +140,7 @@ pub(crate) struct Pool {
 struct State {
     /// Each with its last use.
     entries: BTreeMap<Key, (Arc<Entry>, Instant)>,
-    trials: BTreeMap<Key, (Peer, watch::Receiver<Option<Verdict>>)>,
+    trials: BTreeMap<Key, (Peer, watch::Receiver<Option<EntryResult>>)>,
     /// Each with the time at which it is forgotten.
     refusals: BTreeMap<Key, (String, Instant)>,
     /// Of the entries that are gone.
@@ -164,12 +164,12 @@ impl Pool {
     }
 
     /// The entry of an identity, whose key is given.
-    pub(crate) async fn entry(self: &Arc<Self>, key: Key, identity: Identity, peer: Peer) -> Verdict {
+    pub(crate) async fn entry(self: &Arc<Self>, key: Key, identity: Identity, peer: Peer) -> EntryResult {
         match self.find(key, identity, peer)? {
             Found::Entry(entry) => Ok(entry),
             Found::OnTrial(mut trial) => {
-                let verdict = trial.wait_for(Option::is_some).await.ok().and_then(|verdict| verdict.clone());
-                verdict.unwrap_or_else(|| Err(Problem::stopping()))
+                let result = trial.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
+                result.unwrap_or_else(|| Err(Problem::stopping()))
             }
         }
     }
@@ -193,14 +193,14 @@ impl Pool {
         if key.token().is_some() && (state.trials.len() >= TRIALS_MAX || of_peer >= TRIALS_OF_PEER_MAX) {
             return Err(Problem::busy("too many new tokens are being checked"));
         }
-        let (entry, (verdict, trial)) = (self.start(key, identity)?, watch::channel(None));
+        let (entry, (result, trial)) = (self.start(key, identity)?, watch::channel(None));
         state.trials.insert(key, (peer, trial.clone()));
         let pool = Arc::clone(self);
-        tokio::spawn(async move { verdict.send_replace(Some(pool.try_out(key, entry).await)) });
+        tokio::spawn(async move { result.send_replace(Some(pool.try_out(key, entry).await)) });
         Ok(Found::OnTrial(trial))
     }
 
-    fn start(&self, key: Key, identity: Identity) -> Verdict {
+    fn start(&self, key: Key, identity: Identity) -> EntryResult {
         let upstream = Upstream::start(self.cluster(key), identity.clone(), &self.layout)
             .map_err(|error| Problem::new(Code::Unavailable, format!("the proxy cannot connect: {error}")))?;
         Ok(Arc::new(Entry {
@@ -213,7 +213,7 @@ impl Pool {
         }))
     }
 
-    async fn try_out(&self, key: Key, entry: Arc<Entry>) -> Verdict {
+    async fn try_out(&self, key: Key, entry: Arc<Entry>) -> EntryResult {
         let checked = entry.check().await;
         let (mut state, now) = (lock(&self.state), Instant::now());
         state.trials.remove(&key);

@@ -118,11 +118,11 @@ async fn target<'a>(
     head: &Parts,
 ) -> Result<Target<'a>, Problem> {
     let file = page::file(&head.method, head.uri.path());
-    origin.door.screen(
+    origin.ingress.precheck(
         &head.headers,
         file.is_some() || operation.is_some_and(|operation| operation.read.is_some()),
     )?;
-    if origin.door.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {
+    if origin.ingress.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {
         return Err(Problem::new(Code::BadRequest, "this port requires TLS: use https://"));
     }
     if let Some(file) = file {

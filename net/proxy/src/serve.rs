@@ -15,10 +15,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::call::{Origin, PlainLinks};
 use crate::config::{Config, Limits, StartError};
+use crate::precheck::Ingress;
 use crate::problem::Problem;
 use crate::router::Router;
 use crate::routes;
-use crate::screen::Door;
 use crate::shared::{CurrentTls, Shared};
 
 /// How often idle callers and identities are forgotten.
@@ -116,7 +116,7 @@ struct Port {
     shared: Arc<Shared>,
     router: Arc<Router>,
     has_tls: bool,
-    /// See [`Door::checks_host`]. It applies to plain connections.
+    /// See [`Ingress::checks_host`]. It applies to plain connections.
     checks_host: bool,
 }
 
@@ -131,7 +131,7 @@ impl Service for Port {
     fn connected(&self, link: &Link, tls: Option<((), &CommonState)>) -> Option<Origin> {
         let (is_plain, accepts_plain) = (tls.is_none(), self.shared.pool.accepts_plain());
         let lacks_tls = is_plain && self.has_tls && !accepts_plain;
-        let door = Door {
+        let ingress = Ingress {
             is_private: !is_plain || link.peer.is_local(),
             lacks_tls,
             checks_host: is_plain && self.checks_host && !lacks_tls,
@@ -141,7 +141,7 @@ impl Service for Port {
             (true, false) => PlainLinks::WithoutToken,
             (true, true) => PlainLinks::Always,
         };
-        Some(Origin::new(door, links))
+        Some(Origin::new(ingress, links))
     }
 
     async fn answer(&self, origin: &Origin, serving: Serving, request: Request) -> Response {

@@ -11,7 +11,7 @@ use crate::metrics::{Levels, Metrics};
 use crate::pool::Pool;
 use crate::quota::Quotas;
 use crate::resources::Resources;
-use crate::watch::Hub;
+use crate::watch::WatchDriver;
 
 /// How long a connection may be idle.
 const IDLE_MAX: Duration = Duration::from_secs(120);
@@ -29,7 +29,7 @@ pub(crate) struct Shared {
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) resources: Resources,
-    pub(crate) watches: Hub,
+    pub(crate) watches: WatchDriver,
     pub(crate) metrics: Metrics,
 }
 
@@ -47,7 +47,7 @@ impl Shared {
             quotas: Quotas::new(config.limits),
             pool: Pool::new(config),
             resources: Resources::new(),
-            watches: Hub::new(metrics.upstream_watches.clone()),
+            watches: WatchDriver::new(metrics.upstream_watches.clone()),
             metrics,
         })
     }

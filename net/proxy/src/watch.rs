@@ -1,9 +1,17 @@
 //! `/v1/watch`: server-sent events, of which equal watches share the upstream and the bytes.
+//!
+//! The way of an event, from the cluster to the caller:
+//!
+//! 1. The client's `Watches` receives the event, and passes it to the [`WatchDriver`] (`driver.rs`). The driver has the
+//!    mutex and the wakers, and decides nothing.
+//! 2. `feeds.rs` encodes the event once (`events.rs`), and appends it to the buffer (`buffer.rs`) of its *feed*. A feed
+//!    is one upstream watch with all the callers that read it.
+//! 3. The driver wakes those callers. The [`Stream`] of each takes the event when its connection has room.
 
+mod buffer;
+mod driver;
 mod events;
 mod feeds;
-mod hub;
-mod ring;
 #[cfg(test)]
 mod tests;
 
@@ -25,10 +33,10 @@ use crate::operation::Operation;
 use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::rules;
+use buffer::Position;
+use driver::Watcher;
+pub(crate) use driver::{LazySource, WatchDriver};
 use feeds::{End, Sizes};
-use hub::Watcher;
-pub(crate) use hub::{Hub, LazySource};
-use ring::Place;
 
 const SIZES: Sizes = Sizes { budget: 256 << 20, tail: 256 << 10, read: 32 << 10 };
 const LAST_EVENT_ID: &str = "Last-Event-ID";
@@ -68,11 +76,11 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
     };
     // A library that reconnects repeats the body, and puts the newer cursor into the header.
     let known = match call.headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
-        Some(id) => Some(place(LAST_EVENT_ID, id.to_str().unwrap_or_default())?),
+        Some(id) => Some(position(LAST_EVENT_ID, id.to_str().unwrap_or_default())?),
         None => request
             .cursor
             .filter(|cursor| !cursor.is_empty())
-            .map(|cursor| place("cursor", &cursor))
+            .map(|cursor| position("cursor", &cursor))
             .transpose()?,
     };
     let watcher = call.shared.watches.join(&call, selector, known)?;
@@ -85,9 +93,9 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
     Ok(Events(axum::body::Body::new(Stream { watcher: Some(watcher), entry, stop })))
 }
 
-fn place(field: &str, text: &str) -> Result<Place, Problem> {
-    let place = text.trim().parse::<Cursor>().ok().as_ref().and_then(Place::of);
-    place.ok_or_else(|| {
+fn position(field: &str, text: &str) -> Result<Position, Problem> {
+    let position = text.trim().parse::<Cursor>().ok().as_ref().and_then(Position::of);
+    position.ok_or_else(|| {
         Problem::bad_field(field, "this is no cursor: give the `id` of an event, or leave it out")
     })
 }

@@ -6,7 +6,7 @@
 mod access;
 mod generate;
 mod help;
-mod keep;
+mod hold;
 mod limits;
 mod node;
 mod once;
@@ -16,7 +16,7 @@ mod reads;
 mod shards;
 mod short;
 mod topics;
-mod wrong;
+mod usage_errors;
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
@@ -28,7 +28,7 @@ use palisade_types::address;
 pub(crate) use access::{AccessArgs, AccessTestArgs, AccessVerb, AuditArgs};
 pub(crate) use generate::{CompletionsArgs, ManPagesArgs};
 pub(crate) use help::{tree, visible};
-pub(crate) use keep::{ElectArgs, LockArgs, PutArgs, SessionArgs, WaitArgs};
+pub(crate) use hold::{ElectArgs, LockArgs, PutArgs, SessionArgs, WaitArgs};
 pub(crate) use limits::{LimitsArgs, LimitsVerb};
 pub(crate) use node::{
     BackupArgs, DevArgs, DoctorArgs, FormatArgs, LogArgs, LogVerb, RestoreArgs, ServeArgs,
@@ -43,7 +43,7 @@ pub(crate) use reads::{
     SessionsArgs, WatchArgs,
 };
 pub(crate) use shards::ShardsArg;
-pub(crate) use wrong::explained;
+pub(crate) use usage_errors::explained;
 
 /// The port below those of the nodes that clients ask by default.
 pub(crate) const DEFAULT_PORT: u16 = 7400;

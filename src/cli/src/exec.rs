@@ -4,13 +4,13 @@
 pub(crate) mod answers;
 pub(crate) mod bound;
 pub(crate) mod child;
+pub(crate) mod hold;
 pub(crate) mod interrupt;
-pub(crate) mod keep;
 pub(crate) mod launch;
+pub(crate) mod nesting;
 pub(crate) mod note_socket;
 pub(crate) mod run;
 mod senders;
 pub(crate) mod signals;
 pub(crate) mod supervisor;
 pub(crate) mod terminal;
-pub(crate) mod within;

@@ -10,8 +10,8 @@ use alloc::collections::BTreeSet;
 
 use palisade_types::{Class, LogIndex, Mode, Name, Ticket};
 
+use crate::garbage::Garbage;
 use crate::locks::{When, bytes_of};
-use crate::remains::Remains;
 use crate::slab::{NONE, Record, Slab, Slot};
 use crate::steps::StepBudget;
 
@@ -175,10 +175,10 @@ impl Claims {
         Claims { records, chunks, resource_bytes: 0, heads, counts: ClaimCounts::default() }
     }
 
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        self.records.discard(remains);
-        self.chunks.discard(remains);
-        remains.add(self.heads);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        self.records.discard(garbage);
+        self.chunks.discard(garbage);
+        garbage.add(self.heads);
     }
 
     /// Puts a record from a snapshot in its place, if that is free; its queue is still without chunks.

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use palisade_types::{Class, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, Value};
 
 use crate::claims::State;
+use crate::garbage::Garbage;
 use crate::locks::Lock;
 use crate::machine::{Machine, Wish};
-use crate::remains::Remains;
 use crate::repeats::Purpose;
 use crate::slab::{NONE, Slot};
 use crate::snapshot::frozen::FreezableMap;
@@ -74,12 +74,12 @@ impl Candidates {
         self.by_claim.freeze();
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
-        self.by_claim.thaw(remains);
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
+        self.by_claim.thaw(garbage);
     }
 
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        self.by_claim.discard(remains);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        self.by_claim.discard(garbage);
     }
 
     /// The next candidates of the freeze.

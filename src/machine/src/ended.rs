@@ -8,10 +8,10 @@ use core::hash::BuildHasher;
 use foldhash::fast::FixedState;
 use palisade_types::{Cause, LogIndex, SessionToken};
 
+use crate::garbage::Garbage;
 use crate::index::Index;
 use crate::limits::EVICTIONS_MAX;
 use crate::queue::Queue;
-use crate::remains::Remains;
 use crate::snapshot::frozen::FrozenQueue;
 
 #[derive(Clone, Copy)]
@@ -69,17 +69,17 @@ impl Ended {
         self.frozen = Some(Box::new(FrozenQueue::new(self.ring.len())));
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         if let Some(frozen) = self.frozen.take() {
-            frozen.discard(remains);
+            frozen.discard(garbage);
         }
     }
 
-    pub(crate) fn discard(mut self, remains: &mut Remains) {
-        self.thaw(remains);
-        remains.add(self.ring.into_iter());
-        remains.add(self.by_id.into_entries());
-        remains.add(self.by_token.into_entries());
+    pub(crate) fn discard(mut self, garbage: &mut Garbage) {
+        self.thaw(garbage);
+        garbage.add(self.ring.into_iter());
+        garbage.add(self.by_id.into_entries());
+        garbage.add(self.by_token.into_entries());
     }
 
     /// The next ones of the freeze.

@@ -5,7 +5,7 @@
 
 use palisade_types::{Epoch, Ticket};
 
-use crate::remains::Remains;
+use crate::garbage::Garbage;
 use crate::slab::{NONE, Slab, Slot};
 
 /// One of several holders.
@@ -80,14 +80,14 @@ impl Holders {
         self.groups.freeze(is_leaky);
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
-        self.holds.thaw(remains);
-        self.groups.thaw(remains);
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
+        self.holds.thaw(garbage);
+        self.groups.thaw(garbage);
     }
 
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        self.holds.discard(remains);
-        self.groups.discard(remains);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        self.holds.discard(garbage);
+        self.groups.discard(garbage);
     }
 
     pub(crate) fn hold(&self, hold: Slot) -> &Hold {

@@ -10,7 +10,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::{Index, IndexMut};
 
-use crate::remains::Remains;
+use crate::garbage::Garbage;
 use crate::slab::{NONE, Slot};
 
 /// As many as fill a cache line with the rest.
@@ -191,9 +191,9 @@ impl Idle {
         self.frozen = Some(Box::new(Frozen { next: (0, 0), end, left, chunk, gone }));
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         if let Some(frozen) = self.frozen.take() {
-            remains.add(frozen.gone);
+            garbage.add(frozen.gone);
         }
     }
 

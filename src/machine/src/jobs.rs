@@ -9,9 +9,9 @@ use palisade_types::limits::{JOB_COST, KEY_COST, SLOT_COST, SLOTS_KEPT};
 use palisade_types::{Epoch, Key, LogIndex, Name, RunState, SlotRun};
 
 use crate::calendar::Calendar;
+use crate::garbage::Garbage;
 use crate::locks::bytes_of;
 use crate::page::with_prefix;
-use crate::remains::Remains;
 use crate::slab::Slot;
 use crate::snapshot::frozen::FreezableMap;
 
@@ -221,17 +221,17 @@ impl Jobs {
         self.bids.freeze();
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
-        self.runs.thaw(remains);
-        self.bids.thaw(remains);
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
+        self.runs.thaw(garbage);
+        self.bids.thaw(garbage);
     }
 
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        self.runs.discard(remains);
-        self.bids.discard(remains);
-        remains.add(self.by_key.into_values().flat_map(|job| job.by_slot));
-        remains.add(self.bidders);
-        remains.add(self.failed);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        self.runs.discard(garbage);
+        self.bids.discard(garbage);
+        garbage.add(self.by_key.into_values().flat_map(|job| job.by_slot));
+        garbage.add(self.bidders);
+        garbage.add(self.failed);
     }
 
     pub(crate) fn check(&self) {

@@ -60,8 +60,8 @@
 //!    protect), `operate` (operators) with `lost`, `access` (names, rights and their limits), `limits` (the cluster's).
 //! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `account` for the count of bytes.
 //! 7. The whole state: `check`, `digest`, `snapshot`, and `restored`, which starts a new cluster from a backup.
-//! 8. Bounded latency: `slab`, `index` and `queue` grow in parts, `steps` does long work in parts, `remains`
-//!    frees memory in parts, and `warm` prefetches records.
+//! 8. Bounded latency: `slab`, `index` and `queue` grow in parts, `steps` does long work in parts, `garbage`
+//!    frees memory in parts, and `prefetch` prefetches records.
 //!
 //! The feature `model` adds a second, naive machine that tests compare this one with.
 
@@ -83,6 +83,7 @@ mod election;
 mod ended;
 mod ending;
 mod findings;
+mod garbage;
 mod grant;
 mod holders;
 mod idle;
@@ -102,10 +103,10 @@ mod operate;
 mod page;
 mod places;
 mod pools;
+mod prefetch;
 mod put;
 mod queue;
 mod release;
-mod remains;
 mod repeats;
 mod resources;
 mod restored;
@@ -118,14 +119,13 @@ mod steps;
 mod tests;
 mod tickets;
 mod values;
-mod warm;
 
 pub use access::{Ask, Deed, InForce, Named, Party, Tie};
 pub use command::{Command, CommandRef};
+pub use garbage::Garbage;
 pub use index::Index;
 pub use machine::{Applied, ApplyError, ClaimView, Counts, Effect, Machine, NoteAndJobCounts, SessionView};
 pub use news::Place;
-pub use remains::Remains;
 pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored, Share};
 pub use roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};
 pub use snapshot::{Restore, SnapshotFault};

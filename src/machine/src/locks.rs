@@ -10,10 +10,10 @@ use palisade_types::limits::TRANSITIONS_KEPT;
 use palisade_types::{Class, Epoch, Key, LogIndex, Name, TransitionKind};
 
 use crate::claims::List;
+use crate::garbage::Garbage;
 use crate::idle::Idle;
 use crate::index::Index;
 use crate::limits::EVICTIONS_MAX;
-use crate::remains::Remains;
 use crate::slab::{NONE, Slab, Slot};
 use crate::steps::StepBudget;
 
@@ -185,17 +185,17 @@ impl Locks {
         self.idle.freeze();
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
-        self.records.thaw(remains);
-        self.histories.thaw(remains);
-        self.idle.thaw(remains);
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
+        self.records.thaw(garbage);
+        self.histories.thaw(garbage);
+        self.idle.thaw(garbage);
     }
 
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        self.records.discard(remains);
-        self.histories.discard(remains);
-        remains.add(self.by_key.into_entries());
-        remains.add(self.order);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        self.records.discard(garbage);
+        self.histories.discard(garbage);
+        garbage.add(self.by_key.into_entries());
+        garbage.add(self.order);
     }
 
     /// The next of a snapshot's free places. False if there are too many.

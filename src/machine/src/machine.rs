@@ -17,6 +17,7 @@ use crate::claims::{Claims, List, State, flag};
 use crate::command::CommandRef;
 use crate::election::Candidates;
 use crate::ended::Ended;
+use crate::garbage::Garbage;
 use crate::holders::Holders;
 use crate::jobs::Jobs;
 use crate::limits::LimitsPast;
@@ -26,7 +27,6 @@ use crate::notes::{ByHolder, Notes};
 use crate::once::SlotWish;
 use crate::operate::Acts;
 use crate::places::Pools;
-use crate::remains::Remains;
 use crate::repeats::Purpose;
 use crate::resources::Resources;
 use crate::roll::Roll;
@@ -277,7 +277,7 @@ pub struct Machine {
     /// While a snapshot is taken.
     pub(crate) frozen: Option<Box<Freeze>>,
     /// What is no part of the state any more.
-    pub(crate) remains: Remains,
+    pub(crate) garbage: Garbage,
 }
 
 impl Machine {
@@ -316,7 +316,7 @@ impl Machine {
             news: Vec::new(),
             noted: None,
             frozen: None,
-            remains: Remains::default(),
+            garbage: Garbage::default(),
         }
     }
 

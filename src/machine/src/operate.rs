@@ -13,9 +13,9 @@ use palisade_types::{
 
 use crate::access::Use;
 use crate::claims::State;
+use crate::garbage::Garbage;
 use crate::locks::Role;
 use crate::machine::{Applied, Effect, Machine};
-use crate::remains::Remains;
 use crate::slab::{NONE, Slot};
 use crate::snapshot::frozen::FrozenQueue;
 
@@ -48,9 +48,9 @@ impl Acts {
         self.1 = Some(Box::new(FrozenQueue::new(self.0.len())));
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         if let Some(frozen) = self.1.take() {
-            frozen.discard(remains);
+            frozen.discard(garbage);
         }
     }
 

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use palisade_types::{Key, PoolSize};
 
-use crate::remains::Remains;
+use crate::garbage::Garbage;
 use crate::slab::Slot;
 use crate::snapshot::frozen::FreezableMap;
 
@@ -55,7 +55,7 @@ impl Pools {
         taken.held.insert(place, claim);
     }
 
-    pub(crate) fn free(&mut self, pool: Slot, place: u16, remains: &mut Remains) {
+    pub(crate) fn free(&mut self, pool: Slot, place: u16, garbage: &mut Garbage) {
         let taken = self.taken.get_mut(&pool).expect("the place is held");
         taken.held.remove(&place);
         taken.gaps.insert(place);
@@ -63,12 +63,12 @@ impl Pools {
             && let Some(taken) = self.taken.remove(&pool)
             && taken.gaps.len() > 1_000
         {
-            remains.add(taken.gaps);
+            garbage.add(taken.gaps);
         }
     }
 
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        self.sizes.discard(remains);
-        remains.add(self.taken);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        self.sizes.discard(garbage);
+        garbage.add(self.taken);
     }
 }

@@ -147,7 +147,7 @@ impl Machine {
     #[inline(never)]
     pub(crate) fn leave_place(&mut self, at: Applied, place: Slot, epoch: Epoch, effects: &mut Vec<Effect>) {
         let (pool, number) = self.pool_of(&self.locks.records[place].key).expect("a place has its pool");
-        self.pools.free(pool, number, &mut self.remains);
+        self.pools.free(pool, number, &mut self.garbage);
         let tenure = *self.locks.history(place).tenure(epoch).expect("it has just ended");
         self.locks.history_mut(pool).record(tenure);
         self.admit(at, place, effects);

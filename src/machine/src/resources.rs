@@ -16,9 +16,9 @@ use palisade_types::limits::{
 };
 use palisade_types::{Caller, Key, LimitKind, LogIndex, Mutant, Name, Reply, ResourceRow};
 
+use crate::garbage::Garbage;
 use crate::limits::EVICTIONS_MAX;
 use crate::machine::{Applied, Machine};
-use crate::remains::Remains;
 use crate::snapshot::frozen::FrozenMap;
 
 /// Every claim, found by its resource, by its key and by its age.
@@ -80,18 +80,18 @@ impl Resources {
         self.frozen = Some(Box::new(FrozenMap::new(&self.by_age)));
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         if let Some(frozen) = self.frozen.take() {
-            frozen.discard(remains);
+            frozen.discard(garbage);
         }
     }
 
-    pub(crate) fn discard(mut self, remains: &mut Remains) {
-        self.thaw(remains);
-        remains.add(self.by_resource.into_values().flatten());
-        remains.add(self.by_key.into_values().flatten());
-        remains.add(self.by_age);
-        remains.add(self.conflicts);
+    pub(crate) fn discard(mut self, garbage: &mut Garbage) {
+        self.thaw(garbage);
+        garbage.add(self.by_resource.into_values().flatten());
+        garbage.add(self.by_key.into_values().flatten());
+        garbage.add(self.by_age);
+        garbage.add(self.conflicts);
     }
 
     /// The next claims of the freeze.

@@ -14,8 +14,8 @@ use alloc::vec::Vec;
 
 use palisade_types::{ClusterVersion, LogIndex, SessionId};
 
+use crate::garbage::Garbage;
 use crate::machine::{Effect, Machine};
-use crate::remains::Remains;
 use crate::snapshot::frozen::FrozenMap;
 
 /// Sessions that one command may say were heard: what applying it takes is bounded.
@@ -102,15 +102,15 @@ impl Roll {
         self.frozen = Some(Box::new(FrozenMap::new(&self.heard)));
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         if let Some(frozen) = self.frozen.take() {
-            frozen.discard(remains);
+            frozen.discard(garbage);
         }
     }
 
-    pub(crate) fn discard(mut self, remains: &mut Remains) {
-        self.thaw(remains);
-        remains.add(self.heard);
+    pub(crate) fn discard(mut self, garbage: &mut Garbage) {
+        self.thaw(garbage);
+        garbage.add(self.heard);
     }
 
     /// The next sessions of the freeze.

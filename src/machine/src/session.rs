@@ -6,10 +6,10 @@ use core::hash::BuildHasher;
 use foldhash::fast::FixedState;
 use palisade_types::{Cause, LogIndex, Name, SessionToken};
 
+use crate::garbage::Garbage;
 use crate::index::Index;
 use crate::locks::bytes_of;
 use crate::open::Open;
-use crate::remains::Remains;
 use crate::slab::{NONE, Slab, Slot};
 use crate::tickets::Tickets;
 
@@ -127,13 +127,13 @@ impl Sessions {
         true
     }
 
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        self.records.discard(remains);
-        remains.add(self.by_id.into_entries());
-        remains.add(self.by_token.into_entries());
-        remains.add(self.order);
-        remains.add(self.quarantined);
-        remains.add(self.quarantined_tokens);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        self.records.discard(garbage);
+        garbage.add(self.by_id.into_entries());
+        garbage.add(self.by_token.into_entries());
+        garbage.add(self.order);
+        garbage.add(self.quarantined);
+        garbage.add(self.quarantined_tokens);
     }
 
     /// Bytes of the tags of those that live.

@@ -9,7 +9,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::{Index, IndexMut};
 
-use crate::remains::Remains;
+use crate::garbage::Garbage;
 use crate::steps::StepBudget;
 
 /// The place of a record.
@@ -141,9 +141,9 @@ impl<T: Record> Slab<T> {
     }
 
     /// Keeps nothing any more.
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         if let Some(frozen) = self.frozen.take() {
-            remains.add(frozen.sides.into_iter().flatten().flat_map(|side| side.saved));
+            garbage.add(frozen.sides.into_iter().flatten().flat_map(|side| side.saved));
         }
     }
 
@@ -261,9 +261,9 @@ impl<T: Record> Slab<T> {
         true
     }
 
-    pub(crate) fn discard(mut self, remains: &mut Remains) {
-        self.thaw(remains);
-        remains.add(self.segments.into_iter().flat_map(|segment| (segment as Box<[Option<T>]>).into_vec()));
+    pub(crate) fn discard(mut self, garbage: &mut Garbage) {
+        self.thaw(garbage);
+        garbage.add(self.segments.into_iter().flat_map(|segment| (segment as Box<[Option<T>]>).into_vec()));
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -11,9 +11,9 @@ use alloc::vec::Vec;
 
 use palisade_types::{Cause, Key, LogIndex, Name};
 
+use crate::garbage::Garbage;
 use crate::page::with_prefix;
 use crate::queue::Queue;
-use crate::remains::Remains;
 use crate::snapshot::frozen::{FrozenMap, FrozenQueue};
 
 /// What an ephemeral key holds.
@@ -60,20 +60,20 @@ impl Values {
         self.frozen_ending = Some(Box::new(FrozenQueue::new(self.ending.len())));
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         if let Some(frozen) = self.frozen.take() {
-            frozen.discard(remains);
+            frozen.discard(garbage);
         }
         if let Some(frozen) = self.frozen_ending.take() {
-            frozen.discard(remains);
+            frozen.discard(garbage);
         }
     }
 
-    pub(crate) fn discard(mut self, remains: &mut Remains) {
-        self.thaw(remains);
-        remains.add(self.by_key);
-        remains.add(self.by_session.into_values().flatten());
-        remains.add(self.ending.into_iter());
+    pub(crate) fn discard(mut self, garbage: &mut Garbage) {
+        self.thaw(garbage);
+        garbage.add(self.by_key);
+        garbage.add(self.by_session.into_values().flatten());
+        garbage.add(self.ending.into_iter());
     }
 
     /// The next keys and values of the freeze.

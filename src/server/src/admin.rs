@@ -1,11 +1,11 @@
 //! Administration: a thread of its own with tokio and axum, which talks to the cores by message and
 //! reads their counters. `/healthz`: the process lives (its cores beat, once they have begun). `/readyz`, `/status` and
-//! `/metrics` show its verdict (`health.rs`), and `/` is the live page. It answers from the start of the process on, also while the log is read,
-//! which may take minutes.
+//! `/metrics` show its health (`readiness.rs`), and `/` is the live page. It answers from the start of the process on,
+//! also while the log is read, which may take minutes.
 
 mod port;
+pub(crate) mod readiness;
 mod reads;
-pub(crate) mod verdicts;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -24,7 +24,7 @@ use palisade_types::health::{Health, Reason, Trouble};
 use tokio::sync::oneshot::Sender;
 
 use self::port::{Admitted, Origin, Port};
-use self::verdicts::Verdicts;
+use self::readiness::NodeHealth;
 use crate::heartbeat::Heartbeat;
 use crate::inbox::{Event, Report};
 use crate::metrics::{self, Metrics, escaped};
@@ -72,7 +72,7 @@ fn router(cores: Cores) -> Router {
 async fn healthz(State(cores): State<Cores>) -> Response {
     let beats = cores.running().flat_map(|core| core.heartbeats().map(move |beat| (core, beat)));
     let still = beats.filter(|(_, (_, beat))| beat.age().is_some_and(|age| age > ALIVE_WITHIN));
-    let line = |(core, (name, _))| verdicts::named(core, &format!("core {name} does not run\n"));
+    let line = |(core, (name, _))| readiness::named(core, &format!("core {name} does not run\n"));
     match still.map(line).collect::<String>() {
         lines if lines.is_empty() => "ok\n".into_response(),
         lines => (StatusCode::SERVICE_UNAVAILABLE, lines).into_response(),
@@ -105,8 +105,8 @@ async fn readyz(
     Extension(origin): Extension<Origin>,
     headers: HeaderMap,
 ) -> Response {
-    let verdicts = Verdicts::gather(&cores).await;
-    readiness(&cores, &origin, &headers, verdicts.first(Health::trouble))
+    let node = NodeHealth::gather(&cores).await;
+    ready_or_not(&cores, &origin, &headers, node.first(Health::trouble))
 }
 
 /// For what routes clients. If all nodes left a service because nothing can be locked, holders could not renew.
@@ -115,11 +115,11 @@ async fn takes_traffic(
     Extension(origin): Extension<Origin>,
     headers: HeaderMap,
 ) -> Response {
-    let verdicts = Verdicts::gather(&cores).await;
-    readiness(&cores, &origin, &headers, verdicts.against_traffic())
+    let node = NodeHealth::gather(&cores).await;
+    ready_or_not(&cores, &origin, &headers, node.against_traffic())
 }
 
-fn readiness(
+fn ready_or_not(
     cores: &Cores,
     origin: &Origin,
     headers: &HeaderMap,
@@ -136,16 +136,15 @@ fn readiness(
 /// The only shard has an object. Several have a list, in which one that does not answer hides no other.
 async fn status(State(cores): State<Cores>, _: Admitted) -> Response {
     let mut all = Vec::new();
-    for verdict in Verdicts::gather(&cores).await.each {
-        let mut fields =
-            verdict.report.as_ref().map_or_else(|| status::health_fields(&verdict.health), as_json);
-        if verdict.core.shards == 1 {
-            return match verdict.health.trouble().filter(|_| verdict.report.is_none()) {
-                Some(why) => (verdict.status, format!("{why}\n")).into_response(),
+    for shard in NodeHealth::gather(&cores).await.each {
+        let mut fields = shard.report.as_ref().map_or_else(|| status::health_fields(&shard.health), as_json);
+        if shard.core.shards == 1 {
+            return match shard.health.trouble().filter(|_| shard.report.is_none()) {
+                Some(why) => (shard.status, format!("{why}\n")).into_response(),
                 None => axum::Json(fields).into_response(),
             };
         }
-        fields.insert("shard".to_owned(), verdict.core.shard.0.into());
+        fields.insert("shard".to_owned(), shard.core.shard.0.into());
         all.push(fields);
     }
     axum::Json(all).into_response()
@@ -165,12 +164,12 @@ fn as_json(report: &Report) -> serde_json::Map<String, serde_json::Value> {
 
 async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) -> Response {
     let mut out = String::new();
-    let verdicts = Verdicts::gather(&cores).await;
-    metrics::render_health(&verdicts.whole(), &verdicts.of_several(), &mut out);
-    let running: Vec<&CoreView> = verdicts.each.iter().map(|verdict| &verdict.core).collect();
+    let node = NodeHealth::gather(&cores).await;
+    metrics::render_health(&node.whole(), &node.of_several(), &mut out);
+    let running: Vec<&CoreView> = node.each.iter().map(|shard| &shard.core).collect();
     Metrics::render(&running.iter().map(|core| (core.shard, &*core.metrics)).collect::<Vec<_>>(), &mut out);
-    let answering = verdicts.each.iter().filter(|verdict| verdict.report.is_some());
-    reads::render_jobs(answering.map(|verdict| &verdict.core).collect(), caller, &mut out).await;
+    let answering = node.each.iter().filter(|shard| shard.report.is_some());
+    reads::render_jobs(answering.map(|shard| &shard.core).collect(), caller, &mut out).await;
     heartbeats(&running, &mut out);
     credentials(&cores[0].guard(), &mut out);
     metrics::render_build(&mut out);

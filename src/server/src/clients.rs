@@ -33,7 +33,7 @@ pub(crate) struct Clients {
     telling_members: Option<usize>,
     /// What the administration was last told of the access document.
     rights: Option<Rights>,
-    /// These wait for the verdict, which only the node can make.
+    /// These wait for the health status, which only the node can make.
     asks_health: Vec<(ConnId, RequestId)>,
     /// Those to the other members, for whoever asks.
     pub(crate) links: Vec<LinkStatus>,

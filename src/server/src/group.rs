@@ -140,7 +140,7 @@ impl Group {
         Some(self.actions.replies.remove(answer).2)
     }
 
-    /// This node's overview of the cluster, without the verdict of the server.
+    /// This node's overview of the cluster, without the health status of the server.
     pub(crate) fn overview(&self, now: Time, links: &[LinkStatus]) -> Option<Overview> {
         let mut overview = self.shard()?.own_overview(now, links)?;
         (overview.load.timed, overview.load.timed_us) = self.stages.totals();

@@ -1,4 +1,4 @@
-//! The node's verdict: that of its shard, with what only the server knows. And the log's lines on it.
+//! Adds what only the server knows to the health of a shard, and logs changes. `admin/readiness.rs` has the whole way.
 
 use std::path::Path;
 
@@ -23,8 +23,8 @@ pub(crate) struct Facts {
     pub(crate) missing: Vec<NodeId>,
 }
 
-/// The verdict of a node whose core runs. It has no shard until its cluster is formed.
-pub(crate) fn verdict(shard: Option<&Shard>, facts: Facts) -> Health {
+/// The health status of a node whose core runs. It has no shard until its cluster is formed.
+pub(crate) fn assess(shard: Option<&Shard>, facts: Facts) -> Health {
     let Facts { unfit, requires_tls, flaw, pending, missing } = facts;
     let forming = || Reason::Forming.because(format!("forming: nodes {missing:?} have not been met"));
     let mut health = shard.map_or_else(|| unready(forming()), Shard::health);
@@ -45,7 +45,7 @@ pub(crate) fn verdict(shard: Option<&Shard>, facts: Facts) -> Health {
     health
 }
 
-/// The verdict of a node that takes no part in its cluster, and knows nothing of it.
+/// The health status of a node that takes no part in its cluster, and knows nothing of it.
 pub(crate) fn unready(trouble: Trouble) -> Health {
     let mut health = Health::default();
     (health.node, health.cluster) = (Some(trouble.clone()), Some(trouble));
@@ -58,7 +58,7 @@ pub(crate) fn unusable(guard: &Guard) -> Option<Trouble> {
     why.filter(|_| guard.mode() == TlsMode::Require).map(|why| Reason::Certificate.because(why))
 }
 
-/// Logs the changes of the verdict.
+/// Logs the changes of the health status.
 #[derive(Default)]
 pub(crate) struct Journal {
     /// The reasons last logged: of the node, of the cluster, and of the warning. `None` until the node is first ready.

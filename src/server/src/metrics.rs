@@ -230,7 +230,7 @@ pub(crate) fn render_build(out: &mut String) {
     let _ = writeln!(out, "{name}{{version=\"{version}\",protocol=\"{VERSION_MAX}\",build=\"{build}\"}} 1");
 }
 
-/// Appends the verdict. Every reason has a series, so that an alert ends with its cause. Several shards add theirs.
+/// Appends the health status. Every reason has a series, so that an alert ends with its cause. Several shards add theirs.
 pub(crate) fn render_health(health: &Health, shards: &[(ShardId, &Health)], out: &mut String) {
     if !shards.is_empty() {
         let name = "palisade_shard_ready";

@@ -19,6 +19,7 @@ use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
 use crate::clients::{Clients, host_status};
 use crate::cluster::Cluster;
+use crate::fitness::FitnessMonitor;
 use crate::group::Group;
 use crate::group::stopping::Stopping;
 use crate::health::{self, Facts, Journal};
@@ -30,7 +31,6 @@ use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
 use crate::startup::Pending;
 use crate::tls::trials::Place;
-use crate::vitals::Vitals;
 
 /// A loop that did not run for so long was held up.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -77,7 +77,7 @@ pub(crate) struct Node {
     next_overview: Time,
     journal: Journal,
     stopping: Option<Stopping>,
-    vitals: Vitals,
+    fitness: FitnessMonitor,
 }
 
 impl Node {
@@ -101,7 +101,7 @@ impl Node {
             next_overview: Time::ZERO,
             journal: Journal::default(),
             stopping: None,
-            vitals: Vitals::default(),
+            fitness: FitnessMonitor::default(),
         }
     }
 
@@ -162,7 +162,7 @@ impl Node {
         self.take_congestion(now);
         self.cluster.peers.act(now, &mut self.sockets);
         self.start_group_if_ready(now);
-        self.vitals.report(now, &mut self.sockets, &mut self.cluster, &mut self.group);
+        self.fitness.report(now, &mut self.sockets, &mut self.cluster, &mut self.group);
         self.share_overview(now);
         self.group.finish_turn(now);
         self.carry_out(now);
@@ -208,7 +208,7 @@ impl Node {
         loop {
             let now = clock::now();
             heartbeat.beat(now);
-            self.vitals.beat(now);
+            self.fitness.beat(now);
             let deadline = self.next_deadline();
             let has_work = self.sockets.has_work() || self.clients.has_work();
             let sleeps = !has_work && now >= spins_until && inbox.may_sleep(enough);
@@ -454,7 +454,7 @@ impl Node {
             pending: self.context.pending.get(),
             missing: self.cluster.members.missing(),
         };
-        health::verdict(self.group.shard(), facts)
+        health::assess(self.group.shard(), facts)
     }
 
     fn report(&self) -> Report {

@@ -36,7 +36,7 @@ use crate::sockets::{Secure, SocketLimits, Sockets};
 use crate::startup::{Startup, listen};
 use crate::tls::{self, Handshakes, Rights};
 use crate::views::CoreView;
-use crate::{crew, http, repair, scrub, signing, sys};
+use crate::{http, repair, scrub, shard_threads, signing, sys};
 
 /// How to serve, beyond what the configuration says.
 #[derive(Clone, Debug, Default)]
@@ -111,7 +111,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
         (for_http > 0).then(|| http::bind(dir, &all, &guard, identity.cluster, for_http)).transpose()?;
     // The other nodes serve its callers while this one reads its log.
     let http = proxy.map(http::Serving::start).transpose()?;
-    let result = crew::run(shares, startup.cores, startup.stops);
+    let result = shard_threads::run(shares, startup.cores, startup.stops);
     drop((http, lock));
     result
 }

@@ -20,7 +20,7 @@ pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
     fields.into_iter().map(|(name, value)| (name.into(), value)).collect()
 }
 
-/// The fields of a verdict.
+/// The fields of a health status.
 pub fn health_fields(health: &Health) -> Map<String, Value> {
     let of = |trouble: &Option<Trouble>| {
         json!(trouble.as_ref().map(|it| json!({ "reason": it.reason.word(), "text": it.text })))

@@ -35,7 +35,7 @@ enum State {
 
 /// What to do about a peer that introduced itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum PeerDecision {
     /// It is who it says, as far as this node can know.
     Accept,
     /// The same, and it was the last one missing: store these durably, then call
@@ -121,24 +121,24 @@ impl Formation {
     }
 
     /// A peer introduced itself.
-    pub fn on_peer(&mut self, node: NodeId, shown: Incarnation) -> Verdict {
+    pub fn on_peer(&mut self, node: NodeId, shown: Incarnation) -> PeerDecision {
         if node == self.own {
-            return Verdict::Refuse(Stranger::Myself(node));
+            return PeerDecision::Refuse(Stranger::Myself(node));
         }
         let highest = self.members.as_ref().map(Members::highest).or(self.voters.last().copied());
         match self.known(node) {
-            Some(known) if known == shown && self.state != State::Meeting => Verdict::Accept,
+            Some(known) if known == shown && self.state != State::Meeting => PeerDecision::Accept,
             // Until the cluster is formed nobody has voted: a directory formatted anew is as good as the first.
             Some(known) if self.state != State::Meeting => {
-                Verdict::Refuse(Stranger::OtherIncarnation { node, shown, known })
+                PeerDecision::Refuse(Stranger::OtherIncarnation { node, shown, known })
             }
-            None if self.state == State::Formed && Some(node) > highest => Verdict::Accept,
-            None if self.members.is_some() => Verdict::Refuse(Stranger::Left(node)),
-            _ if !self.voters.contains(&node) => Verdict::Refuse(Stranger::NotAMember(node)),
+            None if self.state == State::Formed && Some(node) > highest => PeerDecision::Accept,
+            None if self.members.is_some() => PeerDecision::Refuse(Stranger::Left(node)),
+            _ if !self.voters.contains(&node) => PeerDecision::Refuse(Stranger::NotAMember(node)),
             _ => {
                 self.met.insert(node, shown);
                 self.away.remove(&node);
-                self.complete().map_or(Verdict::Accept, Verdict::Store)
+                self.complete().map_or(PeerDecision::Accept, PeerDecision::Store)
             }
         }
     }
@@ -180,42 +180,45 @@ mod tests {
     fn is_formed_only_when_all_are_met_and_stored() {
         let mut f = fresh();
         assert_eq!(f.missing(), [NodeId(2), NodeId(3)]);
-        assert_eq!(f.on_peer(NodeId(2), Incarnation(22)), Verdict::Accept);
+        assert_eq!(f.on_peer(NodeId(2), Incarnation(22)), PeerDecision::Accept);
         assert!(!f.is_formed());
         let all = alloc::vec![
             (NodeId(1), Incarnation(11)),
             (NodeId(2), Incarnation(22)),
             (NodeId(3), Incarnation(33))
         ];
-        assert_eq!(f.on_peer(NodeId(3), Incarnation(33)), Verdict::Store(all));
+        assert_eq!(f.on_peer(NodeId(3), Incarnation(33)), PeerDecision::Store(all));
         assert!(!f.is_formed(), "not before it is durable");
         f.on_stored();
         assert!(f.is_formed());
-        assert_eq!(f.on_peer(NodeId(2), Incarnation(22)), Verdict::Accept);
+        assert_eq!(f.on_peer(NodeId(2), Incarnation(22)), PeerDecision::Accept);
     }
 
     #[test]
     fn a_member_formatted_anew_is_a_stranger_once_the_cluster_is_formed() {
         let mut f = fresh();
-        assert_eq!(f.on_peer(NodeId(2), Incarnation(22)), Verdict::Accept);
-        assert_eq!(f.on_peer(NodeId(2), Incarnation(23)), Verdict::Accept, "nobody has voted yet");
-        assert!(matches!(f.on_peer(NodeId(3), Incarnation(33)), Verdict::Store(_)));
+        assert_eq!(f.on_peer(NodeId(2), Incarnation(22)), PeerDecision::Accept);
+        assert_eq!(f.on_peer(NodeId(2), Incarnation(23)), PeerDecision::Accept, "nobody has voted yet");
+        assert!(matches!(f.on_peer(NodeId(3), Incarnation(33)), PeerDecision::Store(_)));
         let stranger =
             Stranger::OtherIncarnation { node: NodeId(2), shown: Incarnation(24), known: Incarnation(23) };
         assert_eq!(
             f.on_peer(NodeId(2), Incarnation(24)),
-            Verdict::Refuse(stranger),
+            PeerDecision::Refuse(stranger),
             "while it is being stored"
         );
         f.on_stored();
-        assert_eq!(f.on_peer(NodeId(2), Incarnation(24)), Verdict::Refuse(stranger));
+        assert_eq!(f.on_peer(NodeId(2), Incarnation(24)), PeerDecision::Refuse(stranger));
     }
 
     #[test]
     fn refuses_who_is_no_member_or_claims_to_be_this_node() {
         let mut f = fresh();
-        assert_eq!(f.on_peer(NodeId(9), Incarnation(1)), Verdict::Refuse(Stranger::NotAMember(NodeId(9))));
-        assert_eq!(f.on_peer(NodeId(1), Incarnation(5)), Verdict::Refuse(Stranger::Myself(NodeId(1))));
+        assert_eq!(
+            f.on_peer(NodeId(9), Incarnation(1)),
+            PeerDecision::Refuse(Stranger::NotAMember(NodeId(9)))
+        );
+        assert_eq!(f.on_peer(NodeId(1), Incarnation(5)), PeerDecision::Refuse(Stranger::Myself(NodeId(1))));
     }
 
     #[test]
@@ -226,16 +229,20 @@ mod tests {
         };
         let stored: Vec<_> = (1..=3).map(founder).map(|(node, incarnation, _)| (node, incarnation)).collect();
         let mut f = Formation::new(NodeId(1), Incarnation(11), &VOTERS, &stored);
-        assert_eq!(f.on_peer(NodeId(4), Incarnation(44)), Verdict::Accept, "it may have joined meanwhile");
+        assert_eq!(
+            f.on_peer(NodeId(4), Incarnation(44)),
+            PeerDecision::Accept,
+            "it may have joined meanwhile"
+        );
         let (node, incarnation, address) = founder(4);
         let members = Members::initial((1..=3).map(founder).collect());
         let members = members.add_learner(node, incarnation, address).unwrap();
         f.on_members(members.change_voters(Some(node), Some(NodeId(2))).unwrap().settled());
-        assert_eq!(f.on_peer(NodeId(4), Incarnation(44)), Verdict::Accept);
-        assert_eq!(f.on_peer(NodeId(5), Incarnation(55)), Verdict::Accept);
-        assert_eq!(f.on_peer(NodeId(2), Incarnation(22)), Verdict::Refuse(Stranger::Left(NodeId(2))));
+        assert_eq!(f.on_peer(NodeId(4), Incarnation(44)), PeerDecision::Accept);
+        assert_eq!(f.on_peer(NodeId(5), Incarnation(55)), PeerDecision::Accept);
+        assert_eq!(f.on_peer(NodeId(2), Incarnation(22)), PeerDecision::Refuse(Stranger::Left(NodeId(2))));
         let stranger = Stranger::OtherIncarnation { node, shown: Incarnation(45), known: Incarnation(44) };
-        assert_eq!(f.on_peer(node, Incarnation(45)), Verdict::Refuse(stranger));
+        assert_eq!(f.on_peer(node, Incarnation(45)), PeerDecision::Refuse(stranger));
     }
 
     #[test]

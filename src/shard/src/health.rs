@@ -1,4 +1,5 @@
-//! The verdict: can this node, and this cluster, serve a client now? Whatever says "ready" asks here.
+//! The health of a shard: can this node, and this cluster, serve a client now?
+//! `src/server/src/admin/readiness.rs` shows the way from here to `/readyz`.
 
 use alloc::format;
 use alloc::string::String;
@@ -15,7 +16,7 @@ use crate::shard::Shard;
 const LAG_MAX_S: u64 = LAG_MAX.as_secs();
 
 impl Shard {
-    /// The verdict, by all that a shard knows. A server adds what it knows of its host.
+    /// The health status, by all that a shard knows. A server adds what it knows of its host.
     pub fn health(&self) -> Health {
         let (replica, raft) = (&self.replica, self.replica.raft.status());
         let absent = replica.absent_voters(&raft);

@@ -7,7 +7,7 @@
 //! Read `shard.rs`, `turn.rs` and `apply.rs` first. They drive `lead/`, which exists while this node leads, and
 //! `replica/`, which every node has. `reads/` and `watch/` serve clients at any node, if `health.rs` lets them.
 //! `formation.rs`, `starts.rs`,
-//! `floors.rs` and `admission_queue.rs` decide which peers and clients a driver lets in.
+//! `high_water.rs` and `admission_queue.rs` decide which peers and clients a driver lets in.
 //!
 //! What it holds to:
 //! - An answer that says something took effect leaves only from apply, found by index *and* term.
@@ -31,10 +31,10 @@ pub mod admission_queue;
 mod apply;
 mod config;
 mod counters;
-mod floors;
 mod foreign;
 pub mod formation;
 mod health;
+mod high_water;
 mod input;
 mod lead;
 mod overview;
@@ -54,7 +54,7 @@ mod watch;
 pub use action::{Actions, Note, Passed, Stage, Stop};
 pub use config::{Founding, ShardConfig};
 pub use counters::Counters;
-pub use formation::{Formation, Stranger, Verdict};
+pub use formation::{Formation, PeerDecision, Stranger};
 pub use input::{CoreId, DrainId, Input, SLOT_BITS};
 pub use palisade_machine::{Machine, Restored};
 pub use replica::access::REVOKED_WITHIN;

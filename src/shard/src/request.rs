@@ -12,7 +12,7 @@ use crate::refusals::bad;
 use crate::replica::access::need_of_watch;
 use crate::replica::queries::Read;
 use crate::shard::Shard;
-use crate::watch::{Sight, Wish};
+use crate::watch::{Visibility, Wish};
 
 impl Shard {
     /// Takes a request; every one gets exactly one answer, now or later.
@@ -102,9 +102,9 @@ impl Shard {
                 {
                     return Reply::Refused(refusal);
                 }
-                let sight =
-                    Sight::of(&mut self.replica.clients, conn, self.replica.machine.access(), &selector);
-                let wish = Wish { watch, selector, present, cursor, sight };
+                let visibility =
+                    Visibility::of(&mut self.replica.clients, conn, self.replica.machine.access(), &selector);
+                let wish = Wish { watch, selector, present, cursor, visibility };
                 self.watches.watch(now, self.replica.applied, conn, wish)
             }
             Request::Unwatch { watch } => self.watches.unwatch(conn, watch),

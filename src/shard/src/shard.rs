@@ -2,14 +2,14 @@
 
 use alloc::vec::Vec;
 
-use palisade_machine::{Effect, Machine, Remains};
+use palisade_machine::{Effect, Garbage, Machine};
 use palisade_raft::{ConfigError, Message};
 use palisade_types::{LogIndex, NodeId, Time};
 use palisade_wal::Recovered;
 
 use crate::action::{Actions, Note, Stop};
 use crate::config::ShardConfig;
-use crate::floors::Floors;
+use crate::high_water::HighWaterMarks;
 use crate::input::Input;
 use crate::lead::Lead;
 use crate::lead::leftovers::Leftovers;
@@ -33,9 +33,9 @@ pub struct Shard {
     pub(crate) reads: ReadQueue,
     pub(crate) watches: Watches,
     /// What each other member must at least hold.
-    pub(crate) floors: Floors,
+    pub(crate) high_water: HighWaterMarks,
     /// Tables of past leaderships, which are freed in steps.
-    pub(crate) remains: Remains,
+    pub(crate) garbage: Garbage,
     pub(crate) leftovers: Leftovers,
     /// The leader that was suspected at the end of the last turn.
     suspect: Option<NodeId>,
@@ -73,8 +73,8 @@ impl Shard {
             follower_reads: FollowerReads::default(),
             reads: ReadQueue::default(),
             watches,
-            floors: Floors::default(),
-            remains: Remains::default(),
+            high_water: HighWaterMarks::default(),
+            garbage: Garbage::default(),
             leftovers: Leftovers::default(),
             suspect: None,
             effects: Vec::new(),
@@ -105,7 +105,7 @@ impl Shard {
                 }
             }
             Input::Peer { from, message } => {
-                self.floors.heard(from, message.term());
+                self.high_water.heard(from, message.term());
                 self.replica.lag.heard(now, from);
                 let term = self.replica.raft.term();
                 let tells_commit = matches!(&message, Message::Append(append) if append.term >= term);
@@ -158,7 +158,7 @@ impl Shard {
         self.serve_reads(now, out);
         self.give_up_reads(now, out);
         self.run_urgent(now, out);
-        self.floors.committed(self.replica.raft.commit(), self.replica.raft.acknowledged());
+        self.high_water.committed(self.replica.raft.commit(), self.replica.raft.acknowledged());
         self.note_stages(now, out);
     }
 
@@ -187,7 +187,7 @@ impl Shard {
             next = next.min(self.watches.next_deadline(self.replica.seen));
         }
         next = next.min(self.next_read_deadline());
-        if self.replica.has_slices() || !self.remains.is_empty() {
+        if self.replica.has_slices() || !self.garbage.is_empty() {
             next = next.min(self.replica.seen);
         }
         if let Some(lead) = &self.lead {

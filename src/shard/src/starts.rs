@@ -18,7 +18,7 @@
 //! is then out of reach while this one is rolled back, two faults at a time.
 //!
 //! And a copy taken during a start, brought back before the next one, is the next one: nothing here tells
-//! it from a node that was killed. What it holds does: see `floors.rs`.
+//! it from a node that was killed. What it holds does: see `high_water.rs`.
 
 use palisade_types::{Start, Starts};
 

@@ -59,8 +59,8 @@ impl Shard {
     }
 
     /// What another member must at least hold when it is started again, by all that this node has heard of it.
-    pub fn floor_of(&self, node: NodeId) -> Holding {
-        self.floors.of(node)
+    pub fn high_water_of(&self, node: NodeId) -> Holding {
+        self.high_water.of(node)
     }
 
     /// Applied up to here.

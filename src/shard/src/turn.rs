@@ -24,11 +24,11 @@ impl Shard {
             if let Some(lead) = &mut self.lead {
                 lead.start_clocks(&self.replica);
             }
-            self.remains.drop_some();
+            self.garbage.drop_some();
         }
         self.replica.follow_rates();
         self.replica.note_lag(now, self.is_serving());
-        self.replica.note_currency(now, self.is_serving());
+        self.replica.update_staleness(now, self.is_serving());
         if self.replica.is_left_behind() {
             self.watches.shed(&mut out.shed);
         } else if !self.replica.has_old_rights() {
@@ -157,7 +157,7 @@ impl Shard {
     fn depose(&mut self, leader: Option<NodeId>, out: &mut Actions) {
         if let Some(mut lead) = self.lead.take() {
             self.leftovers.exchange(&mut lead, self.replica.config.mutants);
-            lead.end(leader.or_else(|| self.replica.leader_hint()), &mut self.remains, out);
+            lead.end(leader.or_else(|| self.replica.leader_hint()), &mut self.garbage, out);
         }
     }
 

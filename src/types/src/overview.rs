@@ -64,7 +64,7 @@ pub struct Load {
 /// The state of a cluster in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Verdict {
+pub enum HealthStatus {
     /// It serves, and all voters are up.
     Healthy,
     /// It serves, and survives fewer failures than it should.
@@ -73,13 +73,16 @@ pub enum Verdict {
     Down,
 }
 
-impl Verdict {
+/// The former name of [`HealthStatus`].
+pub use HealthStatus as Verdict;
+
+impl HealthStatus {
     /// Its name for people and in JSON.
     pub fn word(self) -> &'static str {
         match self {
-            Verdict::Healthy => "healthy",
-            Verdict::Degraded => "degraded",
-            Verdict::Down => "down",
+            HealthStatus::Healthy => "healthy",
+            HealthStatus::Degraded => "degraded",
+            HealthStatus::Down => "down",
         }
     }
 }
@@ -103,15 +106,18 @@ impl Overview {
         (voters().filter(|member| member.trouble.is_none()).count(), voters().count())
     }
 
-    pub fn verdict(&self) -> Verdict {
+    /// The health status of the cluster. JSON has it in the field `verdict`.
+    pub fn verdict(&self) -> HealthStatus {
         match self.voters() {
-            (up, all) if self.trouble.is_some() || self.leader.is_none() || up <= all / 2 => Verdict::Down,
-            (up, all) if up < all => Verdict::Degraded,
-            _ => Verdict::Healthy,
+            (up, all) if self.trouble.is_some() || self.leader.is_none() || up <= all / 2 => {
+                HealthStatus::Down
+            }
+            (up, all) if up < all => HealthStatus::Degraded,
+            _ => HealthStatus::Healthy,
         }
     }
 
-    /// The verdict in a line, such as `degraded: 2 of 3 voters are up`.
+    /// The health status in a line, such as `degraded: 2 of 3 voters are up`.
     pub fn summary(&self) -> String {
         let (up, all) = self.voters();
         let are = if up == 1 { "is" } else { "are" };
@@ -122,7 +128,9 @@ impl Overview {
     /// Whether the cluster loses nothing if this member stops now: it does not help, or a majority is up without it.
     pub fn can_spare(&self, member: &MemberState) -> bool {
         let (up, all) = self.voters();
-        !member.votes || member.trouble.is_some() || (self.verdict() != Verdict::Down && up - 1 > all / 2)
+        !member.votes
+            || member.trouble.is_some()
+            || (self.verdict() != HealthStatus::Down && up - 1 > all / 2)
     }
 }
 
@@ -160,7 +168,7 @@ mod tests {
             assert_eq!((&*cluster.summary(), &*can), (summary, spare));
         }
         let stuck = Overview { trouble: Some(String::new()), ..cluster("vvv") };
-        assert!(stuck.verdict() == Verdict::Down && !stuck.can_spare(&stuck.members[0]));
+        assert!(stuck.verdict() == HealthStatus::Down && !stuck.can_spare(&stuck.members[0]));
         assert_eq!(
             Overview { leader: None, ..cluster("vvv") }.summary(),
             "down: 3 of 3 voters are up, and none leads"

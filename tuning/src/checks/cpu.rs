@@ -191,7 +191,7 @@ pub(super) fn numa(root: &Root) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Verdict;
+    use crate::CheckStatus;
     use crate::root::Fixture;
 
     fn topology(cores: usize, siblings: Vec<Vec<usize>>) -> Result<Topology, Unread> {
@@ -201,7 +201,16 @@ mod tests {
     #[test]
     fn a_clock_that_is_slewed_far_is_worth_a_word_and_one_that_is_kept_right_is_not() {
         let verdicts = [0, 500, -500, 83_333, -100_000].map(|ppm| slewing(ppm).verdict);
-        assert_eq!(verdicts, [Verdict::Good, Verdict::Good, Verdict::Good, Verdict::Advice, Verdict::Advice]);
+        assert_eq!(
+            verdicts,
+            [
+                CheckStatus::Good,
+                CheckStatus::Good,
+                CheckStatus::Good,
+                CheckStatus::Advice,
+                CheckStatus::Advice
+            ]
+        );
     }
 
     #[test]
@@ -214,15 +223,15 @@ mod tests {
             ]);
             clock_source(&fixture.root())
         };
-        assert_eq!(check("tsc\n", "tsc\n").verdict, Verdict::Good);
-        assert_eq!(check("kvm-clock\n", "kvm-clock\n").verdict, Verdict::Good);
-        assert_eq!(check("xen\n", "xen tsc\n").verdict, Verdict::Advice);
+        assert_eq!(check("tsc\n", "tsc\n").verdict, CheckStatus::Good);
+        assert_eq!(check("kvm-clock\n", "kvm-clock\n").verdict, CheckStatus::Good);
+        assert_eq!(check("xen\n", "xen tsc\n").verdict, CheckStatus::Advice);
         let hpet = check("hpet\n", "tsc hpet\n");
-        assert_eq!(hpet.verdict, Verdict::Bad);
+        assert_eq!(hpet.verdict, CheckStatus::Bad);
         assert!(hpet.remedy.unwrap().starts_with("echo tsc") && hpet.undo.unwrap().starts_with("echo hpet"));
         let stuck = check("acpi_pm\n", "acpi_pm\n");
-        assert!(stuck.verdict == Verdict::Bad && stuck.remedy.unwrap().contains("dmesg"));
-        assert_eq!(clock_source(&Fixture::new(&[]).root()).verdict, Verdict::Advice);
+        assert!(stuck.verdict == CheckStatus::Bad && stuck.remedy.unwrap().contains("dmesg"));
+        assert_eq!(clock_source(&Fixture::new(&[]).root()).verdict, CheckStatus::Advice);
     }
 
     #[test]
@@ -234,21 +243,21 @@ mod tests {
             }
             governor(&fixture.root()).verdict
         };
-        assert_eq!(verdict(&[]), Verdict::NotApplicable);
-        assert_eq!(verdict(&["performance\n", "performance\n"]), Verdict::Good);
-        assert_eq!(verdict(&["performance\n", "powersave\n"]), Verdict::Advice);
-        assert_eq!(governor(&Fixture::new(&[]).root()).verdict, Verdict::Advice);
+        assert_eq!(verdict(&[]), CheckStatus::NotApplicable);
+        assert_eq!(verdict(&["performance\n", "performance\n"]), CheckStatus::Good);
+        assert_eq!(verdict(&["performance\n", "powersave\n"]), CheckStatus::Advice);
+        assert_eq!(governor(&Fixture::new(&[]).root()).verdict, CheckStatus::Advice);
     }
 
     #[test]
     fn numbers_of_cpus() {
         let fixture = Fixture::new(&[("/proc/cpuinfo", "processor\t: 0\nmodel name\t: Some CPU\n")]);
         let check = cpus(&fixture.root(), &topology(2, vec![]));
-        assert_eq!((check.verdict, check.found.as_str()), (Verdict::Good, "2 x Some CPU"));
+        assert_eq!((check.verdict, check.found.as_str()), (CheckStatus::Good, "2 x Some CPU"));
         let one = cpus(&Fixture::new(&[]).root(), &topology(1, vec![]));
-        assert_eq!((one.verdict, one.found.as_str()), (Verdict::Advice, "1 x model unknown"));
+        assert_eq!((one.verdict, one.found.as_str()), (CheckStatus::Advice, "1 x model unknown"));
         let none = cpus(&fixture.root(), &Err(Unread::Absent("x".to_owned())));
-        assert_eq!(none.verdict, Verdict::Advice);
+        assert_eq!(none.verdict, CheckStatus::Advice);
     }
 
     #[test]
@@ -257,35 +266,35 @@ mod tests {
             let fixture = Fixture::new(&[("/proc/loadavg", text)]);
             load(&fixture.root(), &topology(2, vec![])).verdict
         };
-        assert_eq!(verdict("2.00 9.00 9.00 1/99 7\n"), Verdict::Good);
-        assert_eq!(verdict("2.01 0.00 0.00 1/99 7\n"), Verdict::Advice);
-        assert_eq!(verdict("strange\n"), Verdict::Advice);
+        assert_eq!(verdict("2.00 9.00 9.00 1/99 7\n"), CheckStatus::Good);
+        assert_eq!(verdict("2.01 0.00 0.00 1/99 7\n"), CheckStatus::Advice);
+        assert_eq!(verdict("strange\n"), CheckStatus::Advice);
     }
 
     #[test]
     fn shared_cores() {
         let pairs = |n: usize| (0..n).map(|c| vec![c, c + n]).collect::<Vec<_>>();
-        assert_eq!(smt(&topology(2, vec![])).verdict, Verdict::NotApplicable);
-        assert_eq!(smt(&topology(2, vec![vec![0], vec![1]])).verdict, Verdict::Good);
-        assert_eq!(smt(&topology(2, pairs(1))).verdict, Verdict::Good, "nothing to pin on two CPUs");
+        assert_eq!(smt(&topology(2, vec![])).verdict, CheckStatus::NotApplicable);
+        assert_eq!(smt(&topology(2, vec![vec![0], vec![1]])).verdict, CheckStatus::Good);
+        assert_eq!(smt(&topology(2, pairs(1))).verdict, CheckStatus::Good, "nothing to pin on two CPUs");
         let eight = smt(&topology(8, pairs(4)));
-        assert_eq!(eight.verdict, Verdict::Advice);
+        assert_eq!(eight.verdict, CheckStatus::Advice);
         assert!(eight.remedy.unwrap().ends_with("cores = [1, 2, 3]"));
-        assert_eq!(smt(&Err(Unread::Absent("x".to_owned()))).verdict, Verdict::Advice);
+        assert_eq!(smt(&Err(Unread::Absent("x".to_owned()))).verdict, CheckStatus::Advice);
     }
 
     #[test]
     fn nodes_of_memory() {
         let nodes = |text| Fixture::new(&[("/sys/devices/system/node/online", text)]);
-        assert_eq!(numa(&nodes("0\n").root()).verdict, Verdict::Good);
-        assert_eq!(numa(&nodes("strange\n").root()).verdict, Verdict::Advice);
+        assert_eq!(numa(&nodes("0\n").root()).verdict, CheckStatus::Good);
+        assert_eq!(numa(&nodes("strange\n").root()).verdict, CheckStatus::Advice);
         let without = Fixture::new(&[("/sys/devices/system/cpu/online", "0\n")]);
-        assert_eq!(numa(&without.root()).verdict, Verdict::NotApplicable);
-        assert_eq!(numa(&Fixture::new(&[]).root()).verdict, Verdict::Advice);
+        assert_eq!(numa(&without.root()).verdict, CheckStatus::NotApplicable);
+        assert_eq!(numa(&Fixture::new(&[]).root()).verdict, CheckStatus::Advice);
         let two = nodes("0-1\n");
         two.write("/sys/devices/system/node/node0/cpulist", "0-7\n");
         let check = numa(&two.root());
-        assert_eq!(check.verdict, Verdict::Advice);
+        assert_eq!(check.verdict, CheckStatus::Advice);
         let remedy = check.remedy.unwrap();
         assert!(remedy.contains("node 0: 0-7") && remedy.contains("node1/cpulist is not there"), "{remedy}");
     }

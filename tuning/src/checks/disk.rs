@@ -224,7 +224,7 @@ fn dsync(result: &io::Result<Cost>, other: &io::Result<Cost>) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Verdict;
+    use crate::CheckStatus;
     use crate::root::Fixture;
 
     fn mounted(kind: &str, options: &str) -> Check {
@@ -236,30 +236,30 @@ mod tests {
     #[test]
     fn file_systems() {
         for (kind, verdict) in [
-            ("ext4", Verdict::Good),
-            ("xfs", Verdict::Good),
-            ("overlay", Verdict::Advice),
-            ("btrfs", Verdict::Advice),
-            ("zfs", Verdict::Advice),
-            ("newfs", Verdict::Advice),
-            ("tmpfs", Verdict::Bad),
-            ("ramfs", Verdict::Bad),
-            ("nfs4", Verdict::Bad),
-            ("cifs", Verdict::Bad),
+            ("ext4", CheckStatus::Good),
+            ("xfs", CheckStatus::Good),
+            ("overlay", CheckStatus::Advice),
+            ("btrfs", CheckStatus::Advice),
+            ("zfs", CheckStatus::Advice),
+            ("newfs", CheckStatus::Advice),
+            ("tmpfs", CheckStatus::Bad),
+            ("ramfs", CheckStatus::Bad),
+            ("nfs4", CheckStatus::Bad),
+            ("cifs", CheckStatus::Bad),
         ] {
             assert_eq!(mounted(kind, "rw").verdict, verdict, "{kind}");
         }
-        assert_eq!(mounted("ext4", "rw,barrier=0").verdict, Verdict::Bad);
-        assert_eq!(mounted("xfs", "rw,nobarrier").verdict, Verdict::Bad);
-        assert_eq!(mounted("ext4", "ro").verdict, Verdict::Bad);
+        assert_eq!(mounted("ext4", "rw,barrier=0").verdict, CheckStatus::Bad);
+        assert_eq!(mounted("xfs", "rw,nobarrier").verdict, CheckStatus::Bad);
+        assert_eq!(mounted("ext4", "ro").verdict, CheckStatus::Bad);
     }
 
     #[test]
     fn a_mount_table_that_is_absent_or_strange_is_said() {
         let look = |f: &Fixture| file_system(&f.root(), Path::new("/"), Path::new("/"));
-        assert_eq!(look(&Fixture::new(&[])).verdict, Verdict::Advice);
+        assert_eq!(look(&Fixture::new(&[])).verdict, CheckStatus::Advice);
         let strange = look(&Fixture::new(&[("/proc/self/mountinfo", "strange\n")]));
-        assert_eq!(strange.verdict, Verdict::Advice);
+        assert_eq!(strange.verdict, CheckStatus::Advice);
         assert!(strange.found.contains("nothing about /"), "{}", strange.found);
     }
 
@@ -267,49 +267,49 @@ mod tests {
     fn a_directory_that_is_not_there_yet_is_said() {
         let fixture = Fixture::new(&[("/proc/self/mountinfo", "27 1 1:0 / / rw - ext4 /dev/vda rw\n")]);
         let check = file_system(&fixture.root(), Path::new("/no such directory"), Path::new("/"));
-        assert!(check.verdict == Verdict::Good && check.found.contains("not there yet"));
+        assert!(check.verdict == CheckStatus::Good && check.found.contains("not there yet"));
     }
 
     #[test]
     fn room() {
         for (free, verdict) in [
-            (SPACE_MIN - 1, Verdict::Bad),
-            (SPACE_MIN, Verdict::Advice),
-            (SPACE_WANTED - 1, Verdict::Advice),
-            (SPACE_WANTED, Verdict::Good),
+            (SPACE_MIN - 1, CheckStatus::Bad),
+            (SPACE_MIN, CheckStatus::Advice),
+            (SPACE_WANTED - 1, CheckStatus::Advice),
+            (SPACE_WANTED, CheckStatus::Good),
         ] {
             assert_eq!(judge_space(free).verdict, verdict, "{free}");
         }
-        assert_eq!(space(Path::new("/no such directory")).verdict, Verdict::Advice);
+        assert_eq!(space(Path::new("/no such directory")).verdict, CheckStatus::Advice);
     }
 
     #[test]
     fn costs_of_a_sync() {
         let verdict = |p99| fdatasync(&Ok(Cost { p50: 100, p99, writes: 200 })).verdict;
-        assert_eq!(verdict(P99_WANTED), Verdict::Good);
-        assert_eq!(verdict(P99_WANTED + 1), Verdict::Advice);
-        assert_eq!(verdict(P99_MAX), Verdict::Advice);
-        assert_eq!(verdict(P99_MAX + 1), Verdict::Bad);
+        assert_eq!(verdict(P99_WANTED), CheckStatus::Good);
+        assert_eq!(verdict(P99_WANTED + 1), CheckStatus::Advice);
+        assert_eq!(verdict(P99_MAX), CheckStatus::Advice);
+        assert_eq!(verdict(P99_MAX + 1), CheckStatus::Bad);
         let no = || io::Error::from_raw_os_error(libc::EIO);
-        assert_eq!(fdatasync(&Err(no())).verdict, Verdict::Bad);
-        assert_eq!(dsync(&Err(no()), &Err(no())).verdict, Verdict::NotApplicable);
+        assert_eq!(fdatasync(&Err(no())).verdict, CheckStatus::Bad);
+        assert_eq!(dsync(&Err(no()), &Err(no())).verdict, CheckStatus::NotApplicable);
         let cost = Cost { p50: 1, p99: 1, writes: 1 };
-        assert_eq!(dsync(&Ok(cost), &Ok(cost)).verdict, Verdict::Good);
+        assert_eq!(dsync(&Ok(cost), &Ok(cost)).verdict, CheckStatus::Good);
     }
 
     #[test]
     fn direct_writes() {
-        assert_eq!(direct(&Ok(())).verdict, Verdict::Good);
-        assert_eq!(direct(&Err(io::Error::from_raw_os_error(libc::EINVAL))).verdict, Verdict::Bad);
+        assert_eq!(direct(&Ok(())).verdict, CheckStatus::Good);
+        assert_eq!(direct(&Err(io::Error::from_raw_os_error(libc::EINVAL))).verdict, CheckStatus::Bad);
     }
 
     #[test]
     fn what_is_not_to_be_measured_is_not() {
         let dir = tempfile::tempdir().unwrap();
         let checks = costs(dir.path(), Options { measure_disk: false, iterations: 200 });
-        let skipped = checks.iter().filter(|c| c.verdict == Verdict::NotApplicable).count();
+        let skipped = checks.iter().filter(|c| c.verdict == CheckStatus::NotApplicable).count();
         assert_eq!((checks.len(), skipped), (3, 2));
         let none = costs(&dir.path().join("none"), Options::default());
-        assert!(none.len() == 1 && none[0].verdict == Verdict::Bad);
+        assert!(none.len() == 1 && none[0].verdict == CheckStatus::Bad);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::names;
 use crate::Io;
-use crate::check::{Check, Verdict};
+use crate::check::{Check, CheckStatus};
 
 const NAME: &str = "io";
 const WHY: &str = "a node writes its disk by io_uring or by threads; both are equally durable";
@@ -13,10 +13,10 @@ const OF_THE_RING: [&str; 4] = [names::KERNEL, names::IO_URING, names::LOCKED_ME
 pub(super) fn decide(checks: &mut [Check], io: Io) -> Check {
     let mut obstacles = Vec::new();
     for check in checks.iter_mut().filter(|check| OF_THE_RING.contains(&check.name)) {
-        if io == Io::Threads && check.verdict != Verdict::Good {
+        if io == Io::Threads && check.verdict != CheckStatus::Good {
             *check = Check::not_applicable(check.name, "not needed", "the node is configured for threads");
-        } else if io == Io::Auto && check.verdict == Verdict::Bad {
-            check.verdict = Verdict::Advice;
+        } else if io == Io::Auto && check.verdict == CheckStatus::Bad {
+            check.verdict = CheckStatus::Advice;
             obstacles.push(check.name);
         }
     }
@@ -37,13 +37,13 @@ mod tests {
     fn what_only_the_ring_needs_is_bad_only_where_the_ring_is_demanded() {
         for name in OF_THE_RING {
             for (io, form, verdict) in [
-                (Io::Auto, "threads, because", Verdict::Advice),
-                (Io::IoUring, "io_uring", Verdict::Bad),
-                (Io::Threads, "threads, as", Verdict::NotApplicable),
+                (Io::Auto, "threads, because", CheckStatus::Advice),
+                (Io::IoUring, "io_uring", CheckStatus::Bad),
+                (Io::Threads, "threads, as", CheckStatus::NotApplicable),
             ] {
                 let mut checks = [Check::bad(name, "no", "why"), Check::bad(names::FDATASYNC, "no", "why")];
                 assert!(decide(&mut checks, io).found.starts_with(form), "{name}, {io:?}");
-                assert_eq!(checks.map(|check| check.verdict), [verdict, Verdict::Bad], "{name}, {io:?}");
+                assert_eq!(checks.map(|check| check.verdict), [verdict, CheckStatus::Bad], "{name}, {io:?}");
             }
         }
     }

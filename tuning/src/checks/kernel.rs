@@ -66,27 +66,27 @@ pub(super) fn io_uring(root: &Root, attempt: &io::Result<()>) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Verdict;
+    use crate::CheckStatus;
     use crate::root::Fixture;
 
     #[test]
     fn releases() {
         let verdict = |text| release(&Fixture::new(&[("/proc/sys/kernel/osrelease", text)]).root()).verdict;
-        assert_eq!(verdict("6.18.44-generic\n"), Verdict::Good);
-        assert_eq!(verdict("5.8.0\n"), Verdict::Good);
-        assert_eq!(verdict("5.4.0-200\n"), Verdict::Bad);
-        assert_eq!(verdict("4.19\n"), Verdict::Bad);
-        assert_eq!(verdict("strange\n"), Verdict::Advice);
-        assert_eq!(release(&Fixture::new(&[]).root()).verdict, Verdict::Advice);
+        assert_eq!(verdict("6.18.44-generic\n"), CheckStatus::Good);
+        assert_eq!(verdict("5.8.0\n"), CheckStatus::Good);
+        assert_eq!(verdict("5.4.0-200\n"), CheckStatus::Bad);
+        assert_eq!(verdict("4.19\n"), CheckStatus::Bad);
+        assert_eq!(verdict("strange\n"), CheckStatus::Advice);
+        assert_eq!(release(&Fixture::new(&[]).root()).verdict, CheckStatus::Advice);
     }
 
     #[test]
     fn rings() {
         let no = Err(io::Error::from_raw_os_error(libc::EPERM));
         for (setting, works, without) in [
-            ("0", Verdict::Good, Verdict::Bad),
-            ("1", Verdict::Advice, Verdict::Bad),
-            ("2", Verdict::Advice, Verdict::Bad),
+            ("0", CheckStatus::Good, CheckStatus::Bad),
+            ("1", CheckStatus::Advice, CheckStatus::Bad),
+            ("2", CheckStatus::Advice, CheckStatus::Bad),
         ] {
             let fixture = Fixture::new(&[("/proc/sys/kernel/io_uring_disabled", setting)]);
             assert_eq!(io_uring(&fixture.root(), &Ok(())).verdict, works, "{setting}");
@@ -103,6 +103,6 @@ mod tests {
             );
         }
         let before = Fixture::new(&[]);
-        assert_eq!(io_uring(&before.root(), &Ok(())).verdict, Verdict::Good);
+        assert_eq!(io_uring(&before.root(), &Ok(())).verdict, CheckStatus::Good);
     }
 }

@@ -74,14 +74,14 @@ pub(super) fn open_files(root: &Root) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Verdict;
+    use crate::CheckStatus;
     use crate::root::Fixture;
 
     fn host(limits: &str, capabilities: &str) -> Fixture {
         Fixture::new(&[(LIMITS, limits), ("/proc/self/status", &format!("CapEff:\t{capabilities}\n"))])
     }
 
-    fn locked(hard: &str, capabilities: &str) -> Verdict {
+    fn locked(hard: &str, capabilities: &str) -> CheckStatus {
         let text = format!("Max locked memory    65536    {hard}    bytes\n");
         locked_memory(&host(&text, capabilities).root()).verdict
     }
@@ -89,14 +89,14 @@ mod tests {
     #[test]
     fn memory_to_lock() {
         let (none, lock) = ("0000000000000000", "0000000000004000");
-        assert_eq!(locked("524287", none), Verdict::Bad);
-        assert_eq!(locked("524287", lock), Verdict::Bad, "glommio asks the limit, not the capability");
-        assert_eq!(locked("524288", none), Verdict::Advice);
-        assert_eq!(locked("524288", lock), Verdict::Good);
-        assert_eq!(locked("67108864", none), Verdict::Good);
-        assert_eq!(locked("unlimited", none), Verdict::Good);
-        assert_eq!(locked("8388608", "strange"), Verdict::Advice);
-        assert_eq!(locked_memory(&Fixture::new(&[]).root()).verdict, Verdict::Advice);
+        assert_eq!(locked("524287", none), CheckStatus::Bad);
+        assert_eq!(locked("524287", lock), CheckStatus::Bad, "glommio asks the limit, not the capability");
+        assert_eq!(locked("524288", none), CheckStatus::Advice);
+        assert_eq!(locked("524288", lock), CheckStatus::Good);
+        assert_eq!(locked("67108864", none), CheckStatus::Good);
+        assert_eq!(locked("unlimited", none), CheckStatus::Good);
+        assert_eq!(locked("8388608", "strange"), CheckStatus::Advice);
+        assert_eq!(locked_memory(&Fixture::new(&[]).root()).verdict, CheckStatus::Advice);
     }
 
     #[test]
@@ -105,11 +105,11 @@ mod tests {
             let text = format!("Max open files    256    {hard}    files\n");
             open_files(&host(&text, "0").root()).verdict
         };
-        assert_eq!(verdict("1023"), Verdict::Bad);
-        assert_eq!(verdict("1024"), Verdict::Advice);
-        assert_eq!(verdict("19999"), Verdict::Advice);
-        assert_eq!(verdict("20000"), Verdict::Good);
-        assert_eq!(verdict("unlimited"), Verdict::Good);
-        assert_eq!(verdict("strange"), Verdict::Advice);
+        assert_eq!(verdict("1023"), CheckStatus::Bad);
+        assert_eq!(verdict("1024"), CheckStatus::Advice);
+        assert_eq!(verdict("19999"), CheckStatus::Advice);
+        assert_eq!(verdict("20000"), CheckStatus::Good);
+        assert_eq!(verdict("unlimited"), CheckStatus::Good);
+        assert_eq!(verdict("strange"), CheckStatus::Advice);
     }
 }

@@ -58,20 +58,20 @@ pub(super) fn swap(root: &Root) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Verdict;
+    use crate::CheckStatus;
     use crate::root::Fixture;
 
     #[test]
     fn pages() {
         let path = "/sys/kernel/mm/transparent_hugepage/enabled";
         let verdict = |text| huge_pages(&Fixture::new(&[(path, text)]).root()).verdict;
-        assert_eq!(verdict("[always] madvise never\n"), Verdict::Advice);
-        assert_eq!(verdict("always [madvise] never\n"), Verdict::Good);
-        assert_eq!(verdict("always madvise [never]\n"), Verdict::Good);
-        assert_eq!(verdict("[sometimes]\n"), Verdict::Advice);
+        assert_eq!(verdict("[always] madvise never\n"), CheckStatus::Advice);
+        assert_eq!(verdict("always [madvise] never\n"), CheckStatus::Good);
+        assert_eq!(verdict("always madvise [never]\n"), CheckStatus::Good);
+        assert_eq!(verdict("[sometimes]\n"), CheckStatus::Advice);
         assert_eq!(
             huge_pages(&Fixture::new(&[("/sys/kernel/notes", "")]).root()).verdict,
-            Verdict::NotApplicable
+            CheckStatus::NotApplicable
         );
         assert!(huge_pages(&Fixture::new(&[]).root()).found.starts_with("unknown"));
     }
@@ -84,11 +84,14 @@ mod tests {
             let files = [("/proc/swaps", swaps), ("/proc/sys/vm/swappiness", swappiness)];
             swap(&Fixture::new(&files).root()).verdict
         };
-        assert_eq!(verdict(none, "60\n"), Verdict::Good);
-        assert_eq!(verdict(&one, "60\n"), Verdict::Advice);
-        assert_eq!(verdict(&one, "1\n"), Verdict::Good);
-        assert_eq!(verdict(&one, "strange\n"), Verdict::Advice);
-        assert_eq!(swap(&Fixture::new(&[("/proc/self/status", "")]).root()).verdict, Verdict::NotApplicable);
+        assert_eq!(verdict(none, "60\n"), CheckStatus::Good);
+        assert_eq!(verdict(&one, "60\n"), CheckStatus::Advice);
+        assert_eq!(verdict(&one, "1\n"), CheckStatus::Good);
+        assert_eq!(verdict(&one, "strange\n"), CheckStatus::Advice);
+        assert_eq!(
+            swap(&Fixture::new(&[("/proc/self/status", "")]).root()).verdict,
+            CheckStatus::NotApplicable
+        );
         assert!(swap(&Fixture::new(&[]).root()).found.starts_with("unknown"));
     }
 }

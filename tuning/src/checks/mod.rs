@@ -78,7 +78,7 @@ fn unknown_cpus(name: &'static str, error: &Unread) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Verdict;
+    use crate::CheckStatus;
     use crate::root::Fixture;
 
     #[test]
@@ -88,7 +88,7 @@ mod tests {
         let options = Options { measure_disk: false, iterations: 0 };
         let report = run(&fixture.root(), &Err(io::Error::other("no")), dir.path(), options, Io::IoUring);
         assert!(!report.is_fit(), "no ring, no service");
-        assert!(report.count(Verdict::Advice) >= 5, "what cannot be read is said: {report}");
+        assert!(report.count(CheckStatus::Advice) >= 5, "what cannot be read is said: {report}");
     }
 
     #[test]
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(distinct.len(), found.len(), "names are unique: {found:?}");
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         assert!(report.checks.iter().all(|c| !c.found.is_empty() && !c.why.is_empty()));
-        let remedied = |c: &&Check| matches!(c.verdict, Verdict::Advice | Verdict::Bad);
+        let remedied = |c: &&Check| matches!(c.verdict, CheckStatus::Advice | CheckStatus::Bad);
         for check in report.checks.iter().filter(remedied) {
             assert!(check.remedy.is_some() && check.undo.is_some(), "{} has no remedy", check.name);
         }
@@ -117,6 +117,6 @@ mod tests {
         let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();
         let report = run(&Fixture::new(&[]).root(), &Ok(()), &file, Options::default(), Io::Auto);
-        assert!(report.checks.iter().any(|c| c.name == "data directory" && c.verdict == Verdict::Bad));
+        assert!(report.checks.iter().any(|c| c.name == "data directory" && c.verdict == CheckStatus::Bad));
     }
 }

@@ -185,7 +185,7 @@ fn idle_restart(root: &Root, cards: &Result<Vec<Card>, Unread>) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Verdict;
+    use crate::CheckStatus;
     use crate::root::Fixture;
 
     /// A host with loopback and one card of so many queues, each with an interrupt on the CPU given.
@@ -203,24 +203,24 @@ mod tests {
         fixture
     }
 
-    fn verdicts(fixture: &Fixture, cpus: usize) -> (Verdict, Verdict) {
+    fn verdicts(fixture: &Fixture, cpus: usize) -> (CheckStatus, CheckStatus) {
         let cards = cards(&fixture.root());
         (queues(&cards, cpus).verdict, interrupts(&cards, cpus).verdict)
     }
 
     #[test]
     fn loopback_has_no_queues() {
-        assert_eq!(verdicts(&host(&[]), 8), (Verdict::NotApplicable, Verdict::NotApplicable));
-        assert_eq!(verdicts(&Fixture::new(&[]), 8), (Verdict::Advice, Verdict::Advice));
+        assert_eq!(verdicts(&host(&[]), 8), (CheckStatus::NotApplicable, CheckStatus::NotApplicable));
+        assert_eq!(verdicts(&Fixture::new(&[]), 8), (CheckStatus::Advice, CheckStatus::Advice));
     }
 
     #[test]
     fn queues_and_their_interrupts() {
-        assert_eq!(verdicts(&host(&["0-1"]), 2), (Verdict::Good, Verdict::Good));
-        assert_eq!(verdicts(&host(&["0"]), 8), (Verdict::Advice, Verdict::Good));
-        assert_eq!(verdicts(&host(&["0", "1"]), 8), (Verdict::Good, Verdict::Good));
-        assert_eq!(verdicts(&host(&["1", "1"]), 8), (Verdict::Good, Verdict::Advice));
-        assert_eq!(verdicts(&host(&["", ""]), 8), (Verdict::Good, Verdict::NotApplicable));
+        assert_eq!(verdicts(&host(&["0-1"]), 2), (CheckStatus::Good, CheckStatus::Good));
+        assert_eq!(verdicts(&host(&["0"]), 8), (CheckStatus::Advice, CheckStatus::Good));
+        assert_eq!(verdicts(&host(&["0", "1"]), 8), (CheckStatus::Good, CheckStatus::Good));
+        assert_eq!(verdicts(&host(&["1", "1"]), 8), (CheckStatus::Good, CheckStatus::Advice));
+        assert_eq!(verdicts(&host(&["", ""]), 8), (CheckStatus::Good, CheckStatus::NotApplicable));
     }
 
     #[test]
@@ -245,17 +245,17 @@ mod tests {
             let fixture = Fixture::new(&[("/proc/sys/net/core/somaxconn", text)]);
             somaxconn(&fixture.root()).verdict
         };
-        assert_eq!(backlog("4096\n"), Verdict::Good);
-        assert_eq!(backlog("128\n"), Verdict::Advice);
-        assert_eq!(backlog("strange\n"), Verdict::Advice);
+        assert_eq!(backlog("4096\n"), CheckStatus::Good);
+        assert_eq!(backlog("128\n"), CheckStatus::Advice);
+        assert_eq!(backlog("strange\n"), CheckStatus::Advice);
         let ports = |text| {
             let fixture = Fixture::new(&[("/proc/sys/net/ipv4/ip_local_port_range", text)]);
             client_ports(&fixture.root()).verdict
         };
-        assert_eq!(ports("32768\t60999\n"), Verdict::Good);
-        assert_eq!(ports("1024\t65535\n"), Verdict::Advice, "holds the ports of nodes");
-        assert_eq!(ports("50000\t60999\n"), Verdict::Advice, "too few");
-        assert_eq!(ports("strange\n"), Verdict::Advice);
+        assert_eq!(ports("32768\t60999\n"), CheckStatus::Good);
+        assert_eq!(ports("1024\t65535\n"), CheckStatus::Advice, "holds the ports of nodes");
+        assert_eq!(ports("50000\t60999\n"), CheckStatus::Advice, "too few");
+        assert_eq!(ports("strange\n"), CheckStatus::Advice);
     }
 
     #[test]
@@ -263,11 +263,11 @@ mod tests {
         let path = "/proc/sys/net/ipv4/tcp_slow_start_after_idle";
         let verdict = |fixture: &Fixture| idle_restart(&fixture.root(), &cards(&fixture.root())).verdict;
         let fixture = host(&["0"]);
-        assert_eq!(verdict(&fixture), Verdict::Advice, "unread");
+        assert_eq!(verdict(&fixture), CheckStatus::Advice, "unread");
         fixture.write(path, "0\n");
-        assert_eq!(verdict(&fixture), Verdict::Good);
+        assert_eq!(verdict(&fixture), CheckStatus::Good);
         fixture.write(path, "1\n");
-        assert_eq!(verdict(&fixture), Verdict::Advice);
-        assert_eq!(verdict(&host(&[])), Verdict::NotApplicable);
+        assert_eq!(verdict(&fixture), CheckStatus::Advice);
+        assert_eq!(verdict(&host(&[])), CheckStatus::NotApplicable);
     }
 }

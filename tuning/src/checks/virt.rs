@@ -118,26 +118,26 @@ fn least_quota(root: &Root, groups: &str) -> Result<Option<(f64, String)>, Unrea
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Verdict;
+    use crate::CheckStatus;
     use crate::root::Fixture;
 
     #[test]
     fn machines() {
         let check = |info| machine(&Fixture::new(&[("/proc/cpuinfo", info)]).root());
         let guest = check("flags\t: fpu hypervisor lahf_lm\n");
-        assert!(guest.verdict == Verdict::Good && guest.found.starts_with("virtual"));
+        assert!(guest.verdict == CheckStatus::Good && guest.found.starts_with("virtual"));
         assert!(check("flags\t: fpu lahf_lm\n").found.starts_with("no hypervisor"));
-        assert_eq!(check("processor\t: 0\n").verdict, Verdict::NotApplicable);
-        assert_eq!(machine(&Fixture::new(&[]).root()).verdict, Verdict::Advice);
+        assert_eq!(check("processor\t: 0\n").verdict, CheckStatus::NotApplicable);
+        assert_eq!(machine(&Fixture::new(&[]).root()).verdict, CheckStatus::Advice);
     }
 
     #[test]
     fn stolen_time() {
         let verdict = |text| steal(&Fixture::new(&[("/proc/stat", text)]).root()).verdict;
-        assert_eq!(verdict("cpu  500 0 0 495 0 0 0 5 0 0\n"), Verdict::Good);
-        assert_eq!(verdict("cpu  500 0 0 490 0 0 0 10 0 0\n"), Verdict::Advice);
-        assert_eq!(verdict("cpu  500 0 0 400 0 0 0 100 0 0\n"), Verdict::Bad);
-        assert_eq!(verdict("strange\n"), Verdict::Advice);
+        assert_eq!(verdict("cpu  500 0 0 495 0 0 0 5 0 0\n"), CheckStatus::Good);
+        assert_eq!(verdict("cpu  500 0 0 490 0 0 0 10 0 0\n"), CheckStatus::Advice);
+        assert_eq!(verdict("cpu  500 0 0 400 0 0 0 100 0 0\n"), CheckStatus::Bad);
+        assert_eq!(verdict("strange\n"), CheckStatus::Advice);
     }
 
     #[test]
@@ -149,21 +149,24 @@ mod tests {
         let own = ("/proc/self/cgroup", "0::/system.slice/palisade.service\n");
         let max = "/sys/fs/cgroup/system.slice/palisade.service/cpu.max";
         let first = ("/proc/self/cgroup", "5:cpuset:/x\n4:cpu,cpuacct:/pod\n0::/\n");
-        assert_eq!(verdict(&[("/proc/self/status", "")]), Verdict::NotApplicable);
+        assert_eq!(verdict(&[("/proc/self/status", "")]), CheckStatus::NotApplicable);
         for unseen in [&[][..], &[own], &[first]].map(check) {
-            assert!(unseen.verdict == Verdict::Advice && unseen.found.starts_with("unknown"), "{unseen:?}");
+            assert!(
+                unseen.verdict == CheckStatus::Advice && unseen.found.starts_with("unknown"),
+                "{unseen:?}"
+            );
         }
         // In a container the mount begins at the process's own group.
         let period = ("/sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n");
         let of_first = |quota| check(&[first, period, ("/sys/fs/cgroup/cpu/cpu.cfs_quota_us", quota)]);
-        assert_eq!(of_first("-1\n").verdict, Verdict::Good);
+        assert_eq!(of_first("-1\n").verdict, CheckStatus::Good);
         assert!(of_first("10000\n").found.starts_with("0.10 CPUs"));
-        assert_eq!(verdict(&[own]), Verdict::Good);
-        assert_eq!(verdict(&[own, (max, "max 100000\n")]), Verdict::Good);
-        assert_eq!(verdict(&[own, (max, "200000 100000\n")]), Verdict::Good);
-        assert_eq!(verdict(&[own, (max, "150000 100000\n")]), Verdict::Advice);
-        assert_eq!(verdict(&[own, (max, "strange\n")]), Verdict::Advice);
+        assert_eq!(verdict(&[own]), CheckStatus::Good);
+        assert_eq!(verdict(&[own, (max, "max 100000\n")]), CheckStatus::Good);
+        assert_eq!(verdict(&[own, (max, "200000 100000\n")]), CheckStatus::Good);
+        assert_eq!(verdict(&[own, (max, "150000 100000\n")]), CheckStatus::Advice);
+        assert_eq!(verdict(&[own, (max, "strange\n")]), CheckStatus::Advice);
         let above = "/sys/fs/cgroup/system.slice/cpu.max";
-        assert_eq!(verdict(&[own, (max, "max 100000\n"), (above, "50000 100000\n")]), Verdict::Advice);
+        assert_eq!(verdict(&[own, (max, "max 100000\n"), (above, "50000 100000\n")]), CheckStatus::Advice);
     }
 }

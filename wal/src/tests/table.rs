@@ -1,10 +1,10 @@
 //! The decision table, over every combination.
 
-use crate::verdict::{Evidence, Verdict, judge};
+use crate::diagnosis::{Diagnosis, Evidence, judge};
 
 #[test]
 fn every_row_of_the_table() {
-    use Verdict::{Damaged, Suspect, Torn};
+    use Diagnosis::{Damaged, Suspect, Torn};
     // sealed, hinted, marked, in flight
     let rows = [
         ([false, false, false, false], Damaged),
@@ -24,8 +24,8 @@ fn every_row_of_the_table() {
         ([true, true, true, false], Damaged),
         ([true, true, true, true], Damaged),
     ];
-    for ([sealed, hinted, marked, in_flight], verdict) in rows {
+    for ([sealed, hinted, marked, in_flight], diagnosis) in rows {
         let evidence = Evidence { sealed, hinted, marked, in_flight };
-        assert_eq!(judge(evidence), verdict, "{evidence:?}");
+        assert_eq!(judge(evidence), diagnosis, "{evidence:?}");
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use palisade_types::overview::{MemberState, Overview as Word, Verdict};
+use palisade_types::overview::{HealthStatus, MemberState, Overview as Word};
 use palisade_types::reply::Consistency::Stale;
 use palisade_types::shards::node_address;
 use palisade_types::{NodeId, Reply, ShardId};
@@ -161,30 +161,32 @@ impl Words<'_> {
     }
 
     /// How a shard is, unless that cannot be known here. One that is silent at a node may go on at the others.
-    fn verdict(&self, shard: ShardId, word: &Result<Box<Word>, Problem>) -> Option<Verdict> {
+    fn verdict(&self, shard: ShardId, word: &Result<Box<Word>, Problem>) -> Option<HealthStatus> {
         match word {
             Ok(word) => Some(word.verdict()),
             Err(_) if self.is_elsewhere(shard) => None,
-            Err(_) => Some(if self.host.is_some() { Verdict::Degraded } else { Verdict::Down }),
+            Err(_) => Some(if self.host.is_some() { HealthStatus::Degraded } else { HealthStatus::Down }),
         }
     }
 
-    fn shards_that_are(&self, verdict: Option<Verdict>) -> Vec<ShardId> {
+    fn shards_that_are(&self, verdict: Option<HealthStatus>) -> Vec<ShardId> {
         let such = self.each.iter().filter(|(shard, word)| self.verdict(*shard, word) == verdict);
         such.map(|(shard, _)| *shard).collect()
     }
 
-    fn summary(&self) -> (Verdict, String) {
+    fn summary(&self) -> (HealthStatus, String) {
         let (all, elsewhere) = (self.each.len(), self.shards_that_are(None));
         let in_state = |verdict| Some((verdict, self.shards_that_are(Some(verdict))));
-        let mut states = [Verdict::Down, Verdict::Degraded].into_iter().filter_map(in_state);
+        let mut states = [HealthStatus::Down, HealthStatus::Degraded].into_iter().filter_map(in_state);
         let (verdict, line) = match states.find(|(_, shards)| !shards.is_empty()) {
             Some((verdict, shards)) if shards.len() == all => (verdict, format!("all {all} shards")),
             Some((verdict, shards)) => (verdict, format!("{} of {all}", named(&shards))),
-            None if elsewhere.is_empty() => (Verdict::Healthy, format!("all voters of {all} shards are up")),
+            None if elsewhere.is_empty() => {
+                (HealthStatus::Healthy, format!("all voters of {all} shards are up"))
+            }
             None => (
-                Verdict::Healthy,
-                format!("{} of {all}", named(&self.shards_that_are(Some(Verdict::Healthy)))),
+                HealthStatus::Healthy,
+                format!("{} of {all}", named(&self.shards_that_are(Some(HealthStatus::Healthy)))),
             ),
         };
         let rest = if elsewhere.is_empty() {
@@ -196,7 +198,8 @@ impl Words<'_> {
     }
 
     fn trouble(&self) -> Option<String> {
-        let down = self.each.iter().filter(|(shard, word)| self.verdict(*shard, word) == Some(Verdict::Down));
+        let down =
+            self.each.iter().filter(|(shard, word)| self.verdict(*shard, word) == Some(HealthStatus::Down));
         let line = |(shard, word): &(ShardId, Result<Box<Word>, Problem>)| match word {
             Ok(word) => format!("shard {shard}: {}", word.trouble.clone().unwrap_or_else(|| word.summary())),
             Err(problem) => problem.detail.clone(),

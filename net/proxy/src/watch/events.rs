@@ -8,7 +8,7 @@ use palisade_types::{Cursor, Event, Happened, LogIndex, NoteEvent, SessionId};
 use serde::Serialize;
 use serde_json::json;
 
-use super::ring::{Entry, Kind, Place};
+use super::buffer::{Entry, Kind, Position};
 use crate::fields::{Digits, SessionName, Shown, cause_word};
 use crate::problem::Problem;
 
@@ -91,17 +91,17 @@ fn session_name(session: SessionId) -> Option<SessionName> {
     (session != SessionId::default()).then_some(SessionName(session))
 }
 
-fn id_line(id: Option<&Place>) -> String {
-    id.map(|place| format!("id: {}\n", place.cursor())).unwrap_or_default()
+fn id_line(id: Option<&Position>) -> String {
+    id.map(|position| format!("id: {}\n", position.cursor())).unwrap_or_default()
 }
 
-fn encode(event: &str, id: Option<&Place>, data: &impl Serialize) -> Bytes {
+fn encode(event: &str, id: Option<&Position>, data: &impl Serialize) -> Bytes {
     let data = serde_json::to_string(data).expect("the keys of all maps are strings");
     ["event: ", event, "\n", &id_line(id), "data: ", &data, "\n\n"].concat().into()
 }
 
 /// An event with another `id` than its own, or with none.
-pub(super) fn with_id(entry: &Entry, id: Option<&Place>) -> Bytes {
+pub(super) fn with_id(entry: &Entry, id: Option<&Position>) -> Bytes {
     if entry.upto.as_ref() == id {
         return entry.bytes.clone();
     }
@@ -119,7 +119,7 @@ pub(super) fn error(problem: &Problem) -> Bytes {
 }
 
 /// The event of an item that is the same for all who read it. Its feed has told all up to `head`.
-pub(super) fn entry(news: &News, head: Option<&Place>) -> Option<Entry> {
+pub(super) fn entry(news: &News, head: Option<&Position>) -> Option<Entry> {
     let told =
         |name, revision, cursor: Option<&Cursor>, data| Some(told(name, revision, cursor, head, &data));
     match news {
@@ -142,11 +142,11 @@ fn told(
     name: &str,
     revision: LogIndex,
     cursor: Option<&Cursor>,
-    head: Option<&Place>,
+    head: Option<&Position>,
     data: &Data<'_>,
 ) -> Entry {
-    let mut reach = cursor.and_then(Place::of);
-    let point = reach.as_ref().or(head).map(|place| (place.shard_of(data.key), revision));
+    let mut reach = cursor.and_then(Position::of);
+    let point = reach.as_ref().or(head).map(|position| (position.shard_of(data.key), revision));
     let upto = reach.clone().filter(|upto| point.is_some_and(|point| upto.has(point)));
     reach.iter_mut().for_each(|reach| reach.raise(point));
     let kind = if reach.is_some() { Kind::Change } else { Kind::Listing };
@@ -154,7 +154,7 @@ fn told(
 }
 
 fn mark(name: &str, cursor: &Cursor, kind: Kind) -> Option<Entry> {
-    let upto = Some(Place::of(cursor)?);
+    let upto = Some(Position::of(cursor)?);
     Some(Entry {
         bytes: encode(name, upto.as_ref(), &json!({})),
         kind,

@@ -1,14 +1,14 @@
 //! Which watcher reads which upstream watch. No I/O: it takes news and reads, and leaves [`Effect`]s.
 //!
-//! A *feed* is one upstream watch with a [`Ring`] of its events, and a *watcher* is a position in a feed. Watchers with
-//! the same source and selector have one *topic*.
+//! A *feed* is one upstream watch with an [`EventBuffer`], and a *watcher* is one caller that reads a feed. The feeds with
+//! the same source and selector form a [`FeedGroup`]. A group has several feeds only while some watchers catch up.
 //!
-//! - A watcher with a cursor sits down at a feed of its topic that covers the cursor, or starts one.
-//! - Watchers that want the present state gather at a feed that is not yet asked for. A topic asks for one listing at
+//! - A watcher with a cursor joins a feed of its group that covers the cursor, or starts one.
+//! - Watchers that want the present state gather at a feed that is not yet asked for. A group asks for one listing at
 //!   a time, so each is newer than the wish of all who read it.
 //! - A watcher moves to an older feed as soon as that covers what it knows, and a feed without watchers ends.
 //! - In some shards a watcher may know more than its feed has told. It then gets events with an `id` of its own.
-//! - A ring keeps what its watchers have not read. Beyond the budget the largest ring loses its oldest events, and
+//! - A buffer keeps what its watchers have not read. Beyond the budget the largest buffer loses its oldest events, and
 //!   whoever needed them goes on by its cursor or with a new listing.
 
 use std::collections::{BTreeSet, HashMap};
@@ -20,10 +20,10 @@ use palisade_client::upstream::{Failure, News, WatchFrom, WatchId};
 use palisade_client::{Listing, WatchItem};
 use palisade_types::Selector;
 
+use super::buffer::{Entry, EventBuffer, Kind, Point, Position};
 use super::events;
-use super::ring::{Entry, Kind, Place, Point, Ring};
 
-/// Of the oldest and of the newest feeds of a topic, so many are looked at for a watcher.
+/// Of the oldest and of the newest feeds of a group, so many are looked at for a watcher.
 const FEEDS_TRIED: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,9 +32,9 @@ pub(super) struct WatcherId(u64);
 /// Sizes in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sizes {
-    /// Of all rings together.
+    /// Of all buffers together.
     pub(super) budget: usize,
-    /// What a feed keeps for the watchers of its topic's other feeds, so that they can catch up with it.
+    /// What a feed keeps for the watchers of its group's other feeds, so that they can catch up with it.
     pub(super) tail: usize,
     /// Of one read, about.
     pub(super) read: usize,
@@ -67,10 +67,10 @@ pub(super) enum Service {
     Lacking,
 }
 
-type TopicKey<S> = Arc<(S, Selector)>;
+type GroupKey<S> = Arc<(S, Selector)>;
 
 #[derive(Default)]
-struct Topic {
+struct FeedGroup {
     /// The oldest comes first.
     feeds: BTreeSet<WatchId>,
     /// The feed whose first listing is under way, and the one that is asked for after that.
@@ -79,14 +79,14 @@ struct Topic {
 }
 
 struct Feed<S> {
-    topic: TopicKey<S>,
-    ring: Ring,
+    group: GroupKey<S>,
+    buffer: EventBuffer,
     /// By the number of the entry that they read next.
     watchers: BTreeSet<(u64, WatcherId)>,
-    /// The ring has every change behind this. There is none until a listing is whole.
-    base: Option<Place>,
+    /// The buffer has every change behind this. There is none until a listing is whole.
+    base: Option<Position>,
     /// The upstream watch has told all up to here.
-    head: Option<Place>,
+    head: Option<Position>,
     stands: bool,
     /// The last thing told was progress, and was passed on.
     has_marked: bool,
@@ -96,14 +96,14 @@ struct Feed<S> {
 
 impl<S> Feed<S> {
     /// Whether a watcher that knows all up to there misses nothing here. It passes over what it knows.
-    fn covers(&self, known: &Place) -> bool {
+    fn covers(&self, known: &Position) -> bool {
         let is_kept = self.base.as_ref().is_some_and(|base| known.reaches(base));
         // One that does not stand may be about to relist, for a gap that this watcher does not have.
         is_kept && (self.stands || self.head.as_ref().is_some_and(|head| head.reaches(known)))
     }
 
     fn drop_oldest(&mut self) {
-        if let Some((entry, base)) = self.ring.pop().zip(self.base.as_mut()) {
+        if let Some((entry, base)) = self.buffer.pop().zip(self.base.as_mut()) {
             base.raise(entry.point.filter(|_| entry.kind == Kind::Change));
         }
     }
@@ -114,8 +114,8 @@ struct Watcher {
     /// Its feed, and the entry that it reads next.
     seat: Option<(WatchId, u64)>,
     end: Option<End>,
-    /// It has read all up to here. There is no such place until its listing is whole.
-    known: Option<Place>,
+    /// It has read all up to here. There is no such position until its listing is whole.
+    known: Option<Position>,
     /// It has read a part of these revisions behind `known`, so its cursor would repeat that. At most one in each shard.
     partial: Vec<Point>,
     /// It is yet to be told that a listing begins, and why.
@@ -132,7 +132,7 @@ impl Watcher {
             Kind::Progress => entry
                 .upto
                 .iter()
-                .flat_map(Place::points)
+                .flat_map(Position::points)
                 .any(|(shard, upto)| Some(upto) >= known.revision(shard)),
         });
         if !is_news {
@@ -145,7 +145,7 @@ impl Watcher {
             }
             return Some(entry.bytes.clone());
         };
-        upto.raise(self.known.iter().flat_map(Place::points));
+        upto.raise(self.known.iter().flat_map(Position::points));
         self.partial.retain(|point| !upto.has(*point));
         self.has_lost_listing = false;
         // Callers take a change with an `id` for the end of all that they may be told again.
@@ -162,11 +162,11 @@ impl Watcher {
 /// `S` is a source of upstream watches: one for each identity.
 pub(super) struct Feeds<S> {
     sizes: Sizes,
-    topics: HashMap<TopicKey<S>, Topic>,
+    groups: HashMap<GroupKey<S>, FeedGroup>,
     feeds: HashMap<WatchId, Feed<S>>,
     watchers: HashMap<WatcherId, Watcher>,
     last_number: u64,
-    /// The rings that hold something, by their weight, and the sum of that.
+    /// The buffers that hold something, by their weight, and the sum of that.
     weights: BTreeSet<(usize, WatchId)>,
     weight: usize,
     effects: Vec<Effect<S>>,
@@ -176,7 +176,7 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
     pub(super) fn new(sizes: Sizes) -> Feeds<S> {
         Feeds {
             sizes,
-            topics: HashMap::new(),
+            groups: HashMap::new(),
             feeds: HashMap::new(),
             watchers: HashMap::new(),
             last_number: 0,
@@ -195,14 +195,14 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
         self.watchers.len()
     }
 
-    /// About the bytes that all rings take.
+    /// About the bytes that all buffers take.
     #[cfg(test)]
     pub(super) fn weight(&self) -> usize {
         self.weight
     }
 
-    /// Adds a watcher that goes on behind a place, or begins with the present state.
-    pub(super) fn join(&mut self, source: S, selector: Selector, known: Option<Place>) -> WatcherId {
+    /// Adds a watcher that goes on behind a position, or begins with the present state.
+    pub(super) fn join(&mut self, source: S, selector: Selector, known: Option<Position>) -> WatcherId {
         self.last_number += 1;
         let id = WatcherId(self.last_number);
         let owed = known.is_none().then_some(Listing::Asked);
@@ -220,10 +220,10 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
     pub(super) fn service(&self, id: WatcherId) -> Result<Service, End> {
         let (at, _) = self.seat_of(id)?;
         let stands = |at| self.feeds.get(&at).is_some_and(|feed| feed.stands);
-        let topic = self.feeds.get(&at).and_then(|feed| self.topics.get(&feed.topic));
-        Ok(match topic {
+        let group = self.feeds.get(&at).and_then(|feed| self.groups.get(&feed.group));
+        Ok(match group {
             _ if stands(at) => Service::Stands,
-            Some(topic) if topic.gathering == Some(at) && topic.listing.is_some_and(stands) => {
+            Some(group) if group.gathering == Some(at) && group.listing.is_some_and(stands) => {
                 Service::Queued
             }
             _ => Service::Lacking,
@@ -239,7 +239,7 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
         };
         let (mut pieces, mut bytes, mut next) = (Vec::new(), 0, from);
         while bytes < self.sizes.read
-            && let Some(entry) = feed.ring.get(next)
+            && let Some(entry) = feed.buffer.get(next)
         {
             next += 1;
             pieces.extend(watcher.owed.take().map(events::listing));
@@ -288,28 +288,28 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
     }
 
     /// Finds a feed for a watcher, or starts one.
-    fn seat(&mut self, id: WatcherId, key: &TopicKey<S>) {
+    fn seat(&mut self, id: WatcherId, key: &GroupKey<S>) {
         let Some(watcher) = self.watchers.get_mut(&id) else { return };
         if !watcher.partial.is_empty() {
             watcher.begin_anew(Listing::Lagged);
         }
-        let (known, topic) = (watcher.known.clone(), self.topics.entry(Arc::clone(key)).or_default());
-        let found = known.as_ref().map_or(topic.gathering, |known| {
+        let (known, group) = (watcher.known.clone(), self.groups.entry(Arc::clone(key)).or_default());
+        let found = known.as_ref().map_or(group.gathering, |known| {
             let (oldest, newest) =
-                (topic.feeds.iter().take(FEEDS_TRIED), topic.feeds.iter().rev().take(FEEDS_TRIED));
+                (group.feeds.iter().take(FEEDS_TRIED), group.feeds.iter().rev().take(FEEDS_TRIED));
             oldest.chain(newest).copied().find(|at| self.feeds.get(at).is_some_and(|feed| feed.covers(known)))
         });
         let at = found.unwrap_or_else(|| self.open(key, known));
         self.sit(id, at);
     }
 
-    fn open(&mut self, key: &TopicKey<S>, base: Option<Place>) -> WatchId {
+    fn open(&mut self, key: &GroupKey<S>, base: Option<Position>) -> WatchId {
         self.last_number += 1;
         let at = WatchId(self.last_number);
-        let (ring, watchers) = (Ring::default(), BTreeSet::new());
+        let (buffer, watchers) = (EventBuffer::default(), BTreeSet::new());
         let feed = Feed {
-            topic: Arc::clone(key),
-            ring,
+            group: Arc::clone(key),
+            buffer,
             watchers,
             base: base.clone(),
             head: base.clone(),
@@ -318,8 +318,8 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
             announced: None,
         };
         self.feeds.insert(at, feed);
-        let topic = self.topics.entry(Arc::clone(key)).or_default();
-        topic.feeds.insert(at);
+        let group = self.groups.entry(Arc::clone(key)).or_default();
+        group.feeds.insert(at);
         if let Some(base) = base {
             self.effects.push(Effect::Start(
                 key.0.clone(),
@@ -328,18 +328,18 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
                 WatchFrom::Cursor(base.cursor().clone()),
             ));
         } else {
-            topic.gathering = Some(at);
+            group.gathering = Some(at);
             self.ask_for_listing(key, None);
         }
         at
     }
 
     /// Asks for the listing of those who have gathered, unless another than this feed's is under way.
-    fn ask_for_listing(&mut self, key: &TopicKey<S>, after: Option<WatchId>) {
-        let Some(topic) = self.topics.get_mut(key).filter(|topic| topic.listing == after) else { return };
-        topic.listing = topic.gathering.take();
+    fn ask_for_listing(&mut self, key: &GroupKey<S>, after: Option<WatchId>) {
+        let Some(group) = self.groups.get_mut(key).filter(|group| group.listing == after) else { return };
+        group.listing = group.gathering.take();
         let start = |at| Effect::Start(key.0.clone(), at, key.1.clone(), WatchFrom::Present);
-        self.effects.extend(topic.listing.map(start));
+        self.effects.extend(group.listing.map(start));
     }
 
     /// Puts a watcher at its position in a feed, and takes it from where it was.
@@ -347,7 +347,7 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
         let (Some(watcher), Some(feed)) = (self.watchers.get_mut(&id), self.feeds.get_mut(&at)) else {
             return;
         };
-        let next = watcher.known.as_ref().map_or(feed.ring.first(), |known| feed.ring.after(known));
+        let next = watcher.known.as_ref().map_or(feed.buffer.first(), |known| feed.buffer.after(known));
         feed.watchers.insert((next, id));
         if let Some(before) = watcher.seat.replace((at, next)).filter(|before| *before != (at, next)) {
             self.vacate(id, before);
@@ -361,15 +361,15 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
     }
 
     fn close(&mut self, at: WatchId) {
-        self.reshape(at, |feed| feed.ring.clear());
-        let Some(Feed { topic: key, .. }) = self.feeds.remove(&at) else { return };
-        let Some(topic) = self.topics.get_mut(&key) else { return };
-        topic.feeds.remove(&at);
-        if topic.gathering.take_if(|gathering| *gathering == at).is_none() {
+        self.reshape(at, |feed| feed.buffer.clear());
+        let Some(Feed { group: key, .. }) = self.feeds.remove(&at) else { return };
+        let Some(group) = self.groups.get_mut(&key) else { return };
+        group.feeds.remove(&at);
+        if group.gathering.take_if(|gathering| *gathering == at).is_none() {
             self.effects.push(Effect::Stop(key.0.clone(), at));
         }
-        if topic.feeds.is_empty() {
-            self.topics.remove(&key);
+        if group.feeds.is_empty() {
+            self.groups.remove(&key);
         }
         self.ask_for_listing(&key, Some(at));
     }
@@ -389,7 +389,7 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
         let (Some(watcher), Some(feed)) = (self.watchers.get_mut(&id), self.feeds.get(&at)) else {
             return Ok(());
         };
-        if next < feed.ring.first() {
+        if next < feed.buffer.first() {
             if watcher.known.is_none() {
                 if std::mem::replace(&mut watcher.has_lost_listing, true) {
                     self.finish(id, End::TooSlow);
@@ -397,13 +397,13 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
                 }
                 watcher.begin_anew(Listing::Interrupted);
             }
-            self.seat(id, &Arc::clone(&feed.topic));
+            self.seat(id, &Arc::clone(&feed.group));
         } else if let Some(known) = watcher.known.as_ref().filter(|_| watcher.partial.is_empty())
-            && let Some(topic) = self.topics.get(&feed.topic)
+            && let Some(group) = self.groups.get(&feed.group)
         {
             let serves =
                 |at: &WatchId| self.feeds.get(at).is_some_and(|feed| feed.stands && feed.covers(known));
-            if let Some(older) = topic.feeds.range(..at).take(FEEDS_TRIED).copied().find(serves) {
+            if let Some(older) = group.feeds.range(..at).take(FEEDS_TRIED).copied().find(serves) {
                 self.sit(id, older);
             }
         }
@@ -412,17 +412,21 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
 
     /// A feed lists, beginning with this entry. Watchers that may know a later state go on by their cursors.
     fn begin_listing(&mut self, at: WatchId, why: Listing, first: &Entry) {
-        self.reshape(at, |feed| feed.ring.clear());
+        self.reshape(at, |feed| feed.buffer.clear());
         let Some(feed) = self.feeds.get(&at) else { return };
-        let (key, watchers) = (Arc::clone(&feed.topic), feed.watchers.clone());
+        let (key, watchers) = (Arc::clone(&feed.group), feed.watchers.clone());
         // No shard lists an older state than it has told of.
-        let mut floor = feed.head.clone();
-        if let Some(floor) = &mut floor {
-            floor.raise(first.upto.iter().flat_map(Place::points).chain(first.point));
+        let mut oldest = feed.head.clone();
+        if let Some(oldest) = &mut oldest {
+            oldest.raise(first.upto.iter().flat_map(Position::points).chain(first.point));
         }
         for (_, id) in watchers {
             let Some(watcher) = self.watchers.get_mut(&id) else { continue };
-            if watcher.known.as_ref().zip(floor.as_ref()).is_some_and(|(known, floor)| !floor.reaches(known))
+            if watcher
+                .known
+                .as_ref()
+                .zip(oldest.as_ref())
+                .is_some_and(|(known, oldest)| !oldest.reaches(known))
             {
                 self.seat(id, &key);
                 self.effects.push(Effect::Wake(id));
@@ -443,17 +447,17 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
             return;
         }
         // The others have been woken before. But all may be waiting for the feed to stand.
-        let waiting = if std::mem::replace(&mut feed.stands, true) { feed.ring.end() } else { 0 };
+        let waiting = if std::mem::replace(&mut feed.stands, true) { feed.buffer.end() } else { 0 };
         self.effects.extend(feed.watchers.range((waiting, WatcherId(0))..).map(|(_, id)| Effect::Wake(*id)));
         if entry.upto.is_some() {
             feed.head.clone_from(&entry.upto);
             if feed.base.is_none() {
                 feed.base.clone_from(&entry.upto);
-                let key = Arc::clone(&feed.topic);
+                let key = Arc::clone(&feed.group);
                 self.ask_for_listing(&key, Some(at));
             }
         }
-        self.reshape(at, |feed| feed.ring.push(entry));
+        self.reshape(at, |feed| feed.buffer.push(entry));
         self.trim(at);
         while self.weight > self.sizes.budget
             && let Some(&(_, largest)) = self.weights.last()
@@ -466,26 +470,26 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
     /// Drops what no watcher of a feed can still read.
     fn trim(&mut self, at: WatchId) {
         let Some(feed) = self.feeds.get(&at) else { return };
-        let slowest = feed.watchers.range((feed.ring.first(), WatcherId(0))..).next();
-        let needed = slowest.map_or(feed.ring.end(), |(next, _)| *next);
-        if needed == feed.ring.first() {
+        let slowest = feed.watchers.range((feed.buffer.first(), WatcherId(0))..).next();
+        let needed = slowest.map_or(feed.buffer.end(), |(next, _)| *next);
+        if needed == feed.buffer.first() {
             return;
         }
-        let is_alone = self.topics.get(&feed.topic).is_none_or(|topic| topic.feeds.len() == 1);
+        let is_alone = self.groups.get(&feed.group).is_none_or(|group| group.feeds.len() == 1);
         let tail = if is_alone { 0 } else { self.sizes.tail };
         self.reshape(at, |feed| {
-            while feed.ring.first() < needed && feed.ring.weight() > tail {
+            while feed.buffer.first() < needed && feed.buffer.weight() > tail {
                 feed.drop_oldest();
             }
         });
     }
 
-    /// Changes the ring of a feed, and keeps the account of weights.
+    /// Changes the buffer of a feed, and keeps the account of weights.
     fn reshape(&mut self, at: WatchId, change: impl FnOnce(&mut Feed<S>)) {
         let Some(feed) = self.feeds.get_mut(&at) else { return };
-        let before = feed.ring.weight();
+        let before = feed.buffer.weight();
         change(feed);
-        let after = feed.ring.weight();
+        let after = feed.buffer.weight();
         self.weights.remove(&(before, at));
         if after > 0 {
             self.weights.insert((after, at));

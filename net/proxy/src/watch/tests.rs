@@ -11,9 +11,9 @@ use palisade_types::{
 };
 use serde_json::Value;
 
+use super::buffer::Position;
 use super::events;
 use super::feeds::{Effect, End, Feeds, Service, Sizes, WatcherId};
-use super::ring::Place;
 
 const KEYS: u64 = 6;
 const ROOMY: Sizes = Sizes { budget: 256 << 20, tail: 2_000, read: 32 << 10 };
@@ -98,7 +98,7 @@ impl World {
     }
 
     fn join(&mut self, source: u8, from: Option<u64>) -> WatcherId {
-        let id = self.feeds.join(source, Selector::Keys, from.and_then(|from| Place::of(&cursor(from))));
+        let id = self.feeds.join(source, Selector::Keys, from.and_then(|from| Position::of(&cursor(from))));
         let (floor, next) = (from.unwrap_or(self.revision), from.map(|from| self.after(from)));
         self.readers.insert(id, Reader { source, is_awake: true, floor, next, ..Reader::default() });
         self.act();
@@ -358,7 +358,7 @@ fn a_cursor_of_another_cluster_is_for_a_node_to_judge_and_its_refusal_hits_nobod
     let mut world = World::new(ROOMY);
     let own = world.join(0, Some(1));
     world.settle();
-    let foreign = Place::of(&Cursor { cluster: ClusterIdentity(2), ..cursor(1) });
+    let foreign = Position::of(&Cursor { cluster: ClusterIdentity(2), ..cursor(1) });
     let stranger = world.feeds.join(0, Selector::Keys, foreign);
     assert_eq!(world.feeds.service(stranger), Ok(Service::Lacking));
     let [Effect::Start(_, id, ..)] = world.feeds.take_effects()[..] else { panic!("no watch of its own") };

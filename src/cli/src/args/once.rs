@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::duration;
-use super::keep::{KeyArg, SessionArgs};
+use super::hold::{KeyArg, SessionArgs};
 
 const WAITING: &str = "Waiting while the job runs elsewhere";
 

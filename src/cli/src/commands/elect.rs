@@ -7,7 +7,7 @@ use palisade_client::{Guard, Leadership, LostReason, Renewals, Session};
 use palisade_types::limits::VALUE_BYTES_MAX;
 
 use crate::args::{ElectArgs, Global};
-use crate::exec::keep::{Granted, Kept, LastHolder, Wanted, farewell, get_and_keep};
+use crate::exec::hold::{Granted, Held, LastHolder, Wanted, acquire_and_hold, farewell};
 use crate::exec::signals::Signals;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -26,11 +26,15 @@ pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure>
             None => request.lead().await,
         }
     };
-    get_and_keep(global, Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() }, get)
-        .await
+    acquire_and_hold(
+        global,
+        Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() },
+        get,
+    )
+    .await
 }
 
-impl Kept for Leadership {
+impl Held for Leadership {
     async fn lost(&self) -> LostReason {
         (**self).lost().await
     }

@@ -6,7 +6,7 @@ use palisade_client::{AcquireError, Guard, LostReason, Renewals, Session};
 use palisade_os::stdio;
 
 use crate::args::{Global, LockArgs};
-use crate::exec::keep::{Granted, Kept, LastHolder, Wanted, check_name, farewell, get_and_keep};
+use crate::exec::hold::{Granted, Held, LastHolder, Wanted, acquire_and_hold, check_name, farewell};
 use crate::exec::signals::Signals;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -16,8 +16,12 @@ pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> 
     check(&args)?;
     let (key, session, wait, command) = (&*args.key, &args.session, &args.wait, &*args.command);
     let get = async |session: &Session, queued| acquire(session, &args, queued).await;
-    get_and_keep(global, Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() }, get)
-        .await
+    acquire_and_hold(
+        global,
+        Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() },
+        get,
+    )
+    .await
 }
 
 /// What clap cannot check.
@@ -34,7 +38,7 @@ fn check(args: &LockArgs) -> Result<(), Failure> {
     args.session.check("KEY", &args.key)
 }
 
-impl Kept for Guard {
+impl Held for Guard {
     async fn lost(&self) -> LostReason {
         Guard::lost(self).await
     }

@@ -12,8 +12,8 @@ use palisade_os::{clock, stdio};
 use super::slot;
 use crate::args::{Global, OnceArgs, WaitArgs};
 use crate::connect;
-use crate::exec::keep::{
-    GOODBYE, Got, Granted, Kept, LastHolder, Wanted, farewell, holder_now, in_session, unless_ended,
+use crate::exec::hold::{
+    GOODBYE, Got, Granted, Held, LastHolder, Wanted, farewell, holder_now, in_session, unless_ended,
 };
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
@@ -179,7 +179,7 @@ struct Running {
     max_time: Option<Duration>,
 }
 
-impl Kept for Running {
+impl Held for Running {
     async fn lost(&self) -> LostReason {
         self.run.lost().await
     }

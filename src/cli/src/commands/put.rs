@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::args::{Global, PutArgs};
 use crate::connect;
 use crate::connect::mixture::MixtureCheck;
-use crate::exec::keep::{Kept, farewell, hold, unless_ended, with_cause};
+use crate::exec::hold::{Held, farewell, hold, unless_ended, with_cause};
 use crate::exec::launch::Launch;
 use crate::exec::run::run_command;
 use crate::exec::signals::Signals;
@@ -22,7 +22,7 @@ struct Present {
     session: Session,
 }
 
-impl Kept for Present {
+impl Held for Present {
     async fn lost(&self) -> LostReason {
         self.session.lost().await
     }

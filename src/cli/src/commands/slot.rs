@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use palisade_client::{Period, Schedule, ScheduleError};
 
-use crate::exec::keep::check_name;
+use crate::exec::hold::check_name;
 use crate::exit::{self, Failure};
 
 const PERIODS: [(&str, Period); 3] = [("day", Period::Day), ("hour", Period::Hour), ("week", Period::Week)];

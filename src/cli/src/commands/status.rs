@@ -5,7 +5,7 @@ mod table;
 
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, HostStatus, LimitsReport, ShardId, Trouble, Verdict};
+use palisade_client::{CallError, Client, HealthStatus, HostStatus, LimitsReport, ShardId, Trouble};
 use palisade_tls::{EXPIRY_WARNING, expiry};
 use palisade_types::SHARDS_MAX;
 use palisade_types::shards::all_shards;
@@ -172,7 +172,7 @@ async fn differences(client: &Client, serving: Vec<ShardId>) -> Result<Vec<Strin
 }
 
 fn degradation(survey: &Survey) -> Option<(ShardId, String)> {
-    let overview = survey.overview.as_ref().filter(|it| it.verdict() == Verdict::Degraded)?;
+    let overview = survey.overview.as_ref().filter(|it| it.verdict() == HealthStatus::Degraded)?;
     let troubles: Vec<&str> =
         overview.members.iter().filter_map(|member| member.trouble.as_deref()).collect();
     Some((survey.shard, format!("{}: {}", overview.summary(), troubles.join(", "))))

@@ -22,7 +22,7 @@ pub(super) struct Books(Connection);
 
 /// What became of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum WriteOutcome {
     Written,
     /// Nothing is changed: somebody newer has written.
     Refused {
@@ -85,18 +85,18 @@ impl Books {
         checked: bool,
         worker: &str,
         (read, amount): (i64, i64),
-    ) -> Result<Verdict> {
+    ) -> Result<WriteOutcome> {
         let (epoch, barrier) = sql::numbers(fence);
         let tx = self.0.transaction_with_behavior(TransactionBehavior::Immediate)?;
         if checked && tx.execute(sql::SQLITE_ADMIT, params![fence.key().as_str(), barrier, epoch])? == 0 {
             let floor = floor(&tx, fence.key().as_str())?.unwrap_or(0);
-            return Ok(Verdict::Refused { floor });
+            return Ok(WriteOutcome::Refused { floor });
         }
         tx.execute("UPDATE account SET balance = ?1", [read.saturating_add(amount)])?;
         let entry = "INSERT INTO entry (worker, epoch, amount) VALUES (?1, ?2, ?3)";
         tx.execute(entry, params![worker, epoch, amount])?;
         tx.commit()?;
-        Ok(Verdict::Written)
+        Ok(WriteOutcome::Written)
     }
 
     /// Reads everything; the floor is that of this key.

@@ -1,7 +1,7 @@
 //! Whether a part of the demo ended as it should: decided from what stands in the database, and not from what
 //! the workers believe.
 
-use super::books::{Page, Verdict};
+use super::books::{Page, WriteOutcome};
 
 /// What is judged.
 #[derive(Clone, Debug)]
@@ -11,7 +11,7 @@ pub(super) struct Case {
     /// The epoch of the worker that wrote meanwhile.
     pub(super) newer: u64,
     /// What the paused worker was told.
-    pub(super) told: Verdict,
+    pub(super) told: WriteOutcome,
     /// The books at the end.
     pub(super) page: Page,
 }
@@ -26,7 +26,7 @@ pub(super) fn with_fence(case: &Case) -> Result<(), String> {
     if let Some(entry) = page.entries.iter().find(|entry| entry.epoch == *stale) {
         return Err(format!("the late write of {} under the stale epoch {stale} was taken", entry.worker));
     }
-    if case.told == Verdict::Written {
+    if case.told == WriteOutcome::Written {
         return Err("the paused worker was told that its late write was taken".to_owned());
     }
     let epochs: Vec<u64> = page.entries.iter().map(|entry| entry.epoch).collect();
@@ -100,9 +100,9 @@ mod tests {
         let read = books.balance().unwrap();
         books.write(&fence(2), checked, "B", (read, -30)).unwrap();
         let told = books.write(&fence(1), checked, "A", (read, 50)).unwrap();
-        if told != Verdict::Written {
+        if told != WriteOutcome::Written {
             let read = books.balance().unwrap();
-            assert_eq!(books.write(&fence(3), checked, "A", (read, 50)).unwrap(), Verdict::Written);
+            assert_eq!(books.write(&fence(3), checked, "A", (read, 50)).unwrap(), WriteOutcome::Written);
         }
         Case { stale: 1, newer: 2, told, page: books.page(KEY).unwrap() }
     }
@@ -120,10 +120,10 @@ mod tests {
     #[test]
     fn a_refusal_with_the_fence_and_a_lost_update_without_it_are_what_is_to_be_seen() {
         let fenced = case(true);
-        assert_eq!((fenced.told, fenced.page.balance), (Verdict::Refused { floor: 2 }, 120));
+        assert_eq!((fenced.told, fenced.page.balance), (WriteOutcome::Refused { floor: 2 }, 120));
         assert_eq!(with_fence(&fenced), Ok(()));
         let bare = case(false);
-        assert_eq!((bare.told, bare.page.balance, bare.page.should_be()), (Verdict::Written, 150, 120));
+        assert_eq!((bare.told, bare.page.balance, bare.page.should_be()), (WriteOutcome::Written, 150, 120));
         assert_eq!(without_fence(&bare), Ok(()));
     }
 
@@ -131,9 +131,12 @@ mod tests {
     fn a_fence_that_does_not_hold_is_found_in_the_books_whatever_the_workers_say() {
         let bare = case(false);
         says(with_fence(&bare), "stale epoch 1 was taken");
-        says(with_fence(&Case { told: Verdict::Refused { floor: 2 }, ..bare }), "stale epoch 1 was taken");
+        says(
+            with_fence(&Case { told: WriteOutcome::Refused { floor: 2 }, ..bare }),
+            "stale epoch 1 was taken",
+        );
         let fenced = case(true);
-        says(with_fence(&Case { told: Verdict::Written, ..fenced.clone() }), "was told");
+        says(with_fence(&Case { told: WriteOutcome::Written, ..fenced.clone() }), "was told");
         let mut lost = fenced.clone();
         lost.page.balance = 150;
         says(with_fence(&lost), "should be 120");

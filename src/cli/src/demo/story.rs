@@ -6,7 +6,7 @@ use palisade_fence::{Fence, sql};
 use serde_json::json;
 
 use super::actor::{Actor, Role};
-use super::books::{Books, Entry, START, Verdict};
+use super::books::{Books, Entry, START, WriteOutcome};
 use super::judge::Case;
 use super::tell::{Teller, Tone};
 use super::worker::{KEY, Order, Said, TTL};
@@ -94,7 +94,7 @@ pub(super) async fn tell(
     let text = "is CONTINUED (SIGCONT), and goes on where it was.";
     teller.step("A", ("continued", json!({})), Tone::Plain, text)?;
     let told = written(teller, &mut a, (&stale, fenced), seen, A).await?;
-    if told != Verdict::Written {
+    if told != WriteOutcome::Written {
         note(teller, &mut a, false).await?;
         let text = "stops, as who is refused must, and begins anew:";
         teller.step("A", ("anew", json!({})), Tone::Plain, text)?;
@@ -172,8 +172,8 @@ async fn write(
 ) -> Result<(), Failure> {
     actor.order(Order::Write)?;
     match written(teller, actor, how, read, amount).await? {
-        Verdict::Written => Ok(()),
-        Verdict::Refused { floor } => {
+        WriteOutcome::Written => Ok(()),
+        WriteOutcome::Refused { floor } => {
             Err(actor.broken(&format!("it holds the lock under {}, and is refused by floor {floor}", how.0)))
         }
     }
@@ -186,7 +186,7 @@ async fn written(
     (fence, fenced): (&Fence, bool),
     read: i64,
     amount: i64,
-) -> Result<Verdict, Failure> {
+) -> Result<WriteOutcome, Failure> {
     let said = actor.says().await?;
     let new = read + amount;
     let attempt = match fenced {
@@ -194,17 +194,17 @@ async fn written(
         false => format!("writes {new}, and its fence {fence} is shown to nobody"),
     };
     let (event, verdict, tone, outcome) = match said {
-        Said::Written => ("written", Verdict::Written, Tone::Plain, "written.".to_owned()),
+        Said::Written => ("written", WriteOutcome::Written, Tone::Plain, "written.".to_owned()),
         Said::Refused { floor } => {
             let why = format!(
                 "REFUSED. The floor is {floor}, and its epoch {}: no row changed, rolled back.",
                 fence.epoch()
             );
-            ("refused", Verdict::Refused { floor }, Tone::Good, why)
+            ("refused", WriteOutcome::Refused { floor }, Tone::Good, why)
         }
         other => return Err(actor.broken(&format!("it was to write, and says {other:?}"))),
     };
-    let floor = if let Verdict::Refused { floor } = verdict { Some(floor) } else { None };
+    let floor = if let WriteOutcome::Refused { floor } = verdict { Some(floor) } else { None };
     let shown = fenced.then(|| fence.to_string());
     let facts = json!({ "balance": new, "fence": shown, "epoch": fence.epoch().0, "floor": floor });
     teller.step(actor.name, (event, facts), tone, &format!("{attempt}: {outcome}"))?;

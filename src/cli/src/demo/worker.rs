@@ -11,7 +11,7 @@ use palisade_client::blocking::{Client, Guard, Session};
 use palisade_fence::Fence;
 use serde::{Deserialize, Serialize};
 
-use super::books::{Books, Verdict};
+use super::books::{Books, WriteOutcome};
 use crate::args::Global;
 use crate::exit::{self, Failure};
 
@@ -106,8 +106,8 @@ pub(crate) fn run(global: &Global, args: &WorkerArgs) -> Result<u8, Failure> {
                 let fence: &Fence = guard.fence();
                 let written = books.write(fence, args.fenced, &args.name, (read, args.amount));
                 match written.map_err(|e| failed(&e))? {
-                    Verdict::Written => Said::Written,
-                    Verdict::Refused { floor } => Said::Refused { floor },
+                    WriteOutcome::Written => Said::Written,
+                    WriteOutcome::Refused { floor } => Said::Refused { floor },
                 }
             }
             (Order::Note, Some((guard, _))) => {

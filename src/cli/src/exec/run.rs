@@ -1,4 +1,4 @@
-//! Running a command no longer than what it was given is kept. The supervisor runs it and holds the deadline;
+//! Runs a command for no longer than its lock or key is held. The supervisor runs it and holds the deadline;
 //! here its renewals are passed on, and what the supervisor reports becomes an exit status.
 
 use std::time::Duration;
@@ -9,8 +9,8 @@ use palisade_types::Moment;
 
 use super::answers::{self, Answers};
 use super::child::Job;
+use super::hold::Held;
 use super::interrupt;
-use super::keep::Kept;
 use super::launch::Launch;
 use super::signals::{Caught, Signals};
 use super::supervisor::protocol::{Order, Reach, Report};
@@ -34,37 +34,37 @@ enum Over {
     TooLong,
 }
 
-/// Runs a command to its end, or to the loss of what is kept; nothing of it is left then, but what may be at its own
+/// Runs a command to its end, or to the loss of what is held; nothing of it is left then, but what may be at its own
 /// end.
 pub(crate) async fn run_command(
-    kept: &impl Kept,
+    held: &impl Held,
     launch: &mut Launch<'_>,
     environment: &[(&str, String)],
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
     let kill_after = launch.at_end.kill_after;
-    if !kept.is_valid() {
+    if !held.is_valid() {
         // We were stopped right after the grant: the command must not even start.
-        return Err(kept.failure(LostReason::DeadlinePassed));
+        return Err(held.failure(LostReason::DeadlinePassed));
     }
     let answers = Answers::open()?;
     let asked_at = [(answers::VARIABLE, answers.name().to_owned())];
-    let mut job = Job::start(launch, &[environment, &asked_at].concat(), reach(kept))?;
-    let over = follow(kept, &mut job, &answers, signals).await;
+    let mut job = Job::start(launch, &[environment, &asked_at].concat(), reach(held))?;
+    let over = follow(held, &mut job, &answers, signals).await;
     // Nobody answers any more, whatever the end.
     drop(answers);
     let all_gone = match &over {
-        Over::Ended(code) if kept.is_valid() => return Ok(*code),
+        Over::Ended(code) if held.is_valid() => return Ok(*code),
         Over::CannotRun(error) => return Err(job.cannot_run(*error)),
         Over::Ended(_) | Over::Overdue => true,
-        Over::Lost(_) | Over::NoKeyboard | Over::TooLong => job.end(kill_at(kept, kill_after)).await,
-        Over::Unsupervised => job.end_alone(kill_at(kept, kill_after)).await,
+        Over::Lost(_) | Over::NoKeyboard | Over::TooLong => job.end(kill_at(held, kill_after)).await,
+        Over::Unsupervised => job.end_alone(kill_at(held, kill_after)).await,
     };
     if !all_gone {
         stdio::say("palisade: not all processes of the command could be ended");
     }
     Err(match over {
-        Over::Lost(reason) => kept.failure(reason),
+        Over::Lost(reason) => held.failure(reason),
         Over::TooLong => {
             Failure::new(exit::TOO_LONG, "the command was ended: it ran for longer than --max-time")
         }
@@ -77,20 +77,20 @@ pub(crate) async fn run_command(
              had the terminal. Use a pipe instead",
         ),
         // The clock knows before the client's task does.
-        _ => kept.failure(LostReason::DeadlinePassed),
+        _ => held.failure(LostReason::DeadlinePassed),
     })
 }
 
 /// Passes on what there is to pass on, until it is over.
-async fn follow(kept: &impl Kept, job: &mut Job<'_>, answers: &Answers, signals: &mut Signals) -> Over {
-    let mut renewals = kept.renewals();
+async fn follow(held: &impl Held, job: &mut Job<'_>, answers: &Answers, signals: &mut Signals) -> Over {
+    let mut renewals = held.renewals();
     let (mut code, mut overdue, mut stuck) = (None, false, false);
-    let mut too_long = std::pin::pin!(tokio::time::sleep(kept.max_time().unwrap_or_default()));
+    let mut too_long = std::pin::pin!(tokio::time::sleep(held.max_time().unwrap_or_default()));
     loop {
         tokio::select! {
             biased;
-            reason = kept.lost() => return Over::Lost(reason),
-            _ = renewals.next() => job.order(Order::Renewed(reach(kept))),
+            reason = held.lost() => return Over::Lost(reason),
+            _ = renewals.next() => job.order(Order::Renewed(reach(held))),
             report = job.next() => match report {
                 Some(Report::Started(_) | Report::Interrupted) => (),
                 Some(Report::Failed(error)) => return Over::CannotRun(error),
@@ -123,18 +123,18 @@ async fn follow(kept: &impl Kept, job: &mut Job<'_>, answers: &Answers, signals:
                     job.order(if typed { Order::Interrupt } else { Order::Signal(n.0) });
                 }
             },
-            () = &mut too_long, if kept.max_time().is_some() && code.is_none() => return Over::TooLong,
-            never = answers.serve(|| kept.remaining()) => match never {},
+            () = &mut too_long, if held.max_time().is_some() && code.is_none() => return Over::TooLong,
+            never = answers.serve(|| held.remaining()) => match never {},
         }
     }
 }
 
 /// How far the lease reaches, as the supervisor wants it.
-fn reach(kept: &impl Kept) -> Reach {
+fn reach(held: &impl Held) -> Reach {
     // First the clock: should we be stopped here, the lease seems to end earlier, and not later.
     let now = clock::moment();
-    let deadline = now + kept.remaining();
-    let end = match kept.grace() {
+    let deadline = now + held.remaining();
+    let end = match held.grace() {
         Duration::MAX => Moment::FAR,
         grace => now + grace,
     };
@@ -144,8 +144,8 @@ fn reach(kept: &impl Kept) -> Reach {
 /// When SIGKILL is due after a loss: so much later as was asked, and in any case while a quarter of the time
 /// is left in which nobody else can have it. At once when the cluster has ended the session, or when we were
 /// stopped past the end of the lease.
-fn kill_at(kept: &impl Kept, kill_after: Duration) -> Moment {
+fn kill_at(held: &impl Held, kill_after: Duration) -> Moment {
     let now = clock::moment();
-    let grace = kept.grace();
+    let grace = held.grace();
     now + kill_after.min(grace - grace / 4)
 }

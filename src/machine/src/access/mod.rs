@@ -21,8 +21,8 @@ pub use owners::Tie;
 use tally::Tally;
 pub(crate) use tally::Use;
 
+use crate::garbage::Garbage;
 use crate::machine::Machine;
-use crate::remains::Remains;
 use crate::slab::Slot;
 use crate::snapshot::frozen::FreezableMap;
 
@@ -179,9 +179,9 @@ impl Access {
         }
     }
 
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        self.callers.discard(remains);
-        remains.add(self.owners);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        self.callers.discard(garbage);
+        garbage.add(self.owners);
     }
 }
 

@@ -86,25 +86,25 @@ impl Machine {
         self.frozen.is_some()
     }
 
-    /// Gives a freeze up: what was copied for it goes, see [`Machine::has_remains`].
+    /// Gives a freeze up: what was copied for it goes, see [`Machine::has_garbage`].
     pub fn thaw(&mut self) {
         self.frozen = None;
-        let remains = &mut self.remains;
-        self.sessions.records.thaw(remains);
-        self.locks.thaw(remains);
-        self.claims.records.thaw(remains);
-        self.holders.thaw(remains);
-        self.candidates.thaw(remains);
-        self.ended.thaw(remains);
-        self.acts.thaw(remains);
-        self.values.thaw(remains);
-        self.resources.thaw(remains);
-        self.roll.thaw(remains);
-        self.notes.by_key.thaw(remains);
-        self.jobs.thaw(remains);
-        self.access.callers.thaw(remains);
-        self.lost.thaw(remains);
-        self.pools.sizes.thaw(remains);
+        let garbage = &mut self.garbage;
+        self.sessions.records.thaw(garbage);
+        self.locks.thaw(garbage);
+        self.claims.records.thaw(garbage);
+        self.holders.thaw(garbage);
+        self.candidates.thaw(garbage);
+        self.ended.thaw(garbage);
+        self.acts.thaw(garbage);
+        self.values.thaw(garbage);
+        self.resources.thaw(garbage);
+        self.roll.thaw(garbage);
+        self.notes.by_key.thaw(garbage);
+        self.jobs.thaw(garbage);
+        self.access.callers.thaw(garbage);
+        self.lost.thaw(garbage);
+        self.pools.sizes.thaw(garbage);
     }
 
     /// The next chunk of the state as it was at the freeze: at most

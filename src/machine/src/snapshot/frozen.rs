@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::ops::{Bound, Deref};
 
-use crate::remains::Remains;
+use crate::garbage::Garbage;
 
 /// A map: keys behind `given` are still to be given, with the values they had.
 pub(crate) struct FrozenMap<K, V> {
@@ -67,8 +67,8 @@ impl<K: Ord + Clone, V: Clone> FrozenMap<K, V> {
 }
 
 impl<K: Send + Sync + 'static, V: Send + Sync + 'static> FrozenMap<K, V> {
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        remains.add(self.saved);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        garbage.add(self.saved);
     }
 }
 
@@ -122,15 +122,15 @@ impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'static> F
         self.frozen.as_mut()?.give(&self.live, bytes_max, size)
     }
 
-    pub(crate) fn thaw(&mut self, remains: &mut Remains) {
+    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         if let Some(frozen) = self.frozen.take() {
-            frozen.discard(remains);
+            frozen.discard(garbage);
         }
     }
 
-    pub(crate) fn discard(mut self, remains: &mut Remains) {
-        self.thaw(remains);
-        remains.add(self.live);
+    pub(crate) fn discard(mut self, garbage: &mut Garbage) {
+        self.thaw(garbage);
+        garbage.add(self.live);
     }
 }
 
@@ -186,7 +186,7 @@ impl<T: Clone> FrozenQueue<T> {
 }
 
 impl<T: Send + Sync + 'static> FrozenQueue<T> {
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        remains.add(self.saved);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        garbage.add(self.saved);
     }
 }

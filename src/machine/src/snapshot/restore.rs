@@ -139,8 +139,8 @@ impl Restore {
     /// What has come so far, for [`Machine::discard`].
     pub fn give_up(self) -> Machine {
         let Restore { mut machine, seen, .. } = self;
-        machine.remains.add(seen.dead);
-        machine.remains.add(seen.ending);
+        machine.garbage.add(seen.dead);
+        machine.garbage.add(seen.ending);
         machine
     }
 

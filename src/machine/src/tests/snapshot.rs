@@ -155,7 +155,7 @@ fn a_large_state_is_made_in_many_steps_and_is_the_one_that_is_made_at_once() {
     // It takes the place of the other, which goes in steps too.
     machine.discard(old);
     machine.discard_unfinished(restore().finish_in_steps());
-    let drops = core::iter::from_fn(|| machine.has_remains().then(|| machine.drop_remains())).count();
+    let drops = core::iter::from_fn(|| machine.has_garbage().then(|| machine.drop_garbage())).count();
     assert!(drops > 60, "twice 10,000 keys were dropped in {drops} steps");
 }
 

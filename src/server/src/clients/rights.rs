@@ -23,7 +23,7 @@ impl Clients {
         !self.asks_health.is_empty()
     }
 
-    /// Answers all who have asked for the verdict. Everybody may know its reasons, but not which members they name.
+    /// Answers all who have asked for the health status. Everybody may know its reasons, but not which members they name.
     pub(crate) fn tell_health(&mut self, health: &Health, sockets: &Sockets, group: &mut Group) {
         for (conn, id) in self.asks_health.drain(..) {
             let sees_all = status_refusal(conn, sockets).is_none();

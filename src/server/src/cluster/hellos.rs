@@ -150,8 +150,8 @@ impl Cluster {
         }
         let has_another =
             self.peers.incoming(said.node).is_some_and(|id| id != *conn && sockets.get(id).is_some());
-        let floor = group.shard().map_or_else(Holding::default, |shard| shard.floor_of(said.node));
-        self.members.meet(said, has_another, floor)
+        let high_water = group.shard().map_or_else(Holding::default, |shard| shard.high_water_of(said.node));
+        self.members.meet(said, has_another, high_water)
     }
 
     fn let_in(&mut self, hello: &Hello, now: Time, sockets: &mut Sockets) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use palisade_shard::{Astray, Formation, Founding, Showing, Stranger, Verdict, starts};
+use palisade_shard::{Astray, Formation, Founding, PeerDecision, Showing, Stranger, starts};
 use palisade_types::{
     Acquaintance, Charter, ClusterIdentity, ClusterVersion, Holding, Incarnation, Members as MemberList,
     Name, NodeId, ShardId, Start, Starts,
@@ -209,7 +209,7 @@ impl Members {
     }
 
     /// Judges a peer's introduction; `connected` tells that an earlier one of it still has its connection, and
-    /// `floor` what its directory must at least hold, by what this node has heard of its earlier starts. There may be something to write then: see [`Members::write`].
+    /// `high_water` what its directory must at least hold, by what this node has heard of its earlier starts. There may be something to write then: see [`Members::write`].
     ///
     /// # Errors
     /// Why the peer is not let in.
@@ -217,29 +217,29 @@ impl Members {
         &mut self,
         hello: &PeerHello,
         connected: bool,
-        floor: Holding,
+        high_water: Holding,
     ) -> Result<Met, Refusal> {
         self.fits(hello)?;
         let node = hello.node;
         // Once it is formed, nobody is let in with another directory than the one on record.
         let same_incarnation = self.is_formed() || self.is_ours(node, hello.incarnation);
         let founder = self.founders.get().into_iter().flatten().find(|(founder, _)| *founder == node);
-        let verdict = match founder {
+        let decision = match founder {
             Some(&(_, known)) if !self.is_formed() && known != hello.incarnation => {
-                Verdict::Refuse(Stranger::OtherIncarnation { node, shown: hello.incarnation, known })
+                PeerDecision::Refuse(Stranger::OtherIncarnation { node, shown: hello.incarnation, known })
             }
             _ => self.formation.on_peer(node, hello.incarnation),
         };
-        match verdict {
-            Verdict::Accept => {}
-            Verdict::Store(all) if *self.founders.get_or_init(|| all.clone()) != all => {
+        match decision {
+            PeerDecision::Accept => {}
+            PeerDecision::Store(all) if *self.founders.get_or_init(|| all.clone()) != all => {
                 start_again("a founder was formatted anew while the shards were being formed")
             }
-            Verdict::Store(all) => self.wanted.members = all,
-            Verdict::Refuse(stranger @ (Stranger::OtherIncarnation { .. } | Stranger::Left(_))) => {
+            PeerDecision::Store(all) => self.wanted.members = all,
+            PeerDecision::Refuse(stranger @ (Stranger::OtherIncarnation { .. } | Stranger::Left(_))) => {
                 return Err((RefusedReason::Outdated, stranger.to_string()));
             }
-            Verdict::Refuse(stranger) => return Err((RefusedReason::Stranger, stranger.to_string())),
+            PeerDecision::Refuse(stranger) => return Err((RefusedReason::Stranger, stranger.to_string())),
         }
         if !same_incarnation {
             // Another directory than the one met before, while the cluster is not formed: its starts begin anew.
@@ -260,8 +260,8 @@ impl Members {
                 );
                 return Err((RefusedReason::Twice, text));
             }
-            Ok(Showing::Later(_)) if hello.holds.is_some_and(|holds| !holds.reaches(floor)) => {
-                return Err((RefusedReason::Outdated, lost(hello, floor)));
+            Ok(Showing::Later(_)) if hello.holds.is_some_and(|holds| !holds.reaches(high_water)) => {
+                return Err((RefusedReason::Outdated, lost(hello, high_water)));
             }
             Ok(Showing::Later(start)) => {
                 self.wanted.known.retain(|k| k.node != node);
@@ -396,13 +396,13 @@ impl Members {
 }
 
 /// What is said of a start that holds less than the node has shown before.
-fn lost(hello: &PeerHello, floor: Holding) -> String {
+fn lost(hello: &PeerHello, high_water: Holding) -> String {
     let Holding { term, last } = hello.holds.unwrap_or_default();
     format!(
         "node {} begins in term {term} with a log up to {last}, and was in term {} and had acknowledged {}: its directory is \
          an old copy (a backup, a snapshot), or its disk has lost what was written. Stop it and do not start this directory \
          again: replace the node under a new number",
-        hello.node, floor.term, floor.last
+        hello.node, high_water.term, high_water.last
     )
 }
 

@@ -78,6 +78,7 @@ const MOVED: &[(&str, &[&str])] = &[
     ("palisade::server::stopping", &["palisade_server::group::stopping"]),
     ("palisade::server::visitors", &["palisade_listener::server"]),
     ("palisade_server::admin::connections", &["palisade_listener::server"]),
+    ("palisade_server::crew", &["palisade_server::shard_threads"]),
 ];
 
 /// A filter names modules, and must keep its meaning when they move.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use palisade_os::stdio;
 
-use crate::admin::verdicts::Verdicts;
+use crate::admin::readiness::NodeHealth;
 use crate::views::Cores;
 
 /// How often a starting node reports. It bounds the delay of `READY=1`.
@@ -60,7 +60,7 @@ impl Notifier {
         let mut told = None;
         loop {
             let runs = cores.iter().all(|core| core.heartbeat.age().is_some());
-            let health = Verdicts::gather(cores).await.whole();
+            let health = NodeHealth::gather(cores).await.whole();
             let status = match (health.trouble(), &health.warning) {
                 (Some(trouble), _) => trouble.to_string(),
                 (None, Some(warning)) => format!("ready; {warning}"),

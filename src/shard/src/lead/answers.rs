@@ -13,7 +13,7 @@ use palisade_wire::Push;
 use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::pending::{Origin, Proof};
-use crate::lead::screen::hide_other_key;
+use crate::lead::precheck::hide_other_key;
 use crate::lead::session_clocks::{bound, span};
 use crate::lead::upkeep::DATE_EVERY;
 use crate::replica::Replica;
@@ -84,9 +84,9 @@ impl Lead {
             Effect::SessionEnded { session, cause } => {
                 self.clocks.remove(session);
                 self.waits.stop_session(session);
-                let (askers, attached) =
-                    (self.askers.take_session(session), self.attachments.conn_of(session));
-                let conns = askers.into_iter().filter(|conn| Some(*conn) != attached).chain(attached);
+                let (waiter_conns, attached) =
+                    (self.waiter_conns.take_session(session), self.attachments.conn_of(session));
+                let conns = waiter_conns.into_iter().filter(|conn| Some(*conn) != attached).chain(attached);
                 out.pushes.extend(conns.map(|conn| (conn, Push::SessionEnded { session, cause })));
                 self.attachments.detach(session);
             }
@@ -102,7 +102,7 @@ impl Lead {
         out: &mut Actions,
     ) {
         self.waits.stop(session, ticket);
-        let asker = self.askers.take(session, ticket).or_else(|| self.attachments.conn_of(session));
+        let asker = self.waiter_conns.take(session, ticket).or_else(|| self.attachments.conn_of(session));
         self.tell(asker, session, push, out);
     }
 
@@ -114,7 +114,7 @@ impl Lead {
         push: impl FnOnce() -> Push,
         out: &mut Actions,
     ) {
-        let awaiter = self.askers.awaiter(session);
+        let awaiter = self.waiter_conns.awaiter(session);
         let Some(first) = asker.or(awaiter) else { return };
         let push = push();
         out.pushes.extend(awaiter.filter(|conn| *conn != first).map(|conn| (conn, push.clone())));
@@ -125,7 +125,7 @@ impl Lead {
     /// claim needs only its answer.
     fn push_withdrawn(&mut self, session: SessionId, ticket: Ticket, proof: Proof, out: &mut Actions) {
         let attached = || self.attachments.conn_of(session).filter(|_| proof == Proof::Token);
-        let asker = self.askers.take(session, ticket).or_else(attached);
+        let asker = self.waiter_conns.take(session, ticket).or_else(attached);
         self.tell(asker, session, || Push::Finished { session, ticket, outcome: Outcome::Cancelled }, out);
     }
 
@@ -152,11 +152,11 @@ impl Lead {
                             self.waits.start(*session, *ticket, deadline);
                         }
                         let first = self
-                            .askers
+                            .waiter_conns
                             .take(*session, *ticket)
                             .filter(|_| replica.config.mutants.has(Mutant::PushToFirstAsker));
                         if proof == Proof::Token {
-                            self.askers.asked(first.unwrap_or(conn), *session, *ticket);
+                            self.waiter_conns.asked(first.unwrap_or(conn), *session, *ticket);
                         }
                     }
                     Reply::Finished { session, ticket, outcome } => {
@@ -217,7 +217,7 @@ impl Lead {
             }
             _ => {
                 self.waits.stop(session, ticket);
-                self.askers.take(session, ticket);
+                self.waiter_conns.take(session, ticket);
             }
         }
     }

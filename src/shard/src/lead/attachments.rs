@@ -4,7 +4,7 @@
 use alloc::collections::btree_set::{self, BTreeSet};
 use alloc::collections::{BTreeMap, VecDeque};
 
-use palisade_machine::Remains;
+use palisade_machine::Garbage;
 use palisade_types::{ConnId, SessionId};
 
 use crate::table::Table;
@@ -95,12 +95,12 @@ impl Attachments {
     }
 
     /// Leaves the tables to be freed in steps.
-    pub(crate) fn discard(self, remains: &mut Remains) {
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
         let Attachments { conn_of, sessions_of, closed, .. } = self;
-        remains.add(conn_of.into_entries());
+        garbage.add(conn_of.into_entries());
         // One connection may have a hundred thousand sessions.
-        remains.add(sessions_of.into_values().flatten());
-        remains.add(closed.into_iter().flat_map(|(_, sessions)| sessions));
+        garbage.add(sessions_of.into_values().flatten());
+        garbage.add(closed.into_iter().flat_map(|(_, sessions)| sessions));
     }
 }
 

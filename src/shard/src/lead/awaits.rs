@@ -29,7 +29,7 @@ impl Lead {
             let cause = machine.ended(session).unwrap_or(Cause::Forgotten);
             return Reply::Refused(Refusal::SessionEnded { session, cause });
         }
-        let replaced = self.askers.await_all(conn, session).filter(|before| *before != conn);
+        let replaced = self.waiter_conns.await_all(conn, session).filter(|before| *before != conn);
         out.pushes.extend(replaced.map(|before| (before, Push::AwaitedElsewhere { session })));
         let mut grants = 0;
         tickets.retain(|&ticket| match machine.claim(session, ticket) {

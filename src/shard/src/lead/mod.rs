@@ -1,14 +1,13 @@
 //! One leadership, as a value. [`Lead`] is made when this node wins an election and consumed when it is deposed, so
 //! nothing that was decided in one leadership can be proposed in another. What must outlive it is in [`Replica`].
 //!
-//! A command goes through `screen`, `requests`, `admission`, `pending` and `answers`. A renewal goes through
+//! A command goes through `precheck`, `requests`, `admission`, `pending` and `answers`. A renewal goes through
 //! `roll_call`, `confirmation`, `confirmed` and `session_clocks`. A silent session goes through `expiry`, which
 //! explains its way. Requests that carry a token begin in `tokens`. The rules of sessions are in
 //! `docs/internals/sessions.md`.
 
 mod admission;
 mod answers;
-mod askers;
 mod attachments;
 mod awaits;
 mod callers;
@@ -17,10 +16,10 @@ mod expiry;
 pub(crate) mod leftovers;
 mod members;
 mod pending;
+mod precheck;
 mod requests;
 mod resources;
 mod roll_call;
-mod screen;
 mod session_clocks;
 mod socket_drains;
 mod stages;
@@ -29,16 +28,16 @@ mod tokens;
 mod transfer;
 mod upkeep;
 mod wait_timers;
+mod waiter_conns;
 mod window;
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use palisade_machine::Remains;
+use palisade_machine::Garbage;
 use palisade_raft::Role;
 use palisade_types::{BlockBuilder, ConnId, NodeId, Refusal, Term, Time};
 
-use self::askers::Askers;
 use self::attachments::Attachments;
 use self::confirmation::Rounds;
 use self::expiry::{Ends, Own};
@@ -53,6 +52,7 @@ use self::succession::Succession;
 use self::tokens::Tokens;
 use self::transfer::HandOver;
 use self::wait_timers::Waits;
+use self::waiter_conns::WaiterConns;
 use self::window::Window;
 use crate::action::{Actions, Note};
 use crate::replica::Replica;
@@ -79,7 +79,7 @@ pub(crate) struct Lead {
     window: Window,
     stages: Stages,
     pub(crate) attachments: Attachments,
-    askers: Askers,
+    waiter_conns: WaiterConns,
     tokens: Tokens,
     pub(crate) rounds: Rounds,
     /// Reads by lease that arrived in this turn.
@@ -122,7 +122,7 @@ impl Lead {
             window: Window::default(),
             stages: Stages::default(),
             attachments: Attachments::new(replica.config.hash_seed),
-            askers: Askers::default(),
+            waiter_conns: WaiterConns::default(),
             tokens: Tokens::default(),
             rounds: Rounds::default(),
             lease_reads: Vec::new(),
@@ -158,7 +158,7 @@ impl Lead {
 
     /// This node no longer leads, and answers all requests in hand. A command that is in its log may or may not take
     /// effect. One that is not in the log will not.
-    pub(crate) fn end(mut self, leader: Option<NodeId>, remains: &mut Remains, out: &mut Actions) {
+    pub(crate) fn end(mut self, leader: Option<NodeId>, garbage: &mut Garbage, out: &mut Actions) {
         self.end_hand_over(leader, out);
         self.refuse_orders(leader, out);
         for origin in self.open_origins {
@@ -172,17 +172,17 @@ impl Lead {
             item.redirect(leader, out);
         }
         self.lease_reads.iter().for_each(|read| read.redirect(leader, out));
-        self.clocks.discard(remains);
-        self.waits.discard(remains);
-        self.attachments.discard(remains);
-        self.askers.discard(remains);
+        self.clocks.discard(garbage);
+        self.waits.discard(garbage);
+        self.attachments.discard(garbage);
+        self.waiter_conns.discard(garbage);
         out.notes.push(Note::Deposed { term: self.term });
     }
 
     pub(crate) fn on_closed(&mut self, now: Time, conn: ConnId) {
         self.succession.on_closed(now, conn);
         self.attachments.close(conn);
-        self.askers.close(conn);
+        self.waiter_conns.close(conn);
         self.tokens.close(conn);
     }
 
@@ -221,7 +221,10 @@ impl Lead {
                 next = next.min(replica.seen + SWEEP_EVERY);
             }
         }
-        if self.clocks.are_starting() || self.askers.has_closed() || self.rounds.is_ready(replica.applied) {
+        if self.clocks.are_starting()
+            || self.waiter_conns.has_closed()
+            || self.rounds.is_ready(replica.applied)
+        {
             next = next.min(replica.seen);
         }
         if !self.open.is_empty() && replica.raft.takes_proposals() {
@@ -234,7 +237,7 @@ impl Lead {
     /// See [`crate::Shard::check`].
     pub(crate) fn check(&self, replica: &Replica) {
         assert_eq!(self.open.count() as usize, self.open_origins.len(), "every command has an origin");
-        self.askers.check(&replica.machine);
+        self.waiter_conns.check(&replica.machine);
         if self.serving {
             assert_eq!(replica.raft.status().role, Role::Leader, "only a leader serves");
             let has_clock = |session| self.clocks.awaits_start(session) || self.clocks.runs(session);

@@ -32,7 +32,7 @@ impl Lead {
         proof: Proof,
         request: Request,
     ) -> Result<(), Refusal> {
-        self.screen(replica, conn, proof, &request)?;
+        self.precheck(replica, conn, proof, &request)?;
         // Members of older builds could not apply the command.
         match request {
             Request::SetNote { .. }

@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 use core::hint::black_box;
 use core::time::Duration;
 
-use palisade_machine::Remains;
+use palisade_machine::Garbage;
 use palisade_types::{LogIndex, Mutant, SessionId, Time};
 
 use crate::lead::Lead;
@@ -296,10 +296,10 @@ impl Clocks {
     }
 
     /// Leaves the tables to be freed in steps.
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        remains.add(self.clocks.into_entries());
-        remains.add(self.due);
-        remains.add(self.overdue);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        garbage.add(self.clocks.into_entries());
+        garbage.add(self.due);
+        garbage.add(self.overdue);
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) const DATE_EVERY: Duration = Duration::from_secs(1);
 impl Lead {
     /// What the leader proposes by itself, when it is due: expiries, ends of waits, sweeps.
     pub(crate) fn act_on_due(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
-        self.askers.forget_closed();
+        self.waiter_conns.forget_closed();
         if !self.serving {
             return;
         }

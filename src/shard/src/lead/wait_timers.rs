@@ -4,7 +4,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use palisade_machine::Remains;
+use palisade_machine::Garbage;
 use palisade_types::{SessionId, Ticket, Time};
 
 type Claim = (SessionId, Ticket);
@@ -64,8 +64,8 @@ impl Waits {
     }
 
     /// Leaves the tables to be freed in steps.
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        remains.add(self.by_time);
-        remains.add(self.by_claim);
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        garbage.add(self.by_time);
+        garbage.add(self.by_claim);
     }
 }

@@ -56,7 +56,7 @@ pub(crate) struct Agreement {
 
 /// What the hashes of one place come to, for one of the replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum Comparison {
     /// Too few are known.
     Open,
     /// It has what a quorum has.
@@ -68,18 +68,18 @@ enum Verdict {
 }
 
 /// Judges the replica with the hash `own`.
-fn judge(members: &Membership, told: &[(NodeId, u128)], own: u128) -> Verdict {
+fn judge(members: &Membership, told: &[(NodeId, u128)], own: u128) -> Comparison {
     let of = |node| told.iter().find(|(from, _)| *from == node).map(|(_, hash)| *hash);
     let mut is_open = false;
     for &(_, hash) in told {
         match members.tally(|node| of(node).map(|other| other == hash)) {
-            Tally::Won if hash == own => return Verdict::Agrees,
-            Tally::Won => return Verdict::Differs(hash),
+            Tally::Won if hash == own => return Comparison::Agrees,
+            Tally::Won => return Comparison::Differs(hash),
             Tally::Open => is_open = true,
             Tally::Lost => {}
         }
     }
-    if is_open || told.is_empty() { Verdict::Open } else { Verdict::Split }
+    if is_open || told.is_empty() { Comparison::Open } else { Comparison::Split }
 }
 
 /// An effect in numbers, the same in every build: nodes of two builds compare them.
@@ -203,15 +203,15 @@ impl Replica {
             return;
         };
         match judge(self.raft.membership(), told, own) {
-            Verdict::Open => {}
-            Verdict::Agrees => {
+            Comparison::Open => {}
+            Comparison::Agrees => {
                 self.counters.states_agreed += 1;
                 self.agreement.told.remove(&place);
             }
-            Verdict::Differs(agreed) => {
+            Comparison::Differs(agreed) => {
                 out.stop.get_or_insert(Stop::Differs { index, own, agreed });
             }
-            Verdict::Split => {
+            Comparison::Split => {
                 let told = told.clone();
                 out.stop.get_or_insert(Stop::Split { index, told });
             }
@@ -223,7 +223,7 @@ impl Replica {
 mod tests {
     use super::*;
 
-    fn judged(voters: u32, told: &[u128], own: u128) -> Verdict {
+    fn judged(voters: u32, told: &[u128], own: u128) -> Comparison {
         let members = Membership::new((1..=voters).map(NodeId).collect());
         let told: Vec<_> = told.iter().zip(1..).map(|(hash, node)| (NodeId(node), *hash)).collect();
         judge(&members, &told, own)
@@ -231,29 +231,29 @@ mod tests {
 
     #[test]
     fn who_differs_from_a_quorum_is_told_from_those_who_are_it() {
-        assert_eq!(judged(3, &[7, 7], 7), Verdict::Agrees);
-        assert_eq!(judged(3, &[7, 7, 8], 8), Verdict::Differs(7));
-        assert_eq!(judged(3, &[8, 7, 7], 7), Verdict::Agrees);
-        assert_eq!(judged(5, &[7, 8, 7, 8, 7], 8), Verdict::Differs(7));
-        assert_eq!(judged(1, &[7], 7), Verdict::Agrees);
+        assert_eq!(judged(3, &[7, 7], 7), Comparison::Agrees);
+        assert_eq!(judged(3, &[7, 7, 8], 8), Comparison::Differs(7));
+        assert_eq!(judged(3, &[8, 7, 7], 7), Comparison::Agrees);
+        assert_eq!(judged(5, &[7, 8, 7, 8, 7], 8), Comparison::Differs(7));
+        assert_eq!(judged(1, &[7], 7), Comparison::Agrees);
     }
 
     #[test]
     fn nobody_is_judged_before_a_quorum_can_be_seen_or_ruled_out() {
-        assert_eq!(judged(3, &[], 7), Verdict::Open);
-        assert_eq!(judged(3, &[7], 7), Verdict::Open);
-        assert_eq!(judged(3, &[7, 8], 7), Verdict::Open, "the third decides");
-        assert_eq!(judged(5, &[7, 8, 7, 8], 7), Verdict::Open);
-        assert_eq!(judged(3, &[7, 8, 9], 7), Verdict::Split);
-        assert_eq!(judged(2, &[7, 8], 7), Verdict::Split);
-        assert_eq!(judged(5, &[7, 7, 8, 8, 9], 7), Verdict::Split);
+        assert_eq!(judged(3, &[], 7), Comparison::Open);
+        assert_eq!(judged(3, &[7], 7), Comparison::Open);
+        assert_eq!(judged(3, &[7, 8], 7), Comparison::Open, "the third decides");
+        assert_eq!(judged(5, &[7, 8, 7, 8], 7), Comparison::Open);
+        assert_eq!(judged(3, &[7, 8, 9], 7), Comparison::Split);
+        assert_eq!(judged(2, &[7, 8], 7), Comparison::Split);
+        assert_eq!(judged(5, &[7, 7, 8, 8, 9], 7), Comparison::Split);
     }
 
     #[test]
     fn a_hash_that_is_told_by_no_voter_counts_for_nothing() {
         let members = Membership::new((1..=3).map(NodeId).collect());
         let told = [(NodeId(9), 8), (NodeId(1), 7), (NodeId(2), 7)];
-        assert_eq!(judge(&members, &told, 8), Verdict::Differs(7), "a learner is judged by the voters");
+        assert_eq!(judge(&members, &told, 8), Comparison::Differs(7), "a learner is judged by the voters");
     }
 
     #[test]

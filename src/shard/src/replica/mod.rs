@@ -22,7 +22,7 @@ use palisade_raft::{ConfigError, InDoubt, Raft, Restored};
 use palisade_types::{Edge, LogIndex, NodeId, Term, Time};
 use palisade_wal::{Recovered, Repair, RepairKind, Wal};
 
-use self::access::{Clients, Currency, Rates};
+use self::access::{Clients, Rates, Staleness};
 use self::agreement::Agreement;
 use self::budget::Budget;
 use self::cluster_clock::ClusterClock;
@@ -61,7 +61,7 @@ pub(crate) struct Replica {
     pub(crate) agreement: Agreement,
     pub(crate) clients: Clients,
     pub(crate) lag: Lag,
-    currency: Currency,
+    staleness: Staleness,
     rates: Rates,
     /// What this replica may have lost, until a leader has repaired it.
     pub(crate) repair: Option<Repair>,
@@ -98,7 +98,7 @@ impl Replica {
         let machine = state
             .unwrap_or_else(|| Machine::new(config.limits, config.shard, config.hash_seed, config.mutants));
         assert_eq!(machine.applied(), start.index, "the state is that of the snapshot");
-        let currency = Currency::new(&recovered.blocks);
+        let staleness = Staleness::new(&recovered.blocks);
         let restored = Restored {
             hard_state: recovered.hard_state,
             snapshot: recovered.snapshot,
@@ -129,7 +129,7 @@ impl Replica {
             agreement: Agreement::default(),
             clients: Clients::new(config.hash_seed),
             lag: Lag::default(),
-            currency,
+            staleness,
             rates: Rates::default(),
             repair: recovered.repair,
             counters: Counters::default(),

@@ -13,13 +13,13 @@ pub(super) struct Dates {
 }
 
 impl Dates {
-    /// A block that begins at `first` is applied. The history ends at `events` now, and has nothing up to `floor`.
-    pub(super) fn note(&mut self, first: LogIndex, seconds: Option<u64>, events: u64, floor: LogIndex) {
+    /// A block that begins at `first` is applied. The history ends at `events` now, and has nothing up to `compacted`.
+    pub(super) fn note(&mut self, first: LogIndex, seconds: Option<u64>, events: u64, compacted: LogIndex) {
         let has_events = core::mem::replace(&mut self.events, events) != events;
         let is_new = |seconds: &u64| has_events && self.marks.back().is_none_or(|(_, last)| last != seconds);
         let Some(seconds) = seconds.filter(is_new) else { return };
         self.marks.push_back((first, seconds));
-        while self.marks.get(1).is_some_and(|(from, _)| *from <= floor) {
+        while self.marks.get(1).is_some_and(|(from, _)| *from <= compacted) {
             self.marks.pop_front();
         }
     }

@@ -310,7 +310,7 @@ impl Watches {
     /// Ends a watch so that its client begins it anew.
     pub(super) fn end_with_resync(&mut self, number: u64, turn: &mut Turn<'_>) {
         let Some(watcher) = self.watchers.get(number) else { return };
-        let (watch, oldest) = (watcher.id, self.history.floor());
+        let (watch, oldest) = (watcher.id, self.history.compacted());
         turn.pushes.push((watcher.conn, Push::WatchEnded { watch, why: WatchEnd::Resync, oldest }));
         self.remove(number);
     }
@@ -380,7 +380,7 @@ impl Watches {
         }
         self.moved(number, next, upto);
         let Some(watcher) = self.watchers.get_mut(number) else { return };
-        let events = watcher.sight.filter(events);
+        let events = watcher.visibility.filter(events);
         // An empty push would tell when hidden keys change. It is sent only to end what the client waits for.
         let ends = !continued && (present || watcher.continued);
         if events.count() == 0 && !ends {

@@ -66,7 +66,7 @@ pub(crate) struct History {
     len: usize,
     bytes: usize,
     /// Everything that happened after this revision is kept.
-    floor: LogIndex,
+    compacted: LogIndex,
     events_max: usize,
     bytes_max: usize,
     /// A segment is full with so many events, or with so many bytes.
@@ -81,7 +81,7 @@ impl History {
             segments: VecDeque::from([Segment::default()]),
             len: 0,
             bytes: 0,
-            floor: LogIndex(0),
+            compacted: LogIndex(0),
             events_max: events_max.max(1),
             bytes_max,
             segment_events: (events_max / SEGMENTS_MIN).clamp(1, SEGMENT_EVENTS),
@@ -124,7 +124,7 @@ impl History {
         let mut segment = Segment::default();
         while self.len + events > self.events_max || self.bytes + bytes > self.bytes_max {
             let Some(oldest) = self.segments.pop_front() else { break };
-            self.floor = oldest.last_revision();
+            self.compacted = oldest.last_revision();
             self.len -= oldest.ends.len();
             self.bytes -= oldest.bytes.len();
             segment = oldest;
@@ -141,7 +141,7 @@ impl History {
         let first = self.end() + 1;
         self.segments = VecDeque::from([Segment { first, ..Segment::default() }]);
         (self.len, self.bytes) = (0, 0);
-        self.floor = revision;
+        self.compacted = revision;
     }
 
     /// The number of the oldest event kept.
@@ -155,8 +155,8 @@ impl History {
     }
 
     /// Everything that happened after this revision is kept.
-    pub(crate) fn floor(&self) -> LogIndex {
-        self.floor
+    pub(crate) fn compacted(&self) -> LogIndex {
+        self.compacted
     }
 
     /// Bytes of the events kept.
@@ -230,11 +230,11 @@ mod tests {
                 assert_eq!(h.get(n as u64).map(revision_of), kept.then_some(LogIndex(revision)));
             }
             assert_eq!(h.get(h.end()), None);
-            for revision in h.floor().0..2_001 {
+            for revision in h.compacted().0..2_001 {
                 let first = all.iter().position(|&r| r > revision).unwrap_or(all.len()) as u64;
                 assert_eq!(h.after(LogIndex(revision)), first, "all that follows {revision} is kept");
             }
-            assert!(h.start() == 0 || h.floor().0 > 0);
+            assert!(h.start() == 0 || h.compacted().0 > 0);
         }
     }
 
@@ -247,14 +247,14 @@ mod tests {
         let before = h.end();
         h.begin_behind(LogIndex(50));
         assert!(h.start() > before && h.get(before - 1).is_none(), "who would be told next is overtaken");
-        assert_eq!((h.floor(), h.start(), h.bytes()), (LogIndex(50), h.end(), 0));
+        assert_eq!((h.compacted(), h.start(), h.bytes()), (LogIndex(50), h.end(), 0));
         let number = h.push(&event(51), &[]);
         assert_eq!(h.get(number).map(revision_of), Some(LogIndex(51)));
         assert_eq!((h.after(LogIndex(50)), h.after(LogIndex(51))), (number, number + 1));
         for revision in 52..400 {
             h.push(&event(revision), &[]);
         }
-        assert!(h.floor() > LogIndex(50) && h.end() - h.start() <= 100);
+        assert!(h.compacted() > LogIndex(50) && h.end() - h.start() <= 100);
     }
 
     #[test]

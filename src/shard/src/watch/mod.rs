@@ -19,9 +19,9 @@ mod feed;
 mod groups;
 mod history;
 mod scan;
-mod sight;
 #[cfg(test)]
 mod tests;
+mod visibility;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -39,7 +39,7 @@ use palisade_types::{
 pub(crate) use feed::Turn;
 use groups::Groups;
 use history::History;
-pub(crate) use sight::Sight;
+pub(crate) use visibility::Visibility;
 
 use crate::table::Table;
 
@@ -127,7 +127,7 @@ struct Watcher {
     spoke: bool,
     /// Its last push said that more belongs to it.
     continued: bool,
-    sight: Sight,
+    visibility: Visibility,
 }
 
 /// A connection with watches.
@@ -243,20 +243,20 @@ impl Watches {
 
     /// The block that begins at this revision is applied, and has this date.
     pub(crate) fn date(&mut self, first: LogIndex, date_ms: Option<u64>) {
-        self.dates.note(first, date_ms.map(|ms| ms / 1_000), self.history.end(), self.history.floor());
+        self.dates.note(first, date_ms.map(|ms| ms / 1_000), self.history.end(), self.history.compacted());
     }
 
     /// The owner tag of a session, if the history still has its opening.
     pub(crate) fn owner_of(&self, session: SessionId) -> Option<Name> {
         let before = LogIndex(session.opened.0.checked_sub(1)?);
-        let first = (before >= self.history.floor()).then(|| self.history.after(before))?;
+        let first = (before >= self.history.compacted()).then(|| self.history.after(before))?;
         let event = Event::decode(&mut Reader::new(self.history.get(first)?)).ok()?;
         event.owner.filter(|_| event.session == session)
     }
 
     /// A page of the audit: all of the history behind a revision, nothing coalesced.
     pub(crate) fn audit(&self, read: ReadMark, after: LogIndex, skip: u32, rows: u32) -> Reply {
-        let oldest = self.history.floor();
+        let oldest = self.history.compacted();
         if after < oldest {
             return Reply::Refused(Refusal::Compacted { oldest });
         }
@@ -283,7 +283,7 @@ impl Watches {
 
     /// Begins a watch. `applied` is the revision of this node's state.
     pub(crate) fn watch(&mut self, now: Time, applied: LogIndex, conn: ConnId, wish: Wish) -> Reply {
-        let Wish { watch, selector, present, cursor, sight } = wish;
+        let Wish { watch, selector, present, cursor, visibility } = wish;
         let from = match self.admit(conn, watch, cursor.as_ref(), present) {
             Ok(from) => from,
             Err(refusal) => return Reply::Refused(refusal),
@@ -303,7 +303,7 @@ impl Watches {
             state: State::Live,
             spoke: false,
             continued: false,
-            sight,
+            visibility,
         };
         self.watchers.insert(number, watcher);
         self.conns.entry(conn).or_default().watches.insert(watch, number);
@@ -350,7 +350,7 @@ impl Watches {
                 "the cursor names no revision of this shard: it is of a watch of other keys. Begin without it",
             );
         };
-        let oldest = self.history.floor();
+        let oldest = self.history.compacted();
         if !present && revision < oldest && !self.mutants.has(Mutant::ResumeHidesGap) {
             return Err(Refusal::Compacted { oldest });
         }
@@ -448,7 +448,7 @@ impl Watches {
     fn go_on(&mut self, number: u64, revision: LogIndex) {
         let off_by_one =
             if self.mutants.has(Mutant::ResumeSkipsRevision) { revision.next() } else { revision };
-        let next = match revision < self.history.floor() && !self.mutants.has(Mutant::ResumeHidesGap) {
+        let next = match revision < self.history.compacted() && !self.mutants.has(Mutant::ResumeHidesGap) {
             true => self.history.start() - 1,
             false => self.history.after(off_by_one),
         };
@@ -469,5 +469,5 @@ pub(crate) struct Wish {
     pub(crate) selector: Selector,
     pub(crate) present: bool,
     pub(crate) cursor: Option<Cursor>,
-    pub(crate) sight: Sight,
+    pub(crate) visibility: Visibility,
 }

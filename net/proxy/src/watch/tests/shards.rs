@@ -7,8 +7,8 @@ use palisade_client::{Listing, WatchItem};
 use palisade_types::{ClusterIdentity, Cursor, LogIndex, Rng, SHARDS_MAX, Selector, ShardId, shard_of};
 use serde_json::Value;
 
+use super::super::buffer::Position;
 use super::super::feeds::{Effect, End, Feeds, Service, Sizes, WatcherId};
-use super::super::ring::Place;
 use super::{ROOMY, pick, put};
 
 const SHARDS: usize = 3;
@@ -78,7 +78,7 @@ impl World {
     }
 
     fn join(&mut self, from: Option<&Cursor>) {
-        let id = self.feeds.join((), Selector::Keys, from.and_then(Place::of));
+        let id = self.feeds.join((), Selector::Keys, from.and_then(Position::of));
         let told = from.map(|from| self.counts(from));
         self.readers.insert(id, Reader { told, floor: told.unwrap_or(self.all()) });
         self.act();
@@ -212,7 +212,7 @@ fn a_cursor_that_lacks_a_shard_shares_no_feed() {
     let mut world = World::new(ROOMY);
     world.join(Some(&cursor([0; SHARDS])));
     world.deliver(*world.upstreams.keys().next().unwrap(), 0);
-    let short = world.feeds.join((), Selector::Keys, Place::of(&cursor([0; SHARDS - 1])));
+    let short = world.feeds.join((), Selector::Keys, Position::of(&cursor([0; SHARDS - 1])));
     assert_eq!(world.feeds.service(short), Ok(Service::Lacking));
     assert!(matches!(world.feeds.take_effects()[..], [Effect::Start(..)]));
 }
@@ -221,9 +221,11 @@ fn a_cursor_that_lacks_a_shard_shares_no_feed() {
 fn the_cursor_of_the_most_shards_is_taken_and_fits_a_header() {
     let text = |shards| cursor((0..shards).map(|_| u64::MAX)).to_string();
     let most = text(SHARDS_MAX);
-    assert!(super::super::place("cursor", &most).is_ok() && most.len() < crate::screen::HEADER_BYTES_MAX / 8);
+    assert!(
+        super::super::position("cursor", &most).is_ok() && most.len() < crate::precheck::HEADER_BYTES_MAX / 8
+    );
     let twice = Cursor { revisions: vec![(ShardId(0), LogIndex(1)); 2], ..cursor([]) }.to_string();
     for bad in [text(0), text(SHARDS_MAX + 1), twice] {
-        assert!(super::super::place("cursor", &bad).is_err());
+        assert!(super::super::position("cursor", &bad).is_err());
     }
 }

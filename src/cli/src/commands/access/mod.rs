@@ -14,7 +14,7 @@ use crate::args::{AccessArgs, AccessTestArgs, AccessVerb, Global};
 use crate::connect;
 use crate::connect::advice;
 use crate::connect::shards::{self, Access};
-use crate::exec::keep::check_name;
+use crate::exec::hold::check_name;
 use crate::exit::{self, Failure};
 use crate::output::{Output, remark, word};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_client::{ClusterReport, MemberState, NodeId, NodeStatus, Overview, ShardId, Verdict};
+use palisade_client::{ClusterReport, HealthStatus, MemberState, NodeId, NodeStatus, Overview, ShardId};
 
 use super::lines::{host_texts, link_texts};
 use crate::commands::access;
@@ -55,8 +55,8 @@ pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
 fn verdicts(shards: u32, surveys: &[Survey]) -> Vec<String> {
     let mut surveys: Vec<&Survey> = surveys.iter().collect();
     surveys.sort_by_key(|survey| match survey.overview.as_ref().map(Overview::verdict) {
-        Some(Verdict::Healthy) => 2,
-        Some(Verdict::Degraded) => 1,
+        Some(HealthStatus::Healthy) => 2,
+        Some(HealthStatus::Degraded) => 1,
         _ => 0,
     });
     let summary = |survey: &Survey| {

@@ -252,11 +252,11 @@ fn a_lone_node_forms_by_itself() {
 fn a_copy_of_the_last_start_is_refused_where_more_was_heard_of_it_and_a_node_that_was_killed_is_not() {
     let mut all = formed();
     let again = again(&all[2], 777);
-    let floor = Holding { term: Term(7), last: LogIndex(100) };
+    let high_water = Holding { term: Term(7), last: LogIndex(100) };
     for (term, last, fits) in [(7, 99, false), (6, 300, false), (0, 0, false), (7, 100, true)] {
         let mut hello = again.hello(NodeId(1));
         hello.holds = Some(Holding { term: Term(term), last: LogIndex(last) });
-        match all[0].meet(&hello, false, floor) {
+        match all[0].meet(&hello, false, high_water) {
             Ok(met) => assert!(fits && met == Met::Wait, "{term} {last}"),
             Err((reason, text)) => {
                 assert!(!fits && reason == RefusedReason::Outdated, "{term} {last}: {text}");

@@ -1,8 +1,8 @@
 //! Who is on each connection, and what every node does with that: it judges reads and watches, and counts requests
 //! (`docs/internals/access.md`).
 
-mod currency;
 mod rates;
+mod staleness;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -13,9 +13,9 @@ use palisade_types::access::{Document, Need, Rights, Verb};
 use palisade_types::{Caller, ConnId, Refusal, Selector};
 use palisade_wire::Query;
 
-pub(crate) use self::currency::Currency;
-pub use self::currency::REVOKED_WITHIN;
 pub(crate) use self::rates::Rates;
+pub use self::staleness::REVOKED_WITHIN;
+pub(crate) use self::staleness::Staleness;
 use crate::replica::Replica;
 use crate::table::Table;
 
@@ -104,7 +104,7 @@ impl Replica {
 
     /// See [`crate::Shard::status_document`].
     pub(crate) fn status_document(&self) -> Option<&Arc<Document>> {
-        self.currency.unapplied().or(self.machine.access().map(|in_force| &in_force.document))
+        self.staleness.unapplied().or(self.machine.access().map(|in_force| &in_force.document))
     }
 
     /// Whether a document in force lets a connection change the limits. It must then be able to read their revision.

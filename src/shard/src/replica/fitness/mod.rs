@@ -107,7 +107,7 @@ impl Unfit {
         }
     }
 
-    /// What the verdict of the node says of it, unless that finds it out by itself or clients are still served.
+    /// What the health status of the node says of it, unless that finds it out by itself or clients are still served.
     pub fn trouble(self) -> Option<Trouble> {
         let reason = match self {
             Unfit::Certificate => Reason::Certificate,

@@ -175,7 +175,7 @@ impl Replica {
         (takes && self.wal.snapshot_wants_chunk())
             || (waits && !self.wal.is_writing_snapshot())
             || s.receiving.as_ref().is_some_and(Receiving::is_joining)
-            || self.machine.has_remains()
+            || self.machine.has_garbage()
     }
 
     /// Moves a snapshot on by as many chunks as a turn may.
@@ -186,7 +186,7 @@ impl Replica {
             }
             match self.snapshots.taking {
                 // What is not needed any more makes room for what comes.
-                _ if self.machine.has_remains() => self.machine.drop_remains(),
+                _ if self.machine.has_garbage() => self.machine.drop_garbage(),
                 Some(last) => self.take_slice(last),
                 None => self.receive_slice(now, out),
             }

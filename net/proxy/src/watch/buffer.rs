@@ -10,16 +10,16 @@ use palisade_types::{Cursor, LogIndex, SHARDS_MAX, ShardId, shard_of};
 pub(super) type Point = (ShardId, LogIndex);
 
 /// A cursor, which an event shares with all who have read it. Two feeds tell the changes of several shards in different
-/// orders, so of two places neither need reach the other.
+/// orders, so of two positions neither need reach the other.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place(Arc<Cursor>);
+pub(super) struct Position(Arc<Cursor>);
 
-impl Place {
+impl Position {
     /// None for what no watch hands out.
-    pub(super) fn of(cursor: &Cursor) -> Option<Place> {
+    pub(super) fn of(cursor: &Cursor) -> Option<Position> {
         let is_sound = (1..=SHARDS_MAX as usize).contains(&cursor.revisions.len())
             && cursor.revisions.is_sorted_by(|(before, _), (behind, _)| before < behind);
-        is_sound.then(|| Place(Arc::new(cursor.clone())))
+        is_sound.then(|| Position(Arc::new(cursor.clone())))
     }
 
     pub(super) fn cursor(&self) -> &Cursor {
@@ -48,7 +48,7 @@ impl Place {
     }
 
     /// Whether it is at least as far in every shard of the other.
-    pub(super) fn reaches(&self, other: &Place) -> bool {
+    pub(super) fn reaches(&self, other: &Position) -> bool {
         self.0.cluster == other.0.cluster && other.points().all(|point| self.has(point))
     }
 
@@ -78,13 +78,13 @@ pub(super) struct Entry {
     /// Of a change; of a row, if its feed knew the shards before.
     pub(super) point: Option<Point>,
     /// Its `id`: all is known up to there once it is read.
-    pub(super) upto: Option<Place>,
+    pub(super) upto: Option<Position>,
     /// Who knows all up to there needs neither this nor any entry before it. Rows have none.
-    pub(super) reach: Option<Place>,
+    pub(super) reach: Option<Position>,
 }
 
 impl Entry {
-    /// With about what its place in the ring and its allocations take.
+    /// With about what its place in the buffer and its allocations take.
     fn weight(&self) -> usize {
         let shards = self.reach.as_ref().map_or(1, |reach| reach.points().len());
         self.bytes.len() + 112 + shards * size_of::<Point>()
@@ -92,14 +92,14 @@ impl Entry {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Ring {
+pub(super) struct EventBuffer {
     /// Their reach never falls.
     entries: VecDeque<Entry>,
     first: u64,
     weight: usize,
 }
 
-impl Ring {
+impl EventBuffer {
     /// The number of the oldest entry that is kept.
     pub(super) fn first(&self) -> u64 {
         self.first
@@ -118,7 +118,7 @@ impl Ring {
     pub(super) fn push(&mut self, mut entry: Entry) {
         // Progress may be marked in the midst of a revision, and names the one before it.
         if let Some((reach, last)) = entry.reach.as_mut().zip(self.entries.back()) {
-            reach.raise(last.reach.iter().flat_map(Place::points));
+            reach.raise(last.reach.iter().flat_map(Position::points));
         }
         self.weight += entry.weight();
         self.entries.push_back(entry);
@@ -135,11 +135,11 @@ impl Ring {
     }
 
     pub(super) fn clear(&mut self) {
-        *self = Ring { first: self.end(), ..Ring::default() };
+        *self = EventBuffer { first: self.end(), ..EventBuffer::default() };
     }
 
     /// The number of the first entry that may be news to who knows all up to there.
-    pub(super) fn after(&self, known: &Place) -> u64 {
+    pub(super) fn after(&self, known: &Position) -> u64 {
         let is_known = |entry: &Entry| entry.reach.as_ref().is_none_or(|reach| known.reaches(reach));
         self.first + self.entries.partition_point(is_known) as u64
     }

@@ -18,7 +18,7 @@ const DELAY_MIN: Duration = Duration::from_millis(50);
 const DATES_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
-pub(crate) struct Vitals {
+pub(crate) struct FitnessMonitor {
     /// When the loop last came round.
     beat: Option<Time>,
     /// For the next turn.
@@ -26,7 +26,7 @@ pub(crate) struct Vitals {
     next_dates: Time,
 }
 
-impl Vitals {
+impl FitnessMonitor {
     /// The loop has come round, which it wants to at least once a [`PULSE`].
     pub(crate) fn beat(&mut self, now: Time) {
         let lasted = self.beat.replace(now).map_or(Duration::ZERO, |before| now.since(before + PULSE));

@@ -12,7 +12,7 @@ pub(crate) const HEADER_BYTES_MAX: usize = 16 << 10;
 
 /// How a connection has come in.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Door {
+pub(crate) struct Ingress {
     /// Nobody on the network can read it.
     pub(crate) is_private: bool,
     /// It is plain, at an address with TLS. Only probes of health are answered.
@@ -21,16 +21,16 @@ pub(crate) struct Door {
     pub(crate) checks_host: bool,
 }
 
-impl Door {
+impl Ingress {
     /// `only_reads`: the live page may make this request.
-    pub(crate) fn screen(self, headers: &HeaderMap, only_reads: bool) -> Result<(), Problem> {
+    pub(crate) fn precheck(self, headers: &HeaderMap, only_reads: bool) -> Result<(), Problem> {
         let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         if bytes > HEADER_BYTES_MAX {
             let detail = format!("the headers have {bytes} bytes: send at most {HEADER_BYTES_MAX}");
             return Err(Problem::new(Code::HeadTooLarge, detail));
         }
         if let Some(origin) = headers.get(header::ORIGIN) {
-            screen_page(origin.to_str().unwrap_or_default(), headers, only_reads)
+            precheck_page(origin.to_str().unwrap_or_default(), headers, only_reads)
                 .map_err(|detail| Problem::new(Code::ForeignOrigin, detail))?;
         }
         let host = headers.get(header::HOST).filter(|_| self.checks_host);
@@ -60,7 +60,7 @@ impl Door {
 
 /// Passes only the reads of the proxy's own page. A browser sets `X-Forwarded-Host` for no page of another origin,
 /// because nothing here answers its preflight request.
-fn screen_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<(), &'static str> {
+fn precheck_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<(), &'static str> {
     // Each further load balancer appends a name.
     let named = |name| Some(headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
     let is_called = |authority: &str| {
@@ -105,7 +105,7 @@ fn is_private_name(authority: &str) -> bool {
 mod tests {
     use super::*;
 
-    const LOOPBACK: Door = Door { is_private: true, lacks_tls: false, checks_host: true };
+    const LOOPBACK: Ingress = Ingress { is_private: true, lacks_tls: false, checks_host: true };
 
     fn headers(name: &'static str, values: &[&str]) -> HeaderMap {
         values.iter().map(|value| (name.parse().unwrap(), value.parse().unwrap())).collect()
@@ -116,13 +116,13 @@ mod tests {
         for own in
             ["localhost", "LocalHost.:7700", "a.localhost:1", "127.0.0.1", "127.0.0.1:1", "[::1]:1", "[::1]"]
         {
-            assert!(LOOPBACK.screen(&headers("host", &[own]), false).is_ok(), "{own}");
+            assert!(LOOPBACK.precheck(&headers("host", &[own]), false).is_ok(), "{own}");
         }
         for foreign in ["example.org", "localhost.example.org:7700", "127.0.0.1.example.org", "notlocalhost"]
         {
             let headers = headers("host", &[foreign]);
-            assert!(LOOPBACK.screen(&headers, false).is_err(), "{foreign}");
-            assert!(Door { checks_host: false, ..LOOPBACK }.screen(&headers, false).is_ok());
+            assert!(LOOPBACK.precheck(&headers, false).is_err(), "{foreign}");
+            assert!(Ingress { checks_host: false, ..LOOPBACK }.precheck(&headers, false).is_ok());
         }
     }
 
@@ -131,7 +131,7 @@ mod tests {
         let passes = |origin: &str, host: &str, only_reads| {
             let mut all = headers("origin", &[origin]);
             all.extend(headers("host", &[host]));
-            Door { checks_host: false, ..LOOPBACK }.screen(&all, only_reads).is_ok()
+            Ingress { checks_host: false, ..LOOPBACK }.precheck(&all, only_reads).is_ok()
         };
         for own in [
             "http://10.0.0.1:7500",
@@ -152,29 +152,29 @@ mod tests {
 
     #[test]
     fn behind_a_load_balancer_the_page_needs_the_host_that_the_browser_has_called() {
-        let screen = |origin: &str, forwarded: &[&str]| {
+        let precheck = |origin: &str, forwarded: &[&str]| {
             let mut all = headers("origin", &[origin]);
             all.extend(headers("host", &["localhost"]));
             all.extend(headers("x-forwarded-host", forwarded));
-            LOOPBACK.screen(&all, true).map_err(|problem| problem.detail)
+            LOOPBACK.precheck(&all, true).map_err(|problem| problem.detail)
         };
-        assert_eq!(screen("https://locks.example.org", &["Locks.example.org, inner"]), Ok(()));
-        assert_eq!(screen("http://10.0.0.1:8000", &["10.0.0.1:8000"]), Ok(()));
+        assert_eq!(precheck("https://locks.example.org", &["Locks.example.org, inner"]), Ok(()));
+        assert_eq!(precheck("http://10.0.0.1:8000", &["10.0.0.1:8000"]), Ok(()));
         for forwarded in [&[][..], &["10.0.0.1"]] {
-            assert!(screen("http://10.0.0.1:8000", forwarded).unwrap_err().contains("load balancer"));
+            assert!(precheck("http://10.0.0.1:8000", forwarded).unwrap_err().contains("load balancer"));
         }
-        assert!(screen("http://example.org", &["example.org"]).unwrap_err().contains("without TLS"));
+        assert!(precheck("http://example.org", &["example.org"]).unwrap_err().contains("without TLS"));
     }
 
     #[test]
     fn a_malformed_or_exposed_token_is_never_taken_for_none() {
-        let token = |door: Door, values: &[&str]| door.token(&headers("authorization", values));
+        let token = |ingress: Ingress, values: &[&str]| ingress.token(&headers("authorization", values));
         assert!(token(LOOPBACK, &[]).unwrap().is_none());
         assert_eq!(token(LOOPBACK, &["bearer  abc"]).unwrap().unwrap().as_str(), "abc");
         for bad in [&[""][..], &["Bearer"], &["Bearer "], &["abc"], &["Basic abc"], &["Bearer a", "Bearer b"]]
         {
             assert!(token(LOOPBACK, bad).is_err(), "{bad:?}");
         }
-        assert!(token(Door { is_private: false, ..LOOPBACK }, &["Bearer abc"]).is_err());
+        assert!(token(Ingress { is_private: false, ..LOOPBACK }, &["Bearer abc"]).is_err());
     }
 }

@@ -31,7 +31,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// How often a shard that has ended looks whether its directory is still there.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-struct Crew {
+struct ShardThreads {
     cores: Cores,
     stops: Stops,
     /// Where the threads of the shards meet before they start others.
@@ -54,7 +54,7 @@ pub(crate) fn run(
     // SIGUSR2 is harmless to a node, whichever form its disk has.
     sys::install_wake_signal().map_err(refused("handling signals"))?;
     let count = shares.len();
-    let crew = Arc::new(Crew {
+    let threads = Arc::new(ShardThreads {
         cores,
         stops,
         started: Barrier::new(count),
@@ -63,11 +63,11 @@ pub(crate) fn run(
     });
     let (ended, ends) = channel();
     for (share, lock) in shares {
-        let (crew, ended, view, dir) =
-            (Arc::clone(&crew), ended.clone(), share.view.clone(), share.shard.dir.clone());
+        let (threads, ended, view, dir) =
+            (Arc::clone(&threads), ended.clone(), share.view.clone(), share.shard.dir.clone());
         let (name, is_only) = (view.thread_name("shard"), view.shards == 1);
         let run = move || {
-            let end = crew.run_shard(share);
+            let end = threads.run_shard(share);
             drop(lock);
             // After another's failure nobody listens.
             let _ = ended.send(end);
@@ -88,13 +88,13 @@ pub(crate) fn run(
             std::thread::Builder::new().name(name).spawn(run).map_err(refused("starting a thread"))?;
         }
     }
-    ends.iter().take(count).try_for_each(|end| end.inspect_err(|_| crew.stop()))?;
+    ends.iter().take(count).try_for_each(|end| end.inspect_err(|_| threads.stop()))?;
     tracing::info!("stopped");
     Ok(())
 }
 
-impl Crew {
-    fn run_shard(self: &Arc<Crew>, share: Share) -> Result<(), ServeError> {
+impl ShardThreads {
+    fn run_shard(self: &Arc<ShardThreads>, share: Share) -> Result<(), ServeError> {
         let (NodeConfig { base, cores, .. }, view) = (share.config.clone(), share.view.clone());
         let dir = share.shard.dir.clone();
         // Only the shards' own heaps are whole. With those of their helpers an idle shard would take 16 MB.
@@ -107,8 +107,8 @@ impl Crew {
             if view.shards > 1 {
                 begin_heaps_whole(true);
             }
-            let (crew, stops) = (Arc::clone(self), self.stops.take());
-            let wait = move || crew.wait_for_signal(&stops, base.election_min + STOP_WITHIN);
+            let (threads, stops) = (Arc::clone(self), self.stops.take());
+            let wait = move || threads.wait_for_signal(&stops, base.election_min + STOP_WITHIN);
             std::thread::Builder::new()
                 .name("stop".into())
                 .spawn(wait)
@@ -154,11 +154,11 @@ impl Crew {
         self.cores.running().for_each(|core| core.inbox.send(Event::Stop));
     }
 
-    /// Waits for SIGTERM or SIGINT and passes it on; a second one, or patience running out, ends the process.
-    fn wait_for_signal(&self, stops: &Receiver<()>, patience: Duration) {
+    /// Waits for SIGTERM or SIGINT and passes it on; a second one, or the timeout, ends the process.
+    fn wait_for_signal(&self, stops: &Receiver<()>, timeout: Duration) {
         let Ok(()) = stops.recv() else { return };
         self.stop();
-        if stops.recv_timeout(patience).is_err() {
+        if stops.recv_timeout(timeout).is_err() {
             tracing::error!("the cores do not end");
             stdio::flush();
         }

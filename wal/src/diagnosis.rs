@@ -16,9 +16,9 @@ pub(crate) struct Evidence {
     pub(crate) in_flight: bool,
 }
 
-/// What to do about it.
+/// Why that batch cannot be read, which decides what recovery does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Diagnosis {
     /// It was acknowledged, or more is lost than one crash explains: refuse.
     Damaged,
     /// Its mark is whole: a crash that persisted the mark first, or rot within milliseconds of a
@@ -29,12 +29,12 @@ pub(crate) enum Verdict {
 }
 
 /// The table, row by row.
-pub(crate) fn judge(e: Evidence) -> Verdict {
+pub(crate) fn judge(e: Evidence) -> Diagnosis {
     match (e.sealed, e.hinted, e.marked, e.in_flight) {
-        (true, _, _, _) => Verdict::Damaged,
-        (_, true, _, _) => Verdict::Damaged,
-        (false, false, _, false) => Verdict::Damaged,
-        (false, false, true, true) => Verdict::Suspect,
-        (false, false, false, true) => Verdict::Torn,
+        (true, _, _, _) => Diagnosis::Damaged,
+        (_, true, _, _) => Diagnosis::Damaged,
+        (false, false, _, false) => Diagnosis::Damaged,
+        (false, false, true, true) => Diagnosis::Suspect,
+        (false, false, false, true) => Diagnosis::Torn,
     }
 }

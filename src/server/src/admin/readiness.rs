@@ -1,4 +1,12 @@
-//! The verdict of a node, made of those of its shards. Each shard judges only itself, and is asked beside the others.
+//! Whether a node is ready. `/readyz`, `/status`, `/metrics` and the service manager all ask here.
+//!
+//! The health of a node is put together in three steps:
+//!
+//! 1. `src/shard/src/health.rs` checks a shard and its cluster: leader, quorum, lag and disk.
+//! 2. `src/server/src/health.rs` adds what only the server knows: the progress of the start, the certificate, and whether
+//!    clients could use this node as their leader. `src/shard/src/replica/fitness/` decides the last of these, from
+//!    facts that `src/server/src/fitness.rs` collects.
+//! 3. This module asks all shards concurrently, and reports the least healthy one.
 
 use axum::http::StatusCode;
 use palisade_types::ShardId;
@@ -9,41 +17,42 @@ use crate::health;
 use crate::inbox::{Event, Report};
 use crate::views::{CoreView, Cores, Fate};
 
-/// That of one shard.
-pub(super) struct Verdict {
+/// The health of one shard.
+pub(super) struct ShardHealth {
     pub(super) core: CoreView,
-    /// With which to tell of trouble.
+    /// The HTTP status that reports its trouble.
     pub(super) status: StatusCode,
     pub(super) health: Health,
-    /// If its core has answered.
+    /// Present if its core has answered.
     pub(super) report: Option<Report>,
 }
 
-impl Verdict {
-    async fn of(core: CoreView) -> Verdict {
+impl ShardHealth {
+    async fn of(core: CoreView) -> ShardHealth {
         match request(&core, Event::Status).await {
             Ok(report) => {
                 let health = report.health.clone();
-                Verdict { core, status: StatusCode::SERVICE_UNAVAILABLE, health, report: Some(report) }
+                ShardHealth { core, status: StatusCode::SERVICE_UNAVAILABLE, health, report: Some(report) }
             }
             Err((status, why)) => {
                 let health = health::unready(health::unusable(&core.guard()).unwrap_or(why));
-                Verdict { core, status, health, report: None }
+                ShardHealth { core, status, health, report: None }
             }
         }
     }
 }
 
-pub(crate) struct Verdicts {
-    /// Of the shards that run.
-    pub(super) each: Vec<Verdict>,
-    /// That one has ended, and its directory is still there.
+/// The health of all shards of a node.
+pub(crate) struct NodeHealth {
+    /// One for each running shard.
+    pub(super) each: Vec<ShardHealth>,
+    /// A warning that a shard has ended, and its directory is still there.
     ended: Option<Trouble>,
 }
 
-impl Verdicts {
-    pub(crate) async fn gather(cores: &Cores) -> Verdicts {
-        let asked: Vec<_> = cores.running().map(|core| tokio::spawn(Verdict::of(core.clone()))).collect();
+impl NodeHealth {
+    pub(crate) async fn gather(cores: &Cores) -> NodeHealth {
+        let asked: Vec<_> = cores.running().map(|core| tokio::spawn(ShardHealth::of(core.clone()))).collect();
         let mut each = Vec::new();
         for answer in asked {
             // A panic there has ended the process.
@@ -53,26 +62,26 @@ impl Verdicts {
             Fate::Rejected(why) => Some(Reason::Degraded.because(named(core, &why))),
             Fate::Runs | Fate::Gone => None,
         });
-        Verdicts { each, ended }
+        NodeHealth { each, ended }
     }
 
     /// The trouble of the lowest shard that has one of this kind. Its text names all that have.
     pub(super) fn first(&self, part: fn(&Health) -> Option<&Trouble>) -> Option<(StatusCode, Trouble)> {
-        let mut troubled = self.each.iter().filter_map(|verdict| Some((verdict, part(&verdict.health)?)));
-        let (verdict, trouble) = troubled.next()?;
+        let mut troubled = self.each.iter().filter_map(|shard| Some((shard, part(&shard.health)?)));
+        let (shard, trouble) = troubled.next()?;
         let others: Vec<String> = troubled.map(|(other, _)| other.core.shard.to_string()).collect();
         let also = match others.len() {
             0 => String::new(),
             1 => format!(" (shard {} has trouble too)", others[0]),
             _ => format!(" (shards {} have trouble too)", others.join(", ")),
         };
-        Some((verdict.status, trouble.reason.because(named(&verdict.core, &trouble.text) + &also)))
+        Some((shard.status, trouble.reason.because(named(&shard.core, &trouble.text) + &also)))
     }
 
     /// Why clients should go to another node. A shard without a leader has none at any node, so it keeps no client from
     /// the shards that serve.
     pub(super) fn against_traffic(&self) -> Option<(StatusCode, Trouble)> {
-        let serves_some = self.each.iter().any(|verdict| verdict.health.node.is_none());
+        let serves_some = self.each.iter().any(|shard| shard.health.node.is_none());
         match serves_some {
             true => self.first(|health| health.node.as_ref().filter(|it| it.reason != Reason::NoLeader)),
             false => self.first(|health| health.node.as_ref()),
@@ -89,10 +98,10 @@ impl Verdicts {
         whole
     }
 
-    /// The verdict of each shard, unless there is only one.
+    /// The health of each shard, unless there is only one.
     pub(super) fn of_several(&self) -> Vec<(ShardId, &Health)> {
-        let several = self.each.iter().filter(|verdict| verdict.core.shards > 1);
-        several.map(|verdict| (verdict.core.shard, &verdict.health)).collect()
+        let several = self.each.iter().filter(|shard| shard.core.shards > 1);
+        several.map(|shard| (shard.core.shard, &shard.health)).collect()
     }
 }
 

@@ -8,27 +8,27 @@ use super::{Turn, Watches};
 use crate::replica::access::Clients;
 
 #[derive(Debug, Default)]
-pub(crate) struct Sight {
+pub(crate) struct Visibility {
     /// The revision of the document that it follows.
     judged: LogIndex,
     /// `None` if it sees all that it has selected.
     only: Option<Prefixes>,
 }
 
-impl Sight {
+impl Visibility {
     pub(crate) fn of(
         clients: &mut Clients,
         conn: ConnId,
         in_force: Option<&InForce>,
         selector: &Selector,
-    ) -> Sight {
-        let Some(in_force) = in_force else { return Sight::default() };
+    ) -> Visibility {
+        let Some(in_force) = in_force else { return Visibility::default() };
         let readable = clients.rights(conn, in_force).keys(Verb::Read);
         let selected = match selector {
             Selector::Key(text) | Selector::Prefix(text) => text.as_str(),
             Selector::Keys | Selector::Sessions => "",
         };
-        Sight {
+        Visibility {
             judged: in_force.revision,
             only: (!readable.covers(selected)).then(|| readable.within(selected)),
         }
@@ -47,13 +47,17 @@ impl Watches {
     pub(super) fn keeps_sight(&mut self, number: u64, turn: &mut Turn<'_>) -> bool {
         let Some(in_force) = turn.machine.access() else { return true };
         let Some(watcher) = self.watchers.get_mut(number) else { return false };
-        if watcher.sight.judged == in_force.revision || self.mutants.has(Mutant::WatchKeepsOldRights) {
+        if watcher.visibility.judged == in_force.revision || self.mutants.has(Mutant::WatchKeepsOldRights) {
             return true;
         }
-        let sight =
-            Sight::of(turn.clients, watcher.conn, Some(in_force), &self.groups.get(watcher.group).selector);
-        let is_same = sight.only == watcher.sight.only;
-        watcher.sight = sight;
+        let visibility = Visibility::of(
+            turn.clients,
+            watcher.conn,
+            Some(in_force),
+            &self.groups.get(watcher.group).selector,
+        );
+        let is_same = visibility.only == watcher.visibility.only;
+        watcher.visibility = visibility;
         if !is_same {
             self.end_with_resync(number, turn);
         }

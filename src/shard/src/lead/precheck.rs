@@ -14,7 +14,7 @@ use crate::replica::Replica;
 impl Lead {
     /// Judges and counts a request.
     #[inline]
-    pub(crate) fn screen(
+    pub(crate) fn precheck(
         &self,
         replica: &mut Replica,
         conn: ConnId,
@@ -35,12 +35,12 @@ impl Lead {
             return Ok(());
         }
         // A new leader may not have applied the newest document yet, and a refusal is final.
-        self.screen_closely(replica, conn, proof, request)
+        self.precheck_closely(replica, conn, proof, request)
             .map_err(|refusal| if self.serving { refusal } else { BUSY })
     }
 
     #[inline(never)]
-    fn screen_closely(
+    fn precheck_closely(
         &self,
         replica: &mut Replica,
         conn: ConnId,
@@ -48,7 +48,7 @@ impl Lead {
         request: &Request,
     ) -> Result<(), Refusal> {
         let mut of_session =
-            |session, ticket, ask| self.screen_session(replica, conn, proof, session, ticket, ask);
+            |session, ticket, ask| self.precheck_session(replica, conn, proof, session, ticket, ask);
         let key = match *request {
             Request::Acquire { session, ticket, ref key, .. }
             | Request::Campaign { session, ticket, ref key, .. }
@@ -78,12 +78,12 @@ impl Lead {
                 replica.must(conn, Need::Key(Verb::Operate, key)).map(|()| None)?
             }
             Request::OpenSession { .. } | Request::OpenSessionFor { .. } | Request::Operate { .. } => {
-                screen_deed(replica, conn, request).map(|()| None)?
+                precheck_deed(replica, conn, request).map(|()| None)?
             }
             Request::Await { .. } => None,
             // No rate may keep an administrator from lifting it.
             Request::SetAccess { .. } | Request::SetLimits { .. } => {
-                return screen_deed(replica, conn, request);
+                return precheck_deed(replica, conn, request);
             }
             // These keep or end a session, which is its owner's business.
             Request::Attach { .. }
@@ -107,7 +107,7 @@ impl Lead {
     }
 
     /// Judges a command by the names of its session. Returns the key that it was allowed.
-    fn screen_session<'a>(
+    fn precheck_session<'a>(
         &self,
         replica: &mut Replica,
         conn: ConnId,
@@ -134,7 +134,7 @@ impl Lead {
 }
 
 /// Judges a request that belongs to no session. Repetitions pass, as they do in the state machine.
-fn screen_deed(replica: &mut Replica, conn: ConnId, request: &Request) -> Result<(), Refusal> {
+fn precheck_deed(replica: &mut Replica, conn: ConnId, request: &Request) -> Result<(), Refusal> {
     let Replica { machine, clients, .. } = replica;
     let (Some(in_force), party) = (machine.access(), &mut clients.get(conn).party) else { return Ok(()) };
     match request {

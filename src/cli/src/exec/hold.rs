@@ -1,5 +1,5 @@
-//! Keeping something while a command runs, or until a signal comes: a lock, a leadership, an ephemeral key.
-//! The command ends with what was kept.
+//! Holds a lock, a leadership or an ephemeral key while a command runs, or until a signal comes. If that is lost, the
+//! command is stopped.
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -19,11 +19,11 @@ use rustix::rand::{GetRandomFlags, getrandom};
 use serde_json::json;
 
 use super::launch::{AtEnd, Launch};
+use super::nesting;
 use super::note_socket::NoteSocket;
 use super::run::run_command;
 use super::signals::{Caught, SignalNumber, Signals};
 use super::terminal;
-use super::within;
 use crate::args::{Global, SessionArgs, WaitArgs};
 use crate::connect;
 use crate::connect::mixture::MixtureCheck;
@@ -35,8 +35,8 @@ pub(crate) const GOODBYE: Duration = Duration::from_secs(5);
 /// How long after the release a warning may still come.
 const LAST_WORD: Duration = Duration::from_millis(100);
 
-/// What is kept while a command runs.
-pub(crate) trait Kept {
+/// What is held while a command runs.
+pub(crate) trait Held {
     /// Completes when it is lost.
     async fn lost(&self) -> LostReason;
     /// Whether it may be relied upon at this moment.
@@ -55,8 +55,8 @@ pub(crate) trait Kept {
     fn failure(&self, reason: LostReason) -> Failure;
 }
 
-/// Something kept that only one, or only those who share it, can have.
-pub(crate) trait Granted: Kept {
+/// Something held that only one, or only those who share it, can have.
+pub(crate) trait Granted: Held {
     /// What is so as long as this process runs.
     const LASTS: &str;
     /// What the grant is.
@@ -89,7 +89,7 @@ pub(crate) struct Wanted<'a> {
 
 /// Opens a session, gets what is wanted, keeps it while the command runs, and gives it up. `get` asks for
 /// it, and tells the last argument who has it while it waits.
-pub(crate) async fn get_and_keep<G: Granted>(
+pub(crate) async fn acquire_and_hold<G: Granted>(
     global: &Global,
     wanted: Wanted<'_>,
     get: impl AsyncFnOnce(&Session, LastHolder) -> Result<G, AcquireError>,
@@ -100,7 +100,7 @@ pub(crate) async fn get_and_keep<G: Granted>(
     in_session(global, &client, &mut signals, wanted, get).await
 }
 
-/// [`get_and_keep`] for a caller that may need several sessions, or get an answer other than a grant.
+/// [`acquire_and_hold`] for a caller that may need several sessions, or get an answer other than a grant.
 pub(crate) async fn in_session<G: Granted>(
     global: &Global,
     client: &Client,
@@ -130,31 +130,31 @@ pub(crate) async fn in_session<G: Granted>(
         Ok(Err(NotHeld::Conflict(_))) if wanted.wait.quiet => Err(Failure::silent(wanted.wait.conflict_code)),
         Ok(Err(NotHeld::Conflict(why))) => {
             let holder = who_holds(global, client, wanted.key, &why, &queued).await;
-            let itself = if is_held_around_us(&why, &queued) { within::NAMED_BEHIND } else { "" };
+            let itself = if is_held_around_us(&why, &queued) { nesting::NAMED_BEHIND } else { "" };
             Err(Failure::new(wanted.wait.conflict_code, format!("{}: {why}{holder}{itself}", wanted.key)))
         }
         // Out of reach: nobody would confirm the close either. The session expires.
         Ok(Err(NotHeld::Failed(failure))) if failure.code == exit::UNAVAILABLE => return Err(failure),
         Ok(Err(NotHeld::Failed(failure) | NotHeld::OverLimit(failure))) => Err(failure),
         Ok(Ok(Got::End(end))) => end,
-        Ok(Ok(Got::Grant(kept))) => {
-            let told = tokio::spawn(say_conflict(wanted.key.to_owned(), kept.guard().conflicted()));
+        Ok(Ok(Got::Grant(held))) => {
+            let told = tokio::spawn(say_conflict(wanted.key.to_owned(), held.guard().conflicted()));
             let end = match notes.zip(launch.as_mut()) {
-                None => hold(&kept, (grant_json(kept.guard()), G::LASTS), signals).await,
+                None => hold(&held, (grant_json(held.guard()), G::LASTS), signals).await,
                 Some((notes, launch)) => {
-                    let mut environment = environment(global, kept.guard());
+                    let mut environment = environment(global, held.guard());
                     environment.extend(mixture_check.for_check());
-                    environment.extend(kept.variable());
+                    environment.extend(held.variable());
                     environment.push(notes.variable());
                     tokio::select! {
                         biased;
-                        end = run_command(&kept, launch, &environment, signals) => end,
-                        never = notes.serve(client, &kept) => match never {},
+                        end = run_command(&held, launch, &environment, signals) => end,
+                        never = notes.serve(client, &held) => match never {},
                     }
                 }
             };
             let status = end.as_ref().map_or_else(|failure| failure.code, |status| *status);
-            let end = kept.give_up(global, status, signals).await.and(end);
+            let end = held.give_up(global, status, signals).await.and(end);
             // It ends with the lock, which is over by now; where the cluster is out of reach it may not be.
             let _ = tokio::time::timeout(LAST_WORD, told).await;
             end
@@ -186,7 +186,7 @@ async fn say_conflict(key: String, conflict: impl Future<Output = Option<Conflic
 }
 
 impl SessionArgs {
-    /// What clap cannot check. `what`: how the name of what is kept is called.
+    /// What clap cannot check. `what`: how the name of what is held is called.
     pub(crate) fn check(&self, what: &str, key: &str) -> Result<(), Failure> {
         check_name(what, key)?;
         self.owner.as_deref().map_or(Ok(()), |owner| check_name("--owner", owner))?;
@@ -260,7 +260,7 @@ fn stop_here() {
     let _ = rustix::process::kill_process(rustix::process::getpid(), Signal::STOP);
 }
 
-/// Why nothing is kept.
+/// Why nothing is held.
 enum NotHeld {
     /// Somebody else holds it: the status of `-E`.
     Conflict(AcquireError),
@@ -313,10 +313,10 @@ async fn say_who_holds(wanted: &Wanted<'_>, queued: &LastHolder) -> Infallible {
     }
     if let Some(holder) = holder.filter(|_| !wanted.wait.quiet) {
         let (key, who) = (wanted.key, holder_text(&holder));
-        if within::runs_us(holder.session) {
+        if nesting::runs_us(holder.session) {
             stdio::say(format_args!(
                 "palisade: waiting for {key}, held by {who}: {}, so this waits for itself",
-                within::NAMED
+                nesting::NAMED
             ));
         } else if wanted.tells_wait {
             stdio::say(format_args!("palisade: waiting for {key}, held by {who} (Ctrl-C gives up)"));
@@ -352,13 +352,13 @@ pub(crate) async fn holder_now(global: &Global, client: &Client, key: &str) -> O
     asked.ok()?.ok()?.value.holders.into_iter().next()
 }
 
-/// Whether what we did not get is kept by what runs this command.
+/// Whether what we did not get is held by what runs this command.
 fn is_held_around_us(why: &AcquireError, queued: &LastHolder) -> bool {
     let session = match why {
         AcquireError::Held { holder: Some(holder), .. } => Some(holder.session),
         _ => queued.get().map(|holder| holder.session),
     };
-    session.is_some_and(within::runs_us)
+    session.is_some_and(nesting::runs_us)
 }
 
 /// Awaits an acquire or a campaign: its first answer must come within `usable` of the beginning. The cluster
@@ -422,10 +422,10 @@ fn grant_json(guard: &Guard) -> String {
     line.to_string()
 }
 
-/// Says what is kept and waits for a signal, or until nobody can read any more what was said. `said`: the line for
+/// Says what is held and waits for a signal, or until nobody can read any more what was said. `said`: the line for
 /// stdout, and what is so meanwhile.
 pub(crate) async fn hold(
-    kept: &impl Kept,
+    held: &impl Held,
     said: (String, &str),
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
@@ -444,7 +444,7 @@ pub(crate) async fn hold(
     loop {
         tokio::select! {
             biased;
-            reason = kept.lost() => return Err(kept.failure(reason)),
+            reason = held.lost() => return Err(held.failure(reason)),
             failure = &mut unread => return Err(failure),
             caught = signals.next() => match caught {
                 Caught::Stop | Caught::Keyboard => stop_here(),
@@ -470,7 +470,7 @@ fn environment(global: &Global, guard: &Guard) -> Vec<(&'static str, String)> {
         ("PALISADE_BARRIER", fence.barrier().to_string()),
         ("PALISADE_FENCE", fence.to_ascii()),
         ("PALISADE_SESSION", guard.session().to_string()),
-        (within::VARIABLE, within::and(guard.session())),
+        (nesting::VARIABLE, nesting::and(guard.session())),
         ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
     ];
     always.into_iter().chain(signature).chain(place).chain(global.credentials.environment()).collect()

@@ -13,7 +13,7 @@ use crate::replica::Replica;
 /// it was committed this long ago.
 pub const REVOKED_WITHIN: Duration = Duration::from_secs(10);
 
-pub(crate) struct Currency {
+pub(crate) struct Staleness {
     /// Until then the applied state is new enough.
     until: Time,
     /// What a leader had committed, and when it said so.
@@ -27,8 +27,8 @@ pub(crate) struct Currency {
     asks_at: Time,
 }
 
-impl Currency {
-    pub(crate) fn new(log: &[Block]) -> Currency {
+impl Staleness {
+    pub(crate) fn new(log: &[Block]) -> Staleness {
         let document = |command| match CommandRef::decode(command).ok()? {
             CommandRef::Named { bytes }
                 if let Deed::SetAccess { document, .. } = Named::decode(bytes).ok()?.deed =>
@@ -38,7 +38,7 @@ impl Currency {
             _ => None,
         };
         let unapplied = log.iter().rev().find_map(|block| block.commands().filter_map(document).last());
-        Currency { until: Time::ZERO, goal: None, unapplied, lacks_history: false, asks_at: Time::ZERO }
+        Staleness { until: Time::ZERO, goal: None, unapplied, lacks_history: false, asks_at: Time::ZERO }
     }
 
     pub(super) fn unapplied(&self) -> Option<&Arc<Document>> {
@@ -50,7 +50,7 @@ impl Replica {
     /// A node that has joined and lacks its own addition, or has lost its log, may also lack the first document.
     pub(crate) fn note_missing_history(&mut self) {
         let is_listed = self.raft.members().is_some_and(|members| members.get(self.config.node).is_some());
-        self.currency.lacks_history = self.shows_nothing() || (self.has_joined() && !is_listed);
+        self.staleness.lacks_history = self.shows_nothing() || (self.has_joined() && !is_listed);
     }
 
     fn has_joined(&self) -> bool {
@@ -61,36 +61,38 @@ impl Replica {
     /// current, but cannot make one current that is far behind.
     pub(crate) fn hear_commit(&mut self, now: Time) {
         if !self.has_old_rights_at(now) {
-            self.currency.goal.get_or_insert((self.raft.leader_commit(), now));
+            self.staleness.goal.get_or_insert((self.raft.leader_commit(), now));
         }
     }
 
     /// Whether the leader is to be asked for a read index, which does say all that is committed.
     pub(crate) fn wants_read_index(&self, now: Time) -> bool {
         self.has_old_rights()
-            && self.currency.goal.is_none()
-            && now >= self.currency.asks_at
+            && self.staleness.goal.is_none()
+            && now >= self.staleness.asks_at
             && self.raft.leader().is_some()
     }
 
     /// Notes that it was asked, and returns when the question is given up.
     pub(crate) fn note_question(&mut self, now: Time) -> Time {
-        self.currency.asks_at = now + self.config.raft.election_min;
-        self.currency.asks_at
+        self.staleness.asks_at = now + self.config.raft.election_min;
+        self.staleness.asks_at
     }
 
     pub(crate) fn hear_read_index(&mut self, index: LogIndex) {
-        self.currency.goal.get_or_insert((index, self.seen));
+        self.staleness.goal.get_or_insert((index, self.seen));
     }
 
     /// Notes how new the applied state is. A leader's commit index is whole only with an entry of its own term.
-    pub(crate) fn note_currency(&mut self, now: Time, leads: bool) {
-        let reached = self.currency.goal.take_if(|(commit, _)| *commit <= self.applied).map(|(_, said)| said);
+    pub(crate) fn update_staleness(&mut self, now: Time, leads: bool) {
+        let reached =
+            self.staleness.goal.take_if(|(commit, _)| *commit <= self.applied).map(|(_, said)| said);
         if let Some(at) = leads.then_some(now).or(reached).filter(|_| self.applied_term == self.raft.term())
             && now < at + REVOKED_WITHIN
         {
-            let currency = &mut self.currency;
-            (currency.until, currency.unapplied, currency.lacks_history) = (at + REVOKED_WITHIN, None, false);
+            let staleness = &mut self.staleness;
+            (staleness.until, staleness.unapplied, staleness.lacks_history) =
+                (at + REVOKED_WITHIN, None, false);
         }
     }
 
@@ -100,18 +102,18 @@ impl Replica {
     }
 
     fn has_old_rights_at(&self, now: Time) -> bool {
-        let Currency { until, unapplied, lacks_history, .. } = &self.currency;
+        let Staleness { until, unapplied, lacks_history, .. } = &self.staleness;
         let has_document = self.machine.access().is_some() || unapplied.is_some() || *lacks_history;
         has_document && (now >= *until || self.is_left_behind())
     }
 
     /// Whether this node has been level with a leader since its start.
     pub(crate) fn has_caught_up(&self) -> bool {
-        self.currency.until > Time::ZERO
+        self.staleness.until > Time::ZERO
     }
 
     /// See [`crate::Shard::is_joining`].
     pub(crate) fn is_joining(&self) -> bool {
-        self.currency.lacks_history && self.has_joined()
+        self.staleness.lacks_history && self.has_joined()
     }
 }

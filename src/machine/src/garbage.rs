@@ -10,12 +10,12 @@ use crate::steps::Steps;
 
 /// Things that are to be dropped. Each iterator drops one at a time, and says how many records that was.
 #[derive(Default)]
-pub struct Remains(VecDeque<Box<dyn Iterator<Item = usize> + Send + Sync>>);
+pub struct Garbage(VecDeque<Box<dyn Iterator<Item = usize> + Send + Sync>>);
 
 /// Records of a step.
 const STEP: usize = 2_048;
 
-impl Remains {
+impl Garbage {
     /// Adds all things of a table.
     pub fn add<T>(&mut self, things: T)
     where
@@ -40,7 +40,7 @@ impl Remains {
     }
 }
 
-impl Iterator for Remains {
+impl Iterator for Garbage {
     type Item = usize;
 
     fn next(&mut self) -> Option<usize> {
@@ -56,52 +56,52 @@ impl Iterator for Remains {
 impl Machine {
     /// Takes another machine apart in steps: one that this takes the place of, or that came to nothing.
     pub fn discard(&mut self, other: Machine) {
-        other.take_apart(&mut self.remains);
+        other.take_apart(&mut self.garbage);
     }
 
     /// The same for one that is still being made. It is made to its end, the only way to stop between steps.
     pub fn discard_unfinished(&mut self, work: Steps<Result<Machine, SnapshotFault>>) {
-        let (mut work, mut remains) = (Some(work), Remains::default());
-        self.remains.0.push_back(Box::new(core::iter::from_fn(move || {
-            let Some(steps) = &mut work else { return remains.next() };
+        let (mut work, mut garbage) = (Some(work), Garbage::default());
+        self.garbage.0.push_back(Box::new(core::iter::from_fn(move || {
+            let Some(steps) = &mut work else { return garbage.next() };
             if let Some(done) = steps.step() {
                 work = None;
                 if let Ok(machine) = done {
-                    machine.take_apart(&mut remains);
+                    machine.take_apart(&mut garbage);
                 }
             }
             Some(STEP)
         })));
     }
 
-    fn take_apart(self, remains: &mut Remains) {
+    fn take_apart(self, garbage: &mut Garbage) {
         let Machine { sessions, ended, locks, claims, holders, candidates, acts, values, .. } = self;
-        sessions.discard(remains);
-        self.access.discard(remains);
-        ended.discard(remains);
-        locks.discard(remains);
-        claims.discard(remains);
-        holders.discard(remains);
-        candidates.discard(remains);
-        remains.add(acts.into_iter());
-        values.discard(remains);
-        self.resources.discard(remains);
-        self.notes.by_key.discard(remains);
-        self.jobs.discard(remains);
-        self.pools.discard(remains);
-        self.lost.discard(remains);
-        self.roll.discard(remains);
-        remains.0.extend(self.remains.0);
+        sessions.discard(garbage);
+        self.access.discard(garbage);
+        ended.discard(garbage);
+        locks.discard(garbage);
+        claims.discard(garbage);
+        holders.discard(garbage);
+        candidates.discard(garbage);
+        garbage.add(acts.into_iter());
+        values.discard(garbage);
+        self.resources.discard(garbage);
+        self.notes.by_key.discard(garbage);
+        self.jobs.discard(garbage);
+        self.pools.discard(garbage);
+        self.lost.discard(garbage);
+        self.roll.discard(garbage);
+        garbage.0.extend(self.garbage.0);
     }
 
     /// Whether there is something left that was discarded, or copied for a snapshot and not needed.
-    pub fn has_remains(&self) -> bool {
-        !self.remains.is_empty()
+    pub fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
     }
 
     /// Drops a bounded part of that.
-    pub fn drop_remains(&mut self) {
-        self.remains.drop_some();
+    pub fn drop_garbage(&mut self) {
+        self.garbage.drop_some();
     }
 }
 
@@ -113,12 +113,12 @@ mod tests {
 
     #[test]
     fn a_step_drops_some_and_in_the_end_all_are_gone() {
-        let (thing, mut remains) = (Arc::new(()), Remains::default());
-        remains.add(vec![thing.clone(); 10_000]);
-        remains.add(vec![thing.clone(); 10]);
+        let (thing, mut garbage) = (Arc::new(()), Garbage::default());
+        garbage.add(vec![thing.clone(); 10_000]);
+        garbage.add(vec![thing.clone(); 10]);
         let mut before = Arc::strong_count(&thing);
-        while !remains.is_empty() {
-            remains.drop_some();
+        while !garbage.is_empty() {
+            garbage.drop_some();
             let now = Arc::strong_count(&thing);
             assert!(now < before && before - now < 3_000, "{before}, then {now}");
             before = now;

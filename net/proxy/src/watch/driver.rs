@@ -1,4 +1,4 @@
-//! The shell of [`Feeds`]: it starts and stops upstream watches, and wakes the tasks of watchers.
+//! The I/O driver of [`Feeds`]: it starts and stops upstream watches, and wakes the tasks of watchers.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -13,8 +13,8 @@ use palisade_types::Selector;
 use tokio::time::{Instant, timeout_at};
 
 use super::SIZES;
+use super::buffer::Position;
 use super::feeds::{Effect, End, Feeds, Service, WatcherId};
-use super::ring::Place;
 use crate::call::Call;
 use crate::lock;
 use crate::metrics::{Counted, Gauge};
@@ -49,7 +49,7 @@ pub(crate) struct LazySource(OnceLock<Source>);
 
 /// All watchers of a proxy.
 #[derive(Clone)]
-pub(crate) struct Hub(Arc<Mutex<State>>);
+pub(crate) struct WatchDriver(Arc<Mutex<State>>);
 
 struct State {
     feeds: Feeds<Source>,
@@ -58,32 +58,32 @@ struct State {
     upstream: HashMap<WatchId, Counted>,
 }
 
-impl Hub {
+impl WatchDriver {
     /// The gauge counts its upstream watches.
-    pub(crate) fn new(gauge: Gauge) -> Hub {
+    pub(crate) fn new(gauge: Gauge) -> WatchDriver {
         let state =
             State { feeds: Feeds::new(SIZES), wakers: HashMap::new(), gauge, upstream: HashMap::new() };
-        Hub(Arc::new(Mutex::new(state)))
+        WatchDriver(Arc::new(Mutex::new(state)))
     }
 
     pub(super) fn join(
         &self,
         call: &Call,
         selector: Selector,
-        known: Option<Place>,
+        known: Option<Position>,
     ) -> Result<Watcher, Failure> {
         let source = self.source(call)?;
         let id = self.with(|state| state.feeds.join(source, selector, known));
-        Ok(Watcher { id, hub: self.clone(), _counted: call.shared.metrics.watchers.count() })
+        Ok(Watcher { id, driver: self.clone(), _counted: call.shared.metrics.watchers.count() })
     }
 
     fn source(&self, call: &Call) -> Result<Source, Failure> {
         if let Some(source) = call.entry.watches.0.get() {
             return Ok(source.clone());
         }
-        let hub = self.clone();
+        let driver = self.clone();
         let tell = move |news: Vec<(WatchId, News)>| {
-            hub.with(|state| news.into_iter().for_each(|(id, news)| state.feeds.tell(id, news)));
+            driver.with(|state| news.into_iter().for_each(|(id, news)| state.feeds.tell(id, news)));
         };
         let watches =
             Watches::start(call.shared.pool.cluster(call.entry.key), call.entry.identity.clone(), tell)
@@ -115,7 +115,7 @@ impl Hub {
 /// One caller's watch. Dropping it ends that.
 pub(super) struct Watcher {
     id: WatcherId,
-    hub: Hub,
+    driver: WatchDriver,
     _counted: Counted,
 }
 
@@ -130,7 +130,7 @@ impl Watcher {
             if let Ok(served) = timeout_at(deadline, poll_fn(|cx| self.poll(cx, stands))).await {
                 return served;
             }
-            let service = self.hub.with(|state| state.feeds.service(self.id))?;
+            let service = self.driver.with(|state| state.feeds.service(self.id))?;
             // Its own listing may have been asked for only a moment ago.
             if std::mem::replace(&mut was_queued, service == Service::Queued) || service != Service::Lacking {
                 continue;
@@ -152,7 +152,7 @@ impl Watcher {
         cx: &mut Context<'_>,
         look: impl FnOnce(&mut Feeds<Source>) -> Result<Option<T>, End>,
     ) -> Poll<Result<T, End>> {
-        self.hub.with(|state| match look(&mut state.feeds).transpose() {
+        self.driver.with(|state| match look(&mut state.feeds).transpose() {
             Some(found) => Poll::Ready(found),
             None => {
                 state.wakers.insert(self.id, cx.waker().clone());
@@ -164,7 +164,7 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.hub.with(|state| {
+        self.driver.with(|state| {
             state.wakers.remove(&self.id);
             state.feeds.leave(self.id);
         });

@@ -4,7 +4,7 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-use palisade_machine::{ClaimView, Machine, Remains};
+use palisade_machine::{ClaimView, Garbage, Machine};
 use palisade_types::{ConnId, SessionId, Ticket};
 
 /// Claims of closed connections that a step forgets.
@@ -15,16 +15,16 @@ const ALL: Ticket = Ticket(0);
 
 type Claim = (SessionId, Ticket);
 
-/// The askers of a leader. Gone with its leadership.
+/// The waiter_conns of a leader. Gone with its leadership.
 #[derive(Debug, Default)]
-pub(crate) struct Askers {
+pub(crate) struct WaiterConns {
     conn_of: BTreeMap<Claim, ConnId>,
     claims_of: BTreeMap<ConnId, BTreeSet<Claim>>,
     /// Connections that are closed, and still have claims here.
     closed: VecDeque<ConnId>,
 }
 
-impl Askers {
+impl WaiterConns {
     /// The claim waits, and this connection is the last that has asked for it.
     pub(crate) fn asked(&mut self, conn: ConnId, session: SessionId, ticket: Ticket) {
         self.take(session, ticket);
@@ -70,7 +70,7 @@ impl Askers {
         }
     }
 
-    /// Whether [`Askers::forget_closed`] has work.
+    /// Whether [`WaiterConns::forget_closed`] has work.
     pub(crate) fn has_closed(&self) -> bool {
         !self.closed.is_empty()
     }
@@ -87,9 +87,9 @@ impl Askers {
     }
 
     /// Leaves the tables to be freed in steps.
-    pub(crate) fn discard(self, remains: &mut Remains) {
-        remains.add(self.conn_of);
-        remains.add(self.claims_of.into_values().flatten());
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        garbage.add(self.conn_of);
+        garbage.add(self.claims_of.into_values().flatten());
     }
 
     /// Nothing outlives its wait.
@@ -111,14 +111,19 @@ mod tests {
 
     #[test]
     fn the_claims_of_a_closed_connection_go_in_steps_but_not_those_that_another_has_asked_for_since() {
-        let (session, many, mut askers) = (SessionId::default(), 3 * FORGET as u64, Askers::default());
-        (1..=many).for_each(|n| askers.asked(ConnId(1), session, Ticket(n)));
-        askers.close(ConnId(1));
-        askers.forget_closed();
-        assert_eq!(askers.conn_of.len(), 2 * FORGET);
-        askers.asked(ConnId(2), session, Ticket(many));
-        (0..2).for_each(|_| askers.forget_closed());
-        assert_eq!(askers.take_session(session), [ConnId(2)].into());
-        assert!(!askers.has_closed() && askers.conn_of.is_empty() && askers.claims_of.is_empty());
+        let (session, many, mut waiter_conns) =
+            (SessionId::default(), 3 * FORGET as u64, WaiterConns::default());
+        (1..=many).for_each(|n| waiter_conns.asked(ConnId(1), session, Ticket(n)));
+        waiter_conns.close(ConnId(1));
+        waiter_conns.forget_closed();
+        assert_eq!(waiter_conns.conn_of.len(), 2 * FORGET);
+        waiter_conns.asked(ConnId(2), session, Ticket(many));
+        (0..2).for_each(|_| waiter_conns.forget_closed());
+        assert_eq!(waiter_conns.take_session(session), [ConnId(2)].into());
+        assert!(
+            !waiter_conns.has_closed()
+                && waiter_conns.conn_of.is_empty()
+                && waiter_conns.claims_of.is_empty()
+        );
     }
 }

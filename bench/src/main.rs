@@ -4,6 +4,7 @@
 //!
 //! - [`cluster`] launches the nodes;
 //! - [`driver`] plays a scenario of sessions, over the connections of [`wire`];
+//! - [`turns`] alternates the set-ups that are compared;
 //! - [`measure`] takes latencies, CPU time and the nodes' metrics;
 //! - [`report`] turns figures into JSON, text and medians.
 
@@ -18,6 +19,7 @@ mod process;
 mod report;
 mod sys;
 mod tls;
+mod turns;
 mod wire;
 
 use std::process::ExitCode;

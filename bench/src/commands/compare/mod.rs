@@ -26,6 +26,7 @@ use crate::idlers::{IDLE_SESSIONS, Idlers};
 use crate::measure::Measured;
 use crate::report::{Report, report};
 use crate::sys;
+use crate::turns::{Order, turns};
 use presets::{Arrangement, PRESETS, Preset, Task};
 use results::{Results, Row};
 use systems::{Running, System, SystemError};
@@ -116,11 +117,6 @@ pub(super) fn run(options: &Options) -> Result<()> {
     if comparison.failed > 0 { Err(BenchError::Failed(comparison.failed)) } else { Ok(()) }
 }
 
-/// The order of a round: each system comes first in turn.
-pub(super) fn order(systems: usize, round: u32) -> impl Iterator<Item = usize> {
-    (0..systems).map(move |n| (n + round as usize - 1) % systems)
-}
-
 /// Servers with their idle sessions and their data, in the order in which they end.
 struct Live {
     idlers: Idlers,
@@ -147,18 +143,16 @@ impl<'a> Comparison<'a> {
         let systems = self.systems()?;
         let dir = DataDir::claim(stage.dir.as_deref())?;
         let mut kept: Vec<Option<Live>> = systems.iter().map(|_| None).collect();
-        for round in 1..=*rounds {
-            for n in order(systems.len(), round) {
-                let system = systems[n].as_ref();
-                println!("round {round}: {} {}", system.name(), system.version());
-                let own = || dir.below(&format!("compare-{}-{round}-{}", std::process::id(), system.name()));
-                match kept[n].take().map_or_else(|| self.start(system, own()), Ok) {
-                    Ok(mut live) => {
-                        self.measure(system, round, &mut live)?;
-                        kept[n] = (*brief && system.peer() == Some(Peer::Zookeeper)).then_some(live);
-                    }
-                    Err(error) => self.fail(system, "start", error)?,
+        for (round, n) in turns(systems.len(), *rounds, Order::Rotated) {
+            let system = systems[n].as_ref();
+            println!("round {round}: {} {}", system.name(), system.version());
+            let own = || dir.below(&format!("compare-{}-{round}-{}", std::process::id(), system.name()));
+            match kept[n].take().map_or_else(|| self.start(system, own()), Ok) {
+                Ok(mut live) => {
+                    self.measure(system, round, &mut live)?;
+                    kept[n] = (*brief && system.peer() == Some(Peer::Zookeeper)).then_some(live);
                 }
+                Err(error) => self.fail(system, "start", error)?,
             }
         }
         Ok(())
@@ -274,12 +268,6 @@ fn perform(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn each_system_comes_first_in_turn() {
-        let orders: Vec<Vec<_>> = (1..=4).map(|round| order(3, round).collect()).collect();
-        assert_eq!(orders, [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]]);
-    }
 
     #[test]
     fn a_peer_that_cannot_be_measured_is_named() {

@@ -5,6 +5,7 @@ use std::path::Path;
 use super::{Options, measure};
 use crate::error::Result;
 use crate::report::{Report, Spread, report};
+use crate::turns::{Order, turns};
 
 const FIGURES: [&str; 8] = [
     "operations_per_s",
@@ -32,16 +33,13 @@ pub(super) fn old_and_new(options: &Options, old: &Path) -> Result<()> {
 
 fn run(names: Names, sides: &[Options; 2]) -> Result<()> {
     let mut rounds = [Vec::new(), Vec::new()];
-    for round in 0..sides[0].rounds as usize {
-        // Each comes first in turn, so that a drift of the machine favours neither.
-        for side in [round % 2, 1 - round % 2] {
-            let (_, report) = measure(&sides[side])?;
-            let figures = FIGURES.iter().chain(&["others_cores"]);
-            let figures: String = figures.map(|name| format!("  {name} {}", report.get(name))).collect();
-            let mark = if report.is_quiet() { "" } else { ": not counted" };
-            eprintln!("round {} {:<5}{figures}{mark}", round + 1, names[side]);
-            rounds[side].push(report);
-        }
+    for (round, side) in turns(2, sides[0].rounds, Order::Rotated) {
+        let (_, report) = measure(&sides[side])?;
+        let figures = FIGURES.iter().chain(&["others_cores"]);
+        let figures: String = figures.map(|name| format!("  {name} {}", report.get(name))).collect();
+        let mark = if report.is_quiet() { "" } else { ": not counted" };
+        eprintln!("round {round} {:<5}{figures}{mark}", names[side]);
+        rounds[side].push(report);
     }
     let [first, second] = names;
     let medians = medians(names, &rounds);

@@ -8,11 +8,12 @@ use super::journal::Journal;
 use super::{OLD, Options};
 use crate::cluster::others::{ETCD, ETCDCTL, etcd_nodes};
 use crate::cluster::{Cluster, DataDir, Launch, READY_TIME};
-use crate::commands::compare::{PALISADE, Peer, order};
+use crate::commands::compare::{PALISADE, Peer};
 use crate::error::{BenchError, Result};
 use crate::idlers::Idlers;
 use crate::process::{Process, poll};
 use crate::report::report;
+use crate::turns::{Order, turns};
 
 /// How often a command runs for each round.
 const RUNS: u32 = 10;
@@ -54,12 +55,10 @@ pub(super) fn measure(options: &Options, journal: &mut Journal) -> Result<()> {
     }
     // The first run of each reads its executable from the disk. Nothing is written before the last has ended.
     let mut lines = Vec::new();
-    for round in 0..=options.rounds * RUNS {
-        for n in order(timed.len(), round + 1) {
-            let (work, system, command) = &mut timed[n];
-            let line = report! { "work": work, "system": system, "round": round, "ms": time(command)? };
-            lines.extend((round > 0).then_some(line));
-        }
+    for (round, n) in turns(timed.len(), 1 + options.rounds * RUNS, Order::Rotated) {
+        let (work, system, command) = &mut timed[n];
+        let line = report! { "work": work, "system": system, "round": round - 1, "ms": time(command)? };
+        lines.extend((round > 1).then_some(line));
     }
     lines.into_iter().try_for_each(|line| journal.add(line))
 }

@@ -7,6 +7,7 @@ use crate::commands::compare::{LAYOUT, PALISADE};
 use crate::commands::load;
 use crate::error::Result;
 use crate::report::report;
+use crate::turns::{Order, turns};
 
 pub(super) struct Setup {
     /// Its name in lines and tables.
@@ -77,26 +78,23 @@ impl Setup {
 }
 
 pub(super) fn measure(options: &Options, setups: &[Setup], journal: &mut Journal) -> Result<()> {
-    let mut turns: Vec<(&Setup, &str)> =
+    let mut runs: Vec<(&Setup, &str)> =
         setups.iter().flat_map(|setup| [(setup, OLD), (setup, PALISADE)]).collect();
-    turns.retain(|(setup, system)| *system != OLD || (setup.is_compared && options.against.is_some()));
-    for round in 1..=options.rounds {
-        for &(setup, system) in &turns {
-            journal.check_time()?;
-            let what = format!("{system}, {}", setup.name);
-            match load::measure(&setup.load(options, system)) {
-                Ok((_, figures)) => {
-                    println!("round {round}: {}  {what}", figures.text(LAYOUT));
-                    let counted = figures.is_quiet();
-                    let names =
-                        report! { "work": setup.name, "system": system, "round": round, "counted": counted };
-                    journal.add(figures.and(names))?;
-                }
-                Err(error) => journal.fail(&what, error)?,
+    runs.retain(|(setup, system)| *system != OLD || (setup.is_compared && options.against.is_some()));
+    for (round, nth) in turns(runs.len(), options.rounds, Order::Reversed) {
+        let (setup, system) = runs[nth];
+        journal.check_time()?;
+        let what = format!("{system}, {}", setup.name);
+        match load::measure(&setup.load(options, system)) {
+            Ok((_, figures)) => {
+                println!("round {round}: {}  {what}", figures.text(LAYOUT));
+                let counted = figures.is_quiet();
+                let names =
+                    report! { "work": setup.name, "system": system, "round": round, "counted": counted };
+                journal.add(figures.and(names))?;
             }
+            Err(error) => journal.fail(&what, error)?,
         }
-        // So that a drift of the machine favours none.
-        turns.reverse();
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod costs;
 mod pinned;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use super::{counted_seconds, load, seconds};
 use crate::cluster::{Cluster, DataDir, Launch};
 use crate::error::{BenchError, Result};
 use crate::report::{Report, Spread, host, report};
+use crate::turns::{Order, turns};
 
 /// Room for the ports of a cluster of three nodes with four shards.
 const PORTS: u16 = 20;
@@ -115,23 +117,23 @@ impl Options {
         load::Options { sessions: self.sessions, warmup, duration, ..load::parse(&["--fenced"]) }
     }
 
-    /// Measures N set-ups in every round, and sums each round up. Each set-up comes first in turn, so that a drift of
-    /// the machine favours none.
+    /// Measures N set-ups in every round, and sums each round up.
     fn by_turns<T, const N: usize>(
         &self,
         mut measure: impl FnMut(usize) -> Result<T>,
         sum_up: impl Fn([T; N]) -> Report,
     ) -> Result<Vec<Report>> {
-        let round = |round: usize| {
-            let turns = (0..N).map(|turn| measure((round + turn) % N));
-            let mut found: [T; N] =
-                turns.collect::<Result<Vec<T>>>()?.try_into().map_err(|_| BenchError::Thread)?;
-            found.rotate_right(round % N);
-            let report = sum_up(found);
-            eprintln!("round {}: {report}", round + 1);
-            Ok(report)
-        };
-        (0..self.rounds as usize).map(round).collect()
+        let (mut found, mut reports) = (BTreeMap::new(), Vec::new());
+        for (round, nth) in turns(N, self.rounds, Order::Rotated) {
+            found.insert(nth, measure(nth)?);
+            if found.len() == N {
+                let all = Vec::from_iter(std::mem::take(&mut found).into_values());
+                let report = sum_up(all.try_into().map_err(|_| BenchError::Thread)?);
+                eprintln!("round {round}: {report}");
+                reports.push(report);
+            }
+        }
+        Ok(reports)
     }
 }
 
@@ -147,29 +149,4 @@ fn table(name: &str, rows: &[Row], rounds: &[Report]) -> String {
         };
     }
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser;
-
-    use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        options: Options,
-    }
-
-    #[test]
-    fn each_set_up_comes_first_in_turn_and_keeps_its_place_in_the_report() {
-        let (options, mut order) = (Line::parse_from(["shards", "--rounds", "3"]).options, Vec::new());
-        let measure = |nth| {
-            order.push(nth);
-            Ok(nth)
-        };
-        let rounds = options.by_turns(measure, |found: [usize; 3]| report! { "found": found }).unwrap();
-        assert_eq!(order, [0, 1, 2, 1, 2, 0, 2, 0, 1]);
-        assert_eq!(rounds, vec![report! { "found": [0, 1, 2] }; 3]);
-    }
 }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use palisade_machine::ClaimView;
-use palisade_types::{Cause, ConnId, Refusal, Reply, SessionId, Ticket};
+use palisade_types::{ConnId, Reply, SessionId, Ticket};
 use palisade_wire::Push;
 
 use crate::action::Actions;
@@ -26,8 +26,7 @@ impl Lead {
     ) -> Reply {
         let machine = &replica.machine;
         if machine.session(session).is_none() {
-            let cause = machine.ended(session).unwrap_or(Cause::Forgotten);
-            return Reply::Refused(Refusal::SessionEnded { session, cause });
+            return Reply::Refused(machine.gone(session));
         }
         let replaced = self.waiter_conns.await_all(conn, session).filter(|before| *before != conn);
         out.pushes.extend(replaced.map(|before| (before, Push::AwaitedElsewhere { session })));

@@ -27,7 +27,6 @@ type lane struct {
 
 	mu               sync.Mutex
 	flights          map[*flight]bool
-	batches          int     // Some flights are batches.
 	releases, others []*call // Some may be over.
 }
 
@@ -56,9 +55,7 @@ func (l *lane) landed(f *flight, left []*call, pause time.Duration) {
 		time.AfterFunc(pause, func() { l.add(left...) })
 	}
 	l.mu.Lock()
-	if delete(l.flights, f); f.isBatch {
-		l.batches--
-	}
+	delete(l.flights, f)
 	l.dispatchAndUnlock()
 }
 
@@ -76,7 +73,12 @@ func (l *lane) hurry() {
 func (l *lane) isCrowded() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.batches+len(l.releases)+len(l.others) > 0
+	for f := range l.flights {
+		if f.isBatch {
+			return true
+		}
+	}
+	return len(l.releases)+len(l.others) > 0
 }
 
 // dispatchAndUnlock fills the free places. Plain requests need none.
@@ -84,9 +86,7 @@ func (l *lane) dispatchAndUnlock() {
 	for len(l.releases)+len(l.others) > 0 && (len(l.flights) < flightsMax || l.ps.isPlain()) {
 		if calls := l.takeLocked(l.ps.batchSize()); len(calls) > 0 {
 			f := newFlight(l.ps, l, calls)
-			if l.flights[f] = true; f.isBatch {
-				l.batches++
-			}
+			l.flights[f] = true
 			l.mu.Unlock()
 			f.fly()
 			l.mu.Lock()
@@ -146,14 +146,14 @@ func (ps *proxies) isPlain() bool { return ps.batchSize() == 0 }
 
 // adapt tells whether a batch or a wait has failed only for what it is. If so, later requests take another form.
 func (ps *proxies) adapt(r *request, why error) bool {
-	isTooLarge := errors.Is(why, page(http.StatusRequestEntityTooLarge)) || refused(why, "too_large") != nil
+	isTooLarge := hasStatus(why, http.StatusRequestEntityTooLarge)
 	limit := &batchLimit{until: ps.now() + adaptTime}
 	switch {
 	case r.parts == nil:
 		return false
 	case r.path == batchPath && isTooLarge:
 		limit.size = min(r.size()/2, ps.batchSize())
-	case refused(why, "no_route") != nil:
+	case hasStatus(why, http.StatusNotFound):
 	case r.path == waitPath && (isTooLarge || refused(why, "not_yet") != nil):
 	default:
 		return false

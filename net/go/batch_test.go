@@ -183,6 +183,19 @@ func TestCallsThatPauseHoldUpNoRelease(t *testing.T) {
 	equal(t, len(j.got(acquirePath)), 2)
 }
 
+func TestCallsTravelAloneForAWhileAfterAny404OfABatch(t *testing.T) {
+	for _, answer := range []http.HandlerFunc{problem(404, "no_route", ""), problem(404, "not_found", ""), respond(404, "")} {
+		j := newJam(t)
+		j.will(batchPath, answer)
+		all := j.tryMany(8)
+		j.open()
+		succeed(t, all...)
+		ps := j.held.session.client.proxies
+		equal(t, len(j.got(batchPath)), 1)
+		equal(t, ps.isPlain() && ps.batchLimit.Load().until <= ps.now()+adaptTime, true)
+	}
+}
+
 func TestBatchesKeepToTheSizeThatIsAccepted(t *testing.T) {
 	j := newJam(t)
 	j.will(batchPath, respond(413, "a page"))

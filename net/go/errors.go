@@ -116,6 +116,12 @@ func refused(err error, code string) *refusal {
 	return nil
 }
 
+// hasStatus tells whether err is an answer with this status, whether it is real or not.
+func hasStatus(err error, status int) bool {
+	var r *refusal
+	return errors.Is(err, page(status)) || (errors.As(err, &r) && r.Status == status)
+}
+
 // isFinal tells whether asking again, here or at another proxy, would get the same answer.
 func (r *refusal) isFinal() bool { return !isPassing(r.Status) && !r.isDoubtful() }
 

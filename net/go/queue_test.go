@@ -83,6 +83,8 @@ func TestAClaimAsksAgainIfTheWaitSaysSoOrIsNotServed(t *testing.T) {
 	}{
 		{respond(200, `{"granted":[],"ask_again":[1]}`), 1},
 		{problem(404, "no_route", ""), 60_000},
+		{problem(404, "not_found", ""), 60_000},
+		{respond(404, "a page"), 60_000},
 		{problem(503, "not_yet", ""), 60_000},
 	} {
 		m := newMock(t)

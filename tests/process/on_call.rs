@@ -31,8 +31,6 @@ fn waiters_are_found_and_a_session_leads_to_its_keys() {
         found["items"].get(1).map(|second| json!([found["items"][0]["key"], second["key"]]))
     });
     assert_eq!(keys, json!(["c", "a"]));
-    // Clients then send their reads one by one.
-    assert_eq!(post(&cluster, 1, "batch", "-d '{}'").1["code"], "no_route");
 
     let seen = cluster.object("describe a");
     let of = |claim: &Value| cluster.object(&format!("sessions {}", claim["session"]))["claims"][0].clone();
@@ -58,6 +56,8 @@ fn the_administration_port_only_reads_and_only_for_its_own_page() {
         ("locks/list", &format!("{stale} -H 'Origin: http://127.0.0.1:1'"), 403),
         ("locks/acquire", r#"-d '{"key": "k", "advisory": true}'"#, 404),
         ("sessions/open", "-d {}", 404),
+        // Clients then send their reads one by one.
+        ("batch", "-d {}", 404),
     ] {
         assert_eq!(post(&cluster, 1, path, options).0, status, "{path} {options}");
     }

@@ -149,7 +149,8 @@ export function checkBody(path: string, request: object, envelope: Envelope, tex
   if (answer) return answer;
   if (isPassing(status)) throw new Miss(`status ${status}`, { retryAfterMs });
   const tooLarge = status === 413 || (text === undefined && envelope.echoed);
-  throw new Miss(`answered with status ${status}, but ${NOT_PALISADE}`, { wrong: true, retryAfterMs, tooLarge });
+  const facts = { wrong: true, status, retryAfterMs, tooLarge };
+  throw new Miss(`answered with status ${status}, but ${NOT_PALISADE}`, facts);
 }
 
 function isPassing(status: number): boolean {
@@ -163,5 +164,5 @@ export function errorOf(problem: Problem, retryAfterMs?: number): Miss | Refused
   const refusal = new RefusedError(problem);
   const mayBeOneProxy =
     status === 401 || code === "no_route" || code === "foreign_origin" || (code === "bad_request" && !field);
-  return mayBeOneProxy ? new Miss(refusal.message, { code, refusal }) : refusal;
+  return mayBeOneProxy ? new Miss(refusal.message, { code, status, refusal }) : refusal;
 }

@@ -120,6 +120,8 @@ export class Miss extends Error {
       /** A kept connection was closed before the answer began, which is no failure of the route. */
       stale?: boolean;
       retryAfterMs?: number;
+      /** Of an answer that may not pass by itself, whether it was real or not. */
+      status?: number;
       /** Of the problem, if the answer was real. */
       code?: string;
       /** The request or its answer was too large. */

@@ -6,7 +6,7 @@ import { BATCH, charsMaxOf, checkBody, checkEnvelope, errorOf, type Envelope } f
 import { ANSWER_MS, Attempt, Attempts, type Repeat } from "./attempts.js";
 import { now } from "./clock.js";
 import { Cluster } from "./cluster.js";
-import { Miss } from "./errors.js";
+import { Miss, problemOf } from "./errors.js";
 import { EventParser } from "./events.js";
 import type { Exchange } from "./http.js";
 import type { Fields } from "./json.js";
@@ -52,11 +52,12 @@ export class Proxies {
     this.#plainUntil = now() + FALLBACK_MS;
   }
 
-  /** Whether this failure of a batch or a wait shows a proxy or a leader of an earlier release. */
+  /** Whether this failure of a batch or a wait shows that a proxy, a gateway or the leader does not serve those. */
   fallsBackAt(error: unknown): boolean {
-    const isEarlier = error instanceof Miss && (error.facts.code === "no_route" || error.facts.code === "not_yet");
-    if (isEarlier) this.fallBack();
-    return isEarlier;
+    const facts = error instanceof Miss ? error.facts : problemOf(error);
+    const isUnserved = facts?.status === 404 || facts?.code === "not_yet";
+    if (isUnserved) this.fallBack();
+    return isUnserved;
   }
 
   /** Each attempt is a request of its own. With `turns`, it waits for one. */

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
-import { ADVISORY, clientOf, gate, mock, READ, silent, suspend, SUSPENDS, times } from "./support.mjs";
+import { ADVISORY, clientOf, gate, mock, NOT_FOUND, READ, silent, suspend, SUSPENDS, times } from "./support.mjs";
 
 /** A client that has a session, at a proxy that has forgotten its requests so far. */
 async function started(t, proxy, url = proxy.url) {
@@ -156,14 +156,16 @@ test("batches stay within the size that a proxy takes, and shrink for a load bal
 });
 
 test("a proxy without batches gets plain requests for a minute, and has not failed", SUSPENDS, async (t) => {
-  const [old, other] = [await mock(t, { batch: () => ({ status: 404, code: "no_route" }) }), await mock(t)];
-  const [client] = await started(t, old, [old.url, other.url]);
-  const cycles = () => Promise.all(times(20, (n) => client.lock(`k${n}`, ADVISORY, () => {})));
-  await cycles();
-  await cycles();
-  assert.equal(sizes(old).length, 1);
-  suspend(60);
-  await cycles();
-  assert.deepEqual([sizes(old).length, other.seen.length], [2, 0]);
-  assert.ok(old.seen.every(({ socket }) => !socket.destroyed));
+  for (const batch of NOT_FOUND) {
+    const [old, other] = [await mock(t, { batch }), await mock(t)];
+    const [client] = await started(t, old, [old.url, other.url]);
+    const cycles = () => Promise.all(times(20, (n) => client.lock(`k${n}`, ADVISORY, () => {})));
+    await cycles();
+    await cycles();
+    assert.equal(sizes(old).length, 1);
+    suspend(60);
+    await cycles();
+    assert.deepEqual([sizes(old).length, other.seen.length], [2, 0]);
+    assert.ok(old.seen.every(({ socket }) => !socket.destroyed));
+  }
 });

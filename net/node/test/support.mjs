@@ -92,6 +92,12 @@ export const granted = ({ ticket, key }) => ({ ...GRANT, ticket, key });
 export const queued = ({ ticket }) => ({ state: "queued", ticket });
 export const READ = { consistency: "linearizable", revision: "1" };
 export const silent = () => undefined;
+/** Routes that answer as a proxy of the previous release, a web server, and a gateway that writes problems too. */
+export const NOT_FOUND = [
+  () => ({ status: 404, code: "no_route" }),
+  (_, response) => void response.writeHead(404).end("not found"),
+  () => ({ status: 404, code: "not_found" }),
+];
 
 const WILLING = {
   "keys/shard": () => ({ shard: 0, shards: 1 }),

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { ADVISORY, clientOf, gate, granted, mock, queued, silent, times } from "./support.mjs";
+import { ADVISORY, clientOf, gate, granted, mock, NOT_FOUND, queued, silent, times } from "./support.mjs";
 
 /** A proxy that queues every claim. `answer` ends its newest wait, and a new wait ends the previous one. */
 async function queueing(t, routes) {
@@ -70,12 +70,9 @@ test("a third wait closes the oldest, if that does not end", async (t) => {
 });
 
 test("each claim waits on its own if the proxy or its leader knows no shared wait", async (t) => {
-  for (const [status, code] of [
-    [404, "no_route"],
-    [503, "not_yet"],
-  ]) {
+  for (const wait of [...NOT_FOUND, () => ({ status: 503, code: "not_yet" })]) {
     const acquire = (body) => (body.wait_ms > 1000 ? granted(body) : queued(body));
-    const [proxy, client] = await queueing(t, { "locks/acquire": acquire, wait: () => ({ status, code }) });
+    const [proxy, client] = await queueing(t, { "locks/acquire": acquire, wait });
     for (const key of ["a", "b"]) await client.lock(key, ADVISORY);
     assert.equal(proxy.bodies("wait").length, 1);
   }

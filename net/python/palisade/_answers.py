@@ -215,7 +215,7 @@ def error_of(problem: Json, path: str) -> Exception:
     """`Refused` for the cluster's last word, and `Failure` where another route or moment may do better."""
     status, code = problem["status"], problem["code"]
     # These are no fault of the route. The calls or claims then go in another way.
-    if (path in (BATCH, WAIT) and code in ("no_route", "bad_request")) or (path, code) == (WAIT, "not_yet"):
+    if (path in (BATCH, WAIT) and (status == 404 or code == "bad_request")) or (path, code) == (WAIT, "not_yet"):
         return refusal(problem)
     if code == "no_route":
         return Unusable("has no such route: does the URL have a path too many, or is the proxy too old?")

@@ -133,9 +133,9 @@ class Attempt:
             return False
         answer = parse(self.body)
         if answer is None or not is_real(self.request, status, answer, is_named):
-            if status == 413 and self._path in (BATCH, WAIT):
+            if status in (404, 413) and self._path in (BATCH, WAIT):
                 self.close()
-                raise refusal({"code": "too_large", "status": status})
+                raise refusal({"code": "no_route" if status == 404 else "too_large", "status": status})
             failure = failure_of_stranger(status)
             failure.pause, failure.pauses_frees = pause_of(response, None), True
             raise failure

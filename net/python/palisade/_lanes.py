@@ -368,7 +368,7 @@ class _Flight(Race):
         request = self.request
         if isinstance(request, Call):
             request.settle(refusal)
-        elif refusal.code == "no_route":
+        elif refusal.status == 404:
             self._proxies.fall_back()
         elif refusal.code == "too_large":
             self._lane.shrink(request.size // 2)

@@ -11,6 +11,8 @@ from .support import HOUR, PATIENCE, Server, granting, in_thread, problem, respo
 
 ACQUIRE, BATCH, GET, RELEASE, WAIT = "/v1/locks/acquire", "/v1/batch", "/v1/keys/get", "/v1/release", "/v1/wait"
 KEYS = [f"k{number}" for number in range(40)]
+# From a proxy of the previous release, a web server, and a gateway that writes problems too.
+NOT_FOUND = (problem(404, "no_route"), response("not found", 404), problem(404, "not_found"))
 
 
 def calls_of(server):
@@ -161,15 +163,25 @@ class Batches(unittest.TestCase):
             for _ in range(5):
                 self.assertEqual(await asyncio.gather(*map(client.get, KEYS)), KEYS)
 
-        self.run_with(lambda path, body: problem(404, "no_route") if path == BATCH else granting(path, body), main)
-        self.assertEqual([path for path, _ in self.server.requests].count(BATCH), 1)
-        self.assertLessEqual(self.server.connections, len(KEYS) + 2)
+        for refusal in NOT_FOUND:
+            self.run_with(lambda path, body, no=refusal: no if path == BATCH else granting(path, body), main)
+            self.assertEqual([path for path, _ in self.server.requests].count(BATCH), 1)
+            self.assertLessEqual(self.server.connections, len(KEYS) + 2)
+
+    def test_batches_return_some_time_after_a_stray_404(self):
+        async def main(client):
+            while [path for path, _ in self.server.requests].count(BATCH) < 2:
+                self.assertEqual(await asyncio.gather(*map(client.get, KEYS)), KEYS)
+
+        strays = [response("not found", 404)]
+        with mock.patch("palisade._proxies.FALLBACK_TIME", 0.05):
+            self.run_with(lambda path, body: strays.pop() if path == BATCH and strays else granting(path, body), main)
 
     def test_claims_wait_on_their_own_where_there_is_no_shared_wait(self):
         async def main(client):
             self.assertTrue(all(await asyncio.gather(*(client.lock(key, advisory=True).acquire() for key in KEYS))))
 
-        for refusal in (problem(404, "no_route"), problem(503, "not_yet")):
+        for refusal in (*NOT_FOUND, problem(503, "not_yet")):
 
             def answer(path, body, refusal=refusal):
                 if path == ACQUIRE and 0 < body.get("wait_ms", 0) <= 1000:

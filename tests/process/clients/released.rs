@@ -7,6 +7,7 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::driver::Driver;
+use super::http::Answer;
 use super::language::{Language, in_tree, succeeds};
 use super::lies::{disbelieves, foreign};
 use super::meddler::{ACQUIRE, NOTE, RELEASE};
@@ -64,7 +65,7 @@ fn at_a_released_proxy(language: Language, shards: u32) {
     proxy.until_serving();
     scene.meddler.use_proxies(vec![proxy.address.clone()]);
     works(&scene, &scene.client(SHORT));
-    falls_back(&scene, &scene.client(HOUR), "no_route");
+    falls_back(&scene, &scene.client(HOUR), &Answer::problem(404, "no_route"));
 
     let (meddler, key) = (&scene.meddler, scene.key("pinned"));
     let pinned = |pin: &str| scene.start(scene.driver().env("PALISADE_CLUSTER_ID", pin), HOUR);

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::driver::{Asked, Driver, Held};
+use super::http::Answer;
 use super::meddler::{CAMPAIGN, Exchange};
 use super::scene::{Rival, Scene};
 use crate::support::until;
@@ -45,10 +46,11 @@ impl<'a> Standby<'a> {
 }
 
 /// More callers wait than may have requests of their own, at a proxy that refuses batches or shared waits with this
-/// code. They must all get their locks, and the client must not ask in vain again soon.
-pub(super) fn falls_back(scene: &Scene, client: &Driver, code: &str) {
-    let is_refusal =
-        |seen: &&Exchange| seen.answer.as_ref().is_some_and(|answer| answer.body["code"] == code);
+/// answer. They must all get their locks, and the client must not ask in vain again soon.
+pub(super) fn falls_back(scene: &Scene, client: &Driver, refusal: &Answer) {
+    let is_alike =
+        |answer: &Answer| answer.status == refusal.status && answer.body["code"] == refusal.body["code"];
+    let is_refusal = |seen: &&Exchange| seen.answer.as_ref().is_some_and(is_alike);
     let refusals = || scene.meddler.exchanges().iter().filter(is_refusal).count();
     let (rival, before) = (scene.rival(), refusals());
     let keys: Vec<String> = (0..8).map(|n| scene.key_beside_k(&format!("fallback/{n}-"))).collect();

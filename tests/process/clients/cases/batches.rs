@@ -26,6 +26,7 @@ for_each_client!(
     a_release_overtakes_the_claims_that_have_gathered,
     a_batch_that_is_too_large_for_a_balancer_is_divided,
     calls_travel_alone_to_a_proxy_without_batches,
+    calls_travel_alone_through_a_gateway_that_lacks_the_new_paths,
     claims_wait_alone_while_the_cluster_has_no_shared_wait,
 );
 
@@ -235,19 +236,23 @@ fn a_batch_that_is_too_large_for_a_balancer_is_divided(scene: &Scene) {
     all_hold(scene, callers);
 }
 
-fn falls_back_at(scene: &Scene, paths: &'static [&str], status: u16, code: &'static str) {
+fn falls_back_at(scene: &Scene, paths: &'static [&str], refusal: &Answer) {
     let strays = scene.meddler.trap(|call: &Call| all(call) && call.door == 1);
     let is_unknown = |call: &Call| call.door == 0 && paths.contains(&call.request.path.as_str());
-    let _refusals =
-        scene.meddler.rule(is_unknown, move |call| call.answer_itself(Answer::problem(status, code)));
-    falls_back(scene, &scene.client(HOUR), code);
+    let answer = refusal.clone();
+    let _refusals = scene.meddler.rule(is_unknown, move |call| call.answer_itself(answer.clone()));
+    falls_back(scene, &scene.client(HOUR), refusal);
     assert!(strays.try_next().is_none(), "it has left a route that works");
 }
 
 fn calls_travel_alone_to_a_proxy_without_batches(scene: &Scene) {
-    falls_back_at(scene, &[BATCH, WAIT], 404, "no_route");
+    falls_back_at(scene, &[BATCH, WAIT], &Answer::problem(404, "no_route"));
+}
+
+fn calls_travel_alone_through_a_gateway_that_lacks_the_new_paths(scene: &Scene) {
+    falls_back_at(scene, &[BATCH, WAIT], &Answer::page(404));
 }
 
 fn claims_wait_alone_while_the_cluster_has_no_shared_wait(scene: &Scene) {
-    falls_back_at(scene, &[WAIT], 503, "not_yet");
+    falls_back_at(scene, &[WAIT], &Answer::problem(503, "not_yet"));
 }

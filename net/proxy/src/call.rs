@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use axum::http::HeaderMap;
 use bytes::Bytes;
-use palisade_client::upstream::Identity;
+use palisade_client::upstream::{ClusterPin, Identity};
 use palisade_listener::{Peer, Serving};
 use palisade_types::SessionToken;
 use palisade_wire::Request;
@@ -67,17 +67,19 @@ pub(crate) struct Arrival {
     /// That of the caller, unless the operation is public.
     pub(crate) entry: Option<Arc<Entry>>,
     pub(crate) lane: Lane,
+    /// The header `Palisade-Cluster`. A bad value is refused only when the call is admitted.
+    pub(crate) pin: Result<Option<ClusterPin>, Problem>,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
 impl Arrival {
     pub(crate) async fn admit(self) -> Result<Call, Problem> {
-        let Arrival { shared, serving, entry, lane, headers, .. } = self;
+        let Arrival { shared, serving, entry, lane, pin, headers, .. } = self;
         let entry = entry.expect("a public operation admits no caller");
         let caller = entry.key.token().map_or(Caller::Peer(serving.link.peer), Caller::Token);
         let permit = shared.quotas.admit(caller, lane, Instant::now())?;
-        match pin::of(&headers)? {
+        match pin? {
             Some(pin) => pin::admit(pin, &entry, &shared.pool.layout).await?,
             // This caller will take the cluster ID from the answer.
             None if headers.contains_key(echo::REQUEST) => pin::identify(&entry).await?,

@@ -1,7 +1,5 @@
 //! The live page (docs/monitoring.md): its files, and for a node's administration port the reads that it makes.
 
-use std::sync::LazyLock;
-
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
@@ -9,7 +7,6 @@ use palisade_types::{Refusal, Reply, ShardId};
 use palisade_wire::Query;
 
 use crate::answer::response;
-use crate::operation::Operation;
 use crate::precheck::Ingress;
 use crate::problem::{Code, Problem};
 use crate::reader::{Answering, Reader};
@@ -89,17 +86,11 @@ pub async fn answer_within<F>(
 where
     F: Future<Output = Result<Reply, Unanswered>> + Send + 'static,
 {
-    static TABLE: LazyLock<Vec<Operation>> = LazyLock::new(routes::table);
     let (head, body) = request.into_parts();
     if head.method != Method::POST {
         return file(&head.method, head.uri.path());
     }
-    if head.uri.path() == routes::batch::PATH {
-        // This makes clients send their reads one by one.
-        body::discard(body).await;
-        return Some(Problem::new(Code::NoPath, "the administration port takes no batches").respond());
-    }
-    let read = TABLE.iter().find(|operation| operation.path == head.uri.path())?.read.as_ref()?;
+    let read = routes::find(head.uri.path())?.read.as_ref()?;
     let hides_values = access == Access::NoValues;
     let allowed = match access {
         Access::Unauthenticated(why) => Err(Problem::new(Code::Unauthenticated, why)),

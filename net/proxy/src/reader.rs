@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use futures_util::future::try_join_all;
 use palisade_client::upstream::scatter;
 use palisade_types::reply::Consistency;
 use palisade_types::{NodeId, Reply, ShardId};
@@ -10,7 +11,6 @@ use palisade_wire::{Query, Request};
 use crate::call::Call;
 use crate::fields::{self, Shard};
 use crate::problem::{Code, Problem};
-use crate::shards::Several;
 
 /// Why a node does not answer a read at all.
 #[derive(Debug)]
@@ -84,9 +84,8 @@ impl Reader {
             return Err(unfit("none of them can have such keys: leave it out"));
         }
         let consistency = asked.map_or(Consistency::Linearizable, |asked| asked.0);
-        let ask = |(shard, query)| (shard, self.ask(shard, consistency, query));
-        let asked: Several<_> = questions.into_iter().map(ask).collect();
-        Ok(scatter::merge(&query, asked.all_or_problem().await?))
+        let ask = |(shard, query)| self.ask(shard, consistency, query);
+        Ok(scatter::merge(&query, try_join_all(questions.into_iter().map(ask)).await?))
     }
 
     pub(crate) async fn ask(

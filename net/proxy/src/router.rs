@@ -1,6 +1,5 @@
-//! The router of a table of operations, and what is done for every request.
+//! Passes a request to its operation, and does what every request needs.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::extract::Request;
@@ -8,6 +7,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
+use palisade_client::upstream::ClusterPin;
 use palisade_listener::{Peer, Serving};
 
 use crate::call::{Arrival, Origin};
@@ -16,12 +16,7 @@ use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
 use crate::shared::Shared;
-use crate::{body, echo, page, pin};
-
-pub(crate) struct Router {
-    shared: Arc<Shared>,
-    operations: HashMap<&'static str, Operation>,
-}
+use crate::{body, echo, page, pin, routes};
 
 /// What the head of a request asks for, and may have.
 enum Target<'a> {
@@ -29,26 +24,16 @@ enum Target<'a> {
     Operation(&'a Operation, Option<Arc<Entry>>),
 }
 
-impl Router {
-    pub(crate) fn new(shared: &Arc<Shared>, table: Vec<Operation>) -> Router {
-        let operations = table.into_iter().map(|operation| (operation.path, operation)).collect();
-        Router { shared: Arc::clone(shared), operations }
-    }
-
-    pub(crate) async fn answer(&self, origin: &Origin, serving: Serving, request: Request) -> Response {
-        answer(&self.shared, self.operations.get(request.uri().path()), origin, serving, request).await
-    }
-}
-
-async fn answer(
+pub(crate) async fn answer(
     shared: &Arc<Shared>,
-    operation: Option<&Operation>,
     origin: &Origin,
     serving: Serving,
     request: Request,
 ) -> Response {
-    let (echo, pin) = (echo::of(request.headers()), pin::of(request.headers()).ok().flatten());
-    let mut result = handle(shared, operation, origin, serving, request).await;
+    let (operation, echo) = (routes::find(request.uri().path()), echo::of(request.headers()));
+    let parsed = pin::of(request.headers());
+    let pin = parsed.as_ref().ok().copied().flatten();
+    let mut result = handle(shared, operation, origin, serving, parsed, request).await;
     let (known, status) =
         (&shared.pool.layout, result.as_ref().map_or_else(|problem| problem.code.status(), Response::status));
     let names_cluster =
@@ -86,6 +71,7 @@ async fn handle(
     operation: Option<&Operation>,
     origin: &Origin,
     serving: Serving,
+    pin: Result<Option<ClusterPin>, Problem>,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -105,9 +91,8 @@ async fn handle(
             }
         }
     };
-    let shared = Arc::clone(shared);
-    (operation.handle)(Arrival { shared, serving, entry, lane: operation.lane, headers: head.headers, body })
-        .await
+    let (shared, lane, headers) = (Arc::clone(shared), operation.lane, head.headers);
+    (operation.handle)(Arrival { shared, serving, entry, lane, pin, headers, body }).await
 }
 
 async fn target<'a>(

@@ -1,6 +1,6 @@
 //! All operations, with one module for each family.
 
-pub(crate) mod batch;
+mod batch;
 mod claims;
 mod cluster;
 mod findings;
@@ -14,6 +14,7 @@ pub(crate) mod tie;
 mod waits;
 mod writes;
 
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use axum::http::StatusCode;
@@ -24,10 +25,16 @@ use crate::answer::{Answer, JSON, Shape, response};
 use crate::openapi;
 use crate::operation::Operation;
 
-static BY_PATH: batch::ByPath =
-    LazyLock::new(|| table().into_iter().map(|operation| (operation.path, operation)).collect());
+static TABLE: LazyLock<Vec<Operation>> = LazyLock::new(table);
 
-pub(crate) fn table() -> Vec<Operation> {
+/// The operation that has this path.
+pub(crate) fn find(path: &str) -> Option<&'static Operation> {
+    static BY_PATH: LazyLock<HashMap<&str, &Operation>> =
+        LazyLock::new(|| TABLE.iter().map(|operation| (operation.path, operation)).collect());
+    BY_PATH.get(path).copied()
+}
+
+fn table() -> Vec<Operation> {
     let document = Operation::get("/openapi.json", "This document.", |_| async { Ok(Document) });
     let families = [
         sessions::operations(),
@@ -40,7 +47,7 @@ pub(crate) fn table() -> Vec<Operation> {
         overview::operations(),
         cluster::operations(),
         findings::operations(),
-        batch::operations(&BY_PATH),
+        batch::operations(find),
         crate::watch::operations(),
         health::operations(),
     ];
@@ -51,7 +58,7 @@ struct Document;
 
 impl Answer for Document {
     fn respond(self) -> Response {
-        static TEXT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", openapi::document(&table())));
+        static TEXT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", openapi::document(&TABLE)));
         response(StatusCode::OK, JSON, TEXT.as_str())
     }
 

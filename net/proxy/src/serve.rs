@@ -17,9 +17,8 @@ use crate::call::{Origin, PlainLinks};
 use crate::config::{Config, Limits, StartError};
 use crate::precheck::Ingress;
 use crate::problem::Problem;
-use crate::router::Router;
-use crate::routes;
 use crate::shared::{CurrentTls, Shared};
+use crate::{router, routes};
 
 /// How often idle callers and identities are forgotten.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -73,13 +72,11 @@ impl Proxy {
     /// When the runtime does not take a socket.
     pub async fn serve(self, stop: impl Future<Output = ()>) -> io::Result<()> {
         let shared = Shared::new(&self.config, self.tls);
-        let router = Arc::new(Router::new(&shared, routes::table()));
         let mut ports = Vec::new();
         for socket in self.sockets {
             let is_tcp = matches!(socket.address, Address::Tcp(_));
             let port = Port {
                 shared: Arc::clone(&shared),
-                router: Arc::clone(&router),
                 has_tls: is_tcp && shared.tls.is_some(),
                 checks_host: is_tcp && socket.address.is_local() && !self.config.insecure,
             };
@@ -114,7 +111,6 @@ async fn sweep(shared: Arc<Shared>) {
 /// What the connections of one address share.
 struct Port {
     shared: Arc<Shared>,
-    router: Arc<Router>,
     has_tls: bool,
     /// See [`Ingress::checks_host`]. It applies to plain connections.
     checks_host: bool,
@@ -146,11 +142,11 @@ impl Service for Port {
 
     async fn answer(&self, origin: &Origin, serving: Serving, request: Request) -> Response {
         if request.uri().path() != routes::tie::PATH {
-            return self.router.answer(origin, serving, request).await;
+            return router::answer(&self.shared, origin, serving, request).await;
         }
         // The listener drops the request of a caller that has hung up. A tie must see that.
-        let (router, origin) = (Arc::clone(&self.router), origin.clone());
-        let tie = tokio::spawn(async move { router.answer(&origin, serving, request).await });
+        let (shared, origin) = (Arc::clone(&self.shared), origin.clone());
+        let tie = tokio::spawn(async move { router::answer(&shared, &origin, serving, request).await });
         tie.await.unwrap_or_else(|_| Problem::stopping().respond())
     }
 

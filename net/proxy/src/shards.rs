@@ -1,10 +1,9 @@
 //! Which shard is asked, and how several are asked at once. One shard is the case of a cluster that has no other.
 
-use std::future::poll_fn;
-use std::pin::Pin;
-use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::{Join, Ready, join, ready};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use palisade_client::upstream::scatter::shard_of_session;
 use palisade_types::reply::Consistency;
 use palisade_types::shards::all_shards;
@@ -15,54 +14,12 @@ use tokio::time::sleep;
 use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 
-/// A question to each of some shards, all under way together. Dropping it withdraws those that have no answer.
-pub(crate) struct Several<F>(Vec<(ShardId, Pin<Box<F>>)>);
-
-impl<F: Future> FromIterator<(ShardId, F)> for Several<F> {
-    fn from_iter<I: IntoIterator<Item = (ShardId, F)>>(all: I) -> Several<F> {
-        Several(all.into_iter().map(|(shard, question)| (shard, Box::pin(question))).collect())
-    }
-}
-
-impl<F: Future> Several<F> {
-    pub(crate) fn of_all(shards: u32, mut ask: impl FnMut(ShardId) -> F) -> Several<F> {
-        all_shards(shards).map(|shard| (shard, ask(shard))).collect()
-    }
-
-    /// The next answer to come.
-    pub(crate) async fn next(&mut self) -> Option<(ShardId, F::Output)> {
-        poll_fn(|cx| {
-            for at in 0..self.0.len() {
-                if let Poll::Ready(answer) = self.0[at].1.as_mut().poll(cx) {
-                    return Poll::Ready(Some((self.0.remove(at).0, answer)));
-                }
-            }
-            if self.0.is_empty() { Poll::Ready(None) } else { Poll::Pending }
-        })
-        .await
-    }
-
-    /// All answers, in the order of their shards.
-    pub(crate) async fn all(mut self) -> Vec<(ShardId, F::Output)> {
-        let mut answers = Vec::new();
-        while let Some(answer) = self.next().await {
-            answers.push(answer);
-        }
-        answers.sort_by_key(|(shard, _)| *shard);
-        answers
-    }
-}
-
-impl<T, F: Future<Output = Result<T, Problem>>> Several<F> {
-    /// The same, or the first problem as soon as it comes.
-    pub(crate) async fn all_or_problem(mut self) -> Result<Vec<T>, Problem> {
-        let mut answers = Vec::new();
-        while let Some((shard, answer)) = self.next().await {
-            answers.push((shard, answer?));
-        }
-        answers.sort_by_key(|(shard, _)| *shard);
-        Ok(answers.into_iter().map(|(_, answer)| answer).collect())
-    }
+/// Asks all shards concurrently. Dropping the result withdraws the questions that have no answer.
+pub(crate) fn ask_each<F: Future>(
+    shards: u32,
+    ask: impl Fn(ShardId) -> F,
+) -> FuturesUnordered<Join<Ready<ShardId>, F>> {
+    all_shards(shards).map(|shard| join(ready(shard), ask(shard))).collect()
 }
 
 impl Entry {
@@ -104,7 +61,7 @@ impl Entry {
         head_start: Duration,
         ask: impl Fn(ShardId) -> F,
     ) -> Result<(ShardId, T), Problem> {
-        let mut asked = Several::of_all(self.shards().await?, |shard| {
+        let mut asked = ask_each(self.shards().await?, |shard| {
             let question = ask(shard);
             async move {
                 if shard != first {

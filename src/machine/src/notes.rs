@@ -74,7 +74,10 @@ impl Machine {
         let judged = self.new_ticket(session, ticket, purpose).and_then(|owner| {
             let claim =
                 self.held_claim(owner, holds).and_then(|claim| objection(self, claim).map_or(Ok(claim), Err));
-            let claim = claim.map_err(|refusal| self.refuse_ticket(owner, ticket, refusal))?;
+            // A write whose `holds` is its own ticket has just finished that ticket, and is told so like its repeats.
+            let own =
+                (holds == ticket).then_some(Refusal::TicketFinished { ticket, outcome: Outcome::Refused });
+            let claim = claim.map_err(|refusal| self.refuse_ticket(owner, ticket, own.unwrap_or(refusal)))?;
             self.finish_ticket(owner, ticket, Outcome::Done, purpose);
             Ok(claim)
         });

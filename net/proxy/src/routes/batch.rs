@@ -1,8 +1,6 @@
 //! Many calls in one request. Each is admitted, handled and counted like a request of its own.
 
-use std::collections::HashMap;
 use std::io::Write;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::http::StatusCode;
@@ -21,16 +19,16 @@ use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
 
-pub(crate) const PATH: &str = "/v1/batch";
 const CALLS_MAX: usize = 256;
 /// The answers to the reads of one batch, together. The longest answers about single keys fit.
 const READ_BYTES_MAX: usize = 32 << 20;
 
-pub(super) type ByPath = LazyLock<HashMap<&'static str, Operation>>;
+/// Finds an operation by its path.
+type Find = fn(&str) -> Option<&'static Operation>;
 
-pub(super) fn operations(all: &'static ByPath) -> Vec<Operation> {
-    let handler = move |call, request| batch(all, call, request);
-    vec![Operation::post(PATH, "Make many calls in one request.", handler).lane(Lane::Batches)]
+pub(super) fn operations(find: Find) -> Vec<Operation> {
+    let handler = move |call, request| batch(find, call, request);
+    vec![Operation::post("/v1/batch", "Make many calls in one request.", handler).lane(Lane::Batches)]
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -51,7 +49,7 @@ struct BatchedCall {
     body: Option<Box<RawValue>>,
 }
 
-async fn batch(all: &'static ByPath, batch: Call, Batch { calls }: Batch) -> Result<Answers, Problem> {
+async fn batch(find: Find, batch: Call, Batch { calls }: Batch) -> Result<Answers, Problem> {
     if !(1..=CALLS_MAX).contains(&calls.len()) {
         return Err(Problem::bad_field(
             "calls",
@@ -66,7 +64,7 @@ async fn batch(all: &'static ByPath, batch: Call, Batch { calls }: Batch) -> Res
     let batch = Running { call: batch, began: Instant::now(), read_bytes: AtomicUsize::new(0) };
     let mut answers = Vec::with_capacity(calls.len());
     for Object(call) in &calls {
-        answers.push(batch.answer(all.get(call.path.as_str()), call));
+        answers.push(batch.answer(find(&call.path), call));
     }
     Ok(Answers(join_all(answers).await))
 }

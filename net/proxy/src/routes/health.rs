@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use futures_util::StreamExt;
 use palisade_client::upstream::{Identity, NEEDS_TLS};
 use palisade_types::health::Trouble;
 use palisade_types::reply::{Consistency, NodeStatus};
@@ -22,7 +23,7 @@ use crate::operation::Operation;
 use crate::pool::{Entry, HEAD_START, Key};
 use crate::problem::{Code, Problem};
 use crate::quota::Caller;
-use crate::shards::Several;
+use crate::shards::ask_each;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const PROMETHEUS: &str = "text/plain; version=0.0.4";
@@ -108,7 +109,7 @@ impl Outlook {
             Ok(Ok(shards)) => shards,
             unknown => return Outlook::of(unknown.map(|failed| failed.map(|_| None))),
         };
-        let mut asked = Several::of_all(shards, |shard| timeout_at(until, verdict(entry, shard)));
+        let mut asked = ask_each(shards, |shard| timeout_at(until, verdict(entry, shard)));
         let (mut troubles, mut silent) = (BTreeMap::new(), 0);
         while let Some((shard, verdict)) = asked.next().await {
             let outlook = Outlook::of(verdict);

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use palisade_types::overview::{HealthStatus, MemberState, Overview as Word};
 use palisade_types::reply::Consistency::Stale;
+use palisade_types::shards::all_shards;
 use palisade_types::shards::node_address;
 use palisade_types::{NodeId, Reply, ShardId};
 use palisade_wire::Query;
@@ -17,7 +19,6 @@ use crate::fields::{Digits, Name};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 use crate::reader::{Host, Reader};
-use crate::shards::Several;
 
 /// How long one of several shards may keep the word of the others back.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
@@ -293,7 +294,8 @@ async fn overview(reader: Reader, _: Nothing) -> Result<Json<Overview>, Problem>
         timeout(ANSWER_WITHIN, word_of(reader, shard)).await.unwrap_or_else(silent)
     };
     let host = if let Reader::Node(host, _) = reader { Some(host) } else { None };
-    Words { each: Several::of_all(shards, ask).all().await, host }.overview().map(Json)
+    let words = join_all(all_shards(shards).map(ask)).await;
+    Words { each: all_shards(shards).zip(words).collect(), host }.overview().map(Json)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{join_all, try_join_all};
 use palisade_client::upstream::Renewal;
 use palisade_types::limits::{TTL_DEFAULT, TTL_MAX, TTL_MIN};
 use palisade_types::shards::all_shards;
@@ -23,7 +24,6 @@ use crate::operation::Operation;
 use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
-use crate::shards::Several;
 
 /// An open that may go elsewhere waits so long for its shard, or for a sixth of its TTL: a caller gives a proxy a third.
 const NEAR_WITHIN: Duration = Duration::from_secs(1);
@@ -104,9 +104,8 @@ impl Open {
             Ok::<_, Problem>((part, ttl_ms, untold))
         };
         let wanted = all_shards(shards).filter(|shard| only.is_none_or(|only| only == *shard));
-        let asked: Several<_> = wanted.map(|shard| (shard, open(shard))).collect();
         // All are awaited, so that the failure of one leaves no other behind.
-        let opened: Result<Vec<_>, _> = asked.all().await.into_iter().map(|(_, opened)| opened).collect();
+        let opened: Result<Vec<_>, _> = join_all(wanted.map(open)).await.into_iter().collect();
         let (mut parts, mut ttl_ms) = (Vec::new(), u32::MAX);
         for (part, of_part, untold) in opened? {
             parts.push(part);
@@ -268,13 +267,12 @@ async fn renew_at(entry: &Entry, shard: ShardId, sessions: Handles) -> Result<Re
 /// Succeeds only if all parts are renewed, and returns their lost claims. The end of one is told at once, and closes no
 /// other: the work under their locks may still be stopping.
 pub(super) async fn renew_parts(entry: &Entry, parts: Handles) -> Result<Vec<(SessionId, Ticket)>, Problem> {
-    let renew = |shard, parts| async move {
+    let renew = |(shard, parts)| async move {
         let Renewal { mut refused, lost } = renew_at(entry, shard, parts).await?;
-        refused.pop().map_or(Ok(lost), |(_, refusal)| Err(refusal.into()))
+        refused.pop().map_or(Ok(lost), |(_, refusal)| Err(Problem::from(refusal)))
     };
-    let shards = by_shard(entry, parts).await?.into_iter();
-    let asked: Several<_> = shards.map(|(shard, parts)| (shard, renew(shard, parts))).collect();
-    Ok(asked.all_or_problem().await?.concat())
+    let shards = by_shard(entry, parts).await?;
+    Ok(try_join_all(shards.into_iter().map(renew)).await?.concat())
 }
 
 async fn renew(call: Call, request: WithParts) -> Result<Json<Renewed>, Problem> {
@@ -329,9 +327,8 @@ impl Lost {
 /// Renews what can be renewed, and also returns the sessions of the shards that have failed. It fails if all have.
 async fn renew_each(entry: &Entry, sessions: Handles) -> Result<(Renewal, Handles), Problem> {
     let mut shards = by_shard(entry, sessions).await?;
-    let asked: Several<_> =
-        shards.iter().map(|(&shard, sessions)| (shard, renew_at(entry, shard, sessions.clone()))).collect();
-    let answers = asked.all().await;
+    let renew = |(shard, sessions)| async move { (shard, renew_at(entry, shard, sessions).await) };
+    let answers = join_all(shards.clone().into_iter().map(renew)).await;
     let (mut all, none_answers) = (Renewal::default(), answers.iter().all(|(_, answer)| answer.is_err()));
     for (shard, answer) in answers {
         match answer {
@@ -410,8 +407,7 @@ pub(super) async fn end_in(entry: &Entry, shard: ShardId, session: &Session) -> 
 }
 
 async fn close(call: Call, request: WithParts) -> Result<Json<Empty>, Problem> {
-    let parts = request.handles()?.into_iter();
-    let asked: Several<_> = parts.map(|(token, part)| (part.shard, end(&call.entry, token, part))).collect();
+    let ends = request.handles()?.into_iter().map(|(token, part)| end(&call.entry, token, part));
     // A shard that fails must not keep the others from hearing of it.
-    asked.all().await.into_iter().try_for_each(|(_, closed)| closed).map(|()| Json(Empty {}))
+    join_all(ends).await.into_iter().try_for_each(|closed| closed).map(|()| Json(Empty {}))
 }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::{join_all, try_join_all};
 use palisade_client::upstream::Answer;
 use palisade_types::{Refusal, Reply, SessionId, SessionToken, Ticket, shard_of};
 use palisade_wire::Request;
@@ -14,7 +15,6 @@ use crate::fields::Session;
 use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::rows::Outcome;
-use crate::shards::Several;
 
 /// Sends a claim or a write to the part in the shard of its key, once its ticket is spent in all others. So a ticket is
 /// never open in two parts, whatever its caller does, and what [`ask_all`] sends acts in one at most.
@@ -29,30 +29,34 @@ pub(super) async fn ask_for_key(
     // Without a part there, the first gets the refusal.
     let own = session.part_in(shard_of(key, entry.shards().await?)).unwrap_or(session.id());
     let others = session.parts().filter(|part| *part != own);
-    let spent: Several<_> =
-        others.map(|part| (part.shard, spend(entry, session.token(), part, ticket))).collect();
-    spent.all_or_problem().await?;
+    try_join_all(others.map(|part| spend(entry, session.token(), part, ticket))).await?;
     entry.claim(with_token(session.token(), request(own)), wait).await
 }
 
-/// Fails if the ticket has served another request in this part, with the problem that one shard would have.
+/// Succeeds when this part says that the ticket is finished without effect. Fails if the ticket has served another
+/// request there, with the problem that one shard would have.
 ///
-/// A write under the grant of its own ticket can never be carried out: an open ticket is a mismatch, and any other holds
-/// nothing. So however late it comes, it finishes a new ticket and changes nothing else. A cancel would withdraw a claim
-/// that waits. Of such writes, the end of a run is the one that a shard takes as readily as a release.
+/// It sends a FinishRun whose `holds` is its own ticket. That finishes a new ticket, and can never touch a claim, however
+/// late it comes (net/PROTOCOL.md). A Cancel or a Release would give up a claim that has the ticket.
 async fn spend(
     entry: &Entry,
     token: SessionToken,
     session: SessionId,
     ticket: Ticket,
 ) -> Result<(), Problem> {
-    let void = Request::FinishRun { session, ticket, holds: ticket, status: 0 };
-    let Err(problem) = entry.call(with_token(token, void)).await else { return Err(Problem::unexpected()) };
-    match (problem.code, problem.facts.outcome) {
+    let ask =
+        || entry.call(with_token(token, Request::FinishRun { session, ticket, holds: ticket, status: 0 }));
+    let answer = match ask().await {
+        // A released node reports the outcome only to a repeat.
+        Err(problem) if problem.code == Code::BadRequest => ask().await,
+        answer => answer,
+    };
+    let Err(problem) = answer else { return Err(Problem::unexpected()) };
+    match problem.facts.outcome {
         // Now, or by an earlier try. If that try was for another key, the ticket is spent in the part of this one too.
-        (Code::BadRequest, _) | (_, Some(Outcome::Refused | Outcome::Unknown)) => Ok(()),
+        Some(Outcome::Refused | Outcome::Unknown) => Ok(()),
         // A cluster without digests of writes says this. Passed on, it would count as a success.
-        (_, Some(Outcome::Done)) => Err(Refusal::TicketMismatch { ticket }.into()),
+        Some(Outcome::Done) => Err(Refusal::TicketMismatch { ticket }.into()),
         _ => Err(problem),
     }
 }
@@ -65,8 +69,8 @@ pub(super) async fn ask_all(
     request: impl Fn(SessionId) -> Request,
 ) -> Result<Reply, Problem> {
     let ask = |part| entry.call(with_token(session.token(), request(part)));
-    let asked: Several<_> = session.parts().map(|part| (part.shard, ask(part))).collect();
-    let answers = asked.all().await.into_iter().map(|(_, answer)| answer.map(|answer| answer.reply));
+    let answers =
+        join_all(session.parts().map(ask)).await.into_iter().map(|answer| answer.map(|answer| answer.reply));
     answers.max_by_key(|answer| Weight::of(answer, ticket)).unwrap_or_else(|| Err(Problem::unexpected()))
 }
 

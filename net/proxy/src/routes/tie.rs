@@ -11,8 +11,10 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http_body_util::channel::Channel;
 use palisade_types::ShardId;
+use palisade_types::shards::all_shards;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Deserialize;
 use tokio::io::Interest;
@@ -25,7 +27,6 @@ use crate::call::Call;
 use crate::fields::Session;
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
-use crate::shards::Several;
 
 pub(crate) const PATH: &str = "/v1/sessions/tie";
 /// How long the close is repeated, and the pause between its tries. After that the TTL has to end the session.
@@ -116,7 +117,7 @@ async fn close(call: &Call, session: &Session) {
     let in_shard = |shard: ShardId| insist(move || end_in(&call.entry, shard, session));
     let everywhere = async {
         let shards = insist(|| call.entry.shards()).await?;
-        Several::of_all(shards, in_shard).all().await.into_iter().try_for_each(|(_, closed)| closed)
+        join_all(all_shards(shards).map(in_shard)).await.into_iter().try_for_each(|closed| closed)
     };
     if !matches!(timeout(CLOSE_WITHIN, everywhere).await, Ok(Ok(()))) {
         tracing::warn!(session = %session.id(), "cannot close the session of a caller that has hung up");

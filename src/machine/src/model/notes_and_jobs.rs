@@ -90,7 +90,10 @@ impl Model {
             effects.push(Effect::Reply(reply));
             return None;
         }
-        let held = self.held_claim(session, holds);
+        let held = match holds == ticket {
+            true => Err(Refusal::TicketFinished { ticket, outcome: Outcome::Refused }),
+            false => self.held_claim(session, holds),
+        };
         let refusal =
             held.as_ref().map_or_else(|e| Some(e.clone()), |(key, claim)| objection(self, key, claim));
         let outcome = if refusal.is_some() { Outcome::Refused } else { Outcome::Done };

@@ -105,6 +105,22 @@ fn no_write_takes_the_ticket_of_a_claim_that_is_open_or_was_released() {
 }
 
 #[test]
+fn a_write_under_its_own_ticket_finishes_a_new_ticket_and_touches_no_claim() {
+    let mut w = world_at(ClusterVersion::REPEATS);
+    let (a, b) = (busy_session(&mut w), w.open(99));
+    for _ in 0..2 {
+        assert_eq!(w.refusal(&finish(a, 8, 8, 0)), finished(8, Outcome::Refused));
+    }
+    w.take(b, 1, "busy");
+    w.queue(a, 9, "busy");
+    // A lock, a leadership, a run and a waiter.
+    for open in [1, 2, 3, 9] {
+        assert_eq!(w.refusal(&finish(a, open, open, 0)), mismatch(open));
+    }
+    assert_eq!(w.release(b, 1), [(a, Ticket(9))]);
+}
+
+#[test]
 fn a_waiter_whose_slot_has_succeeded_is_told_so_only_for_that_slot() {
     let mut w = world_at(ClusterVersion::REPEATS);
     let (a, b) = (busy_session(&mut w), w.open(2));

@@ -1,4 +1,4 @@
-//! What goes in and what comes out.
+//! What an application asks of a [`crate::Router`], and what it is told.
 
 use ::core::num::NonZeroU16;
 use ::core::time::Duration;
@@ -12,7 +12,9 @@ use palisade_types::{
     Cause, Class, Fence, HolderInfo, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct,
     Outcome, PoolSize, Refusal, Reply, SessionId, ShardId, SlotRun, Ticket, Time, Value,
 };
-use palisade_wire::{Query, RefusedReason, Request, Wait};
+use palisade_wire::{Query, Request, Wait};
+
+use crate::io::{LinkError, LinkId};
 
 macro_rules! handle {
     ($(#[$doc:meta])* $name:ident) => {
@@ -22,10 +24,6 @@ macro_rules! handle {
     };
 }
 
-handle! {
-    /// A connection, or the attempt at one. Never reused.
-    LinkId
-}
 handle! {
     /// A session of this client, from the call that opens it. Never reused.
     SessionHandle
@@ -53,47 +51,7 @@ pub struct Conflict {
     pub keys: u32,
 }
 
-/// What a link is for at present.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LinkRole {
-    /// It carries the work. Only its end tells why the client is not served.
-    Main,
-    /// It asks another node who leads, because the main link is slow.
-    Scout,
-    /// It will be a standby when its node has greeted. Nobody waits for it.
-    FutureStandby,
-    /// It hears who leads, and is ready to become the main link.
-    Standby,
-}
-
-/// The way of a link through a follower. The shell connects to the follower, and says hello with
-/// [`palisade_wire::Errand::Relay`]. Once that is answered, the link counts as connected to the endpoint that was dialed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Relay {
-    /// `host:port`.
-    pub follower: String,
-    pub leader: NodeId,
-}
-
-/// What happened outside.
-#[derive(Clone, Copy, Debug)]
-pub enum Input<'a> {
-    /// The connection asked for by [`Action::Dial`] is made.
-    Connected { link: LinkId },
-    /// The connection could not be made, or is broken.
-    Disconnected { link: LinkId },
-    /// Bytes arrived, cut anywhere.
-    Received {
-        /// On which connection.
-        link: LinkId,
-        bytes: &'a [u8],
-    },
-    /// Time has passed.
-    Tick,
-}
-
-/// What is to be done outside.
+/// What [`crate::Router::poll_action`] asks of the I/O driver. It is [`crate::Output`] in its released form.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Make a connection; the outcome comes back as an input.
@@ -347,38 +305,6 @@ pub enum ClaimResult {
     /// Refused for good, or because the session holds and awaits as much as it may, or when it did not want to wait.
     /// With `NotLeader`, its session could not be opened in the key's shard within a TTL. It holds nothing.
     Refused(Refusal),
-}
-
-/// Why a connection was given up.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LinkError {
-    /// It could not be made, or broke.
-    Closed,
-    /// It was not made in time, or the greeting was not answered in time.
-    Timeout,
-    /// The server owed answers and said nothing.
-    Silent,
-    /// What the server sent is not the protocol.
-    Protocol(String),
-    /// The server will not talk.
-    Refused {
-        reason: RefusedReason,
-        /// The same for people.
-        text: String,
-    },
-    /// Another cluster answered than the one meant.
-    OtherCluster,
-    /// The port is that of another shard.
-    OtherShard { meant: ShardId, found: ShardId },
-    /// The node does not lead.
-    NotLeader {
-        /// The leader it knows.
-        leader: Option<NodeId>,
-    },
-    /// The node no longer keeps what a watch has not been told.
-    Compacted,
-    /// The node refuses a watch at present.
-    Refusing(Refusal),
 }
 
 /// What the application learns.

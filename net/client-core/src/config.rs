@@ -7,12 +7,8 @@ use palisade_types::shards::{node_address, shard_address};
 use palisade_types::{ClusterId, ClusterIdentity, ShardId};
 use palisade_wire::Member;
 
-const NUMBER_BITS: u32 = 56;
-
-/// The shard in whose range a number lies.
-pub(crate) fn shard_of_number(number: u64) -> ShardId {
-    ShardId((number >> NUMBER_BITS) as u32)
-}
+/// The number of a link or handle has its shard in the bits from here on.
+pub(crate) const NUMBER_BITS: u32 = 56;
 
 /// Where the servers are, and how long to wait for what.
 #[derive(Clone, Debug)]
@@ -25,8 +21,8 @@ pub struct CoreConfig {
     pub hints: Vec<Member>,
     /// Whether a shard is also sought at the members of other shards.
     pub takes_hints: bool,
-    /// Whether a follower may relay the main link to a leader that is not reached. It needs side links, and a shell that
-    /// asks [`crate::Core::relay`] at each dial.
+    /// Whether a follower may relay the main link to a leader that is not reached. It needs side links, and an I/O driver
+    /// that asks [`crate::Driven::relay`] at each dial.
     pub uses_relays: bool,
     /// The cluster meant; `None` takes the first that answers, and then only that one.
     pub cluster: Option<ClusterId>,
@@ -74,13 +70,13 @@ impl CoreConfig {
         CoreConfig { endpoints, shard, hints: Vec::new(), ..self.clone() }
     }
 
-    /// An address without so many ports behind it stays, so that a message can name it.
+    /// An address without so many ports after it stays, so that a message can name it.
     fn moved(&self, address: &str, shard: ShardId) -> String {
         let node = node_address(address, self.shard);
         node.and_then(|node| shard_address(&node, shard)).unwrap_or_else(|| address.into())
     }
 
-    /// Each shard has a range of numbers for its links and handles, so that one shell can serve them all.
+    /// Each shard has a range of numbers for its links and handles, so that one I/O driver can serve them all.
     pub(crate) fn first_number(&self) -> u64 {
         u64::from(self.shard.0) << NUMBER_BITS
     }
@@ -100,8 +96,8 @@ pub struct Layout {
     pub members: Vec<Member>,
 }
 
-/// Lets a connection have links beside the one that carries its work. Its shell must then keep any number of links, and
-/// close one only when it is told to.
+/// Lets a connection have links beside the one that carries its work. Its I/O driver must then keep any number of links,
+/// and close one only when it is told to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SideLinks {
     /// Whether to keep standbys at the other nodes. Without them, side links last only while the leader is sought.

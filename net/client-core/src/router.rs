@@ -1,360 +1,331 @@
-//! A client of a whole cluster: a [`Core`] for each shard in use, and which of them gets what.
+//! An application's client: sessions, locks, writes and reads, each routed to its shard.
 //!
-//! The first hello tells how many shards there are. Until then all work lies in the core of shard 0, as if that were the
-//! only one. If it is, the router does nothing more than pass on. Otherwise that core sends nothing, and the work is dealt
-//! out. `sessions` keeps the parts of a session together.
+//! This file has the calls. They only record work and queue it (`outbox`), and the next poll sends it. `dispatch` joins the
+//! router to its channel. Each of the other modules imports only those that come after it here: `calls`, `sessions`,
+//! `writes`, `claims`, `registry`, `parts`, `part`, `outbox`.
+//!
+//! Until a hello has told the layout, all work waits in the home shard. Nothing has been sent by then, so it can be moved.
 
+mod calls;
+mod claims;
+mod dispatch;
+mod one_shard;
+mod outbox;
+mod part;
+mod parts;
+mod registry;
 mod sessions;
-mod work;
+mod table;
+mod writes;
 
-use ::core::time::Duration;
-use alloc::collections::{BTreeMap, VecDeque};
-use alloc::vec;
-use alloc::vec::Vec;
-use palisade_types::{Mutant, Mutants, NodeId, Rng, ShardId, Time};
+use palisade_types::{
+    Class, Mutants, NodeId, Note, PoolSize, Rng, SessionId, SessionToken, ShardId, Signature, Ticket, Time,
+    Value,
+};
 
 use crate::api::{
-    Action, CallId, CallRequest, ClaimId, Event, Input, LinkId, LinkRole, Relay, SessionHandle,
+    AcquireSpec, Action, CallId, CallRequest, ClaimId, Event, LostReason, OnceSpec, SessionHandle,
+    SessionSpec, WriteId, WriteSpec,
 };
-use crate::call::Call;
-use crate::config::{CoreConfig, Layout, NoEndpoints, SideLinks, shard_of_number};
-use crate::core::Core;
-use crate::part::Handoff;
-use crate::timers::Timers;
-use sessions::Span;
+use crate::channel::{Channel, ConnectionId, Owner, Scope, drive, driven};
+use crate::config::{CoreConfig, NoEndpoints};
+use crate::io::Output;
+use calls::{Call, Calls};
+use claims::{Claim, Kind};
+pub use one_shard::Core;
+use outbox::Outbox;
+pub use part::margin;
+use sessions::Sessions;
+use writes::Write;
 
-/// A shard that is not reached for so long may be one of a cluster that is gone. Shard 0 is then asked.
-const DOUBT_AFTER: Duration = Duration::from_secs(5);
-/// A lock may be released before the shard of its resource is reached. That has so much longer to hear of the pair.
-const POST_LINGERS: Duration = Duration::from_secs(5);
-
-/// A client of one cluster: any number of sessions, claims and reads. Its calls are those of [`Core`].
+/// A client of one cluster: any number of sessions, claims and reads, over one connection to each shard in use. See
+/// [`crate::Driven`] for how to drive it.
 #[derive(Debug)]
 pub struct Router {
-    /// Shard 0 is the first, the others follow as they come into use.
-    cores: Vec<Core>,
-    /// How many shards there are, once a node has said so.
-    shards: Option<u32>,
-    /// With several shards, each session.
-    spans: BTreeMap<SessionHandle, Span>,
-    /// When the parts of each session are next looked at.
-    reviews: Timers,
-    /// Modulo the number of shards, where such sessions are opened.
-    home: u32,
-    /// Claims that are over, and when their questions to another shard's registry are given up.
-    lingering: VecDeque<(Time, ShardId, ClaimId)>,
-    /// The router's own question to shard 0 for the layout.
-    inquiry: Option<CallId>,
-    /// With several shards, what the cores have told, in the terms of whole sessions.
-    events: VecDeque<Event>,
-    side_links: Option<SideLinks>,
-    token: Vec<u8>,
-    rng: Rng,
-    mutants: Mutants,
+    out: Outbox,
+    sessions: Sessions,
+    calls: Calls,
 }
 
+driven!(Router => Event);
+
 impl Router {
-    /// As [`Core::new`]. The configuration is that of shard 0.
+    /// A client that has nothing to do yet, and so does not connect. The seed is for jitter.
     ///
     /// # Errors
-    /// [`NoEndpoints`] when it names no server.
+    /// [`NoEndpoints`] when the configuration names no server.
     pub fn new(config: CoreConfig, seed: u64, now: Time) -> Result<Router, NoEndpoints> {
-        let mut first = Core::new(config, seed, now)?;
-        first.routing.shards = Some(1);
-        let mut rng = Rng::new(!seed);
+        Router::with_scope(config, Scope::Cluster, seed, now)
+    }
+
+    fn with_scope(config: CoreConfig, scope: Scope, seed: u64, now: Time) -> Result<Router, NoEndpoints> {
+        let out = Outbox::new(Channel::new(config, scope, seed, now)?);
         Ok(Router {
-            cores: vec![first],
-            shards: None,
-            spans: BTreeMap::new(),
-            reviews: Timers::default(),
-            home: rng.next_u64() as u32,
-            lingering: VecDeque::new(),
-            inquiry: None,
-            events: VecDeque::new(),
-            side_links: None,
-            token: Vec::new(),
-            rng,
-            mutants: Mutants::NONE,
+            out,
+            sessions: Sessions::new(seed, Rng::new(!seed).next_u64() as u32),
+            calls: Calls::default(),
         })
     }
 
     /// For the simulator.
     #[doc(hidden)]
     pub fn set_mutants(&mut self, mutants: Mutants) {
-        self.mutants = mutants;
+        self.out.channel.mutants = mutants;
     }
 
-    /// As [`Core::allow_side_links`].
-    pub fn allow_side_links(&mut self, allowed: SideLinks) {
-        self.side_links = Some(allowed);
-        self.cores.iter_mut().for_each(|core| core.allow_side_links(allowed));
+    /// [`crate::Driven::poll`] at the time of the last input or call.
+    pub fn poll_action(&mut self) -> Option<Action> {
+        Some(match drive::poll(self, self.out.now())? {
+            Output::Dial { link, endpoint } => Action::Dial { link, endpoint },
+            Output::Hangup { link } => Action::Hangup { link },
+            Output::Send { link, bytes } => Action::Send { link, bytes },
+            Output::Up { endpoint, node, leader, .. } => {
+                Action::Event(Event::LinkUp { endpoint, node, leader })
+            }
+            Output::Down { endpoint, error, .. } => Action::Event(Event::LinkDown { endpoint, error }),
+            Output::Event(event) => Action::Event(event),
+        })
     }
 
-    /// What a node has told of the cluster. Members are named by their first ports.
-    pub fn layout(&self) -> Option<Layout> {
-        let (core, layout) = self.greeted()?;
-        Some(Layout { members: core.config.for_shard(ShardId(0), &layout).hints, ..layout })
+    /// When the first session is lost unless it is renewed. [`Time::FAR`] if none is open. No tick may come later than
+    /// this, while the others may be a little late.
+    pub fn next_expiry(&self) -> Time {
+        self.sessions.parts.next_expiry()
+    }
+
+    /// Whether nothing is left to do: no session, no read, no release on its way.
+    pub fn is_idle(&self) -> bool {
+        let has_registrations = self.out.shards().any(|shard| self.sessions.claims.registry.has_work(shard));
+        self.sessions.is_empty() && self.calls.is_empty() && !has_registrations
     }
 
     /// The leaders that it is connected to.
     pub fn leaders(&self) -> impl Iterator<Item = (ShardId, NodeId)> {
-        let of =
-            |core: &Core| Some((core.config.shard, core.connection.peer().filter(|peer| peer.leads())?.node));
-        self.cores.iter().filter_map(of)
+        self.out.channel.peers().filter(|(.., peer)| peer.leads()).map(|(shard, _, peer)| (shard, peer.node))
     }
 
     /// Which of several shards is sought at an endpoint that an event has named.
     pub fn shard_at(&self, endpoint: &str) -> Option<ShardId> {
-        let core = self.cores.iter().find(|core| core.endpoints.get(endpoint).is_some())?;
-        Some(core.config.shard).filter(|shard| self.is_sharded() || *shard != ShardId(0))
+        let cluster = &self.out.channel.cluster;
+        cluster
+            .shard_at(endpoint)
+            .filter(|shard| shard.0 > 0 || cluster.shards().is_some_and(|shards| shards > 1))
     }
 
-    /// As [`Core::role`].
-    pub fn role(&self, link: LinkId) -> Option<LinkRole> {
-        self.cores[self.of_link(link)?].role(link)
+    /// Begins a call: the deadlines that have passed come first. Returns a number for what the call makes.
+    fn enter(&mut self, now: Time) -> u64 {
+        self.out.channel.now = now;
+        self.run_timers(false);
+        self.out.new_handle()
     }
 
-    /// As [`Core::relay`].
-    pub fn relay(&self, link: LinkId) -> Option<&Relay> {
-        self.cores[self.of_link(link)?].relay(link)
+    /// Opens a session. The token must be drawn from a source fit for secrets, for this session alone. Claims may be made
+    /// at once, and are sent when the session is open. The open is retried until it is answered or the caller closes the
+    /// session.
+    pub fn open_session(&mut self, now: Time, spec: SessionSpec, token: SessionToken) -> SessionHandle {
+        let handle = SessionHandle(self.enter(now));
+        self.sessions.open(&mut self.out, handle, spec, token);
+        handle
     }
 
-    /// As [`Core::handle`].
-    pub fn handle(&mut self, now: Time, input: Input<'_>) {
-        let link = match input {
-            Input::Connected { link } | Input::Disconnected { link } | Input::Received { link, .. } => link,
-            Input::Tick => return self.tick(now),
-        };
-        let Some(at) = self.of_link(link) else { return };
-        if let Input::Connected { .. } = input {
-            self.cores[at].connection.token = ::core::mem::take(&mut self.token);
-        }
-        self.with(now, at, |core| core.handle(now, input));
-        self.doubt(now, at);
+    /// Closes a session. Its claims are reported lost at once. The close is retried until it is answered or the lease has
+    /// run out, and either is reported as [`Event::SessionClosed`].
+    pub fn close_session(&mut self, now: Time, handle: SessionHandle) {
+        self.enter(now);
+        // Releases and writes that were asked for before would otherwise be dropped.
+        drive::advance_all(self);
+        self.sessions.close(&mut self.out, handle);
     }
 
-    /// As [`Core::show_token`].
-    pub fn show_token(&mut self, token: &[u8]) {
-        self.token = token.to_vec();
+    /// Forgets a session without closing it. It is renewed no more, and its locks stay taken until it expires. This is for
+    /// a caller that must stop while guards are still in use. Its claims are reported lost, and nothing more is.
+    pub fn forget_session(&mut self, now: Time, handle: SessionHandle) {
+        self.out.channel.now = now;
+        drive::advance_all(self);
+        self.sessions.forget(&mut self.out, handle, &LostReason::Closed);
     }
 
-    /// As [`Core::queued`].
-    pub fn queued(&mut self, now: Time, link: LinkId) {
-        if let Some(at) = self.of_link(link) {
-            self.cores[at].queued(now, link);
-        }
-    }
-
-    /// As [`Core::secured`].
-    pub fn secured(&mut self, now: Time, link: LinkId) {
-        if let Some(at) = self.of_link(link) {
-            self.cores[at].secured(now, link);
-        }
-    }
-
-    /// As [`Core::reconnect`].
-    pub fn reconnect(&mut self, now: Time, link: LinkId) {
-        if let Some(at) = self.of_link(link) {
-            self.with(now, at, |core| core.reconnect(now, link));
+    /// Renews a session no more. It lasts until it is closed or its deadline passes, so that what it holds can be released
+    /// one by one. Close a session that is not open yet instead.
+    pub fn stop_renewing(&mut self, now: Time, handle: SessionHandle) {
+        self.enter(now);
+        for name in self.sessions.parts.names(handle) {
+            self.sessions.parts.update(&mut self.out, name, |part, _| part.renews = false);
         }
     }
 
-    /// As [`Core::poll_action`].
-    pub fn poll_action(&mut self) -> Option<Action> {
-        loop {
-            let told = self.events.pop_front().map(Action::Event);
-            match told.or_else(|| self.cores.iter_mut().find_map(Core::poll_action))? {
-                Action::Event(Event::Greeted { call } | Event::CallDone { call, .. })
-                    if self.inquiry == Some(call) =>
-                {
-                    self.inquiry = None;
-                    self.release_first();
-                }
-                action => return Some(action),
+    /// Until when the session may be trusted: the end of its lease less the [`margin`]. `None` unless it is open.
+    pub fn deadline(&self, handle: SessionHandle) -> Option<Time> {
+        self.sessions.deadline(handle)
+    }
+
+    /// The ids of a session's parts that have been opened.
+    pub fn parts(&self, handle: SessionHandle) -> impl Iterator<Item = SessionId> {
+        self.sessions.parts.of_session(handle).filter_map(|part| part.id)
+    }
+
+    /// Makes a claim. A session that does not exist loses it at once.
+    pub fn acquire(&mut self, now: Time, session: SessionHandle, spec: AcquireSpec) -> ClaimId {
+        self.claim(now, Claim::new(now, session, spec, Kind::Lock))
+    }
+
+    /// Makes a claim to run a slot. It may also end with [`crate::ClaimResult::SlotOver`]. Once it is granted,
+    /// [`Router::finish_run`] records the result. A plain release counts as a run without one.
+    pub fn once(&mut self, now: Time, session: SessionHandle, spec: OnceSpec) -> ClaimId {
+        let OnceSpec { key, slot, tries, wait } = spec;
+        let spec = AcquireSpec { wait, ..AcquireSpec::new(key, Class::Fenced) };
+        self.claim(now, Claim::new(now, session, spec, Kind::Once(slot, tries)))
+    }
+
+    /// Makes an exclusive claim to any free place of the pool that `spec` names. A new pool gets this size.
+    pub fn acquire_place(
+        &mut self,
+        now: Time,
+        session: SessionHandle,
+        spec: AcquireSpec,
+        size: PoolSize,
+    ) -> ClaimId {
+        self.claim(now, Claim::new(now, session, spec, Kind::Place(size)))
+    }
+
+    fn claim(&mut self, now: Time, claim: Claim) -> ClaimId {
+        let id = ClaimId(self.enter(now));
+        self.sessions.add_claim(&mut self.out, id, claim);
+        id
+    }
+
+    /// Gives a claim up, whatever became of it, and reports nothing of it any more. This is for an acquire that nobody waits
+    /// for, and for a guard that was dropped.
+    pub fn abandon(&mut self, now: Time, claim: ClaimId) {
+        self.give_up(now, claim, false);
+    }
+
+    /// Releases a claim. [`crate::ClaimResult::Released`] is reported once that is certain, unless the claim was reported
+    /// over before.
+    pub fn release(&mut self, now: Time, claim: ClaimId) {
+        self.give_up(now, claim, true);
+    }
+
+    /// Deadlines wait for the next tick, so that a claim that is abandoned now is not reported any more.
+    fn give_up(&mut self, now: Time, claim: ClaimId, report: bool) {
+        self.out.channel.now = now;
+        self.sessions.claims.give_up(&mut self.out, &mut self.sessions.parts, claim, report);
+    }
+
+    /// Downgrades a granted claim. It ends with [`Event::ClaimDowngraded`], with [`Event::ClaimKept`] if it is refused, or
+    /// with the loss of the claim.
+    pub fn downgrade(&mut self, now: Time, claim: ClaimId) {
+        self.enter(now);
+        self.sessions.claims.downgrade(&mut self.out, claim);
+    }
+
+    /// The ticket of a claim that has been sent.
+    pub fn ticket(&self, claim: ClaimId) -> Option<Ticket> {
+        self.sessions.claims.get(claim)?.ticket
+    }
+
+    /// The signature of the fence that was reported last for a claim, if the cluster signs.
+    pub fn signature(&self, claim: ClaimId) -> Option<Signature> {
+        self.sessions.claims.get(claim)?.signature
+    }
+
+    /// The note that came with the last grant of a claim.
+    pub fn note(&self, claim: ClaimId) -> Option<&Note> {
+        self.sessions.claims.get(claim)?.note.as_ref()
+    }
+
+    /// The id of the part of its session that has a claim, once that is open.
+    pub fn holder(&self, claim: ClaimId) -> Option<SessionId> {
+        self.sessions.parts.get(self.sessions.claims.get(claim)?.part)?.id
+    }
+
+    /// Whether the shard of a claim has a leader that answers this client, however slowly.
+    pub fn has_leader_for(&self, claim: ClaimId) -> bool {
+        let claim = self.sessions.claims.get(claim);
+        claim.is_some_and(|claim| self.out.channel.has_live_leader(ConnectionId::first(claim.part.shard)))
+    }
+
+    /// Puts or deletes an ephemeral key of a session. It is retried until it is answered, and a limit that is in the way
+    /// is an answer. A write that names a ticket in place of a key goes to the session's first part.
+    pub fn write(&mut self, now: Time, session: SessionHandle, spec: WriteSpec) -> WriteId {
+        let id = WriteId(self.enter(now));
+        self.sessions.add_write(&mut self.out, id, Write::new(session, spec), None);
+        id
+    }
+
+    /// Changes the value of a claim that leads an election. It ends as a put does. A claim that is not granted, or is over,
+    /// loses it at once.
+    pub fn proclaim(&mut self, now: Time, claim: ClaimId, value: Value) -> WriteId {
+        self.write_as_holder(now, claim, |leads| WriteSpec::Proclaim { leads, value })
+    }
+
+    /// Writes the note of a claim's key. It ends as a proclamation does. With `release`, its success also ends the claim,
+    /// without an event of its own. The caller must stop acting as the holder before it asks for that.
+    pub fn set_note(&mut self, now: Time, claim: ClaimId, value: Value, release: bool) -> WriteId {
+        self.write_as_holder(now, claim, |holds| WriteSpec::Note { holds, value, release })
+    }
+
+    /// Records the result of a run that [`Router::once`] began. It ends the claim as a note with a release does.
+    pub fn finish_run(&mut self, now: Time, claim: ClaimId, status: u8) -> WriteId {
+        self.write_as_holder(now, claim, |holds| WriteSpec::FinishRun { holds, status })
+    }
+
+    /// The same for a run that was told to stop from outside. Its failure does not count as a try, within a bound.
+    pub fn stop_run(&mut self, now: Time, claim: ClaimId, status: u8) -> WriteId {
+        self.write_as_holder(now, claim, |holds| WriteSpec::StopRun { holds, status })
+    }
+
+    fn write_as_holder(
+        &mut self,
+        now: Time,
+        claim: ClaimId,
+        spec: impl FnOnce(Ticket) -> WriteSpec,
+    ) -> WriteId {
+        let id = WriteId(self.enter(now));
+        match self.sessions.claims.get(claim).and_then(Claim::held) {
+            Some((part, holds)) => {
+                self.sessions.add_write(&mut self.out, id, Write::new(part.session, spec(holds)), Some(part));
             }
+            None => self.out.emit(Event::WriteLost { write: id, reason: LostReason::NoClaim }),
         }
+        id
     }
 
-    /// As [`Core::next_deadline`].
-    pub fn next_deadline(&self) -> Time {
-        let own = self.lingering.front().map_or(Time::FAR, |(at, ..)| *at).min(self.reviews.next());
-        self.cores.iter().map(Core::next_deadline).fold(own, Time::min)
+    /// Nobody waits for a write any more. It may have taken effect or not, but will not do so later than what is asked of
+    /// the session from now on.
+    pub fn drop_write(&mut self, now: Time, write: WriteId) {
+        self.out.channel.now = now;
+        self.sessions.writes.give_up(&mut self.out, &mut self.sessions.parts, write);
     }
 
-    /// As [`Core::next_expiry`].
-    pub fn next_expiry(&self) -> Time {
-        self.cores.iter().map(Core::next_expiry).fold(Time::FAR, Time::min)
+    /// Asks the shard of the request's key or session, or else shard 0. The call is retried until it is answered, or refused
+    /// permanently or for lack of room. A caller that no longer waits says so with [`Router::drop_call`].
+    pub fn call(&mut self, now: Time, request: CallRequest) -> CallId {
+        self.call_at(now, None, request)
     }
 
-    /// As [`Core::is_idle`].
-    pub fn is_idle(&self) -> bool {
-        self.cores.iter().all(Core::is_idle)
+    /// The same, but in this shard if one is named.
+    pub fn call_at(&mut self, now: Time, shard: Option<ShardId>, request: CallRequest) -> CallId {
+        self.begin_call(now, Call::new(shard, request, false))
     }
 
-    fn is_sharded(&self) -> bool {
-        self.shards.is_some_and(|shards| shards > 1)
+    /// Waits for the layout, and ends with [`Event::Greeted`]. A full node lets the client in as it would for this request,
+    /// which is not sent.
+    pub fn greet(&mut self, now: Time, shard: Option<ShardId>, request: CallRequest) -> CallId {
+        self.begin_call(now, Call::new(shard, request, true))
     }
 
-    fn greeted(&self) -> Option<(&Core, Layout)> {
-        self.cores.iter().find_map(|core| Some((core, core.layout()?)))
+    fn begin_call(&mut self, now: Time, mut call: Call) -> CallId {
+        let id = CallId(self.enter(now));
+        // An endless series of calls that any node answers must not keep those waiting who need the leader.
+        call.keeps_follower &=
+            !call.route(&self.out.channel.cluster).is_ok_and(|shard| self.seeks_leader(shard));
+        self.calls.add(&mut self.out, id, call);
+        id
     }
 
-    fn find(&self, shard: ShardId) -> Option<usize> {
-        self.cores.iter().position(|core| core.config.shard == shard)
-    }
-
-    fn of_link(&self, link: LinkId) -> Option<usize> {
-        self.find(shard_of_number(link.0))
-    }
-
-    /// The place of a shard's core, which is made at its first use.
-    fn core_of(&mut self, now: Time, shard: ShardId) -> usize {
-        self.find(shard).unwrap_or_else(|| {
-            let config = self.cores[0].config.at_shard(shard);
-            let mut core = Core::new(config, self.rng.next_u64(), now).expect("it has the first's endpoints");
-            self.side_links.into_iter().for_each(|allowed| core.allow_side_links(allowed));
-            self.cores.push(core);
-            self.pin(self.cores.len() - 1);
-            self.cores.len() - 1
-        })
-    }
-
-    /// Tells a core what the others know.
-    fn pin(&mut self, at: usize) {
-        let shard = self.cores[at].config.shard;
-        if let Some(config) = self.greeted().map(|(core, layout)| core.config.for_shard(shard, &layout)) {
-            self.cores[at].pin(config);
-        }
-        self.cores[at].routing.shards = Some(self.shards.unwrap_or(1));
-    }
-
-    fn tick(&mut self, now: Time) {
-        for at in 0..self.cores.len() {
-            if self.cores.len() == 1 || self.cores[at].next_deadline() <= now {
-                self.with(now, at, |core| core.handle(now, Input::Tick));
-                self.doubt(now, at);
-            }
-        }
-        while let Some((_, shard, claim)) = self.lingering.pop_front_if(|(at, ..)| *at <= now) {
-            self.find(shard).into_iter().for_each(|at| self.cores[at].remove_guest(claim));
-        }
-        self.review_sessions(now);
-    }
-
-    /// Has one core do something, and draws the consequences for the others.
-    fn with<T>(&mut self, now: Time, at: usize, act: impl FnOnce(&mut Core) -> T) -> T {
-        self.expire(now);
-        let result = act(&mut self.cores[at]);
-        self.follow_up(now, at);
-        result
-    }
-
-    /// A part whose deadline has passed ends its session before anything is looked at that came for another part.
-    fn expire(&mut self, now: Time) {
-        while self.is_sharded()
-            && let Some(at) = self.cores.iter().position(|core| core.next_expiry() <= now)
-        {
-            self.cores[at].run_timers(now);
-            self.cores[at].settle(now);
-            self.follow_up(now, at);
-        }
-    }
-
-    fn follow_up(&mut self, now: Time, at: usize) {
-        if self.is_sharded() {
-            self.collect(now, at);
-        }
-        if self.cores[at].routing.is_reset {
-            self.reset(now, at);
-        }
-        if let (None, Some(shards)) = (self.shards, self.cores[at].endpoints.shards) {
-            self.learn(now, shards);
-        }
-    }
-
-    /// Takes what a core has for the application and for other cores.
-    fn collect(&mut self, now: Time, at: usize) {
-        while let Some(Action::Event(event)) = self.cores[at].actions.pop_front() {
-            self.hear(now, at, event);
-        }
-        for handoff in ::core::mem::take(&mut self.cores[at].routing.handoffs) {
-            match handoff {
-                Handoff::Spent(handle) => self.spend_token(handle, at),
-                Handoff::Ask { shard, claim, resource, key } => {
-                    let is_misled = self.mutants.has(Mutant::ResourceClaimedInKeysShard);
-                    let keeper = if is_misled { at } else { self.core_of(now, shard) };
-                    self.cores[keeper].add_guest(now, claim, resource, key);
-                    self.collect(now, keeper);
-                }
-                Handoff::Leave { shard, claim } => {
-                    if self.find(shard).is_some_and(|keeper| self.cores[keeper].registry.has_guest(claim)) {
-                        self.lingering.push_back((now + POST_LINGERS, shard, claim));
-                    }
-                }
-            }
-        }
-    }
-
-    /// The first hello has come.
-    fn learn(&mut self, now: Time, shards: u32) {
-        let has_work_to_move = shards != 1 || self.cores.len() > 1;
-        self.shards = Some(shards);
-        if has_work_to_move {
-            // What the cores have told so far needs no translation, and must come first.
-            for core in &mut self.cores {
-                self.events.extend(core.actions.drain(..).filter_map(|action| match action {
-                    Action::Event(event) => Some(event),
-                    _ => None,
-                }));
-            }
-            self.deal_anew(now);
-            self.release_first();
-        }
-    }
-
-    /// One core has found that the cluster is gone. That holds for all.
-    fn reset(&mut self, now: Time, finder: usize) {
-        for at in (0..self.cores.len()).filter(|at| *at != finder) {
-            self.cores[at].cluster_reset();
-            self.cores[at].hang_up();
-            if self.is_sharded() {
-                self.collect(now, at);
-            }
-        }
-        self.cores.iter_mut().for_each(|core| core.routing.is_reset = false);
-        if !self.cores[0].config.names_cluster() {
-            let has_work_to_move = self.is_sharded();
-            self.shards = None;
-            if has_work_to_move {
-                self.deal_anew(now);
-            }
-        }
-    }
-
-    /// A client that has asked shard 0 only for the layout keeps no connection to it.
-    fn release_first(&mut self) {
-        if self.is_sharded() && self.cores[0].is_idle() && self.cores.len() > 1 {
-            self.cores[0].hang_up();
-        }
-    }
-
-    /// A cluster with fewer shards may stand where this one was. Nothing then answers at the ports of the others.
-    fn doubt(&mut self, now: Time, at: usize) {
-        let core = &mut self.cores[at];
-        if at == 0 || core.is_idle() || core.connection.peer().is_some() {
-            core.routing.unreached_since = None;
-        } else if now.since(*core.routing.unreached_since.get_or_insert(now)) >= DOUBT_AFTER {
-            core.routing.unreached_since = Some(now);
-            self.inquire(now);
-        }
-    }
-
-    /// Has a node of shard 0 greet, unless there is a reason for that already.
-    fn inquire(&mut self, now: Time) {
-        if self.cores[0].is_idle() {
-            let id = CallId(self.cores[0].new_handle());
-            self.inquiry = Some(id);
-            self.with(now, 0, |first| first.begin_call(now, id, Call::greeting(CallRequest::Status)));
-        }
+    /// Forgets a call. Its answer is not reported any more.
+    pub fn drop_call(&mut self, call: CallId) {
+        self.out.shards().for_each(|shard| drop(self.calls.remove(&mut self.out, shard, call)));
     }
 }

@@ -1,36 +1,29 @@
-//! One deadline for each session, claim, read, write and claim to a resource, in order.
+//! Deadlines in the order of their times.
 
 use alloc::collections::BTreeSet;
 use palisade_types::Time;
 
-use crate::api::{CallId, ClaimId, SessionHandle, WriteId};
-use crate::resources::PostId;
+/// One deadline for each `K`. The owner of a deadline remembers it in a *slot*, so that it can be moved.
+#[derive(Debug)]
+pub(crate) struct Timers<K>(BTreeSet<(Time, K)>);
 
-/// Whose deadline it is, and who wants to send something.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Item {
-    Session(SessionHandle),
-    Claim(ClaimId),
-    Call(CallId),
-    Write(WriteId),
-    Post(PostId),
+impl<K> Default for Timers<K> {
+    fn default() -> Timers<K> {
+        Timers(BTreeSet::new())
+    }
 }
 
-/// Deadlines by time. The owner of a deadline remembers it (`slot`), so that it can be moved.
-#[derive(Debug, Default)]
-pub(crate) struct Timers(BTreeSet<(Time, Item)>);
-
-impl Timers {
-    /// Moves the deadline of an item; [`Time::FAR`] removes it.
-    pub(crate) fn set(&mut self, item: Item, slot: &mut Time, at: Time) {
+impl<K: Copy + Ord> Timers<K> {
+    /// Moves a deadline. [`Time::FAR`] removes it.
+    pub(crate) fn set(&mut self, key: K, slot: &mut Time, at: Time) {
         if *slot == at {
             return;
         }
         if *slot != Time::FAR {
-            self.0.remove(&(*slot, item));
+            self.0.remove(&(*slot, key));
         }
         if at != Time::FAR {
-            self.0.insert((at, item));
+            self.0.insert((at, key));
         }
         *slot = at;
     }
@@ -40,8 +33,8 @@ impl Timers {
         self.0.first().map_or(Time::FAR, |(at, _)| *at)
     }
 
-    /// The earliest deadline's owner if it is due. The deadline stays until its owner moves it.
-    pub(crate) fn due(&self, now: Time) -> Option<Item> {
-        self.0.first().filter(|(at, _)| *at <= now).map(|(_, item)| *item)
+    /// The owner of the earliest deadline, if that is due. The deadline stays until its owner moves it.
+    pub(crate) fn due(&self, now: Time) -> Option<K> {
+        self.0.first().filter(|(at, _)| *at <= now).map(|(_, key)| *key)
     }
 }

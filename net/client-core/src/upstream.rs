@@ -1,496 +1,327 @@
-//! A proxy's connection to the leader: it carries the requests of many callers, and owns no session.
+//! A proxy's way to the leaders. It carries the requests of many callers, and owns no session.
 //!
-//! Callers keep their tokens, tickets and leases. So this only asks, repeats at the next leader what was not answered,
+//! Callers keep their tokens, tickets and leases. So this only asks, retries at the next leader what was not answered,
 //! and waits for the end of a queued claim. It answers nothing that the leader has not answered after the call was made.
 
-mod awaits;
 mod calls;
 mod renewals;
+mod types;
 
 use ::core::time::Duration;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::string::{String, ToString};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use palisade_types::time::millis;
-use palisade_types::{
-    ClusterIdentity, Refusal, Reply, Rng, SessionId, SessionToken, Signature, Ticket, Time,
-};
+use palisade_types::{ClusterId, ClusterIdentity, Mutants, Refusal, SessionId, SessionToken, ShardId, Time};
 use palisade_wire::{Errand, Request};
 
-use crate::api::{Input, LinkError, LinkId, LinkRole, Relay};
-use crate::config::{CoreConfig, Layout, NoEndpoints, SideLinks};
-use crate::connection::{Change, Connection, Demand, Incoming, Left, Need, Order};
-use crate::endpoints::Endpoints;
-use crate::link::Peer;
+use crate::channel::{
+    ClusterEvent, ConnectionEvent, ConnectionId, Demand, Need, Owner, Scope, drive, driven,
+};
+use crate::config::{CoreConfig, Layout, NoEndpoints};
+use crate::io::{LinkError, Output};
 use calls::{Call, Calls};
-use renewals::{Frame, Renewals};
-
-/// How long a call waits without a live leader. Then its caller had better ask another proxy.
-pub const PATIENCE: Duration = Duration::from_secs(3);
-/// How long it waits at a leader that lives. If that has slow disks, no other proxy would be answered sooner.
-pub const PATIENCE_MAX: Duration = Duration::from_secs(30);
-/// Between the two, it is checked so often that the leader still lives.
-const RECHECK: Duration = Duration::from_millis(500);
+use renewals::Renewals;
+pub use types::{Action, Answer, Awaited, CallId, Failure, PATIENCE, PATIENCE_MAX, Renewal, Route};
+use types::{Channel, Subject};
 
 /// The callers' leases are not known here. The search for the leader goes as if the shortest had this much left.
 const LEFT: Duration = Duration::from_secs(4);
-/// For how long after its last call it keeps standbys.
+/// For how long after its last call a connection keeps standbys.
 const LASTING: Duration = Duration::from_secs(60);
+const REPLACED: Failure = Failure::Refused(Refusal::ClusterReset);
 
-/// Names a call. Its maker chooses the number, and never the same twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct CallId(pub u64);
-
-/// What a node has answered, other than a refusal.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
-    pub reply: Reply,
-    /// Of a grant, if the cluster signs.
-    pub signature: Option<Signature>,
-}
-
-/// The leader has renewed all sessions of a call but those that it refused.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Renewal {
-    /// Each of these refusals is final.
-    pub refused: Vec<(SessionId, Refusal)>,
-    /// Claims that were released by force.
-    pub lost: Vec<(SessionId, Ticket)>,
-}
-
-/// The claims of an [`Request::Await`] that have stopped waiting.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Awaited {
-    pub granted: BTreeMap<Ticket, Answer>,
-    /// To get the result of one of these, repeat its request.
-    pub ask_again: BTreeSet<Ticket>,
-}
-
-/// Why a call has no answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
-    Refused(Refusal),
-    /// No leader has answered within [`PATIENCE`], or a live one within [`PATIENCE_MAX`]. The request may have taken effect.
-    Unavailable,
-    /// Too many calls wait to be sent.
-    Overloaded,
-}
-
-/// What is to be done outside.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Action {
-    /// As [`crate::Action::Dial`].
-    Dial { link: LinkId, endpoint: String },
-    /// As [`crate::Action::Hangup`].
-    Hangup { link: LinkId },
-    /// As [`crate::Action::Send`].
-    Send { link: LinkId, bytes: Vec<u8> },
-    /// A node has greeted.
-    LinkUp { endpoint: String },
-    /// A connection was given up.
-    LinkDown { endpoint: String, error: LinkError },
-    /// The end of an [`Upstream::call`].
-    Answered { call: CallId, result: Result<Answer, Failure> },
-    /// The same if its request is an [`Request::Await`].
-    Awaited { call: CallId, result: Result<Awaited, Failure> },
-    /// The end of an [`Upstream::renew`].
-    Renewed { call: CallId, result: Result<Renewal, Failure> },
-    /// The end of an [`Upstream::greet`].
-    Greeted { call: CallId, result: Result<Layout, Failure> },
-}
-
-/// What a request on its way is about.
+/// The work for one shard.
 #[derive(Debug)]
-enum What {
-    Call(CallId),
-    Renewals(Frame),
-}
-
-/// How long a call waits for an answer.
-#[derive(Clone, Copy, Debug)]
-struct Patience {
-    until: Time,
-    limit: Time,
-}
-
-impl Patience {
-    fn new(now: Time) -> Patience {
-        Patience { until: now + PATIENCE, limit: now + PATIENCE_MAX }
-    }
-
-    /// Whether the call waits on. `is_worked_on`: a live leader has it, or will when there is room.
-    fn lasts(&mut self, now: Time, is_worked_on: bool) -> bool {
-        if now >= self.until && is_worked_on {
-            self.until = (now + RECHECK).min(self.limit);
-        }
-        now < self.until
-    }
-}
-
-/// When each call is next looked at.
-#[derive(Debug, Default)]
-struct Timers {
-    order: BTreeSet<(Time, CallId)>,
-    times: BTreeMap<CallId, Time>,
-}
-
-impl Timers {
-    fn set(&mut self, call: CallId, at: Time) {
-        if let Some(before) = self.times.insert(call, at) {
-            self.order.remove(&(before, call));
-        }
-        self.order.insert((at, call));
-    }
-
-    fn clear(&mut self, call: CallId) {
-        if let Some(at) = self.times.remove(&call) {
-            self.order.remove(&(at, call));
-        }
-    }
-
-    fn next(&self) -> Time {
-        self.order.first().map_or(Time::FAR, |(at, _)| *at)
-    }
-
-    fn take_due(&mut self, now: Time) -> Option<CallId> {
-        let (_, call) = *self.order.first().filter(|(at, _)| *at <= now)?;
-        self.clear(call);
-        Some(call)
-    }
-}
-
-/// The connection, without I/O. It is driven like [`crate::Core`], but sends only in [`Upstream::poll_action`]: renewals
-/// that are handed over before that share a frame.
-#[derive(Debug)]
-pub struct Upstream {
-    config: CoreConfig,
-    rng: Rng,
-    endpoints: Endpoints,
-    connection: Connection<What>,
-    /// Until when it has a use for standbys.
-    lasts_until: Time,
+struct Shard {
     calls: Calls,
     renewals: Renewals,
-    /// Calls that wait for a hello.
-    greetings: BTreeSet<CallId>,
-    timers: Timers,
-    actions: VecDeque<Action>,
 }
 
+/// A proxy's calls without I/O. See [`crate::Driven`] for how to drive it.
+#[derive(Debug)]
+pub struct Upstream {
+    channel: Channel,
+    shards: BTreeMap<ShardId, Shard>,
+    /// The number of shards by which the present calls were routed.
+    routed_by: Option<u32>,
+    /// The calls that wait for a hello, and until when.
+    greetings: BTreeMap<CallId, Time>,
+    /// When each connection last had work.
+    last_busy: BTreeMap<ConnectionId, Time>,
+}
+
+driven!(Upstream => Action);
+
 impl Upstream {
-    /// It connects at the first call. The seed is for jitter.
+    /// An upstream for all shards. Renewals have a connection of their own to each, so that they wait for no other request
+    /// and no long answer. Each connection is made when it is first needed. The seed is for jitter.
     ///
     /// # Errors
     /// [`NoEndpoints`] when the configuration names no server.
+    pub fn for_cluster(config: CoreConfig, seed: u64, now: Time) -> Result<Upstream, NoEndpoints> {
+        Ok(Upstream::with(Channel::new(config, Scope::Cluster, seed, now)?))
+    }
+
+    /// An upstream with one connection, to the shard of the configuration.
+    ///
+    /// # Errors
+    /// As [`Upstream::for_cluster`].
     pub fn new(config: CoreConfig, seed: u64, now: Time) -> Result<Upstream, NoEndpoints> {
-        if config.endpoints.is_empty() {
-            return Err(NoEndpoints);
-        }
-        let mut rng = Rng::new(seed);
-        Ok(Upstream {
-            endpoints: Endpoints::new(&config),
-            connection: Connection::new(config.clone(), rng.fork(), now),
-            config,
-            rng,
-            lasts_until: Time::ZERO,
-            calls: Calls::default(),
-            renewals: Renewals::default(),
-            greetings: BTreeSet::new(),
-            timers: Timers::default(),
-            actions: VecDeque::new(),
-        })
+        Ok(Upstream::with(Channel::new(config, Scope::Shard, seed, now)?))
     }
 
-    /// As [`crate::Core::allow_side_links`].
-    pub fn allow_side_links(&mut self, allowed: SideLinks) {
-        self.connection.allow_side_links(allowed);
+    fn with(channel: Channel) -> Upstream {
+        let (shards, greetings, last_busy) = Default::default();
+        Upstream { channel, shards, routed_by: None, greetings, last_busy }
     }
 
-    /// As [`crate::Core::role`].
-    pub fn role(&self, link: LinkId) -> Option<LinkRole> {
-        self.connection.role(link)
-    }
-
-    /// As [`crate::Core::relay`].
-    pub fn relay(&self, link: LinkId) -> Option<&Relay> {
-        self.connection.relay(link)
+    /// For the simulator.
+    #[doc(hidden)]
+    pub fn set_mutants(&mut self, mutants: Mutants) {
+        self.channel.mutants = mutants;
     }
 
     /// Asks what needs no attached session. If the answer is `Queued`, the call goes on until the claim has its end or
-    /// `wait` is over, and then gets the one or the other. An [`Request::Await`], whose tickets must be sorted, goes on
+    /// `wait` is over, and then gets the one or the other. A [`Request::Await`], whose tickets must be sorted, goes on
     /// until one of its claims has its end, `wait` is over, or the session has a later one.
+    pub fn call_at(&mut self, now: Time, id: CallId, route: Route, request: Request, wait: Duration) {
+        let call = Call::new(now, request, wait);
+        match self.route(now, route) {
+            Some((shard, channel)) => shard.calls.add(channel, id, call),
+            None => self.channel.emit(call.end(id, Err(REPLACED))),
+        }
+    }
+
+    /// Renews any number of sessions. Renewals that are handed over before the next poll share a frame.
+    pub fn renew_at(
+        &mut self,
+        now: Time,
+        call: CallId,
+        route: Route,
+        sessions: Vec<(SessionToken, SessionId)>,
+    ) {
+        match self.route(now, route) {
+            Some((shard, channel)) => shard.renewals.add(channel, call, sessions),
+            None => self.channel.emit(Action::Renewed { call, result: Err(REPLACED) }),
+        }
+    }
+
+    /// [`Upstream::call_at`] in the shard of the configuration.
     pub fn call(&mut self, now: Time, call: CallId, request: Request, wait: Duration) {
-        self.begin_call(call, Call::new(now, request, wait));
+        self.call_at(now, call, Route { shard: self.channel.cluster.home(), shards: None }, request, wait);
     }
 
-    /// Renews any number of sessions.
+    /// [`Upstream::renew_at`] in the shard of the configuration.
     pub fn renew(&mut self, now: Time, call: CallId, sessions: Vec<(SessionToken, SessionId)>) {
-        self.begin_renewal(now, call, sessions);
+        self.renew_at(now, call, Route { shard: self.channel.cluster.home(), shards: None }, sessions);
     }
 
-    /// Connects unless it is connected, and asks nothing: any node's hello tells how many shards there are.
+    /// Asks for the layout as a node that is connected now has told it.
     pub fn greet(&mut self, now: Time, call: CallId) {
-        self.greetings.insert(call);
-        self.timers.set(call, now + PATIENCE);
+        self.channel.now = now;
+        self.greetings.insert(call, now + PATIENCE);
+        if self.channel.peers().next().is_some() {
+            self.cluster_event(ClusterEvent::Confirmed);
+        } else {
+            self.channel.touch(self.greeter()).hurry();
+        }
     }
 
-    /// As [`crate::Core::layout`].
-    pub fn layout(&self) -> Option<Layout> {
-        self.endpoints.layout()
+    /// The cluster in use, as in its layout.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.channel.cluster.id()
     }
 
     /// The cluster ID in the last hello. A node shows none before its cluster is formed.
     pub fn identity(&self) -> Option<ClusterIdentity> {
-        self.endpoints.identity
+        self.channel.cluster.identity
     }
 
-    /// Stays with the cluster that another connection has met, unless this one has met a cluster itself.
-    pub fn adopt(&mut self, layout: &Layout) {
-        if self.endpoints.cluster.is_none() {
-            self.endpoints.cluster = Some(layout.cluster);
-            self.endpoints.set_members(layout.members.clone());
-        }
+    /// Takes the layout that another upstream has learnt. All upstreams of a proxy must lead to one cluster, even if its
+    /// endpoints lead to two.
+    pub fn adopt(&mut self, now: Time, layout: &Layout) {
+        drive::adopt(self, now, layout);
     }
 
     /// Forgets a call. What it has asked of the cluster stands.
     pub fn withdraw(&mut self, call: CallId) {
-        self.timers.clear(call);
-        self.calls.withdraw(call);
-        self.renewals.remove(call);
-        self.greetings.remove(&call);
-    }
-
-    /// Takes an input.
-    pub fn handle(&mut self, now: Time, input: Input<'_>) {
-        match input {
-            Input::Tick => {
-                if let Some(error) = self.connection.overdue(now, LEFT) {
-                    self.close_link(now, error);
-                } else if now >= self.relay_due()
-                    && let Some(left) = self.connection.take_relay(now, &mut self.endpoints)
-                {
-                    self.link_down(now, left);
-                }
-                self.renewals.tick(now);
-                while let Some(call) = self.timers.take_due(now) {
-                    self.call_due(now, call);
-                    self.renewal_due(now, call);
-                    self.end_greeting(call, Err(Failure::Unavailable));
-                }
-            }
-            Input::Connected { link } => {
-                let keep = Errand::Keep { within_ms: millis(LEFT) as u32 };
-                let errand = if self.renewals.is_empty() { Errand::Visit } else { keep };
-                self.connection.connected(now, link, errand, LEFT, &self.endpoints);
-            }
-            Input::Disconnected { link } => {
-                if self.connection.disconnected(now, link) {
-                    self.close_link(now, LinkError::Closed);
-                }
-            }
-            Input::Received { link, bytes } => {
-                if let Err(error) = self.received(now, link, bytes) {
-                    self.close_link(now, error);
-                }
-            }
+        for Shard { calls, renewals } in self.shards.values_mut() {
+            calls.withdraw(&mut self.channel, call);
+            renewals.remove(&mut self.channel, call);
+        }
+        if self.greetings.remove(&call).is_some() {
+            self.channel.touch(self.greeter());
         }
     }
 
-    /// As [`crate::Core::show_token`].
-    pub fn show_token(&mut self, token: &[u8]) {
-        self.connection.token = token.to_vec();
-    }
-
-    /// As [`crate::Core::queued`].
-    pub fn queued(&mut self, now: Time, link: LinkId) {
-        self.connection.queued(now, link, LEFT);
-    }
-
-    /// As [`crate::Core::secured`].
-    pub fn secured(&mut self, now: Time, link: LinkId) {
-        self.connection.secured(now, link, LEFT);
-    }
-
-    /// Replaces a working connection by a new one to the same node, to show a new certificate.
-    pub fn reconnect(&mut self, now: Time, link: LinkId) {
-        if let Some(left) = self.connection.redial(now, link) {
-            self.ask_again(now, left.unanswered);
-        }
-    }
-
-    /// The next thing to do, until there is none.
+    /// [`crate::Driven::poll`] in its released form.
     pub fn poll_action(&mut self, now: Time) -> Option<Action> {
-        if self.actions.is_empty() {
-            self.settle(now);
-        }
-        match self.connection.take_order() {
-            Some(Order::Dial(link, endpoint)) => return Some(Action::Dial { link, endpoint }),
-            Some(Order::Hangup(link)) => return Some(Action::Hangup { link }),
-            None => {}
-        }
-        let output = || self.connection.take_output().map(|(link, bytes)| Action::Send { link, bytes });
-        self.actions.pop_front().or_else(output)
-    }
-
-    /// When to hand over [`Input::Tick`]; [`Time::FAR`] when nothing is due.
-    pub fn next_deadline(&self) -> Time {
-        let own = self.timers.next().min(self.renewals.deadline()).min(self.relay_due());
-        self.connection.deadline(!self.is_idle()).min(own)
-    }
-
-    /// A caller with a short TTL would have lost its lease at the end of the silence timeout.
-    fn relay_due(&self) -> Time {
-        if self.renewals.is_empty() { Time::FAR } else { self.connection.relay_due() }
+        Some(match drive::poll(self, now)? {
+            Output::Dial { link, endpoint } => Action::Dial { link, endpoint },
+            Output::Hangup { link } => Action::Hangup { link },
+            Output::Send { link, bytes } => Action::Send { link, bytes },
+            Output::Up { endpoint, .. } => Action::LinkUp { endpoint },
+            Output::Down { endpoint, error, .. } => Action::LinkDown { endpoint, error },
+            Output::Event(action) => action,
+        })
     }
 
     /// How many frames of renewals have been sent.
     pub fn renewal_frames(&self) -> u64 {
-        self.renewals.frames
+        self.shards.values().map(|shard| shard.renewals.frames).sum()
     }
 
-    fn is_idle(&self) -> bool {
-        self.calls.is_empty() && self.renewals.is_empty() && self.greetings.is_empty()
-    }
-
-    fn demand(&self) -> Demand {
-        Demand { left: LEFT, leader: true, any_node: false, is_awaited: !self.is_idle() }
-    }
-
-    /// Connects, moves on, or sends what is to be sent.
-    fn settle(&mut self, now: Time) {
-        self.answer_greetings();
-        let is_busy = !self.is_idle();
-        if is_busy {
-            self.lasts_until = now + LASTING;
-            self.connection.hurry();
-        }
-        let standbys = if now < self.lasts_until { usize::MAX } else { 0 };
-        let need = Need { link: is_busy, leader: is_busy, is_pinned: false, standbys };
-        while let Some(step) = self.connection.due_step(now, need) {
-            match self.connection.step(now, step, (need, self.demand()), &mut self.endpoints) {
-                Some(Change::Left(left)) => self.link_down(now, left),
-                Some(Change::Promoted(_)) => self.link_up(),
-                None => {}
-            }
-        }
-        if let Some(peer) = self.connection.peer() {
-            self.send_renewals(now, peer);
-            self.send_calls(now, peer);
-        }
-        self.connection.tend(now, need, &mut self.endpoints);
-    }
-
-    fn link_up(&mut self) {
-        self.actions.push_back(Action::LinkUp { endpoint: self.connection.address().to_string() });
-        self.answer_greetings();
-    }
-
-    fn answer_greetings(&mut self) {
-        while let Some(&call) = self.greetings.first()
-            && let Some(layout) = self.connection.peer().and_then(|_| self.layout())
+    /// The work of a call's shard, unless it was routed by another layout. A list of one shard would pass for that of all.
+    fn route(&mut self, now: Time, Route { shard, shards }: Route) -> Option<(&mut Shard, &mut Channel)> {
+        self.channel.now = now;
+        let cluster = &self.channel.cluster;
+        if shards.zip(cluster.shards()).is_some_and(|(by, known)| by != known)
+            || cluster.check(shard).is_err()
         {
-            self.end_greeting(call, Ok(layout));
+            return None;
+        }
+        let new = || Shard {
+            calls: Calls::new(ConnectionId::first(shard)),
+            renewals: Renewals::new(ConnectionId {
+                shard,
+                number: u64::from(cluster.scope == Scope::Cluster),
+            }),
+        };
+        Some((self.shards.entry(shard).or_insert_with(new), &mut self.channel))
+    }
+
+    /// The connection that is made for a greeting.
+    fn greeter(&self) -> ConnectionId {
+        ConnectionId::first(self.channel.cluster.home())
+    }
+
+    fn end_greetings(&mut self, until: Time, result: &Result<Layout, Failure>) {
+        let over: Vec<_> = self.greetings.extract_if(.., |_, at| *at <= until).collect();
+        for (call, _) in over {
+            self.channel.touch(self.greeter());
+            self.channel.emit(Action::Greeted { call, result: result.clone() });
         }
     }
 
-    fn end_greeting(&mut self, call: CallId, result: Result<Layout, Failure>) {
-        if self.greetings.remove(&call) {
-            self.timers.clear(call);
-            self.actions.push_back(Action::Greeted { call, result });
+    fn fail_all(&mut self) {
+        for Shard { calls, renewals } in self.shards.values_mut() {
+            calls.fail_all(&mut self.channel, &REPLACED);
+            renewals.fail_all(&mut self.channel, &REPLACED);
         }
     }
 
-    fn received(&mut self, now: Time, link: LinkId, bytes: &[u8]) -> Result<(), LinkError> {
-        self.connection.receive(now, link, bytes, &mut self.endpoints);
-        while let Some(incoming) = self.connection.next_incoming(link, &mut self.endpoints)? {
-            match incoming {
-                Incoming::Hello(_) => self.link_up(),
-                Incoming::Reply(request, reply, signature) => {
-                    self.reply(now, request.what, reply, signature)?
-                }
-                Incoming::Leader(before) => self.leader_changed(now, before),
-                Incoming::Push(push, signature) => self.claim_pushed(now, push, signature),
+    fn is_renewing(&self, id: ConnectionId) -> bool {
+        self.shards.get(&id.shard).is_some_and(|it| it.renewals.connection == id && !it.renewals.is_empty())
+    }
+
+    fn is_busy(&self, id: ConnectionId) -> bool {
+        self.shards.get(&id.shard).is_some_and(|it| it.calls.connection == id && !it.calls.is_empty())
+            || self.is_renewing(id)
+            || !self.greetings.is_empty() && id == self.greeter()
+    }
+}
+
+impl Owner for Upstream {
+    type Subject = Subject;
+    type Event = Action;
+
+    fn channel(&self) -> &Channel {
+        &self.channel
+    }
+
+    fn channel_mut(&mut self) -> &mut Channel {
+        &mut self.channel
+    }
+
+    /// A caller with a short TTL would have lost its lease at the end of the silence timeout, so a renewal is hurried.
+    fn need(&self, id: ConnectionId) -> Need {
+        let is_busy = self.is_busy(id);
+        let is_lasting =
+            is_busy || self.last_busy.get(&id).is_some_and(|at| self.channel.now < *at + LASTING);
+        let standbys = if is_lasting { usize::MAX } else { 0 };
+        Need { link: is_busy, leader: is_busy, is_pinned: false, standbys, is_hurried: self.is_renewing(id) }
+    }
+
+    fn demand(&self, id: ConnectionId) -> Demand {
+        let errand = if self.is_renewing(id) {
+            Errand::Keep { within_ms: millis(LEFT) as u32 }
+        } else {
+            Errand::Visit
+        };
+        Demand { left: LEFT, leader: true, any_node: false, is_awaited: self.is_busy(id), errand }
+    }
+
+    fn needs_leader(_: &Subject) -> bool {
+        true
+    }
+
+    fn next_timer(&self) -> Time {
+        let shards = self.shards.values().map(|shard| shard.calls.deadline().min(shard.renewals.deadline()));
+        shards.chain(self.greetings.values().next().copied()).min().unwrap_or(Time::FAR)
+    }
+
+    fn run_timers(&mut self, is_tick: bool) {
+        for Shard { calls, renewals } in self.shards.values_mut().filter(|_| is_tick) {
+            calls.tick(&mut self.channel);
+            renewals.tick(&mut self.channel);
+        }
+        if is_tick {
+            self.end_greetings(self.channel.now, &Err(Failure::Unavailable));
+        }
+    }
+
+    /// No caller can take the next cluster for the old one, because none of its sessions has the caller's token. So calls
+    /// go on there, unless a certain cluster is configured or the next has another number of shards.
+    fn cluster_event(&mut self, event: ClusterEvent) {
+        if event == ClusterEvent::Replaced {
+            if self.channel.cluster.config.names_cluster() {
+                self.fail_all();
+                self.end_greetings(Time::FAR, &Err(REPLACED));
             }
+            return;
+        }
+        let shards = self.channel.cluster.shards();
+        if ::core::mem::replace(&mut self.routed_by, shards).is_some_and(|before| Some(before) != shards) {
+            self.fail_all();
+        }
+        if event == ClusterEvent::Confirmed
+            && let Some(layout) = self.channel.cluster.layout()
+        {
+            self.end_greetings(Time::FAR, &Ok(layout));
+        }
+    }
+
+    fn event(&mut self, id: ConnectionId, event: ConnectionEvent<Subject>) -> Result<(), LinkError> {
+        let Some(Shard { calls, renewals }) = self.shards.get_mut(&id.shard) else { return Ok(()) };
+        match event {
+            ConnectionEvent::Reply(request, reply, signature) => match request.what {
+                Subject::Call(call) => calls.reply(&mut self.channel, call, reply, signature),
+                Subject::Renewals(frame) => renewals.reply(&mut self.channel, frame, reply)?,
+            },
+            ConnectionEvent::Unanswered(subjects) => {
+                subjects.into_iter().rev().for_each(|subject| match subject {
+                    Subject::Call(call) => calls.put_back(call),
+                    Subject::Renewals(frame) => renewals.put_back(frame),
+                })
+            }
+            _ if id != calls.connection => {}
+            ConnectionEvent::Push(push, signature) => calls.push(&mut self.channel, push, signature),
+            ConnectionEvent::Deposed | ConnectionEvent::Down => calls.repeat_queued(self.channel.now),
+            ConnectionEvent::Ready(_) => {}
         }
         Ok(())
     }
 
-    fn reply(
-        &mut self,
-        now: Time,
-        what: What,
-        reply: Reply,
-        signature: Option<Signature>,
-    ) -> Result<(), LinkError> {
-        match (what, reply) {
-            (what, Reply::Refused(Refusal::NotLeader { leader } | Refusal::Interrupted { leader })) => {
-                self.put_back(what);
-                // A deposed leader will name the next. Any other node that refuses is of no use at present.
-                match self.connection.peer() {
-                    Some(peer) if peer.leads() && leader != Some(peer.node) => {
-                        self.connection.leader_changed(leader, None, &mut self.endpoints);
-                        self.leader_changed(now, peer);
-                    }
-                    _ => return Err(LinkError::NotLeader { leader }),
-                }
-            }
-            (What::Call(call), reply) => {
-                self.connection.served(&mut self.endpoints);
-                self.call_answered(now, call, reply, signature);
-            }
-            (What::Renewals(frame), reply) => {
-                self.connection.served(&mut self.endpoints);
-                self.renewals_answered(now, frame, reply)?;
-            }
+    fn send(&mut self, id: ConnectionId) {
+        if self.is_busy(id) {
+            self.last_busy.insert(id, self.channel.now);
         }
-        Ok(())
-    }
-
-    fn leader_changed(&mut self, now: Time, before: Peer) {
-        if before.leads() {
-            let asked = self.connection.disown(|_| true);
-            self.ask_again(now, asked);
+        let Some(Shard { calls, renewals }) = self.shards.get_mut(&id.shard) else { return };
+        if id == renewals.connection {
+            renewals.send(&mut self.channel);
         }
-    }
-
-    /// Gives the link up. The connection plans the next.
-    fn close_link(&mut self, now: Time, error: LinkError) {
-        if let Some(left) = self.connection.close(now, error, self.demand(), &mut self.endpoints) {
-            self.link_down(now, left);
-        }
-    }
-
-    fn link_down(&mut self, now: Time, Left { endpoint, error, unanswered }: Left<What>) {
-        self.ask_again(now, unanswered);
-        if error.is_other_cluster() && self.endpoints.is_replaced() {
-            self.cluster_reset();
-        }
-        self.actions.push_back(Action::LinkDown { endpoint, error });
-    }
-
-    /// No caller can take the next cluster for the old one, because no session of that has his token. So calls go on
-    /// there, unless a certain cluster is configured.
-    fn cluster_reset(&mut self) {
-        if !self.config.names_cluster() {
-            return self.endpoints.forget_cluster();
-        }
-        for call in self.timers.times.keys().copied().collect::<Vec<_>>() {
-            self.end_call(call, Err(Failure::Refused(Refusal::ClusterReset)));
-            self.end_renewal(call, Err(Failure::Refused(Refusal::ClusterReset)));
-            self.end_greeting(call, Err(Failure::Refused(Refusal::ClusterReset)));
-        }
-    }
-
-    /// Nothing that this node was asked will be answered or pushed as it should be.
-    fn ask_again(&mut self, now: Time, asked: Vec<What>) {
-        asked.into_iter().rev().for_each(|what| self.put_back(what));
-        self.repeat_queued_claims(now);
-    }
-
-    fn put_back(&mut self, what: What) {
-        match what {
-            What::Call(call) => self.calls.put_back(call),
-            What::Renewals(frame) => self.renewals.put_back(frame),
+        if id == calls.connection {
+            calls.send(&mut self.channel);
         }
     }
 }

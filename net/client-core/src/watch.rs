@@ -1,169 +1,262 @@
-//! A watch: one stream of one cluster, over one connection at a time in each of its shards, to any node. It goes on
-//! behind what it knows when a connection changes, so that nothing is missed and nothing is told twice;
-//! and where that cannot be, it says so in the stream.
+//! Watches. A watch is one stream of one cluster, served by any node of each of its shards. When a connection changes it
+//! goes on after what it knows, so that nothing is missed and nothing is told twice. Where that is impossible, it says so.
 //!
-//! A [`Watch`] has connections of its own, so that an application that does not read its watch holds up
-//! nothing but its watch: the shell then simply stops reading, and the server makes do.
-//! [`Watches`] is for a proxy, which reads everything: there many streams share a connection.
+//! A push goes through three steps. `subscriptions` finds its watch on the connection, `stream` makes items of it, and
+//! `merge` gives those the cursor of all shards.
 
-mod lines;
-mod many;
 mod merge;
-mod one;
-mod parts;
+mod single;
 mod stream;
+mod subscriptions;
+mod types;
 
-use ::core::time::Duration;
-use alloc::string::String;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use palisade_types::{Cursor, Event, NoteEvent, Refusal};
+use palisade_types::{Cursor, Mutants, Selector, ShardId, Time};
 
-use crate::api::{LinkError, LinkId};
-use crate::connection::{Demand, Need};
-use crate::link::Peer;
-pub use many::{WatchId, WatchNews, Watches, WatchesAction};
-pub use one::Watch;
+use crate::channel::{
+    ClusterEvent, ConnectionEvent, ConnectionId, Demand, Need, Owner, Peer, Scope, drive, driven,
+};
+use crate::config::{CoreConfig, NoEndpoints};
+use crate::io::{LinkError, Output};
+use merge::{Merge, shards_of};
+pub use single::Watch;
+use subscriptions::{Channel, Subscriptions};
+pub use types::{
+    Listing, NoteItem, WatchAction, WatchError, WatchEvent, WatchFrom, WatchId, WatchItem, WatchNews,
+    WatchesAction,
+};
 
-/// A node that says nothing of a watch for so long is left: it marks progress every 5 s.
-const SILENCE: Duration = Duration::from_secs(12);
-
-/// A watch has no lease to lose, and any node can serve it.
-const DEMAND: Demand = Demand { left: Duration::MAX, leader: false, any_node: true, is_awaited: true };
-
-/// A follower goes on with a watch under the next leader. At the leader, one standby tells when that is replaced.
-fn need(peer: Option<Peer>) -> Need {
-    Need { link: true, leader: false, is_pinned: false, standbys: peer.is_some_and(Peer::leads).into() }
+#[derive(Debug)]
+struct Entry {
+    selector: Selector,
+    from: WatchFrom,
+    /// The only shard that is watched, if the caller has named one.
+    only: Option<ShardId>,
+    /// `None` until the layout is known.
+    merge: Option<Merge>,
 }
 
-/// Where a watch begins.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WatchFrom {
-    /// With what happens from now on.
-    Now,
-    /// With the present state.
-    Present,
-    /// Behind what is known already.
-    Cursor(Cursor),
+/// Any number of watches on few connections, without I/O. See [`crate::Driven`] for how to drive it.
+#[derive(Debug)]
+pub struct Watches {
+    channel: Channel,
+    entries: BTreeMap<WatchId, Entry>,
+    subscriptions: Subscriptions,
+    /// The connection that waits for the layout.
+    greeter: Option<ConnectionId>,
+    /// Where the watch that failed last had got to.
+    last_cursor: Option<Cursor>,
 }
 
-impl WatchFrom {
-    /// A cursor without any revision says nothing.
-    fn cursor(&self) -> Option<&Cursor> {
-        match self {
-            WatchFrom::Cursor(cursor) if !cursor.revisions.is_empty() => Some(cursor),
-            _ => None,
+driven!(Watches => WatchEvent);
+
+impl Watches {
+    /// No watches, and no connection. The seed is for jitter, and for which nodes are asked first.
+    ///
+    /// # Errors
+    /// [`NoEndpoints`] when the configuration names no server.
+    pub fn new(config: CoreConfig, seed: u64) -> Result<Watches, NoEndpoints> {
+        let channel = Channel::new(config, Scope::Cluster, seed, Time::ZERO)?;
+        let (entries, subscriptions) = (BTreeMap::new(), Subscriptions::new());
+        Ok(Watches { channel, entries, subscriptions, greeter: None, last_cursor: None })
+    }
+
+    /// For the simulator. Call it before the first input.
+    #[doc(hidden)]
+    pub fn set_mutants(&mut self, mutants: Mutants) {
+        self.channel.mutants = mutants;
+    }
+
+    /// The shard that is sought at an endpoint.
+    pub fn shard_at(&self, endpoint: &str) -> ShardId {
+        self.channel.cluster.shard_at(endpoint).unwrap_or(self.channel.cluster.home())
+    }
+
+    /// Begins a watch.
+    pub fn add(&mut self, now: Time, id: WatchId, selector: Selector, from: WatchFrom) {
+        self.channel.now = now;
+        self.begin(id, Entry { selector, from, only: None, merge: None });
+    }
+
+    /// Ends a watch, unless it is over. Its events that have not been polled yet still come.
+    pub fn remove(&mut self, now: Time, id: WatchId) {
+        self.channel.now = now;
+        self.take(id);
+    }
+
+    /// Ends all watches, and returns which they were.
+    pub fn clear(&mut self, now: Time) -> Vec<WatchId> {
+        let all: Vec<WatchId> = self.entries.keys().copied().collect();
+        all.iter().for_each(|id| self.remove(now, *id));
+        all
+    }
+
+    /// [`crate::Driven::poll`] at the time of the last input or call.
+    pub fn poll_action(&mut self) -> Option<WatchesAction> {
+        Some(match drive::poll(self, self.channel.now)? {
+            Output::Dial { link, endpoint } => WatchesAction::Dial { link, endpoint },
+            Output::Hangup { link } => WatchesAction::Hangup { link },
+            Output::Send { link, bytes } => WatchesAction::Send { link, bytes },
+            Output::Up { endpoint, .. } => WatchesAction::LinkUp { endpoint },
+            Output::Down { endpoint, error, .. } => WatchesAction::LinkDown { endpoint, error },
+            Output::Event(WatchEvent { id, news, .. }) => WatchesAction::News(id, news),
+        })
+    }
+
+    /// Where a watch can go on, as far as is known.
+    fn cursor(&self, id: WatchId) -> Option<Cursor> {
+        match self.entries.get(&id) {
+            None => self.last_cursor.clone(),
+            Some(Entry { merge: None, from, .. }) => from.cursor().cloned(),
+            Some(Entry { merge: Some(merge), .. }) if merge.shards().len() > 1 => merge.cursor(),
+            Some(Entry { merge: Some(merge), .. }) => {
+                self.subscriptions.stream(id, merge.shards().next()?)?.cursor()
+            }
+        }
+    }
+
+    /// Subscribes a watch in its shards, or lets it wait for the layout.
+    fn begin(&mut self, id: WatchId, mut entry: Entry) {
+        let Watches { channel, subscriptions, greeter, .. } = self;
+        if let Some(shards) = channel.cluster.shards() {
+            let shards = match entry.only.map(|only| channel.cluster.check(only)) {
+                None => shards_of(&entry.selector, shards),
+                Some(Ok(only)) => alloc::vec![only],
+                Some(Err(refusal)) => return self.fail(id, WatchError::Refused(refusal)),
+            };
+            let (merge, streams) = Merge::new(&entry.selector, &entry.from, shards);
+            entry.merge.insert(merge).mutants = channel.mutants;
+            streams.into_iter().for_each(|(shard, stream)| subscriptions.add(channel, id, shard, stream));
+        } else {
+            let home = channel.cluster.home();
+            greeter.get_or_insert_with(|| subscriptions.open(channel, home, None));
+        }
+        self.entries.insert(id, entry);
+    }
+
+    fn take(&mut self, id: WatchId) -> Option<Entry> {
+        let mut entry = self.entries.remove(&id)?;
+        for shard in entry.merge.take().iter().flat_map(Merge::shards) {
+            self.subscriptions.remove(&mut self.channel, id, shard);
+        }
+        if let Some(greeter) = self.greeter.take_if(|_| self.entries.is_empty()) {
+            self.channel.touch(greeter);
+        }
+        Some(entry)
+    }
+
+    fn fail(&mut self, id: WatchId, error: WatchError) {
+        self.last_cursor = self.cursor(id);
+        self.take(id);
+        self.channel.emit(WatchEvent { id, news: WatchNews::Failed(error), actor: None });
+    }
+
+    /// Passes on what the streams have told, as their watches' merges make it.
+    fn merge_news(&mut self) {
+        while let Some((shard, WatchEvent { id, news, actor })) = self.subscriptions.news.pop_front() {
+            let Some(merge) = self.entries.get_mut(&id).and_then(|entry| entry.merge.as_mut()) else {
+                continue;
+            };
+            let news = merge.take(shard, news);
+            while let Some((shard, cue)) = merge.poll_cue() {
+                self.subscriptions.follow(&mut self.channel, id, shard, cue);
+            }
+            match news {
+                Some(WatchNews::Failed(error)) => self.fail(id, error),
+                Some(news) => self.channel.emit(WatchEvent { id, news, actor }),
+                None => {}
+            }
         }
     }
 }
 
-/// Why a watch lists the present state. Rebuild your local view from that listing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listing {
-    /// It was asked for.
-    Asked,
-    /// No node keeps what happened since the last event: changes may have been missed.
-    Compacted,
-    /// This watch was read so slowly that changes were missed, or the keys that it may read have changed.
-    Lagged,
-    /// The connection broke before the present state was whole.
-    Interrupted,
-}
+impl Owner for Watches {
+    type Subject = Option<WatchId>;
+    type Event = WatchEvent;
 
-impl Listing {
-    /// Its name in JSON.
-    pub fn word(self) -> &'static str {
-        match self {
-            Listing::Asked => "asked",
-            Listing::Compacted => "compacted",
-            Listing::Lagged => "lagged",
-            Listing::Interrupted => "interrupted",
+    fn channel(&self) -> &Channel {
+        &self.channel
+    }
+
+    fn channel_mut(&mut self) -> &mut Channel {
+        &mut self.channel
+    }
+
+    /// A follower goes on with a watch under the next leader. At the leader, one standby tells when that is replaced.
+    fn need(&self, id: ConnectionId) -> Need {
+        let standbys = self.channel.peer(id).is_some_and(Peer::leads).into();
+        Need { link: self.greeter == Some(id) || self.subscriptions.uses(id), standbys, ..Need::default() }
+    }
+
+    fn demand(&self, _: ConnectionId) -> Demand {
+        Demand::ANY_NODE
+    }
+
+    fn needs_leader(_: &Option<WatchId>) -> bool {
+        false
+    }
+
+    /// A listing would have to begin again.
+    fn keeps_link(&self, id: ConnectionId) -> bool {
+        self.subscriptions.is_listing(id)
+    }
+
+    fn next_timer(&self) -> Time {
+        self.subscriptions.deadline()
+    }
+
+    fn run_timers(&mut self, _is_tick: bool) {
+        self.subscriptions.tick(&mut self.channel);
+    }
+
+    /// A watch that knows nothing of a cluster that is gone goes on with the next, unless a certain one is configured.
+    fn cluster_event(&mut self, event: ClusterEvent) {
+        if event == ClusterEvent::Confirmed {
+            return;
+        }
+        if let Some(greeter) = self.greeter.take() {
+            self.channel.touch(greeter);
+        }
+        for (id, knows_cluster) in
+            self.entries.iter().map(|(id, it)| (*id, it.knows_cluster())).collect::<Vec<_>>()
+        {
+            if event == ClusterEvent::Replaced
+                && (knows_cluster || self.channel.cluster.config.names_cluster())
+            {
+                self.fail(id, WatchError::ClusterReset);
+            } else if let Some(entry) = self.take(id) {
+                self.begin(id, entry);
+            }
+        }
+    }
+
+    fn event(&mut self, id: ConnectionId, event: ConnectionEvent<Option<WatchId>>) -> Result<(), LinkError> {
+        let Watches { channel, subscriptions, .. } = self;
+        let result = match event {
+            ConnectionEvent::Reply(request, reply, _) => {
+                request.what.map_or(Ok(()), |watch| subscriptions.reply(channel, id, watch, reply))
+            }
+            ConnectionEvent::Push(push, _) => subscriptions.push(channel, id, push),
+            ConnectionEvent::Down => {
+                subscriptions.link_down(channel, id);
+                Ok(())
+            }
+            ConnectionEvent::Ready(_) | ConnectionEvent::Unanswered(_) | ConnectionEvent::Deposed => Ok(()),
+        };
+        self.merge_news();
+        result
+    }
+
+    fn send(&mut self, id: ConnectionId) {
+        if self.greeter != Some(id) {
+            self.subscriptions.send(&mut self.channel, id);
         }
     }
 }
 
-/// An item from a watch. Match on it to keep a local view current.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WatchItem {
-    /// The present state follows, anew: whatever was known is to be forgotten.
-    Listing(Listing),
-    /// A row of the present state.
-    Row(Event),
-    /// The present state is whole. While it was being told, changes of what had been told already
-    /// may have come among the rows.
-    Listed {
-        /// Where to go on.
-        cursor: Cursor,
-    },
-    /// A change.
-    Change {
-        event: Event,
-        /// Earlier changes were left out, because this watch is read so slowly. They would say nothing that
-        /// those that are told do not: see [`palisade_types::Happened::grant`].
-        coalesced: bool,
-        /// Where to go on, once this is dealt with; while the present state is being told, nowhere yet. Nor in a
-        /// watch from now on, until each of its shards has said when that is.
-        cursor: Option<Cursor>,
-    },
-    /// The watch stands, and nothing else has happened. The first waits for all shards. Later ones come also while a shard
-    /// is out of reach, whose revision in the cursor then stays.
-    Progress {
-        /// Up to here.
-        cursor: Cursor,
-    },
-}
-
-/// A note from a watch, in its place among the [`WatchItem`]s. Follow these to show the progress of a holder.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoteItem {
-    /// The row of the present state, or the change.
-    pub event: NoteEvent,
-    /// As in [`WatchItem::Change`].
-    pub coalesced: bool,
-    /// As in [`WatchItem::Change`].
-    pub cursor: Option<Cursor>,
-}
-
-/// Why a watch is over.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WatchError {
-    /// The cursor belongs to another cluster, or to this one before it was restored from a backup:
-    /// what was known may not hold there. Watch anew from the present state.
-    #[error("the cluster is another one, or was restored: watch anew from the present state")]
-    ClusterReset,
-    /// The cluster refuses for good.
-    #[error(transparent)]
-    Refused(Refusal),
-}
-
-/// What is to be done outside.
-#[derive(Clone, Debug, PartialEq)]
-pub enum WatchAction {
-    /// As [`crate::Action::Dial`].
-    Dial {
-        /// Its number.
-        link: LinkId,
-        /// `host:port`.
-        endpoint: String,
-    },
-    /// As [`crate::Action::Hangup`].
-    Hangup { link: LinkId },
-    /// As [`crate::Action::Send`].
-    Send {
-        /// On which connection.
-        link: LinkId,
-        /// Whole frames.
-        bytes: Vec<u8>,
-    },
-    /// Tell the application.
-    Item(WatchItem),
-    /// Tell the application, if it wants notes.
-    Note(NoteItem),
-    /// The watch is over.
-    Failed(WatchError),
-    /// For logs: a connection was given up.
-    LinkDown {
-        /// Where it led.
-        endpoint: String,
-        error: LinkError,
-    },
+impl Entry {
+    fn knows_cluster(&self) -> bool {
+        self.from.cursor().is_some() || self.merge.as_ref().is_some_and(Merge::has_begun)
+    }
 }

@@ -361,9 +361,8 @@ fn who_is_too_slow_is_told_so_and_begins_anew() {
     w.tell(watch, "coalesced", 40, &[granted(35), granted(39)]);
     assert_eq!(w.take(), [coalesced(granted(35), 10), coalesced(granted(39), 39)], "all of it or nothing");
     w.bytes(|out| Push::WatchEnded { watch, why: WatchEnd::Resync, oldest: LogIndex(90) }.encode(out));
-    let next = w.accept(100);
-    assert_ne!(watch, next);
     w.tell(watch, "", 91, &[granted(91)]);
+    let next = w.accept(100);
     w.tell(next, "present", 100, &[]);
     assert_eq!(
         w.take(),

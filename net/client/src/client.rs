@@ -1,29 +1,27 @@
 //! The client: a handle to a task that speaks with the cluster.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::io;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_client_core::{CallRequest, CoreConfig, Layout, LinkError, SideLinks};
+use palisade_client_core::{CallRequest, SideLinks};
 use palisade_types::reply::{ClusterReport, NodeStatus, ReadMark};
 use palisade_types::{
-    ClusterId, Description, LockRow, LogIndex, Name, OperatorRow, Reply, ResourceRow, Selector, SessionId,
-    SessionRow, ShardId,
+    Description, LockRow, LogIndex, Name, OperatorRow, Reply, ResourceRow, Selector, SessionId, SessionRow,
+    ShardId,
 };
-use palisade_wire::RefusedReason;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::clock;
 use crate::command::{Command, Tag};
 use crate::config::ClientConfig;
+use crate::diagnosis::{Diagnosis, KnownCluster};
 use crate::driver::{Driver, random};
-use crate::error::{CallError, ConnectError, IS_FULL};
-use crate::link::{self, Dialer};
-use crate::links::LinkCounts;
+use crate::error::{CallError, ConnectError};
+use crate::link::Dialer;
+use crate::links::{LinkCounts, Links};
 use crate::operator::Cutoffs;
 use crate::rejections::AuthenticationError;
 use crate::session::SessionBuilder;
@@ -33,166 +31,16 @@ use crate::watch::WatchRequest;
 pub(crate) struct Shared {
     commands: mpsc::UnboundedSender<Command>,
     tags: AtomicU64,
-    given: ClientConfig,
-    pub(crate) trouble: Trouble,
+    pub(crate) given: ClientConfig,
+    pub(crate) diagnosis: Diagnosis,
     pub(crate) cutoffs: Cutoffs,
     /// For connections of their own.
-    pub(crate) config: CoreConfig,
     pub(crate) side_links: SideLinks,
     pub(crate) dialer: Dialer,
     /// The names that the last [`Client::use_credentials`] proved, which the link may not show yet. Locked during that call.
     pub(crate) promised: AssertUnwindSafe<tokio::sync::Mutex<Vec<Name>>>,
     /// The task is in another process: see [`crate::blocking`].
     gone: Arc<AtomicBool>,
-}
-
-/// What went wrong last on the way to the cluster, for messages.
-#[derive(Clone)]
-pub(crate) struct Trouble(Arc<Known>);
-
-struct Known {
-    note: Mutex<Diagnosis>,
-    endpoints: Vec<String>,
-    /// Told whenever each of them has answered in HTTP, or authentication has failed: then no waiting helps.
-    mistaken: watch::Sender<Option<AuthenticationError>>,
-}
-
-#[derive(Default)]
-struct Diagnosis {
-    text: String,
-    /// The shard that this is about, among several.
-    shard: Option<ShardId>,
-    /// A node has no room. Others only say which one it is.
-    is_full: bool,
-    /// Who has answered in HTTP.
-    web: BTreeSet<String>,
-    /// Endpoints that were reported as nodes of another cluster.
-    strangers: BTreeSet<String>,
-    cluster: Option<KnownCluster>,
-    /// Why authentication has failed, until a node lets us in again.
-    rejection: Option<AuthenticationError>,
-}
-
-impl Trouble {
-    pub(crate) fn new(endpoints: Vec<String>) -> Trouble {
-        Trouble(Arc::new(Known { note: Mutex::default(), endpoints, mistaken: watch::Sender::default() }))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Diagnosis> {
-        self.0.note.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Remembers it.
-    pub(crate) fn note(&self, text: String) {
-        self.keep(text, false);
-    }
-
-    fn keep(&self, text: String, is_full: bool) {
-        let mut note = self.lock();
-        (note.text, note.shard, note.is_full) = (text, None, is_full);
-    }
-
-    /// Says which shard that was about.
-    pub(crate) fn note_shard(&self, shard: ShardId) {
-        self.lock().shard.get_or_insert(shard);
-    }
-
-    /// Remembers what a node's hello said.
-    pub(crate) fn note_cluster(&self, layout: Option<Layout>) {
-        let mut note = self.lock();
-        note.rejection = None;
-        note.cluster = layout.map(|layout| KnownCluster {
-            id: layout.cluster,
-            addresses: layout.members.into_iter().map(|member| member.address).collect(),
-        });
-    }
-
-    /// Remembers how a link has ended.
-    pub(crate) fn note_end(&self, endpoint: &str, error: &io::Error) {
-        self.note(link::describe(endpoint, error));
-        if !link::is_http(error) {
-            return;
-        }
-        let mut note = self.lock();
-        note.web.insert(endpoint.to_owned());
-        if self.0.endpoints.iter().all(|endpoint| note.web.contains(endpoint)) {
-            note.web.clear();
-            self.0.mistaken.send_replace(None);
-        }
-    }
-
-    /// Fails the calls that wait, if there is an error.
-    pub(crate) fn reject(&self, error: Option<AuthenticationError>) {
-        if let Some(error) = error {
-            if self.0.mistaken.borrow().as_ref().is_none_or(|before| before.cause != error.cause) {
-                tracing::warn!(%error, "authentication failed");
-            }
-            self.lock().rejection = Some(error.clone());
-            self.0.mistaken.send_replace(Some(error));
-        }
-    }
-
-    pub(crate) fn rejection(&self) -> Option<AuthenticationError> {
-        self.lock().rejection.clone()
-    }
-
-    /// Completes when from now on every endpoint has answered in HTTP, or with the error when authentication fails.
-    async fn mistaken(&self) -> Option<AuthenticationError> {
-        if self.0.mistaken.subscribe().changed().await.is_err() {
-            std::future::pending().await
-        }
-        self.0.mistaken.borrow().clone()
-    }
-
-    /// Warns of a node of another cluster, once.
-    pub(crate) fn note_stranger(&self, endpoint: &str) {
-        if self.lock().strangers.insert(endpoint.to_owned()) {
-            tracing::warn!(
-                endpoint,
-                "this node belongs to another cluster: either it was restored or formed anew, or the endpoints \
-                 mix clusters whose locks do not exclude each other"
-            );
-        }
-    }
-
-    /// Remembers why a link was given up, unless it merely broke: the reason is then known better.
-    pub(crate) fn note_link(&self, endpoint: &str, error: &LinkError) {
-        if error.is_other_cluster() {
-            self.note_stranger(endpoint);
-        }
-        let text = match error {
-            LinkError::Closed => return,
-            LinkError::Timeout => {
-                palisade_dial::dns_trouble(endpoint).unwrap_or_else(|| "does not answer".to_owned())
-            }
-            LinkError::Silent => "has fallen silent".to_owned(),
-            LinkError::Protocol(what) => format!("does not speak our protocol: {what}"),
-            LinkError::Refused { reason: RefusedReason::Full, text } => {
-                return self.keep(format!("{endpoint}: {IS_FULL}: {text}"), true);
-            }
-            LinkError::Refused { text, .. } => format!("refuses us: {text}"),
-            LinkError::OtherCluster => "belongs to another cluster".to_owned(),
-            LinkError::OtherShard { meant, found } => format!(
-                "is the port of shard {found}, not of shard {meant}: name each node by its first port, that of shard 0"
-            ),
-            LinkError::NotLeader { leader: Some(_) } if self.is_full() => return,
-            LinkError::NotLeader { leader: Some(leader) } => format!("says that node {leader} leads"),
-            LinkError::NotLeader { leader: None } => "knows no leader".to_owned(),
-            LinkError::Compacted => "no longer keeps what a watch needs".to_owned(),
-            LinkError::Refusing(refusal) => refusal.to_string(),
-        };
-        self.note(format!("{endpoint}: {text}"));
-    }
-
-    fn is_full(&self) -> bool {
-        self.lock().is_full
-    }
-
-    pub(crate) fn text(&self) -> String {
-        let Diagnosis { text, shard, .. } = &*self.lock();
-        let text = if text.is_empty() { "no answer" } else { text };
-        shard.map_or_else(|| text.to_owned(), |shard| format!("shard {shard}: {text}"))
-    }
 }
 
 impl Shared {
@@ -231,11 +79,11 @@ impl Shared {
         answer: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
         let (waited, began) = (time.min(self.given.call_timeout), clock::now());
-        let unavailable = |waited| Err(CallError::Unavailable { waited, last: self.trouble.text() });
+        let unavailable = |waited| Err(CallError::Unavailable { waited, last: self.diagnosis.text() });
         tokio::select! {
             biased;
             answer = tokio::time::timeout(waited, answer) => answer.unwrap_or_else(|_| unavailable(waited)),
-            rejected = self.trouble.mistaken() => match rejected {
+            rejected = self.diagnosis.mistaken() => match rejected {
                 Some(error) => Err(CallError::Authentication(error)),
                 None => unavailable(clock::now().since(began)),
             },
@@ -262,16 +110,6 @@ pub struct Page<T> {
     /// The consistency of this page, and the revision it describes. Pages of one listing are read
     /// one after the other and may describe different revisions.
     pub read: ReadMark,
-}
-
-/// What a node tells every client that connects. Returned by [`Client::known_cluster`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct KnownCluster {
-    /// The id, as [`ClientConfig::cluster`] takes it.
-    pub id: ClusterId,
-    /// The members, as `HOST:PORT`.
-    pub addresses: Vec<String>,
 }
 
 /// The entry point: create one per cluster, then open sessions and read through it.
@@ -314,20 +152,15 @@ impl Client {
 
     /// The handle, and what is to run for it on a runtime, this one.
     pub(crate) fn begin(config: ClientConfig) -> Result<(Client, Driver), ConnectError> {
-        let config = config.settled();
-        if let Some(fault) = config.fault() {
-            return Err(ConnectError::Config(fault));
-        }
+        let given = config.checked()?;
         let (commands, orders) = mpsc::unbounded_channel();
-        let trouble = Trouble::new(config.endpoints.clone());
-        let dialer = Dialer::of(&config);
-        let side_links = config.side_links(u64::from_le_bytes(random()?));
-        let driver = Driver::new(&config, side_links, orders, trouble.clone(), dialer.clone())?;
-        let (config, given) = (config.for_core(), config);
+        let (diagnosis, dialer) = (Diagnosis::new(given.endpoints.clone()), Dialer::of(&given));
+        let side_links = given.side_links(u64::from_le_bytes(random()?));
+        let links = Links::new(&given, dialer.clone(), diagnosis.clone())?;
+        let driver = Driver::new(&given, side_links, orders, links)?;
         let (tags, promised, gone) = (AtomicU64::new(1), AssertUnwindSafe::default(), Arc::default());
         let cutoffs = Cutoffs::default();
-        let shared =
-            Shared { commands, tags, given, trouble, cutoffs, config, side_links, dialer, promised, gone };
+        let shared = Shared { commands, tags, given, diagnosis, cutoffs, side_links, dialer, promised, gone };
         Ok((Client { shared: Arc::new(shared), shard: None }, driver))
     }
 
@@ -351,13 +184,13 @@ impl Client {
     /// Why authentication has failed, unless a node has let this client in since. Use it to explain a lock that was lost
     /// with [`crate::LostReason::DeadlinePassed`].
     pub fn authentication_error(&self) -> Option<AuthenticationError> {
-        self.shared.trouble.rejection()
+        self.shared.diagnosis.rejection()
     }
 
     /// The cluster as of the newest connection, or `None` before the first. Unlike [`Client::members`], this needs no
     /// request and no right.
     pub fn known_cluster(&self) -> Option<KnownCluster> {
-        self.shared.trouble.lock().cluster.clone()
+        self.shared.diagnosis.cluster()
     }
 
     /// How many connections this client and its watches have made, and how many standbys they have now. Use it to see what a

@@ -88,18 +88,10 @@ impl Alarm {
         Ok(Alarm { timer, wanted: Times::OFF, wound: Times::OFF, is_postponed: false })
     }
 
-    /// Sets the alarm; [`Time::FAR`] switches it off.
+    /// Sets the alarm of somebody whose first lease ends at `expiry`, which is not before `at`. [`Time::FAR`] is never.
     ///
     /// # Errors
     /// When the kernel refuses, which it has no reason to.
-    pub(crate) fn set(&mut self, at: Time) -> io::Result<()> {
-        self.set_before(at, Time::FAR)
-    }
-
-    /// Sets the alarm of somebody whose first lease ends at `expiry`, which is not before `at`.
-    ///
-    /// # Errors
-    /// As [`Alarm::set`].
     pub(crate) fn set_before(&mut self, at: Time, expiry: Time) -> io::Result<()> {
         self.wanted = Times { at, expiry };
         // An idle client postpones once between two rings, when its renewal is answered: that saves it a wake-up. A busy
@@ -134,19 +126,21 @@ impl Alarm {
             self.wind()?;
         }
     }
-
-    /// Waits until the time has come. May be dropped at any point without losing a ring.
-    ///
-    /// # Errors
-    /// As [`Alarm::set`].
-    pub(crate) async fn rung(&mut self) -> io::Result<()> {
-        std::future::poll_fn(|cx| self.poll_rung(cx)).await
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Alarm {
+        fn set(&mut self, at: Time) -> io::Result<()> {
+            self.set_before(at, Time::FAR)
+        }
+
+        async fn rung(&mut self) -> io::Result<()> {
+            std::future::poll_fn(|cx| self.poll_rung(cx)).await
+        }
+    }
 
     fn on_runtime<F: Future>(f: impl FnOnce() -> F) -> F::Output {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_client_core::{CoreConfig, SideLinks};
+use palisade_client_core::{CoreConfig, NoEndpoints, SideLinks};
 use palisade_types::{ClusterId, ClusterIdentity, address};
 
 use crate::credentials::Credentials;
@@ -108,6 +108,12 @@ impl ClientConfig {
         Ok(self)
     }
 
+    /// The configuration as it is used, unless it has a fault.
+    pub(crate) fn checked(self) -> Result<ClientConfig, ConnectError> {
+        let config = self.settled();
+        config.fault().map_or(Ok(config), |fault| Err(ConnectError::Config(fault)))
+    }
+
     /// The same with one endpoint in each text, and with the cluster that the environment names.
     pub(crate) fn settled(mut self) -> ClientConfig {
         if let Some(pin) = self.inherited_id().as_deref().and_then(ClusterPin::parse) {
@@ -169,6 +175,12 @@ impl ClientConfig {
         }
         let zero = [self.call_timeout, self.dial_timeout, self.silence_timeout].iter().any(Duration::is_zero);
         zero.then(|| "a timeout is zero".to_owned())
+    }
+}
+
+impl From<NoEndpoints> for ConnectError {
+    fn from(error: NoEndpoints) -> ConnectError {
+        ConnectError::Config(error.to_string())
     }
 }
 

@@ -1,5 +1,4 @@
-//! The task behind a client: turns the core's actions into connections and answers, and gives it
-//! what arrives and what time it is.
+//! The task behind a client. It hands the orders of the handles to the pure router, and the router's events back to them.
 
 mod claims;
 mod drain;
@@ -12,28 +11,23 @@ use std::time::Duration;
 
 use foldhash::fast::FixedState;
 use palisade_client_core::{
-    Action, CallId, ClaimId, Conflict, Event, Input, Layout, LinkError, Router, SessionHandle, SideLinks,
-    WriteId,
+    CallId, ClaimId, Conflict, Event, Layout, Router, SessionHandle, SideLinks, WriteId,
 };
-use palisade_types::shards::node_address;
 use palisade_types::{Refusal, Reply, Time};
 use rustix::rand::{GetRandomFlags, getrandom};
 use tokio::sync::mpsc;
 
 use crate::claim::Report;
-use crate::client::Trouble;
-use crate::clock::{self, Alarm};
+use crate::clock;
 use crate::command::{Answer, Command, DrainSender, HolderWrite, Opened, Tag};
 use crate::config::ClientConfig;
 use crate::error::{CallError, ConnectError, LostReason};
-use crate::link::Dialer;
-use crate::links::{Ended, Links};
-use crate::rejections::Rejections;
+use crate::links::{Links, Notice};
 use claims::ClaimEntry;
 use notices::Notices;
 use sessions::SessionEntry;
 
-/// Commands taken in one turn before the core's actions are carried out.
+/// Commands taken in one turn before the router's actions are carried out.
 const TURN: usize = 256;
 /// How long the task goes on, once nobody holds a handle, to bring closes and releases home.
 const LINGER: Duration = Duration::from_secs(5);
@@ -42,8 +36,7 @@ const LINGER: Duration = Duration::from_secs(5);
 type Map<K, V> = HashMap<K, V, FixedState>;
 
 pub(crate) struct Driver {
-    core: Router,
-    alarm: Alarm,
+    router: Router,
     orders: mpsc::UnboundedReceiver<Command>,
     links: Links,
     session_tags: Map<Tag, SessionHandle>,
@@ -59,21 +52,9 @@ pub(crate) struct Driver {
     greetings: Map<CallId, Answer<Layout>>,
     write_tags: Map<Tag, WriteId>,
     writes: Map<WriteId, (Tag, SessionHandle, Answer<()>)>,
-    trouble: Trouble,
-    rejections: Rejections,
     notices: Notices,
     /// Nobody holds a handle any more.
     alone: bool,
-}
-
-/// What woke the task.
-enum Woken {
-    Order(Command),
-    /// The core has been told.
-    Link(Option<Ended>),
-    Alarm,
-    /// Nobody holds a handle any more.
-    Alone,
 }
 
 impl Driver {
@@ -81,18 +62,15 @@ impl Driver {
         config: &ClientConfig,
         side_links: SideLinks,
         orders: mpsc::UnboundedReceiver<Command>,
-        trouble: Trouble,
-        dialer: Dialer,
+        links: Links,
     ) -> Result<Driver, ConnectError> {
-        let mut core = Router::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())
-            .map_err(|e| ConnectError::Config(e.to_string()))?;
-        core.allow_side_links(side_links);
+        let mut router = Router::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())?;
+        router.allow_side_links(side_links);
         Ok(Driver {
-            core,
-            alarm: Alarm::new()?,
+            router,
             orders,
-            notices: Notices::new(config, dialer.clone()),
-            links: Links::new(dialer),
+            notices: Notices::new(config, links.dialer.clone()),
+            links,
             session_tags: Map::default(),
             sessions: Map::default(),
             drains: Map::default(),
@@ -104,77 +82,50 @@ impl Driver {
             greetings: Map::default(),
             write_tags: Map::default(),
             writes: Map::default(),
-            trouble,
-            rejections: Rejections::new(&config.endpoints),
             alone: false,
         })
     }
 
     /// Runs until nobody holds a handle, and a little longer to say goodbye.
     pub(crate) async fn run(mut self) {
-        loop {
-            match self.next().await {
-                Ok(Woken::Alone) => break,
-                Ok(woken) => self.turn(woken),
-                // Without a clock nothing can be promised: every guard is lost with this task.
-                Err(error) => return tracing::error!(%error, "the timer failed; the client stops"),
+        while !self.alone {
+            if let Err(error) = self.turn().await {
+                // Without a clock nothing can be promised, so every guard is lost with this task.
+                return tracing::error!(%error, "the timer failed; the client stops");
             }
         }
-        let goodbye = async {
-            while !self.core.is_idle() {
-                match self.next().await {
-                    Ok(Woken::Alone) | Err(_) => return,
-                    Ok(woken) => self.turn(woken),
-                }
-            }
-        };
+        let goodbye = async { while !self.router.is_idle() && self.turn().await.is_ok() {} };
         // Whatever is not brought home by then ends with its session.
         let _ = tokio::time::timeout(LINGER, goodbye).await;
     }
 
-    async fn next(&mut self) -> io::Result<Woken> {
-        let limit = self.limits.first().map_or(Time::FAR, |(at, _)| *at);
-        self.alarm.set_before(self.core.next_deadline().min(limit), self.core.next_expiry())?;
-        tokio::select! {
-            // A node whose answer lies here is not late. The core looks at leases before any input.
+    /// Waits for a socket, the alarm or an order, takes what else is there, and does what the router says.
+    async fn turn(&mut self) -> io::Result<()> {
+        let (limit, expiry) =
+            (self.limits.first().map_or(Time::FAR, |(at, _)| *at), self.router.next_expiry());
+        let first = tokio::select! {
             biased;
-            ended = self.links.deliver(&mut self.core) => Ok(Woken::Link(ended)),
-            rung = self.alarm.rung() => rung.map(|()| Woken::Alarm),
-            order = self.orders.recv(), if !self.alone => match order {
-                Some(order) => Ok(Woken::Order(order)),
-                None => {
-                    self.alone = true;
-                    Ok(Woken::Alone)
-                }
-            },
-        }
-    }
-
-    /// Takes what woke us and what else is there, then does what the core says.
-    fn turn(&mut self, woken: Woken) {
+            woken = self.links.wait(&mut self.router, limit, expiry) => woken.map(|()| None)?,
+            order = self.orders.recv(), if !self.alone => {
+                self.alone = order.is_none();
+                order
+            }
+        };
         // Counted before the clock is read, so that no wait begins earlier than it was asked for.
         let orders = self.orders.len().min(TURN);
         let now = clock::now();
-        match woken {
-            Woken::Alarm => self.core.handle(now, Input::Tick),
-            Woken::Link(Some((endpoint, end))) => {
-                self.trouble.note_end(&endpoint, &end);
-                let node = self.locate_trouble(endpoint);
-                self.trouble.reject(self.rejections.ended(&node, &end));
-            }
-            Woken::Order(order) => self.order(now, order),
-            Woken::Link(None) | Woken::Alone => (),
-        }
+        first.into_iter().for_each(|order| self.order(now, order));
         for _ in 0..orders {
             let Ok(order) = self.orders.try_recv() else { break };
             self.order(now, order);
         }
         // Answers that have come go before the limits.
-        self.perform_all();
+        self.poll(now);
         if self.end_unserved_claims(now) {
-            self.perform_all();
+            self.poll(now);
         }
-        self.notices.follow_leaders(&self.core);
+        self.notices.follow_leaders(&self.router);
+        Ok(())
     }
 
     fn order(&mut self, now: Time, order: Command) {
@@ -182,7 +133,7 @@ impl Driver {
             Command::Open { tag, spec, lease, lost, reply } => {
                 self.open(now, spec, SessionEntry::new(tag, lease, lost, reply));
             }
-            Command::Reconnect => self.links.ids().for_each(|link| self.core.reconnect(now, link)),
+            Command::Reconnect => self.links.ids().for_each(|link| self.router.reconnect(now, link)),
             Command::Close { tag, reply } => self.close(now, tag, reply),
             Command::Drain { tag, reply } => self.drain(now, tag, reply),
             Command::Acquire { session, spec, reporter } => self.acquire(now, session, spec, reporter),
@@ -196,23 +147,23 @@ impl Driver {
                 if let Err(refused) = self.admit(session) {
                     return drop(reply.send(Err(refused)));
                 }
-                let write = self.core.write(now, session, spec);
+                let write = self.router.write(now, session, spec);
                 self.write_tags.insert(tag, write);
                 self.writes.insert(write, (tag, session, reply));
             }
             Command::DropWrite { tag } => {
                 if let Some(write) = self.write_tags.remove(&tag) {
                     self.writes.remove(&write);
-                    self.core.drop_write(now, write);
+                    self.router.drop_write(now, write);
                 }
             }
             Command::Read { tag, shard, request, reply } => {
-                let call = self.core.call_at(now, shard, *request);
+                let call = self.router.call_at(now, shard, *request);
                 self.call_tags.insert(tag, call);
                 self.calls.insert(call, reply);
             }
             Command::Greet { tag, shard, request, reply } => {
-                let call = self.core.greet(now, shard, *request);
+                let call = self.router.greet(now, shard, *request);
                 self.call_tags.insert(tag, call);
                 self.greetings.insert(call, reply);
             }
@@ -220,29 +171,17 @@ impl Driver {
                 if let Some(call) = self.call_tags.remove(&tag)
                     && (self.calls.remove(&call).is_some() || self.greetings.remove(&call).is_some())
                 {
-                    self.core.drop_call(call);
+                    self.router.drop_call(call);
                 }
             }
         }
     }
 
-    /// Says which shard the last trouble is of. Returns the first port of the node, which accepts credentials as a whole.
-    fn locate_trouble(&self, endpoint: String) -> String {
-        if let Some(shard) = self.core.shard_at(&endpoint) {
-            self.trouble.note_shard(shard);
-        }
-        self.node_at(endpoint)
-    }
-
-    fn node_at(&self, endpoint: String) -> String {
-        self.core.shard_at(&endpoint).and_then(|shard| node_address(&endpoint, shard)).unwrap_or(endpoint)
-    }
-
-    /// The core repeats what a follower refuses, unless it has given up on a key's shard.
+    /// The router repeats what a follower refuses, unless it has given up on a key's shard.
     fn refused(&self, refusal: Refusal, session: Option<SessionHandle>) -> CallError {
         match (refusal, session.and_then(|session| self.sessions.get(&session))) {
             (Refusal::NotLeader { .. }, Some(entry)) => {
-                CallError::Unavailable { waited: entry.ttl, last: self.trouble.text() }
+                CallError::Unavailable { waited: entry.ttl, last: self.links.diagnosis.text() }
             }
             (refusal, _) => CallError::Refused(refusal),
         }
@@ -257,27 +196,22 @@ impl Driver {
             return drop(reply.send(Err(CallError::SessionLost(LostReason::Closed))));
         };
         let write = match what {
-            HolderWrite::Proclaim(value) => self.core.proclaim(now, claim, value),
-            HolderWrite::Note { value, release } => self.core.set_note(now, claim, value, release),
-            HolderWrite::FinishRun { status, stopped: false } => self.core.finish_run(now, claim, status),
-            HolderWrite::FinishRun { status, stopped: true } => self.core.stop_run(now, claim, status),
+            HolderWrite::Proclaim(value) => self.router.proclaim(now, claim, value),
+            HolderWrite::Note { value, release } => self.router.set_note(now, claim, value, release),
+            HolderWrite::FinishRun { status, stopped: false } => self.router.finish_run(now, claim, status),
+            HolderWrite::FinishRun { status, stopped: true } => self.router.stop_run(now, claim, status),
         };
         self.write_tags.insert(tag, write);
         self.writes.insert(write, (tag, session, reply));
     }
 
-    fn perform_all(&mut self) {
-        while let Some(action) = self.core.poll_action() {
-            self.perform(action);
-        }
-    }
-
-    fn perform(&mut self, action: Action) {
-        match action {
-            Action::Dial { link, endpoint } => self.links.dial(link, endpoint, &self.core),
-            Action::Hangup { link } => self.links.hang_up(link),
-            Action::Send { link, bytes } => self.links.send(link, bytes, &self.core),
-            Action::Event(event) => self.event(event),
+    fn poll(&mut self, now: Time) {
+        while let Some(notice) = self.links.poll(&mut self.router, now) {
+            match notice {
+                Notice::Event(event) => self.event(event),
+                Notice::Rejected(_, error) => self.links.diagnosis.reject(error),
+                Notice::Up(..) => {}
+            }
         }
     }
 
@@ -285,10 +219,10 @@ impl Driver {
         match event {
             Event::SessionOpened { handle, session, ttl, gone_within, short_ttl } => {
                 self.session_opened(Opened { handle, session, ttl, gone_within, short_ttl });
-                self.notices.check_endpoints(&self.core, &self.trouble);
+                self.notices.check_endpoints(&self.router, &self.links.diagnosis);
             }
             Event::Renewed { handle, deadline } => self.session_renewed(handle, deadline),
-            Event::SessionDelayed { refusal, .. } => self.trouble.note(refusal.to_string()),
+            Event::SessionDelayed { refusal, .. } => self.links.diagnosis.note(None, refusal.to_string()),
             Event::ClaimDelayed { claim, refusal } => self.claim_delayed(claim, refusal),
             Event::SessionFailed { handle, reason } => self.session_over(handle, LostReason::of_core(reason)),
             Event::SessionLost { handle, reason } => self.session_lost(handle, LostReason::of_core(reason)),
@@ -302,7 +236,7 @@ impl Driver {
             }
             Event::Greeted { call } => {
                 if let Some(reply) = self.greetings.remove(&call) {
-                    let _ = reply.send(self.core.layout().ok_or(CallError::Refused(Refusal::ClusterReset)));
+                    let _ = reply.send(self.router.layout().ok_or(CallError::Refused(Refusal::ClusterReset)));
                 }
             }
             Event::WriteDone { write, result } => {
@@ -312,22 +246,8 @@ impl Driver {
             Event::WriteLost { write, reason } => {
                 self.write_over(write, Err(CallError::SessionLost(LostReason::of_core(reason))));
             }
-            Event::LinkUp { endpoint, node, leader } => {
-                tracing::debug!(endpoint, %node, ?leader, "connected");
-                self.rejections.admitted(&self.node_at(endpoint.clone()));
-                self.trouble.note_cluster(self.core.layout());
-                if leader.is_none() {
-                    // The client may stay there until there is one.
-                    self.trouble.note_link(&endpoint, &LinkError::NotLeader { leader });
-                    self.locate_trouble(endpoint);
-                }
-            }
-            Event::LinkDown { endpoint, error } => {
-                tracing::debug!(endpoint, ?error, "disconnected");
-                self.trouble.note_link(&endpoint, &error);
-                let node = self.locate_trouble(endpoint);
-                self.trouble.reject(self.rejections.left(&node, &error));
-            }
+            // Only the released form of polling has these.
+            Event::LinkUp { .. } | Event::LinkDown { .. } => {}
             Event::ClaimQueued { claim, place, holder } => {
                 if let Some(entry) = self.claims.get(&claim) {
                     entry.reporter.queue(place, holder);

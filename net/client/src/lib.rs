@@ -46,6 +46,7 @@ mod clock;
 mod command;
 mod config;
 mod credentials;
+mod diagnosis;
 mod driver;
 mod election;
 mod error;
@@ -77,9 +78,10 @@ mod watch;
 
 pub use audit::{Audit, AuditCursor, AuditCursorError, AuditError};
 pub use backup::{Backup, BackupPiece};
-pub use client::{Answer, Client, KnownCluster, Page};
+pub use client::{Answer, Client, Page};
 pub use config::ClientConfig;
 pub use credentials::{CredentialFiles, Credentials};
+pub use diagnosis::KnownCluster;
 pub use election::{CampaignRequest, Leader, Leadership};
 pub use error::{
     AcquireError, CallError, ConnectError, LostReason, NotDowngraded, ReportError, ShutDownError, TooLate,

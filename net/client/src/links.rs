@@ -1,6 +1,6 @@
-//! The links of one core: makes and ends them as it says, and hands it what happens on them.
+//! The I/O of one pure client: its sockets and its alarm. Sessions, watches and proxies all run on this.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
@@ -8,22 +8,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
-use palisade_client_core::upstream::Upstream;
-use palisade_client_core::{Input, LinkId, LinkRole, Relay, Router, Watch, Watches};
-use palisade_types::Time;
+use palisade_client_core::{Driven, Input, LinkError, LinkId, LinkRole, Output, Relay};
+use palisade_types::{ShardId, Time};
 use tokio::io::ReadBuf;
 use tokio::sync::mpsc;
 
-use crate::clock;
+use crate::clock::{self, Alarm};
+use crate::config::ClientConfig;
+use crate::diagnosis::Diagnosis;
 use crate::link::{Dialer, Link, LinkEvent};
+use crate::rejections::{AuthenticationError, Rejections};
 
 /// Bytes read from a link at a time. The room lies on the stack, because most links are idle.
 const READ_BYTES: usize = 16 * 1024;
 /// Events of the links' tasks that may wait.
 const EVENTS_MAX: usize = 16;
-
-/// The endpoint of a main link that has ended, and the cause. The end of a side link says nothing of why calls fail.
-pub(crate) type Ended = (String, io::Error);
 
 /// What a client, with all its watches, has done to reach its cluster. Returned by [`crate::Client::link_counts`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,53 +71,14 @@ impl Drop for Counted {
     }
 }
 
-/// A state machine that has links. The methods are those of [`Router`].
-pub(crate) trait Linked {
-    fn handle(&mut self, now: Time, input: Input<'_>);
-    fn show_token(&mut self, token: &[u8]);
-    fn secured(&mut self, now: Time, link: LinkId);
-    fn reconnect(&mut self, now: Time, link: LinkId);
-    fn role(&self, link: LinkId) -> Option<LinkRole>;
-    /// A watch does not wait in a queue of handshakes: another node can serve it as well.
-    fn queued(&mut self, _now: Time, _link: LinkId) {}
-    /// A watch needs no leader, and so no relay.
-    fn relay(&self, _link: LinkId) -> Option<&Relay> {
-        None
-    }
+/// What is left to the task that owns the links.
+pub(crate) enum Notice<E> {
+    Event(E),
+    /// A node of this shard, at this endpoint, has let the client in.
+    Up(ShardId, String),
+    /// The nodes of this shard refuse the client's credentials, or it refuses theirs.
+    Rejected(ShardId, AuthenticationError),
 }
-
-macro_rules! linked {
-    ($core:ty $(, $queued:ident, $relay:ident)?) => {
-        impl Linked for $core {
-            fn handle(&mut self, now: Time, input: Input<'_>) {
-                <$core>::handle(self, now, input);
-            }
-            fn show_token(&mut self, token: &[u8]) {
-                <$core>::show_token(self, token);
-            }
-            fn secured(&mut self, now: Time, link: LinkId) {
-                <$core>::secured(self, now, link);
-            }
-            fn reconnect(&mut self, now: Time, link: LinkId) {
-                <$core>::reconnect(self, now, link);
-            }
-            fn role(&self, link: LinkId) -> Option<LinkRole> {
-                <$core>::role(self, link)
-            }
-            $(fn $queued(&mut self, now: Time, link: LinkId) {
-                <$core>::$queued(self, now, link);
-            }
-            fn $relay(&self, link: LinkId) -> Option<&Relay> {
-                <$core>::$relay(self, link)
-            })?
-        }
-    };
-}
-
-linked!(Router, queued, relay);
-linked!(Upstream, queued, relay);
-linked!(Watch);
-linked!(Watches);
 
 struct Entry {
     link: Link,
@@ -139,96 +99,157 @@ impl Entry {
 
 /// Dropping this ends them all.
 pub(crate) struct Links {
-    dialer: Dialer,
+    pub(crate) dialer: Dialer,
+    pub(crate) diagnosis: Diagnosis,
+    alarm: Alarm,
     teller: mpsc::Sender<LinkEvent>,
     events: mpsc::Receiver<LinkEvent>,
     all: BTreeMap<LinkId, Entry>,
+    nodes: Vec<String>,
+    rejections: BTreeMap<ShardId, Rejections>,
+    rejected: VecDeque<(ShardId, AuthenticationError)>,
 }
 
 impl Links {
-    pub(crate) fn new(dialer: Dialer) -> Links {
-        let (teller, events) = mpsc::channel(EVENTS_MAX);
-        Links { dialer, teller, events, all: BTreeMap::new() }
+    /// Fails when the kernel gives no timer.
+    pub(crate) fn new(config: &ClientConfig, dialer: Dialer, diagnosis: Diagnosis) -> io::Result<Links> {
+        let ((teller, events), (all, rejections, rejected)) = (mpsc::channel(EVENTS_MAX), Default::default());
+        let (alarm, nodes) = (Alarm::new()?, config.endpoints.clone());
+        Ok(Links { dialer, diagnosis, alarm, teller, events, all, nodes, rejections, rejected })
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = LinkId> {
         self.all.keys().copied()
     }
 
-    pub(crate) fn dial(&mut self, id: LinkId, endpoint: String, core: &impl Linked) {
-        self.dialer.tally.dials.fetch_add(1, Ordering::Relaxed);
-        let is_standby = core.role(id) == Some(LinkRole::FutureStandby);
-        let relay = core.relay(id).cloned();
-        let link = Link::start(id, endpoint, relay, is_standby, self.dialer.clone(), self.teller.clone());
-        self.all.insert(id, Entry { link, standby: None });
-    }
-
-    pub(crate) fn hang_up(&mut self, id: LinkId) {
-        self.all.remove(&id);
-    }
-
-    pub(crate) fn send(&mut self, id: LinkId, bytes: Vec<u8>, core: &impl Linked) {
-        if let Some(entry) = self.all.get_mut(&id) {
-            entry.note_role(core.role(id), &self.dialer.tally);
-            entry.link.send(bytes);
+    /// Does what the client asks of its sockets, up to the next thing that concerns the task.
+    pub(crate) fn poll<C: Driven>(&mut self, client: &mut C, now: Time) -> Option<Notice<C::Event>> {
+        while let Some(output) = client.poll(now) {
+            match output {
+                Output::Event(event) => return Some(Notice::Event(event)),
+                Output::Dial { link: id, endpoint } => {
+                    self.dialer.tally.dials.fetch_add(1, Ordering::Relaxed);
+                    let (relay, is_standby) =
+                        (client.relay(id).cloned(), client.role(id) == Some(LinkRole::FutureStandby));
+                    let link = Link::start(
+                        id,
+                        endpoint,
+                        relay,
+                        is_standby,
+                        self.dialer.clone(),
+                        self.teller.clone(),
+                    );
+                    self.all.insert(id, Entry { link, standby: None });
+                }
+                Output::Hangup { link } => drop(self.all.remove(&link)),
+                Output::Send { link, bytes } => {
+                    if let Some(entry) = self.all.get_mut(&link) {
+                        entry.note_role(client.role(link), &self.dialer.tally);
+                        entry.link.send(bytes);
+                    }
+                }
+                Output::Up { shard, endpoint, node, leader } => {
+                    tracing::debug!(endpoint, %node, ?leader, "connected");
+                    self.rejections(shard).admitted(&endpoint);
+                    self.diagnosis.note_hello(client.layout());
+                    if leader.is_none() {
+                        // The client may stay there until there is one.
+                        self.diagnosis.note_link(shard, &endpoint, &LinkError::NotLeader { leader });
+                    }
+                    return Some(Notice::Up(shard, endpoint));
+                }
+                Output::Down { shard, endpoint, error } => {
+                    tracing::debug!(endpoint, ?error, "disconnected");
+                    self.diagnosis.note_link(shard, &endpoint, &error);
+                    let rejection = self.rejections(shard).left(&endpoint, &error);
+                    self.rejected.extend(rejection.map(|error| (shard, error)));
+                }
+            }
         }
+        self.rejected.pop_front().map(|(shard, error)| Notice::Rejected(shard, error))
     }
 
-    /// Waits until something happens on a link, and hands it to the core. No link is read at other times. Dropping the
-    /// future loses nothing.
-    pub(crate) async fn deliver(&mut self, core: &mut impl Linked) -> Option<Ended> {
-        poll_fn(|context| match self.events.poll_recv(context) {
-            Poll::Ready(event) => Poll::Ready(event.and_then(|event| self.take(event, core))),
-            Poll::Pending => self.poll_sockets(context, core),
+    /// Waits until something happens on a link, or until the client's deadline or `until`, and hands that to the client. No
+    /// link is read at other times. The alarm never rings later than `expiry`. Dropping the future loses nothing.
+    pub(crate) async fn wait(
+        &mut self,
+        client: &mut impl Driven,
+        until: Time,
+        expiry: Time,
+    ) -> io::Result<()> {
+        self.alarm.set_before(client.next_deadline().min(until), expiry)?;
+        poll_fn(|context| {
+            if let Poll::Ready(Some(event)) = self.events.poll_recv(context) {
+                self.take(event, client);
+                return Poll::Ready(Ok(()));
+            }
+            // The sockets come first, because a node whose answer lies here is not late.
+            let has_read = self.poll_sockets(context, client);
+            match self.alarm.poll_rung(context)? {
+                Poll::Ready(()) => client.handle(clock::now(), Input::Tick),
+                Poll::Pending if has_read => {}
+                Poll::Pending => return Poll::Pending,
+            }
+            Poll::Ready(Ok(()))
         })
         .await
     }
 
-    fn take(&mut self, event: LinkEvent, core: &mut impl Linked) -> Option<Ended> {
+    fn rejections(&mut self, shard: ShardId) -> &mut Rejections {
+        self.rejections.entry(shard).or_insert_with(|| Rejections::new(&self.nodes, shard))
+    }
+
+    fn take(&mut self, event: LinkEvent, client: &mut impl Driven) {
         let now = clock::now();
         match event {
             LinkEvent::Up(link, shown) => {
-                core.show_token(shown.token_bytes());
-                core.handle(now, Input::Connected { link });
+                client.show_token(shown.token_bytes());
+                client.handle(now, Input::Connected { link });
             }
-            LinkEvent::Queued(link) => core.queued(now, link),
-            LinkEvent::Secured(link) => core.secured(now, link),
-            LinkEvent::Outdated(link) => core.reconnect(now, link),
-            LinkEvent::Made(link, stream) => self.all.get_mut(&link)?.link.socket.connect(stream),
-            LinkEvent::Down(link, cause) => return self.end(link, cause, core),
+            LinkEvent::Queued(link) => client.queued(now, link),
+            LinkEvent::Secured(link) => client.secured(now, link),
+            LinkEvent::Outdated(link) => client.reconnect(now, link),
+            LinkEvent::Made(link, stream) => {
+                _ = self.all.entry(link).and_modify(|it| it.link.socket.connect(stream))
+            }
+            LinkEvent::Down(link, cause) => self.end(link, cause, client),
         }
-        None
     }
 
-    /// Reads each link once at most, so that none keeps the others waiting.
-    fn poll_sockets(&mut self, context: &mut Context<'_>, core: &mut impl Linked) -> Poll<Option<Ended>> {
-        let (mut room, mut progress) = ([MaybeUninit::uninit(); READ_BYTES], Poll::Pending);
+    /// Reads each link once at most, so that none keeps the others waiting. Returns whether anything has happened.
+    fn poll_sockets(&mut self, context: &mut Context<'_>, client: &mut impl Driven) -> bool {
+        let (mut room, mut ended, mut has_read) = ([MaybeUninit::uninit(); READ_BYTES], Vec::new(), false);
         for (&link, entry) in &mut self.all {
             let (mut room, is_first) = (ReadBuf::uninit(&mut room), !entry.link.is_answered);
-            match entry.link.poll_read(context, &mut room) {
-                Poll::Pending => continue,
-                Poll::Ready(Err(cause)) => return Poll::Ready(self.end(link, cause, core)),
-                Poll::Ready(Ok(())) => {
-                    core.handle(clock::now(), Input::Received { link, bytes: room.filled() })
-                }
+            let Poll::Ready(result) = entry.link.poll_read(context, &mut room) else { continue };
+            has_read = true;
+            if let Err(cause) = result {
+                ended.push((link, cause));
+                continue;
             }
+            client.handle(clock::now(), Input::Received { link, bytes: room.filled() });
             if is_first {
-                if let Some(Relay { follower, leader }) = core.relay(link) {
+                if let Some(Relay { follower, leader }) = client.relay(link) {
                     tracing::warn!(%leader, follower, "cannot reach the leader directly: a follower relays the connection");
                 }
                 self.dialer.tally.handshakes.fetch_add(1, Ordering::Relaxed);
             }
-            entry.note_role(core.role(link), &self.dialer.tally);
-            progress = Poll::Ready(None);
+            entry.note_role(client.role(link), &self.dialer.tally);
         }
-        progress
+        ended.into_iter().for_each(|(link, cause)| self.end(link, cause, client));
+        has_read
     }
 
-    fn end(&mut self, link: LinkId, cause: io::Error, core: &mut impl Linked) -> Option<Ended> {
-        let endpoint = std::mem::take(&mut self.all.remove(&link)?.link.endpoint);
+    fn end(&mut self, link: LinkId, cause: io::Error, client: &mut impl Driven) {
+        let Some(Entry { link: Link { ref endpoint, .. }, .. }) = self.all.remove(&link) else { return };
         tracing::debug!(endpoint, error = %cause, "link ended");
-        let is_main = core.role(link) == Some(LinkRole::Main);
-        core.handle(clock::now(), Input::Disconnected { link });
-        is_main.then(|| (endpoint.clone(), self.dialer.explained(&endpoint, cause)))
+        // The end of a side link says nothing of why calls fail.
+        if client.role(link) == Some(LinkRole::Main) {
+            let (shard, cause) = (link.shard(), self.dialer.explained(endpoint, cause));
+            self.diagnosis.note_end(shard, endpoint, &cause);
+            let rejection = self.rejections(shard).ended(endpoint, &cause);
+            self.rejected.extend(rejection.map(|error| (shard, error)));
+        }
+        client.handle(clock::now(), Input::Disconnected { link });
     }
 }

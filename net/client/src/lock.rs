@@ -134,7 +134,7 @@ impl Request {
 /// The better reason why an acquire has lost its session, if its handle knows one.
 fn explain(error: AcquireError, handle: &Handle) -> AcquireError {
     let AcquireError::Call(CallError::SessionLost(reason)) = error else { return error };
-    match handle.shared.trouble.rejection() {
+    match handle.shared.diagnosis.rejection() {
         Some(cause) if reason == LostReason::DeadlinePassed => CallError::Authentication(cause).into(),
         // The driver keeps no memory of sessions that are over; their handles do.
         _ => CallError::SessionLost(handle.lost_now().unwrap_or(reason)).into(),

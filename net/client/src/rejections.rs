@@ -1,6 +1,6 @@
 //! Decides when failed authentication is the cluster's answer, and not the fault of one node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 
 use palisade_client_core::LinkError;
@@ -58,7 +58,7 @@ impl AuthenticationError {
     }
 }
 
-/// What the attempts of one client or watch have met.
+/// What the attempts in one shard have met. A connection that stands in another shard must not hide that.
 pub(crate) struct Rejections {
     endpoints: Vec<String>,
     /// Addresses whose last answer let us in. They may only be restarting, so more than these must reject us.
@@ -76,8 +76,15 @@ struct Streak {
 }
 
 impl Rejections {
-    pub(crate) fn new(endpoints: &[String]) -> Rejections {
-        Rejections { endpoints: endpoints.to_vec(), admitting: BTreeSet::new(), streak: Streak::default() }
+    pub(crate) fn new(nodes: &[String], shard: ShardId) -> Rejections {
+        let endpoint = |node: &String| {
+            shard_address(node, shard).filter(|_| shard.0 > 0).unwrap_or_else(|| node.clone())
+        };
+        Rejections {
+            endpoints: nodes.iter().map(endpoint).collect(),
+            admitting: BTreeSet::new(),
+            streak: Streak::default(),
+        }
     }
 
     /// A node has accepted the hello.
@@ -134,33 +141,13 @@ impl Rejections {
     }
 }
 
-/// The same for each shard of a watch, so that a connection which stands in one does not hide that another is refused.
-pub(crate) struct ShardRejections {
-    nodes: Vec<String>,
-    shards: BTreeMap<ShardId, Rejections>,
-}
-
-impl ShardRejections {
-    pub(crate) fn new(nodes: &[String]) -> ShardRejections {
-        ShardRejections { nodes: nodes.to_vec(), shards: BTreeMap::new() }
-    }
-
-    pub(crate) fn of(&mut self, shard: ShardId) -> &mut Rejections {
-        let endpoint = |node: &String| {
-            shard_address(node, shard).filter(|_| shard != ShardId(0)).unwrap_or_else(|| node.clone())
-        };
-        let endpoints = || self.nodes.iter().map(endpoint).collect::<Vec<_>>();
-        self.shards.entry(shard).or_insert_with(|| Rejections::new(&endpoints()))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// Whether attempts at the nodes a, b and c end in the error: `+` admits, `-` rejects, `?` is silent, `f` is full.
     fn is_final(attempts: &str) -> bool {
-        let mut seen = Rejections::new(&["a", "b", "c"].map(str::to_owned));
+        let mut seen = Rejections::new(&["a", "b", "c"].map(str::to_owned), ShardId(0));
         let refused = |reason| LinkError::Refused { reason, text: String::new() };
         attempts.split(' ').any(|attempt| match attempt.split_at(1) {
             (node, "-") => seen.left(node, &refused(RefusedReason::Credentials)).is_some(),

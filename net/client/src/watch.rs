@@ -7,17 +7,17 @@
 
 use std::sync::Arc;
 
-use palisade_client_core::{self as core, Input, WatchAction, WatchFrom};
+use palisade_client_core::{self as core, WatchEvent, WatchFrom, WatchNews};
 pub use palisade_client_core::{Listing, NoteItem, WatchItem};
-use palisade_types::{Actor, Cursor, Refusal, Selector, ShardId};
+use palisade_types::{Actor, Cursor, Refusal, Selector, ShardId, Time};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use crate::client::Shared;
-use crate::clock::{self, Alarm};
+use crate::clock;
 use crate::driver::random;
-use crate::links::Links;
-use crate::rejections::{AuthenticationError, ShardRejections};
+use crate::links::{Links, Notice};
+use crate::rejections::AuthenticationError;
 
 /// Items that may wait for the application.
 const QUEUE: usize = 256;
@@ -184,72 +184,40 @@ impl Drop for Watch {
     }
 }
 
-/// The task of a watch: what [`crate::driver`] is for sessions.
+/// The task of a watch. When it ends without a word, the watch has stopped.
 async fn run(
     WatchRequest { shared, shard, selector, from }: WatchRequest,
     items: mpsc::Sender<Result<(Watched, Option<Actor>), WatchError>>,
-) {
-    let (Ok(seed), Ok(mut alarm)) = (random().map(u64::from_le_bytes), Alarm::new()) else { return };
-    let Ok(mut watch) = core::Watch::new(shared.config.clone(), selector, from, seed, clock::now()) else {
-        return;
-    };
+) -> Option<()> {
+    let seed = u64::from_le_bytes(random().ok()?);
+    let mut watch = core::Watch::new(shared.given.for_core(), selector, from, seed, clock::now()).ok()?;
     watch.allow_side_links(shared.side_links);
     shard.into_iter().for_each(|shard| watch.confine_to(shard));
-    let mut links = Links::new(shared.dialer.clone());
-    let (mut rejections, mut rejected) = (ShardRejections::new(&shared.config.endpoints), None);
-    loop {
-        while let Some(action) = watch.poll_action() {
-            match action {
-                WatchAction::Dial { link, endpoint } => links.dial(link, endpoint, &watch),
-                WatchAction::Hangup { link } => links.hang_up(link),
-                WatchAction::Send { link, bytes } => links.send(link, bytes, &watch),
-                // Nothing is read while the application does not read either.
-                WatchAction::Item(item) => {
-                    if items.send(Ok((Watched::Item(item), watch.actor().cloned()))).await.is_err() {
-                        return;
-                    }
+    let mut links = Links::new(&shared.given, shared.dialer.clone(), shared.diagnosis.clone()).ok()?;
+    let error = 'watching: loop {
+        let now = clock::now();
+        while let Some(notice) = links.poll(&mut watch, now) {
+            let WatchEvent { news, actor, .. } = match notice {
+                Notice::Event(event) => event,
+                Notice::Rejected(_, error) => break 'watching WatchError::Authentication(error),
+                Notice::Up(..) => continue,
+            };
+            let watched = match news {
+                WatchNews::Item(item) => Watched::Item(item),
+                WatchNews::Note(note) => Watched::Note(note),
+                WatchNews::Broken => continue,
+                WatchNews::Failed(core::WatchError::ClusterReset) => {
+                    break 'watching WatchError::ClusterReset;
                 }
-                WatchAction::Note(note) => {
-                    if items.send(Ok((Watched::Note(note), watch.actor().cloned()))).await.is_err() {
-                        return;
-                    }
+                WatchNews::Failed(core::WatchError::Refused(why)) => {
+                    break 'watching WatchError::Refused(why);
                 }
-                WatchAction::Failed(error) => {
-                    let error = match error {
-                        core::WatchError::ClusterReset => WatchError::ClusterReset,
-                        core::WatchError::Refused(refusal) => WatchError::Refused(refusal),
-                    };
-                    // Nobody reads any more? Then nobody needs to know.
-                    let _ = items.send(Err(error)).await;
-                    return;
-                }
-                WatchAction::LinkDown { endpoint, error } => {
-                    tracing::debug!(endpoint, ?error, "a watch lost its connection");
-                    shared.trouble.note_link(&endpoint, &error);
-                    rejected = rejected.or(rejections.of(watch.shard_at(&endpoint)).left(&endpoint, &error));
-                }
-            }
+            };
+            // Nothing is read while the application does not read either.
+            items.send(Ok((watched, actor))).await.ok()?;
         }
-        if let Some(error) = rejected {
-            return drop(items.send(Err(WatchError::Authentication(error))).await);
-        }
-        watch.endpoints().for_each(|(shard, endpoint)| rejections.of(shard).admitted(endpoint));
-        if alarm.set(watch.next_deadline()).is_err() {
-            return;
-        }
-        tokio::select! {
-            // What has arrived before the time: it may have waited while the application did not read.
-            biased;
-            ended = links.deliver(&mut watch) => {
-                if let Some((endpoint, end)) = ended {
-                    shared.trouble.note_end(&endpoint, &end);
-                    rejected = rejections.of(watch.shard_at(&endpoint)).ended(&endpoint, &end);
-                }
-            }
-            rung = alarm.rung() => match rung {
-                Ok(()) => watch.handle(clock::now(), Input::Tick),
-                Err(_) => return,
-            },
-        }
-    }
+        links.wait(&mut watch, Time::FAR, Time::FAR).await.ok()?;
+    };
+    drop(links);
+    items.send(Err(error)).await.ok()
 }

@@ -1,5 +1,4 @@
-//! A session across shards. It has one token, and a *part* in each shard that it has used: an ordinary session there, under
-//! the same handle. To its holder it is one thing:
+//! Whole sessions. A session has one token, and a part in each shard that it has used. To its holder it is one thing:
 //!
 //! - S1: its deadline is the earliest of its parts'.
 //! - S2: a new part sends no claim until its deadline has reached the session's, which therefore never falls.
@@ -12,285 +11,402 @@
 use ::core::time::Duration;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use palisade_types::{Mutant, SessionId, SessionToken, ShardId, Time, shard_of};
+use palisade_types::{Cause, Mutant, Refusal, SessionToken, ShardId, Time, shard_of};
 
-use super::Router;
-use crate::api::{Event, Home, LostReason, SessionHandle, SessionSpec};
-use crate::core::Core;
-use crate::part::Joining;
-use crate::timers::Item;
+use super::claims::{Claim, Claims};
+use super::outbox::{Item, Outbox, PartId, Subject};
+use super::part::{Change, Joining, Part};
+use super::parts::Parts;
+use super::table::Table;
+use super::writes::{Write, Writes};
+use crate::api::{ClaimId, ClaimResult, Event, Home, LostReason, SessionHandle, SessionSpec, WriteId};
+use crate::channel::{ConnectionId, Peer};
 
 /// A part lags when the TTL divided by this is left to its deadline. Its renewal is then about a third of the TTL late.
 const LAGS_AT: u32 = 4;
 /// A part that lags is looked at so often in a TTL, because it may fall out of use.
 const REVIEWS: u32 = 64;
 
-/// What the parts of a session have in common.
 #[derive(Debug)]
-pub(super) struct Span {
-    /// The place of the core that has its first part, or that of another part once the first is given up.
-    pub(super) home: usize,
+struct Session {
+    spec: SessionSpec,
     token: SessionToken,
-    /// How many parts were given up, by the place of their core. A token opens only one session in a shard.
-    spent: BTreeMap<usize, u128>,
-    /// The deadline that the application was last told. `None` until it is open.
+    /// The shard of its first part, or that of another part once the first is given up.
+    home: ShardId,
+    /// How many parts were given up in each shard. A token opens only one session there.
+    spent: BTreeMap<ShardId, u128>,
+    /// The deadline that the application was last told. `None` until the session is open.
     deadline: Option<Time>,
     is_closing: bool,
     /// How long its home may take to answer.
-    patience: Duration,
+    open_timeout: Duration,
     review_at: Time,
 }
 
-impl Router {
-    /// As [`Core::open_session`].
-    pub fn open_session(&mut self, now: Time, spec: SessionSpec, token: SessionToken) -> SessionHandle {
-        if !self.is_sharded() {
-            return self.with(now, 0, |core| core.open_session(now, spec, token));
-        }
-        let handle = SessionHandle(self.cores[0].new_handle());
-        self.place_session(now, handle, spec, token);
-        handle
+/// All sessions, with all that is done in them.
+#[derive(Debug)]
+pub(super) struct Sessions {
+    all: Table<SessionHandle, Session>,
+    pub(super) parts: Parts,
+    pub(super) claims: Claims,
+    pub(super) writes: Writes,
+    /// Modulo the number of shards, where a session is opened that may begin anywhere.
+    any_home: u32,
+}
+
+impl Sessions {
+    pub(super) fn new(seed: u64, any_home: u32) -> Sessions {
+        let (all, parts, writes) = Default::default();
+        Sessions { all, parts, claims: Claims::new(seed), writes, any_home }
     }
 
-    /// As [`Core::close_session`]. It is closed when all its parts are.
-    pub fn close_session(&mut self, now: Time, handle: SessionHandle) {
-        self.expire(now);
-        if let Some(span) = self.spans.get_mut(&handle) {
-            span.is_closing = true;
-        }
-        self.with_parts(now, handle, |core| core.close_session(now, handle));
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
     }
 
-    /// As [`Core::forget_session`].
-    pub fn forget_session(&mut self, now: Time, handle: SessionHandle) {
-        self.remove_span(handle);
-        self.with_parts(now, handle, |core| core.forget_session(now, handle));
+    pub(super) fn deadline(&self, handle: SessionHandle) -> Option<Time> {
+        self.all.get(&handle).filter(|session| !session.is_closing)?.deadline
     }
 
-    /// As [`Core::stop_renewing`].
-    pub fn stop_renewing(&mut self, now: Time, handle: SessionHandle) {
-        self.with_parts(now, handle, |core| core.stop_renewing(now, handle));
-    }
-
-    /// As [`Core::deadline`].
-    pub fn deadline(&self, handle: SessionHandle) -> Option<Time> {
-        match self.spans.get(&handle) {
-            Some(span) => span.deadline.filter(|_| !span.is_closing),
-            None => self.cores[0].deadline(handle),
-        }
-    }
-
-    /// The ids of a session's parts that have been opened.
-    pub fn parts(&self, handle: SessionHandle) -> impl Iterator<Item = SessionId> {
-        self.cores.iter().filter_map(move |core| core.session_id(handle))
-    }
-
-    /// With one core it is asked even if it has no part: its timers may be due.
-    fn with_parts(&mut self, now: Time, handle: SessionHandle, mut act: impl FnMut(&mut Core)) {
-        for at in 0..self.cores.len() {
-            if self.cores.len() == 1 || self.cores[at].sessions.get(&handle).is_some() {
-                self.with(now, at, &mut act);
-            }
-        }
-    }
-
-    /// Opens the first part of a session.
-    pub(super) fn place_session(
+    /// Makes a session, and its first part.
+    pub(super) fn open(
         &mut self,
-        now: Time,
+        out: &mut Outbox,
         handle: SessionHandle,
         spec: SessionSpec,
         token: SessionToken,
     ) {
-        let Some(shards) = self.shards.filter(|shards| *shards > 1) else {
-            return self.cores[0].add_session(now, handle, spec, token, None);
+        let cluster = &out.channel.cluster;
+        let shards = cluster.shards().filter(|shards| *shards > 1);
+        let home = match (shards, &spec.home) {
+            (None, _) => Ok(cluster.shard_of("")),
+            (Some(shards), Home::Any) => Ok(ShardId(self.any_home % shards)),
+            (Some(shards), Home::Near(key)) => Ok(shard_of(key, shards)),
+            (Some(_), Home::Shard(shard)) => cluster.check(*shard),
         };
-        let shard = match &spec.home {
-            Home::Any => ShardId(self.home % shards),
-            Home::Near(key) => shard_of(key, shards),
-            Home::Shard(shard) => *shard,
-        };
-        if let Some(refusal) = self.no_such(shard) {
-            return self
-                .events
-                .push_back(Event::SessionFailed { handle, reason: LostReason::Refused(refusal) });
-        }
-        let (home, config) = (self.core_of(now, shard), &self.cores[0].config);
-        let patience = config.dial_timeout.saturating_add(config.silence_timeout);
-        let mut span = Span {
-            home,
-            token,
-            spent: BTreeMap::new(),
-            deadline: None,
-            is_closing: false,
-            patience,
-            review_at: Time::FAR,
-        };
-        if spec.home == Home::Any {
-            self.reviews.set(Item::Session(handle), &mut span.review_at, now + patience);
-        }
-        self.spans.insert(handle, span);
-        self.with(now, home, |core| core.add_session(now, handle, spec, token, None));
-    }
-
-    /// The place of the core that takes what a session does with a key. The session gets a part there.
-    pub(super) fn part_for(&mut self, now: Time, handle: SessionHandle, key: &str) -> usize {
-        self.expire(now);
-        // Of a session that is over or closing, any core says so.
-        if self.spans.get(&handle).is_none_or(|span| span.is_closing) {
-            return 0;
-        }
-        let at = self.core_of(now, shard_of(key, self.shards.unwrap_or(1)));
-        // A part whose time to join is over must go now, and not under the caller's hands.
-        self.cores[at].run_timers(now);
-        self.follow_up(now, at);
-        if self.cores[at].sessions.get(&handle).is_none()
-            && let Some(span) = self.spans.get(&handle)
-            && let Some(spec) = self.cores[span.home].sessions.get(&handle).map(|first| first.spec.clone())
-        {
-            let token = SessionToken(span.token.0.wrapping_add(span.spent.get(&at).copied().unwrap_or(0)));
-            let joining = Joining { floor: self.floor(span.deadline), by: Time::FAR };
-            self.cores[at].add_session(now, handle, spec, token, Some(joining));
-        }
-        self.cores[at].await_part(now, handle);
-        at
-    }
-
-    fn floor(&self, deadline: Option<Time>) -> Option<Time> {
-        deadline.map(|at| if self.mutants.has(Mutant::PartJoinsEarly) { Time::ZERO } else { at })
-    }
-
-    /// A part in this core was given up.
-    pub(super) fn spend_token(&mut self, handle: SessionHandle, at: usize) {
-        if let Some(span) = self.spans.get_mut(&handle) {
-            *span.spent.entry(at).or_default() += 1;
-        }
-    }
-
-    /// Frees sessions from shards that do not answer, as far as they can do without them.
-    pub(super) fn review_sessions(&mut self, now: Time) {
-        while let Some(Item::Session(handle)) = self.reviews.due(now) {
-            let Some(span) = self.spans.get_mut(&handle) else { return };
-            self.reviews.set(Item::Session(handle), &mut span.review_at, Time::FAR);
-            match span {
-                Span { is_closing: true, .. } => {}
-                Span { deadline: None, .. } => self.move_home(now, handle),
-                Span { deadline: Some(_), .. } => self.shed_parts(now, handle),
+        let home = match home {
+            Ok(home) => home,
+            Err(refusal) => {
+                return out.emit(Event::SessionFailed { handle, reason: LostReason::Refused(refusal) });
             }
+        };
+        let open_timeout = cluster.config.dial_timeout.saturating_add(cluster.config.silence_timeout);
+        let (spent, mut review_at) = (BTreeMap::new(), Time::FAR);
+        if shards.is_some() && spec.home == Home::Any {
+            out.timers.set(Item::Session(handle), &mut review_at, out.now() + open_timeout);
+        }
+        self.parts.insert(out, Part::new(PartId { shard: home, session: handle }, spec.ttl, token, None));
+        let session =
+            Session { spec, token, home, spent, deadline: None, is_closing: false, open_timeout, review_at };
+        self.all.insert(handle, session);
+    }
+
+    pub(super) fn close(&mut self, out: &mut Outbox, handle: SessionHandle) {
+        if let Some(session) = self.all.get_mut(&handle) {
+            session.is_closing = true;
+        }
+        for name in self.parts.names(handle) {
+            self.lose_work(out, name, &LostReason::Closed);
+            let was_sent = self.parts.update(out, name, |part, out| {
+                part.is_closing = true;
+                part.queue(out);
+                part.first_sent.is_some()
+            });
+            if was_sent == Some(false) {
+                self.end_part(out, name, LostReason::Closed);
+            }
+        }
+    }
+
+    /// Forgets a session and all its parts. Only its claims and writes are reported lost.
+    pub(super) fn forget(&mut self, out: &mut Outbox, handle: SessionHandle, reason: &LostReason) {
+        self.remove(out, handle);
+        for name in self.parts.names(handle) {
+            self.lose_work(out, name, reason);
+            self.parts.remove(out, name);
+        }
+    }
+
+    pub(super) fn add_claim(&mut self, out: &mut Outbox, id: ClaimId, mut claim: Claim) {
+        match self.part_for(out, claim.part.session, Some(&claim.spec.key)) {
+            Some(part) => {
+                part.claims.insert(id);
+                claim.part = part.name;
+                self.claims.add(out, id, claim);
+            }
+            None => out.emit(Event::ClaimLost { claim: id, reason: LostReason::NoSession }),
+        }
+    }
+
+    /// A write that names a ticket goes to the part that is given, or else to the session's first.
+    pub(super) fn add_write(
+        &mut self,
+        out: &mut Outbox,
+        id: WriteId,
+        mut write: Write,
+        given: Option<PartId>,
+    ) {
+        let part = match given {
+            Some(name) => self.parts.get_mut(name),
+            None => self.part_for(out, write.part.session, write.key()),
+        };
+        let Some(part) = part else {
+            return out.emit(Event::WriteLost { write: id, reason: LostReason::NoSession });
+        };
+        part.writes.insert(id);
+        write.part = part.name;
+        self.writes.add(out, id, write);
+    }
+
+    /// The part of a session that takes a key. It is made if there is none yet.
+    fn part_for(&mut self, out: &mut Outbox, handle: SessionHandle, key: Option<&str>) -> Option<&mut Part> {
+        let session = self.all.get(&handle).filter(|session| !session.is_closing)?;
+        let shard = key.map_or(session.home, |key| out.channel.cluster.shard_of(key));
+        let name = PartId { shard, session: handle };
+        if self.parts.get(name).is_none() {
+            let token = session.token.0.wrapping_add(session.spent.get(&shard).copied().unwrap_or(0));
+            let joining = Joining { must_reach: must_reach(out, session.deadline), give_up_at: Time::FAR };
+            self.parts.insert(out, Part::new(name, session.spec.ttl, SessionToken(token), Some(joining)));
+        }
+        let is_unawaited =
+            |part: &Part| part.joining.is_some() && part.claims.is_empty() && part.writes.is_empty();
+        if self.parts.get(name).is_some_and(is_unawaited) {
+            self.parts.update(out, name, |part, out| {
+                part.joining.iter_mut().for_each(|joining| joining.give_up_at = out.now() + part.ttl);
+            });
+        }
+        self.parts.get_mut(name)
+    }
+
+    /// Sends what a part needs.
+    pub(super) fn send(&mut self, out: &mut Outbox, name: PartId) {
+        if let Some(session) = self.all.get(&name.session) {
+            self.parts.update(out, name, |part, out| part.send(out, &session.spec));
+        }
+    }
+
+    /// Draws the consequences of what has happened to a part.
+    pub(super) fn apply(&mut self, out: &mut Outbox, name: PartId, change: Change) {
+        let is_joining = self.parts.get(name).is_some_and(|part| part.joining.is_some() && !part.is_closing);
+        match change {
+            Change::Opened => self.prolong(out, name.session, Some(name)),
+            Change::Renewed => self.prolong(out, name.session, None),
+            Change::TimedOut => self.give_up_part(out, name),
+            Change::Ended(LostReason::Ended(Cause::Expired { .. } | Cause::Forgotten)) if is_joining => {
+                self.give_up_part(out, name);
+            }
+            Change::Ended(reason) => self.end_part(out, name, reason),
+            Change::Refused(refusal) => {
+                self.refuse_work(out, name, &refusal);
+                self.parts.remove(out, name);
+            }
+        }
+    }
+
+    /// A part was opened, renewed or given up. Tells the application of the session's new deadline.
+    fn prolong(&mut self, out: &mut Outbox, handle: SessionHandle, opened: Option<PartId>) {
+        let Some(session) = self.all.get_mut(&handle) else { return };
+        let all = self.parts.of_session(handle).filter_map(Part::deadline);
+        let deadline =
+            if out.channel.mutants.has(Mutant::DeadlineOfLatestPart) { all.max() } else { all.min() };
+        let first = self.parts.get(PartId { shard: session.home, session: handle });
+        let Some((deadline, first)) = deadline.zip(first) else { return };
+        let has_several = self.parts.of_session(handle).nth(1).is_some();
+        let event = match session.deadline {
+            None if opened == Some(first.name) => first.opened_event(),
+            None => return,
+            Some(before) => {
+                (deadline != before || !has_several).then_some(Event::Renewed { handle, deadline })
+            }
+        };
+        // While a part lags already, its reviews go on at their own pace.
+        if event.is_some() || session.review_at == Time::FAR {
+            let lags_at = out.now() + deadline.since(out.now()).saturating_sub(first.ttl / LAGS_AT);
+            let review_at = if has_several { lags_at } else { Time::FAR };
+            out.timers.set(Item::Session(handle), &mut session.review_at, review_at);
+        }
+        let Some(event) = event else { return };
+        session.deadline = Some(deadline);
+        out.emit(event);
+        let least = must_reach(out, Some(deadline));
+        for name in if has_several { self.parts.names(handle) } else { Vec::new() } {
+            self.parts.update(out, name, |part, out| {
+                // Its renewals were of no use while the session had no deadline.
+                if let Some(joining) = &mut part.joining
+                    && ::core::mem::replace(&mut joining.must_reach, least).is_none()
+                    && part.is_attached
+                {
+                    part.renew_at = out.now();
+                }
+            });
+        }
+    }
+
+    /// A part is over. Unless the session is being closed, so is the session.
+    fn end_part(&mut self, out: &mut Outbox, name: PartId, reason: LostReason) {
+        let handle = name.session;
+        self.lose_work(out, name, &reason);
+        let Some((_, session)) = self.parts.remove(out, name).zip(self.all.get(&handle)) else { return };
+        let event = match session {
+            Session { is_closing: true, .. } if self.parts.of_session(handle).next().is_some() => return,
+            Session { is_closing: true, .. } => Event::SessionClosed { handle },
+            _ if out.channel.mutants.has(Mutant::SessionOutlivesPart) && session.home != name.shard => return,
+            Session { deadline: Some(_), .. } => Event::SessionLost { handle, reason: reason.clone() },
+            Session { deadline: None, .. } => Event::SessionFailed { handle, reason: reason.clone() },
+        };
+        if out.channel.mutants.has(Mutant::OtherPartsClosed) && self.parts.of_session(handle).next().is_some()
+        {
+            self.close(out, handle);
+        } else {
+            self.forget(out, handle, &reason);
+        }
+        out.emit(event);
+    }
+
+    /// Leaves a part that holds nothing to expire in its shard. The session lives on.
+    fn give_up_part(&mut self, out: &mut Outbox, name: PartId) {
+        self.refuse_work(out, name, &Refusal::NotLeader { leader: None });
+        // The next part in that shard has the same name.
+        out.channel.touch(ConnectionId::first(name.shard)).disown(|subject| *subject == Subject::Part(name));
+        if self.parts.remove(out, name).is_some_and(|part| part.first_sent.is_some())
+            && let Some(session) = self.all.get_mut(&name.session)
+        {
+            *session.spent.entry(name.shard).or_default() += 1;
+        }
+    }
+
+    /// Frees a session from shards that do not answer, as far as it can do without them.
+    pub(super) fn review(&mut self, out: &mut Outbox, handle: SessionHandle) {
+        let Some(session) = self.all.get_mut(&handle) else { return };
+        out.timers.set(Item::Session(handle), &mut session.review_at, Time::FAR);
+        match session.deadline {
+            _ if session.is_closing => {}
+            None => self.move_home(out, handle),
+            // A deadline that has passed must end the session, whichever part it belongs to.
+            Some(deadline) if out.now() >= deadline => {}
+            Some(_) => self.shed_parts(out, handle),
         }
     }
 
     /// A session that holds nothing yet need not wait for a shard without a leader.
-    fn move_home(&mut self, now: Time, handle: SessionHandle) {
-        let Some(span) = self.spans.get_mut(&handle) else { return };
+    fn move_home(&mut self, out: &mut Outbox, handle: SessionHandle) {
+        let Some((session, shards)) = self.all.get_mut(&handle).zip(out.channel.cluster.shards()) else {
+            return;
+        };
         // Among a crowd that waits to be let in, each move loses a place in the queue.
-        span.patience = span.patience.saturating_mul(2);
-        self.reviews.set(Item::Session(handle), &mut span.review_at, now + span.patience);
-        let old = span.home;
-        let parts = || self.cores.iter().filter_map(|core| core.sessions.get(&handle));
-        let is_used = parts().any(|part| !part.claims.is_empty() || !part.writes.is_empty());
-        if is_used || parts().count() > 1 || self.cores[old].leader_link() {
+        session.open_timeout = session.open_timeout.saturating_mul(2);
+        out.timers.set(Item::Session(handle), &mut session.review_at, out.now() + session.open_timeout);
+        let old = PartId { shard: session.home, session: handle };
+        let is_used = |part: &Part| part.name != old || !part.claims.is_empty() || !part.writes.is_empty();
+        if self.parts.of_session(handle).any(is_used) || out.peer(old.shard).is_some_and(Peer::leads) {
             return;
         }
-        let Some(session) = self.cores[old].remove_session(handle) else { return };
-        self.home = (self.cores[old].config.shard.0 + 1) % self.shards.unwrap_or(1);
-        let home = self.core_of(now, ShardId(self.home));
-        let Some(span) = self.spans.get_mut(&handle) else { return };
+        self.parts.remove(out, old);
+        self.any_home = (old.shard.0 + 1) % shards;
         // What the old shard may have opened expires there, and its token could never open a part again.
-        let token = SessionToken(span.token.0.wrapping_add(1));
-        (span.home, span.token) = (home, token);
-        self.with(now, home, |core| core.add_session(now, handle, session.spec, token, None));
+        (session.home, session.token) =
+            (ShardId(self.any_home), SessionToken(session.token.0.wrapping_add(1)));
+        let name = PartId { shard: session.home, session: handle };
+        self.parts.insert(out, Part::new(name, session.spec.ttl, session.token, None));
     }
 
     /// Gives up the unused parts that lag, if the session has a part that does not.
-    fn shed_parts(&mut self, now: Time, handle: SessionHandle) {
-        let Some(span) = self.spans.get_mut(&handle) else { return };
-        let Some(ttl) = self.cores[span.home].sessions.get(&handle).map(|first| first.ttl) else { return };
-        self.reviews.set(Item::Session(handle), &mut span.review_at, now + ttl / REVIEWS);
-        let lags = |at: &usize| Some(self.cores[*at].deadline(handle)?.since(now) <= ttl / LAGS_AT);
-        let places = 0..self.cores.len();
-        let Some(sound) = places.clone().find(|at| lags(at) == Some(false)) else { return };
-        let unused: Vec<usize> =
-            places.filter(|at| lags(at) == Some(true) && self.cores[*at].is_unused(handle)).collect();
-        if unused.contains(&span.home) {
-            span.home = sound;
-        }
-        for at in unused {
-            self.with(now, at, |core| {
-                core.give_up_part(handle);
-                core.settle(now);
-            });
-        }
-        self.prolong(now, handle, None);
-    }
-
-    /// Passes on what a core tells, in the terms of whole sessions.
-    pub(super) fn hear(&mut self, now: Time, at: usize, event: Event) {
-        match event {
-            Event::SessionOpened { handle, .. } => self.prolong(now, handle, Some((at, event))),
-            Event::Renewed { handle, .. } => self.prolong(now, handle, None),
-            Event::SessionFailed { handle, reason } | Event::SessionLost { handle, reason } => {
-                self.lose(now, at, handle, reason);
-            }
-            Event::SessionClosed { handle } => {
-                if self.cores.iter().all(|core| core.sessions.get(&handle).is_none())
-                    && self.remove_span(handle).is_some()
-                {
-                    self.events.push_back(event);
-                }
-            }
-            event => self.events.push_back(event),
-        }
-    }
-
-    /// A part was opened, renewed or given up.
-    fn prolong(&mut self, now: Time, handle: SessionHandle, opened: Option<(usize, Event)>) {
-        let Some(span) = self.spans.get_mut(&handle) else { return };
-        let all = self.cores.iter().filter_map(|core| core.deadline(handle));
-        let deadline = if self.mutants.has(Mutant::DeadlineOfLatestPart) { all.max() } else { all.min() };
-        let Some((deadline, first)) = deadline.zip(self.cores[span.home].sessions.get(&handle)) else {
+    fn shed_parts(&mut self, out: &mut Outbox, handle: SessionHandle) {
+        let (now, Some(session)) = (out.now(), self.all.get_mut(&handle)) else { return };
+        let Some(ttl) = self.parts.get(PartId { shard: session.home, session: handle }).map(|it| it.ttl)
+        else {
             return;
         };
-        let told = match (span.deadline, opened) {
-            (None, Some((at, event))) if at == span.home => event,
-            (Some(before), _) if deadline != before => Event::Renewed { handle, deadline },
-            _ => return,
+        out.timers.set(Item::Session(handle), &mut session.review_at, now + ttl / REVIEWS);
+        let lags = |part: &Part| Some(part.deadline()?.since(now) <= ttl / LAGS_AT);
+        let Some(sound) = self.parts.of_session(handle).find(|part| lags(part) == Some(false)) else {
+            return;
         };
-        span.deadline = Some(deadline);
-        let lags_in = deadline.since(now).saturating_sub(first.ttl / LAGS_AT);
-        self.reviews.set(Item::Session(handle), &mut span.review_at, now + lags_in);
-        self.events.push_back(told);
-        if let Some(floor) = self.floor(Some(deadline)) {
-            self.cores.iter_mut().for_each(|core| core.raise_floor(now, handle, floor));
+        let is_unused = |part: &&Part| {
+            let is_claimed =
+                part.claims.iter().filter_map(|id| self.claims.get(*id)).any(Claim::holds_or_waits);
+            lags(part) == Some(true) && part.renews && part.keys.is_empty() && !is_claimed
+        };
+        let unused: Vec<PartId> =
+            self.parts.of_session(handle).filter(is_unused).map(|part| part.name).collect();
+        if unused.iter().any(|name| name.shard == session.home) {
+            session.home = sound.name.shard;
+        }
+        if !unused.is_empty() {
+            unused.into_iter().for_each(|name| self.give_up_part(out, name));
+            self.prolong(out, handle, None);
         }
     }
 
-    fn lose(&mut self, now: Time, at: usize, handle: SessionHandle, reason: LostReason) {
-        if self.mutants.has(Mutant::SessionOutlivesPart)
-            && self.spans.get(&handle).is_some_and(|span| span.home != at)
-        {
-            return;
-        }
-        let Some(span) = self.remove_span(handle) else { return };
-        for at in 0..self.cores.len() {
-            if self.cores[at].sessions.get(&handle).is_some() {
-                match self.mutants.has(Mutant::OtherPartsClosed) {
-                    true => self.cores[at].close_session(now, handle),
-                    false => self.cores[at].forget_part(handle, &reason),
+    /// The cluster is gone. A session of which no part is open yet goes on with the next, unless only this one was meant.
+    pub(super) fn cluster_replaced(&mut self, out: &mut Outbox) {
+        for handle in self.all.keys().copied().collect::<Vec<_>>() {
+            if out.channel.cluster.config.names_cluster()
+                || self.parts.of_session(handle).any(|it| it.id.is_some())
+            {
+                for name in self.parts.names(handle) {
+                    self.end_part(out, name, LostReason::ClusterReset);
                 }
-                self.collect(now, at);
             }
         }
-        self.events.push_back(match span {
-            Span { is_closing: true, .. } => Event::SessionClosed { handle },
-            Span { deadline: Some(_), .. } => Event::SessionLost { handle, reason },
-            Span { deadline: None, .. } => Event::SessionFailed { handle, reason },
-        });
+        self.claims.registry.clear(out);
     }
 
-    pub(super) fn remove_span(&mut self, handle: SessionHandle) -> Option<Span> {
-        let mut span = self.spans.remove(&handle)?;
-        self.reviews.set(Item::Session(handle), &mut span.review_at, Time::FAR);
-        Some(span)
+    /// The layout has become known. Nothing has been sent to this cluster, so all sessions begin again in their shards.
+    pub(super) fn route(&mut self, out: &mut Outbox) {
+        for handle in self.all.keys().copied().collect::<Vec<_>>() {
+            let (mut claims, mut writes) = (BTreeMap::new(), BTreeMap::new());
+            for name in self.parts.names(handle) {
+                let Some(part) = self.parts.remove(out, name) else { continue };
+                let parts = &mut self.parts;
+                claims.extend(
+                    part.claims.iter().filter_map(|id| Some((*id, self.claims.remove(out, parts, *id)?))),
+                );
+                writes.extend(
+                    part.writes.iter().filter_map(|id| Some((*id, self.writes.remove(out, parts, *id)?))),
+                );
+            }
+            match self.remove(out, handle) {
+                Some(Session { is_closing: false, spec, token, .. }) => self.open(out, handle, spec, token),
+                _ => out.emit(Event::SessionClosed { handle }),
+            }
+            claims.into_iter().for_each(|(id, claim)| self.add_claim(out, id, claim));
+            writes.into_iter().for_each(|(id, write)| self.add_write(out, id, write, None));
+        }
     }
+
+    fn remove(&mut self, out: &mut Outbox, handle: SessionHandle) -> Option<Session> {
+        let mut session = self.all.remove(&handle)?;
+        out.timers.set(Item::Session(handle), &mut session.review_at, Time::FAR);
+        Some(session)
+    }
+
+    /// Reports all claims and writes of a part as lost.
+    fn lose_work(&mut self, out: &mut Outbox, name: PartId, reason: &LostReason) {
+        while let Some(claim) = self.parts.get_mut(name).and_then(|part| part.claims.pop_first()) {
+            self.claims.lose(out, &mut self.parts, claim, reason.clone());
+        }
+        while let Some(write) = self.parts.get_mut(name).and_then(|part| part.writes.pop_first()) {
+            if self.writes.remove(out, &mut self.parts, write).as_ref().is_some_and(Write::is_awaited) {
+                out.emit(Event::WriteLost { write, reason: reason.clone() });
+            }
+        }
+    }
+
+    /// Refuses all that waits for a part that holds nothing.
+    fn refuse_work(&mut self, out: &mut Outbox, name: PartId, refusal: &Refusal) {
+        while let Some(claim) = self.parts.get_mut(name).and_then(|part| part.claims.pop_first()) {
+            self.claims.end(out, &mut self.parts, claim, ClaimResult::Refused(refusal.clone()));
+        }
+        while let Some(write) = self.parts.get_mut(name).and_then(|part| part.writes.pop_first()) {
+            if self.writes.remove(out, &mut self.parts, write).as_ref().is_some_and(Write::is_awaited) {
+                out.emit(Event::WriteDone { write, result: Err(refusal.clone()) });
+            }
+        }
+    }
+}
+
+/// The deadline that a new part must reach, in a session that has this one.
+fn must_reach(out: &Outbox, deadline: Option<Time>) -> Option<Time> {
+    deadline.map(|at| if out.channel.mutants.has(Mutant::PartJoinsEarly) { Time::ZERO } else { at })
 }

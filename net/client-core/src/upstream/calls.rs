@@ -3,6 +3,10 @@
 //! A command whose caller hangs up stays on its way, and an equal command takes its place. Otherwise a caller that is less
 //! patient than the disks are slow would never be answered, because each retry waits for a commit of its own. Reads and
 //! renewals take no such place: their answers must be newer than the call.
+//!
+//! An *await* waits for several queued claims of one session. It ends by its timer, which news moves to the present, so it
+//! gathers all news that has arrived together. News that comes before the leader's answer or after the end is dropped,
+//! because each answer makes up for what was missed.
 
 use ::core::time::Duration;
 use alloc::boxed::Box;
@@ -12,10 +16,10 @@ use palisade_types::reply::Consistency;
 use palisade_types::{Refusal, Reply, RequestId, SessionId, SessionToken, Signature, Ticket, Time};
 use palisade_wire::{Push, Request};
 
-use super::awaits::ALL;
-use super::{Action, Answer, Awaited, CallId, Failure, Patience, Upstream, What};
-use crate::link::Peer;
-use crate::session::retry_after;
+use super::types::{Action, Answer, Awaited, CallId, Channel, Failure, Subject, Timeout};
+use crate::channel::ConnectionId;
+use crate::retry::{is_transient, pause_after};
+use crate::timers::Timers;
 
 /// So many calls may wait to be sent, beside those that free something.
 const UNSENT_MAX: usize = 65_536;
@@ -29,6 +33,14 @@ enum Rank {
     AnyNode,
     Frees,
     Usual,
+}
+
+/// Which claims of its session a call waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum WaitsFor {
+    /// Those that its request lists: it is an await.
+    Several,
+    One(Ticket),
 }
 
 #[derive(Debug)]
@@ -46,14 +58,15 @@ enum Stage {
 pub(super) struct Call {
     request: Request,
     rank: Rank,
-    claim: Option<(SessionId, Ticket)>,
+    claim: Option<(SessionId, WaitsFor)>,
     stage: Stage,
     attempts: u32,
-    patience: Patience,
+    timeout: Timeout,
     /// Until when a claim that is queued waits here.
     wait_until: Time,
     /// What an await has heard so far.
     awaited: Option<Box<Awaited>>,
+    timer: Time,
 }
 
 impl Call {
@@ -69,17 +82,17 @@ impl Call {
             | Request::Campaign { session, ticket, .. }
             | Request::AcquirePlace { session, ticket, .. }
             | Request::OnceOnOffer { session, ticket, .. }
-            | Request::Once { session, ticket, .. } => (Rank::Usual, Some((session, ticket))),
-            Request::Await { session, .. } => (Rank::Usual, Some((session, ALL))),
+            | Request::Once { session, ticket, .. } => (Rank::Usual, Some((session, WaitsFor::One(ticket)))),
+            Request::Await { session, .. } => (Rank::Usual, Some((session, WaitsFor::Several))),
             _ => (Rank::Usual, None),
         };
-        let (patience, wait_until) = (Patience::new(now), now + wait);
+        let (stage, timeout, wait_until) = (Stage::Unsent, Timeout::new(now), now + wait);
         let awaited = matches!(request.inner(), Request::Await { .. }).then(Box::default);
-        Call { request, rank, claim, stage: Stage::Unsent, attempts: 0, patience, wait_until, awaited }
+        Call { request, rank, claim, stage, attempts: 0, timeout, wait_until, awaited, timer: Time::FAR }
     }
 
     /// The action that ends it.
-    fn end(self, call: CallId, result: Result<Answer, Failure>) -> Action {
+    pub(super) fn end(self, call: CallId, result: Result<Answer, Failure>) -> Action {
         match self.awaited {
             Some(awaited) => Action::Awaited { call, result: result.map(|_| *awaited) },
             None => Action::Answered { call, result },
@@ -93,31 +106,81 @@ impl Call {
     }
 }
 
+/// The calls for one shard.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
+    pub(super) connection: ConnectionId,
     all: BTreeMap<CallId, Call>,
     unsent: BTreeSet<(Rank, CallId)>,
-    by_claim: BTreeSet<(SessionId, Ticket, CallId)>,
+    by_claim: BTreeSet<(SessionId, WaitsFor, CallId)>,
     /// Commands on their way whose callers have left.
     orphans: BTreeSet<(SessionToken, CallId)>,
+    timers: Timers<CallId>,
 }
 
 impl Calls {
+    pub(super) fn new(connection: ConnectionId) -> Calls {
+        Calls { connection, ..Calls::default() }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
+    pub(super) fn deadline(&self) -> Time {
+        self.timers.next()
+    }
+
+    pub(super) fn add(&mut self, channel: &mut Channel, id: CallId, mut call: Call) {
+        if self.unsent.len() >= UNSENT_MAX && call.rank != Rank::Frees {
+            return channel.emit(call.end(id, Err(Failure::Overloaded)));
+        }
+        let connection = channel.touch(self.connection);
+        connection.hurry();
+        if let Some(Call { stage: Stage::Sent(request, early), wait_until, .. }) = self.take_equal(&call) {
+            connection.reassign(request, Subject::Call(id));
+            call.stage = Stage::Sent(request, early);
+            // An offer has come meanwhile.
+            if wait_until == Time::ZERO {
+                call.wait_until = wait_until;
+            }
+        } else {
+            self.unsent.insert((call.rank, id));
+        }
+        self.timers.set(id, &mut call.timer, call.timeout.until);
+        self.by_claim.extend(call.claim.map(|(session, claims)| (session, claims, id)));
+        self.all.insert(id, call);
+    }
+
     fn remove(&mut self, id: CallId) -> Option<Call> {
-        let call = self.all.remove(&id)?;
+        let mut call = self.all.remove(&id)?;
+        self.timers.set(id, &mut call.timer, Time::FAR);
         self.unsent.remove(&(call.rank, id));
-        if let Some((session, ticket)) = call.claim {
-            self.by_claim.remove(&(session, ticket, id));
+        if let Some((session, claims)) = call.claim {
+            self.by_claim.remove(&(session, claims, id));
         }
         Some(call)
     }
 
-    pub(super) fn withdraw(&mut self, id: CallId) {
-        match self.all.get(&id).filter(|call| matches!(call.stage, Stage::Sent(..))).and_then(Call::token) {
+    fn end(&mut self, channel: &mut Channel, id: CallId, result: Result<Answer, Failure>) {
+        if let Some(call) = self.remove(id) {
+            channel.touch(self.connection);
+            channel.emit(call.end(id, result));
+        }
+    }
+
+    pub(super) fn fail_all(&mut self, channel: &mut Channel, failure: &Failure) {
+        while let Some(&id) = self.all.keys().next() {
+            self.remove_orphan(id);
+            self.end(channel, id, Err(failure.clone()));
+        }
+    }
+
+    pub(super) fn withdraw(&mut self, channel: &mut Channel, id: CallId) {
+        let Some(call) = self.all.get_mut(&id) else { return };
+        channel.touch(self.connection);
+        self.timers.set(id, &mut call.timer, Time::FAR);
+        match call.token().filter(|_| matches!(call.stage, Stage::Sent(..))) {
             Some(token) => drop(self.orphans.insert((token, id))),
             None => drop(self.remove(id)),
         }
@@ -146,118 +209,97 @@ impl Calls {
         }
     }
 
-    /// The awaits of a session that the leader has answered, each with its tickets and what it has heard.
-    pub(super) fn each_await(
-        &mut self,
-        session: SessionId,
-        mut visit: impl FnMut(CallId, &[Ticket], &mut Awaited),
-    ) {
-        for (.., id) in self.by_claim.range((session, ALL, CallId(0))..=(session, ALL, CallId(u64::MAX))) {
-            if let Some(Call { stage: Stage::Queued(_), request, awaited: Some(awaited), .. }) =
-                self.all.get_mut(id)
-                && let Request::Await { tickets, .. } = request.inner()
-            {
-                visit(*id, tickets, awaited);
-            }
+    /// The leader has forgotten this proxy, so the ends of queued claims would be pushed to nobody.
+    pub(super) fn repeat_queued(&mut self, now: Time) {
+        for (&id, call) in self.all.iter_mut().filter(|(_, call)| matches!(call.stage, Stage::Queued(_))) {
+            (call.stage, call.timeout) = (Stage::Unsent, Timeout::new(now));
+            self.unsent.insert((call.rank, id));
+            self.timers.set(id, &mut call.timer, call.timeout.until);
         }
     }
 
-    /// The calls for one claim of a session, or for all.
-    fn of(&self, session: SessionId, ticket: Option<Ticket>) -> Vec<CallId> {
-        let (first, last) = ticket.map_or((Ticket(0), Ticket(u64::MAX)), |ticket| (ticket, ticket));
-        let range = (session, first, CallId(0))..=(session, last, CallId(u64::MAX));
-        self.by_claim.range(range).map(|(.., id)| *id).collect()
-    }
-}
-
-impl Upstream {
-    pub(super) fn begin_call(&mut self, id: CallId, mut call: Call) {
-        if self.calls.unsent.len() >= UNSENT_MAX && call.rank != Rank::Frees {
-            return self.actions.push_back(call.end(id, Err(Failure::Overloaded)));
-        }
-        if let Some(Call { stage: Stage::Sent(request, early), wait_until, .. }) =
-            self.calls.take_equal(&call)
-        {
-            self.connection.reassign(request, What::Call(id));
-            call.stage = Stage::Sent(request, early);
-            // An offer has come meanwhile.
-            if wait_until == Time::ZERO {
-                call.wait_until = wait_until;
-            }
-        } else {
-            self.calls.unsent.insert((call.rank, id));
-        }
-        self.timers.set(id, call.patience.until);
-        self.calls.by_claim.extend(call.claim.map(|(session, ticket)| (session, ticket, id)));
-        self.calls.all.insert(id, call);
-    }
-
-    pub(super) fn end_call(&mut self, id: CallId, result: Result<Answer, Failure>) {
-        if let Some(call) = self.calls.remove(id) {
-            self.timers.clear(id);
-            self.actions.push_back(call.end(id, result));
-        }
-    }
-
-    pub(super) fn send_calls(&mut self, now: Time, peer: Peer) {
-        while self.connection.has_room()
-            && let Some(&(rank, id)) = self.calls.unsent.first()
+    pub(super) fn send(&mut self, channel: &mut Channel) {
+        while let Some(&(rank, id)) = self.unsent.first()
+            && let Some(peer) = channel.peer_with_room(self.connection)
             && (peer.leads() || rank == Rank::AnyNode)
         {
-            self.calls.unsent.pop_first();
-            let Some(call) = self.calls.all.get_mut(&id) else { continue };
-            if let Some(refusal) = peer.too_new(&call.request) {
-                self.end_call(id, Err(Failure::Refused(refusal)));
-                continue;
+            self.unsent.pop_first();
+            let Some(call) = self.all.get_mut(&id) else { continue };
+            match peer.too_new(&call.request) {
+                Some(refusal) => self.end(channel, id, Err(Failure::Refused(refusal))),
+                None => {
+                    call.stage =
+                        Stage::Sent(channel.send(self.connection, Subject::Call(id), &call.request), None)
+                }
             }
-            call.stage = Stage::Sent(self.connection.send(now, What::Call(id), &call.request), None);
         }
     }
 
-    pub(super) fn call_answered(
+    pub(super) fn tick(&mut self, channel: &mut Channel) {
+        while let Some(id) = self.timers.due(channel.now)
+            && let Some(call) = self.all.get_mut(&id)
+        {
+            if let Stage::Queued(answer) = &call.stage {
+                let answer = Answer::clone(answer);
+                self.end(channel, id, Ok(answer));
+            } else if call.timeout.lasts(channel.now, channel.has_live_leader(self.connection)) {
+                self.timers.set(id, &mut call.timer, call.timeout.until);
+                if let Stage::Paused = call.stage {
+                    self.put_back(id);
+                    channel.touch(self.connection);
+                }
+            } else {
+                self.end(channel, id, Err(Failure::Unavailable));
+            }
+        }
+    }
+
+    pub(super) fn reply(
         &mut self,
-        now: Time,
+        channel: &mut Channel,
         id: CallId,
         reply: Reply,
         signature: Option<Signature>,
     ) {
-        self.calls.remove_orphan(id);
-        let Some(call) = self.calls.all.get_mut(&id) else { return };
+        self.remove_orphan(id);
+        let (now, Some(call)) = (channel.now, self.all.get_mut(&id)) else { return };
         match reply {
-            Reply::Refused(refusal) if is_passing(&refusal) && call.attempts + 1 < ATTEMPTS_MAX => {
-                let again = now + retry_after(&refusal, call.attempts, &self.config, &mut self.rng);
-                if again >= call.patience.until {
-                    return self.end_call(id, Err(Failure::Refused(refusal)));
+            Reply::Refused(refusal) if is_transient(&refusal) && call.attempts + 1 < ATTEMPTS_MAX => {
+                let again =
+                    now + pause_after(&refusal, call.attempts, &channel.cluster.config, &mut channel.rng);
+                if again >= call.timeout.until {
+                    return self.end(channel, id, Err(Failure::Refused(refusal)));
                 }
                 (call.stage, call.attempts) = (Stage::Paused, call.attempts + 1);
-                self.timers.set(id, again);
+                self.timers.set(id, &mut call.timer, again);
             }
-            Reply::Refused(refusal) => self.end_call(id, Err(Failure::Refused(refusal))),
+            Reply::Refused(refusal) => self.end(channel, id, Err(Failure::Refused(refusal))),
             Reply::Queued { .. } | Reply::Awaiting { .. } => {
-                self.connection.expect_push(now);
+                channel.touch(self.connection).expect_push(now);
                 let ask_again =
                     if let Reply::Awaiting { ask_again } = &reply { Some(ask_again.clone()) } else { None };
                 let (claim, queued) = (call.claim, Stage::Queued(Box::new(Answer { reply, signature })));
                 match ::core::mem::replace(&mut call.stage, queued) {
-                    Stage::Sent(_, Some(end)) => self.end_call(id, *end),
-                    _ => self.timers.set(id, call.wait_until),
+                    Stage::Sent(_, Some(end)) => self.end(channel, id, *end),
+                    _ => self.timers.set(id, &mut call.timer, call.wait_until),
                 }
                 if let Some(((session, _), ask_again)) = claim.zip(ask_again) {
-                    self.await_answered(now, id, session, &ask_again);
+                    ask_again.into_iter().for_each(|ticket| self.wait_ended(now, session, ticket, None));
+                    // This await has replaced the earlier ones of its session.
+                    self.end_awaits(now, session, |other, _, _| other != id);
                 }
             }
-            reply => self.end_call(id, Ok(Answer { reply, signature })),
+            reply => self.end(channel, id, Ok(Answer { reply, signature })),
         }
     }
 
-    pub(super) fn claim_pushed(&mut self, now: Time, push: Push, signature: Option<Signature>) {
+    pub(super) fn push(&mut self, channel: &mut Channel, push: Push, signature: Option<Signature>) {
         let (answer, refusal) = (|reply| Ok(Answer { reply, signature }), |why| Err(Failure::Refused(why)));
         let (session, ticket, end) = match push {
-            Push::Offered { session, ticket } => {
-                self.wait_ended(now, session, ticket, None);
-                return self.claim_offered(session, ticket);
+            Push::Offered { session, ticket } => return self.offered(channel, session, ticket),
+            Push::AwaitedElsewhere { session } => {
+                return self.end_awaits(channel.now, session, |_, _, _| true);
             }
-            Push::AwaitedElsewhere { session } => return self.replace_awaits(now, session, None),
             Push::Granted { session, ticket, fence } => {
                 (session, Some(ticket), answer(Reply::Granted { session, ticket, fence }))
             }
@@ -276,11 +318,11 @@ impl Upstream {
             _ => return,
         };
         if let Some(ticket) = ticket {
-            self.wait_ended(now, session, ticket, end.as_ref().ok());
+            self.wait_ended(channel.now, session, ticket, end.as_ref().ok());
         }
-        for id in self.calls.of(session, ticket) {
-            match self.calls.all.get_mut(&id).map(|call| &mut call.stage) {
-                Some(Stage::Queued(_)) => self.end_call(id, end.clone()),
+        for id in self.waiting_for(session, ticket) {
+            match self.all.get_mut(&id).map(|call| &mut call.stage) {
+                Some(Stage::Queued(_)) => self.end(channel, id, end.clone()),
                 Some(Stage::Sent(_, early)) => *early = Some(Box::new(end.clone())),
                 _ => {}
             }
@@ -288,50 +330,61 @@ impl Upstream {
     }
 
     /// Only the caller may take an offer, because it may be gone. So its wait ends, and it asks again.
-    fn claim_offered(&mut self, session: SessionId, ticket: Ticket) {
-        for id in self.calls.of(session, Some(ticket)) {
-            let Some(call) = self.calls.all.get_mut(&id) else { continue };
+    fn offered(&mut self, channel: &mut Channel, session: SessionId, ticket: Ticket) {
+        self.wait_ended(channel.now, session, ticket, None);
+        for id in self.waiting_for(session, Some(ticket)) {
+            let Some(call) = self.all.get_mut(&id) else { continue };
             call.wait_until = Time::ZERO;
             if let Stage::Queued(answer) = &call.stage {
                 let answer = Answer::clone(answer);
-                self.end_call(id, Ok(answer));
+                self.end(channel, id, Ok(answer));
             }
         }
     }
 
-    /// Their ends would be pushed to nobody.
-    pub(super) fn repeat_queued_claims(&mut self, now: Time) {
-        for (&id, call) in &mut self.calls.all {
-            if matches!(call.stage, Stage::Queued(_)) {
-                (call.stage, call.patience) = (Stage::Unsent, Patience::new(now));
-                self.calls.unsent.insert((call.rank, id));
-                self.timers.set(id, call.patience.until);
+    /// The calls for one claim of a session, or all its calls that wait.
+    fn waiting_for(&self, session: SessionId, ticket: Option<Ticket>) -> Vec<CallId> {
+        let first = ticket.map_or(WaitsFor::Several, WaitsFor::One);
+        let last = WaitsFor::One(ticket.unwrap_or(Ticket(u64::MAX)));
+        let range = (session, first, CallId(0))..=(session, last, CallId(u64::MAX));
+        self.by_claim.range(range).map(|(.., id)| *id).collect()
+    }
+
+    /// Tells the awaits that a claim waits no longer. `end` is the answer that a retry of it would get, if that is known.
+    fn wait_ended(&mut self, now: Time, session: SessionId, ticket: Ticket, end: Option<&Answer>) {
+        let grant = end.filter(|end| matches!(end.reply, Reply::Granted { .. } | Reply::GrantedWithNote(_)));
+        self.end_awaits(now, session, |_, tickets, awaited| {
+            if tickets.binary_search(&ticket).is_err() {
+                return false;
+            }
+            if let Some(grant) = grant {
+                awaited.ask_again.remove(&ticket);
+                awaited.granted.insert(ticket, grant.clone());
+            } else {
+                awaited.granted.remove(&ticket);
+                awaited.ask_again.insert(ticket);
+            }
+            true
+        });
+    }
+
+    /// Visits the awaits of a session that the leader has answered, each with its tickets and what it has heard. Those for
+    /// which `ends` is true end at the next tick.
+    fn end_awaits(
+        &mut self,
+        now: Time,
+        session: SessionId,
+        mut ends: impl FnMut(CallId, &[Ticket], &mut Awaited) -> bool,
+    ) {
+        let awaits = (session, WaitsFor::Several, CallId(0))..=(session, WaitsFor::Several, CallId(u64::MAX));
+        for &(.., id) in self.by_claim.range(awaits) {
+            if let Some(Call { stage: Stage::Queued(_), request, awaited: Some(awaited), timer, .. }) =
+                self.all.get_mut(&id)
+                && let Request::Await { tickets, .. } = request.inner()
+                && ends(id, tickets, awaited)
+            {
+                self.timers.set(id, timer, now);
             }
         }
-    }
-
-    pub(super) fn call_due(&mut self, now: Time, id: CallId) {
-        let Some(call) = self.calls.all.get_mut(&id) else { return };
-        if let Stage::Queued(answer) = &call.stage {
-            let answer = Answer::clone(answer);
-            return self.end_call(id, Ok(answer));
-        }
-        if !call.patience.lasts(now, self.connection.has_live_leader()) {
-            return self.end_call(id, Err(Failure::Unavailable));
-        }
-        self.timers.set(id, call.patience.until);
-        if let Stage::Paused = call.stage {
-            self.calls.put_back(id);
-        }
-    }
-}
-
-/// Whether the same request is likely to pass in a moment.
-pub(super) fn is_passing(refusal: &Refusal) -> bool {
-    match refusal {
-        Refusal::Busy { .. } => true,
-        // If nobody holds the version back, its raise is on the way.
-        Refusal::NotYet { held_by, .. } => held_by.is_empty(),
-        _ => false,
     }
 }

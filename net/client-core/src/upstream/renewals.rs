@@ -6,52 +6,43 @@
 use ::core::time::Duration;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
-use alloc::string::ToString;
 use alloc::vec::Vec;
 use palisade_types::{Refusal, Reply, SessionId, SessionToken, Ticket, Time};
 use palisade_wire::{ATTACH_SESSIONS_MAX, Request};
 
-use super::calls::is_passing;
-use super::{Action, CallId, Failure, Patience, Renewal, Upstream, What};
-use crate::api::LinkError;
-use crate::link::Peer;
+use super::types::{Action, CallId, Channel, Chunk, Failure, Frame, Renewal, Subject, Timeout};
+use crate::channel::ConnectionId;
+use crate::io::LinkError;
+use crate::retry::is_transient;
 use crate::timeouts::backoff;
+use crate::timers::Timers;
 
 /// Full frames on their way. More would only stand in front of the next single renewal.
 const FULL_FRAMES_MAX: usize = 16;
 /// The longest wait of a frame for another. That one may wait for a slow disk, because of a single session.
 const GATHER_MAX: Duration = Duration::from_millis(100);
 
-/// Sessions of one call that go into one frame.
-#[derive(Debug)]
-struct Part {
-    call: CallId,
-    sessions: Vec<(SessionToken, SessionId)>,
-}
-
-#[derive(Debug)]
-pub(super) struct Frame {
-    parts: Vec<Part>,
-    is_full: bool,
-}
-
 #[derive(Debug)]
 struct Renewing {
     so_far: Renewal,
-    /// Parts that are unsent or on their way.
-    parts: usize,
-    /// Sessions in no part. Those that the leader was too busy for come back here, until the rest is answered.
+    /// Chunks that are unsent or on their way.
+    chunks: usize,
+    /// Sessions in no chunk. Those that the leader was too busy for come back here, until the rest is answered.
     todo: Vec<(SessionToken, SessionId)>,
     attempts: u32,
-    patience: Patience,
+    timeout: Timeout,
+    timer: Time,
 }
 
+/// The renewals for one shard.
 #[derive(Debug, Default)]
 pub(super) struct Renewals {
+    pub(super) connection: ConnectionId,
+    timers: Timers<CallId>,
     calls: BTreeMap<CallId, Renewing>,
-    /// Unsent parts of one session, which go ahead of the lists.
-    singles: VecDeque<Part>,
-    lists: VecDeque<Part>,
+    /// Unsent chunks of one session, which go ahead of the lists.
+    singles: VecDeque<Chunk>,
+    lists: VecDeque<Chunk>,
     /// Sessions in both queues.
     unsent: usize,
     /// Full frames on their way.
@@ -62,15 +53,21 @@ pub(super) struct Renewals {
 }
 
 impl Renewals {
+    pub(super) fn new(connection: ConnectionId) -> Renewals {
+        Renewals { connection, ..Renewals::default() }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.calls.is_empty()
     }
 
-    pub(super) fn remove(&mut self, id: CallId) -> Option<Renewal> {
-        let call = self.calls.remove(&id)?;
+    pub(super) fn remove(&mut self, channel: &mut Channel, id: CallId) -> Option<Renewal> {
+        let mut call = self.calls.remove(&id)?;
+        self.timers.set(id, &mut call.timer, Time::FAR);
+        channel.touch(self.connection);
         // Calls mostly end in the order in which they came, so this keeps the queues short while there is no leader.
         for queue in [&mut self.singles, &mut self.lists] {
-            while let Some(gone) = queue.pop_front_if(|part| !self.calls.contains_key(&part.call)) {
+            while let Some(gone) = queue.pop_front_if(|chunk| !self.calls.contains_key(&chunk.call)) {
                 self.unsent -= gone.sessions.len();
             }
         }
@@ -78,11 +75,7 @@ impl Renewals {
     }
 
     pub(super) fn deadline(&self) -> Time {
-        self.gathers_until.filter(|_| self.unsent > 0).unwrap_or(Time::FAR)
-    }
-
-    pub(super) fn tick(&mut self, now: Time) {
-        self.gathers_until.take_if(|until| now >= *until);
+        self.gathers_until.filter(|_| self.unsent > 0).unwrap_or(Time::FAR).min(self.timers.next())
     }
 
     /// A frame is no longer on its way.
@@ -95,25 +88,25 @@ impl Renewals {
 
     pub(super) fn put_back(&mut self, frame: Frame) {
         self.landed(&frame);
-        for part in frame.parts.into_iter().rev() {
-            self.unsent += part.sessions.len();
-            self.queue_of(&part).push_front(part);
+        for chunk in frame.chunks.into_iter().rev() {
+            self.unsent += chunk.sessions.len();
+            self.queue_of(&chunk).push_front(chunk);
         }
     }
 
-    fn queue_of(&mut self, part: &Part) -> &mut VecDeque<Part> {
-        if part.sessions.len() == 1 { &mut self.singles } else { &mut self.lists }
+    fn queue_of(&mut self, chunk: &Chunk) -> &mut VecDeque<Chunk> {
+        if chunk.sessions.len() == 1 { &mut self.singles } else { &mut self.lists }
     }
 
     /// Queues what a call has to do.
     fn enqueue(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         let sessions = ::core::mem::take(&mut call.todo);
-        (call.parts, call.attempts) = (sessions.len().div_ceil(ATTACH_SESSIONS_MAX), call.attempts + 1);
+        (call.chunks, call.attempts) = (sessions.len().div_ceil(ATTACH_SESSIONS_MAX), call.attempts + 1);
         self.unsent += sessions.len();
-        for chunk in sessions.chunks(ATTACH_SESSIONS_MAX) {
-            let part = Part { call: id, sessions: chunk.to_vec() };
-            self.queue_of(&part).push_back(part);
+        for sessions in sessions.chunks(ATTACH_SESSIONS_MAX) {
+            let chunk = Chunk { call: id, sessions: sessions.to_vec() };
+            self.queue_of(&chunk).push_back(chunk);
         }
     }
 
@@ -124,21 +117,21 @@ impl Renewals {
             return None;
         }
         // The answer names sessions by their ids, so an id stands in a frame with one token only.
-        let (mut tokens, mut parts) = (BTreeMap::new(), Vec::new());
-        let fits = |part: &Part, tokens: &BTreeMap<SessionId, SessionToken>| {
-            tokens.len() + part.sessions.len() <= ATTACH_SESSIONS_MAX
-                && part.sessions.iter().all(|(token, id)| tokens.get(id).is_none_or(|other| other == token))
+        let (mut tokens, mut chunks) = (BTreeMap::new(), Vec::new());
+        let fits = |chunk: &Chunk, tokens: &BTreeMap<SessionId, SessionToken>| {
+            tokens.len() + chunk.sessions.len() <= ATTACH_SESSIONS_MAX
+                && chunk.sessions.iter().all(|(token, id)| tokens.get(id).is_none_or(|other| other == token))
         };
         for queue in [&mut self.singles, &mut self.lists] {
-            while let Some(part) = queue.pop_front_if(|part| fits(part, &tokens)) {
-                self.unsent -= part.sessions.len();
-                if self.calls.contains_key(&part.call) {
-                    tokens.extend(part.sessions.iter().map(|(token, id)| (*id, *token)));
-                    parts.push(part);
+            while let Some(chunk) = queue.pop_front_if(|chunk| fits(chunk, &tokens)) {
+                self.unsent -= chunk.sessions.len();
+                if self.calls.contains_key(&chunk.call) {
+                    tokens.extend(chunk.sessions.iter().map(|(token, id)| (*id, *token)));
+                    chunks.push(chunk);
                 }
             }
         }
-        if parts.is_empty() {
+        if chunks.is_empty() {
             return None;
         }
         match is_full {
@@ -146,14 +139,12 @@ impl Renewals {
             false => self.gathers_until = Some(now + GATHER_MAX),
         }
         let sessions = tokens.into_iter().map(|(id, token)| (token, id)).collect();
-        Some((Frame { parts, is_full }, Request::RenewWithTokens { sessions }))
+        Some((Frame { chunks, is_full }, Request::RenewWithTokens { sessions }))
     }
-}
 
-impl Upstream {
-    pub(super) fn begin_renewal(
+    pub(super) fn add(
         &mut self,
-        now: Time,
+        channel: &mut Channel,
         id: CallId,
         mut sessions: Vec<(SessionToken, SessionId)>,
     ) {
@@ -163,57 +154,62 @@ impl Upstream {
         if twice.is_some() || sessions.is_empty() {
             let reason = twice.map(|session| format!("session {session} is named with two secrets"));
             let refusal = reason.map(|reason| Failure::Refused(Refusal::BadRequest { reason }));
-            let result = refusal.map_or(Ok(Renewal::default()), Err);
-            return self.actions.push_back(Action::Renewed { call: id, result });
+            return channel
+                .emit(Action::Renewed { call: id, result: refusal.map_or(Ok(Renewal::default()), Err) });
         }
-        let patience = Patience::new(now);
-        let call = Renewing { so_far: Renewal::default(), parts: 0, todo: sessions, attempts: 0, patience };
-        self.renewals.calls.insert(id, call);
-        self.renewals.enqueue(id);
-        self.timers.set(id, patience.until);
+        let (timeout, mut timer) = (Timeout::new(channel.now), Time::FAR);
+        self.timers.set(id, &mut timer, timeout.until);
+        let so_far = Renewal::default();
+        self.calls.insert(id, Renewing { so_far, chunks: 0, todo: sessions, attempts: 0, timeout, timer });
+        self.enqueue(id);
+        channel.touch(self.connection).hurry();
     }
 
-    pub(super) fn end_renewal(&mut self, id: CallId, end: Result<(), Failure>) {
-        if let Some(renewal) = self.renewals.remove(id) {
-            self.timers.clear(id);
-            self.actions.push_back(Action::Renewed { call: id, result: end.map(|()| renewal) });
+    fn end(&mut self, channel: &mut Channel, id: CallId, end: Result<(), Failure>) {
+        if let Some(renewal) = self.remove(channel, id) {
+            channel.emit(Action::Renewed { call: id, result: end.map(|()| renewal) });
         }
     }
 
-    pub(super) fn send_renewals(&mut self, now: Time, peer: Peer) {
-        while peer.leads()
-            && self.connection.has_room()
-            && let Some((frame, request)) = self.renewals.next_frame(now)
+    pub(super) fn fail_all(&mut self, channel: &mut Channel, failure: &Failure) {
+        while let Some(&id) = self.calls.keys().next() {
+            self.end(channel, id, Err(failure.clone()));
+        }
+    }
+
+    pub(super) fn send(&mut self, channel: &mut Channel) {
+        while let Some(leader) = channel.peer_with_room(self.connection).filter(|peer| peer.leads())
+            && let Some((frame, request)) = self.next_frame(channel.now)
         {
-            if let Some(refusal) = peer.too_new(&request) {
-                self.frame_refused(now, frame, &refusal);
+            if let Some(refusal) = leader.too_new(&request) {
+                self.frame_refused(channel, frame, &refusal);
                 continue;
             }
-            self.renewals.frames += 1;
-            self.connection.send(now, What::Renewals(frame), &request);
+            self.frames += 1;
+            channel.send(self.connection, Subject::Renewals(frame), &request);
         }
     }
 
-    pub(super) fn renewals_answered(
+    pub(super) fn reply(
         &mut self,
-        now: Time,
+        channel: &mut Channel,
         frame: Frame,
         reply: Reply,
     ) -> Result<(), LinkError> {
         let (mut refused, mut lost) = match reply {
             Reply::RenewedWithTokens { refused, lost } => (refused, lost),
             Reply::Refused(refusal) => {
-                self.frame_refused(now, frame, &refusal);
+                self.frame_refused(channel, frame, &refusal);
                 return Ok(());
             }
             _ => {
-                self.renewals.put_back(frame);
-                return Err(LinkError::Protocol("an answer to another question".to_string()));
+                self.put_back(frame);
+                return Err(LinkError::wrong_answer());
             }
         };
         refused.sort_by_key(|(session, _)| *session);
         lost.sort_unstable();
-        self.frame_answered(now, frame, |call, token, session| match of(&refused, session).first() {
+        self.frame_answered(channel, frame, |call, token, session| match of(&refused, session).first() {
             Some((_, refusal)) if refusal.is_final() => call.so_far.refused.push((session, refusal.clone())),
             Some(_) => call.todo.push((token, session)),
             None => call.so_far.lost.extend_from_slice(of::<Ticket>(&lost, session)),
@@ -221,45 +217,55 @@ impl Upstream {
         Ok(())
     }
 
-    fn frame_refused(&mut self, now: Time, frame: Frame, refusal: &Refusal) {
-        if !is_passing(refusal) {
+    fn frame_refused(&mut self, channel: &mut Channel, frame: Frame, refusal: &Refusal) {
+        if !is_transient(refusal) {
             let failure = Failure::Refused(refusal.clone());
-            frame.parts.iter().for_each(|part| self.end_renewal(part.call, Err(failure.clone())));
+            frame.chunks.iter().for_each(|chunk| self.end(channel, chunk.call, Err(failure.clone())));
         }
-        self.frame_answered(now, frame, |call, token, session| call.todo.push((token, session)));
+        self.frame_answered(channel, frame, |call, token, session| call.todo.push((token, session)));
     }
 
     fn frame_answered(
         &mut self,
-        now: Time,
+        channel: &mut Channel,
         frame: Frame,
-        judge: impl Fn(&mut Renewing, SessionToken, SessionId),
+        record: impl Fn(&mut Renewing, SessionToken, SessionId),
     ) {
-        self.renewals.landed(&frame);
-        for Part { call: id, sessions } in frame.parts {
-            let Some(call) = self.renewals.calls.get_mut(&id) else { continue };
-            sessions.into_iter().for_each(|(token, session)| judge(call, token, session));
-            call.parts -= 1;
-            match (call.parts, call.todo.is_empty()) {
-                (0, true) => self.end_renewal(id, Ok(())),
+        self.landed(&frame);
+        for Chunk { call: id, sessions } in frame.chunks {
+            let Some(call) = self.calls.get_mut(&id) else { continue };
+            sessions.into_iter().for_each(|(token, session)| record(call, token, session));
+            call.chunks -= 1;
+            match (call.chunks, call.todo.is_empty()) {
+                (0, true) => self.end(channel, id, Ok(())),
                 (0, false) => {
-                    let again = now + backoff(&self.config, call.attempts - 1, &mut self.rng);
-                    self.timers.set(id, again.min(call.patience.until));
+                    let again =
+                        channel.now + backoff(&channel.cluster.config, call.attempts - 1, &mut channel.rng);
+                    self.timers.set(id, &mut call.timer, again.min(call.timeout.until));
                 }
                 _ => {}
             }
         }
     }
 
-    pub(super) fn renewal_due(&mut self, now: Time, id: CallId) {
-        let Some(call) = self.renewals.calls.get_mut(&id) else { return };
-        let is_paused = call.parts == 0;
-        if !call.patience.lasts(now, !is_paused && self.connection.has_live_leader()) {
-            return self.end_renewal(id, Err(Failure::Unavailable));
+    pub(super) fn tick(&mut self, channel: &mut Channel) {
+        let now = channel.now;
+        if self.gathers_until.take_if(|until| now >= *until).is_some() {
+            channel.touch(self.connection);
         }
-        self.timers.set(id, call.patience.until);
-        if is_paused {
-            self.renewals.enqueue(id);
+        while let Some(id) = self.timers.due(now)
+            && let Some(call) = self.calls.get_mut(&id)
+        {
+            let is_paused = call.chunks == 0;
+            if !call.timeout.lasts(now, !is_paused && channel.has_live_leader(self.connection)) {
+                self.end(channel, id, Err(Failure::Unavailable));
+                continue;
+            }
+            self.timers.set(id, &mut call.timer, call.timeout.until);
+            if is_paused {
+                self.enqueue(id);
+                channel.touch(self.connection);
+            }
         }
     }
 }

@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 use palisade_types::shards::{all_shards, shard_of, shard_of_prefix};
 use palisade_types::{ClusterIdentity, Cursor, LogIndex, Mutant, Mutants, Selector, ShardId};
 
-use super::stream::{Stream, Told};
-use super::{Listing, NoteItem, WatchFrom, WatchItem};
+use super::stream::Stream;
+use super::types::{Listing, NoteItem, WatchFrom, WatchItem, WatchNews};
 
 /// What the owner is to do with the stream of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,8 +38,9 @@ enum Stage {
     Owes(Listing),
 }
 
+/// The stream of one shard.
 #[derive(Debug)]
-struct Lane {
+struct Source {
     shard: ShardId,
     stage: Stage,
     /// The application has been told all up to here.
@@ -47,7 +48,7 @@ struct Lane {
     /// It has begun this round, or begun it again.
     goes_first: bool,
     /// A node has accepted it.
-    has_stood: bool,
+    was_accepted: bool,
     /// It has marked progress since that was last told.
     has_marked: bool,
 }
@@ -55,7 +56,7 @@ struct Lane {
 #[derive(Debug)]
 pub(super) struct Merge {
     /// In the order of their shards.
-    lanes: Vec<Lane>,
+    sources: Vec<Source>,
     cluster: ClusterIdentity,
     /// `Listing` has been told, and `Listed` has not.
     is_listing: bool,
@@ -91,16 +92,16 @@ impl Merge {
             let own = known.zip(upto(shard)).map(|(known, upto)| Cursor::new(known.cluster, shard, upto));
             (shard, Stream::new(selector.clone(), own.map_or_else(|| from.clone(), WatchFrom::Cursor)))
         };
-        let lane = |shard: ShardId| Lane {
+        let source = |shard: ShardId| Source {
             shard,
             stage: if *from == WatchFrom::Present { Stage::Asked } else { Stage::Follows },
             upto: upto(shard),
             goes_first: false,
-            has_stood: false,
+            was_accepted: false,
             has_marked: false,
         };
         let merge = Merge {
-            lanes: shards.iter().copied().map(lane).collect(),
+            sources: shards.iter().copied().map(source).collect(),
             cluster: known.map(|known| known.cluster).unwrap_or_default(),
             is_listing: false,
             cues: VecDeque::new(),
@@ -110,12 +111,12 @@ impl Merge {
     }
 
     pub(super) fn shards(&self) -> impl ExactSizeIterator<Item = ShardId> {
-        self.lanes.iter().map(|lane| lane.shard)
+        self.sources.iter().map(|source| source.shard)
     }
 
     /// Whether any shard has told anything.
     pub(super) fn has_begun(&self) -> bool {
-        self.lanes.iter().any(|lane| lane.has_stood)
+        self.sources.iter().any(|source| source.was_accepted)
     }
 
     /// Where to go on behind what has been told. Nowhere during a listing, or while a shard's revision is unknown.
@@ -128,26 +129,25 @@ impl Merge {
         self.cues.pop_front()
     }
 
-    /// The application has heard that a shard is lost, and so is to hear when that is back.
-    pub(super) fn broke(&mut self, shard: ShardId) {
-        self.lanes.iter_mut().filter(|lane| lane.shard == shard).for_each(|lane| lane.has_marked = true);
-    }
-
     /// Takes what the stream of a shard tells, and returns what the application is told.
-    pub(super) fn take(&mut self, shard: ShardId, told: Told) -> Option<Told> {
-        let at = self.lanes.binary_search_by_key(&shard, |lane| lane.shard).ok()?;
-        let lane = &mut self.lanes[at];
-        if let Stage::Held | Stage::Owes(_) = lane.stage {
-            return None;
-        }
-        lane.has_stood = true;
-        let item = match told {
-            Told::Note(note) => {
-                return Some(Told::Note(NoteItem { cursor: self.moved(at, note.cursor), ..note }));
+    pub(super) fn take(&mut self, shard: ShardId, news: WatchNews) -> Option<WatchNews> {
+        let at = self.sources.binary_search_by_key(&shard, |source| source.shard).ok()?;
+        let source = &mut self.sources[at];
+        let item = match news {
+            WatchNews::Failed(_) => return Some(news),
+            WatchNews::Broken => {
+                // The application hears that the shard is lost, and so is to hear when it is back.
+                source.has_marked = true;
+                return Some(news);
             }
-            Told::Item(item) => item,
+            _ if matches!(source.stage, Stage::Held | Stage::Owes(_)) => return None,
+            WatchNews::Note(note) => {
+                return Some(WatchNews::Note(NoteItem { cursor: self.moved(at, note.cursor), ..note }));
+            }
+            WatchNews::Item(item) => item,
         };
-        Some(Told::Item(match item {
+        source.was_accepted = true;
+        Some(WatchNews::Item(match item {
             WatchItem::Listing(why) => self.listing(at, why)?,
             WatchItem::Row(row) => WatchItem::Row(row),
             WatchItem::Listed { cursor } => {
@@ -166,15 +166,15 @@ impl Merge {
 
     /// Notes the cursor of a shard, and returns that of all.
     fn moved(&mut self, at: usize, cursor: Option<Cursor>) -> Option<Cursor> {
-        let (cursor, lane) = (cursor?, &mut self.lanes[at]);
-        (self.cluster, lane.upto) = (cursor.cluster, cursor.revision(lane.shard));
+        let (cursor, source) = (cursor?, &mut self.sources[at]);
+        (self.cluster, source.upto) = (cursor.cluster, cursor.revision(source.shard));
         self.widened(cursor)
     }
 
     fn widened(&self, mut cursor: Cursor) -> Option<Cursor> {
         cursor.revisions.clear();
-        for lane in &self.lanes {
-            cursor.revisions.push((lane.shard, lane.upto.filter(|_| !self.is_listing)?));
+        for source in &self.sources {
+            cursor.revisions.push((source.shard, source.upto.filter(|_| !self.is_listing)?));
         }
         Some(cursor)
     }
@@ -182,12 +182,12 @@ impl Merge {
     /// Whether to pass a shard's mark on: when all have marked, or one a second time. So progress is told about as often
     /// as by one node, also while a shard is dead or too busy to mark.
     fn is_due(&mut self, at: usize) -> bool {
-        let is_again = ::core::mem::replace(&mut self.lanes[at].has_marked, true);
-        let is_last = self.lanes.iter().all(|lane| lane.has_marked);
-        let is_due = (is_again || is_last) && self.lanes.iter().all(|lane| lane.has_stood);
+        let is_again = ::core::mem::replace(&mut self.sources[at].has_marked, true);
+        let is_last = self.sources.iter().all(|source| source.has_marked);
+        let is_due = (is_again || is_last) && self.sources.iter().all(|source| source.was_accepted);
         if is_due {
-            self.lanes.iter_mut().for_each(|lane| lane.has_marked = false);
-            self.lanes[at].has_marked = !is_last;
+            self.sources.iter_mut().for_each(|source| source.has_marked = false);
+            self.sources[at].has_marked = !is_last;
         }
         is_due
     }
@@ -195,14 +195,14 @@ impl Merge {
     /// A node has accepted the listing of a shard.
     fn listing(&mut self, at: usize, why: Listing) -> Option<WatchItem> {
         let was_listing = ::core::mem::replace(&mut self.is_listing, true);
-        let lane = &mut self.lanes[at];
-        match ::core::mem::replace(&mut lane.stage, Stage::Lists) {
+        let source = &mut self.sources[at];
+        match ::core::mem::replace(&mut source.stage, Stage::Lists) {
             Stage::Asked if was_listing => return None,
             // The first of a watch that begins with the present state: all have been asked.
             Stage::Asked => {}
             Stage::Follows if was_listing => {
-                lane.stage = Stage::Owes(why);
-                self.cues.push_back((lane.shard, Cue::Hold));
+                source.stage = Stage::Owes(why);
+                self.cues.push_back((source.shard, Cue::Hold));
                 return None;
             }
             _ if self.mutants.has(Mutant::OneShardListsAlone) => {}
@@ -212,32 +212,32 @@ impl Merge {
     }
 
     fn begin_round(&mut self, first: usize, why: Listing) {
-        self.lanes[first].goes_first = true;
-        for (_, lane) in self.lanes.iter_mut().enumerate().filter(|(at, _)| *at != first) {
+        self.sources[first].goes_first = true;
+        for (_, source) in self.sources.iter_mut().enumerate().filter(|(at, _)| *at != first) {
             let (stage, cue) =
-                if lane.goes_first { (Stage::Asked, Cue::List(why)) } else { (Stage::Held, Cue::Hold) };
-            if ::core::mem::replace(&mut lane.stage, stage) != stage {
-                self.cues.push_back((lane.shard, cue));
+                if source.goes_first { (Stage::Asked, Cue::List(why)) } else { (Stage::Held, Cue::Hold) };
+            if ::core::mem::replace(&mut source.stage, stage) != stage {
+                self.cues.push_back((source.shard, cue));
             }
         }
     }
 
     /// The listing of a shard is whole. Once none is under way, those that were held list, or else the round is over.
     fn listed(&mut self, at: usize) {
-        self.lanes[at].stage = Stage::Follows;
-        if self.lanes.iter().any(|lane| matches!(lane.stage, Stage::Asked | Stage::Lists)) {
+        self.sources[at].stage = Stage::Follows;
+        if self.sources.iter().any(|source| matches!(source.stage, Stage::Asked | Stage::Lists)) {
             return;
         }
-        self.is_listing = self.lanes.iter().any(|lane| lane.stage == Stage::Held);
-        for lane in &mut self.lanes {
-            lane.goes_first &= self.is_listing;
-            let (stage, why) = match lane.stage {
+        self.is_listing = self.sources.iter().any(|source| source.stage == Stage::Held);
+        for source in &mut self.sources {
+            source.goes_first &= self.is_listing;
+            let (stage, why) = match source.stage {
                 Stage::Held => (Stage::Asked, Listing::Asked),
                 Stage::Owes(why) if !self.is_listing => (Stage::Follows, why),
                 _ => continue,
             };
-            lane.stage = stage;
-            self.cues.push_back((lane.shard, Cue::List(why)));
+            source.stage = stage;
+            self.cues.push_back((source.shard, Cue::List(why)));
         }
     }
 }

@@ -7,19 +7,13 @@ use alloc::vec::Vec;
 use palisade_types::{Actor, AnyEvent, ClusterIdentity, Cursor, Events, LogIndex, NodeId, Selector, ShardId};
 use palisade_wire::{Push, Request, WatchEnd};
 
-use super::{Listing, NoteItem, WatchError, WatchFrom, WatchItem};
-use crate::api::LinkError;
+use super::types::{Listing, NoteItem, WatchError, WatchFrom, WatchItem, WatchNews};
+use crate::io::LinkError;
 
 pub(super) type Position = (ClusterIdentity, ShardId, LogIndex);
 
-/// What a stream has for the application.
-pub(super) enum Told {
-    Item(WatchItem),
-    Note(NoteItem),
-}
-
-/// Takes it, with the owner of its session.
-type Tell<'a> = &'a mut dyn FnMut(Told, Option<Actor>);
+/// Takes an item or a note, with the owner of its session.
+type Tell<'a> = &'a mut dyn FnMut(WatchNews, Option<Actor>);
 
 /// Whether the node still has the watch after a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +43,7 @@ pub(super) struct Stream {
     /// It is being told.
     listing: bool,
     /// Of this revision so many events have been told, but not all.
-    part: (LogIndex, u32),
+    partial: (LogIndex, u32),
     /// So many of them are still to be passed over, because they are told again.
     skip: u32,
     /// Nodes that cannot serve it, such as those that no longer keep what is needed.
@@ -71,7 +65,7 @@ impl Stream {
             known,
             list,
             listing: false,
-            part: (LogIndex(0), 0),
+            partial: (LogIndex(0), 0),
             skip: 0,
             unable: BTreeSet::new(),
         }
@@ -97,11 +91,11 @@ impl Stream {
             return Err(WatchError::ClusterReset);
         }
         self.unable.clear();
-        self.skip = if self.list.is_none() { self.part.1 } else { 0 };
+        self.skip = if self.list.is_none() { self.partial.1 } else { 0 };
         if let Some(why) = self.list.take() {
             self.listing = true;
-            self.part = (LogIndex(0), 0);
-            tell(Told::Item(WatchItem::Listing(why)), None);
+            self.partial = (LogIndex(0), 0);
+            tell(WatchNews::Item(WatchItem::Listing(why)), None);
         } else {
             self.progress(tell);
         }
@@ -161,7 +155,7 @@ impl Stream {
 
     fn progress(&self, tell: Tell<'_>) {
         if let Some(cursor) = self.cursor() {
-            tell(Told::Item(WatchItem::Progress { cursor }), None);
+            tell(WatchNews::Item(WatchItem::Progress { cursor }), None);
         }
     }
 
@@ -171,8 +165,8 @@ impl Stream {
         if upto < *revision {
             return Err(LinkError::Protocol("a watch went back in time".to_string()));
         }
-        if upto >= self.part.0 {
-            self.part = (LogIndex(0), 0);
+        if upto >= self.partial.0 {
+            self.partial = (LogIndex(0), 0);
         }
         *revision = upto;
         Ok(())
@@ -187,7 +181,9 @@ impl Stream {
     ) -> Result<(), LinkError> {
         for (event, actor) in decoded(events)? {
             match event {
-                AnyEvent::Plain(row) if row.what.is_present() => tell(Told::Item(WatchItem::Row(row)), actor),
+                AnyEvent::Plain(row) if row.what.is_present() => {
+                    tell(WatchNews::Item(WatchItem::Row(row)), actor)
+                }
                 event => tell(change(event, false, None), actor),
             }
         }
@@ -195,7 +191,7 @@ impl Stream {
             self.move_to(upto)?;
             self.listing = false;
             if let Some(cursor) = self.cursor() {
-                tell(Told::Item(WatchItem::Listed { cursor }), None);
+                tell(WatchNews::Item(WatchItem::Listed { cursor }), None);
             }
         }
         Ok(())
@@ -218,7 +214,7 @@ impl Stream {
             if revision <= known {
                 return Err(LinkError::Protocol("a change that was known already".to_string()));
             }
-            if revision == self.part.0 && self.skip > 0 && !coalesced {
+            if revision == self.partial.0 && self.skip > 0 && !coalesced {
                 // It was told before the connection broke in the midst of a revision.
                 self.skip -= 1;
                 continue;
@@ -226,8 +222,8 @@ impl Stream {
             let more = rest
                 .peek()
                 .map_or(continued && last == Some(revision), |(next, _)| next.revision() == revision);
-            let told = if self.part.0 == revision { self.part.1 } else { 0 };
-            self.part = (revision, told + 1);
+            let told = if self.partial.0 == revision { self.partial.1 } else { 0 };
+            self.partial = (revision, told + 1);
             let upto = match (coalesced && rest.peek().is_some(), more) {
                 // What was left out before this change may have its newest behind it.
                 (true, _) => known,
@@ -248,9 +244,9 @@ fn decoded(events: &Events) -> Result<Vec<(AnyEvent, Option<Actor>)>, LinkError>
     events.decode_with_actors().map_err(|error| LinkError::Protocol(error.to_string()))
 }
 
-fn change(event: AnyEvent, coalesced: bool, cursor: Option<Cursor>) -> Told {
+fn change(event: AnyEvent, coalesced: bool, cursor: Option<Cursor>) -> WatchNews {
     match event {
-        AnyEvent::Plain(event) => Told::Item(WatchItem::Change { event, coalesced, cursor }),
-        AnyEvent::Note(event) => Told::Note(NoteItem { event, coalesced, cursor }),
+        AnyEvent::Plain(event) => WatchNews::Item(WatchItem::Change { event, coalesced, cursor }),
+        AnyEvent::Note(event) => WatchNews::Note(NoteItem { event, coalesced, cursor }),
     }
 }

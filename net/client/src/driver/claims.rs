@@ -1,4 +1,4 @@
-//! Claims: from their handles to the core, and what it says of them back.
+//! Claims: from their handles to the router, and what it says of them back.
 
 use std::time::Duration;
 
@@ -52,9 +52,9 @@ impl Driver {
             Wait::Forever => Time::FAR,
         };
         let claim = *reporter.id.get_or_init(|| match spec {
-            ClaimSpec::Acquire(spec) => self.core.acquire(now, session, spec),
-            ClaimSpec::Place(spec, size) => self.core.acquire_place(now, session, spec, size),
-            ClaimSpec::Once(spec) => self.core.once(now, session, spec),
+            ClaimSpec::Acquire(spec) => self.router.acquire(now, session, spec),
+            ClaimSpec::Place(spec, size) => self.router.acquire_place(now, session, spec, size),
+            ClaimSpec::Once(spec) => self.router.once(now, session, spec),
         });
         let entry =
             ClaimEntry { session, reporter, is_granted: false, is_job, since: now, limit, downgrading: None };
@@ -64,20 +64,21 @@ impl Driver {
         }
     }
 
-    /// The core ends a wait only by the leader's word, which an outage would hold back until the session is lost. Returns
+    /// The router ends a wait only by the leader's word, which an outage would hold back until the session is lost. Returns
     /// whether a claim was ended.
     pub(super) fn end_unserved_claims(&mut self, now: Time) -> bool {
         let mut has_ended = false;
         while let Some(&(_, claim)) = self.limits.first().filter(|(at, _)| *at <= now) {
             self.limits.pop_first();
             let Some(entry) = self.claims.get_mut(&claim) else { continue };
-            if self.core.has_leader_for(claim) {
+            if self.router.has_leader_for(claim) {
                 entry.limit = now + GRACE;
                 self.limits.insert((entry.limit, claim));
                 continue;
             }
-            let error = CallError::Unavailable { waited: now.since(entry.since), last: self.trouble.text() };
-            self.core.abandon(now, claim);
+            let error =
+                CallError::Unavailable { waited: now.since(entry.since), last: self.links.diagnosis.text() };
+            self.router.abandon(now, claim);
             self.end_claim(claim, End::failed(error));
             has_ended = true;
         }
@@ -92,13 +93,13 @@ impl Driver {
 
     pub(super) fn release(&mut self, now: Time, report: &Report) {
         if let Some((claim, _)) = self.claim_of(report) {
-            self.core.release(now, claim);
+            self.router.release(now, claim);
         }
     }
 
     pub(super) fn abandon(&mut self, now: Time, report: &Report) {
         if let Some((claim, _)) = self.claim_of(report) {
-            self.core.abandon(now, claim);
+            self.router.abandon(now, claim);
             self.end_claim(claim, End::Stopped);
         }
     }
@@ -106,7 +107,7 @@ impl Driver {
     pub(super) fn downgrade(&mut self, now: Time, report: &Report, reply: Downgraded) {
         if let Some((claim, entry)) = self.claim_of(report).filter(|(_, entry)| !entry.is_lost()) {
             entry.downgrading = Some(reply);
-            self.core.downgrade(now, claim);
+            self.router.downgrade(now, claim);
         }
     }
 
@@ -114,26 +115,26 @@ impl Driver {
         if let Some(entry) = self.claims.get_mut(&claim) {
             entry.is_granted = true;
             self.limits.remove(&(entry.limit, claim));
-            if let Some(part) = self.core.holder(claim) {
+            if let Some(part) = self.router.holder(claim) {
                 let _ = entry.reporter.holder.set(part);
             }
             // Nobody waits any more? Then the claim's abandoning is already on its way to us.
-            entry.reporter.grant((fence, self.core.signature(claim)), self.core.note(claim).cloned());
+            entry.reporter.grant((fence, self.router.signature(claim)), self.router.note(claim).cloned());
         }
     }
 
     /// The cluster is full. A job does not wait for room: the end of its wait would say that it runs elsewhere.
     pub(super) fn claim_delayed(&mut self, claim: ClaimId, refusal: Refusal) {
-        self.trouble.note(refusal.to_string());
+        self.links.diagnosis.note(None, refusal.to_string());
         if self.claims.get(&claim).is_some_and(|entry| entry.is_job && !entry.is_granted) {
-            self.core.abandon(clock::now(), claim);
+            self.router.abandon(clock::now(), claim);
             self.end_claim(claim, End::failed(CallError::Refused(refusal)));
         }
     }
 
     pub(super) fn claim_converted(&mut self, claim: ClaimId, result: Result<Fence, Refusal>) {
         if let Some(reply) = self.claims.get_mut(&claim).and_then(|entry| entry.downgrading.take()) {
-            let _ = reply.send(result.map(|fence| (fence, self.core.signature(claim))));
+            let _ = reply.send(result.map(|fence| (fence, self.router.signature(claim))));
         }
     }
 

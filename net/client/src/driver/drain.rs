@@ -11,7 +11,7 @@ use crate::command::{Drain, Tag};
 use crate::error::{CallError, LostReason};
 
 impl Driver {
-    /// Nothing new is asked for in a session that is being shut down. Of one that is over the core says so.
+    /// Nothing new is asked for in a session that is being shut down. Of one that is over the router says so.
     pub(super) fn admit(&self, session: SessionHandle) -> Result<(), CallError> {
         match self.drains.contains_key(&session) {
             true => Err(CallError::SessionLost(LostReason::ShuttingDown)),
@@ -29,7 +29,7 @@ impl Driver {
         // The lease itself goes on to its end: until then nobody else is granted anything of it.
         entry.lease.miss();
         entry.lose(LostReason::ShuttingDown);
-        self.core.stop_renewing(now, handle);
+        self.router.stop_renewing(now, handle);
         let (mut left, mut waiting) = (0, Vec::new());
         for (id, claim) in self.claims.iter().filter(|(_, claim)| claim.session == handle) {
             if claim.is_granted {
@@ -42,7 +42,7 @@ impl Driver {
         let (draining, how_far) = watch::channel(Drain { left, over: None });
         self.drains.insert(handle, draining);
         for claim in waiting {
-            self.core.abandon(now, claim);
+            self.router.abandon(now, claim);
             self.end_claim(claim, End::failed(CallError::SessionLost(LostReason::ShuttingDown)));
         }
         let _ = reply.send(how_far);

@@ -7,8 +7,8 @@ use palisade_client_core::Router;
 use palisade_types::{NodeId, ShardId};
 use tokio::task::JoinSet;
 
-use crate::client::Trouble;
 use crate::config::ClientConfig;
+use crate::diagnosis::Diagnosis;
 use crate::link::Dialer;
 
 /// How long an endpoint may take to name its cluster.
@@ -30,8 +30,8 @@ impl Notices {
         Notices { leaders: BTreeMap::new(), unchecked, checks: JoinSet::new(), dialer }
     }
 
-    pub(super) fn follow_leaders(&mut self, core: &Router) {
-        for (shard, leader) in core.leaders() {
+    pub(super) fn follow_leaders(&mut self, router: &Router) {
+        for (shard, leader) in router.leaders() {
             if let Some(before) = self.leaders.insert(shard, leader).filter(|before| *before != leader) {
                 tracing::warn!(%shard, %before, %leader, "the leader has changed");
             }
@@ -40,15 +40,15 @@ impl Notices {
 
     /// Asks the endpoints that are not members' addresses for their cluster, at the first call. Otherwise a client would
     /// meet a wrong endpoint only in a failover, while other processes take their locks there.
-    pub(super) fn check_endpoints(&mut self, core: &Router, trouble: &Trouble) {
-        let Some(layout) = (!self.unchecked.is_empty()).then(|| core.layout()).flatten() else { return };
+    pub(super) fn check_endpoints(&mut self, router: &Router, diagnosis: &Diagnosis) {
+        let Some(layout) = (!self.unchecked.is_empty()).then(|| router.layout()).flatten() else { return };
         let is_unknown = |endpoint: &String| layout.members.iter().all(|member| member.address != *endpoint);
         for endpoint in self.unchecked.drain(..).filter(is_unknown) {
-            let (dialer, trouble, own) = (self.dialer.clone(), trouble.clone(), layout.cluster);
+            let (dialer, diagnosis, own) = (self.dialer.clone(), diagnosis.clone(), layout.cluster);
             self.checks.spawn(async move {
                 let named = tokio::time::timeout(ANSWER_TIME, dialer.cluster_at(&endpoint)).await;
                 if matches!(named, Ok(Ok(cluster)) if cluster != own) {
-                    trouble.note_stranger(&endpoint);
+                    diagnosis.note_stranger(&endpoint);
                 }
             });
         }

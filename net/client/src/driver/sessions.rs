@@ -1,4 +1,4 @@
-//! Sessions: from their handles to the core, and what it says of them and their leases back.
+//! Sessions: from their handles to the router, and what it says of them and their leases back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Driver {
     pub(super) fn open(&mut self, now: Time, spec: SessionSpec, entry: SessionEntry) {
         // An answer that is dropped says that the client has stopped.
         let Ok(token) = random() else { return };
-        let handle = self.core.open_session(now, spec, SessionToken(u128::from_le_bytes(token)));
+        let handle = self.router.open_session(now, spec, SessionToken(u128::from_le_bytes(token)));
         self.session_tags.insert(entry.tag, handle);
         self.sessions.insert(handle, entry);
     }
@@ -55,14 +55,14 @@ impl Driver {
             entry.lease.void();
             entry.closing = reply.or(entry.closing.take());
         }
-        self.core.close_session(now, *handle);
+        self.router.close_session(now, *handle);
     }
 
     pub(super) fn session_opened(&mut self, opened: Opened) {
         let handle = opened.handle;
         let Some(entry) = self.sessions.get_mut(&handle) else { return };
         (entry.ttl, entry.id) = (opened.ttl, Some(opened.session));
-        if let Some(deadline) = self.core.deadline(handle) {
+        if let Some(deadline) = self.router.deadline(handle) {
             entry.lease.extend(deadline, deadline + margin(entry.ttl));
         }
         if let Some(reply) = entry.opening.take() {
@@ -84,7 +84,7 @@ impl Driver {
         let id = self.sessions.get(&handle).and_then(|entry| entry.id);
         self.session_over(handle, reason.clone());
         if let Some(session) = id {
-            let last_problem = (reason == LostReason::DeadlinePassed).then(|| self.trouble.text());
+            let last_problem = (reason == LostReason::DeadlinePassed).then(|| self.links.diagnosis.text());
             tracing::warn!(%session, %reason, last_problem, "a session is lost, with all its locks");
         }
     }

@@ -1,22 +1,18 @@
 //! The watches of one identity: the task that drives them, with its connections.
 
-use palisade_client_core::{self as core, Input, WatchError, WatchNews, WatchesAction};
+use palisade_client_core::{self as core, WatchError, WatchEvent, WatchNews};
 pub use palisade_client_core::{WatchFrom, WatchId};
-use palisade_types::{Refusal, Selector};
+use palisade_types::{Refusal, Selector, Time};
 use tokio::sync::mpsc;
 
-use super::{CLIENT, Failure, Identity};
-use crate::clock::{self, Alarm};
+use super::Identity;
+use super::failure::Failure;
+use super::task::{ORDERS_PER_TURN, connect};
+use crate::clock;
 use crate::config::ClientConfig;
-use crate::driver::random;
 use crate::error::ConnectError;
-use crate::link::Dialer;
-use crate::links::{Ended, Links};
-use crate::rejections::{AuthenticationError, ShardRejections};
+use crate::links::{Links, Notice};
 use crate::watch::{NoteItem, WatchItem};
-
-/// Orders taken before what they ask is sent.
-const ORDERS_PER_TURN: usize = 1_024;
 
 /// What a watch tells.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,20 +47,9 @@ impl Watches {
         identity: Identity,
         tell: impl FnMut(Vec<(WatchId, News)>) + Send + 'static,
     ) -> Result<Watches, ConnectError> {
-        let config = config.clone().settled();
-        if let Some(fault) = config.fault() {
-            return Err(ConnectError::Config(fault));
-        }
-        let unfit = |error: &dyn std::error::Error| ConnectError::Config(error.to_string());
-        let seed = random().map(u64::from_le_bytes).map_err(|error| unfit(&error))?;
-        let alarm = Alarm::new().map_err(|error| unfit(&error))?;
-        let mut core = core::Watches::new(config.for_core(), seed).map_err(|error| unfit(&error))?;
-        core.allow_side_links(config.side_links(*CLIENT));
-        let links = Links::new(Dialer::for_identity(&config, identity));
+        let (watches, links) = connect(config, identity, core::Watches::new)?;
         let (orders, inbox) = mpsc::unbounded_channel();
-        let task =
-            Task { core, links, rejections: ShardRejections::new(&config.endpoints), news: Vec::new() };
-        tokio::spawn(task.run(inbox, alarm, tell));
+        tokio::spawn(run(watches, links, inbox, tell));
         Ok(Watches(orders))
     }
 
@@ -80,76 +65,38 @@ impl Watches {
     }
 }
 
-struct Task {
-    core: core::Watches,
-    links: Links,
-    rejections: ShardRejections,
-    news: Vec<(WatchId, News)>,
-}
-
-impl Task {
-    async fn run(
-        mut self,
-        mut inbox: mpsc::UnboundedReceiver<Order>,
-        mut alarm: Alarm,
-        mut tell: impl FnMut(Vec<(WatchId, News)>),
-    ) {
-        let mut orders = Vec::new();
-        while alarm.set(self.core.next_deadline()).is_ok() {
-            tokio::select! {
-                ended = self.links.deliver(&mut self.core) => self.note_end(ended),
-                Ok(()) = alarm.rung() => self.core.handle(clock::now(), Input::Tick),
-                count = inbox.recv_many(&mut orders, ORDERS_PER_TURN) => {
-                    if count == 0 {
-                        return;
-                    }
-                    let now = clock::now();
-                    orders.drain(..).for_each(|order| match order {
-                        Order::Add(id, selector, from) => self.core.add(now, id, selector, from),
-                        Order::Remove(id) => self.core.remove(now, id),
-                    });
+async fn run(
+    mut watches: core::Watches,
+    mut links: Links,
+    mut inbox: mpsc::UnboundedReceiver<Order>,
+    mut tell: impl FnMut(Vec<(WatchId, News)>),
+) -> Option<()> {
+    let mut orders = Vec::new();
+    loop {
+        tokio::select! {
+            woken = links.wait(&mut watches, Time::FAR, Time::FAR) => woken.ok()?,
+            count = inbox.recv_many(&mut orders, ORDERS_PER_TURN) => (count > 0).then_some(())?,
+        }
+        let (now, mut all) = (clock::now(), Vec::new());
+        orders.drain(..).for_each(|order| match order {
+            Order::Add(id, selector, from) => watches.add(now, id, selector, from),
+            Order::Remove(id) => watches.remove(now, id),
+        });
+        while let Some(notice) = links.poll(&mut watches, now) {
+            match notice {
+                Notice::Event(WatchEvent { id, news, .. }) => all.push((id, news.into())),
+                Notice::Rejected(_, error) => {
+                    let failed = News::Failed(error.into());
+                    all.extend(watches.clear(now).into_iter().map(|id| (id, failed.clone())));
                 }
-            }
-            self.act();
-            if !self.news.is_empty() {
-                tell(std::mem::take(&mut self.news));
-                // A long listing must leave the thread to its readers, and to renewals.
-                tokio::task::yield_now().await;
+                Notice::Up(..) => {}
             }
         }
-    }
-
-    fn note_end(&mut self, ended: Option<Ended>) {
-        if let Some((endpoint, end)) = ended {
-            let rejection = self.rejections.of(self.core.shard_at(&endpoint)).ended(&endpoint, &end);
-            self.reject(rejection);
+        if !all.is_empty() {
+            tell(all);
+            // A long listing must leave the thread to its readers, and to renewals.
+            tokio::task::yield_now().await;
         }
-    }
-
-    fn act(&mut self) {
-        while let Some(action) = self.core.poll_action() {
-            match action {
-                WatchesAction::Dial { link, endpoint } => self.links.dial(link, endpoint, &self.core),
-                WatchesAction::Hangup { link } => self.links.hang_up(link),
-                WatchesAction::Send { link, bytes } => self.links.send(link, bytes, &self.core),
-                WatchesAction::LinkUp { endpoint } => {
-                    self.rejections.of(self.core.shard_at(&endpoint)).admitted(&endpoint)
-                }
-                WatchesAction::News(id, news) => self.news.push((id, news.into())),
-                WatchesAction::LinkDown { endpoint, error } => {
-                    tracing::debug!(endpoint, ?error, "watches lost their connection");
-                    let rejection = self.rejections.of(self.core.shard_at(&endpoint)).left(&endpoint, &error);
-                    self.reject(rejection);
-                }
-            }
-        }
-    }
-
-    /// Ends all watches once authentication has failed for good.
-    fn reject(&mut self, rejection: Option<AuthenticationError>) {
-        let Some(failure) = rejection.map(Failure::from) else { return };
-        let all = self.core.clear(clock::now());
-        self.news.extend(all.into_iter().map(|id| (id, News::Failed(failure.clone()))));
     }
 }
 

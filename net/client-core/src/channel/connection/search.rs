@@ -11,10 +11,10 @@ use ::core::time::Duration;
 use palisade_types::{NodeId, Time};
 use palisade_wire::RefusedReason;
 
-use super::{Change, Connection, Demand, Left, Need, Order};
-use crate::api::{LinkError, LinkId};
-use crate::endpoints::{Endpoints, Health};
-use crate::link::{Link, Peer, Stage};
+use super::{Change, Command, Connection, Demand, Left, Need};
+use crate::channel::endpoints::{Endpoints, Health};
+use crate::channel::link::{Link, Peer, Stage};
+use crate::io::{LinkError, LinkId};
 use crate::timeouts::{Wait, backoff, doubled, jittered, timeout, up_to};
 
 /// So many hints in a row are followed without a pause.
@@ -254,7 +254,7 @@ impl<T> Connection<T> {
             let wait = jittered(least.max(self.config.backoff_min), &mut self.rng);
             return Some(now + timeout(Wait::For(wait), &self.config, left));
         };
-        // The failure of an unproven address says nothing of its node, which may be found behind a proxy.
+        // The failure of an unproven address says nothing of its node, which may be found behind an alias.
         let best =
             endpoints.best(now, peer.leader, &self.address).filter(|_| !endpoints.is_unproven(usual))?;
         Some(best.not_before).filter(|until| *until > now)
@@ -271,13 +271,13 @@ impl<T> Connection<T> {
         };
         let (due, aim) = (now + timeout(wait, &self.config, demand.left), self.search.aim.take());
         if aim.is_none() {
-            self.probe_sides(now);
+            self.check_sides(now);
         }
         let side = if relay.is_none() { self.take_side(aim, endpoints) } else { None };
         let Some(mut link) = side else {
             let id = endpoints.next_link();
             self.link.insert(Link::new(id, now, due)).relay = relay;
-            self.orders.push_back(Order::Dial(id, self.address.clone()));
+            self.commands.push_back(Command::Dial(id, self.address.clone()));
             return None;
         };
         match link.peer() {
@@ -322,7 +322,7 @@ impl<T> Connection<T> {
             return None;
         }
         self.search.go_at_once(now, if self.is_at_leader() { Reason::Named } else { Reason::Ranked });
-        self.orders.push_back(Order::Hangup(id));
+        self.commands.push_back(Command::Hangup(id));
         self.keep_sides(0);
         self.leave(now, LinkError::Closed, false)
     }
@@ -356,7 +356,7 @@ impl<T> Connection<T> {
         if keeps {
             self.demote(now, link);
         } else if error != LinkError::Closed {
-            self.orders.push_back(Order::Hangup(link.id));
+            self.commands.push_back(Command::Hangup(link.id));
         }
         Some(Left { endpoint: self.address.clone(), error, unanswered })
     }
@@ -439,7 +439,7 @@ impl<T> Connection<T> {
             (_, LinkError::Timeout | LinkError::Silent, _) => {
                 (link.silent_since() + election).since(now).max(short)
             }
-            // A hello can be lost like any answer. Only several in a row suggest a proxy whose node is dead.
+            // A hello can be lost like any answer. Only several in a row suggest a load balancer whose node is dead.
             (_, LinkError::Closed, _)
                 if matches!(link.stage, Stage::Greeting) && self.search.streak.retries == 0 =>
             {

@@ -10,11 +10,11 @@ use alloc::vec::Vec;
 use palisade_types::{NodeId, Time};
 use palisade_wire::{Member, Push, RefusedReason, Request};
 
-use super::{Connection, Need, Order, next_request};
-use crate::api::{LinkError, LinkId, LinkRole};
+use super::{Command, Connection, Need, next_request};
+use crate::channel::endpoints::{Endpoints, Health};
+use crate::channel::link::{Arrival, Link, Peer};
 use crate::config::SideLinks;
-use crate::endpoints::{Endpoints, Health};
-use crate::link::{Arrival, Link, Peer};
+use crate::io::{LinkError, LinkId, LinkRole};
 use crate::timeouts::{doubled, jittered};
 
 /// A node that owes a hello or an answer for so long may have stopped. A client that is queued for so long will stay.
@@ -57,7 +57,7 @@ struct Rest {
 
 #[derive(Debug)]
 pub(super) struct Sides<T> {
-    /// `None`: the shell takes one link at a time.
+    /// `None`: the I/O driver takes one link at a time.
     pub(super) allowed: Option<SideLinks>,
     all: Vec<Side<T>>,
     rests: Vec<Rest>,
@@ -72,9 +72,9 @@ pub(super) struct Sides<T> {
 }
 
 impl<T> Sides<T> {
-    pub(super) fn new() -> Sides<T> {
+    pub(super) fn new(allowed: Option<SideLinks>) -> Sides<T> {
         let (all, rests, never) = (Vec::new(), Vec::new(), Time::FAR);
-        Sides { allowed: None, all, rests, ripe_at: never, look_at: Time::ZERO, drop_at: never, due: never }
+        Sides { allowed, all, rests, ripe_at: never, look_at: Time::ZERO, drop_at: never, due: never }
     }
 
     pub(super) fn links(&mut self) -> impl Iterator<Item = &mut Link<T>> {
@@ -136,7 +136,7 @@ impl<T> Connection<T> {
         let (main, wanted) = (self.peer(), self.sides.wanted(need));
         let slow_at = self.slow_at(need);
         if now >= slow_at {
-            self.probe_sides(now);
+            self.check_sides(now);
         }
         let is_served = now < slow_at && main.is_some_and(|main| main.leads() || !need.leader);
         self.drop_unneeded(now, if is_served || !need.link { wanted } else { usize::MAX });
@@ -217,7 +217,7 @@ impl<T> Connection<T> {
     pub(super) fn keep_sides(&mut self, count: usize) {
         let sides = &mut self.sides;
         sides.all.sort_by_key(|side| side.link.peer().is_none());
-        self.orders.extend(sides.all.drain(count..).map(|side| Order::Hangup(side.link.id)));
+        self.commands.extend(sides.all.drain(count..).map(|side| Command::Hangup(side.link.id)));
         (sides.drop_at, sides.look_at) = (Time::FAR, Time::ZERO);
     }
 
@@ -249,7 +249,7 @@ impl<T> Connection<T> {
             let time = if is_standby { GREETING } else { self.config.dial_timeout.saturating_mul(2) };
             let mut link = Link::new(endpoints.next_link(), now, now + time);
             link.stands_by = is_standby;
-            self.orders.push_back(Order::Dial(link.id, address.clone()));
+            self.commands.push_back(Command::Dial(link.id, address.clone()));
             self.sides.all.reserve_exact(1);
             self.sides.all.push(Side { address, link, ping_at: Time::FAR });
         }
@@ -302,7 +302,7 @@ impl<T> Connection<T> {
     }
 
     /// The standbys are about to be needed. Those that have long been silent must show that they live.
-    pub(super) fn probe_sides(&mut self, now: Time) {
+    pub(super) fn check_sides(&mut self, now: Time) {
         for link in self.sides.links().filter(|link| link.peer().is_some_and(Peer::has_standbys)) {
             if link.doubt(now, self.config.dial_timeout) {
                 link.send(now, next_request(&mut self.requests), None, &Request::StandBy);
@@ -390,7 +390,7 @@ impl<T> Connection<T> {
     pub(super) fn close_side(&mut self, now: Time, id: LinkId, error: &LinkError) {
         let Some(Side { address, link, .. }) = self.sides.remove(id) else { return };
         if *error != LinkError::Closed {
-            self.orders.push_back(Order::Hangup(id));
+            self.commands.push_back(Command::Hangup(id));
         }
         if link.is_doubted() {
             return;
@@ -405,7 +405,7 @@ impl<T> Connection<T> {
     /// Closes a side link whose credentials are outdated. The next is dialed after the usual time.
     pub(super) fn renew_side(&mut self, id: LinkId) {
         if self.sides.remove(id).is_some() {
-            self.orders.push_back(Order::Hangup(id));
+            self.commands.push_back(Command::Hangup(id));
             self.sides.ripe_at = Time::FAR;
         }
     }
@@ -413,7 +413,7 @@ impl<T> Connection<T> {
     /// The main link has reached this node, so a side link to it is of no use.
     pub(super) fn close_twin(&mut self, node: NodeId) {
         if let Some(at) = self.sides.position(node) {
-            self.orders.push_back(Order::Hangup(self.sides.all.remove(at).link.id));
+            self.commands.push_back(Command::Hangup(self.sides.all.remove(at).link.id));
         }
     }
 
@@ -429,7 +429,7 @@ impl<T> Connection<T> {
             Some(peer) if aim.is_some() || endpoints.may_balance(&self.address, peer.leader) => None,
             // Its node would let it in last.
             None if link.stands_by => {
-                self.orders.push_back(Order::Hangup(self.sides.all.remove(at).link.id));
+                self.commands.push_back(Command::Hangup(self.sides.all.remove(at).link.id));
                 None
             }
             _ => Some(self.sides.all.remove(at).link),

@@ -1,11 +1,8 @@
-//! A connection to a leader, or to any node. Calls, proxies and watches each have one.
+//! A connection to a leader, or to any node. It belongs to a channel, and stays in one shard.
 //!
 //! Its owner's requests travel on one [`Link`], the *main link*. `search` finds the next when that ends. `sides` keeps
 //! links to other nodes, which only hear who leads until one of them becomes the main link. `relay` takes the main link
 //! through a follower to a leader that is not reached.
-//!
-//! After every input the owner takes each [`Connection::step`] that is due, and sends what it has. It calls
-//! [`Connection::tend`] before it takes orders and output.
 
 mod relay;
 mod search;
@@ -18,16 +15,16 @@ use alloc::vec::Vec;
 use palisade_types::{NodeId, Reply, RequestId, Rng, Signature, Term, Time};
 use palisade_wire::{Errand, Push, Request};
 
-use crate::api::{LinkError, LinkId, LinkRole};
+use crate::channel::endpoints::Endpoints;
+use crate::channel::link::{Arrival, Link, Peer, Pending, Stage};
 use crate::config::{CoreConfig, SideLinks};
-use crate::endpoints::Endpoints;
-use crate::link::{Arrival, Link, Peer, Pending, Stage};
+use crate::io::{LinkError, LinkId, LinkRole};
 use crate::timeouts::{Wait, timeout};
 use search::{Reason, Search};
 use sides::Sides;
 
 /// What the owner of a connection needs at present. It is asked after every input, so it must be quick to tell.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Need {
     /// It has work for a node.
     pub(crate) link: bool,
@@ -37,6 +34,8 @@ pub(crate) struct Need {
     pub(crate) is_pinned: bool,
     /// The most standbys that it has a use for.
     pub(crate) standbys: usize,
+    /// It cannot wait for the silence timeout, and takes a relay as soon as the leader misses a ping.
+    pub(crate) is_hurried: bool,
 }
 
 /// How pressing that is. It is asked only when the main link changes.
@@ -50,11 +49,24 @@ pub(crate) struct Demand {
     pub(crate) any_node: bool,
     /// Somebody waits for an answer.
     pub(crate) is_awaited: bool,
+    /// What a node is told that the owner comes for.
+    pub(crate) errand: Errand,
 }
 
-/// What the shell is to do with a link.
+impl Demand {
+    /// The demand of an owner that has no lease to lose, and that any node can serve.
+    pub(crate) const ANY_NODE: Demand = Demand {
+        left: Duration::MAX,
+        leader: false,
+        any_node: true,
+        is_awaited: true,
+        errand: Errand::Visit,
+    };
+}
+
+/// What the I/O driver is to do with a link.
 #[derive(Debug)]
-pub(crate) enum Order {
+pub(crate) enum Command {
     Dial(LinkId, String),
     Hangup(LinkId),
 }
@@ -83,7 +95,7 @@ pub(crate) enum Change<T> {
     Promoted(Peer),
 }
 
-/// `T` is the owner's note of what a request is about.
+/// `T` is the subject of a request: what it is about, in the owner's terms.
 #[derive(Debug)]
 pub(crate) struct Connection<T> {
     config: CoreConfig,
@@ -95,15 +107,18 @@ pub(crate) struct Connection<T> {
     sides: Sides<T>,
     /// The newest term whose leader a node has named.
     term: Term,
-    /// What the next hello shows.
-    pub(crate) token: Vec<u8>,
     requests: u64,
-    orders: VecDeque<Order>,
+    commands: VecDeque<Command>,
 }
 
 impl<T> Connection<T> {
     /// It begins at a random one of the configured addresses, of which there must be one.
-    pub(crate) fn new(config: CoreConfig, mut rng: Rng, now: Time) -> Connection<T> {
+    pub(super) fn new(
+        config: CoreConfig,
+        allowed: Option<SideLinks>,
+        mut rng: Rng,
+        now: Time,
+    ) -> Connection<T> {
         let address = config.endpoints[rng.below(config.endpoints.len() as u64) as usize].clone();
         Connection {
             config,
@@ -111,16 +126,20 @@ impl<T> Connection<T> {
             link: None,
             address,
             search: Search::new(now),
-            sides: Sides::new(),
+            sides: Sides::new(allowed),
             term: Term(0),
-            token: Vec::new(),
             requests: 0,
-            orders: VecDeque::new(),
+            commands: VecDeque::new(),
         }
     }
 
-    pub(crate) fn allow_side_links(&mut self, allowed: SideLinks) {
+    pub(super) fn allow_side_links(&mut self, allowed: SideLinks) {
         self.sides.allowed = Some(allowed);
+    }
+
+    /// The first link goes to this address.
+    pub(super) fn begin_at(&mut self, address: String) {
+        self.address = address;
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -132,11 +151,11 @@ impl<T> Connection<T> {
         self.link.as_ref()?.peer()
     }
 
-    pub(crate) fn main_link(&self) -> Option<LinkId> {
+    pub(super) fn main_link(&self) -> Option<LinkId> {
         self.link.as_ref().map(|link| link.id)
     }
 
-    pub(crate) fn role(&self, id: LinkId) -> Option<LinkRole> {
+    pub(super) fn role(&self, id: LinkId) -> Option<LinkRole> {
         if self.main_link() == Some(id) { Some(LinkRole::Main) } else { self.sides.role(id) }
     }
 
@@ -145,18 +164,23 @@ impl<T> Connection<T> {
     }
 
     /// When something is due. Without a main link that depends on whether the owner needs one.
-    pub(crate) fn deadline(&self, needs_link: bool) -> Time {
-        let dial_at = if needs_link { self.search.dial_at } else { Time::FAR };
+    pub(super) fn deadline(&self, need: Need) -> Time {
+        let dial_at = if need.link { self.search.dial_at } else { Time::FAR };
         let main = |link: &Link<T>| link.deadline(&self.config).min(self.search.leave_at);
-        self.link.as_ref().map_or(dial_at, main).min(self.sides.due)
+        self.link.as_ref().map_or(dial_at, main).min(self.sides.due).min(self.relay_due(need))
+    }
+
+    /// Whether a node has answered, or shows that it is at work on the handshake.
+    pub(super) fn has_contact(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.peer().is_some() || link.is_in_line)
     }
 
     /// Whether the main link's time is up. Then ask [`Connection::overdue`].
-    pub(crate) fn is_late(&self, now: Time) -> bool {
+    pub(super) fn is_late(&self, now: Time) -> bool {
         self.link.as_ref().is_some_and(|link| now >= link.deadline(&self.config))
     }
 
-    pub(crate) fn overdue(&mut self, now: Time, left: Duration) -> Option<LinkError> {
+    pub(super) fn overdue(&mut self, now: Time, left: Duration) -> Option<LinkError> {
         self.link.as_mut()?.overdue(now, &self.config, left)
     }
 
@@ -166,19 +190,18 @@ impl<T> Connection<T> {
     }
 
     /// A socket is connected: says hello, and on the main link what for.
-    pub(crate) fn connected(
+    pub(super) fn connected(
         &mut self,
         now: Time,
         id: LinkId,
-        purpose: Errand,
-        left: Duration,
+        token: Vec<u8>,
+        Demand { left, errand, .. }: Demand,
         endpoints: &Endpoints,
     ) {
         let due = now + timeout(self.wait_for_answer(endpoints), &self.config, left);
-        let token = ::core::mem::take(&mut self.token);
         if let Some(link) = self.main(id).filter(|link| matches!(link.stage, Stage::Dialing)) {
             link.due = due;
-            link.say_hello(now, endpoints.cluster, token, purpose);
+            link.say_hello(now, endpoints.cluster, token, errand);
         } else if let Some(link) = self.sides.link(id).filter(|link| matches!(link.stage, Stage::Dialing)) {
             let errand = if link.stands_by { Errand::StandBy } else { Errand::Visit };
             link.say_hello(now, endpoints.cluster, token, errand);
@@ -186,24 +209,28 @@ impl<T> Connection<T> {
     }
 
     /// A link has broken. Returns whether it is the main link, which the owner then closes.
-    pub(crate) fn disconnected(&mut self, now: Time, id: LinkId) -> bool {
+    pub(super) fn disconnected(&mut self, now: Time, id: LinkId) -> bool {
         self.close_side(now, id, &LinkError::Closed);
         self.main_link() == Some(id)
     }
 
     /// The node has done its part of a TLS handshake.
-    pub(crate) fn secured(&mut self, now: Time, id: LinkId, left: Duration) {
+    pub(super) fn secured(&mut self, now: Time, id: LinkId, left: Duration) {
         self.prolong(id, now + timeout(Wait::Secured, &self.config, left));
     }
 
-    /// The node has given a sign of life from its queue of handshakes.
-    pub(crate) fn queued(&mut self, now: Time, id: LinkId, left: Duration) {
-        let Some(waited) = self.main(id).map(|link| now.since(link.heard)) else { return };
-        self.prolong(id, now + timeout(Wait::Queued { waited }, &self.config, left));
+    /// The node has given a sign of life from its queue of handshakes. A lease needs the leader, and when all clients have
+    /// lost it at once, to leave only lengthens the queue. An owner without a lease may be served elsewhere.
+    pub(super) fn queued(&mut self, now: Time, id: LinkId, left: Duration) {
+        if left == Duration::MAX {
+            self.prolong(id, now);
+        } else if let Some(waited) = self.main(id).map(|link| now.since(link.heard)) {
+            self.prolong(id, now + timeout(Wait::Queued { waited }, &self.config, left));
+        }
     }
 
     /// The node lives and is at work on this link, so that no scout is needed.
-    pub(crate) fn prolong(&mut self, id: LinkId, until: Time) {
+    fn prolong(&mut self, id: LinkId, until: Time) {
         let link = self.link.as_mut().filter(|link| link.id == id).or_else(|| self.sides.link(id));
         if let Some(link) = link.filter(|link| link.peer().is_none()) {
             (link.due, link.is_in_line) = (link.due.max(until), true);
@@ -211,7 +238,7 @@ impl<T> Connection<T> {
     }
 
     /// Takes bytes. Those of the main link come out of [`Connection::next_incoming`].
-    pub(crate) fn receive(&mut self, now: Time, id: LinkId, bytes: &[u8], endpoints: &mut Endpoints) {
+    pub(super) fn receive(&mut self, now: Time, id: LinkId, bytes: &[u8], endpoints: &mut Endpoints) {
         match self.main(id) {
             Some(link) => link.receive(now, bytes),
             None => self.receive_aside(now, id, bytes, endpoints),
@@ -219,7 +246,7 @@ impl<T> Connection<T> {
     }
 
     /// What has arrived on this link next, while it is the main link. A hello has been accepted when it is returned.
-    pub(crate) fn next_incoming(
+    pub(super) fn next_incoming(
         &mut self,
         id: LinkId,
         endpoints: &mut Endpoints,
@@ -268,7 +295,7 @@ impl<T> Connection<T> {
         id
     }
 
-    /// The answer to a request on its way comes with another note.
+    /// The answer to a request on its way gets another subject.
     pub(crate) fn reassign(&mut self, id: RequestId, what: T) {
         if let Some(link) = &mut self.link {
             link.reassign(id, what);
@@ -292,26 +319,26 @@ impl<T> Connection<T> {
         }
     }
 
-    /// Closes all links, for good.
-    pub(crate) fn hang_up(&mut self) {
-        self.orders.extend(self.link.take().map(|link| Order::Hangup(link.id)));
+    /// Closes all links.
+    pub(super) fn hang_up(&mut self) {
+        self.commands.extend(self.link.take().map(|link| Command::Hangup(link.id)));
         self.keep_sides(0);
     }
 
     /// The next link to be dialed or closed.
-    pub(crate) fn take_order(&mut self) -> Option<Order> {
-        self.orders.pop_front()
+    pub(super) fn take_command(&mut self) -> Option<Command> {
+        self.commands.pop_front()
     }
 
     /// The frames that are to be sent on a link.
-    pub(crate) fn take_output(&mut self) -> Option<(LinkId, Vec<u8>)> {
+    pub(super) fn take_output(&mut self) -> Option<(LinkId, Vec<u8>)> {
         let link = self.link.iter_mut().chain(self.sides.links()).find(|link| !link.output.is_empty())?;
         Some((link.id, link.take_output()))
     }
 
     /// The node of the main link says who leads, in a term or without one. Returns how it stood before, unless this is
     /// no news.
-    pub(crate) fn leader_changed(
+    pub(super) fn leader_changed(
         &mut self,
         leader: Option<NodeId>,
         term: Option<Term>,

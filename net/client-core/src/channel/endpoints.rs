@@ -1,8 +1,8 @@
-//! What a client knows of its cluster: one record for each address, and one ranking of them.
+//! What a client knows of one shard: one record for each address, and one ranking of them.
 //!
 //! The addresses that it was given need not be those that the nodes announce, and those need not be reachable from
-//! here. A given address that no node announces is called a *proxy*: another name, a mapped port or a load balancer.
-//! Beside a proxy, the announced addresses are *unproven* until one of them has answered.
+//! here. A given address that no node announces is called an *alias*: another name, a mapped port or a load balancer.
+//! Beside an alias, the announced addresses are *unproven* until one of them has answered.
 
 use ::core::time::Duration;
 use alloc::string::String;
@@ -10,8 +10,8 @@ use alloc::vec::Vec;
 use palisade_types::{ClusterId, ClusterIdentity, NodeId, Time};
 use palisade_wire::{Member, ServerHello};
 
-use crate::api::LinkId;
 use crate::config::{CoreConfig, Layout};
+use crate::io::LinkId;
 
 /// Other routes to a node are tried once the usual one has failed so often. One failure mostly means that the node is dead.
 const FALLBACK_AFTER: u32 = 2;
@@ -71,7 +71,7 @@ impl Endpoint {
     }
 }
 
-/// All addresses of one cluster. Any number of connections can share them.
+/// All addresses of one shard, which its connections share.
 #[derive(Debug)]
 pub(crate) struct Endpoints {
     /// The given ones, then the announced ones. Never empty, and no address is in it twice.
@@ -133,17 +133,12 @@ impl Endpoints {
         LinkId(self.links)
     }
 
-    /// Leaves so many numbers to links that others have made.
-    pub(crate) fn skip_links(&mut self, numbers: u64) {
-        self.links += numbers;
-    }
-
-    fn is_proxy(&self, endpoint: &Endpoint) -> bool {
+    fn is_alias(&self, endpoint: &Endpoint) -> bool {
         self.members.iter().all(|member| member.address != endpoint.address)
     }
 
     pub(crate) fn is_unproven(&self, endpoint: &Endpoint) -> bool {
-        !endpoint.is_given && !self.is_proven && self.all.iter().any(|e| self.is_proxy(e))
+        !endpoint.is_given && !self.is_proven && self.all.iter().any(|e| self.is_alias(e))
     }
 
     fn announced(&self, node: NodeId) -> Option<&Endpoint> {
@@ -182,7 +177,7 @@ impl Endpoints {
     pub(crate) fn may_balance(&self, address: &str, leader: Option<NodeId>) -> bool {
         let is_hidden = |leader| self.route(leader).is_some_and(|usual| self.is_unproven(usual));
         self.get(address).is_some_and(|e| {
-            e.greeter == Greeter::Several || self.is_proxy(e) && leader.is_some_and(is_hidden)
+            e.greeter == Greeter::Several || self.is_alias(e) && leader.is_some_and(is_hidden)
         })
     }
 
@@ -210,7 +205,7 @@ impl Endpoints {
         usual.failures >= FALLBACK_AFTER
             && match endpoint.greeter {
                 Greeter::One(other) => other == node,
-                Greeter::Nobody | Greeter::Several => is_own || self.is_proxy(endpoint),
+                Greeter::Nobody | Greeter::Several => is_own || self.is_alias(endpoint),
             }
     }
 
@@ -302,7 +297,7 @@ impl Endpoints {
         let no_other_answers = self.all.iter().all(|e| is_foreign(e) || !e.is_given && e.failures > 0);
         let count =
             |of: &dyn Fn(&Endpoint) -> bool| self.all.iter().filter(|e| is_foreign(e) && of(e)).count();
-        let foreign = count(&|e| !self.is_proxy(e)).max(count(&|e| e.is_given && no_other_answers));
+        let foreign = count(&|e| !self.is_alias(e)).max(count(&|e| e.is_given && no_other_answers));
         // Of a cluster that was never met there is nothing to lose.
         !self.members.is_empty() && foreign > self.members.len() / 2
     }

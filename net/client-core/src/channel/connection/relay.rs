@@ -9,9 +9,9 @@ use palisade_types::Time;
 use palisade_wire::Request;
 
 use super::search::Reason;
-use super::{Connection, Left, next_request};
-use crate::api::{LinkError, LinkId, Relay};
-use crate::endpoints::{Endpoints, Health};
+use super::{Connection, Left, Need, next_request};
+use crate::channel::endpoints::{Endpoints, Health};
+use crate::io::{LinkError, LinkId, Relay};
 
 /// How long a leader has for the answer to a ping, if the owner cannot wait for the silence timeout.
 const PING_OF_HURRIED: Duration = Duration::from_millis(300);
@@ -21,10 +21,11 @@ impl<T> Connection<T> {
         self.link.as_ref().filter(|link| link.id == id)?.relay.as_ref()
     }
 
-    /// When a hurried owner should call [`Connection::take_relay`]. A relayed link has the usual patience, so a leader that
-    /// is only far away or slow is left once at most.
-    pub(crate) fn relay_due(&self) -> Time {
-        let direct = self.link.as_ref().filter(|link| self.config.uses_relays && link.relay.is_none());
+    /// When a hurried owner takes a relay. A relayed link has the usual timeouts, so a leader that is only far away or
+    /// slow is left once at most.
+    pub(crate) fn relay_due(&self, need: Need) -> Time {
+        let may_relay = need.is_hurried && self.config.uses_relays;
+        let direct = self.link.as_ref().filter(|link| may_relay && link.relay.is_none());
         match direct.and_then(|link| link.peer().zip(link.pinged_at)) {
             Some((leader, pinged_at)) if self.sides.peers().any(|peer| peer.relays_to(leader.node)) => {
                 pinged_at + PING_OF_HURRIED

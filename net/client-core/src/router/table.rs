@@ -1,4 +1,4 @@
-//! A map for the handles that the core gives out, which every request and answer looks up several times.
+//! A map for the handles that the router gives out, which every request and answer looks up several times.
 
 use ::core::hash::Hash;
 use alloc::vec::Vec;
@@ -13,11 +13,13 @@ pub(crate) struct Table<K, V> {
     places: HashMap<K, usize, FixedState>,
 }
 
-impl<K: Copy + Eq + Hash, V> Table<K, V> {
-    pub(crate) fn new() -> Table<K, V> {
+impl<K, V> Default for Table<K, V> {
+    fn default() -> Table<K, V> {
         Table { rows: Vec::new(), places: HashMap::default() }
     }
+}
 
+impl<K: Copy + Eq + Hash, V> Table<K, V> {
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -47,10 +49,6 @@ impl<K: Copy + Eq + Hash, V> Table<K, V> {
         Some(value)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.rows.iter().map(|(key, value)| (key, value))
-    }
-
     pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
         self.rows.iter().map(|(key, _)| key)
     }
@@ -73,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_table_holds_what_an_ordered_map_does() {
-        let (mut rng, mut table, mut model) = (Rng::new(1), Table::new(), BTreeMap::new());
+        let (mut rng, mut table, mut model) = (Rng::new(1), Table::default(), BTreeMap::new());
         for key in 0..2_000 {
             table.insert(key, !key);
             model.insert(key, !key);
@@ -81,6 +79,6 @@ mod tests {
             assert_eq!(table.remove(&gone), model.remove(&gone));
             assert_eq!(table.get(&sought), model.get(&sought));
         }
-        assert_eq!(table.iter().map(|(key, value)| (*key, *value)).collect::<BTreeMap<_, _>>(), model);
+        assert_eq!(table.keys().copied().zip(table.values().copied()).collect::<BTreeMap<_, _>>(), model);
     }
 }

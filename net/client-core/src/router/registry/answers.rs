@@ -12,8 +12,7 @@ use crate::api::Conflict;
 const PAIRS_MAX: usize = 1 << 20;
 
 /// The hash of a resource and a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Pair(u64);
+type Pair = u64;
 
 #[derive(Debug)]
 pub(super) struct Answers {
@@ -31,7 +30,7 @@ impl Answers {
     }
 
     pub(super) fn pair(&self, resource: &str, key: &str) -> Pair {
-        Pair(self.hasher.hash_one((resource, key)))
+        self.hasher.hash_one((resource, key))
     }
 
     pub(super) fn contains(&self, pair: Pair) -> bool {

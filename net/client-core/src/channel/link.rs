@@ -11,8 +11,8 @@ use palisade_wire::{
     VERSION_NOTES, VERSION_RELAYS, VERSION_STANDBYS, decode_reply, signature_of,
 };
 
-use crate::api::{LinkError, LinkId, Relay};
 use crate::config::CoreConfig;
+use crate::io::{LinkError, LinkId, Relay};
 
 /// A deadline that was noticed so much too late was missed by this process …
 const HELD_UP: Duration = Duration::from_millis(50);
@@ -45,7 +45,7 @@ pub(crate) enum Arrival<T> {
     Unwanted,
 }
 
-/// A request that is not answered yet, with its sender's note of what it is about.
+/// A request that is not answered yet, with its subject.
 #[derive(Debug)]
 pub(crate) struct Pending<T> {
     pub(crate) id: RequestId,
@@ -92,6 +92,16 @@ impl Peer {
         // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
         let (needed, present) = (cluster_version_of(since), cluster_version_of(self.version));
         (since > self.version).then(|| Refusal::NotYet { needed, present, held_by: alloc::vec![self.node] })
+    }
+
+    /// A request in terms that it understands, or else that refusal.
+    #[inline]
+    pub(crate) fn translate(self, request: Request) -> Result<Request, Refusal> {
+        if self.too_new(&request).is_none() {
+            return Ok(request);
+        }
+        let request = request.in_version(self.version);
+        self.too_new(&request).map_or(Ok(request), Err)
     }
 }
 
@@ -283,14 +293,14 @@ impl<T> Link<T> {
         self.pending.remove(place)
     }
 
-    /// Replaces the note of an unanswered request.
+    /// Replaces the subject of an unanswered request.
     pub(crate) fn reassign(&mut self, id: RequestId, what: T) {
         if let Ok(place) = self.pending.binary_search_by_key(&id, |request| request.id) {
             self.pending[place].what = Some(what);
         }
     }
 
-    /// Takes back the notes of requests whose answers are no longer wanted, the oldest first.
+    /// Takes back the subjects of requests whose answers are no longer wanted, the oldest first.
     pub(crate) fn disown(&mut self, is_unwanted: impl Fn(&T) -> bool) -> Vec<T> {
         self.pending.iter_mut().filter_map(|sent| sent.what.take_if(|what| is_unwanted(what))).collect()
     }

@@ -1,0 +1,172 @@
+//! What has gone wrong on the way to the cluster, for error messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use palisade_client_core::{Layout, LinkError};
+use palisade_types::{ClusterId, ShardId};
+use palisade_wire::RefusedReason;
+use tokio::sync::watch;
+
+use crate::error::IS_FULL;
+use crate::link;
+use crate::rejections::AuthenticationError;
+
+/// What a node tells every client that connects. Returned by [`Client::known_cluster`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KnownCluster {
+    /// The id, as [`ClientConfig::cluster`] takes it.
+    pub id: ClusterId,
+    /// The members, as `HOST:PORT`.
+    pub addresses: Vec<String>,
+}
+
+/// Clones share what they know.
+#[derive(Clone)]
+pub(crate) struct Diagnosis(Arc<Inner>);
+
+struct Inner {
+    notes: Mutex<Notes>,
+    endpoints: Vec<String>,
+    /// Told whenever each endpoint has answered in HTTP, or authentication has failed. Then no waiting helps.
+    mistaken: watch::Sender<Option<AuthenticationError>>,
+}
+
+#[derive(Default)]
+struct Notes {
+    /// The last problem of each shard, and the last one that is not about a shard.
+    problems: BTreeMap<Option<ShardId>, String>,
+    /// Which of those is the newest.
+    newest: Option<ShardId>,
+    /// It says that a node has no room. Other nodes only say which one that is.
+    is_full: bool,
+    /// Who has answered in HTTP.
+    web: BTreeSet<String>,
+    /// Endpoints that were reported as nodes of another cluster.
+    strangers: BTreeSet<String>,
+    layout: Option<Layout>,
+    /// Why authentication has failed, until a node lets the client in again.
+    rejection: Option<AuthenticationError>,
+}
+
+impl Diagnosis {
+    pub(crate) fn new(endpoints: Vec<String>) -> Diagnosis {
+        Diagnosis(Arc::new(Inner { notes: Mutex::default(), endpoints, mistaken: watch::Sender::default() }))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Notes> {
+        self.0.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn note(&self, shard: Option<ShardId>, problem: String) {
+        let mut notes = self.lock();
+        notes.problems.insert(shard, problem);
+        (notes.newest, notes.is_full) = (shard, false);
+    }
+
+    /// A node has let the client in.
+    pub(crate) fn note_hello(&self, layout: Option<Layout>) {
+        let mut notes = self.lock();
+        (notes.layout, notes.rejection) = (layout, None);
+    }
+
+    pub(crate) fn cluster(&self) -> Option<KnownCluster> {
+        let Layout { cluster: id, members, .. } = self.lock().layout.clone()?;
+        Some(KnownCluster { id, addresses: members.into_iter().map(|member| member.address).collect() })
+    }
+
+    /// Remembers how a link has ended.
+    pub(crate) fn note_end(&self, shard: ShardId, endpoint: &str, error: &io::Error) {
+        self.note(Some(shard), link::describe(endpoint, error));
+        if !link::is_http(error) {
+            return;
+        }
+        let mut notes = self.lock();
+        notes.web.insert(endpoint.to_owned());
+        if self.0.endpoints.iter().all(|endpoint| notes.web.contains(endpoint)) {
+            notes.web.clear();
+            self.0.mistaken.send_replace(None);
+        }
+    }
+
+    /// Fails the calls that wait.
+    pub(crate) fn reject(&self, error: AuthenticationError) {
+        if self.0.mistaken.borrow().as_ref().is_none_or(|before| before.cause != error.cause) {
+            tracing::warn!(%error, "authentication failed");
+        }
+        self.lock().rejection = Some(error.clone());
+        self.0.mistaken.send_replace(Some(error));
+    }
+
+    pub(crate) fn rejection(&self) -> Option<AuthenticationError> {
+        self.lock().rejection.clone()
+    }
+
+    /// Completes when from now on every endpoint has answered in HTTP, or with the error when authentication fails.
+    pub(crate) async fn mistaken(&self) -> Option<AuthenticationError> {
+        if self.0.mistaken.subscribe().changed().await.is_err() {
+            std::future::pending().await
+        }
+        self.0.mistaken.borrow().clone()
+    }
+
+    /// Warns of a node of another cluster, once.
+    pub(crate) fn note_stranger(&self, endpoint: &str) {
+        if self.lock().strangers.insert(endpoint.to_owned()) {
+            tracing::warn!(
+                endpoint,
+                "this node belongs to another cluster: either it was restored or formed anew, or the endpoints \
+                 mix clusters whose locks do not exclude each other"
+            );
+        }
+    }
+
+    /// Remembers why a link was given up, unless it merely broke: the reason is then known better.
+    pub(crate) fn note_link(&self, shard: ShardId, endpoint: &str, error: &LinkError) {
+        if error.is_other_cluster() {
+            self.note_stranger(endpoint);
+        }
+        let text = match error {
+            LinkError::Closed => return,
+            LinkError::Timeout => {
+                palisade_dial::dns_trouble(endpoint).unwrap_or_else(|| "does not answer".to_owned())
+            }
+            LinkError::Silent => "has fallen silent".to_owned(),
+            LinkError::Protocol(what) => format!("does not speak our protocol: {what}"),
+            LinkError::Refused { reason: RefusedReason::Full, text } => {
+                self.note(Some(shard), format!("{endpoint}: {IS_FULL}: {text}"));
+                self.lock().is_full = true;
+                return;
+            }
+            LinkError::Refused { text, .. } => format!("refuses us: {text}"),
+            LinkError::OtherCluster => "belongs to another cluster".to_owned(),
+            LinkError::OtherShard { meant, found } => format!(
+                "is the port of shard {found}, not of shard {meant}: name each node by its first port, that of shard 0"
+            ),
+            LinkError::NotLeader { leader: Some(_) } if self.lock().is_full => return,
+            LinkError::NotLeader { leader: Some(leader) } => format!("says that node {leader} leads"),
+            LinkError::NotLeader { leader: None } => "knows no leader".to_owned(),
+            LinkError::Compacted => "no longer keeps what a watch needs".to_owned(),
+            LinkError::Refusing(refusal) => refusal.to_string(),
+        };
+        self.note(Some(shard), format!("{endpoint}: {text}"));
+    }
+
+    /// The last problem of a shard.
+    pub(crate) fn problem_of(&self, shard: Option<ShardId>) -> String {
+        self.lock().problems.get(&shard).map_or("no answer", String::as_str).to_owned()
+    }
+
+    /// The last problem of all, with its shard if there are several.
+    pub(crate) fn text(&self) -> String {
+        let notes = self.lock();
+        let (newest, shards) = (notes.newest, notes.layout.as_ref().map_or(1, |layout| layout.shards));
+        drop(notes);
+        match (newest.filter(|shard| shard.0 > 0 || shards > 1), self.problem_of(newest)) {
+            (Some(shard), problem) => format!("shard {shard}: {problem}"),
+            (None, problem) => problem,
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! What all upstreams of a proxy know of its cluster.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use palisade_client_core::Layout;
+use palisade_types::ClusterIdentity;
+
+use crate::pin::ClusterPin;
+
+/// What the last hello has said of the cluster. The upstreams of a proxy share it, so that all lead to one cluster.
+#[derive(Clone, Default)]
+pub struct KnownLayout(Arc<(AtomicU32, Mutex<Option<Hello>>)>);
+
+pub(super) struct Hello {
+    pub(super) layout: Layout,
+    identity: Option<ClusterIdentity>,
+}
+
+impl KnownLayout {
+    pub(super) fn hello(&self) -> MutexGuard<'_, Option<Hello>> {
+        self.0.1.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set(&self, layout: Layout, identity: Option<ClusterIdentity>) {
+        let mut known = self.hello();
+        self.0.0.store(layout.shards, Ordering::Relaxed);
+        *known = Some(Hello { layout, identity });
+    }
+
+    /// The cluster ID, if the last hello has shown one.
+    pub fn identity(&self) -> Option<ClusterIdentity> {
+        self.hello().as_ref()?.identity
+    }
+
+    /// Whether the pin names this cluster. `None` if that is not known.
+    pub fn fits(&self, pin: ClusterPin) -> Option<bool> {
+        self.hello().as_ref().and_then(|hello| pin.fits(hello.layout.cluster, hello.identity))
+    }
+
+    /// How many there are, unless no node has greeted yet.
+    pub fn shards(&self) -> Option<u32> {
+        Some(self.0.0.load(Ordering::Relaxed)).filter(|shards| *shards > 0)
+    }
+}

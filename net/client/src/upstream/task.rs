@@ -1,0 +1,187 @@
+//! The task that drives the pure upstream of one identity.
+
+use std::collections::HashMap;
+use std::ops::Add;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::time::Duration;
+
+use palisade_client_core::upstream::{Action, CallId, Route, Upstream};
+use palisade_client_core::{CoreConfig, Driven, NoEndpoints};
+use palisade_types::{ClusterId, SessionId, SessionToken, ShardId, Time};
+use palisade_wire::Request;
+use tokio::sync::{mpsc, oneshot};
+
+use super::failure::Failure;
+use super::known::KnownLayout;
+use crate::clock;
+use crate::config::ClientConfig;
+use crate::credentials::Identity;
+use crate::diagnosis::Diagnosis;
+use crate::driver::random;
+use crate::error::ConnectError;
+use crate::link::Dialer;
+use crate::links::{Links, Notice};
+
+/// Orders taken before what they ask is sent.
+pub(super) const ORDERS_PER_TURN: usize = 1_024;
+
+/// To the nodes a proxy is one client, however many identities it has. Alone it must not make a leader step down.
+static CLIENT: LazyLock<u64> = LazyLock::new(|| random().map_or(0, u64::from_le_bytes));
+
+/// What an [`super::Upstream`] has done so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// Calls other than renewals.
+    pub requests: u64,
+    pub renewal_frames: u64,
+    /// Sessions in calls that renew.
+    pub renewals: u64,
+    /// Connections that a node has accepted.
+    pub links: u64,
+}
+
+impl Add for Counters {
+    type Output = Counters;
+
+    fn add(self, other: Counters) -> Counters {
+        Counters {
+            requests: self.requests + other.requests,
+            renewal_frames: self.renewal_frames + other.renewal_frames,
+            renewals: self.renewals + other.renewals,
+            links: self.links + other.links,
+        }
+    }
+}
+
+/// Makes a pure client of a proxy from a configuration and a seed, and the links for it.
+pub(super) fn connect<C: Driven>(
+    config: &ClientConfig,
+    identity: Identity,
+    new: impl FnOnce(CoreConfig, u64) -> Result<C, NoEndpoints>,
+) -> Result<(C, Links), ConnectError> {
+    let config = config.clone().checked()?;
+    let mut client = new(config.for_core(), u64::from_le_bytes(random()?))?;
+    client.allow_side_links(config.side_links(*CLIENT));
+    let (dialer, diagnosis) =
+        (Dialer::for_identity(&config, identity), Diagnosis::new(config.endpoints.clone()));
+    Ok((client, Links::new(&config, dialer, diagnosis)?))
+}
+
+pub(super) enum Work {
+    Call(Request, Duration),
+    Renew(Vec<(SessionToken, SessionId)>),
+    Greet,
+}
+
+/// Gets the action that ends a call, or the failure of authentication.
+type Reply = oneshot::Sender<Result<Action, Failure>>;
+
+pub(super) enum Order {
+    Begin(CallId, Route, Work, Reply),
+    Withdraw(CallId),
+}
+
+pub(super) struct Task {
+    upstream: Upstream,
+    links: Links,
+    replies: HashMap<CallId, (ShardId, Reply)>,
+    known: KnownLayout,
+    /// The cluster in `known` when this task last read or wrote it. One that it has found replaced must not come back.
+    seen: Option<ClusterId>,
+    counters: Counters,
+}
+
+impl Task {
+    pub(super) fn new(upstream: Upstream, links: Links, known: KnownLayout) -> Task {
+        Task { upstream, links, replies: HashMap::new(), known, seen: None, counters: Counters::default() }
+    }
+
+    pub(super) async fn run(
+        mut self,
+        mut inbox: mpsc::UnboundedReceiver<Order>,
+        shown: Arc<Mutex<Counters>>,
+    ) -> Option<()> {
+        let mut orders = Vec::new();
+        loop {
+            tokio::select! {
+                // What has arrived goes before the time, and the time before a flood of orders.
+                biased;
+                woken = self.links.wait(&mut self.upstream, Time::FAR, Time::FAR) => woken.ok()?,
+                count = inbox.recv_many(&mut orders, ORDERS_PER_TURN) => (count > 0).then_some(())?,
+            }
+            let now = clock::now();
+            self.share_layout(now, false);
+            orders.drain(..).for_each(|order| self.take(now, order));
+            while let Some(notice) = self.links.poll(&mut self.upstream, now) {
+                self.notice(now, notice);
+            }
+            self.counters.renewal_frames = self.upstream.renewal_frames();
+            *shown.lock().unwrap_or_else(PoisonError::into_inner) = self.counters;
+        }
+    }
+
+    /// Takes a cluster that another upstream has met, or else tells the others of a new one or of a new hello.
+    fn share_layout(&mut self, now: Time, has_hello: bool) {
+        if let Some(hello) =
+            self.known.hello().as_ref().filter(|hello| Some(hello.layout.cluster) != self.seen)
+        {
+            self.seen = Some(hello.layout.cluster);
+            self.upstream.adopt(now, &hello.layout);
+        }
+        if (has_hello || self.upstream.cluster() != self.seen)
+            && let Some(layout) = self.upstream.layout()
+        {
+            self.seen = Some(layout.cluster);
+            self.known.set(layout, self.upstream.identity());
+        }
+    }
+
+    fn take(&mut self, now: Time, order: Order) {
+        let (call, route, work, reply) = match order {
+            Order::Begin(call, route, work, reply) => (call, route, work, reply),
+            Order::Withdraw(call) => {
+                self.replies.remove(&call);
+                return self.upstream.withdraw(call);
+            }
+        };
+        self.replies.insert(call, (route.shard, reply));
+        match work {
+            Work::Call(request, wait) => {
+                self.counters.requests += 1;
+                self.upstream.call_at(now, call, route, request, wait);
+            }
+            Work::Renew(sessions) => {
+                self.counters.renewals += sessions.len() as u64;
+                self.upstream.renew_at(now, call, route, sessions);
+            }
+            Work::Greet => self.upstream.greet(now, call),
+        }
+    }
+
+    /// A caller may have left a moment ago, so a reply may find nobody.
+    fn notice(&mut self, now: Time, notice: Notice<Action>) {
+        match notice {
+            Notice::Event(action) => {
+                if let Action::Answered { call, .. }
+                | Action::Awaited { call, .. }
+                | Action::Renewed { call, .. }
+                | Action::Greeted { call, .. } = action
+                    && let Some((_, reply)) = self.replies.remove(&call)
+                {
+                    let _ = reply.send(Ok(action));
+                }
+            }
+            Notice::Up(shard, endpoint) => {
+                self.counters.links += 1;
+                self.links.diagnosis.note(Some(shard), format!("{endpoint}: no answer"));
+                self.share_layout(now, true);
+            }
+            Notice::Rejected(rejecting, error) => {
+                for (call, (_, reply)) in self.replies.extract_if(|_, (shard, _)| *shard == rejecting) {
+                    self.upstream.withdraw(call);
+                    let _ = reply.send(Err(error.clone().into()));
+                }
+            }
+        }
+    }
+}

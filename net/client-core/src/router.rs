@@ -15,7 +15,6 @@ mod part;
 mod parts;
 mod registry;
 mod sessions;
-mod table;
 mod writes;
 
 use palisade_types::{

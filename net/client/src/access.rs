@@ -3,31 +3,13 @@
 use std::sync::Arc;
 
 use palisade_client_core::CallRequest;
+use palisade_types::LogIndex;
 use palisade_types::access::{AccessReport, Document};
-use palisade_types::{Actor, LogIndex, Reply, SessionId};
 
-use crate::client::{Answer, Client, unexpected};
+use crate::client::Client;
 use crate::error::CallError;
 
 impl Client {
-    /// Reads this client's names and the revision of the access document. It needs no right, so use it to check
-    /// credentials.
-    ///
-    /// # Errors
-    /// As [`Client::describe`]; [`CallError::Refused`] with `NotYet` from a node of an older release.
-    pub async fn whoami(&self) -> Result<Answer<AccessReport>, CallError> {
-        self.read().whoami().await
-    }
-
-    /// Like [`Client::whoami`], but also reads the access document. It needs the right `access`. Both are about
-    /// shard 0, unless [`Client::shard`] names another.
-    ///
-    /// # Errors
-    /// As [`Client::whoami`].
-    pub async fn access(&self) -> Result<Answer<AccessReport>, CallError> {
-        self.read().access().await
-    }
-
     /// Replaces the access document, and returns the new one's revision.
     ///
     /// `if_revision` is that of the document in force, or 0 if there is none. It keeps a delayed repetition from undoing
@@ -68,26 +50,7 @@ impl Client {
         document: Arc<Document>,
         if_revision: LogIndex,
     ) -> Result<LogIndex, CallError> {
-        match self.call(CallRequest::SetAccess { document, if_revision: Some(if_revision) }).await? {
-            Reply::OperatorDone { action } => Ok(action),
-            other => Err(unexpected(&other)),
-        }
-    }
-
-    /// Reads the proved names of the holders and waiters that [`Client::describe`] shows. Anonymous sessions have no row.
-    ///
-    /// # Errors
-    /// As [`Client::whoami`].
-    pub async fn key_actors(&self, key: &str) -> Result<Answer<Vec<(SessionId, Actor)>>, CallError> {
-        self.read().key_actors(key).await
-    }
-
-    /// Reads the proved names of sessions, such as those of [`Client::sessions`]. Anonymous and unknown ones have no row.
-    ///
-    /// # Errors
-    /// As [`Client::whoami`].
-    pub async fn session_actors(&self, sessions: &[SessionId]) -> Result<Vec<(SessionId, Actor)>, CallError> {
-        self.read().session_actors(sessions).await
+        self.operate(CallRequest::SetAccess { document, if_revision: Some(if_revision) }).await
     }
 }
 

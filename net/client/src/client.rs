@@ -6,16 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use palisade_client_core::{CallRequest, SideLinks};
-use palisade_types::reply::{ClusterReport, NodeStatus, ReadMark};
-use palisade_types::{
-    Description, LockRow, LogIndex, Name, OperatorRow, Reply, ResourceRow, Selector, SessionId, SessionRow,
-    ShardId,
-};
+use palisade_client_core::{CallRequest, Query, ReadFrom, SideLinks};
+use palisade_types::reply::NodeStatus;
+use palisade_types::{LogIndex, Name, Reply, Selector, ShardId};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::clock;
-use crate::command::{Command, Tag};
+use crate::command::{Answer, Command, Tag, Work};
 use crate::config::ClientConfig;
 use crate::diagnosis::{Diagnosis, KnownCluster};
 use crate::driver::{Driver, random};
@@ -55,6 +52,18 @@ impl Shared {
         self.commands.send(command).map_err(|_| CallError::Stopped)
     }
 
+    pub(crate) fn begin(&self, work: Work) -> Result<Awaited<'_>, CallError> {
+        let tag = self.next_tag();
+        self.send(Command::Begin(tag, work)).map(|()| Awaited(self, tag))
+    }
+
+    /// Begins work, and waits for its answer as long as calls may take.
+    pub(crate) async fn ask<T>(&self, work: impl FnOnce(Answer<T>) -> Work) -> Result<T, CallError> {
+        let (reply, answer) = oneshot::channel();
+        let _awaited = self.begin(work(reply))?;
+        self.answer(answer).await
+    }
+
     /// Waits for an answer as long as calls may take.
     pub(crate) async fn answer<T>(
         &self,
@@ -91,27 +100,6 @@ impl Shared {
     }
 }
 
-/// The result of a read, with a mark that tells you how fresh it is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer<T> {
-    /// What was asked for. Most callers need only this.
-    pub value: T,
-    /// The consistency it has, and the revision it describes. Use it to tell which of two answers is newer.
-    pub read: ReadMark,
-}
-
-/// One page of a listing such as [`Client::locks`]. Read page after page to see everything.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Page<T> {
-    /// The rows, in order. The last one tells you where the next page starts.
-    pub rows: Vec<T>,
-    /// More rows follow. To get them, call again with `after` set from the last row.
-    pub more: bool,
-    /// The consistency of this page, and the revision it describes. Pages of one listing are read
-    /// one after the other and may describe different revisions.
-    pub read: ReadMark,
-}
-
 /// The entry point: create one per cluster, then open sessions and read through it.
 ///
 /// It finds the leader, reconnects and retries. It is cheap to clone. Its background task ends when the last
@@ -133,6 +121,8 @@ pub struct Client {
     pub(crate) shared: Arc<Shared>,
     /// See [`Client::shard`].
     pub(crate) shard: Option<ShardId>,
+    /// Says of whom a query is asked, and how new its answer must be. Only a reader has another than the leader.
+    pub(crate) read: fn(Query) -> CallRequest,
 }
 
 impl Client {
@@ -161,7 +151,11 @@ impl Client {
         let (tags, promised, gone) = (AtomicU64::new(1), AssertUnwindSafe::default(), Arc::default());
         let cutoffs = Cutoffs::default();
         let shared = Shared { commands, tags, given, diagnosis, cutoffs, side_links, dialer, promised, gone };
-        Ok((Client { shared: Arc::new(shared), shard: None }, driver))
+        Ok((Client::of(Arc::new(shared)), driver))
+    }
+
+    pub(crate) fn of(shared: Arc<Shared>) -> Client {
+        Client { shared, shard: None, read: |query| CallRequest::Read { query, from: ReadFrom::Leader } }
     }
 
     /// Where it is told that its task is in another process.
@@ -209,69 +203,6 @@ impl Client {
         SessionBuilder::new(self.shared.clone(), self.shard)
     }
 
-    /// Reads a key's holders, waiters and recent history, for example to find out why an acquire waits. The
-    /// leader answers, and the read is linearizable.
-    ///
-    /// # Errors
-    /// [`CallError::Unavailable`], [`CallError::Name`], [`CallError::Refused`].
-    pub async fn describe(&self, key: &str) -> Result<Answer<Description>, CallError> {
-        self.read().describe(key).await
-    }
-
-    /// Lists the lock keys that have a record, for an overview of what is held. Returns the keys after
-    /// `after`, in order: at most `rows`, and at most 1,000. The leader answers, and the read is
-    /// linearizable.
-    ///
-    /// With several shards, every listing asks all of them and fails if one does not answer. Only a prefix with a whole
-    /// `{tag}` needs one. The revision is the sum of theirs, and they are not read at one moment.
-    ///
-    /// ```no_run
-    /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
-    /// let mut after = None;
-    /// loop {
-    ///     let page = client.locks(after.as_deref(), 1000).await?;
-    ///     for row in &page.rows {
-    ///         println!("{} {}", row.key, row.epoch);
-    ///     }
-    ///     match page.rows.last() {
-    ///         Some(last) if page.more => after = Some(last.key.to_string()),
-    ///         _ => return Ok(()),
-    ///     }
-    /// }
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// As [`Client::describe`].
-    pub async fn locks(&self, after: Option<&str>, rows: u32) -> Result<Page<LockRow>, CallError> {
-        self.read().locks(after, rows).await
-    }
-
-    /// Lists the live sessions, for example to find one to evict. Paging works as in [`Client::locks`]. With several
-    /// shards each part of a session has a row, shard after shard.
-    ///
-    /// # Errors
-    /// As [`Client::describe`].
-    pub async fn sessions(&self, after: Option<SessionId>, rows: u32) -> Result<Page<SessionRow>, CallError> {
-        self.read().sessions(after, rows).await
-    }
-
-    /// Lists the resources that locks name, each with the keys that protect it.
-    ///
-    /// Set `conflicts` to list only resources with more than one key: those locks do not exclude each other.
-    /// Paging works as in [`Client::locks`].
-    ///
-    /// # Errors
-    /// As [`Client::describe`].
-    pub async fn resources(
-        &self,
-        conflicts: bool,
-        after: Option<&str>,
-        rows: u32,
-    ) -> Result<Page<ResourceRow>, CallError> {
-        self.read().resources(conflicts, after, rows).await
-    }
-
     /// Reads the local status of the connected node, for monitoring. It may differ from the state of the
     /// cluster. To ask a particular node, create a client with only that endpoint.
     ///
@@ -293,7 +224,7 @@ impl Client {
     /// # Errors
     /// As [`Client::status`]; [`CallError::Refused`] with `NotYet` from a node of an older release.
     pub async fn host_status(&self) -> Result<crate::HostStatus, CallError> {
-        match self.call(CallRequest::ReadStale { query: palisade_wire::Query::Host }).await? {
+        match self.call(CallRequest::ReadStale { query: Query::Host }).await? {
             Reply::Host(host) => Ok(*host),
             other => Err(unexpected(&other)),
         }
@@ -306,7 +237,7 @@ impl Client {
     /// # Errors
     /// As [`Client::host_status`].
     pub async fn health(&self) -> Result<crate::Health, CallError> {
-        match self.call(CallRequest::ReadStale { query: palisade_wire::Query::Health }).await? {
+        match self.call(CallRequest::ReadStale { query: Query::Health }).await? {
             Reply::Health(health) => Ok(*health),
             other => Err(unexpected(&other)),
         }
@@ -319,29 +250,10 @@ impl Client {
     /// # Errors
     /// As [`Client::host_status`].
     pub async fn overview(&self) -> Result<crate::Overview, CallError> {
-        match self.call(CallRequest::ReadStale { query: palisade_wire::Query::Overview }).await? {
+        match self.call(CallRequest::ReadStale { query: Query::Overview }).await? {
             Reply::Overview(overview) => Ok(*overview),
             other => Err(unexpected(&other)),
         }
-    }
-
-    /// Lists the operator actions after a revision, oldest first, for an audit. The last 1,000 are kept, and
-    /// `LogIndex(0)` starts at the oldest. Paging works as in [`Client::locks`]. Each shard has its own: with several, name
-    /// one with [`Client::shard`].
-    ///
-    /// # Errors
-    /// As [`Client::describe`].
-    pub async fn operator_acts(&self, after: LogIndex, rows: u32) -> Result<Page<OperatorRow>, CallError> {
-        self.read().operator_acts(after, rows).await
-    }
-
-    /// Lists the cluster's members, whether they vote and how far they lag. Check it before you change the
-    /// membership. The leader answers, and the read is linearizable. It is about one shard, as [`Client::status`] is.
-    ///
-    /// # Errors
-    /// As [`Client::describe`].
-    pub async fn members(&self) -> Result<Answer<ClusterReport>, CallError> {
-        self.read().members().await
     }
 
     /// Prepares a [`crate::Watch`] of keys or sessions. Use it to react to changes without polling.
@@ -351,31 +263,30 @@ impl Client {
 
     /// Asks the named shard, or else that of the request's key or session, or else shard 0.
     pub(crate) async fn call(&self, request: CallRequest) -> Result<Reply, CallError> {
-        self.ask(|tag, reply| Command::Read { tag, shard: self.shard, request: Box::new(request), reply })
-            .await
+        let request = Box::new(request);
+        self.shared.ask(|reply| Work::Call { shard: self.shard, request, reply }).await
     }
 
-    pub(crate) async fn ask<T>(
-        &self,
-        command: impl FnOnce(Tag, oneshot::Sender<Result<T, CallError>>) -> Command,
-    ) -> Result<T, CallError> {
-        let (reply, answer) = oneshot::channel();
-        let tag = self.shared.next_tag();
-        self.shared.send(command(tag, reply))?;
-        // A call that nobody waits for any more is not repeated.
-        let _asked = Asked { shared: &self.shared, tag };
-        self.shared.answer(answer).await
+    /// The same for a read, with this client's strength.
+    pub(crate) async fn query(&self, query: Query) -> Result<Reply, CallError> {
+        self.call((self.read)(query)).await
+    }
+
+    /// The same for an operator's action. Returns the revision of its record.
+    pub(crate) async fn operate(&self, request: CallRequest) -> Result<LogIndex, CallError> {
+        match self.call(request).await? {
+            Reply::OperatorDone { action } => Ok(action),
+            other => Err(unexpected(&other)),
+        }
     }
 }
 
-struct Asked<'a> {
-    shared: &'a Shared,
-    tag: Tag,
-}
+/// Work that is withdrawn when this is dropped, so that it is not retried for nobody.
+pub(crate) struct Awaited<'a>(&'a Shared, Tag);
 
-impl Drop for Asked<'_> {
+impl Drop for Awaited<'_> {
     fn drop(&mut self) {
-        let _ = self.shared.send(Command::DropRead { tag: self.tag });
+        let _ = self.0.send(Command::Withdraw(self.1));
     }
 }
 

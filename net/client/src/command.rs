@@ -43,34 +43,71 @@ pub(crate) type DrainSender = watch::Sender<Drain>;
 /// An order from a handle to the driver. They are carried out in order.
 pub(crate) enum Command {
     /// Opens a session.
-    Open { tag: Tag, spec: SessionSpec, lease: Arc<Lease>, lost: LostSender, reply: Answer<Opened> },
+    Open {
+        tag: Tag,
+        spec: SessionSpec,
+        lease: Arc<Lease>,
+        lost: LostSender,
+        reply: Answer<Opened>,
+    },
     /// Closes a session, or gives up opening it.
-    Close { tag: Tag, reply: Option<Answer<()>> },
+    Close {
+        tag: Tag,
+        reply: Option<Answer<()>>,
+    },
     /// Renews a session no more, tells its guards that they are lost, and lets them go one by one. Of a
     /// session that is over the reply is dropped.
-    Drain { tag: Tag, reply: oneshot::Sender<watch::Receiver<Drain>> },
+    Drain {
+        tag: Tag,
+        reply: oneshot::Sender<watch::Receiver<Drain>>,
+    },
     /// Asks for a key.
-    Acquire { session: SessionHandle, spec: ClaimSpec, reporter: Reporter },
+    Acquire {
+        session: SessionHandle,
+        spec: ClaimSpec,
+        reporter: Reporter,
+    },
     /// Releases a granted claim, which ends when that is done.
     Release(Arc<Report>),
     /// Downgrades a granted claim and says under which fence it holds from then on.
-    Downgrade { claim: Arc<Report>, reply: oneshot::Sender<Result<Shown, Refusal>> },
-    /// Writes what only the holder of a claim may.
-    WriteAsHolder { claim: Arc<Report>, tag: Tag, what: HolderWrite, reply: Answer<()> },
+    Downgrade {
+        claim: Arc<Report>,
+        reply: oneshot::Sender<Result<Shown, Refusal>>,
+    },
     /// Nobody wants the claim any more: cancels it, or releases it if it was granted.
     Abandon(Arc<Report>),
-    /// Puts or deletes an ephemeral key.
-    Write { session: SessionHandle, tag: Tag, spec: WriteSpec, reply: Answer<()> },
-    /// Nobody waits for the put or delete any more.
-    DropWrite { tag: Tag },
-    /// Reads.
-    Read { tag: Tag, shard: Option<ShardId>, request: Box<CallRequest>, reply: Answer<Reply> },
-    /// Learns the layout of the cluster, for the sake of this request.
-    Greet { tag: Tag, shard: Option<ShardId>, request: Box<CallRequest>, reply: Answer<Layout> },
-    /// Nobody waits for the read or the layout any more.
-    DropRead { tag: Tag },
+    Begin(Tag, Work),
+    /// Nobody waits for the work any more.
+    Withdraw(Tag),
     /// Replaces the link, because there are other credentials.
     Reconnect,
+}
+
+/// A read or a write, with the way back for its answer.
+pub(crate) enum Work {
+    Call {
+        shard: Option<ShardId>,
+        request: Box<CallRequest>,
+        reply: Answer<Reply>,
+    },
+    /// Learns the layout of the cluster, for the sake of this request.
+    Greet {
+        shard: Option<ShardId>,
+        request: Box<CallRequest>,
+        reply: Answer<Layout>,
+    },
+    /// Puts or deletes an ephemeral key.
+    Write {
+        session: SessionHandle,
+        spec: WriteSpec,
+        reply: Answer<()>,
+    },
+    /// Writes what only the holder of a claim may.
+    WriteAsHolder {
+        claim: Arc<Report>,
+        what: HolderWrite,
+        reply: Answer<()>,
+    },
 }
 
 /// What a claim is for.

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use crate::claim::Report;
 use crate::clock;
-use crate::command::{Answer, Command, DrainSender, HolderWrite, Opened, Tag};
+use crate::command::{Answer, Command, DrainSender, HolderWrite, Opened, Tag, Work};
 use crate::config::ClientConfig;
 use crate::error::{CallError, ConnectError, LostReason};
 use crate::links::{Links, Notice};
@@ -35,6 +35,13 @@ const LINGER: Duration = Duration::from_secs(5);
 /// Nobody outside chooses the keys, so the hash needs no secret.
 type Map<K, V> = HashMap<K, V, FixedState>;
 
+/// Who waits for a read or a write.
+enum Waiter {
+    Call(Answer<Reply>),
+    Greeting(Answer<Layout>),
+    Write(SessionHandle, Answer<()>),
+}
+
 pub(crate) struct Driver {
     router: Router,
     orders: mpsc::UnboundedReceiver<Command>,
@@ -47,11 +54,9 @@ pub(crate) struct Driver {
     /// When claims with a limit on their wait end, unless a leader is at work on them.
     limits: BTreeSet<(Time, ClaimId)>,
     call_timeout: Duration,
-    call_tags: Map<Tag, CallId>,
-    calls: Map<CallId, Answer<Reply>>,
-    greetings: Map<CallId, Answer<Layout>>,
-    write_tags: Map<Tag, WriteId>,
-    writes: Map<WriteId, (Tag, SessionHandle, Answer<()>)>,
+    /// The router's number for each read or write that somebody waits for. Calls and writes never share one.
+    work_tags: Map<Tag, u64>,
+    replies: Map<u64, Waiter>,
     notices: Notices,
     /// Nobody holds a handle any more.
     alone: bool,
@@ -77,11 +82,8 @@ impl Driver {
             claims: Map::default(),
             limits: BTreeSet::new(),
             call_timeout: config.call_timeout,
-            call_tags: Map::default(),
-            calls: Map::default(),
-            greetings: Map::default(),
-            write_tags: Map::default(),
-            writes: Map::default(),
+            work_tags: Map::default(),
+            replies: Map::default(),
             alone: false,
         })
     }
@@ -139,39 +141,19 @@ impl Driver {
             Command::Acquire { session, spec, reporter } => self.acquire(now, session, spec, reporter),
             Command::Release(claim) => self.release(now, &claim),
             Command::Downgrade { claim, reply } => self.downgrade(now, &claim, reply),
-            Command::WriteAsHolder { claim, tag, what, reply } => {
-                self.write_as_holder(now, &claim, tag, what, reply);
-            }
             Command::Abandon(claim) => self.abandon(now, &claim),
-            Command::Write { session, tag, spec, reply } => {
-                if let Err(refused) = self.admit(session) {
-                    return drop(reply.send(Err(refused)));
-                }
-                let write = self.router.write(now, session, spec);
-                self.write_tags.insert(tag, write);
-                self.writes.insert(write, (tag, session, reply));
-            }
-            Command::DropWrite { tag } => {
-                if let Some(write) = self.write_tags.remove(&tag) {
-                    self.writes.remove(&write);
-                    self.router.drop_write(now, write);
+            Command::Begin(tag, work) => {
+                if let Some((number, waiter)) = self.begin(now, work) {
+                    self.work_tags.insert(tag, number);
+                    self.replies.insert(number, waiter);
                 }
             }
-            Command::Read { tag, shard, request, reply } => {
-                let call = self.router.call_at(now, shard, *request);
-                self.call_tags.insert(tag, call);
-                self.calls.insert(call, reply);
-            }
-            Command::Greet { tag, shard, request, reply } => {
-                let call = self.router.greet(now, shard, *request);
-                self.call_tags.insert(tag, call);
-                self.greetings.insert(call, reply);
-            }
-            Command::DropRead { tag } => {
-                if let Some(call) = self.call_tags.remove(&tag)
-                    && (self.calls.remove(&call).is_some() || self.greetings.remove(&call).is_some())
-                {
-                    self.router.drop_call(call);
+            Command::Withdraw(tag) => {
+                let Some(number) = self.work_tags.remove(&tag) else { return };
+                match self.replies.remove(&number) {
+                    Some(Waiter::Write(..)) => self.router.drop_write(now, WriteId(number)),
+                    Some(_) => self.router.drop_call(CallId(number)),
+                    None => {}
                 }
             }
         }
@@ -187,22 +169,44 @@ impl Driver {
         }
     }
 
-    fn write_as_holder(&mut self, now: Time, claim: &Report, tag: Tag, what: HolderWrite, reply: Answer<()>) {
+    /// Hands work to the router, unless it is refused here.
+    fn begin(&mut self, now: Time, work: Work) -> Option<(u64, Waiter)> {
+        let (written, reply) = match work {
+            Work::Call { shard, request, reply } => {
+                return Some((self.router.call_at(now, shard, *request).0, Waiter::Call(reply)));
+            }
+            Work::Greet { shard, request, reply } => {
+                return Some((self.router.greet(now, shard, *request).0, Waiter::Greeting(reply)));
+            }
+            Work::Write { session, spec, reply } => {
+                (self.admit(session).map(|()| (self.router.write(now, session, spec), session)), reply)
+            }
+            Work::WriteAsHolder { claim, what, reply } => (self.write_as_holder(now, &claim, what), reply),
+        };
+        match written {
+            Ok((write, session)) => Some((write.0, Waiter::Write(session, reply))),
+            Err(error) => reply.send(Err(error)).ok().and(None),
+        }
+    }
+
+    fn write_as_holder(
+        &mut self,
+        now: Time,
+        claim: &Report,
+        what: HolderWrite,
+    ) -> Result<(WriteId, SessionHandle), CallError> {
         // A holder whose session shuts down may still save its progress, but no longer speaks as a leader.
         let may = |entry: &ClaimEntry| !(entry.is_lost() && matches!(what, HolderWrite::Proclaim(_)));
-        let Some((claim, &mut ClaimEntry { session, .. })) =
-            self.claim_of(claim).filter(|(_, entry)| may(entry))
-        else {
-            return drop(reply.send(Err(CallError::SessionLost(LostReason::Closed))));
-        };
+        let held = self.claim_of(claim).filter(|(_, entry)| may(entry));
+        let (claim, &mut ClaimEntry { session, .. }) =
+            held.ok_or(CallError::SessionLost(LostReason::Closed))?;
         let write = match what {
             HolderWrite::Proclaim(value) => self.router.proclaim(now, claim, value),
             HolderWrite::Note { value, release } => self.router.set_note(now, claim, value, release),
             HolderWrite::FinishRun { status, stopped: false } => self.router.finish_run(now, claim, status),
             HolderWrite::FinishRun { status, stopped: true } => self.router.stop_run(now, claim, status),
         };
-        self.write_tags.insert(tag, write);
-        self.writes.insert(write, (tag, session, reply));
+        Ok((write, session))
     }
 
     fn poll(&mut self, now: Time) {
@@ -227,24 +231,29 @@ impl Driver {
             Event::SessionFailed { handle, reason } => self.session_over(handle, LostReason::of_core(reason)),
             Event::SessionLost { handle, reason } => self.session_lost(handle, LostReason::of_core(reason)),
             Event::SessionClosed { handle } => self.session_over(handle, LostReason::Closed),
-            Event::CallDone { call, result } => {
-                if let Some(reply) = self.calls.remove(&call) {
-                    let _ = reply.send(result.map(|r| *r).map_err(CallError::Refused));
-                } else if let (Some(reply), Err(refusal)) = (self.greetings.remove(&call), result) {
-                    let _ = reply.send(Err(CallError::Refused(refusal)));
+            Event::CallDone { call, result } => match (self.replies.remove(&call.0), result) {
+                (Some(Waiter::Call(reply)), result) => {
+                    _ = reply.send(result.map(|it| *it).map_err(CallError::Refused))
                 }
-            }
+                (Some(Waiter::Greeting(reply)), Err(refusal)) => {
+                    _ = reply.send(Err(CallError::Refused(refusal)))
+                }
+                _ => {}
+            },
             Event::Greeted { call } => {
-                if let Some(reply) = self.greetings.remove(&call) {
+                if let Some(Waiter::Greeting(reply)) = self.replies.remove(&call.0) {
                     let _ = reply.send(self.router.layout().ok_or(CallError::Refused(Refusal::ClusterReset)));
                 }
             }
             Event::WriteDone { write, result } => {
-                let session = self.writes.get(&write).map(|(_, session, _)| *session);
-                self.write_over(write, result.map_err(|refusal| self.refused(refusal, session)));
+                if let Some(Waiter::Write(session, reply)) = self.replies.remove(&write.0) {
+                    let _ = reply.send(result.map_err(|refusal| self.refused(refusal, Some(session))));
+                }
             }
             Event::WriteLost { write, reason } => {
-                self.write_over(write, Err(CallError::SessionLost(LostReason::of_core(reason))));
+                if let Some(Waiter::Write(_, reply)) = self.replies.remove(&write.0) {
+                    let _ = reply.send(Err(CallError::SessionLost(LostReason::of_core(reason))));
+                }
             }
             // Only the released form of polling has these.
             Event::LinkUp { .. } | Event::LinkDown { .. } => {}
@@ -267,13 +276,6 @@ impl Driver {
             Event::ClaimKept { claim, refusal } => self.claim_converted(claim, Err(refusal)),
             Event::ClaimDone { claim, result } => self.claim_done(claim, result),
             Event::ClaimLost { claim, reason } => self.claim_lost(claim, reason),
-        }
-    }
-
-    fn write_over(&mut self, write: WriteId, result: Result<(), CallError>) {
-        if let Some((tag, _, reply)) = self.writes.remove(&write) {
-            self.write_tags.remove(&tag);
-            let _ = reply.send(result);
         }
     }
 }

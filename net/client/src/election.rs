@@ -5,10 +5,8 @@ use std::ops::Deref;
 use std::time::Duration;
 
 pub use palisade_client_core::Leader;
-use palisade_types::{Class, Description, Fence, Refusal};
 use palisade_wire::Wait;
 
-use crate::client::{Answer, Client};
 use crate::command::HolderWrite;
 use crate::error::{AcquireError, CallError};
 use crate::lock::{Guard, Queued, Request, waiting_methods};
@@ -110,25 +108,4 @@ impl Leadership {
     pub async fn resign_with_note(self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
         self.guard.release_with_note(note).await
     }
-}
-
-impl Client {
-    /// Looks up the current leader of an election, if any. To follow changes, use [`Client::observe`].
-    ///
-    /// # Errors
-    /// As any read; [`CallError::Refused`] with `ClassMismatch` when the key is a lock.
-    pub async fn leader(&self, election: &str) -> Result<Answer<Option<Leader>>, CallError> {
-        self.read().leader(election).await
-    }
-}
-
-/// Who leads the election that this describes.
-pub(crate) fn leader_of(seen: Description) -> Result<Option<Leader>, CallError> {
-    match seen.class {
-        Some(Class::Election) | None => {}
-        Some(has) => return Err(CallError::Refused(Refusal::ClassMismatch { has })),
-    }
-    let Some((holder, value)) = seen.holders.into_iter().next().zip(seen.value) else { return Ok(None) };
-    let Ok(fence) = Fence::new(seen.key, holder.epoch, holder.epoch) else { return Ok(None) };
-    Ok(Some(Leader { value, session: holder.session, owner: holder.owner, fence }))
 }

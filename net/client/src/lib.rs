@@ -61,6 +61,7 @@ mod operator;
 mod pin;
 mod pool;
 mod protect;
+mod readers;
 mod reads;
 mod rejections;
 mod renewals;
@@ -78,7 +79,7 @@ mod watch;
 
 pub use audit::{Audit, AuditCursor, AuditCursorError, AuditError};
 pub use backup::{Backup, BackupPiece};
-pub use client::{Answer, Client, Page};
+pub use client::Client;
 pub use config::ClientConfig;
 pub use credentials::{CredentialFiles, Credentials};
 pub use diagnosis::KnownCluster;
@@ -111,7 +112,8 @@ pub use palisade_types::{
     ShardId, Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind,
     Value, ValueRow, WaiterInfo, shard_of,
 };
-pub use reads::{LeaseReader, Reader, StaleReader};
+pub use readers::{LeaseReader, Reader, StaleReader};
+pub use reads::{Answer, Page};
 pub use rejections::{AuthenticationCause, AuthenticationError};
 pub use renewals::{LeaseTimes, Renewals};
 pub use schedule::{Period, Schedule, ScheduleError};

@@ -1,22 +1,13 @@
 //! The limits of the cluster.
 
 use palisade_client_core::CallRequest;
-use palisade_types::{LimitChanges, LimitsReport, LogIndex, Reply};
+use palisade_types::{LimitChanges, LogIndex};
 
-use crate::client::{Answer, Client, unexpected};
+use crate::client::Client;
 use crate::error::CallError;
 use crate::scatter::bad;
 
 impl Client {
-    /// Reads the limits in force, and how much of each is in use. They count in each shard by itself: this reads shard 0,
-    /// unless [`Client::shard`] names another.
-    ///
-    /// # Errors
-    /// As [`Client::whoami`].
-    pub async fn limits(&self) -> Result<Answer<LimitsReport>, CallError> {
-        self.read().limits().await
-    }
-
     /// Changes limits, and returns their new revision. It needs the right `access`. A lower limit takes nothing away
     /// that is in use.
     ///
@@ -54,10 +45,7 @@ impl Client {
         changes: LimitChanges,
         if_revision: LogIndex,
     ) -> Result<LogIndex, CallError> {
-        match self.call(CallRequest::SetLimits { changes, if_revision }).await? {
-            Reply::OperatorDone { action } => Ok(action),
-            other => Err(unexpected(&other)),
-        }
+        self.operate(CallRequest::SetLimits { changes, if_revision }).await
     }
 }
 

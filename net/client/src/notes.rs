@@ -2,14 +2,13 @@
 
 use std::sync::PoisonError;
 
-use palisade_types::{Note, NoteRow, Refusal};
+use palisade_types::{Note, Refusal};
 use tokio::sync::oneshot;
 
-use crate::client::{Answer, Client, Page};
-use crate::command::{Command, HolderWrite};
+use crate::command::{HolderWrite, Work};
 use crate::error::{CallError, LostReason};
 use crate::lock::Guard;
-use crate::values::{Asked, value};
+use crate::values::value;
 
 impl Guard {
     /// The key's note as it came with the grant, or as this guard last wrote it. Read it to continue where the
@@ -65,9 +64,8 @@ impl Guard {
     pub(crate) async fn write(&self, what: HolderWrite) -> Result<(), CallError> {
         let shared = &self.handle().shared;
         let (reply, answer) = oneshot::channel();
-        let (tag, is_result) = (shared.next_tag(), matches!(what, HolderWrite::FinishRun { .. }));
-        shared.send(Command::WriteAsHolder { claim: self.report(), tag, what, reply })?;
-        let _asked = Asked { shared, tag };
+        let is_result = matches!(what, HolderWrite::FinishRun { .. });
+        let _awaited = shared.begin(Work::WriteAsHolder { claim: self.report(), what, reply })?;
         // A result that is given up makes the slot run again, so it is tried for as long as the session lives.
         let answer = match is_result {
             true => answer.await.unwrap_or(Err(CallError::Stopped)),
@@ -80,28 +78,5 @@ impl Guard {
             }
             result => result,
         }
-    }
-}
-
-impl Client {
-    /// Reads the note of a key. Use it to see a holder's progress without taking the lock.
-    ///
-    /// # Errors
-    /// As [`Client::describe`]; [`CallError::Refused`] with `NotYet` from a node of an older release.
-    pub async fn note(&self, key: &str) -> Result<Answer<Option<Note>>, CallError> {
-        self.read().note(key).await
-    }
-
-    /// Reads one page of the notes under `prefix`, from behind the key `after`. Use it to find notes to remove.
-    ///
-    /// # Errors
-    /// As [`Client::note`].
-    pub async fn notes(
-        &self,
-        prefix: &str,
-        after: Option<&str>,
-        rows: u32,
-    ) -> Result<Page<NoteRow>, CallError> {
-        self.read().notes(prefix, after, rows).await
     }
 }

@@ -5,10 +5,9 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use palisade_client_core::OnceSpec;
-use palisade_types::{Class, Epoch, Refusal, RunState, SlotRun};
+use palisade_types::{Class, Refusal, RunState, SlotRun};
 use palisade_wire::Wait;
 
-use crate::client::{Client, Page};
 use crate::clock;
 use crate::command::{ClaimSpec, HolderWrite};
 use crate::error::{AcquireError, CallError, LostReason, name};
@@ -258,35 +257,5 @@ impl<E> OnceError<E> {
     /// As [`CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, OnceError::NotStarted(error) if error.is_not_allowed())
-    }
-}
-
-impl Client {
-    /// Reads one page of a job's slots, newest run first, from below the epoch `before`. Use it to check that a slot
-    /// succeeded. A key that is no job has none.
-    ///
-    /// # Errors
-    /// As [`Client::note`].
-    pub async fn runs(
-        &self,
-        key: &str,
-        before: Option<Epoch>,
-        rows: u32,
-    ) -> Result<Page<SlotRun>, CallError> {
-        self.read().runs(key, before, rows).await
-    }
-
-    /// Reads one page of the jobs under `prefix`, from behind the key `after`, each with its newest run. Use it to
-    /// find jobs that failed.
-    ///
-    /// # Errors
-    /// As [`Client::note`].
-    pub async fn jobs(
-        &self,
-        prefix: &str,
-        after: Option<&str>,
-        rows: u32,
-    ) -> Result<Page<SlotRun>, CallError> {
-        self.read().jobs(prefix, after, rows).await
     }
 }

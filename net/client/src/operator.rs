@@ -5,13 +5,12 @@ mod parts;
 
 use palisade_client_core::CallRequest;
 use palisade_types::{
-    Epoch, Incarnation, LogIndex, Name, NodeId, OperatorAct, Refusal, Reply, SessionId, ShardId, Term,
-    shard_of,
+    Epoch, Incarnation, LogIndex, Name, NodeId, OperatorAct, Refusal, SessionId, ShardId, Term, shard_of,
 };
 
 pub(crate) use self::owners::Cutoffs;
 pub use self::owners::OwnerReport;
-use crate::client::{Client, unexpected};
+use crate::client::Client;
 use crate::error::{CallError, name};
 use crate::scatter::all_of;
 
@@ -232,9 +231,6 @@ impl Operator {
 
     async fn act(&self, act: OperatorAct, reason: &str) -> Result<LogIndex, CallError> {
         let request = CallRequest::Operate { by: self.by.clone(), reason: name("reason", reason)?, act };
-        match self.client.call(request).await? {
-            Reply::OperatorDone { action } => Ok(action),
-            other => Err(unexpected(&other)),
-        }
+        self.client.operate(request).await
     }
 }

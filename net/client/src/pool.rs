@@ -1,9 +1,9 @@
 //! Pools: any free one of so many places.
 
 use palisade_client_core::{AcquireSpec, CallRequest};
-use palisade_types::{LogIndex, Mode, PoolRow, PoolSize, Refusal, Reply};
+use palisade_types::{LogIndex, Mode, PoolSize, Refusal};
 
-use crate::client::{Answer, Client, Page, unexpected};
+use crate::client::Client;
 use crate::command::ClaimSpec;
 use crate::error::{AcquireError, CallError, name};
 use crate::lock::{Claimed, Request};
@@ -25,8 +25,7 @@ impl Place {
         if spec.mode == Mode::Shared {
             return Err(bad("a place of a pool cannot be shared").into());
         }
-        let (reader, key) =
-            (Client { shared: request.handle.shared.clone(), shard: None }.read_stale(), spec.key.clone());
+        let (reader, key) = (Client::of(request.handle.shared.clone()).read_stale(), spec.key.clone());
         // A stale read needs no quorum, so its answer comes before that of the claim, which never waits for it.
         let compare = async {
             let pool = reader.pool(&key).await.ok().and_then(|answer| answer.value);
@@ -55,28 +54,6 @@ fn size(places: u16) -> Result<PoolSize, CallError> {
 }
 
 impl Client {
-    /// Reads the size of a pool, and how much of it is in use; `None` if the key is no pool. The right to lock it is
-    /// enough.
-    ///
-    /// # Errors
-    /// As [`Client::note`].
-    pub async fn pool(&self, key: &str) -> Result<Answer<Option<PoolRow>>, CallError> {
-        self.read().pool(key).await
-    }
-
-    /// Reads one page of the pools under `prefix`, from behind the key `after`. Use it to find pools that are too small.
-    ///
-    /// # Errors
-    /// As [`Client::note`].
-    pub async fn pools(
-        &self,
-        prefix: &str,
-        after: Option<&str>,
-        rows: u32,
-    ) -> Result<Page<PoolRow>, CallError> {
-        self.read().pools(prefix, after, rows).await
-    }
-
     /// Changes the size of a pool, and returns the revision of the change. It needs the right `operate`. Holders of places
     /// that the pool loses keep them to their end.
     ///
@@ -87,9 +64,6 @@ impl Client {
     /// [`CallError::Refused`] with `BadRequest` when the key is no pool or has another size; as [`Client::note`].
     pub async fn resize_pool(&self, key: &str, from: u16, to: u16) -> Result<LogIndex, CallError> {
         let request = CallRequest::ResizePool { key: name("key", key)?, from: size(from)?, to: size(to)? };
-        match self.call(request).await? {
-            Reply::OperatorDone { action } => Ok(action),
-            other => Err(unexpected(&other)),
-        }
+        self.operate(request).await
     }
 }

@@ -1,44 +1,26 @@
 //! Calls that go to several shards.
 
-use std::future::poll_fn;
-use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use palisade_client_core::Query;
 use palisade_client_core::scatter::{merge, split};
-use palisade_client_core::{CallRequest, Query};
 use palisade_types::findings::SessionPart;
 use palisade_types::shards::all_shards;
-use palisade_types::{Refusal, Reply, SessionId, ShardId};
+use palisade_types::{Refusal, Reply, ShardId};
 
 use crate::client::{Client, unexpected};
 use crate::error::CallError;
 
-/// What is asked, before it is said of whom and how new it must be.
-pub(crate) type Ask = fn(Query) -> CallRequest;
-
 /// How often a shard is given the setting of shard 0 while others change it too.
 const COPIES_TRIED: u32 = 5;
 
-/// Runs them all at once, and each to its end: a shard that fails must not keep the work from the others.
-pub(crate) async fn together<F: Future>(work: Vec<F>) -> Vec<F::Output> {
-    let mut work: Vec<_> = work.into_iter().map(|one| (Box::pin(one), None)).collect();
-    poll_fn(|context| {
-        for (one, result) in work.iter_mut().filter(|(_, result)| result.is_none()) {
-            if let Poll::Ready(done) = one.as_mut().poll(context) {
-                *result = Some(done);
-            }
-        }
-        if work.iter().all(|(_, result)| result.is_some()) { Poll::Ready(()) } else { Poll::Pending }
-    })
-    .await;
-    work.into_iter().filter_map(|(_, result)| result).collect()
-}
-
-/// The same, with the first error if there is one.
+/// Runs them all concurrently, and returns the first error if there is one. Each runs to its end, because a shard that fails
+/// must not keep the work from the others.
 pub(crate) async fn all_of<T>(
     work: Vec<impl Future<Output = Result<T, CallError>>>,
 ) -> Result<Vec<T>, CallError> {
-    together(work).await.into_iter().collect()
+    join_all(work).await.into_iter().collect()
 }
 
 pub(crate) fn bad(reason: String) -> CallError {
@@ -51,14 +33,14 @@ fn means_one_log(shards: u32) -> CallError {
 
 impl Client {
     /// Asks the named shard, or else all that have a part of the answer.
-    pub(crate) async fn gather(&self, ask: Ask, query: Query) -> Result<Reply, CallError> {
+    pub(crate) async fn gather(&self, query: Query) -> Result<Reply, CallError> {
         if self.named_shard().is_some() {
-            return self.call(ask(query)).await;
+            return self.query(query).await;
         }
         let gathered = async {
-            let shards = self.layout_for(ask(query.clone())).await?.shards;
+            let shards = self.layout_for((self.read)(query.clone())).await?.shards;
             let parts = split(&query, shards).ok_or_else(|| means_one_log(shards))?;
-            let part = |(shard, query)| async move { self.shard(shard).call(ask(query)).await };
+            let part = |(shard, query)| async move { self.shard(shard).query(query).await };
             Ok(merge(&query, all_of(parts.into_iter().map(part).collect()).await?))
         };
         // Both waits together take no longer than one call.
@@ -114,41 +96,10 @@ impl Client {
     }
 
     /// What one shard knows of a session or a token.
-    pub(crate) async fn part(
-        &self,
-        ask: Ask,
-        shard: ShardId,
-        query: Query,
-    ) -> Result<Option<SessionPart>, CallError> {
-        match self.shard(shard).call(ask(query)).await? {
+    pub(crate) async fn part(&self, shard: ShardId, query: Query) -> Result<Option<SessionPart>, CallError> {
+        match self.shard(shard).query(query).await? {
             Reply::Part { part, .. } => Ok(part.map(|part| *part)),
             other => Err(unexpected(&other)),
         }
-    }
-
-    /// See [`Client::session_parts`].
-    pub(crate) async fn parts_of(&self, ask: Ask, session: SessionId) -> Result<Vec<SessionId>, CallError> {
-        let (shards, mut parts) = (self.reach().await?, vec![session]);
-        if shards.len() > 1
-            && shards.contains(&session.shard)
-            && let Some(SessionPart { token, .. }) =
-                self.part(ask, session.shard, Query::PartById { session }).await?
-        {
-            let others = shards.into_iter().filter(|shard| *shard != session.shard);
-            let found =
-                all_of(others.map(|shard| self.part(ask, shard, Query::PartByToken { token })).collect())
-                    .await?;
-            parts.extend(found.into_iter().flatten().map(|part| part.session));
-        }
-        Ok(parts)
-    }
-
-    /// Finds the parts of a session, which has one in each shard that it has used. The given one is the first. Parts
-    /// that have ended are among them while that is remembered. With several shards it needs `operate` on all keys.
-    ///
-    /// # Errors
-    /// As [`Client::describe`].
-    pub async fn session_parts(&self, session: SessionId) -> Result<Vec<SessionId>, CallError> {
-        self.read().session_parts(session).await
     }
 }

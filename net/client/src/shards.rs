@@ -4,7 +4,7 @@ use palisade_client_core::{CallRequest, Layout};
 use palisade_types::ShardId;
 
 use crate::client::Client;
-use crate::command::Command;
+use crate::command::Work;
 use crate::error::CallError;
 
 impl Client {
@@ -20,7 +20,7 @@ impl Client {
     /// This client, with the same connections, but for one shard: all its calls go there, and its sessions begin there.
     /// Use it for what means one log, such as [`Client::members`] or [`crate::Operator::transfer`].
     pub fn shard(&self, shard: ShardId) -> Client {
-        Client { shared: self.shared.clone(), shard: Some(shard) }
+        Client { shard: Some(shard), ..self.clone() }
     }
 
     /// The shard that [`Client::shard`] has named.
@@ -30,7 +30,7 @@ impl Client {
 
     /// What a node's hello says. A full node lets it in as it would for this request, which is not sent.
     pub(crate) async fn layout_for(&self, request: CallRequest) -> Result<Layout, CallError> {
-        self.ask(|tag, reply| Command::Greet { tag, shard: self.shard, request: Box::new(request), reply })
-            .await
+        let request = Box::new(request);
+        self.shared.ask(|reply| Work::Greet { shard: self.shard, request, reply }).await
     }
 }

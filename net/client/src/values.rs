@@ -4,10 +4,9 @@
 use palisade_client_core::WriteSpec;
 use palisade_types::limits::{PAGE_ROWS_MAX, VALUE_BYTES_MAX};
 use palisade_types::{Refusal, Value, ValueRow};
-use tokio::sync::oneshot;
 
-use crate::client::{Answer, Client, Page, Shared};
-use crate::command::{Command, Tag};
+use crate::client::Client;
+use crate::command::Work;
 use crate::error::{CallError, name};
 use crate::session::Session;
 
@@ -51,12 +50,9 @@ impl Session {
     }
 
     async fn write(&self, spec: WriteSpec) -> Result<(), CallError> {
-        let shared = &self.handle.shared;
-        let (reply, answer) = oneshot::channel();
-        let tag = shared.next_tag();
-        shared.send(Command::Write { session: self.handle.opened().handle, tag, spec, reply })?;
-        let _asked = Asked { shared, tag };
-        match (shared.answer(answer).await, self.handle.lost_now()) {
+        let session = self.handle.opened().handle;
+        let result = self.handle.shared.ask(|reply| Work::Write { session, spec, reply }).await;
+        match (result, self.handle.lost_now()) {
             // The driver keeps no memory of sessions that are over; their handles do.
             (Err(CallError::SessionLost(_)), Some(reason)) => Err(CallError::SessionLost(reason)),
             (result, _) => result,
@@ -73,51 +69,7 @@ pub(crate) fn value(bytes: &[u8]) -> Result<Value, Refusal> {
     Err(Refusal::BadRequest { reason })
 }
 
-/// A put, delete or proclamation that somebody waits for.
-pub(crate) struct Asked<'a> {
-    pub(crate) shared: &'a Shared,
-    pub(crate) tag: Tag,
-}
-
-impl Drop for Asked<'_> {
-    fn drop(&mut self) {
-        let _ = self.shared.send(Command::DropWrite { tag: self.tag });
-    }
-}
-
 impl Client {
-    /// Looks up one ephemeral key, such as a service's address. The read is linearizable. A key may briefly
-    /// outlive its session; its row then has `ending` set.
-    ///
-    /// ```no_run
-    /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// if let Some(row) = client.get("services/web/3").await?.value {
-    ///     println!("at {}", String::from_utf8_lossy(&row.value));
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// As [`Client::describe`].
-    pub async fn get(&self, key: &str) -> Result<Answer<Option<ValueRow>>, CallError> {
-        self.read().get(key).await
-    }
-
-    /// Reads one page of the ephemeral keys under `prefix` (empty for all). Use it when [`Client::list`]
-    /// would return too much. Paging works as in [`Client::locks`], but large values can shorten a page.
-    ///
-    /// # Errors
-    /// As [`Client::describe`].
-    pub async fn values(
-        &self,
-        prefix: &str,
-        after: Option<&str>,
-        rows: u32,
-    ) -> Result<Page<ValueRow>, CallError> {
-        self.read().values(prefix, after, rows).await
-    }
-
     /// Reads all ephemeral keys under `prefix`, in order, for example to discover a service's instances. A
     /// result that needs several pages may miss changes made during the call.
     ///

@@ -11,11 +11,10 @@ use palisade_types::{
 };
 use palisade_wire::{Push, Request, Wait};
 
-use super::outbox::{Item, Outbox, PartId, RegistrationId, Subject};
+use super::outbox::{Item, Outbox, PartId, RegistrationId, Subject, Table};
 use super::part::Part;
 use super::parts::Parts;
 use super::registry::Registry;
-use super::table::Table;
 use crate::api::{AcquireSpec, ClaimId, ClaimResult, Event, LostReason, SessionHandle};
 use crate::channel::{ConnectionId, Peer};
 use crate::io::LinkError;
@@ -177,7 +176,7 @@ impl Claims {
     }
 
     pub(super) fn remove(&mut self, out: &mut Outbox, parts: &mut Parts, id: ClaimId) -> Option<Claim> {
-        let mut claim = self.all.remove(&id)?;
+        let mut claim = self.all.swap_remove(&id)?;
         out.timers.set(Item::Claim(id), &mut claim.timer, Time::FAR);
         self.registry.leave(out, claim.registration, id, claim.part.shard);
         if let Some(part) = parts.get_mut(claim.part) {

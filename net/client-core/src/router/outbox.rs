@@ -3,6 +3,8 @@
 use ::core::time::Duration;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use foldhash::fast::FixedState;
+use indexmap::IndexMap;
 use palisade_types::{Refusal, RequestId, ShardId, Time};
 use palisade_wire::Request;
 
@@ -11,6 +13,10 @@ use crate::channel::{Channel, ConnectionId, Peer};
 use crate::retry::{Attempts, pause_after};
 use crate::timeouts::backoff;
 use crate::timers::Timers;
+
+/// A map for the handles that the router gives out, which every request and answer looks up several times. Its order depends
+/// only on what was inserted and removed. Nobody outside chooses the keys, so the hash needs no secret.
+pub(super) type Table<K, V> = IndexMap<K, V, FixedState>;
 
 /// Names the part of a session that lies in one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

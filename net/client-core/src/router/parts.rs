@@ -7,9 +7,8 @@ use alloc::vec::Vec;
 use palisade_types::{Refusal, Reply, RequestId, SessionId, ShardId, Time};
 use palisade_wire::{RENEW_SESSIONS_MAX, Request};
 
-use super::outbox::{Item, Outbox, PartId, Subject, of_shard};
+use super::outbox::{Item, Outbox, PartId, Subject, Table, of_shard};
 use super::part::{Change, Part};
-use super::table::Table;
 use crate::api::{LostReason, SessionHandle};
 use crate::channel::{ConnectionId, Pending};
 use crate::io::LinkError;
@@ -85,7 +84,7 @@ impl Parts {
 
     pub(super) fn remove(&mut self, out: &mut Outbox, name: PartId) -> Option<Part> {
         let shard = self.0.get_mut(name.shard.0 as usize)?;
-        let mut part = shard.parts.remove(&name.session)?;
+        let mut part = shard.parts.swap_remove(&name.session)?;
         out.timers.set(Item::Part(name), &mut part.timer, Time::FAR);
         shard.expiries.set(name.session, &mut part.expiry, Time::FAR);
         part.id.and_then(|id| shard.by_id.remove(&id));

@@ -14,10 +14,9 @@ use alloc::vec::Vec;
 use palisade_types::{Cause, Mutant, Refusal, SessionToken, ShardId, Time, shard_of};
 
 use super::claims::{Claim, Claims};
-use super::outbox::{Item, Outbox, PartId, Subject};
+use super::outbox::{Item, Outbox, PartId, Subject, Table};
 use super::part::{Change, Joining, Part};
 use super::parts::Parts;
-use super::table::Table;
 use super::writes::{Write, Writes};
 use crate::api::{ClaimId, ClaimResult, Event, Home, LostReason, SessionHandle, SessionSpec, WriteId};
 use crate::channel::{ConnectionId, Peer};
@@ -376,7 +375,7 @@ impl Sessions {
     }
 
     fn remove(&mut self, out: &mut Outbox, handle: SessionHandle) -> Option<Session> {
-        let mut session = self.all.remove(&handle)?;
+        let mut session = self.all.swap_remove(&handle)?;
         out.timers.set(Item::Session(handle), &mut session.review_at, Time::FAR);
         Some(session)
     }

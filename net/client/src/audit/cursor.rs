@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use palisade_types::{AuditRow, ClusterIdentity, LogIndex, SHARDS_MAX};
 
-use crate::client::Page;
+use crate::reads::Page;
 
 /// A place in the audit of one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

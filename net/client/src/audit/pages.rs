@@ -9,8 +9,9 @@ use palisade_types::{AuditRow, ClusterIdentity, LogIndex, Refusal, Reply, ShardI
 use tokio::task::JoinSet;
 
 use super::cursor::Mark;
-use crate::client::{Client, Page, unexpected};
+use crate::client::{Client, unexpected};
 use crate::error::CallError;
+use crate::reads::Page;
 
 pub(super) struct Fetched {
     pub(super) cluster: ClusterIdentity,

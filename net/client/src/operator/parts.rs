@@ -1,13 +1,11 @@
 //! Ends a session in all shards. Its parts know nothing of each other, and are found by their token.
 
-use palisade_client_core::{CallRequest, Query, ReadFrom};
+use palisade_client_core::Query;
 use palisade_types::{Cause, LogIndex, OperatorAct, Refusal, SessionId, SessionToken, ShardId};
 
 use super::Operator;
 use crate::error::{CallError, name};
-use crate::scatter::{Ask, all_of, bad};
-
-const OF_LEADER: Ask = |query| CallRequest::Read { query, from: ReadFrom::Leader };
+use crate::scatter::{all_of, bad};
 
 /// A death report or an eviction.
 type End = fn(SessionId) -> OperatorAct;
@@ -39,7 +37,7 @@ impl Operator {
             )));
         }
         others.retain(|shard| *shard != session.shard);
-        let part = match self.client.part(OF_LEADER, session.shard, Query::PartById { session }).await {
+        let part = match self.client.part(session.shard, Query::PartById { session }).await {
             // The runner of a job needs no right to other parts: it has none. Everybody else is refused by the act.
             Err(error) if error.is_not_allowed() => return end_named().await,
             part => {
@@ -73,7 +71,7 @@ impl Operator {
         reason: &str,
     ) -> Result<Vec<Found>, CallError> {
         let end_in = |shard| async move {
-            let Some(part) = self.client.part(OF_LEADER, shard, Query::PartByToken { token }).await? else {
+            let Some(part) = self.client.part(shard, Query::PartByToken { token }).await? else {
                 return Ok(Found::Nothing(shard));
             };
             match self.act(end(part.session), reason).await {

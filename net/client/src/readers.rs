@@ -1,0 +1,135 @@
+//! One type for each strength of reads, so that nobody reads the past because a flag was left on.
+
+use palisade_client_core::{CallRequest, ReadFrom};
+
+use crate::client::Client;
+
+/// Calls a macro with the signatures of all reads. A new read is written once in `reads.rs`, and listed here.
+macro_rules! with_reads {
+    ($forward:ident) => {
+        $forward! {
+            fn describe(key: &str) -> $crate::Answer<$crate::Description>;
+            fn locks(after: Option<&str>, rows: u32) -> $crate::Page<$crate::LockRow>;
+            fn whoami() -> $crate::Answer<$crate::AccessReport>;
+            fn limits() -> $crate::Answer<$crate::LimitsReport>;
+            fn access() -> $crate::Answer<$crate::AccessReport>;
+            fn key_actors(key: &str) -> $crate::Answer<Vec<($crate::SessionId, $crate::Actor)>>;
+            fn session_actors(sessions: &[$crate::SessionId]) -> Vec<($crate::SessionId, $crate::Actor)>;
+            fn sessions(after: Option<$crate::SessionId>, rows: u32) -> $crate::Page<$crate::SessionRow>;
+            fn operator_acts(after: $crate::LogIndex, rows: u32) -> $crate::Page<$crate::OperatorRow>;
+            fn resources(conflicts: bool, after: Option<&str>, rows: u32) -> $crate::Page<$crate::ResourceRow>;
+            fn members() -> $crate::Answer<$crate::ClusterReport>;
+            fn get(key: &str) -> $crate::Answer<Option<$crate::ValueRow>>;
+            fn values(prefix: &str, after: Option<&str>, rows: u32) -> $crate::Page<$crate::ValueRow>;
+            fn note(key: &str) -> $crate::Answer<Option<$crate::Note>>;
+            fn notes(prefix: &str, after: Option<&str>, rows: u32) -> $crate::Page<$crate::NoteRow>;
+            fn runs(key: &str, before: Option<$crate::Epoch>, rows: u32) -> $crate::Page<$crate::SlotRun>;
+            fn jobs(prefix: &str, after: Option<&str>, rows: u32) -> $crate::Page<$crate::SlotRun>;
+            fn session_keys(session: $crate::SessionId) -> $crate::Answer<$crate::SessionKeys>;
+            fn session_parts(session: $crate::SessionId) -> Vec<$crate::SessionId>;
+            fn pool(key: &str) -> $crate::Answer<Option<$crate::PoolRow>>;
+            fn pools(prefix: &str, after: Option<&str>, rows: u32) -> $crate::Page<$crate::PoolRow>;
+            fn leader(election: &str) -> $crate::Answer<Option<$crate::Leader>>;
+        }
+    };
+}
+pub(crate) use with_reads;
+
+macro_rules! forward {
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        #[doc = concat!("As [`Client::", stringify!($name), "`], with the strength of this reader.")]
+        pub async fn $name(&self, $($argument: $type),*) -> Result<$result, crate::CallError> {
+            self.0.$name($($argument),*).await
+        }
+    )*};
+}
+
+macro_rules! reader {
+    ($(#[$doc:meta])* $name:ident) => {
+        $(#[$doc])*
+        #[derive(Clone)]
+        pub struct $name(Client);
+
+        impl $name {
+            with_reads!(forward);
+        }
+    };
+}
+
+reader! {
+    /// Linearizable reads, for when you must see everything acknowledged before the call. Made by
+    /// [`Client::read`] and [`Client::read_anywhere`].
+    ///
+    /// ```no_run
+    /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
+    /// let reader = client.read_anywhere();
+    /// if let Some(leader) = reader.leader("scheduler").await?.value {
+    ///     println!("{} leads under {}", String::from_utf8_lossy(&leader.value), leader.fence);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    Reader
+}
+
+reader! {
+    /// Faster reads that rely on the leader's clock. Made by [`Client::read_by_lease`]. Each answer says
+    /// whether the leader used its lease ([`crate::Consistency::Lease`]) or confirmed its leadership first.
+    ///
+    /// ```no_run
+    /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
+    /// let answer = client.read_by_lease().get("services/web/3").await?;
+    /// println!("{:?}, {}", answer.value, answer.read.consistency);
+    /// # Ok(())
+    /// # }
+    /// ```
+    LeaseReader
+}
+
+reader! {
+    /// Possibly outdated reads that work without a quorum. Made by [`Client::read_stale`]. Each answer names
+    /// the revision that it shows.
+    StaleReader
+}
+
+impl Client {
+    /// Reads linearizably from the leader, as [`Client::describe`] does. Use it where code takes a
+    /// [`Reader`].
+    pub fn read(&self) -> Reader {
+        Reader(self.clone())
+    }
+
+    /// Reads linearizably from the connected node. Use it to take load off the leader.
+    ///
+    /// A follower first asks the leader which revision it must reach, which adds a little latency. A client
+    /// with a session is connected to the leader, so its reads still go there.
+    pub fn read_anywhere(&self) -> Reader {
+        Reader(Client { read: |query| CallRequest::Read { query, from: ReadFrom::Any }, ..self.clone() })
+    }
+
+    /// Reads under the leader's lease. Use it to save a round trip between the nodes, if you trust their
+    /// clocks.
+    ///
+    /// Without `lease_reads` in the leader's configuration, or without a current lease, the reads are
+    /// linearizable. A pause that a hypervisor hides from the leader's clock can make a lease read stale.
+    pub fn read_by_lease(&self) -> LeaseReader {
+        LeaseReader(Client { read: |query| CallRequest::ReadByLease { query }, ..self.clone() })
+    }
+
+    /// Reads the connected node's local state, which may be outdated. Use it when there is no leader or
+    /// quorum.
+    ///
+    /// A node that has just started and found no leader answers with revision 0. To ask a particular node,
+    /// create a client with only that endpoint.
+    ///
+    /// ```no_run
+    /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
+    /// let answer = client.read_stale().describe("invoices/run").await?;
+    /// println!("at revision {}: {:?}", answer.read.revision, answer.value.holders);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn read_stale(&self) -> StaleReader {
+        StaleReader(Client { read: |query| CallRequest::ReadStale { query }, ..self.clone() })
+    }
+}

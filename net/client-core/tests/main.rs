@@ -3,6 +3,7 @@
 
 mod chaos;
 mod claims;
+mod discovery;
 mod elections;
 mod kit;
 mod links;

@@ -484,3 +484,19 @@ fn of_a_session_that_was_lost_nothing_is_ever_sent_again() {
     w.no_event();
     assert!(w.core.is_idle());
 }
+
+#[test]
+fn a_release_goes_out_although_its_session_ends_in_the_same_turn() {
+    for closes in [false, true] {
+        let mut w = World::new();
+        let (handle, session) = w.open(30_000);
+        let (claim, ticket) = w.granted(handle, session);
+        w.core.abandon(w.now, claim);
+        if closes {
+            w.core.close_session(w.now, handle)
+        } else {
+            w.core.forget_session(w.now, handle)
+        }
+        assert_eq!(w.request().1, Request::Release { session, ticket });
+    }
+}

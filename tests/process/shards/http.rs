@@ -155,6 +155,19 @@ fn a_dead_shard_is_named_and_stops_only_those_who_use_it() {
     });
 }
 
+#[test]
+fn a_command_a_watch_and_a_proxy_start_although_no_node_has_shard_0() {
+    let _one = one_cluster();
+    let (mut cluster, keys) = (four_shards(""), keys("k"));
+    take_away(&mut cluster, 0, &[1, 2, 3]);
+    let proxy = Proxy::start(&cluster, "a", "");
+    let mut watch = cluster.spawn(&format!("palisade --timeout 60s watch {}", keys[2]));
+    cluster.prints(&format!("palisade --timeout 60s lock --advisory {} -- true", keys[1]));
+    assert_eq!(insist(&proxy, OPEN, &json!({"key": keys[3]}))["shard"], 3);
+    let _holder = cluster.spawn(&format!("palisade --timeout 60s lock --advisory {} -- sleep 600", keys[2]));
+    while !watch.line().contains(&keys[2]) {}
+}
+
 /// Replaces a cluster by a new one at the same addresses.
 fn form_again(cluster: &mut Cluster, shards: u32) {
     cluster.kill_all();

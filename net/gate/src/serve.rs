@@ -1,5 +1,6 @@
 //! A gate from its start to its end, and its two ports.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -104,6 +105,18 @@ impl Gate {
             server.serve([(admin.into(), port)], async { drop(has_ended.await) }, END_WITHIN)
         );
         Ok(())
+    }
+
+    /// As [`Gate::serve`], but compiled in this crate. An `async fn` is compiled in the crate that awaits it, at that
+    /// crate's level of optimisation.
+    #[inline(never)]
+    pub fn serve_boxed<'a>(
+        self,
+        listener: TcpListener,
+        admin: TcpListener,
+        stop: Pin<Box<dyn Future<Output = ()> + 'a>>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), GateError>> + 'a>> {
+        Box::pin(self.serve(listener, admin, stop))
     }
 }
 

@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use axum::response::Response;
+use futures_util::future::LocalBoxFuture;
 use palisade_listener::{Address, Bound, Link, Service, Serving, TlsSet, raise_file_limit};
 use palisade_tls::Reloading;
 use palisade_tls::rustls::{CommonState, ServerConfig};
+use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -90,6 +92,19 @@ impl Proxy {
         shared.server.serve(ports, stop, END_WITHIN).await;
         Ok(())
     }
+
+    /// As [`Proxy::serve`], but compiled once, in this crate. An `async fn` is compiled in each crate that awaits it, at
+    /// that crate's level of optimisation.
+    #[inline(never)]
+    pub fn serve_boxed(self, stop: LocalBoxFuture<'_, ()>) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(self.serve(stop))
+    }
+}
+
+/// [`Runtime::block_on`], compiled in this crate. It contains the scheduler's loop, which runs for every request.
+#[inline(never)]
+pub fn block_on(runtime: &Runtime, task: LocalBoxFuture<'_, ()>) {
+    runtime.block_on(task);
 }
 
 /// How many connections fit into the limit on open files, after raising it.

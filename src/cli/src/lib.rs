@@ -92,7 +92,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                 .build()
                 .map_err(|e| Failure::new(exit::OS, format!("cannot start the runtime: {e}")))?;
             // Everything runs on this, the main thread: children of `dev` are bound to its life.
-            let end = runtime.block_on(async {
+            let task = async {
                 let end = match verb {
                     Verb::Demo => demo::run(&global).await,
                     Verb::Dev(args) => dev::run(&global, args).await,
@@ -142,7 +142,10 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Err(failure) => Err(outage::explained(&global, failure).await),
                     done => done,
                 }
-            });
+            };
+            // This crate is not optimised in a release build, so the scheduler's loop is taken from one that is.
+            let mut end = Ok(0);
+            palisade_proxy::block_on(&runtime, Box::pin(async { end = task.await }));
             // A name look-up may still sit in a thread of the runtime; nobody waits for it.
             runtime.shutdown_background();
             end

@@ -96,7 +96,7 @@ impl Serving {
         }
         let (stop, stopped) = oneshot::channel();
         let serve = move || {
-            let served = runtime.block_on(proxy.serve(async { drop(stopped.await) }));
+            let served = runtime.block_on(proxy.serve_boxed(Box::pin(async { drop(stopped.await) })));
             // A name that is being looked up must not hold up the node's end.
             runtime.shutdown_background();
             served.unwrap_or_else(|error| fatal(&format!("the HTTP API failed: {error}")));

@@ -189,7 +189,7 @@ pub(crate) async fn run(args: GateArgs) -> Result<u8, Failure> {
     let gate = Gate::open_with(config, tls).map_err(|e| failure(&e))?;
     // Nobody may be there to read it, or may be late.
     tokio::spawn(output::print_aside(format!("ready: {}", args.listen)));
-    gate.serve(listener, admin, stop).await.map_err(|e| failure(&e))?;
+    gate.serve_boxed(listener, admin, Box::pin(stop)).await.map_err(|e| failure(&e))?;
     Ok(0)
 }
 

@@ -98,7 +98,10 @@ pub(crate) async fn run(global: &Global, args: ProxyArgs) -> Result<u8, Failure>
     let stop = async move {
         ends.next().await;
     };
-    proxy.serve(stop).await.map_err(|e| Failure::new(exit::OS, format!("cannot serve: {e}")))?;
+    proxy
+        .serve_boxed(Box::pin(stop))
+        .await
+        .map_err(|e| Failure::new(exit::OS, format!("cannot serve: {e}")))?;
     Ok(0)
 }
 

@@ -72,9 +72,11 @@ fn with_mounted(mount: fn(&Path, &Path) -> io::Result<()>, test: impl FnOnce(&Pa
     });
 }
 
-/// Somebody else's file takes all that is left of a node's disk.
-fn fill_node(cluster: &Cluster, node: u16) -> PathBuf {
-    fill(&cluster.node_dir(node))
+/// Somebody else's file takes all that is left of a node's disk. That can take seconds, and the test's own thread must
+/// go on renewing its sessions.
+async fn fill_node(cluster: &Cluster, node: u16) -> PathBuf {
+    let dir = cluster.node_dir(node);
+    tokio::task::spawn_blocking(move || fill(&dir)).await.expect("the disk is filled")
 }
 
 /// Somebody else's file takes all that is left of a disk.
@@ -101,7 +103,7 @@ fn a_leader_whose_disk_is_full_hands_over_and_is_one_of_the_others_when_there_is
             let cluster = &machines.cluster;
             everybody_caught_up(cluster).await;
             let led = leader(cluster).await;
-            let foreign = fill_node(cluster, led);
+            let foreign = fill_node(cluster, led).await;
             is_full(cluster, led, true).await;
             eventually("another leads", || async { (leader(cluster).await != led).then_some(()) }).await;
             let log = cluster.log_of(led);
@@ -119,29 +121,35 @@ fn a_leader_whose_disk_is_full_hands_over_and_is_one_of_the_others_when_there_is
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn where_all_disks_are_full_what_frees_passes_and_all_goes_on_when_there_is_room() {
     with_own_mounts(|| {
         let Some(mut machines) = small_machines("") else { return };
         under_load(&mut machines, async |machines, client, ledger| {
             let cluster = &machines.cluster;
             everybody_caught_up(cluster).await;
-            let session = client.session().ttl(Duration::from_secs(3)).owner("witness").open().await;
+            let session = client.session().ttl(Duration::from_secs(6)).owner("witness").open().await;
             let session = session.expect("a session");
             let held = session.fenced("held", "nothing").acquire().await.expect("a grant");
-            let foreign = [1, 2, 3].map(|node| fill_node(cluster, node));
+            let mut foreign = Vec::new();
+            for node in 1..=3 {
+                foreign.push(fill_node(cluster, node).await);
+            }
             eventually("an acquire is refused with the reason", || async {
                 match session.advisory("more").try_acquire().await {
                     Ok(Some(guard)) => guard.release().await.err().and(None),
                     Err(CallError::Refused(Refusal::DiskFull { .. })) => Some(()),
-                    _ => None,
+                    _ => {
+                        assert!(held.is_valid(), "the witness has lost its session");
+                        None
+                    }
                 }
             })
             .await;
-            // Longer than a session lives that is not renewed.
+            // Two sessions renew every 2 and 10 s, so this is longer than the witness would live without renewals.
             let renewed =
                 || (1..=3).map(|n| cluster.metric(n, "palisade_sessions_renewed_total")).sum::<u64>();
-            let enough = renewed() + 20;
+            let enough = renewed() + 8;
             eventually("sessions are renewed", || async { (renewed() >= enough).then_some(()) }).await;
             assert!(held.is_valid());
             let seen = client.describe("held").await.expect("a read").value;
@@ -159,7 +167,7 @@ fn where_all_disks_are_full_what_frees_passes_and_all_goes_on_when_there_is_room
 
 /// No snapshot is due before the log has filled the disk.
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_disk_that_the_log_has_filled_is_freed_by_snapshots() {
     with_own_mounts(|| {
         let Some(mut machines) = small_machines("snapshot_bytes = 1073741824") else { return };

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, PATIENCE, Process};
+use crate::support::{Cluster, PATIENCE, Process, until};
 
 pub(crate) struct Proxy {
     pub(crate) process: Process,
@@ -77,17 +77,30 @@ pub(crate) fn waiting_for(key: &str) -> Value {
 pub(crate) struct Caller<S> {
     pub(crate) stream: BufReader<S>,
     headers: String,
+    retries: bool,
 }
 
 impl<S: Read + Write> Caller<S> {
     pub(crate) fn on(stream: S) -> Caller<S> {
-        Caller { stream: BufReader::new(stream), headers: String::new() }
+        Caller { stream: BufReader::new(stream), headers: String::new(), retries: false }
     }
 
     /// Sends this header with every request.
     pub(crate) fn with(mut self, header: &str) -> Caller<S> {
         self.headers += &format!("{header}\r\n");
         self
+    }
+
+    /// Retries a request that is answered with `unavailable`, as clients do.
+    pub(crate) fn retrying(self) -> Caller<S> {
+        Caller { retries: true, ..self }
+    }
+
+    fn ask(&mut self, request: &str) -> Answer {
+        until("an answer other than `unavailable`", || {
+            let answer = self.write(request).answer();
+            (!self.retries || !answer.text.contains(r#""code":"unavailable""#)).then_some(answer)
+        })
     }
 
     pub(crate) fn write(&mut self, text: &str) -> &mut Self {
@@ -100,11 +113,11 @@ impl<S: Read + Write> Caller<S> {
     }
 
     pub(crate) fn post(&mut self, path: &str, body: &Value) -> Answer {
-        self.send(path, body).answer()
+        self.ask(&request(path, &self.headers, &body.to_string()))
     }
 
     pub(crate) fn get(&mut self, path: &str) -> Answer {
-        self.write(&format!("GET {path} HTTP/1.1\r\n{}\r\n", with_host(&self.headers))).answer()
+        self.ask(&format!("GET {path} HTTP/1.1\r\n{}\r\n", with_host(&self.headers)))
     }
 
     pub(crate) fn metric(&mut self, name: &str) -> u64 {

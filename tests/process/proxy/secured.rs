@@ -1,4 +1,7 @@
 //! Tokens, rights and TLS.
+//!
+//! The first request of each identity needs new TLS connections. Nodes make handshakes at a low priority, so on a busy
+//! host the proxy may answer `unavailable` before one is complete. All callers here retry that answer.
 
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
@@ -38,7 +41,13 @@ fn bearer(cluster: &Cluster, name: &str) -> String {
 fn https(cluster: &Cluster, proxy: &Proxy) -> Caller<StreamOwned<ClientConnection, TcpStream>> {
     let name = palisade_tls::server_name(&proxy.address).expect("a name");
     let tls = ClientConnection::new(settings(&cluster.path("root")), name).expect("TLS");
-    Caller::on(StreamOwned::new(tls, proxy.tcp().stream.into_inner()))
+    Caller::on(StreamOwned::new(tls, proxy.tcp().stream.into_inner())).retrying()
+}
+
+/// The status and the text of a probe, once the proxy has reached a node.
+fn readiness(proxy: &Proxy, path: &str) -> String {
+    let answer = until(path, || Some(proxy.get(path)).filter(|it| !it.text.contains("no leader answers")));
+    format!("{} {}", answer.status, answer.text)
 }
 
 #[test]
@@ -61,7 +70,8 @@ fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
     cluster.prints("palisade --credentials root access apply access.toml");
     let options = "--credentials proxy --tls-certificate front/tls.crt --tls-key front/tls.key --tokens-max 2 --log debug";
     let proxy = Proxy::start(&cluster, "a", options);
-    let as_ = |name: &str| proxy.unix().with(&bearer(&cluster, name));
+    let anybody = || proxy.unix().retrying();
+    let as_ = |name: &str| anybody().with(&bearer(&cluster, name));
 
     let session = https(&cluster, &proxy)
         .with(&bearer(&cluster, "alice"))
@@ -80,29 +90,32 @@ fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
         &as_("bob").post("/v1/batch", &calls).ok(),
         json!({"answers": [{"status": 403}, {"status": 403}]}),
     );
-    proxy.unix().post("/v1/batch", &calls).is(401, "unauthenticated");
+    anybody().post("/v1/batch", &calls).is(401, "unauthenticated");
     let wait = json!({"session": session, "tickets": [1], "wait_ms": 0});
+    // A token that is unused for 30 s gives its place to another, so both are used just before Carol asks.
+    as_("alice").post("/v1/sessions/renew", &renewal).ok();
     as_("bob").post("/v1/wait", &wait).is(403, "not_allowed");
     as_("carol").post(ACQUIRE, &lock("bob/2")).is(429, "too_many_requests");
     for path in ["/metrics", "/status"] {
         assert_eq!(
-            [proxy.unix().get(path), as_("bob").get(path), as_("alice").get(path)].map(|a| a.status),
+            [anybody().get(path), as_("bob").get(path), as_("alice").get(path)].map(|a| a.status),
             [401, 403, 200]
         );
     }
-    has(&proxy.unix().post(ACQUIRE, &lock("nobody")).head, "www-authenticate: Bearer");
-    Proxy::start(&cluster, "own", "--credentials proxy --own-name").holder("lent");
+    has(&anybody().post(ACQUIRE, &lock("nobody")).head, "www-authenticate: Bearer");
+    let own = Proxy::start(&cluster, "own", "--credentials proxy --own-name");
+    own.tcp().retrying().post(ACQUIRE, &lock("lent")).ok();
     let audit = cluster.prints("palisade --credentials proxy audit | grep granted");
     let granted: Vec<Value> = audit.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     includes(&json!(granted), json!([{"name": "token:alice"}, {"name": "token:bob"}, {"name": "cn:proxy"}]));
 
     has(&proxy.post(ACQUIRE, &lock("plain")).text, "use https://");
-    assert_eq!(proxy.get("/readyz").text, "ready\n");
+    has(&readiness(&proxy, "/readyz"), "200 ready");
     let nameless = Proxy::start(&cluster, "nameless", "--authorities root/ca.crt");
-    has(&nameless.get("/readyz").text, "not ready: the nodes do not admit the proxy");
-    assert_eq!(["/readyz", "/readyz/traffic"].map(|path| nameless.get(path).status), [503, 200]);
-    nameless.tcp().with(&bearer(&cluster, "alice")).post("/v1/sessions/renew", &renewal).ok();
-    assert_eq!(nameless.get("/readyz").text, "ready\n");
+    has(&readiness(&nameless, "/readyz"), "503 not ready: the nodes do not admit the proxy");
+    has(&readiness(&nameless, "/readyz/traffic"), "200 ready");
+    nameless.tcp().retrying().with(&bearer(&cluster, "alice")).post("/v1/sessions/renew", &renewal).ok();
+    has(&readiness(&nameless, "/readyz"), "200 ready");
 
     wrong_tokens_disturb_nobody(&proxy, as_("alice"), &renewal);
     let certificate = || {
@@ -137,10 +150,8 @@ fn wrong_tokens_disturb_nobody(proxy: &Proxy, mut alice: Caller<UnixStream>, ren
     }
     alice.post("/v1/sessions/renew", renewal).ok();
     let statuses: Vec<u16> = strangers.iter_mut().map(|stranger| stranger.answer().status).collect();
-    assert!(
-        statuses.contains(&401) && statuses.iter().all(|status| [401, 429].contains(status)),
-        "{statuses:?}"
-    );
+    assert!(statuses.iter().all(|status| [401, 429, 503].contains(status)), "{statuses:?}");
+    strangers.swap_remove(0).retrying().post("/v1/sessions/renew", renewal).is(401, "unauthenticated");
     // Alice, Bob and the proxy itself have kept their places, and no stranger has one.
     assert!((3..=before).contains(&alice.metric("upstreams")));
 }

@@ -101,20 +101,21 @@ fn one_wait_hears_of_claims_that_another_proxy_has_queued([a, b]: &[Proxy; 2]) {
     let wait = |tickets: &[u64]| json!({"session": session, "tickets": tickets, "wait_ms": 60_000});
     let mut tickets: Vec<u64> = (2..=201).collect();
 
-    // Whichever wait reaches the leader later ends the other, and only one remains to hear of the grant.
-    let (done, ended) = std::sync::mpsc::channel();
-    std::thread::scope(|scope| {
-        for mut caller in [a, b, b].map(Proxy::tcp) {
-            let (done, body) = (done.clone(), wait(&tickets));
-            scope.spawn(move || done.send(caller.post("/v1/wait", &body).ok()).expect("a receiver"));
-        }
-        (0..2).for_each(|_| {
-            assert_eq!(ended.recv().expect("an answer"), json!({"granted": [], "ask_again": []}))
+    // Whichever wait reaches the leader later ends the other, and remains to hear of the grant.
+    for (proxies, ticket) in [([a, b], 2), ([b, b], 3)] {
+        let (done, ended) = std::sync::mpsc::channel();
+        std::thread::scope(|scope| {
+            for mut caller in proxies.map(Proxy::tcp) {
+                let (done, body) = (done.clone(), wait(&[ticket, 201]));
+                scope.spawn(move || done.send(caller.post("/v1/wait", &body).ok()).expect("a receiver"));
+            }
+            assert_eq!(ended.recv().expect("an answer"), json!({"granted": [], "ask_again": []}));
+            a.post("/v1/batch", &batch([release(&holder, ticket)])).ok();
         });
-        a.post("/v1/batch", &batch([release(&holder, 7)])).ok();
-    });
-    let grant = json!({"state": "granted", "ticket": 7, "key": "{w}7", "epoch": "2"});
-    includes(&ended.recv().expect("an answer"), json!({"granted": [grant], "ask_again": []}));
+        let key = format!("{{w}}{ticket}");
+        let grant = json!({"state": "granted", "ticket": ticket, "key": key, "epoch": "2"});
+        includes(&ended.recv().expect("an answer"), json!({"granted": [grant], "ask_again": []}));
+    }
 
     // These are granted while nobody waits.
     a.post("/v1/batch", &batch((2..=200).map(|n| release(&holder, n)))).ok();

@@ -147,6 +147,7 @@ fn a_shard_that_is_well_hides_no_other_and_copies_are_counted_once() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fires_its_own() {
     if !is_installed("prometheus") {
         return;

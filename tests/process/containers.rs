@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::network::{Host, Switch};
 use crate::support::{Finished, Process, finish, note, until};
 
-/// Names the root file system, which `.ci/run` makes.
+/// Names the root file system, which `.ci/long` makes.
 const ROOTFS: &str = "PALISADE_TEST_ROOTFS";
 /// The user that commands run as. It is not root, so a missing `sudo` shows.
 const USER: &str = "1000";
@@ -26,7 +26,7 @@ const CAPABILITIES: &str =
 /// The root file system. If there is none, says what is SKIPPED.
 pub(crate) fn root_file_system() -> Option<PathBuf> {
     let Some(path) = std::env::var_os(ROOTFS) else {
-        note(&format!("SKIPPED: containers need root, runc, and {ROOTFS} as .ci/run sets it"));
+        note(&format!("SKIPPED: containers need root, runc, and {ROOTFS} as .ci/long sets it"));
         return None;
     };
     Some(fs::canonicalize(path).unwrap_or_else(|e| panic!("{ROOTFS}: {e}")))

@@ -172,19 +172,19 @@ fn rounds_of(fate: Wrapper) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_holder_without_network_has_ended_with_all_it_started_when_the_next_one_starts() {
     rounds_of(Wrapper::Runs);
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_holder_without_network_whose_wrapper_is_stopped_has_ended_too_when_the_next_one_starts() {
     rounds_of(Wrapper::IsStopped);
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_holder_without_network_whose_wrapper_is_killed_leaves_nothing_behind() {
     rounds_of(Wrapper::IsKilled);
 }

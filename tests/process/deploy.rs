@@ -133,7 +133,7 @@ fn keeps_its_data_without_the_package(host: &Container) {
 }
 
 #[test]
-#[ignore = "needs root, runc and a root file system: .ci/run calls it"]
+#[ignore = "needs root, runc and a root file system: .ci/long calls it"]
 fn the_page_gives_a_cluster_whose_data_outlasts_crashes_an_upgrade_and_the_package() {
     let Some(rootfs) = root_file_system() else { return };
     let _half = half_the_host();
@@ -189,7 +189,7 @@ fn the_page_gives_a_cluster_whose_data_outlasts_crashes_an_upgrade_and_the_packa
 }
 
 #[test]
-#[ignore = "needs root, runc and a root file system: .ci/run calls it"]
+#[ignore = "needs root, runc and a root file system: .ci/long calls it"]
 fn a_node_that_is_installed_without_the_package_grants_locks() {
     let Some(rootfs) = root_file_system() else { return };
     let _half = half_the_host();

@@ -77,7 +77,7 @@ fn an_old_copy_of_a_directory_is_refused_by_all_and_ends() {
 /// Node 3 is away while 1 and 2 acknowledge something; 2 is started from an older copy while 1 is away; then 2 and 3 do not
 /// know better than to go on without it.
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn who_alone_holds_what_was_acknowledged_says_so_and_how_to_save_it() {
     let _alone = one_cluster();
     let mut cluster = Cluster::start_steady("");

@@ -75,7 +75,7 @@ fn settings_of_the_containerfile() -> Value {
 }
 
 #[test]
-#[ignore = "needs root, runc and umoci: .ci/run calls it"]
+#[ignore = "needs root, runc and umoci: .ci/long calls it"]
 fn confined_nodes_form_a_cluster_that_outlasts_a_lost_volume_and_new_addresses() {
     if !installed(&["runc", "umoci", "busybox", "dnsmasq"]) {
         return;

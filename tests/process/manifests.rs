@@ -16,7 +16,7 @@ const KUBECTL: &str = "kubectl --kubeconfig /dev/null --cache-dir cache --server
     --certificate-authority apiserver.crt --token test --warnings-as-errors";
 
 #[test]
-#[ignore = "needs root and the programs of Kubernetes: .ci/run calls it"]
+#[ignore = "needs root and the programs of Kubernetes: .ci/long calls it"]
 fn an_api_server_accepts_the_manifests_under_the_restricted_policy() {
     if !installed(&["etcd", "kube-apiserver", "kubectl", "openssl"]) {
         return;
@@ -62,7 +62,7 @@ fn an_api_server_accepts_the_manifests_under_the_restricted_policy() {
 }
 
 #[test]
-#[ignore = "needs Docker Compose: .ci/run calls it"]
+#[ignore = "needs Docker Compose: .ci/long calls it"]
 fn compose_reads_three_nodes_that_are_named_as_their_peers_expect() {
     if !installed(&["docker-compose"]) {
         return;

@@ -57,7 +57,7 @@ impl Left for crate::support::Finished {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn all_three_members_are_replaced_one_by_one_under_load_and_nothing_is_lost() {
     let _half = half_the_host();
     let mut cluster = Cluster::start_with("snapshot_bytes = 262144\nsegment_bytes = 1048576");
@@ -157,7 +157,7 @@ fn members_are_listed_and_what_cannot_be_is_refused_with_the_reason() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn who_was_away_while_all_others_were_replaced_comes_back() {
     let _one = one_cluster();
     let mut cluster = Cluster::start();

@@ -77,7 +77,7 @@ fn nodes_whose_log_is_full_and_never_read_start_serve_and_stop() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_wrapper_whose_remarks_nobody_reads_keeps_its_lock_and_the_status_of_its_command() {
     let _one = one_cluster();
     let cluster = Cluster::start();

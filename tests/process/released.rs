@@ -41,19 +41,19 @@ fn formatted(by: &Path, old: &Path, settings: &str) -> Cluster {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/run asks for it"]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn a_cluster_of_the_first_release_is_upgraded_node_by_node() {
     is_upgraded_node_by_node(FIRST);
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/run asks for it"]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn a_cluster_of_the_second_release_is_upgraded_node_by_node() {
     is_upgraded_node_by_node(SECOND);
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/run asks for it"]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn a_cluster_of_the_third_release_is_upgraded_node_by_node() {
     is_upgraded_node_by_node(THIRD);
 }
@@ -158,19 +158,19 @@ async fn installs_a_snapshot(cluster: &mut Cluster, node: u16, build: &Path) {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/run asks for it"]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn directories_and_backups_of_the_first_release_are_opened() {
     data_is_opened(FIRST);
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/run asks for it"]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn directories_and_backups_of_the_second_release_are_opened() {
     data_is_opened(SECOND);
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/run asks for it"]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn directories_and_backups_of_the_third_release_are_opened() {
     data_is_opened(THIRD);
 }
@@ -228,7 +228,7 @@ fn data_is_opened(commit: &str) {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/run asks for it"]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn certificates_tokens_and_rights_of_the_second_release_hold_during_the_upgrade() {
     const SECURED: &str = r#"tls = "require"
 tls_certificate = "../node/tls.crt"
@@ -277,7 +277,7 @@ admins = ["cn:root"]"#;
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/run asks for it"]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn notes_wait_for_the_last_node_of_the_first_release_whose_clients_work_on_and_whose_nodes_do_not() {
     let Some(old) = program_of(FIRST) else { return };
     let _half = half_the_host();
@@ -342,7 +342,7 @@ fn old_commands_work_on_noted_keys(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/run asks for it"]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn no_release_before_shards_serves_a_directory_with_shards_or_is_a_client_of_their_cluster() {
     let _half = half_the_host();
     let mut cluster = Cluster::format_sharded(2, "election_max_ms = 2000");

@@ -78,7 +78,7 @@ async fn comes_back_whole(cluster: &mut Cluster, session: &Session, told: &mut T
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_node_with_a_flipped_bit_in_its_log_is_made_whole_by_the_others() {
     let _half = half_the_host();
     let mut cluster = Cluster::start();
@@ -94,7 +94,7 @@ fn a_node_with_a_flipped_bit_in_its_log_is_made_whole_by_the_others() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_node_with_flipped_bits_in_its_snapshots_is_made_whole_by_the_others() {
     let _half = half_the_host();
     let mut cluster = Cluster::start_with(SETTINGS);
@@ -140,7 +140,7 @@ fn a_node_alone_refuses_to_start_and_names_file_and_offset() {
 
 /// The scrub meets it while the node runs; the node ends, and its next start has it repaired.
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn damage_that_the_scrub_finds_ends_the_node_and_the_next_start_repairs_it() {
     let _half = half_the_host();
     let mut cluster = Cluster::start_with("segment_bytes = 1048576\nscrub_interval_s = 1");

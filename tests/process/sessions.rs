@@ -158,7 +158,7 @@ fn a_lock_is_freed_by_its_ticket_and_its_session_and_by_nobody_else() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn the_simplest_use_keeps_its_lock_ten_times_the_ttl_under_one_epoch() {
     let _one = one_cluster();
     let cluster = Cluster::start_steady("");

@@ -33,7 +33,7 @@ fn shuffled(rng: &mut palisade_types::Rng) -> Vec<&'static str> {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn sets_of_the_same_keys_in_any_order_never_wait_for_each_other_in_a_circle() {
     let _half = half_the_host();
     let cluster = Cluster::start();

@@ -37,21 +37,19 @@ fn wait_for(reserve: impl Fn() -> Option<UnixDatagram>) -> UnixDatagram {
 /// A part of the host, until it is dropped. A test holds one at most.
 pub(crate) struct Permit(Vec<UnixDatagram>);
 
-fn permit(slots: usize) -> Permit {
-    // One gathers at a time: two would each keep a part from the other, and small permits would overtake large ones.
-    let _turn = wait_for(|| try_reserve("turn"));
-    let slot = || (0..SLOTS).find_map(|slot| try_reserve(&format!("slot/{slot}")));
-    Permit((0..slots).map(|_| wait_for(slot)).collect())
+/// Waits for one of so many permits of this kind.
+fn permit(kind: &str, count: usize) -> Permit {
+    Permit(vec![wait_for(|| (0..count).find_map(|slot| try_reserve(&format!("{kind}/{slot}"))))])
 }
 
 /// Waits until this test may run a cluster that is mostly idle.
 pub(crate) fn one_cluster() -> Permit {
-    permit(1)
+    permit("slot", SLOTS)
 }
 
-/// The same for a test that keeps a CPU busy, or that a delay of a second would fail.
+/// The same for a test that keeps a CPU busy, or that a delay of a second would fail. Idle clusters run beside these.
 pub(crate) fn half_the_host() -> Permit {
-    permit(SLOTS / 2)
+    permit("half", 2)
 }
 
 /// The same for `palisade demo`. It picks its own ports, and two that start together may pick the same.

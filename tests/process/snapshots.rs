@@ -69,7 +69,7 @@ pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_node_that_was_away_for_longer_than_the_log_reaches_is_made_whole_by_a_snapshot() {
     let _half = half_the_host();
     let mut cluster = Cluster::start_with(SETTINGS);
@@ -105,7 +105,7 @@ fn a_node_that_was_away_for_longer_than_the_log_reaches_is_made_whole_by_a_snaps
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn nodes_killed_all_at_once_start_from_their_snapshots() {
     let _half = half_the_host();
     let mut cluster = Cluster::start_with(SETTINGS);

@@ -139,7 +139,7 @@ const LOCK: [&str; 7] = ["lock", "--ttl", "3s", "--kill-after", "60s", "--adviso
 const WAIT: [&str; 3] = ["lock", "--advisory", "k"];
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_holder_that_is_cut_off_has_ended_with_all_it_started_when_the_next_one_starts() {
     let _one = one_cluster();
     let cluster = Cluster::start();
@@ -158,7 +158,7 @@ fn a_holder_that_is_cut_off_has_ended_with_all_it_started_when_the_next_one_star
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_wrapper_that_is_stopped_does_not_keep_its_command_past_the_lease() {
     let _one = one_cluster();
     let cluster = Cluster::start();
@@ -176,7 +176,7 @@ fn a_wrapper_that_is_stopped_does_not_keep_its_command_past_the_lease() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_wrapper_that_is_killed_takes_everything_with_it() {
     let _one = one_cluster();
     let cluster = Cluster::start();

@@ -204,7 +204,7 @@ fn a_command_whose_output_the_shell_captures_can_ask_at_the_terminal() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn nodes_and_demo_run_at_a_terminal_too_in_colour_where_it_is_wanted() {
     let _one = the_demo();
     let cluster = Cluster::start();

@@ -172,7 +172,7 @@ fn the_command_prints_changes_and_goes_on_from_a_cursor_after_everything_was_res
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_watcher_that_is_stopped_loses_its_connection_and_no_change() {
     let _one = one_cluster();
     let cluster = Cluster::start();

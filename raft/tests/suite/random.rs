@@ -271,6 +271,7 @@ fn killed_by(mutant: Mutant, seeds: u64) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "slow: .ci/long asks for it"]
 fn every_bug_switched_on_is_found() {
     let all = [
         Mutant::AckBeforeDurable,

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::language::{Language, in_tree, is_installed, succeeds};
 use super::stage::Stage;
-use crate::support::{OURS, half_the_host, note, program, shards};
+use crate::support::{OURS, half_the_host, note, one_cluster, program, shards};
 
 fn command(folder: &Path, line: &str) -> Command {
     let mut words = line.split(' ');
@@ -21,7 +21,7 @@ fn passes(tests: &mut Command) {
 
 fn pass_against_a_cluster(language: Language, folder: &str, line: &str) {
     if language.is_ready() {
-        let stage = Stage::start(shards());
+        let stage = Stage::start(shards(), one_cluster());
         let mut tests = command(&in_tree(folder), line);
         tests.env("PALISADE_URL", stage.urls()).env("PALISADE_BIN", OURS);
         let endpoints = stage.cluster().endpoints().join(",");
@@ -46,7 +46,7 @@ fn the_tests_of_the_go_client_pass() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn the_python_package_installs_into_an_empty_project() {
     if Language::PythonSync.is_ready() && is_installed(&["python3", "-m", "pip", "--version"], "pip") {
         let _half = half_the_host();
@@ -55,7 +55,7 @@ fn the_python_package_installs_into_an_empty_project() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn the_node_package_installs_into_an_empty_project() {
     if Language::Node.is_ready() {
         let _half = half_the_host();

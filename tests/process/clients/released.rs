@@ -20,13 +20,13 @@ use crate::support::{free_ports, note, program};
 const COMMIT: &str = "37f9899";
 
 for_each_client!(
-    #[ignore = "needs the released programs: .ci/run asks for it"]
+    #[ignore = "needs the released programs: .ci/long asks for it"]
     a_client_works_and_keeps_its_pin_at_a_released_proxy =
         |language| [1, 4].into_iter().for_each(|shards| at_a_released_proxy(language, shards))
 );
 
 for_each_client!(
-    #[ignore = "needs the released programs: .ci/run asks for it"]
+    #[ignore = "needs the released programs: .ci/long asks for it"]
     a_released_client_works_at_a_proxy = a_released_client_works_at_a_proxy
 );
 

@@ -18,7 +18,7 @@ const AT_A_TIME: usize = 50;
 const TTL: Duration = Duration::from_secs(10);
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn no_lock_is_lost_when_every_proxy_is_replaced() {
     let languages = Language::installed();
     if languages.is_empty() {

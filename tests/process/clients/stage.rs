@@ -83,13 +83,12 @@ impl Stage {
         static STAGES: Mutex<BTreeMap<u32, Weak<Stage>>> = Mutex::new(BTreeMap::new());
         let mut places = locked(&STAGES);
         let place = places.entry(shards).or_default();
-        let stage = place.upgrade().unwrap_or_else(|| Arc::new(Stage::start(shards)));
+        let stage = place.upgrade().unwrap_or_else(|| Arc::new(Stage::start(shards, half_the_host())));
         *place = Arc::downgrade(&stage);
         stage
     }
 
-    pub(super) fn start(shards: u32) -> Stage {
-        let permit = half_the_host();
+    pub(super) fn start(shards: u32, permit: Permit) -> Stage {
         let mut cluster = Cluster::format_sharded(shards, &format!("{CALM}\ntokens = \"../tokens\""));
         std::fs::write(cluster.path("access.toml"), DOCUMENT).expect("a file");
         cluster.prints("palisade certs token narrow narrow > tokens");

@@ -112,7 +112,7 @@ fn storm(length: Duration, renewals: fn(Call)) -> Option<Vec<String>> {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn nobody_believes_beside_another_and_no_live_worker_loses_its_session() {
     let Some(faults) = storm(Duration::from_secs(number("TEST_STORM_SECONDS", 30)), Call::pass) else {
         return;
@@ -121,7 +121,7 @@ fn nobody_believes_beside_another_and_no_live_worker_loses_its_session() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_proxy_that_answers_renewals_itself_makes_two_believers() {
     let Some(faults) = storm(Duration::ZERO, answer_renewal_itself) else { return };
     assert!(faults.iter().any(|fault| fault.starts_with(TWO_BELIEVERS)), "{}", faults.join("\n"));

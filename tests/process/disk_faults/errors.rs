@@ -52,7 +52,7 @@ fn follower(leader: u16) -> u16 {
 /// Of three nodes one is down, so that nothing is acknowledged without the one whose disk fails, once. Afterwards only
 /// these two are there: what that one has claimed and did not have would be missed.
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_write_or_sync_that_failed_is_not_tried_again_and_nothing_in_it_was_acknowledged() {
     let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };

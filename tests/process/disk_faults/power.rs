@@ -112,7 +112,7 @@ async fn rounds(machines: &mut Machines, client: &Client, ledger: &Ledger, cuts:
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn nothing_acknowledged_is_lost_when_the_power_of_all_nodes_is_cut() {
     let _half = half_the_host();
     let Some(mut machines) = Machines::start(&format!("{QUICK}snapshot_bytes = 65536")) else { return };

@@ -70,7 +70,7 @@ fn a_node_whose_disk_hangs_says_so_everywhere_and_its_watchers_move() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn a_leader_whose_sync_hangs_is_replaced_and_is_one_of_the_others_when_it_is_released() {
     let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };

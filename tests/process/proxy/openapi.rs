@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::kit::Proxy;
-use crate::support::{half_the_host, note, program};
+use crate::support::{half_the_host, note, one_cluster, program};
 
 #[test]
-fn the_document_has_the_paths_of_the_manual_and_schemathesis_finds_nothing() {
-    let _half = half_the_host();
+fn the_document_has_the_paths_of_the_manual() {
+    let _one = one_cluster();
     let (cluster, root) = (super::cluster(), Path::new(env!("CARGO_MANIFEST_DIR")));
     let proxy = Proxy::start(&cluster, "a", "");
     let document = proxy.get("/openapi.json").ok();
@@ -16,10 +16,17 @@ fn the_document_has_the_paths_of_the_manual_and_schemathesis_finds_nothing() {
     let manual = std::fs::read_to_string(root.join("docs/http.md")).unwrap();
     let is_call = |path: &&str| path.starts_with("/v1/");
     assert_eq!(paths.filter(is_call).collect::<BTreeSet<_>>(), manual.split('`').filter(is_call).collect());
+}
 
+#[test]
+#[ignore = "slow: .ci/long asks for it"]
+fn schemathesis_finds_nothing() {
     if program("schemathesis").arg("--version").output().is_err() {
         return note("SKIPPED: schemathesis is not installed: see net/proxy/schemathesis/requirements.txt");
     }
+    let _half = half_the_host();
+    let (cluster, root) = (super::cluster(), Path::new(env!("CARGO_MANIFEST_DIR")));
+    let proxy = Proxy::start(&cluster, "a", "");
     let (mut run, files) = (program("schemathesis"), root.join("net/proxy/schemathesis"));
     run.env("SCHEMATHESIS_HOOKS", files.join("hooks.py")).env("PYTHONDONTWRITEBYTECODE", "1");
     run.current_dir(cluster.path(".")).arg("--config-file").arg(files.join("settings.toml"));

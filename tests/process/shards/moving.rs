@@ -152,7 +152,7 @@ async fn load(ledger: &Ledger, over: tokio::sync::oneshot::Receiver<()>) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn under_load_shards_move_from_three_hosts_to_six_and_no_session_is_lost() {
     let _half = half_the_host();
     let mut site = match Site::make() {

@@ -264,7 +264,7 @@ fn a_broken_tie_closes_all_parts(me: &Naive) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run asks for it"]
+#[ignore = "slow: .ci/long asks for it"]
 fn tickets_that_alternate_between_shards_leave_no_gaps() {
     let _one = one_cluster();
     let cluster = four_shards("");

@@ -361,7 +361,7 @@ fn a_flipped_bit_leaves_the_same_state_or_is_repaired_or_refused() {
 }
 
 #[test]
-#[ignore = "every bit of a directory: minutes; .ci/run asks for it"]
+#[ignore = "every bit of a directory: minutes; .ci/long asks for it"]
 fn every_flipped_bit_leaves_the_same_state_or_is_repaired_or_refused() {
     let [same, repaired, _] = bits(&with_snapshot(), |bytes, at, _| told_apart(bytes, at));
     assert!(same > 10_000 && repaired > 10_000, "{same} the same, {repaired} repaired");
@@ -369,7 +369,7 @@ fn every_flipped_bit_leaves_the_same_state_or_is_repaired_or_refused() {
 
 /// Nothing is left out: zeros, unused pages, the segment made ahead, and what no reader looks at.
 #[test]
-#[ignore = "every bit of 104 KiB: a minute; .ci/run asks for it"]
+#[ignore = "every bit of 104 KiB: a minute; .ci/long asks for it"]
 fn every_bit_whatever_it_is_leaves_the_same_state_or_is_repaired_or_refused() {
     let mut run = Run::fresh_of(DATA_START + 2 * PAGE as u64);
     for len in [600, 2000] {

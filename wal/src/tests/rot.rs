@@ -161,7 +161,7 @@ fn a_flipped_bit_leaves_the_same_state_or_is_refused() {
 }
 
 #[test]
-#[ignore = "every bit that was written: minutes; .ci/run asks for it"]
+#[ignore = "every bit that was written: minutes; .ci/long asks for it"]
 fn every_flipped_bit_leaves_the_same_state_or_is_refused() {
     flip_bits(1, Mutants::NONE).unwrap();
 }

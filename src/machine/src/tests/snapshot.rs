@@ -195,6 +195,7 @@ fn no_chunk_is_too_long_when_every_name_is_as_long_as_may_be() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long asks for it"]
 fn what_is_left_out_or_taken_too_late_is_found() {
     for mutant in [
         Mutant::SnapshotLacksTickets,

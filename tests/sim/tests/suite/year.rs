@@ -300,6 +300,7 @@ fn for_a_year_each_midnight_has_one_success_and_no_run_behind_it() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long asks for it"]
 fn for_a_year_each_hour_has_one_success_and_no_run_behind_it() {
     for (seed, zone) in (10..).zip(["Europe/Berlin", "Asia/Kolkata"]) {
         assert_eq!(play_year("0 * * * *", None, zone, seed), 365 * 24, "{zone}");

@@ -17,7 +17,7 @@ use palisade_types::{DecodeError, LogIndex, Reader, ShardId, Term, Writer};
 use crate::error::{RecoverError, check_owner};
 use crate::hard::shard_dir;
 use crate::identity::Identity;
-use crate::page::{self, FORMAT, Owner, PAGE, PageFault, padded, read_owner, zeros};
+use crate::page::{self, FORMAT, Owner, PAGE, PageFault, padded, read_counter, read_owner, zeros};
 use crate::source::{Source, SourceError};
 
 const MAGIC: [u8; 4] = *b"PSNP";
@@ -116,9 +116,9 @@ impl SnapshotHeader {
 fn decode_header(r: &mut Reader<'_>) -> Result<SnapshotHeader, DecodeError> {
     let id = SnapshotId::decode(r)?;
     let salt = r.u128()?;
-    let (segment, seq, chain) = (r.u64()?, r.u64()?, r.u128()?);
+    let (segment, seq, chain) = (read_counter(r)?, read_counter(r)?, r.u128()?);
     let log_start = LogStart { segment, seq, chain, edge: Edge::decode(r)? };
-    Ok(SnapshotHeader { id, salt, log_start, durable_upto: r.u64()?, behind_mark: r.u64()? })
+    Ok(SnapshotHeader { id, salt, log_start, durable_upto: read_counter(r)?, behind_mark: r.u64()? })
 }
 
 /// The first page of a snapshot that is not finished.

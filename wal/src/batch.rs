@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use palisade_types::hash::hash128;
 use palisade_types::{DecodeError, LogIndex, Reader, Term, Writer};
 
-use crate::page::{FORMAT, Owner, padded, read_owner};
+use crate::page::{FORMAT, Owner, padded, read_counter, read_owner};
 
 const MAGIC: u32 = u32::from_le_bytes(*b"PBAT");
 const FLAG_TRUNCATE: u16 = 1;
@@ -129,7 +129,7 @@ fn decode(r: &mut Reader<'_>) -> Result<Option<BatchHeader>, DecodeError> {
         salt: r.u128()?,
         segment: r.u64()?,
         offset: r.u64()?,
-        seq: r.u64()?,
+        seq: read_counter(r)?,
         first: LogIndex(r.u64()?),
         last: LogIndex(r.u64()?),
         last_term: Term(r.u64()?),

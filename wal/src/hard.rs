@@ -7,6 +7,7 @@ use palisade_types::{DecodeError, HardState, LogIndex, NodeId, Reader, ShardId, 
 
 use crate::error::RecoverError;
 use crate::identity::Identity;
+use crate::page::read_counter;
 use crate::slots::{SlotValue, Slots};
 
 /// The directory of a shard.
@@ -60,6 +61,6 @@ impl SlotValue for HardRecord {
             node => Some(NodeId(node)),
         };
         let commit = LogIndex(r.u64()?);
-        Ok(HardRecord { state: HardState { term, vote, commit }, batch: r.u64()? })
+        Ok(HardRecord { state: HardState { term, vote, commit }, batch: read_counter(r)? })
     }
 }

@@ -9,14 +9,13 @@ use bytes::Bytes;
 use palisade_types::{Block, HardState, LogIndex, Mutants, ShardId, SnapshotId, Term};
 
 use crate::archive::{SnapshotHeader, read_chunks, read_header, snapshot_file, snapshot_name};
-use crate::batch;
 use crate::error::RecoverError;
 use crate::hard::{HardRecord, hard_state_file, shard_dir};
 use crate::identity::Identity;
 use crate::page::{Owner, PAGE};
 use crate::recover::{self, Recovered, recover_shard};
 use crate::repair::{self, Repair};
-use crate::segment::{DATA_START, segment_file, segment_number};
+use crate::segment::{DATA_START, SegmentHeader, segment_file, segment_number};
 use crate::slots::Slots;
 use crate::source::Source;
 
@@ -167,18 +166,16 @@ fn segment_view(source: &dyn Source, owner: Owner, number: u64) -> SegmentView {
     };
     (view.salt, view.opening) = (Some(header.salt), header.opening.is_some());
     match source.read(&file) {
-        Ok(bytes) => view.scan(&bytes, owner, header.salt),
+        Ok(bytes) => view.scan(&bytes, owner, &header),
         Err(fault) => view.fault = Some(format!("{fault}")),
     }
     view
 }
 
 impl SegmentView {
-    fn scan(&mut self, bytes: &[u8], owner: Owner, salt: u128) {
+    fn scan(&mut self, bytes: &[u8], owner: Owner, header: &SegmentHeader) {
         let mut offset = DATA_START;
-        while let Some((batch, _)) = batch::read(bytes, offset)
-            && (batch.owner, batch.salt, batch.segment) == (owner, salt, self.number)
-        {
+        while let Some((batch, _)) = header.batch(bytes, owner, offset) {
             let Some(body) = batch.body(bytes) else {
                 self.fault = Some(format!("the body of batch {} at {offset} is unreadable", batch.seq));
                 break;

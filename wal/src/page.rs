@@ -156,6 +156,15 @@ pub(crate) fn read_owner(r: &mut Reader<'_>) -> Result<Owner, palisade_types::De
     Ok(Owner { cluster, node, incarnation, shard })
 }
 
+/// Reads the number of a segment, a batch or a generation. No log counts as far as the bound. Below it, the next
+/// number does not overflow, and fits the 16 digits of a file name.
+pub(crate) fn read_counter(r: &mut Reader<'_>) -> Result<u64, palisade_types::DecodeError> {
+    match r.u64()? {
+        value @ ..1_000_000_000_000_000 => Ok(value),
+        value => Err(palisade_types::DecodeError::Unknown { what: "counter", value }),
+    }
+}
+
 /// A length rounded up to whole pages.
 pub(crate) fn padded(len: u64) -> u64 {
     len.div_ceil(PAGE as u64) * PAGE as u64

@@ -8,7 +8,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::{Block, Edge, HardState, LogIndex, Mutant, Mutants, ShardId, SnapshotId, Term};
 
-use crate::archive::{LogStart, SnapshotHeader};
+use crate::archive::{LogStart, SnapshotHeader, snapshot_file};
 use crate::boot::is_alone;
 use crate::diagnosis::{Diagnosis, Evidence, judge};
 use crate::error::{RecoverError, check_owner};
@@ -123,6 +123,11 @@ pub fn recover_with(
     let snapshot = files.best.map(|h| h.id);
     let mut hard_state = witness.state;
     hard_state.commit = hard_state.commit.max(log.hint).max(snapshot.map_or(LogIndex(0), |s| s.last));
+    if let Some(edge) = restart.filter(|edge| edge.index < hard_state.commit) {
+        let what =
+            format!("the snapshot contradicts the log, which is committed up to {}", hard_state.commit);
+        return Err(RecoverError::Damaged { file: snapshot_file(shard, edge.index), offset: 0, what });
+    }
     let term = log.last_term().max(snapshot.map_or(Term(0), |s| s.term));
     if term > hard_state.term {
         notes.push(Note::TermRaised { from: hard_state.term, to: term });
@@ -220,8 +225,7 @@ pub(crate) fn reach(
             whole = false;
             continue;
         };
-        let marks = Mark::all(&bytes, owner, number).filter(|m| m.salt == header.salt);
-        seen = marks.map(|m| m.last).fold(seen, LogIndex::max);
+        seen = header.marks(&bytes, owner).map(|m| m.last).fold(seen, LogIndex::max);
         let goes_on = header.opening.is_none_or(|o| o.first_seq == log.seq + 1 && o.prev_chain == log.chain);
         let mut segment = Segment::new(file, header);
         whole = whole && goes_on && log.read_segment(&mut segment, &bytes).is_ok();

@@ -110,7 +110,6 @@ impl Log {
     /// Reads a segment's bytes into the log.
     pub(crate) fn read_segment(&mut self, segment: &mut Segment, bytes: &[u8]) -> Result<(), RecoverError> {
         let (owner, header) = (self.owner, segment.header);
-        let ours = |h: &BatchHeader| h.owner == owner && h.salt == header.salt && h.segment == header.number;
         let mut offset = DATA_START;
         self.begins.push(Begin {
             segment: header.number,
@@ -120,7 +119,7 @@ impl Log {
             used: DATA_START,
         });
         while self.seq + 1 < segment.limit {
-            let Some((batch, chain)) = batch::read(bytes, offset).filter(|(h, _)| ours(h)) else { break };
+            let Some((batch, chain)) = header.batch(bytes, owner, offset) else { break };
             if batch.seq != self.seq + 1 || batch.prev_chain != self.chain {
                 break;
             }
@@ -143,7 +142,7 @@ impl Log {
         }
         let mut batches_end = offset;
         for at in (offset..segment.file_len).step_by(PAGE) {
-            let Some((batch, _)) = batch::read(bytes, at).filter(|(h, _)| ours(h)) else { continue };
+            let Some((batch, _)) = header.batch(bytes, owner, at) else { continue };
             batches_end = batches_end.max(at + batch.span());
             if batch.seq < segment.limit {
                 let stray = &mut segment.stray;
@@ -152,7 +151,7 @@ impl Log {
                 stray.hint = stray.hint.max(batch.commit_hint);
             }
         }
-        segment.marks = Mark::all(bytes, owner, header.number).filter(|m| m.salt == header.salt).collect();
+        segment.marks = header.marks(bytes, owner).collect();
         let end = if header.reused { batches_end } else { content_len(bytes) as u64 };
         segment.junk = end.saturating_sub(offset);
         segment.pristine =
@@ -225,7 +224,8 @@ fn restart_edge(batch: &BatchHeader, body: &[u8]) -> Option<Edge> {
     let mut r = Reader::new(body);
     let edge = Edge::decode(&mut r).ok()?;
     r.finish().ok()?;
-    ((edge.index, edge.term) == (batch.last, batch.last_term)).then_some(edge)
+    // The bound is that of blocks and snapshots.
+    ((edge.index, edge.term) == (batch.last, batch.last_term) && edge.index.0 <= u64::MAX / 2).then_some(edge)
 }
 
 fn take_block(rest: &mut Bytes) -> Result<Block, BlockError> {

@@ -6,12 +6,11 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::archive::{SnapshotHeader, read_chunks, read_header};
-use crate::batch;
 use crate::error::{RecoverError, check_owner};
 use crate::hard::shard_dir;
 use crate::identity::Identity;
 use crate::page::{Owner, PAGE, PageFault};
-use crate::segment::{DATA_START, Mark, SegmentHeader, segment_file, segment_number};
+use crate::segment::{DATA_START, SegmentHeader, segment_file, segment_number};
 use crate::source::{Source, SourceError};
 use palisade_types::{LogIndex, ShardId};
 
@@ -99,8 +98,8 @@ impl Scrub {
         if header.number != number {
             return Err(damaged(0, "it holds another segment"));
         }
-        let first = batch::read(&bytes, DATA_START).map(|(h, _)| h);
-        let marks = || Mark::all(&bytes, self.owner, number).count();
+        let first = header.batch(&bytes, self.owner, DATA_START).map(|(h, _)| h);
+        let marks = || header.marks(&bytes, self.owner).count();
         let begins = match (header.opening, &first) {
             (Some(opening), _) => (opening.first_seq - 1, opening.prev_chain),
             (None, Some(first)) => (first.seq.saturating_sub(1), first.prev_chain),
@@ -127,8 +126,7 @@ impl Scrub {
         }
         let (mut seq, mut chain) = begins;
         let mut offset = DATA_START;
-        while let Some((batch, hash)) = batch::read(&bytes, offset)
-            && (batch.owner, batch.salt, batch.segment) == (self.owner, header.salt, number)
+        while let Some((batch, hash)) = header.batch(&bytes, self.owner, offset)
             && (batch.seq, batch.prev_chain) == (seq + 1, chain)
             && batch.body(&bytes).is_some()
         {

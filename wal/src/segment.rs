@@ -5,8 +5,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use palisade_types::{LogIndex, Reader, ShardId, Term};
 
+use crate::batch::{self, BatchHeader};
 use crate::hard::shard_dir;
-use crate::page::{self, FORMAT, Owner, PAGE, PageFault};
+use crate::page::{self, FORMAT, Owner, PAGE, PageFault, read_counter};
 
 const HEADER_MAGIC: [u8; 4] = *b"PSEG";
 const MARK_MAGIC: [u8; 4] = *b"PMRK";
@@ -93,11 +94,23 @@ impl SegmentHeader {
         header.reused = page.format == FORMAT_REUSED;
         match page.kind {
             KIND_SPARE => header.opening = None,
+            _ if header.opening.is_some_and(|o| o.first_seq == 0) => return Err(PageFault::Bad),
             KIND_OPENING => {}
             KIND_ANEW => header.opening.iter_mut().for_each(|o| o.anew = true),
             _ => return Err(PageFault::Bad),
         }
         Ok((page.owner, header))
+    }
+
+    /// The batch at `offset` and its chain hash, if it was written for this segment. A reused file also holds others.
+    pub(crate) fn batch(&self, file: &[u8], owner: Owner, offset: u64) -> Option<(BatchHeader, u128)> {
+        batch::read(file, offset)
+            .filter(|(h, _)| h.owner == owner && h.salt == self.salt && h.segment == self.number)
+    }
+
+    /// The marks that were written for this segment.
+    pub(crate) fn marks(&self, file: &[u8], owner: Owner) -> impl Iterator<Item = Mark> {
+        Mark::all(file, owner, self.number).filter(|m| m.salt == self.salt)
     }
 }
 
@@ -107,7 +120,7 @@ fn decode_header(mut r: Reader<'_>) -> Result<SegmentHeader, palisade_types::Dec
         salt: r.u128()?,
         size: r.u64()?,
         durable_upto: r.u64()?,
-        opening: Some(Opening { first_seq: r.u64()?, prev_chain: r.u128()?, anew: false }),
+        opening: Some(Opening { first_seq: read_counter(&mut r)?, prev_chain: r.u128()?, anew: false }),
         reused: false,
     })
 }
@@ -153,7 +166,7 @@ impl Mark {
         (mark.seq % MARKS == place).then_some((page.owner, mark))
     }
 
-    /// All marks in the ring of a segment that are its own.
+    /// All marks in the ring that name this owner and segment, whatever their salt.
     pub(crate) fn all(file: &[u8], owner: Owner, number: u64) -> impl Iterator<Item = Mark> + '_ {
         (0..MARKS)
             .filter_map(|place| Mark::read(file, place))

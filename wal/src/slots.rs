@@ -178,7 +178,7 @@ fn read_copy<T: SlotValue>(
     };
     crate::error::check_owner(file, &page.owner, &owner)?;
     let mut fields = page.fields;
-    let Ok(generation) = fields.u64() else { return Ok(None) };
+    let Ok(generation) = page::read_counter(&mut fields) else { return Ok(None) };
     // A copy in another's place, or of the wrong slot, is none.
     if usize::from(page.kind) != copy || (generation % 2) as usize != copy / 2 {
         return Ok(None);

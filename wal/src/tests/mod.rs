@@ -2,6 +2,7 @@
 //! that performs the log's operations.
 
 mod backup;
+mod counters;
 mod crash;
 mod damage;
 mod format;

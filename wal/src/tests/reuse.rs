@@ -121,7 +121,110 @@ fn a_header_that_was_lost_is_damage_and_brings_no_old_batch_back() {
     let old = run.disk.read(&free(&run.disk)[0]).unwrap();
     run.grow(1, 1);
     run.disk.overwrite(&spare(), 0, &old[..PAGE]);
-    assert_eq!(outcome(&run.disk), None);
+    let fault = recover(&run.disk).unwrap_err();
+    assert!(matches!(&fault, RecoverError::Damaged { file, offset: 0, .. } if *file == spare()), "{fault}");
+}
+
+/// All that recovery, the plan of a repair, `inspect` and the scrub say of a directory.
+fn all_that_is_said(disk: &SimDisk) -> String {
+    let mut scrub = Scrub::new(&super::identity(), SHARD);
+    let looked = scrub.look(disk, &ScrubFile::Segment(11));
+    std::format!("{:?} {looked:?} {scrub:?}", inspect_shard(disk, &super::identity(), SHARD))
+}
+
+/// A batch or mark with one bit changed, under a good checksum.
+fn with_other(record: &[u8], field: usize) -> Vec<u8> {
+    let mut page = record[..PAGE].to_vec();
+    page[field] ^= 1;
+    let end = if page.starts_with(b"PBAT") { 164 } else { PAGE - 4 };
+    let crc = crc32fast::hash(&page[..end]);
+    page[end..end + 4].copy_from_slice(&crc.to_le_bytes());
+    page
+}
+
+/// Old records differ from new ones in several fields, which would hide a check that is missing. These differ in one.
+#[test]
+fn a_record_that_differs_in_one_field_of_its_origin_counts_for_nothing() {
+    let owner = [("cluster", 8), ("incarnation", 24), ("node", 40), ("shard", 44)];
+    let of_batch = [&owner[..], &[("salt", 48), ("segment", 64), ("offset", 72)]].concat();
+    let of_mark = [&owner[..], &[("segment", 48), ("salt", 56), ("place in the ring", 72)]].concat();
+    let mut later = compacted(true);
+    later.grow(1, 3);
+    let written = later.disk.read(&spare()).unwrap();
+    type Harm = fn(&mut SimDisk);
+    let harms: [(&str, Harm); 4] = [
+        ("whole", |_| ()),
+        ("cut to its marks", |disk| disk.cut(&spare(), DATA_START)),
+        ("after damage", |disk| assert!(disk.flip(&segment_file(SHARD, 10), (DATA_START + 200) * 8))),
+        ("without a header", |disk| assert!(disk.flip(&spare(), 0))),
+    ];
+    for (batches, ahead) in [(0, 0), (0, 1), (1, 1), (1, 2)] {
+        let mut run = compacted(true);
+        run.grow(1, batches);
+        let batch = DATA_START + ahead * PAGE as u64;
+        for (at, fields) in [(batch, &of_batch), (mark_offset(10 * BATCHES as u64 + 1 + ahead), &of_mark)] {
+            let said = |page: &[u8], harm: Harm| {
+                let mut disk = run.disk.clone();
+                disk.overwrite(&spare(), at, &page[..PAGE]);
+                harm(&mut disk);
+                all_that_is_said(&disk)
+            };
+            let record = &written[at as usize..];
+            assert_ne!(said(record, |_| ()), said(&[0; PAGE], |_| ()), "the record itself counts");
+            for (state, harm) in harms {
+                // Only the header knows the salt.
+                for (field, byte) in fields.iter().filter(|f| (f.0, state) != ("salt", "without a header")) {
+                    let what = std::format!("{batches} batches, {state}, another {field} at {at}");
+                    assert_eq!(said(&with_other(record, *byte), harm), said(&[0; PAGE], harm), "{what}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_start_makes_an_unused_spare_again_whatever_its_file_held() {
+    for reuses in [false, true] {
+        let mut disk = compacted(reuses).disk;
+        let whole = recover(&disk).unwrap();
+        assert_eq!((whole.tail.segment, whole.notes), (11, Vec::new()));
+        disk.flip(&spare(), 0);
+        let torn = recover(&disk).unwrap();
+        assert_eq!((torn.tail.segment, torn.notes), (11, [Note::Unfinished { file: spare() }].into()));
+    }
+}
+
+/// The scrub reads while the log runs, so a file can be let go and reused between its opening and its reading.
+#[test]
+fn the_scrub_takes_no_file_for_a_segment_that_it_has_ceased_to_be() {
+    struct Renamed<'a>(&'a SimDisk);
+    impl Source for Renamed<'_> {
+        fn list(&self, dir: &str) -> Result<Vec<String>, SourceError> {
+            self.0.list(dir)
+        }
+        fn read(&self, _: &str) -> Result<Vec<u8>, SourceError> {
+            self.0.read(&segment_file(SHARD, 10))
+        }
+        fn read_start(&self, file: &str, len: usize) -> Result<Vec<u8>, SourceError> {
+            self.0.read_start(file, len)
+        }
+    }
+    let disk = compacted(true).disk;
+    let look =
+        |number| Scrub::new(&super::identity(), SHARD).look(&Renamed(&disk), &ScrubFile::Segment(number));
+    assert_eq!(look(1), Ok(()), "its name is gone");
+    assert!(matches!(look(9), Err(RecoverError::Damaged { .. })), "under its name, another header is damage");
+}
+
+#[test]
+fn a_chunk_that_was_written_for_another_file_or_place_is_unreadable() {
+    use crate::archive::{chunk_buffers, open_chunk};
+    let owner = super::identity().owner(SHARD);
+    let other = Owner { node: palisade_types::NodeId(9), ..owner };
+    for (by, salt, number) in [(owner, 5, 1), (other, 5, 1), (owner, 6, 1), (owner, 5, 2)] {
+        let slot = chunk_buffers(&by, salt, number, bytes::Bytes::from_static(b"state")).concat();
+        assert_eq!(open_chunk(&slot, &owner, 5, 1).is_some(), (by, salt, number) == (owner, 5, 1));
+    }
 }
 
 /// Clients choose their values, and so what a page inside an old batch begins with.

@@ -74,6 +74,13 @@ fn combinations(mutants: Mutants) -> Result<usize, alloc::string::String> {
                     }
                     continue;
                 }
+                // All but the last block are on record as committed.
+                if !matches && snapshot + 1 < end {
+                    match result {
+                        Err(RecoverError::Damaged { file, .. }) if file.contains("/snap-") => continue,
+                        other => return Err(std::format!("{what}: {other:?}")),
+                    }
+                }
                 let r = result.map_err(|e| std::format!("{what}: {e}"))?;
                 let kept = matches && snapshot <= end;
                 let (begins, log): (Edge, &[Block]) = if kept {

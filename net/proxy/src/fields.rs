@@ -6,13 +6,15 @@ use std::marker::PhantomData;
 
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
-use palisade_types::{Cause, LogIndex, SHARDS_MAX, SessionId, SessionToken, ShardId, Value};
+use palisade_types::{Cause, SHARDS_MAX, SessionId, SessionToken, Value};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Unexpected, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub(crate) use crate::handle::{PART_BYTES_MAX, Session};
+use crate::handle::{digits, session, session_id, token};
 use crate::problem::Problem;
 
 /// The characters of names, as `palisade_types::name::check` has them.
@@ -90,10 +92,6 @@ text_field!(Digits, |text| digits(text, 19).ok_or_else(|| "give up to 19 digits,
     "pattern": "^[0-9]{1,19}$",
 });
 
-fn digits<T: std::str::FromStr>(text: &str, max: usize) -> Option<T> {
-    (text.len() <= max && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
-}
-
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct SessionName(#[serde(serialize_with = "as_text")] pub(crate) SessionId);
 
@@ -101,12 +99,6 @@ text_field!(SessionName, |text| session_id(text).ok_or_else(|| "give a `session_
     "description": "The public name of a session.",
     "pattern": "^[0-9]{1,9}-[0-9]{1,19}$",
 });
-
-fn session_id(text: &str) -> Option<SessionId> {
-    let (shard, opened) = text.split_once('-')?;
-    let (shard, opened) = (digits(shard, 9)?, digits(opened, 19)?);
-    Some(SessionId { shard: ShardId(shard), opened: LogIndex(opened) })
-}
 
 #[derive(Clone, Copy)]
 pub(crate) struct Secret(pub(crate) SessionToken);
@@ -116,67 +108,15 @@ text_field!(Secret, |text| token(text).ok_or_else(|| "give 32 random hexadecimal
     "pattern": "^[0-9a-fA-F]{32}$",
 });
 
-fn token(text: &str) -> Option<SessionToken> {
-    let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_hex.then(|| u128::from_str_radix(text, 16).ok().map(SessionToken))?
-}
-
-/// What each further part adds to the text of a [`Session`].
-pub(crate) const PART_BYTES_MAX: usize = 20;
-
-/// The token, the first part, and of a whole session when those in the shards from 1 on were opened: `0-17-9-12.TOKEN`.
-#[derive(Clone)]
-pub(crate) struct Session((SessionToken, SessionId, Vec<LogIndex>));
-
 text_field!(Session, session, {
     "description": "The secret handle of a session, and of its parts in all shards if it is whole. Whoever has it acts \
                     for the session. Treat it as opaque.",
     "pattern": r"^([0-9]{1,9}-[0-9]{1,19}|0(-[0-9]{1,19}){2,64})\.[0-9a-fA-F]{32}$",
 });
 
-fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogIndex>), String> {
-    let read = || {
-        let (ids, secret) = text.split_once('.')?;
-        let (first, rest) = ids.split_at(ids.match_indices('-').nth(1).map_or(ids.len(), |(at, _)| at));
-        let further = rest.split('-').skip(1).map(|opened| digits(opened, 19).map(LogIndex));
-        let further: Vec<_> = further.collect::<Option<_>>()?;
-        let fits = further.is_empty() || (first.starts_with("0-") && further.len() < SHARDS_MAX as usize);
-        fits.then_some((token(secret)?, session_id(first)?, further))
-    };
-    read().ok_or_else(|| "give the whole `session` of the answer that opened it, not its `session_id`".into())
-}
-
-impl Session {
-    /// `further` are the parts in the shards 1, 2 and so on, if `first` is in shard 0.
-    pub(crate) fn new(token: SessionToken, first: SessionId, further: &[SessionId]) -> Session {
-        Session((token, first, further.iter().map(|part| part.opened).collect()))
-    }
-
-    pub(crate) fn token(&self) -> SessionToken {
-        self.0.0
-    }
-
-    /// That of its first part.
-    pub(crate) fn id(&self) -> SessionId {
-        self.0.1
-    }
-
-    pub(crate) fn parts(&self) -> impl Iterator<Item = SessionId> {
-        let further =
-            (1..).zip(&self.0.2).map(|(shard, &opened)| SessionId { shard: ShardId(shard), opened });
-        [self.id()].into_iter().chain(further)
-    }
-
-    pub(crate) fn part_in(&self, shard: ShardId) -> Option<SessionId> {
-        self.parts().find(|part| part.shard == shard)
-    }
-}
-
 impl Serialize for Session {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let (token, id, further) = &self.0;
-        let further = fmt::from_fn(|f| further.iter().try_for_each(|opened| write!(f, "-{}", opened.0)));
-        to.collect_str(&format_args!("{id}{further}.{token}"))
+        to.collect_str(&self.text())
     }
 }
 

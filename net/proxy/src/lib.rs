@@ -10,6 +10,7 @@ mod call;
 mod config;
 mod echo;
 mod fields;
+mod handle;
 mod metrics;
 mod openapi;
 mod operation;

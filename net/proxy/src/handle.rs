@@ -1,0 +1,72 @@
+//! The text of a session handle. `tests/fuzz` compiles this file too, so it imports nothing from the proxy.
+
+use std::fmt;
+
+use palisade_types::{LogIndex, SHARDS_MAX, SessionId, SessionToken, ShardId};
+
+pub(crate) fn digits<T: std::str::FromStr>(text: &str, max: usize) -> Option<T> {
+    (text.len() <= max && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
+}
+
+pub(crate) fn session_id(text: &str) -> Option<SessionId> {
+    let (shard, opened) = text.split_once('-')?;
+    let (shard, opened) = (digits(shard, 9)?, digits(opened, 19)?);
+    Some(SessionId { shard: ShardId(shard), opened: LogIndex(opened) })
+}
+
+pub(crate) fn token(text: &str) -> Option<SessionToken> {
+    let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_hex.then(|| u128::from_str_radix(text, 16).ok().map(SessionToken))?
+}
+
+/// What each further part adds to the text of a [`Session`].
+pub(crate) const PART_BYTES_MAX: usize = 20;
+
+/// The token, the first part, and of a whole session when those in the shards from 1 on were opened: `0-17-9-12.TOKEN`.
+#[derive(Clone)]
+pub(crate) struct Session(pub(crate) (SessionToken, SessionId, Vec<LogIndex>));
+
+pub(crate) fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogIndex>), String> {
+    let read = || {
+        let (ids, secret) = text.split_once('.')?;
+        let (first, rest) = ids.split_at(ids.match_indices('-').nth(1).map_or(ids.len(), |(at, _)| at));
+        let further = rest.split('-').skip(1).map(|opened| digits(opened, 19).map(LogIndex));
+        let further: Vec<_> = further.collect::<Option<_>>()?;
+        let fits = further.is_empty() || (first.starts_with("0-") && further.len() < SHARDS_MAX as usize);
+        fits.then_some((token(secret)?, session_id(first)?, further))
+    };
+    read().ok_or_else(|| "give the whole `session` of the answer that opened it, not its `session_id`".into())
+}
+
+impl Session {
+    /// `further` are the parts in the shards 1, 2 and so on, if `first` is in shard 0.
+    pub(crate) fn new(token: SessionToken, first: SessionId, further: &[SessionId]) -> Session {
+        Session((token, first, further.iter().map(|part| part.opened).collect()))
+    }
+
+    pub(crate) fn token(&self) -> SessionToken {
+        self.0.0
+    }
+
+    /// That of its first part.
+    pub(crate) fn id(&self) -> SessionId {
+        self.0.1
+    }
+
+    pub(crate) fn parts(&self) -> impl Iterator<Item = SessionId> {
+        let further =
+            (1..).zip(&self.0.2).map(|(shard, &opened)| SessionId { shard: ShardId(shard), opened });
+        [self.id()].into_iter().chain(further)
+    }
+
+    pub(crate) fn part_in(&self, shard: ShardId) -> Option<SessionId> {
+        self.parts().find(|part| part.shard == shard)
+    }
+
+    /// The handle, with its secret. It is not `Display`, so that nobody logs it by mistake.
+    pub(crate) fn text(&self) -> impl fmt::Display {
+        let (token, id, further) = &self.0;
+        let further = fmt::from_fn(|f| further.iter().try_for_each(|opened| write!(f, "-{}", opened.0)));
+        fmt::from_fn(move |f| write!(f, "{id}{further}.{token}"))
+    }
+}

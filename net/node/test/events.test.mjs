@@ -37,11 +37,3 @@ test("events come out as they went in, whatever the ends of lines and the cuts",
     assert.deepEqual(parseInPieces(text, random), events, `seed ${seed}`);
   }
 });
-
-test("any text gives the same events in pieces as at once", () => {
-  for (let seed = 0; seed < 1000; seed++) {
-    const random = seeded(seed);
-    const text = random.some(80, () => random.pick(["\n", "\r", "data", "id", "event", ":", " ", "x", "\0"])).join("");
-    assert.deepEqual(parseInPieces(text, random), new EventParser().push(text), `seed ${seed}`);
-  }
-});

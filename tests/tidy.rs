@@ -75,6 +75,12 @@ const LAYERS: &[Layer] = &[
             "palisade-client-core",
         ],
     },
+    Layer {
+        name: "palisade-fuzz",
+        dir: "tests/fuzz",
+        pure: false,
+        imports: &["palisade-types", "palisade-wal", "palisade-machine", "palisade-shard", "palisade-wire"],
+    },
     Layer { name: "palisade-disk-faults", dir: "tests/disk", pure: false, imports: &["palisade-types"] },
     Layer {
         name: "palisade-bench",

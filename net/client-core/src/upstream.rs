@@ -11,7 +11,9 @@ use ::core::time::Duration;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use palisade_types::time::millis;
-use palisade_types::{ClusterId, ClusterIdentity, Mutants, Refusal, SessionId, SessionToken, ShardId, Time};
+use palisade_types::{
+    ClusterId, ClusterIdentity, Mutant, Mutants, Refusal, SessionId, SessionToken, ShardId, Time,
+};
 use palisade_wire::{Errand, Request};
 
 use crate::channel::{
@@ -100,7 +102,8 @@ impl Upstream {
         route: Route,
         sessions: Vec<(SessionToken, SessionId)>,
     ) {
-        match self.route(now, route) {
+        let is_astray = self.channel.mutants.has(Mutant::RenewalGoesToFirstShard);
+        match self.route(now, if is_astray { Route { shard: ShardId(0), ..route } } else { route }) {
             Some((shard, channel)) => shard.renewals.add(channel, call, sessions),
             None => self.channel.emit(Action::Renewed { call, result: Err(REPLACED) }),
         }
@@ -175,6 +178,7 @@ impl Upstream {
     fn route(&mut self, now: Time, Route { shard, shards }: Route) -> Option<(&mut Shard, &mut Channel)> {
         self.channel.now = now;
         let cluster = &self.channel.cluster;
+        let shards = shards.filter(|_| !self.channel.mutants.has(Mutant::RoutingNotChecked));
         if shards.zip(cluster.shards()).is_some_and(|(by, known)| by != known)
             || cluster.check(shard).is_err()
         {
@@ -306,7 +310,7 @@ impl Owner for Upstream {
             }
             _ if id != calls.connection => {}
             ConnectionEvent::Push(push, signature) => calls.push(&mut self.channel, push, signature),
-            ConnectionEvent::Deposed | ConnectionEvent::Down => calls.repeat_queued(self.channel.now),
+            ConnectionEvent::Deposed | ConnectionEvent::Down => calls.repeat_queued(&self.channel),
             ConnectionEvent::Ready(_) => {}
         }
         Ok(())

@@ -5,15 +5,15 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_client_core::{
-    Action, CallId, ClaimId, CoreConfig, Event as Told, Input, LinkId, LinkRole, LostReason, Router,
-    SessionHandle, SideLinks, WriteId, margin,
+    CallId, ClaimId, Event as Told, Input, LostReason, Router, SessionHandle, WriteId, margin,
 };
-use palisade_types::{Cause, ConnId, Fence, Key, LogIndex, Mode, Rng, SessionId, Time};
+use palisade_types::{Cause, Fence, Key, LogIndex, Mode, Rng, SessionId, Time};
 
 use crate::check::locks::Believer;
 use crate::check::tally::{Exception, Rule};
 use crate::check::{Checked, Violation, demand};
 use crate::clock::{Clock, HolderClock};
+use crate::driver::side_links;
 use crate::hosts::Host;
 use crate::options::Options;
 use crate::world::{ClientInput, Event, Phase, World};
@@ -59,7 +59,6 @@ pub struct Client {
     pub(crate) paused: bool,
     inbox: Vec<ClientInput>,
     wake: Time,
-    links: BTreeMap<LinkId, ConnId>,
     pub(crate) sessions: BTreeMap<SessionHandle, Session>,
     pub(crate) claims: BTreeMap<ClaimId, Claim>,
     /// Calls without an answer yet.
@@ -81,7 +80,6 @@ impl Client {
             paused: false,
             inbox: Vec::new(),
             wake: Time::FAR,
-            links: BTreeMap::new(),
             sessions: BTreeMap::new(),
             claims: BTreeMap::new(),
             calls: BTreeSet::new(),
@@ -100,28 +98,11 @@ impl Client {
             .filter_map(|(id, c)| c.fence.as_ref().map(|fence| (*id, c, fence)))
     }
 
-    /// Its main link, which it uses or tries to make.
-    pub(crate) fn connection(&self) -> Option<ConnId> {
-        main_link(&self.links, |link| self.core.as_ref()?.role(link))
-    }
-
     /// Whether by its own clock it may still believe in this session at a true time.
     pub(crate) fn believes(&self, session: SessionHandle, now: Time) -> bool {
         let deadline = self.core.as_ref().and_then(|c| c.deadline(session));
         deadline.is_some_and(|d| self.clock.local(now) < d)
     }
-}
-
-/// Side links as the product has them. Some clients have switched standbys off.
-pub(crate) fn side_links(seed: u64) -> SideLinks {
-    SideLinks { standbys: !seed.is_multiple_of(8), client: seed }
-}
-
-pub(crate) fn main_link(
-    links: &BTreeMap<LinkId, ConnId>,
-    role: impl Fn(LinkId) -> Option<LinkRole>,
-) -> Option<ConnId> {
-    links.iter().rev().find(|(link, _)| role(**link) == Some(LinkRole::Main)).map(|(_, conn)| *conn)
 }
 
 /// Whether a session is over because it was not renewed in time. One that was never reported open does not count:
@@ -137,8 +118,7 @@ impl World {
         if self.clients[client].core.is_some() || self.phase == Phase::Quiet {
             return Ok(());
         }
-        let config =
-            CoreConfig { uses_relays: self.options.followers_relay, ..CoreConfig::new(self.endpoints()) };
+        let config = self.core_config();
         let seed = self.rng.next_u64();
         let now = self.now;
         let c = &mut self.clients[client];
@@ -173,18 +153,8 @@ impl World {
         c.claims.clear();
         c.calls.clear();
         c.releasing.clear();
-        let conns: Vec<ConnId> = std::mem::take(&mut c.links).into_values().collect();
         self.trace.line(|| format!("c{client} dies"));
-        for conn in conns {
-            self.hang_up(conn, silent);
-        }
-    }
-
-    pub(crate) fn hang_up(&mut self, conn: ConnId, silent: bool) {
-        self.links.get_mut(conn).client_closed = true;
-        if !silent {
-            self.send_to_node(conn, crate::world::NodeInput::Closed { conn });
-        }
+        self.hang_up_all(client, silent);
     }
 
     /// The process stands still; its clock goes on.
@@ -258,23 +228,9 @@ impl World {
             c.inbox.push(input);
             return Ok(());
         }
-        let connection = self.links.get_mut(input.conn());
-        if connection.client_closed {
+        let link = self.links.get(input.conn()).link;
+        if !c.core.as_mut().is_some_and(|core| self.links.deliver(core, c.clock.local(now), input)) {
             return Ok(());
-        }
-        let link = connection.link;
-        let local = c.clock.local(now);
-        let Some(core) = &mut c.core else { return Ok(()) };
-        match input {
-            ClientInput::Connected { .. } => core.handle(local, Input::Connected { link }),
-            ClientInput::Queued { .. } => core.queued(local, link),
-            ClientInput::Secured { .. } => core.secured(local, link),
-            ClientInput::Bytes { bytes, .. } => core.handle(local, Input::Received { link, bytes: &bytes }),
-            ClientInput::Refused { .. } | ClientInput::Closed { .. } => {
-                connection.client_closed = true;
-                c.links.remove(&link);
-                core.handle(local, Input::Disconnected { link });
-            }
         }
         self.trace.event(now, 11, &[client as u64, link.0]);
         self.after_client(client)
@@ -282,38 +238,16 @@ impl World {
 
     /// Does what a client's core wants done, and comes back when it asks for it.
     pub(crate) fn after_client(&mut self, client: usize) -> Checked {
-        while let Some(action) = self.clients[client].core.as_mut().and_then(Router::poll_action) {
-            match action {
-                Action::Dial { link, endpoint } => {
-                    let Client { life, core, .. } = &self.clients[client];
-                    let conn = match core.as_ref().and_then(|core| core.relay(link)).cloned() {
-                        Some(relay) => self.dial_through(client, *life, link, &relay),
-                        None => self.dial(client, *life, link, &endpoint)?,
-                    };
-                    self.clients[client].links.insert(link, conn);
-                }
-                Action::Hangup { link } => {
-                    if let Some(conn) = self.clients[client].links.remove(&link) {
-                        self.hang_up(conn, false);
-                    }
-                }
-                Action::Send { link, bytes } => {
-                    if let Some(&conn) = self.clients[client].links.get(&link) {
-                        self.trace.bytes(&bytes);
-                        self.send_to_node(conn, crate::world::NodeInput::Bytes { conn, bytes });
-                    }
-                }
-                Action::Event(event) => self.told(client, event)?,
-            }
+        let c = &self.clients[client];
+        let (process, local) = ((client, c.life), c.clock.local(self.now));
+        while let Some(event) =
+            self.next_event(process, local, |world| world.clients[client].core.as_mut())?
+        {
+            self.told(client, event)?;
         }
-        let now = self.now;
-        let c = &mut self.clients[client];
-        let Some(core) = &c.core else { return Ok(()) };
-        let next = core.next_deadline();
-        let at = c.clock.wakes(now, next).max(now + Duration::from_micros(50));
-        if next < Time::FAR && at < c.wake {
-            c.wake = at;
-            self.queue.push(at, Event::Wake { client, life: c.life });
+        let c = &self.clients[client];
+        if let Some(next) = c.core.as_ref().map(Router::next_deadline).filter(|next| *next < Time::FAR) {
+            self.clients[client].wake = self.wake_at(process, c.clock.wakes(self.now, next), c.wake);
         }
         Ok(())
     }

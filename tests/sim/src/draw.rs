@@ -13,7 +13,7 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{cores, disks, http, kept, pools, proxies, relays, tenants, upgrades};
+use crate::{cores, disks, http, kept, pools, proxies, relays, tenants, upgrades, watcher};
 
 impl Options {
     /// Draws a run.
@@ -106,14 +106,14 @@ impl Options {
         if profile == Profile::Rights {
             tenants::aim(&mut options, &mut apart);
         }
-        if profile == Profile::Cores {
-            cores::aim(&mut options, &mut apart);
+        match profile {
+            Profile::Cores => cores::aim(&mut options, &mut apart),
+            Profile::Tokens => http::aim(&mut options, &mut apart),
+            Profile::Stalls => disks::aim(&mut options, &mut apart),
+            _ => {}
         }
-        if profile == Profile::Tokens {
-            http::aim(&mut options, &mut apart);
-        }
-        if profile == Profile::Stalls {
-            disks::aim(&mut options, &mut apart);
+        if matches!(profile, Profile::Watches | Profile::Proxies | Profile::Tokens) {
+            watcher::aim_at_sharing(&mut options, &mut apart);
         }
         // A network or a disk that is as slow as an election timeout is long proves nothing about
         // progress; slow links and disks are faults of their own.
@@ -345,6 +345,7 @@ fn draw_workload(rng: &mut Rng) -> WorkloadOptions {
         readers: 0,
         lease_readers: 0,
         watchers: 0,
+        shared_watches: 0,
         roughs: 0,
         notes: false,
         pools: false,
@@ -386,5 +387,6 @@ fn draw_shard(rng: &mut Rng) -> ShardOptions {
         watch_history: 100_000,
         watch_behind: 20_000,
         watch_deliveries: 1_000,
+        watches_per_connection: 1_000,
     }
 }

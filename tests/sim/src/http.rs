@@ -1,18 +1,18 @@
 //! Callers of the HTTP API, and the proxies without state that they go through. A caller keeps its own token, tickets
-//! and lease (`callers.rs`). A proxy is two real `Upstream`s (`lanes.rs`). Each request goes to a proxy drawn at random,
+//! and lease (`callers.rs`). A proxy is a real `Upstream` (`proxy.rs`). Each request goes to a proxy drawn at random,
 //! and may be lost, repeated or late on its way. All of this draws from a generator of its own.
 
 mod callers;
-mod lanes;
+mod proxy;
 
 use core::time::Duration;
 
-use palisade_client_core::upstream::{Answer, Failure, Renewal};
+use palisade_client_core::upstream::{Answer, Awaited, Failure, Renewal};
 use palisade_types::{ClusterVersion, Rng, SessionId, SessionToken, Time};
 use palisade_wire::Request;
 
 use self::callers::Caller;
-use self::lanes::Lane;
+use self::proxy::Proxy;
 use crate::check::Checked;
 use crate::check::askers::AskersCheck;
 use crate::options::{Options, Rate};
@@ -49,6 +49,12 @@ pub struct HttpCounts {
     pub mismatches: u64,
     /// Sessions that were opened with the token of an earlier one.
     pub reopened: u64,
+    /// Grants that came as the answer to an await.
+    pub awaited: u64,
+    /// Connections of proxies that went through a follower.
+    pub relayed: u64,
+    /// With several shards: calls that were refused because they were routed by a wrong number of shards.
+    pub misrouted: u64,
 }
 
 /// What a caller asks of a proxy.
@@ -63,6 +69,7 @@ pub(crate) enum Question {
 #[derive(Debug)]
 pub(crate) enum Response {
     Answered(Answer),
+    Awaited(Awaited),
     Renewed(Renewal),
     Failed(Failure),
 }
@@ -87,11 +94,10 @@ pub(crate) enum HttpEvent {
 pub(crate) struct Http {
     rng: Rng,
     callers: Vec<Caller>,
-    /// Two of each proxy: for calls, and for renewals.
-    lanes: Vec<Lane>,
+    proxies: Vec<Proxy>,
     /// The sessions that callers have opened, in order.
     sessions: Vec<SessionId>,
-    /// Numbers the tries of callers and the calls of lanes.
+    /// Numbers the tries of callers and the calls of proxies.
     numbers: u64,
     pub(crate) askers: AskersCheck,
     counts: HttpCounts,
@@ -100,10 +106,10 @@ pub(crate) struct Http {
 impl Http {
     pub(crate) fn new(options: &Options) -> Http {
         let mut rng = Rng::new(options.seed ^ 0x70c3_25ed);
-        let (callers, lanes) = options.http.map_or((0, 0), |o| (o.callers, 2 * PROXIES));
+        let (callers, proxies) = options.http.map_or((0, 0), |o| (o.callers, PROXIES));
         Http {
             callers: (0..callers).map(|_| Caller::new(options, &mut rng)).collect(),
-            lanes: (0..lanes).map(|_| Lane::default()).collect(),
+            proxies: (0..proxies).map(|_| Proxy::default()).collect(),
             rng,
             sessions: Vec::new(),
             numbers: 0,
@@ -112,9 +118,8 @@ impl Http {
         }
     }
 
-    /// How many clients the nodes see of it.
-    pub(crate) fn lanes(&self) -> usize {
-        self.lanes.len()
+    pub(crate) fn proxies(&self) -> usize {
+        self.proxies.len()
     }
 
     pub(crate) fn callers(&self) -> usize {
@@ -140,6 +145,7 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
         kills: Rate::draw(rng, (4_000, 20_000), 10, 3_000),
     });
     options.nodes = options.nodes.max(3);
+    options.followers_relay = options.seed % 4 != 3;
     let faults = &mut options.faults;
     faults.crashes.get_or_insert(Rate::draw(rng, (5_000, 15_000), 50, 5_000));
     faults.cuts.get_or_insert(Rate::draw(rng, (4_000, 10_000), 500, 8_000));
@@ -152,7 +158,7 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
 
 impl World {
     pub(crate) fn begin_http(&mut self) {
-        for proxy in 0..self.http.lanes.len() / 2 {
+        for proxy in 0..self.http.proxies() {
             self.later(Duration::ZERO, HttpEvent::Start { proxy });
         }
         for caller in 0..self.http.callers.len() {
@@ -169,14 +175,18 @@ impl World {
                 self.kill_proxy(proxy);
                 Ok(())
             }
-            HttpEvent::Start { proxy } => self.start_proxy(proxy),
+            HttpEvent::Start { proxy } => {
+                self.start_proxy(proxy);
+                Ok(())
+            }
         }
     }
 
     pub(crate) fn http_counts(&self) -> HttpCounts {
         let (moved, forged, reopened) =
             (self.http.askers.moved, self.witness.forged, self.witness.reopened());
-        HttpCounts { moved, forged, reopened, ..self.http.counts }
+        let relayed = self.links.relayed(|client| self.is_proxy(client));
+        HttpCounts { moved, forged, reopened, relayed, ..self.http.counts }
     }
 
     fn later(&mut self, after: Duration, event: HttpEvent) {

@@ -57,6 +57,8 @@ pub(crate) struct Connection {
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     all: Vec<Connection>,
+    /// Those that their clients still have, by the client and its name for them.
+    pub(crate) open: BTreeMap<(usize, LinkId), ConnId>,
 }
 
 impl Links {
@@ -108,6 +110,11 @@ impl Links {
     pub(crate) fn stands(&self, conn: ConnId) -> bool {
         let c = self.get(conn);
         c.node_life.is_some() && !c.client_closed && !self.is_broken(conn)
+    }
+
+    /// How many connections of these clients a follower has relayed to a leader that let them in.
+    pub(crate) fn relayed(&self, is_meant: impl Fn(usize) -> bool) -> u64 {
+        self.all.iter().filter(|c| c.via.is_some() && c.greeted && is_meant(c.client)).count() as u64
     }
 
     /// How often a client has dialed a proxy.
@@ -369,9 +376,12 @@ impl World {
         let Some(shard) = self.nodes[node].shard.as_deref().filter(|_| self.options.http.is_some()) else {
             return Ok(());
         };
-        let (links, first_lane) = (&self.links, self.client_of_lane(0));
-        let is_proxy = |conn| links.get(conn).client >= first_lane;
-        self.http.askers.on_turn(shard, replies, pushes, is_proxy, |conn| !links.get(conn).server_closed)
+        let (links, first_proxy) = (&self.links, self.client_of_proxy(0));
+        let to_proxies = replies.iter().filter(|(conn, ..)| links.get(*conn).client >= first_proxy);
+        let answers = to_proxies.map(|(conn, id, reply)| {
+            (*conn, links.get(*conn).asked.get(id).map(|it| it.request.inner()), reply)
+        });
+        self.http.askers.on_turn(shard, answers, pushes, |conn| !links.get(conn).server_closed)
     }
 
     /// Sends a turn's answers and pushes, gathered per connection. Each is looked at first.

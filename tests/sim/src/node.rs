@@ -188,6 +188,7 @@ impl Node {
         config.watch.history_events = s.watch_history;
         config.watch.coalesce_behind = s.watch_behind;
         config.watch.deliveries_per_turn = s.watch_deliveries;
+        config.watch.per_connection = s.watches_per_connection;
         config.mutants = options.mutants;
         config
     }

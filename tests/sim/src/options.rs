@@ -299,6 +299,7 @@ pub struct ShardOptions {
     pub watch_behind: usize,
     /// Deliveries to watchers in a turn.
     pub watch_deliveries: usize,
+    pub watches_per_connection: usize,
 }
 
 /// What is snapshot when.
@@ -332,6 +333,8 @@ pub struct WorkloadOptions {
     /// Of a thousand acquires, how many are shared.
     pub shared: u64,
     pub watchers: usize,
+    /// Unless this is 0, the first watcher is a proxy with up to so many watches.
+    pub shared_watches: usize,
     /// Clients that speak the bare protocol and keep no rule of it.
     pub roughs: usize,
     /// Clients also write notes and ask for slots.

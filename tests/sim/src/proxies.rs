@@ -162,6 +162,12 @@ impl World {
             (_, Some(node)) => (node, Some(node)),
             // In turn for each client, so that S12 has a bound.
             _ if to == BALANCER => ((client + self.links.proxied(client)) % self.nodes.len(), Some(0)),
+            // A client that has met no node looks for further shards, at whose ports nothing listens.
+            _ if !to.ends_with(":7400") => {
+                let conn = self.links.dial(client, life, link, 0);
+                self.sever(conn, Outage::Refuses);
+                return Ok(conn);
+            }
             _ => return Err(Violation::new("codec", format!("client {client} dials {to}"))),
         };
         self.trace.line(|| format!("c{client} dials {to}"));

@@ -12,6 +12,7 @@ use crate::check::tally::{Tally, Totals};
 use crate::http::HttpCounts;
 use crate::kept::NoteCounts;
 use crate::proxies::ProxyCounts;
+use crate::subscriber::WatchCounts;
 use crate::world::World;
 
 /// The figures of a run.
@@ -89,6 +90,10 @@ pub struct Report {
     pub anew: u64,
     /// What observers of elections were told.
     pub observed: u64,
+    /// Watches that ended because the cluster was replaced.
+    pub resets: u64,
+    /// With several shards: 1 if all clients started while shard 0 was down.
+    pub probed: u64,
     /// Snapshots that nodes took of their own state.
     pub snapshots: u64,
     /// Snapshots that took the place of a node's state.
@@ -122,7 +127,7 @@ impl Report {
 
 impl World {
     pub(crate) fn report(&self) -> Report {
-        let (told, coalesced, anew, observed) = self.watch_counts();
+        let WatchCounts { told, coalesced, anew, observed, resets } = self.watch_counts;
         let tallies = [
             &self.tally,
             &self.raft.tally,
@@ -137,6 +142,7 @@ impl World {
             further_parts: 0,
             parts_anew: 0,
             unreached: 0,
+            probed: 0,
             exceptions: tallies.into_iter().map(Tally::totals).sum(),
             snapshots: self.snapshots,
             installs: self.raft.installs,
@@ -181,6 +187,7 @@ impl World {
             coalesced,
             anew,
             observed,
+            resets,
         }
     }
 }

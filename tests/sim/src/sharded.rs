@@ -1,30 +1,33 @@
-//! A second world: two to four real shards of one node each, and clients that route among them. Shards never talk to each
-//! other, so all that is new lies in the clients: sessions with parts, and what is merged from all shards.
+//! A second world: two to four real shards of one node each, and clients and proxies that route among them. Shards
+//! never talk to each other, so all that is new lies in the clients: sessions with parts, and what is merged from all shards.
 //!
 //! One shard of each run is *spared* all faults. A *loyal* client uses only that one, and must not notice the rest.
 
 mod apps;
 mod groups;
 mod judge;
+mod proxies;
 mod ways;
 
 use core::time::Duration;
 
-use palisade_client_core::{CoreConfig, Watch, WatchAction, WatchFrom, WatchItem};
-use palisade_types::{AnyEvent, Key, Mutants, Rng, Selector, ShardId, Time, shard_of};
+use palisade_client_core::CoreConfig;
+use palisade_types::{Key, Mutants, Rng, Selector, ShardId, Time, shard_of};
 
 use crate::check::locks::LocksCheck;
 use crate::check::sessions::SessionsCheck;
-use crate::check::view::View;
+use crate::check::watches::Committed;
 use crate::check::{Checked, Violation};
 use crate::report::Report;
+use crate::subscriber::{Subscriber, WatchCounts};
 use crate::trace::{Story, Trace};
 use apps::{App, Kind};
 use groups::Group;
+use proxies::{PROXIES, Proxies};
 use ways::{Peer, Ways};
 
 const STEP: Duration = Duration::from_millis(5);
-/// Faults strike between these. The loyal client has met the cluster before, for which it needs shard 0.
+/// Faults strike between these. Before that, only shard 0 may be down.
 const STORM_BEGINS: Time = Time::from_millis(4_000);
 const STORM_ENDS: Time = Time::from_millis(44_000);
 /// From here on clients keep what they have …
@@ -32,6 +35,10 @@ const REST_BEGINS: Time = Time::from_millis(56_000);
 /// … and from here on they have closed their sessions.
 const CLOSE: Time = Time::from_millis(64_000);
 const END: Time = Time::from_millis(76_000);
+/// In some runs the cluster is replaced at the end, and all must have found the new one by this time.
+const LAST: Time = Time::from_millis(100_000);
+/// The loyal client's claims and the loyal caller's calls are answered within this.
+const PROMPT: Duration = Duration::from_millis(100);
 const KEYS_PER_SHARD: usize = 3;
 const FIRST_PORT: u16 = 7_000;
 
@@ -45,9 +52,12 @@ pub(crate) struct Sharded {
     keys: Vec<Vec<Key>>,
     apps: Vec<App>,
     ways: Ways,
-    /// One watch of all keys, and what it has been told.
-    watch: Watch,
-    view: View,
+    proxies: Proxies,
+    /// An application with one watch of all keys, and a proxy with several.
+    watchers: [Subscriber; 2],
+    watch_counts: WatchCounts,
+    /// The committed log of each shard.
+    logs: Vec<Committed>,
     locks: LocksCheck,
     sessions: SessionsCheck,
     trace: Trace,
@@ -67,39 +77,40 @@ fn names(stem: &str, shard: ShardId, shards: u32) -> impl Iterator<Item = Key> {
 impl Sharded {
     pub(crate) fn run(seed: u64, mutants: Mutants, story: Story) -> Result<Report, (Violation, Vec<String>)> {
         let mut world = Sharded::new(seed, mutants, story);
-        while world.now < END {
-            world.step().map_err(|violation| (violation, world.trace.story()))?;
-        }
+        world.play().map_err(|violation| (violation, world.trace.story()))?;
+        let WatchCounts { told, anew, resets, .. } = world.watch_counts;
         Ok(Report {
             seed,
             hash: world.trace.hash(),
             events: world.trace.events(),
-            simulated: END.since(Time::ZERO),
+            told,
+            anew,
+            resets,
+            simulated: world.now.since(Time::ZERO),
             committed: world.groups.iter().map(|group| group.machine().applied().0).sum(),
-            grants: world.locks.granted,
-            expired: world.sessions.expired,
+            grants: world.report.grants + world.locks.granted,
+            expired: world.report.expired + world.sessions.expired,
             ..world.report
         })
     }
 
     fn new(seed: u64, mutants: Mutants, story: Story) -> Sharded {
         let mut rng = Rng::new(seed);
-        let shards = rng.between(2, 4) as u32;
-        let all = || (0..shards).map(ShardId);
-        let mut watch = Watch::new(config(), Selector::Keys, WatchFrom::Present, rng.next_u64(), Time::ZERO)
-            .expect("an endpoint");
-        watch.set_mutants(mutants);
         let kinds = [Kind::Loyal, Kind::Stray, Kind::Roving, Kind::Roving, Kind::Roving, Kind::Roving];
+        let named = [Selector::key("k1"), Selector::key("k4"), Selector::prefix("k")];
+        let shared = named.map(|selector| selector.expect("a name")).into_iter().chain([Selector::Sessions]);
         Sharded {
             now: Time::ZERO,
             mutants,
-            groups: all().map(|shard| Group::format(shard, shards, mutants, rng.next_u64())).collect(),
-            spared: ShardId(rng.below(shards.into()) as u32),
-            keys: all().map(|shard| names("k", shard, shards).take(KEYS_PER_SHARD).collect()).collect(),
+            groups: Vec::new(),
+            spared: ShardId(0),
+            keys: Vec::new(),
             apps: kinds.into_iter().map(|kind| App::new(kind, mutants, &mut rng, Time::ZERO)).collect(),
             ways: Ways::default(),
-            watch,
-            view: View::default(),
+            proxies: Proxies::new(mutants, &mut rng),
+            watchers: [vec![Selector::Keys], shared.collect()].map(|all| Subscriber::new(all, rng.fork())),
+            watch_counts: WatchCounts::default(),
+            logs: Vec::new(),
             locks: LocksCheck::default(),
             sessions: SessionsCheck::default(),
             trace: Trace::new(story),
@@ -108,24 +119,76 @@ impl Sharded {
         }
     }
 
+    fn play(&mut self) -> Checked {
+        let shards = self.rng.between(2, 4) as u32;
+        self.form(shards);
+        if self.spared != ShardId(0) && self.rng.per_mille(400) {
+            self.report.probed += 1;
+            let until = STORM_BEGINS + Duration::from_millis(self.rng.below(5_000));
+            match self.rng.per_mille(500) {
+                true => self.restart(ShardId(0), until),
+                false => self.groups[0].stands_until = until,
+            }
+        }
+        (0..self.watchers.len()).for_each(|at| self.restart_watcher(at));
+        self.run_until(END)?;
+        self.judge_end()?;
+        if self.rng.per_mille(300) {
+            self.replace();
+            self.run_until(LAST)?;
+            self.judge_replacement()?;
+        }
+        Ok(())
+    }
+
+    /// A new cluster listens at the ports.
+    fn form(&mut self, shards: u32) {
+        let all = || (0..shards).map(ShardId);
+        let format = |shard| Group::format(shard, shards, self.mutants, self.rng.next_u64(), self.now);
+        self.groups = all().map(format).collect();
+        self.logs = self.groups.iter().map(Group::empty_log).collect();
+        self.spared = ShardId(self.rng.below(shards.into()) as u32);
+        self.keys = all().map(|shard| names("k", shard, shards).take(KEYS_PER_SHARD).collect()).collect();
+        self.ways.shards = shards;
+    }
+
+    /// A cluster of one to four shards, but not as many, takes the place of the old one. All processes live on.
+    fn replace(&mut self) {
+        let shards = (self.shards() + self.rng.below(3) as u32) % 4 + 1;
+        self.trace.line(|| format!("a cluster of {shards} shards replaces the old one"));
+        self.ways.close(self.now, |_| true);
+        self.form(shards);
+        self.report.grants += std::mem::take(&mut self.locks).granted;
+        self.report.expired += std::mem::take(&mut self.sessions).expired;
+        for app in &mut self.apps {
+            (app.was_served, app.kind) =
+                if app.kind == Kind::Stray { (true, app.kind) } else { (false, Kind::Roving) };
+        }
+        self.proxies.all.iter_mut().for_each(|proxy| proxy.has_served = false);
+        self.watchers.iter_mut().for_each(Subscriber::outdate);
+    }
+
     fn shards(&self) -> u32 {
         self.groups.len() as u32
     }
 
-    fn step(&mut self) -> Checked {
-        self.now = self.now + STEP;
-        self.trace.at(self.now);
-        if (STORM_BEGINS..STORM_ENDS).contains(&self.now) && self.rng.per_mille(8) {
-            self.strike();
+    fn run_until(&mut self, end: Time) -> Checked {
+        while self.now < end {
+            self.now = self.now + STEP;
+            self.trace.at(self.now);
+            self.ways.tidy();
+            match self.now {
+                STORM_BEGINS => self.judge_start()?,
+                CLOSE => self.judge_rest()?,
+                now if (STORM_BEGINS..STORM_ENDS).contains(&now) && self.rng.per_mille(10) => self.strike(),
+                _ => {}
+            }
+            (0..self.groups.len()).try_for_each(|shard| self.run_group(shard))?;
+            (0..self.apps.len()).try_for_each(|app| self.run_app(app))?;
+            (0..self.watchers.len()).try_for_each(|watcher| self.run_watcher(watcher))?;
+            self.run_proxies()?;
         }
-        (0..self.groups.len()).try_for_each(|shard| self.run_group(shard))?;
-        (0..self.apps.len()).try_for_each(|app| self.run_app(app))?;
-        self.run_watch()?;
-        match self.now {
-            CLOSE => self.judge_rest(),
-            END => self.judge_end(),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// One fault. Its length lies around the TTLs, so that sessions only just survive it, or only just do not.
@@ -133,10 +196,14 @@ impl Sharded {
         let other = self.rng.between(1, u64::from(self.shards()) - 1) as u32;
         let shard = ShardId((self.spared.0 + other) % self.shards());
         let app = self.rng.between(1, self.apps.len() as u64 - 1) as usize;
-        let peer = if self.rng.per_mille(250) { Peer::Watch } else { Peer::App(app) };
+        let peer = match self.rng.below(10) {
+            0..3 => Peer::Watcher(self.rng.below(self.watchers.len() as u64) as usize),
+            3..5 => Peer::Proxy(self.rng.below(PROXIES as u64) as usize),
+            _ => Peer::App(app),
+        };
         let length = Duration::from_millis(self.rng.between(100, 5_000));
         let until = (self.now + length).min(STORM_ENDS);
-        let what = match self.rng.below(16) {
+        let what = match self.rng.below(17) {
             0 => {
                 self.restart(shard, until);
                 "restarts the shard"
@@ -149,10 +216,14 @@ impl Sharded {
                 self.apps[app].stands_until = until;
                 "pauses the client"
             }
-            3 => {
-                self.ways.close(self.now, |conn| conn.peer == Peer::App(app));
-                self.apps[app] = App::new(self.apps[app].kind, self.mutants, &mut self.rng, self.now);
-                "kills the client"
+            3 | 16 => {
+                match peer {
+                    Peer::App(_) if self.rng.per_mille(250) => self.restart_app(0),
+                    Peer::App(at) => self.restart_app(at),
+                    Peer::Watcher(at) => self.restart_watcher(at),
+                    Peer::Proxy(at) => self.restart_proxy(at),
+                }
+                "kills that peer, or the loyal client"
             }
             4 | 5 => {
                 self.evict(shard);
@@ -175,32 +246,32 @@ impl Sharded {
         self.trace.line(|| format!("a fault {what} until {until}: shard {shard}, c{app}, {peer:?}"));
     }
 
-    fn run_watch(&mut self) -> Checked {
-        while let Some(arrival) = self.ways.for_client(self.now, Peer::Watch) {
-            self.watch.handle(self.now, arrival.input());
+    fn restart_app(&mut self, at: usize) {
+        self.ways.close(self.now, |conn| conn.peer == Peer::App(at));
+        self.apps[at] = App::new(self.apps[at].kind, self.mutants, &mut self.rng, self.now);
+    }
+
+    fn restart_watcher(&mut self, at: usize) {
+        self.ways.close(self.now, |conn| conn.peer == Peer::Watcher(at));
+        self.watchers[at].kill();
+        self.watchers[at].start(self.now, config(), self.mutants, &self.logs);
+    }
+
+    fn run_watcher(&mut self, at: usize) -> Checked {
+        let (now, watcher) = (self.now, &mut self.watchers[at]);
+        if watcher.is_proxy() && (STORM_BEGINS..STORM_ENDS).contains(&now) && watcher.rng.per_mille(4) {
+            watcher.churn(now, &self.logs);
         }
-        if self.watch.next_deadline() <= self.now {
-            self.watch.handle(self.now, palisade_client_core::Input::Tick);
+        while let Some(event) = watcher.machine().and_then(|it| self.ways.drive(now, Peer::Watcher(at), it)) {
+            self.trace.event(now, 4, &[at as u64, event.id.0]);
+            self.trace.line(|| format!("w{at}/{} is told {:?}", event.id.0, event.news));
+            watcher.on_event(&self.logs, event, &mut self.watch_counts)?;
         }
-        while let Some(action) = self.watch.poll_action() {
-            match action {
-                WatchAction::Dial { link, endpoint } => {
-                    self.ways.dial(self.now, Peer::Watch, link, &endpoint)
-                }
-                WatchAction::Hangup { link } => self.ways.hang_up(self.now, Peer::Watch, link),
-                WatchAction::Send { link, bytes } => self.ways.send(self.now, Peer::Watch, link, bytes),
-                WatchAction::Item(WatchItem::Listing(why)) => {
-                    self.trace.line(|| format!("the watch lists anew: {why:?}"));
-                    self.report.anew += 1;
-                    self.view = View::default();
-                }
-                WatchAction::Item(WatchItem::Row(event) | WatchItem::Change { event, .. }) => {
-                    self.report.told += 1;
-                    self.view.learn(&AnyEvent::Plain(event));
-                }
-                WatchAction::Failed(error) => return Err(Violation::new("W6", error.to_string())),
-                WatchAction::Item(_) | WatchAction::Note(_) | WatchAction::LinkDown { .. } => {}
-            }
+        // Watches that the new cluster has ended begin again. A single one needs a new process.
+        match watcher.is_proxy() {
+            true if now > END => watcher.resubscribe(now, &self.logs),
+            false if !watcher.is_watching() => self.restart_watcher(at),
+            _ => {}
         }
         Ok(())
     }

@@ -1,39 +1,28 @@
-//! A watcher: the real watch of the client core behind simulated connections, and an application that
-//! keeps its cursor when it dies.
+//! A [`Subscriber`] in the world of whole clusters: behind simulated connections, with a clock of its own.
 
+use core::slice::from_ref;
 use core::time::Duration;
-use std::collections::BTreeMap;
 
-use palisade_client_core::{
-    CoreConfig, Input, LinkError, LinkId, Watch, WatchAction, WatchError, WatchFrom, WatchItem,
-};
-use palisade_types::{ConnId, Cursor, LogIndex, Rng, Selector, Time};
+use palisade_client_core::{Input, WatchError, WatchNews};
+use palisade_types::{ConnId, Rng, Selector, Time};
 
-use crate::check::watches::Stream;
-use crate::check::{Checked, Violation};
-use crate::client::side_links;
+use crate::check::Checked;
 use crate::clock::{Clock, HolderClock};
-use crate::node::SHARD;
 use crate::options::Options;
+use crate::subscriber::Subscriber;
 use crate::world::{ClientInput, Event, NodeInput, Phase, World};
 
 /// The mean time between two deaths of a watcher.
 const LIFE: Duration = Duration::from_secs(8);
+/// So many of a proxy's watches come or go in that time.
+const CHURN: u32 = 12;
 
-/// A watcher: what it wants, and the process if one runs. Seen from the network it is one more client.
+/// A machine whose process watches. Seen from the network it is one more client.
 pub struct Watcher {
-    watch: Option<Watch>,
+    subscriber: Subscriber,
     life: u64,
     clock: HolderClock,
     wake: Time,
-    links: BTreeMap<LinkId, ConnId>,
-    selector: Selector,
-    /// What it has been told since it began.
-    pub stream: Stream,
-    /// Streams that it began before.
-    pub before: Vec<Stream>,
-    cursor: Option<Cursor>,
-    rng: Rng,
 }
 
 fn draw_selector(rng: &mut Rng) -> Selector {
@@ -62,23 +51,21 @@ fn draw_other_selector(rng: &mut Rng) -> Option<Selector> {
 
 impl Watcher {
     /// `others` is drawn from for what was added to the first kinds of watchers.
-    pub(crate) fn new(options: &Options, rng: &mut Rng, others: &mut Rng) -> Watcher {
+    pub(crate) fn new(index: usize, options: &Options, rng: &mut Rng, others: &mut Rng) -> Watcher {
         let mut rng = rng.fork();
-        let selector = draw_selector(&mut rng);
-        let selector = draw_other_selector(others).unwrap_or(selector);
-        Watcher {
-            watch: None,
-            life: 0,
-            clock: HolderClock::new(Clock::draw(&mut rng, options.client_clocks())),
-            wake: Time::FAR,
-            links: BTreeMap::new(),
-            stream: Stream::new(selector.clone(), None),
-            before: Vec::new(),
-            selector,
-            cursor: None,
-            rng,
-        }
+        let watches = if index == 0 { options.workload.shared_watches.max(1) } else { 1 };
+        let draw = |_| draw_other_selector(others).unwrap_or(draw_selector(&mut rng));
+        let selectors = (0..watches).map(draw).collect();
+        let clock = HolderClock::new(Clock::draw(&mut rng, options.client_clocks()));
+        Watcher { subscriber: Subscriber::new(selectors, rng), life: 0, clock, wake: Time::FAR }
     }
+}
+
+/// Makes the first watcher a proxy, whose watches do not fit on one connection.
+pub(crate) fn aim_at_sharing(options: &mut Options, rng: &mut Rng) {
+    options.workload.watchers = options.workload.watchers.clamp(1, 3);
+    options.workload.shared_watches = rng.between(3, 5) as usize;
+    options.shard.watches_per_connection = rng.between(1, 4) as usize;
 }
 
 impl World {
@@ -91,168 +78,96 @@ impl World {
         client.checked_sub(self.clients.len()).filter(|watcher| *watcher < self.watchers.len())
     }
 
-    /// Starts a watcher's process: behind the cursor it has kept, or anew.
+    /// Starts a watcher's process.
     pub(crate) fn start_watcher(&mut self, watcher: usize) -> Checked {
-        let now = self.now;
-        let end = self.watcher_end(watcher);
-        let endpoints = self.endpoints();
+        let (end, config) = (self.watcher_end(watcher), self.core_config());
         let w = &mut self.watchers[watcher];
-        if w.watch.is_some() {
-            return Ok(());
-        }
-        w.life += 1;
-        w.wake = Time::FAR;
-        let from = match w.cursor.clone().filter(|_| w.rng.per_mille(850)) {
-            Some(cursor) => {
-                let revision = cursor.revision(SHARD).unwrap_or(LogIndex(0));
-                w.stream.restart(&self.watched, revision);
-                WatchFrom::Cursor(cursor)
-            }
-            None => {
-                let present = w.rng.per_mille(700);
-                let stream = Stream::new(w.selector.clone(), None);
-                w.before.push(std::mem::replace(&mut w.stream, stream));
-                w.cursor = None;
-                if present { WatchFrom::Present } else { WatchFrom::Now }
-            }
-        };
-        let seed = w.rng.next_u64();
-        let config = CoreConfig::new(endpoints);
-        let watch = Watch::new(config, w.selector.clone(), from.clone(), seed, w.clock.local(now));
-        w.watch
-            .insert(watch.map_err(|e| Violation::new("config", e.to_string()))?)
-            .allow_side_links(side_links(seed));
-        let life = w.life;
-        self.trace.event(now, 20, &[end as u64, life]);
-        self.trace.line(|| format!("w{watcher} starts: {from:?}"));
-        let dies = Duration::from_nanos(self.watchers[watcher].rng.between(1, 2 * LIFE.as_nanos() as u64));
-        self.queue.push(now + dies, Event::Step { client: end, life });
+        (w.life, w.wake) = (w.life + 1, Time::FAR);
+        w.subscriber.start(w.clock.local(self.now), config, self.options.mutants, from_ref(&self.watched));
+        self.trace.event(self.now, 20, &[end as u64, w.life]);
+        self.trace.line(|| format!("w{watcher} starts as c{end}"));
+        self.plan_watcher_step(watcher);
         self.after_watcher(watcher)
     }
 
-    /// The process dies; in the calm it lives on.
+    fn plan_watcher_step(&mut self, watcher: usize) {
+        let (client, w) = (self.watcher_end(watcher), &mut self.watchers[watcher]);
+        let mean = if w.subscriber.is_proxy() { LIFE / CHURN } else { LIFE };
+        let gap = Duration::from_nanos(w.subscriber.rng.between(1, 2 * mean.as_nanos() as u64));
+        self.queue.push(self.now + gap, Event::Step { client, life: w.life });
+    }
+
+    /// The process dies, or one of a proxy's watches comes or goes. In the calm all stay.
     pub(crate) fn watcher_step(&mut self, watcher: usize, life: u64) -> Checked {
-        if self.phase != Phase::Storm || self.watchers[watcher].life != life {
+        let (end, w) = (self.watcher_end(watcher), &mut self.watchers[watcher]);
+        if self.phase != Phase::Storm || w.life != life {
             return Ok(());
         }
-        let end = self.watcher_end(watcher);
-        let w = &mut self.watchers[watcher];
-        w.watch = None;
+        if w.subscriber.is_proxy() && w.subscriber.rng.below(CHURN.into()) > 0 {
+            w.subscriber.churn(w.clock.local(self.now), from_ref(&self.watched));
+            self.plan_watcher_step(watcher);
+            return self.after_watcher(watcher);
+        }
+        w.subscriber.kill();
         w.life += 1;
-        let conns: Vec<ConnId> = std::mem::take(&mut w.links).into_values().collect();
-        let down = Duration::from_millis(w.rng.between(10, 6_000));
-        let silent = w.rng.per_mille(300);
+        let down = Duration::from_millis(w.subscriber.rng.between(10, 6_000));
+        let silent = w.subscriber.rng.per_mille(300);
         self.trace.line(|| format!("w{watcher} dies"));
         self.queue.push(self.now + down, Event::StartClient { client: end });
-        conns.into_iter().for_each(|conn| self.hang_up(conn, silent));
+        self.hang_up_all(end, silent);
         Ok(())
     }
 
     pub(crate) fn watcher_wake(&mut self, watcher: usize, life: u64) -> Checked {
-        let now = self.now;
         let w = &mut self.watchers[watcher];
-        if w.life != life || w.wake > now {
-            return Ok(());
-        }
+        let is_due = w.life == life && w.wake <= self.now;
+        let Some(machine) = w.subscriber.machine().filter(|_| is_due) else { return Ok(()) };
         w.wake = Time::FAR;
-        if let Some(watch) = &mut w.watch {
-            watch.handle(w.clock.local(now), Input::Tick);
-        }
+        machine.handle(w.clock.local(self.now), Input::Tick);
         self.after_watcher(watcher)
     }
 
-    pub(crate) fn watcher_input(&mut self, watcher: usize, life: u64, input: ClientInput) -> Checked {
-        let now = self.now;
+    pub(crate) fn watcher_input(&mut self, watcher: usize, input: ClientInput) -> Checked {
         let w = &mut self.watchers[watcher];
-        let connection = self.links.get_mut(input.conn());
-        if w.life != life || connection.client_closed {
-            return Ok(());
-        }
-        let (link, local) = (connection.link, w.clock.local(now));
-        let Some(watch) = &mut w.watch else { return Ok(()) };
-        match input {
-            ClientInput::Connected { .. } => watch.handle(local, Input::Connected { link }),
-            ClientInput::Queued { .. } => {}
-            ClientInput::Secured { .. } => watch.secured(local, link),
-            ClientInput::Bytes { bytes, .. } => watch.handle(local, Input::Received { link, bytes: &bytes }),
-            ClientInput::Refused { .. } | ClientInput::Closed { .. } => {
-                connection.client_closed = true;
-                watch.handle(local, Input::Disconnected { link });
-            }
-        }
+        let Some(machine) = w.subscriber.machine() else { return Ok(()) };
+        self.links.deliver(machine, w.clock.local(self.now), input);
         self.after_watcher(watcher)
     }
 
     fn after_watcher(&mut self, watcher: usize) -> Checked {
-        while let Some(action) = self.watchers[watcher].watch.as_mut().and_then(Watch::poll_action) {
-            match action {
-                WatchAction::Dial { link, endpoint } => {
-                    let conn =
-                        self.dial(self.watcher_end(watcher), self.watchers[watcher].life, link, &endpoint)?;
-                    self.watchers[watcher].links.insert(link, conn);
-                }
-                WatchAction::Hangup { link } => {
-                    if let Some(conn) = self.watchers[watcher].links.remove(&link) {
-                        self.hang_up(conn, false);
-                    }
-                }
-                WatchAction::Send { link, bytes } => {
-                    if let Some(&conn) = self.watchers[watcher].links.get(&link) {
-                        self.trace.bytes(&bytes);
-                        self.send_to_node(conn, NodeInput::Bytes { conn, bytes });
-                    }
-                }
+        let w = &self.watchers[watcher];
+        let (process, local) = ((self.watcher_end(watcher), w.life), w.clock.local(self.now));
+        while let Some(event) =
+            self.next_event(process, local, |world| world.watchers[watcher].subscriber.machine())?
+        {
+            self.trace.line(|| format!("w{watcher}/{} is told {:?}", event.id.0, event.news));
+            match &event.news {
                 // What a tenant may see keeps changing. Its pushes are judged where the node sends them.
-                WatchAction::Item(_) | WatchAction::Note(_) if self.is_tenant_watcher(watcher) => {}
-                WatchAction::Failed(WatchError::Refused(refusal))
+                WatchNews::Item(_) | WatchNews::Note(_) if self.is_tenant_watcher(watcher) => continue,
+                WatchNews::Failed(WatchError::Refused(refusal))
                     if refusal.is_not_allowed() && self.is_tenant_watcher(watcher) =>
                 {
-                    return self.watcher_step(watcher, self.watchers[watcher].life);
+                    return self.watcher_step(watcher, process.1);
                 }
-                WatchAction::Item(item) => {
-                    self.trace.line(|| format!("w{watcher} is told {item:?}"));
-                    self.watchers[watcher].stream.on_item(&self.watched, &item)?;
-                    let w = &mut self.watchers[watcher];
-                    let listing = matches!(item, WatchItem::Listing(_));
-                    w.cursor = match item {
-                        WatchItem::Change { cursor: Some(cursor), .. }
-                        | WatchItem::Listed { cursor }
-                        | WatchItem::Progress { cursor } => Some(cursor),
-                        // What was known is given up for the present state.
-                        _ if listing => None,
-                        _ => w.cursor.take(),
-                    };
-                    w.cursor = w.stream.keeps(w.cursor.take());
-                }
-                WatchAction::Note(item) => {
-                    self.trace.line(|| format!("w{watcher} is told {item:?}"));
+                WatchNews::Note(item) => {
                     self.note_counts.listed += u64::from(item.event.is_present);
                     self.note_counts.told += u64::from(!item.event.is_present);
                     self.note_counts.coalesced += u64::from(item.coalesced);
-                    let w = &mut self.watchers[watcher];
-                    w.stream.on_note(&self.watched, &item)?;
-                    w.cursor = w.stream.keeps(item.cursor.or(w.cursor.take()));
                 }
-                WatchAction::Failed(WatchError::ClusterReset) => {
-                    return Err(Violation::new("W6", "a watcher is told of another cluster"));
-                }
-                WatchAction::Failed(WatchError::Refused(refusal)) => {
-                    return Err(Violation::new("W6", format!("a watch is refused: {refusal}")));
-                }
-                WatchAction::LinkDown { error: LinkError::Protocol(text), .. } => {
-                    return Err(Violation::new("W6", format!("to a watcher a node says nonsense: {text}")));
-                }
-                WatchAction::LinkDown { .. } => {}
+                _ => {}
             }
+            self.watchers[watcher].subscriber.on_event(
+                from_ref(&self.watched),
+                event,
+                &mut self.watch_counts,
+            )?;
         }
-        let (now, end) = (self.now, self.watcher_end(watcher));
         let w = &mut self.watchers[watcher];
-        let Some(watch) = &w.watch else { return Ok(()) };
-        let next = watch.next_deadline();
-        let at = w.clock.wakes(now, next).max(now + Duration::from_micros(50));
-        if next < Time::FAR && at < w.wake {
-            w.wake = at;
-            self.queue.push(at, Event::Wake { client: end, life: w.life });
+        if let Some(next) =
+            w.subscriber.machine().map(|it| it.next_deadline()).filter(|next| *next < Time::FAR)
+        {
+            let (at, due) = (w.clock.wakes(self.now, next), w.wake);
+            self.watchers[watcher].wake = self.wake_at(process, at, due);
         }
         Ok(())
     }
@@ -261,7 +176,7 @@ impl World {
     pub(crate) fn congest(&mut self, node: usize, conn: ConnId) {
         let client = self.links.get(conn).client;
         let Some(watcher) = self.as_watcher(client).filter(|_| self.phase == Phase::Storm) else { return };
-        let rng = &mut self.watchers[watcher].rng;
+        let rng = &mut self.watchers[watcher].subscriber.rng;
         if !rng.per_mille(20) {
             return;
         }
@@ -275,15 +190,6 @@ impl World {
     pub(crate) fn finish_watchers(&self) -> Checked {
         (0..self.watchers.len())
             .filter(|w| !self.is_tenant_watcher(*w))
-            .try_for_each(|w| self.watchers[w].stream.finish(&self.watched))
-    }
-
-    /// Changes told, changes that stood for others, how often streams began anew, and what observers of
-    /// elections have told.
-    pub(crate) fn watch_counts(&self) -> (u64, u64, u64, u64) {
-        let streams = self.watchers.iter().flat_map(|w| w.before.iter().chain([&w.stream]));
-        streams.fold((0, 0, 0, 0), |(told, coalesced, anew, observed), s| {
-            (told + s.told, coalesced + s.coalesced, anew + s.anew, observed + s.observed())
-        })
+            .try_for_each(|w| self.watchers[w].subscriber.finish(from_ref(&self.watched)))
     }
 }

@@ -96,7 +96,8 @@ impl World {
         if c.core.is_none() || c.paused || self.awaits_commit(sessions, leader) {
             return Way::Shut;
         }
-        self.way_from(client, c.connection(), leader)
+        let conn = c.core.as_ref().and_then(|core| self.links.main_links(client, core).last());
+        self.way_from(client, conn, leader)
     }
 
     fn is_linked(&self, client: usize, node: usize) -> bool {

@@ -30,13 +30,14 @@ use crate::http::{Http, HttpEvent};
 use crate::kept::NoteCounts;
 use crate::links::Links;
 use crate::network::{Cut, Network};
-use crate::node::Node;
+use crate::node::{Node, SHARD};
 use crate::options::{Options, Profile};
 use crate::proxies::Proxies;
 use crate::queue::Queue;
 use crate::report::Report;
 use crate::resource::{Resource, Write};
 use crate::rough::Rough;
+use crate::subscriber::WatchCounts;
 use crate::trace::{Story, Trace};
 use crate::watcher::Watcher;
 
@@ -221,6 +222,7 @@ pub struct World {
     pub(crate) tally: Tally,
     pub(crate) admission_counts: AdmissionCounts,
     pub(crate) note_counts: NoteCounts,
+    pub(crate) watch_counts: WatchCounts,
     pub(crate) ledger: Ledger,
     /// Nodes that stay broken until everything is healed.
     pub(crate) outside: Vec<bool>,
@@ -254,12 +256,12 @@ impl World {
         let (n, c) = (options.nodes, options.workload.clients + options.workload.readers);
         let (w, r) = (options.workload.watchers, options.workload.roughs);
         let http = Http::new(&options);
-        let network = Network::new(options.network, rng.fork(), n, c + w + r + http.lanes());
+        let network = Network::new(options.network, rng.fork(), n, c + w + r + http.proxies());
         let storm = Storm::new(options.faults.clone(), rng.fork(), Time::ZERO + options.storm);
         let nodes = (0..n).map(|i| Node::format(i, &options, &mut rng)).collect();
         let clients = (0..c).map(|i| Client::new(i, &options, &mut rng)).collect();
         let mut others = Rng::new(options.seed ^ OTHER_WATCHERS);
-        let watchers = (0..w).map(|_| Watcher::new(&options, &mut rng, &mut others)).collect();
+        let watchers = (0..w).map(|i| Watcher::new(i, &options, &mut rng, &mut others)).collect();
         let roughs = (0..r).map(|_| Rough::new(&mut rng)).collect();
         let mut witness = Witness::new(options.limits);
         if options.profile == Profile::Rights {
@@ -284,7 +286,7 @@ impl World {
             raft: RaftCheck::new(n),
             witness,
             reads: ReadsCheck::default(),
-            watched: Committed::new(options.limits, options.shard.watch_history),
+            watched: Committed::new(options.limits, SHARD, options.shard.watch_history),
             locks: LocksCheck::default(),
             sessions: SessionsCheck::new(options.shard.expiry_slack),
             keeping: KeepingCheck::new(c + http.callers(), options.needs()),
@@ -294,6 +296,7 @@ impl World {
             tally: Tally::default(),
             admission_counts: AdmissionCounts::default(),
             note_counts: NoteCounts::default(),
+            watch_counts: WatchCounts::default(),
             ledger: Ledger::default(),
             outside: vec![false; n],
             rots: 0,
@@ -404,12 +407,12 @@ impl World {
             Event::Turn { node, life } => self.turn(node, life),
             Event::Disk { node, life, op } => self.disk_done(node, life, op),
             Event::Client { ref input, .. } if !self.shake_hands(input) => Ok(()),
-            Event::Client { client, input, .. } if self.is_lane(client) => self.lane_input(client, input),
-            Event::Wake { client, life } if self.is_lane(client) => self.lane_wake(client, life),
+            Event::Client { client, input, .. } if self.is_proxy(client) => self.proxy_input(client, input),
+            Event::Wake { client, life } if self.is_proxy(client) => self.proxy_wake(client, life),
             Event::Http(event) => self.on_http(*event),
             Event::Client { client, life, input } => match (self.as_rough(client), self.as_watcher(client)) {
                 (Some(rough), _) => self.rough_input(rough, input),
-                (_, Some(watcher)) => self.watcher_input(watcher, life, input),
+                (_, Some(watcher)) => self.watcher_input(watcher, input),
                 _ => self.client_input(client, life, input),
             },
             Event::Wake { client, life } => match (self.as_rough(client), self.as_watcher(client)) {

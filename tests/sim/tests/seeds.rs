@@ -94,6 +94,19 @@ fn clients_of_several_shards_break_no_rule() {
     let seen = [sum(|r| r.further_parts), sum(|r| r.lost), sum(|r| r.unreached), sum(|r| r.anew) - SHARDED];
     println!("further parts, lost sessions, shards not reached, listings anew: {seen:?}");
     assert!(seen.iter().all(|times| *times >= SHARDED / 4), "too little happens: {seen:?}");
+    let seen = [
+        sum(|r| r.http.renewals),
+        sum(|r| r.http.grants),
+        sum(|r| r.http.awaited),
+        sum(|r| r.http.misrouted),
+    ];
+    println!("renewals, grants, awaited grants and wrong routings at proxies: {seen:?}");
+    assert!(seen.iter().all(|times| *times >= SHARDED / 2), "proxies do too little: {seen:?}");
+    let seen = [sum(|r| r.probed), sum(|r| r.resets.min(1))];
+    assert!(
+        seen.iter().all(|runs| *runs >= SHARDED / 8),
+        "starts without shard 0, and replacements: {seen:?}"
+    );
     let anew = sum(|r| r.parts_anew);
     assert!(anew >= SHARDED / 20, "only {anew} sessions have used a shard again that they had given up");
 }
@@ -214,6 +227,8 @@ fn callers_that_carry_their_tokens_break_no_rule() {
     reached("wrong tokens", 10, |r| r.http.forged);
     reached("reused tickets", 3, |r| r.http.mismatches);
     reached("tokens that opened a second session", 3, |r| r.http.reopened);
+    reached("grants that ended a shared wait", 4, |r| r.http.awaited);
+    reached("relayed connections of proxies", 1, |r| r.http.relayed);
     reached("killed proxies", 4, |r| r.http.kills);
     for r in reports {
         assert!(r.http.grants >= 5, "callers were hardly served: {r}");

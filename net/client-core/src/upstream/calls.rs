@@ -13,7 +13,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use palisade_types::reply::Consistency;
-use palisade_types::{Refusal, Reply, RequestId, SessionId, SessionToken, Signature, Ticket, Time};
+use palisade_types::{Mutant, Refusal, Reply, RequestId, SessionId, SessionToken, Signature, Ticket, Time};
 use palisade_wire::{Push, Request};
 
 use super::types::{Action, Answer, Awaited, CallId, Channel, Failure, Subject, Timeout};
@@ -210,9 +210,12 @@ impl Calls {
     }
 
     /// The leader has forgotten this proxy, so the ends of queued claims would be pushed to nobody.
-    pub(super) fn repeat_queued(&mut self, now: Time) {
+    pub(super) fn repeat_queued(&mut self, channel: &Channel) {
         for (&id, call) in self.all.iter_mut().filter(|(_, call)| matches!(call.stage, Stage::Queued(_))) {
-            (call.stage, call.timeout) = (Stage::Unsent, Timeout::new(now));
+            if call.awaited.is_some() && channel.mutants.has(Mutant::AwaitNotRepeated) {
+                continue;
+            }
+            (call.stage, call.timeout) = (Stage::Unsent, Timeout::new(channel.now));
             self.unsent.insert((call.rank, id));
             self.timers.set(id, &mut call.timer, call.timeout.until);
         }

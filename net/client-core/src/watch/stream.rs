@@ -4,7 +4,9 @@
 use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::vec::Vec;
-use palisade_types::{Actor, AnyEvent, ClusterIdentity, Cursor, Events, LogIndex, NodeId, Selector, ShardId};
+use palisade_types::{
+    Actor, AnyEvent, ClusterIdentity, Cursor, Events, LogIndex, Mutant, Mutants, NodeId, Selector, ShardId,
+};
 use palisade_wire::{Push, Request, WatchEnd};
 
 use super::types::{Listing, NoteItem, WatchError, WatchFrom, WatchItem, WatchNews};
@@ -37,7 +39,7 @@ pub(super) fn watch_of(push: &Push) -> Option<u64> {
 pub(super) struct Stream {
     selector: Selector,
     /// All is known up to here.
-    known: Option<Position>,
+    pub(super) known: Option<Position>,
     /// The present state is to be told first, and why.
     list: Option<Listing>,
     /// It is being told.
@@ -122,7 +124,8 @@ impl Stream {
     }
 
     /// The connection is lost.
-    pub(super) fn broke(&mut self) {
+    pub(super) fn broke(&mut self, mutants: Mutants) {
+        self.listing &= !mutants.has(Mutant::BrokenListingGoesOn);
         if self.listing {
             self.relist(Listing::Interrupted);
         }

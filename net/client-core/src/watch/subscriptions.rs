@@ -6,7 +6,7 @@
 use ::core::time::Duration;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
-use palisade_types::{Actor, LimitKind, NodeId, Refusal, Reply, ShardId, Time};
+use palisade_types::{Actor, LimitKind, Mutant, NodeId, Refusal, Reply, ShardId, Time};
 use palisade_wire::{Push, Request};
 
 use super::merge::Cue;
@@ -196,8 +196,9 @@ impl Subscriptions {
         if load.to_ask.len() == load.watches.len() {
             return;
         }
-        for id in load.watches.difference(&load.to_ask).copied().collect::<Vec<_>>() {
-            self.all.entry((id, connection.shard)).and_modify(|subscription| subscription.stream.broke());
+        let most = if channel.mutants.has(Mutant::OneWatchAskedAgain) { 1 } else { usize::MAX };
+        for id in load.watches.difference(&load.to_ask).copied().take(most).collect::<Vec<_>>() {
+            self.all.entry((id, connection.shard)).and_modify(|it| it.stream.broke(channel.mutants));
             self.ask_again(channel, id, connection.shard);
         }
     }
@@ -290,6 +291,7 @@ impl Subscriptions {
             }
             (_, refusal) => return Err(LinkError::Refusing(refusal)),
         }
+        stream.known.take_if(|_| channel.mutants.has(Mutant::MovedWatchForgetsCursor));
         self.unassign(channel, id, shard);
         self.assign(channel, id, shard);
         Ok(Ok(()))

@@ -12,6 +12,7 @@ pub mod keeping;
 pub mod ledger;
 pub mod liveness;
 pub mod locks;
+pub(crate) mod merged;
 pub mod notes;
 pub mod observers;
 pub mod office;

@@ -179,7 +179,7 @@ pub const SERVED: &[Row] = &[
     ("list acts", PAGE),
     ("list values", PAGE),
     ("list resources", PAGE),
-    ("watch", &["watching", "compacted", "cluster reset", "not leader", "bad request"]),
+    ("watch", &["watching", "compacted", "quota", "cluster reset", "not leader", "bad request"]),
     ("unwatch", &["unwatched"]),
 ];
 
@@ -420,6 +420,7 @@ pub(crate) fn kind_of_service(reply: &Reply) -> &'static str {
         Reply::Renewed { .. } | Reply::RenewedWithTokens { .. } => "renewed",
         Reply::Status(_) => "status",
         Reply::Watching { .. } => "watching",
+        Reply::Awaiting { .. } => "awaiting",
         Reply::Unwatched { .. } => "unwatched",
         Reply::Leader { .. } => "leader",
         Reply::ResourceClaimed { .. } => "on record",

@@ -19,7 +19,7 @@ use palisade_client_core::{Listing, NoteItem, WatchItem};
 use palisade_machine::Applied;
 use palisade_machine::model::Model;
 use palisade_types::{
-    AnyEvent, Block, ClusterLimits, Cursor, Event, Happened, Key, LogIndex, Selector, Writer,
+    AnyEvent, Block, ClusterLimits, Cursor, Event, Happened, Key, LogIndex, Selector, ShardId, Writer,
 };
 use palisade_wire::Push;
 
@@ -27,10 +27,10 @@ use super::observers::Observing;
 use super::tally::{Exception, Rule, Tally};
 use super::view::View;
 use super::{Checked, Violation, demand};
-use crate::node::SHARD;
 
 /// The events of the committed log, as the naive machine tells them.
 pub struct Committed {
+    shard: ShardId,
     model: Model,
     /// What they come to.
     view: View,
@@ -47,10 +47,11 @@ pub struct Committed {
 
 impl Committed {
     /// Of an empty log, on nodes with histories of so many events. They forget them a segment at a time.
-    pub fn new(limits: ClusterLimits, history: usize) -> Committed {
-        let model = Model::new(limits, SHARD);
+    pub fn new(limits: ClusterLimits, shard: ShardId, history: usize) -> Committed {
+        let model = Model::new(limits, shard);
         let (view, events) = (View::default(), Vec::new());
         Committed {
+            shard,
             model,
             view,
             replayed: 0,
@@ -185,12 +186,6 @@ pub struct Stream {
     /// What it knows, if it began with the present state.
     view: Option<View>,
     listing: bool,
-    /// Changes told.
-    pub told: u64,
-    /// Changes that stand for others.
-    pub coalesced: u64,
-    /// How often it began anew.
-    pub anew: u64,
 }
 
 impl Stream {
@@ -200,17 +195,7 @@ impl Stream {
             Selector::Key(key) if key.starts_with("election") => Some(Observing::new(key.clone())),
             _ => None,
         };
-        Stream {
-            selector,
-            observing,
-            known,
-            ahead: 0,
-            view: None,
-            listing: false,
-            told: 0,
-            coalesced: 0,
-            anew: 0,
-        }
+        Stream { selector, observing, known, ahead: 0, view: None, listing: false }
     }
 
     /// The application died, and goes on behind the cursor it had kept, with what it knew then.
@@ -267,31 +252,44 @@ impl Stream {
         }
     }
 
+    /// W8: whether it has this reason to begin anew.
+    pub fn may_list(&self, committed: &Committed, why: Listing) -> bool {
+        match why {
+            Listing::Asked => self.known.is_none() && !self.listing,
+            Listing::Interrupted => self.listing,
+            Listing::Compacted | Listing::Lagged => {
+                self.listing || self.known.is_none_or(|known| committed.may_be_forgotten(known))
+            }
+        }
+    }
+
+    /// A change of another shard has come with this cursor.
+    ///
+    /// # Errors
+    /// The rule it breaks.
+    pub fn on_passing_cursor(&mut self, committed: &Committed, cursor: &Cursor) -> Checked {
+        match self.known.is_some() && cursor.revision(committed.shard) == self.known {
+            true => Ok(()),
+            false => self.check(committed, &WatchItem::Progress { cursor: cursor.clone() }),
+        }
+    }
+
     fn check(&mut self, committed: &Committed, item: &WatchItem) -> Checked {
         match item {
-            WatchItem::Listing(why) => {
-                let fits = match why {
-                    Listing::Asked => self.known.is_none() && !self.listing,
-                    Listing::Interrupted => self.listing,
-                    Listing::Compacted | Listing::Lagged => {
-                        self.listing || self.known.is_none_or(|known| committed.may_be_forgotten(known))
-                    }
-                };
-                demand(fits, "W8", || format!("a watch begins anew ({why:?}) without need: {self:?}"))?;
-                self.anew += 1;
+            WatchItem::Listing(_) => {
                 (self.listing, self.view) = (true, Some(View::default()));
                 Ok(())
             }
             WatchItem::Row(event) => self.row(&AnyEvent::Plain(event.clone())),
             WatchItem::Listed { cursor } => {
                 self.listing = false;
-                self.move_to(committed, cursor.revision(SHARD))
+                self.move_to(committed, cursor.revision(committed.shard))
             }
             WatchItem::Change { event, coalesced, cursor } => {
                 self.change_at(committed, &AnyEvent::Plain(event.clone()), *coalesced, cursor.as_ref())
             }
             WatchItem::Progress { cursor } => {
-                let upto = cursor.revision(SHARD);
+                let upto = cursor.revision(committed.shard);
                 if self.known.is_some() && upto.is_some_and(|upto| Some(upto) > self.known) {
                     let missing = self.next(committed).filter(|event| Some(event.revision()) <= upto);
                     demand(missing.is_none(), "W2", || {
@@ -317,7 +315,7 @@ impl Stream {
         cursor: Option<&Cursor>,
     ) -> Checked {
         self.change(committed, event, coalesced)?;
-        cursor.map_or(Ok(()), |cursor| self.move_within(committed, cursor.revision(SHARD), event))
+        cursor.map_or(Ok(()), |cursor| self.move_within(committed, cursor.revision(committed.shard), event))
     }
 
     fn learn(&mut self, event: &AnyEvent) {
@@ -327,8 +325,6 @@ impl Stream {
     }
 
     fn change(&mut self, committed: &Committed, event: &AnyEvent, coalesced: bool) -> Checked {
-        self.told += 1;
-        self.coalesced += u64::from(coalesced);
         demand(committed.holds(event), "W1", || format!("{event:?} is in no committed log"))?;
         demand(selects(&self.selector, event), "W1", || format!("{event:?} was not asked for"))?;
         self.learn(event);
@@ -385,27 +381,5 @@ impl Stream {
         demand(!self.listing && self.known.is_some() && missing.is_none(), "W7", || {
             format!("{missing:?} was never told, or nothing at all: {self:?}")
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stream_that_begins_anew_without_need_is_found() {
-        let committed = Committed::new(crate::node::limits(), 16);
-        let rule = |stream: &mut Stream, why| {
-            stream.on_item(&committed, &WatchItem::Listing(why)).map_err(|e| e.rule)
-        };
-        for why in [Listing::Asked, Listing::Interrupted, Listing::Compacted, Listing::Lagged] {
-            let mut known = Stream::new(Selector::Keys, Some(LogIndex(0)));
-            assert_eq!(rule(&mut known, why), Err("W8"), "{why:?}");
-        }
-        let mut new = Stream::new(Selector::Keys, None);
-        assert_eq!(rule(&mut new, Listing::Interrupted), Err("W8"));
-        assert_eq!(rule(&mut new, Listing::Asked), Ok(()));
-        assert_eq!(rule(&mut new, Listing::Interrupted), Ok(()), "the connection broke before it was whole");
-        assert_eq!(rule(&mut new, Listing::Asked), Err("W8"));
     }
 }

@@ -18,8 +18,8 @@ use palisade_machine::{Applied, Command, Deed, Effect, Named};
 use palisade_types::limits::{THE_LOG, TTL_MAX, TTL_MIN};
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Block, Cause, Class, ClusterLimits, Epoch, Fence, Key, LogIndex, Name, Outcome, Refusal, Reply,
-    SessionId, SessionToken, SlotRun, Ticket, Time,
+    Block, Cause, Class, ClusterLimits, Epoch, Fence, Key, LimitKind, LogIndex, Name, Outcome, Refusal,
+    Reply, SessionId, SessionToken, SlotRun, Ticket, Time,
 };
 use palisade_wire::{Push, Query, Request};
 
@@ -315,6 +315,13 @@ impl Witness {
                     Refusal::Compacted { .. } | Refusal::ClusterReset | Refusal::BadRequest { .. },
                 ),
             ) => Ok(()),
+            (Request::Watch { .. }, Reply::Refused(refusal))
+                if refusal.limit_kind() == Some(LimitKind::WatchesPerConnection) =>
+            {
+                Ok(())
+            }
+            // T2 judges which claims it names.
+            (Request::Await { .. }, Reply::Awaiting { .. }) => Ok(()),
             (Request::Attach { session, token }, reply) => self.attached(*session, *token, reply),
             (Request::AttachMany { sessions }, Reply::AttachedMany { refused }) => {
                 sessions.iter().try_for_each(|&(token, session)| self.attached_among(session, token, refused))

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use palisade_client_core::upstream::{Failure, Renewal};
+use palisade_client_core::upstream::{Awaited, Failure, Renewal};
 use palisade_client_core::{CallRequest, margin};
 use palisade_types::{
     Cause, Class, Fence, Key, Mode, Name, OnDeath, OperatorAct, Refusal, Reply, Rng, SessionId, SessionToken,
@@ -32,6 +32,7 @@ enum Need {
     Open,
     Renewal,
     Ticket(Ticket),
+    Await,
     Close,
 }
 
@@ -46,6 +47,8 @@ struct Asked {
 
 enum Stage {
     Asking(Request),
+    /// The claim is queued, and the session's shared wait names it.
+    Awaiting(Request),
     /// Since this true time.
     Holding(Fence, Mode, Time),
     Releasing,
@@ -63,6 +66,8 @@ struct Session {
     tickets: BTreeMap<Ticket, Stage>,
     asked: BTreeMap<Need, Asked>,
     is_closing: bool,
+    /// It waits for all its queued claims with one request.
+    shares_waits: bool,
 }
 
 impl Session {
@@ -82,6 +87,18 @@ impl Session {
         if !matches!(self.tickets.insert(ticket, Stage::Releasing), Some(Stage::Releasing)) {
             self.asked.remove(&Need::Ticket(ticket));
         }
+    }
+
+    /// The claim is to be asked for by itself, if the shared wait names it.
+    fn stop_awaiting(&mut self, ticket: Ticket) {
+        if let Some(Stage::Awaiting(request)) = self.tickets.get(&ticket) {
+            self.tickets.insert(ticket, Stage::Asking(request.clone()));
+        }
+    }
+
+    fn awaited(&self) -> Vec<Ticket> {
+        let awaited = self.tickets.iter().filter(|(_, stage)| matches!(stage, Stage::Awaiting(_)));
+        awaited.map(|(ticket, _)| *ticket).collect()
     }
 
     /// What is to be asked now, with how long to wait for its answer.
@@ -111,14 +128,18 @@ impl Session {
             Question::Renew(token, session),
             patience,
         ));
+        let shared = Some(self.awaited())
+            .filter(|tickets| !tickets.is_empty())
+            .map(|tickets| call(Need::Await, Request::Await { session, tickets }, ttl / 3));
+        let wait = if self.shares_waits { Duration::ZERO } else { ttl / 3 };
         let tickets = self.tickets.iter().filter_map(|(&ticket, stage)| match stage {
-            Stage::Asking(request) => Some(call(Need::Ticket(ticket), request.clone(), ttl / 3)),
+            Stage::Asking(request) => Some(call(Need::Ticket(ticket), request.clone(), wait)),
             Stage::Releasing => {
                 Some(call(Need::Ticket(ticket), Request::Release { session, ticket }, Duration::ZERO))
             }
-            Stage::Holding(..) => None,
+            Stage::Awaiting(_) | Stage::Holding(..) => None,
         });
-        renewal.into_iter().chain(tickets).collect()
+        renewal.into_iter().chain(shared).chain(tickets).collect()
     }
 }
 
@@ -169,7 +190,7 @@ fn draw_request(rng: &mut Rng, o: &WorkloadOptions, session: SessionId, ticket: 
 impl World {
     /// The number by which the checkers of locks know a caller.
     fn client_of_caller(&self, caller: usize) -> usize {
-        self.client_of_lane(self.http.lanes.len()) + caller
+        self.client_of_proxy(self.http.proxies()) + caller
     }
 
     pub(super) fn caller_step(&mut self, caller: usize) -> Checked {
@@ -228,6 +249,7 @@ impl World {
             tickets: BTreeMap::new(),
             asked: BTreeMap::new(),
             is_closing: false,
+            shares_waits: rng.per_mille(500),
         });
         let Some(id) = session.id.filter(|_| !session.is_closing) else { return };
         let old: Vec<Ticket> =
@@ -301,10 +323,11 @@ impl World {
         let call = |request| {
             Question::Call(Request::WithToken { token, request: Box::new(request) }, Duration::ZERO)
         };
-        let question = match rng.below(5) {
+        let question = match rng.below(6) {
             0 => call(Request::CloseSession { session }),
             1 => call(Request::Release { session, ticket }),
             2 => call(draw_request(rng, &self.options.workload, session, ticket)),
+            3 => call(Request::Await { session, tickets: vec![ticket] }),
             _ => Question::Renew(token, session),
         };
         let (proxy, number) = (self.draw_proxy(), self.http.next_number());
@@ -363,6 +386,12 @@ impl World {
             (_, Response::Renewed(renewal)) => return self.renewed(caller, &asked, &renewal),
             (_, Response::Failed(Failure::Refused(Refusal::SessionEnded { cause, .. }))) => {
                 return self.session_ended(caller, cause);
+            }
+            (_, Response::Awaited(awaited)) => return self.await_answered(caller, awaited),
+            // An older build knows no shared waits.
+            (Need::Await, Response::Failed(Failure::Refused(_))) => {
+                session.shares_waits = false;
+                session.awaited().into_iter().for_each(|ticket| session.stop_awaiting(ticket));
             }
             (Need::Ticket(ticket), Response::Answered(answer)) => {
                 return self.ticket_answered(caller, ticket, &answer.reply);
@@ -428,9 +457,26 @@ impl World {
         Ok(())
     }
 
+    fn await_answered(&mut self, caller: usize, Awaited { granted, ask_again }: Awaited) -> Checked {
+        let Some(session) = &mut self.http.callers[caller].session else { return Ok(()) };
+        let awaited = session.awaited();
+        ask_again.iter().chain(granted.keys()).for_each(|ticket| session.stop_awaiting(*ticket));
+        granted.iter().filter(|(ticket, _)| awaited.contains(ticket)).try_for_each(|(ticket, grant)| {
+            self.http.counts.awaited += 1;
+            self.ticket_answered(caller, *ticket, &grant.reply)
+        })
+    }
+
     fn ticket_answered(&mut self, caller: usize, ticket: Ticket, reply: &Reply) -> Checked {
         let Some(session) = &mut self.http.callers[caller].session else { return Ok(()) };
         if let Reply::Queued { .. } = reply {
+            if let Some(Stage::Asking(request)) =
+                session.tickets.get(&ticket).filter(|_| session.shares_waits)
+            {
+                session.tickets.insert(ticket, Stage::Awaiting(request.clone()));
+                // A new wait replaces the one that does not name this claim.
+                session.asked.remove(&Need::Await);
+            }
             return Ok(());
         }
         let (Some(Stage::Asking(request)), Some(grant)) =

@@ -5,21 +5,19 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use palisade_client_core::{
-    AcquireSpec, Action, CallId, ClaimId, ClaimResult, Event, Home, Input, Router, SessionHandle,
-    SessionSpec, SideLinks, WriteSpec, margin,
+    AcquireSpec, CallId, ClaimId, ClaimResult, Event, Home, Router, SessionHandle, SessionSpec, SideLinks,
+    WriteSpec, margin,
 };
 use palisade_types::{
-    Cause, Class, Fence, Key, Mode, Mutants, Reply, Rng, SessionId, SessionToken, ShardId, Time, Value,
+    Cause, Class, Fence, Key, Mode, Mutants, Reply, Rng, SessionId, SessionToken, ShardId, Ticket, Time,
+    Value,
 };
 use palisade_wire::Wait;
 
 use super::ways::Peer;
-use super::{CLOSE, REST_BEGINS, Sharded, config, names};
+use super::{CLOSE, END, PROMPT, REST_BEGINS, Sharded, config, names};
 use crate::check::locks::Believer;
 use crate::check::{Checked, Violation, demand};
-
-/// The loyal client's claims do not wait, and are answered within this.
-const PROMPT: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -36,6 +34,8 @@ struct Session {
     /// The latest deadline that it was shown.
     shown: Time,
     is_lost: bool,
+    /// The client knew the layout when it began to open this.
+    was_routed: bool,
     /// The parts that were granted something.
     parts: Vec<SessionId>,
 }
@@ -57,22 +57,31 @@ pub(super) struct App {
     claims: BTreeMap<ClaimId, Claim>,
     pub(super) answers: BTreeMap<CallId, Reply>,
     pub(super) conflicts: u32,
+    /// It was granted something by the present cluster.
+    pub(super) was_served: bool,
 }
 
 impl App {
     pub(super) fn new(kind: Kind, mutants: Mutants, rng: &mut Rng, now: Time) -> App {
         let mut router = Router::new(config(), rng.next_u64(), now).expect("an endpoint");
         router.set_mutants(mutants);
-        router.allow_side_links(SideLinks { standbys: true, client: rng.next_u64() });
+        // Without side links it meets only the first shard.
+        if kind != Kind::Stray {
+            router.allow_side_links(SideLinks { standbys: true, client: rng.next_u64() });
+        }
         let (sessions, claims, answers) = Default::default();
-        App { kind, router, stands_until: now, sessions, claims, answers, conflicts: 0 }
+        App { kind, router, stands_until: now, sessions, claims, answers, conflicts: 0, was_served: false }
     }
 
     pub(super) fn open(&mut self, now: Time, ttl: Duration, home: Home, rng: &mut Rng) -> SessionHandle {
         let token = SessionToken(u128::from(rng.next_u64()) << 64);
         let handle =
             self.router.open_session(now, SessionSpec { ttl, home, ..SessionSpec::default() }, token);
-        self.sessions.insert(handle, Session { ttl, shown: Time::ZERO, is_lost: false, parts: Vec::new() });
+        let was_routed = self.router.layout().is_some();
+        self.sessions.insert(
+            handle,
+            Session { ttl, shown: Time::ZERO, is_lost: false, was_routed, parts: Vec::new() },
+        );
         handle
     }
 
@@ -111,21 +120,13 @@ impl Sharded {
         if now < self.apps[at].stands_until {
             return Ok(());
         }
-        while let Some(arrival) = self.ways.for_client(now, Peer::App(at)) {
-            self.apps[at].router.handle(now, arrival.input());
-            self.obey(at)?;
-        }
+        self.obey(at)?;
         let app = &mut self.apps[at];
-        if app.router.next_deadline() <= now {
-            app.router.handle(now, Input::Tick);
-        }
-        if now > CLOSE {
+        if now > CLOSE && (now <= END || app.was_served) {
             app.live().into_iter().for_each(|session| app.close(now, session));
-        } else if now < REST_BEGINS && self.rng.per_mille(40) {
-            self.obey(at)?;
+        } else if !(REST_BEGINS..=END).contains(&now) && self.rng.per_mille(40) {
             self.act(at);
         }
-        self.obey(at)?;
         let app = &self.apps[at];
         let is_late = |claim: &&Claim| claim.grant.is_none() && now.since(claim.since) > PROMPT;
         let late = app.claims.values().filter(|_| app.kind == Kind::Loyal).find(is_late);
@@ -179,18 +180,14 @@ impl Sharded {
 
     /// Does what a router wants done.
     pub(super) fn obey(&mut self, at: usize) -> Checked {
-        let (now, peer) = (self.now, Peer::App(at));
-        while let Some(action) = self.apps[at].router.poll_action() {
-            match action {
-                Action::Dial { link, endpoint } => self.ways.dial(now, peer, link, &endpoint),
-                Action::Hangup { link } => self.ways.hang_up(now, peer, link),
-                Action::Send { link, bytes } => self.ways.send(now, peer, link, bytes),
-                Action::Event(event) => self.told(at, event)?,
-            }
+        let mut is_told = false;
+        while let Some(event) = self.ways.drive(self.now, Peer::App(at), &mut self.apps[at].router) {
+            is_told = true;
+            self.told(at, event)?;
         }
         let app = &self.apps[at];
         let is_lost = |claim: &Claim| app.sessions.get(&claim.session).is_none_or(|session| session.is_lost);
-        let odd = app.claims.values().find(|claim| claim.is_lost != is_lost(claim));
+        let odd = app.claims.values().take_while(|_| is_told).find(|claim| claim.is_lost != is_lost(claim));
         demand(odd.is_none(), "V1", || format!("c{at} has lost some claims of a session, and not all"))
     }
 
@@ -203,7 +200,9 @@ impl Sharded {
             Event::SessionFailed { handle, reason } | Event::SessionLost { handle, reason } => {
                 self.report.lost += 1;
                 app.sessions.entry(handle).and_modify(|session| session.is_lost = true);
-                demand(app.kind != Kind::Loyal, "L10", || {
+                let is_excused =
+                    app.sessions.get(&handle).is_some_and(|it| !it.was_routed && it.shown == Time::ZERO);
+                demand(app.kind != Kind::Loyal || is_excused, "L10", || {
                     format!("a session in the spared shard: {reason:?}")
                 })?;
             }
@@ -254,21 +253,37 @@ impl Sharded {
             session.parts.push(part);
             self.report.further_parts += u64::from(session.parts.len() > 1);
         }
-        // Whom an operator has evicted cannot know it at once: that is what the fence is for.
-        let is_evicted = |part: &SessionId| {
-            matches!(self.groups[part.shard.0 as usize].machine().ended(*part), Some(Cause::Evicted { .. }))
-        };
-        let others = self.apps.iter().enumerate().flat_map(|(client, app)| {
-            let rivals =
-                app.at_work(self.now).filter(|(part, held)| held.key() == fence.key() && !is_evicted(part));
-            rivals.map(move |(_, fence)| Believer { client, fence: fence.clone(), mode: Mode::Exclusive })
-        });
-        let others: Vec<Believer> = others.collect();
-        if !is_evicted(&part) {
-            self.locks.on_holding(at, &fence, Mode::Exclusive, false, &others)?;
-        }
-        self.locks.on_granted(part, ticket, &fence)?;
+        app.was_served = true;
+        self.on_holding(at, part, ticket, &fence)?;
         self.apps[at].claims.entry(id).and_modify(|claim| claim.grant = Some((part, fence)));
         self.show(at, handle)
+    }
+
+    /// S1 and S2: a client or a caller is told of a grant.
+    pub(super) fn on_holding(
+        &mut self,
+        client: usize,
+        part: SessionId,
+        ticket: Ticket,
+        fence: &Fence,
+    ) -> Checked {
+        // Whom an operator has evicted cannot know it at once: that is what the fence is for.
+        let is_evicted = |part: SessionId| {
+            matches!(self.groups[part.shard.0 as usize].machine().ended(part), Some(Cause::Evicted { .. }))
+        };
+        let apps = self.apps.iter().enumerate();
+        let of_apps =
+            apps.flat_map(|(at, app)| app.at_work(self.now).map(move |(part, held)| (at, *part, held)));
+        let of_callers =
+            self.proxies.at_work(self.now).map(|(at, part, held)| (self.apps.len() + at, part, held));
+        let others: Vec<Believer> = of_apps
+            .chain(of_callers)
+            .filter(|(_, part, held)| held.key() == fence.key() && !is_evicted(*part))
+            .map(|(client, _, held)| Believer { client, fence: held.clone(), mode: Mode::Exclusive })
+            .collect();
+        if !is_evicted(part) {
+            self.locks.on_holding(client, fence, Mode::Exclusive, false, &others)?;
+        }
+        self.locks.on_granted(part, ticket, fence)
     }
 }

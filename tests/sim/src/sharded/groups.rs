@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use palisade_machine::Machine;
 use palisade_shard::{Actions, CoreId, Input, Note, Shard, ShardConfig};
 use palisade_types::{
-    ClusterLimits, ConnId, Incarnation, Mutants, Name, NodeId, OperatorAct, RequestId, Rng, SessionId,
-    ShardId, Time,
+    Block, ClusterId, ClusterIdentity, ClusterLimits, ConnId, Incarnation, LogIndex, Mutants, Name, NodeId,
+    OperatorAct, RequestId, Rng, SessionId, ShardId, Time,
 };
 use palisade_wal::{Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard};
 use palisade_wire::{
@@ -16,12 +16,14 @@ use palisade_wire::{
 use super::apps::Kind;
 use super::ways::{Parcel, Peer};
 use super::{FIRST_PORT, Sharded};
+use crate::check::watches::Committed;
 use crate::check::{Checked, Violation};
-use crate::node::{CLUSTER, WATCH_CLUSTER};
 
 const NODE: NodeId = NodeId(1);
 /// No client has this connection.
 const OPERATOR: ConnId = ConnId(0);
+/// So few events are kept that a watch must often list again.
+const HISTORY: usize = 8;
 
 pub(super) struct Group {
     id: ShardId,
@@ -36,6 +38,12 @@ pub(super) struct Group {
     inbox: Vec<Input>,
     /// A restart applies the log again.
     ended: BTreeSet<SessionId>,
+    /// All that it has ever applied.
+    blocks: Vec<Block>,
+}
+
+fn cursors_of(identity: &Identity) -> ClusterIdentity {
+    ClusterIdentity(identity.cluster.0 as u64)
 }
 
 fn boot(id: ShardId, identity: &Identity, disk: &SimDisk, mutants: Mutants, seed: u64, now: Time) -> Shard {
@@ -45,16 +53,16 @@ fn boot(id: ShardId, identity: &Identity, disk: &SimDisk, mutants: Mutants, seed
     let mut wal = WalConfig::new(identity, id, seed);
     wal.segment_bytes = 128 * 1024;
     let mut config = ShardConfig::new(NODE, raft, wal, identity.limits);
-    (config.boot, config.mutants, config.watch.cluster) = (now.0, mutants, WATCH_CLUSTER);
-    // So short that a watch must often list anew.
-    config.watch.history_events = 8;
+    (config.boot, config.mutants, config.watch.cluster) = (now.0, mutants, cursors_of(identity));
+    (config.watch.history_events, config.watch.per_connection) = (HISTORY, 2);
     Shard::new(config, recovered, None, seed, now).expect("a valid configuration")
 }
 
 impl Group {
-    pub(super) fn format(id: ShardId, shards: u32, mutants: Mutants, seed: u64) -> Group {
+    pub(super) fn format(id: ShardId, shards: u32, mutants: Mutants, seed: u64, now: Time) -> Group {
         let identity = Identity {
-            cluster: CLUSTER,
+            // The ID of a cluster covers its number of shards.
+            cluster: ClusterId(shards.into()),
             cluster_name: Name::new("sim").expect("a name"),
             node: NODE,
             incarnation: Incarnation(1),
@@ -64,13 +72,31 @@ impl Group {
         };
         let mut disk = SimDisk::new();
         disk.put(&hard_state_file(id), &initial_hard_state(&identity, id));
-        let shard = boot(id, &identity, &disk, mutants, seed, Time::ZERO);
-        let (stands_until, down_until, greeted, leader, inbox, ended) = Default::default();
-        Group { id, identity, disk, shard, mutants, stands_until, down_until, greeted, leader, inbox, ended }
+        let shard = boot(id, &identity, &disk, mutants, seed, now);
+        let (stands_until, down_until, greeted, leader, inbox, ended, blocks) = Default::default();
+        Group {
+            id,
+            identity,
+            disk,
+            shard,
+            mutants,
+            stands_until,
+            down_until,
+            greeted,
+            leader,
+            inbox,
+            ended,
+            blocks,
+        }
     }
 
     pub(super) fn machine(&self) -> &Machine {
         self.shard.machine()
+    }
+
+    /// What the checks of watches know of it before its first block.
+    pub(super) fn empty_log(&self) -> Committed {
+        Committed::new(self.identity.limits, self.id, HISTORY)
     }
 
     /// A stray client is told of one shard, and so sends all keys to the first.
@@ -78,7 +104,7 @@ impl Group {
         let hello = ServerHello {
             version: VERSION,
             node: NODE,
-            cluster: CLUSTER,
+            cluster: self.identity.cluster,
             shards: if is_stray { 1 } else { self.identity.shards },
             shard: self.id,
             leader: self.leader,
@@ -90,7 +116,7 @@ impl Group {
             inflight_max: 1_000,
             election_timeout_ms: 1_000,
             term: self.shard.raft().term(),
-            identity: Some(WATCH_CLUSTER),
+            identity: Some(cursors_of(&self.identity)),
         };
         encoded(|bytes| hello.encode(bytes))
     }
@@ -160,6 +186,12 @@ impl Sharded {
         let mut out = group.turn(now);
         if let Some(stop) = out.stop {
             return Err(Violation::new("R4", format!("shard {at} stops: {stop:?}")));
+        }
+        let (known, applied) = (group.blocks.last().map_or(LogIndex(0), Block::last), group.shard.applied());
+        if applied > known {
+            let new = group.shard.raft().blocks_after(known).take_while(|block| block.last() <= applied);
+            group.blocks.extend(new.cloned());
+            self.logs[at].replay(&group.blocks)?;
         }
         if std::mem::replace(&mut group.leader, group.shard.leader()) != group.leader {
             let news = Push::LeaderChanged { leader: group.leader, term: group.shard.raft().term() };

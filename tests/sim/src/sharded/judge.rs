@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use palisade_client_core::{CallRequest, Home, Input, Query, ReadFrom, scatter};
+use palisade_client_core::{CallRequest, Home, Query, ReadFrom, scatter};
 use palisade_types::{Epoch, Key, Reply, ShardId};
 use palisade_wire::Wait;
 
@@ -16,16 +16,19 @@ use crate::check::{Checked, Violation, demand};
 const STEPS_MAX: usize = 200;
 
 impl Sharded {
+    /// L11: no fault has struck yet, but shard 0 may have been down from the start.
+    pub(super) fn judge_start(&mut self) -> Checked {
+        let apps = self.apps.iter().filter(|app| app.kind != Kind::Stray).map(|app| app.router.layout());
+        let watchers = self.watchers.iter_mut().map(|watcher| watcher.machine()?.layout());
+        let proxies = self.proxies.all.iter().map(|proxy| proxy.upstream.layout());
+        let known: Vec<bool> = apps.chain(watchers).chain(proxies).map(|layout| layout.is_some()).collect();
+        demand(!known.contains(&false), "L11", || format!("not all know the layout: {known:?}"))
+    }
+
     /// Clients have kept what they had for a while.
     pub(super) fn judge_rest(&mut self) -> Checked {
         let rows = || self.groups.iter().flat_map(|group| group.machine().list_locks(None, 1_000, 0).0);
         let all: BTreeSet<(Key, Epoch)> = rows().map(|row| (row.key, row.epoch)).collect();
-        let held = |(key, _): &&(Key, Epoch)| {
-            self.groups.iter().any(|group| !group.machine().describe(key, 0).holders.is_empty())
-        };
-        demand(self.view.held().eq(all.iter().filter(held)), "W4", || {
-            format!("the watch knows {:?} of {all:?}", self.view.held().collect::<Vec<_>>())
-        })?;
         let at = self.apps.len();
         self.apps.push(App::new(Kind::Roving, self.mutants, &mut self.rng, self.now));
         let listed = self.list(at)?;
@@ -87,10 +90,6 @@ impl Sharded {
             }
             self.now = self.now + STEP;
             (0..self.groups.len()).try_for_each(|shard| self.run_group(shard))?;
-            while let Some(arrival) = self.ways.for_client(self.now, Peer::App(at)) {
-                self.apps[at].router.handle(self.now, arrival.input());
-            }
-            self.apps[at].router.handle(self.now, Input::Tick);
         }
         Err(Violation::new(rule, "what a new client waits for does not come"))
     }
@@ -105,6 +104,16 @@ impl Sharded {
             .collect();
         demand(left.is_empty(), "L5", || format!("{left:?} outlive their clients"))?;
         let busy = self.apps.iter().position(|app| !app.router.is_idle());
-        demand(busy.is_none(), "L6", || format!("client {busy:?} has work without end"))
+        demand(busy.is_none(), "L6", || format!("client {busy:?} has work without end"))?;
+        demand(self.proxies.is_idle(), "L4", || "a call at a proxy never ends".into())?;
+        self.watchers.iter().try_for_each(|watcher| watcher.finish(&self.logs))
+    }
+
+    /// V7: all have found the cluster that has taken the place of theirs.
+    pub(super) fn judge_replacement(&mut self) -> Checked {
+        let apps = self.apps.iter().map(|app| app.was_served);
+        let served: Vec<bool> = apps.chain(self.proxies.all.iter().map(|proxy| proxy.has_served)).collect();
+        demand(!served.contains(&false), "V7", || format!("the new cluster has not served all: {served:?}"))?;
+        self.watchers.iter().try_for_each(|watcher| watcher.finish(&self.logs))
     }
 }

@@ -179,11 +179,12 @@ impl Upstream {
         self.channel.now = now;
         let cluster = &self.channel.cluster;
         let shards = shards.filter(|_| !self.channel.mutants.has(Mutant::RoutingNotChecked));
-        if shards.zip(cluster.shards()).is_some_and(|(by, known)| by != known)
-            || cluster.check(shard).is_err()
-        {
+        // Before the first hello, the first call stands for the layout. That hello then checks all calls at once.
+        let known = cluster.shards().or(self.routed_by);
+        if shards.zip(known).is_some_and(|(by, known)| by != known) || cluster.check(shard).is_err() {
             return None;
         }
+        self.routed_by = known.or(shards).filter(|_| cluster.scope == Scope::Cluster);
         let new = || Shard {
             calls: Calls::new(ConnectionId::first(shard)),
             renewals: Renewals::new(ConnectionId {

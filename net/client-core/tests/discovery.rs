@@ -271,6 +271,16 @@ fn a_call_that_was_routed_by_another_number_of_shards_is_never_sent() {
 }
 
 #[test]
+fn a_routing_is_checked_even_if_its_call_comes_before_the_first_hello() {
+    for (shard, by, shards) in [(0, 1, 4), (0, 4, 1), (1, 2, 4), (3, 4, 2)] {
+        let mut host = proxy(shards, 0..shards);
+        assert_eq!(host.ask(shard, by), Failure::Refused(Refusal::ClusterReset), "{by} of {shards}");
+        assert_eq!(host.asked, []);
+        assert_eq!(host.ask(shards - 1, shards), answered());
+    }
+}
+
+#[test]
 fn an_upstream_takes_the_layout_of_another_without_asking_shard_0() {
     let mut first = proxy(4, 0..4);
     first.ask(0, 4);

@@ -183,7 +183,7 @@ impl<S, E> Channel<S, E> {
     }
 
     pub(crate) fn deadline(&self) -> Time {
-        let first = if self.touched.is_empty() { self.probe.deadline } else { self.now };
+        let first = if self.touched.is_empty() { self.probe.deadline.unwrap_or(Time::FAR) } else { self.now };
         self.slots.values().map(|slot| slot.deadline).fold(first, Time::min)
     }
 
@@ -223,15 +223,22 @@ impl<S, E> Channel<S, E> {
     /// Opens or closes the probe, after the owner's connections have been advanced.
     fn tend_probe(&mut self) {
         let at_work = || self.slots.iter().filter(|(id, slot)| slot.has_work && !id.is_probe());
-        let has_contact = at_work().any(|(_, slot)| slot.connection.has_contact());
-        if has_contact || at_work().next().is_none() {
-            if let Some(shard) = self.probe.stand_down(has_contact) {
-                self.close(ConnectionId::probe(shard));
-            }
-            return;
+        let has_contact =
+            at_work().any(|(id, slot)| slot.connection.has_contact() || self.cluster.is_refusing(id.shard));
+        if has_contact {
+            return self
+                .probe
+                .stand_down()
+                .into_iter()
+                .for_each(|shard| self.close(ConnectionId::probe(shard)));
         }
         let in_use: BTreeSet<ShardId> = at_work().map(|(id, _)| id.shard).collect();
-        if let Some(shard) = self.probe.begin(self.now, &self.cluster, &in_use, self.side_links.is_some()) {
+        // A probe that is open finishes its turn even without work, because that can take longer than a proxy's call.
+        if in_use.is_empty() {
+            self.probe.deadline = None;
+        } else if let Some(shard) =
+            self.probe.begin(self.now, &self.cluster, &in_use, self.side_links.is_some())
+        {
             self.touch(ConnectionId::probe(shard));
         }
     }

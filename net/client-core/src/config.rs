@@ -7,7 +7,7 @@ use palisade_types::shards::{node_address, shard_address};
 use palisade_types::{ClusterId, ClusterIdentity, ShardId};
 use palisade_wire::Member;
 
-/// The number of a link or handle has its shard in the bits from here on.
+/// The number of a link has its shard in the bits from here on.
 pub(crate) const NUMBER_BITS: u32 = 56;
 
 /// Where the servers are, and how long to wait for what.
@@ -76,7 +76,7 @@ impl CoreConfig {
         node.and_then(|node| shard_address(&node, shard)).unwrap_or_else(|| address.into())
     }
 
-    /// Each shard has a range of numbers for its links and handles, so that one I/O driver can serve them all.
+    /// Each shard has a range of numbers, so that one I/O driver can serve them all.
     pub(crate) fn first_number(&self) -> u64 {
         u64::from(self.shard.0) << NUMBER_BITS
     }

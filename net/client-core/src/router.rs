@@ -1,6 +1,6 @@
 //! An application's client: sessions, locks, writes and reads, each routed to its shard.
 //!
-//! This file has the calls. They only record work and queue it (`outbox`), and the next poll sends it. `dispatch` joins the
+//! This file has the calls. They record work and queue it (`outbox`), and the next poll sends it. `dispatch` joins the
 //! router to its channel. Each of the other modules imports only those that come after it here: `calls`, `sessions`,
 //! `writes`, `claims`, `registry`, `parts`, `part`, `outbox`.
 //!
@@ -137,7 +137,7 @@ impl Router {
     }
 
     /// Forgets a session without closing it. It is renewed no more, and its locks stay taken until it expires. This is for
-    /// a caller that must stop while guards are still in use. Its claims are reported lost, and nothing more is.
+    /// a caller that must stop while guards are still in use. Its claims are reported lost.
     pub fn forget_session(&mut self, now: Time, handle: SessionHandle) {
         self.out.channel.now = now;
         drive::advance_all(self);
@@ -281,6 +281,8 @@ impl Router {
         spec: impl FnOnce(Ticket) -> WriteSpec,
     ) -> WriteId {
         let id = WriteId(self.enter(now));
+        // If the claim still stood in the queue, its release would be sent from there, ahead of this write.
+        drive::advance_all(self);
         match self.sessions.claims.get(claim).and_then(Claim::held) {
             Some((part, holds)) => {
                 self.sessions.add_write(&mut self.out, id, Write::new(part.session, spec(holds)), Some(part));

@@ -253,7 +253,14 @@ impl Owner for Upstream {
         } else {
             Errand::Visit
         };
-        Demand { left: LEFT, leader: true, any_node: false, is_awaited: self.is_busy(id), errand }
+        Demand {
+            left: LEFT,
+            leader: true,
+            any_node: false,
+            is_awaited: self.is_busy(id),
+            waits_in_line: true,
+            errand,
+        }
     }
 
     fn needs_leader(_: &Subject) -> bool {
@@ -262,7 +269,7 @@ impl Owner for Upstream {
 
     fn next_timer(&self) -> Time {
         let shards = self.shards.values().map(|shard| shard.calls.deadline().min(shard.renewals.deadline()));
-        shards.chain(self.greetings.values().next().copied()).min().unwrap_or(Time::FAR)
+        shards.chain(self.greetings.values().copied()).min().unwrap_or(Time::FAR)
     }
 
     fn run_timers(&mut self, is_tick: bool) {

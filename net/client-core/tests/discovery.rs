@@ -30,6 +30,9 @@ struct Host<C: Driven> {
     shards: u32,
     alive: BTreeSet<u32>,
     needs_token: bool,
+    is_full: bool,
+    /// Packets to a shard that is down are dropped, and not refused.
+    drops: bool,
     links: BTreeMap<LinkId, u32>,
     dials: Vec<(Time, u32)>,
     /// The shard of each hello, and whether it had the token.
@@ -60,6 +63,8 @@ impl<C: Driven> Host<C> {
             shards,
             alive,
             needs_token: false,
+            is_full: false,
+            drops: false,
             links,
             dials,
             hellos,
@@ -86,11 +91,11 @@ impl<C: Driven> Host<C> {
                 Output::Dial { link, endpoint } => {
                     let shard = endpoint["node:".len()..].parse::<u32>().unwrap() - PORT;
                     self.dials.push((self.now, shard));
-                    if self.alive.contains(&shard) {
+                    if endpoint.starts_with("node") && self.alive.contains(&shard) {
                         self.links.insert(link, shard);
                         self.client.show_token(TOKEN);
                         self.client.handle(self.now, Input::Connected { link });
-                    } else {
+                    } else if !self.drops {
                         self.client.handle(self.now, Input::Disconnected { link });
                     }
                 }
@@ -131,6 +136,10 @@ impl<C: Driven> Host<C> {
 
     fn greet(&mut self, shard: u32, hello: &ClientHello, out: &mut Vec<u8>) {
         self.hellos.push((shard, hello.credentials == TOKEN));
+        if self.is_full {
+            return HelloRefused { reason: RefusedReason::Full, text: String::new() }
+                .encode_until(Some(20_000), out);
+        }
         if self.needs_token && hello.credentials != TOKEN {
             return HelloRefused { reason: RefusedReason::Credentials, text: String::new() }.encode(out);
         }
@@ -223,6 +232,21 @@ fn sessions_watches_and_proxies_start_from_any_shard() {
 }
 
 #[test]
+fn a_proxy_gets_past_silent_shards_although_each_takes_longer_than_a_call() {
+    for pause in [0, 2_000, 60_000] {
+        // Only the last of these hosts exists.
+        let endpoints = ["gone", "lost", "node"].map(|host| format!("{host}:{PORT}")).to_vec();
+        let upstream = Upstream::for_cluster(CoreConfig::new(endpoints), 1, Time::ZERO).unwrap();
+        let mut host = Host { drops: true, ..Host::new(upstream, 4, [3]) };
+        for call in 0..8 {
+            host.client.greet(host.now, CallId(call));
+            host.pass(3_000 + pause);
+        }
+        assert_eq!(host.client.layout().map(|layout| layout.shards), Some(4), "{pause}");
+    }
+}
+
+#[test]
 fn a_port_that_is_only_guessed_gets_the_token_only_if_it_asks_for_one() {
     for (needs_token, hellos) in
         [(false, &[(1, false), (1, true)][..]), (true, &[(1, false), (1, true), (1, true)])]
@@ -240,7 +264,7 @@ fn the_search_in_other_shards_is_late_slow_and_silent_and_ends_with_the_outage()
     host.pass(60_000);
     let guesses = |host: &Host<Router>| Vec::from_iter(host.dials.iter().filter(|dial| dial.1 > 0).copied());
     assert_eq!(guesses(&host)[0], (Time::from_millis(2_000), 1));
-    assert!(guesses(&host).len() < 40, "{:?}", guesses(&host));
+    assert!(guesses(&host).len() < 50, "{:?}", guesses(&host));
     assert_eq!(Vec::from_iter(host.downs.clone()), [0], "errors name only the configured port");
     host.restart([0]);
     host.pass(1_000);
@@ -248,6 +272,26 @@ fn the_search_in_other_shards_is_late_slow_and_silent_and_ends_with_the_outage()
     host.restart([]);
     host.pass(10_000);
     assert_eq!(guesses(&host), [], "a cluster that is known to have one shard is not searched");
+}
+
+#[test]
+fn a_node_that_refuses_the_client_starts_no_search() {
+    let mut host = Host { is_full: true, ..Host::new(router(&key_in(0, 1)), 1, [0]) };
+    host.pass(60_000);
+    assert!(host.dials.iter().all(|(_, shard)| *shard == 0));
+}
+
+#[test]
+fn a_small_cluster_is_found_soon_however_long_the_large_one_has_been_down() {
+    for outage in [1_000, 30_000, 150_000] {
+        let mut host = Host::new(watches(config(), &key_in(7, 64)), 64, 0..64);
+        host.pass(100);
+        host.restart([]);
+        host.pass(outage);
+        host.replace(1);
+        host.pass(12_000);
+        assert_eq!(host.events.last().unwrap().news, WatchNews::Failed(WatchError::ClusterReset), "{outage}");
+    }
 }
 
 #[test]

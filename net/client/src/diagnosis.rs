@@ -13,11 +13,11 @@ use crate::error::IS_FULL;
 use crate::link;
 use crate::rejections::AuthenticationError;
 
-/// What a node tells every client that connects. Returned by [`Client::known_cluster`].
+/// What a node tells every client that connects. Returned by [`crate::Client::known_cluster`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KnownCluster {
-    /// The id, as [`ClientConfig::cluster`] takes it.
+    /// The id, as [`crate::ClientConfig::cluster`] takes it.
     pub id: ClusterId,
     /// The members, as `HOST:PORT`.
     pub addresses: Vec<String>,

@@ -83,6 +83,11 @@ impl Cluster {
         self.endpoints.get(&shard).map_or(&[], |endpoints| &endpoints.members)
     }
 
+    /// Whether a node of this shard lives, although it does not let the client in.
+    pub(super) fn is_refusing(&self, shard: ShardId) -> bool {
+        self.endpoints.get(&shard).is_some_and(|endpoints| !endpoints.refusing.is_empty())
+    }
+
     /// The shortest time in which the nodes of a shard notice that their leader is gone.
     pub(crate) fn election_timeout(&mut self, shard: ShardId) -> Duration {
         self.endpoints(shard).election

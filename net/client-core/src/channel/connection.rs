@@ -23,7 +23,7 @@ use crate::timeouts::{Wait, timeout};
 use search::{Reason, Search};
 use sides::Sides;
 
-/// What the owner of a connection needs at present. It is asked after every input, so it must be quick to tell.
+/// What the owner of a connection needs at present. It is asked in every turn, so it must be quick to tell.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Need {
     /// It has work for a node.
@@ -49,6 +49,8 @@ pub(crate) struct Demand {
     pub(crate) any_node: bool,
     /// Somebody waits for an answer.
     pub(crate) is_awaited: bool,
+    /// It stays with a node that has queued its handshake. Otherwise it also tries others.
+    pub(crate) waits_in_line: bool,
     /// What a node is told that the owner comes for.
     pub(crate) errand: Errand,
 }
@@ -60,6 +62,7 @@ impl Demand {
         leader: false,
         any_node: true,
         is_awaited: true,
+        waits_in_line: false,
         errand: Errand::Visit,
     };
 }

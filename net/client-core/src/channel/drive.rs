@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use palisade_types::{NodeId, Refusal, Reply, Signature, Time};
 use palisade_wire::Push;
 
-use super::connection::{Change, Incoming, Left};
+use super::connection::{Change, Connection, Incoming, Left};
 use super::{Channel, ConnectionId, Demand, Need, Peer, Pending};
 use crate::config::Layout;
 use crate::io::{Input, LinkError, LinkId, Output};
@@ -69,7 +69,7 @@ pub(crate) trait Owner {
     }
     /// The earliest of the owner's timers.
     fn next_timer(&self) -> Time;
-    /// Runs the timers that are due. It is called before every input and before anything is sent, and must end the leases that have run out. Other
+    /// Runs the timers that are due. It is called before every [`Input`] and before anything is sent, and must end the leases that have run out. Other
     /// timers may wait for a tick.
     fn run_timers(&mut self, is_tick: bool);
     fn cluster_event(&mut self, event: ClusterEvent);
@@ -92,7 +92,8 @@ pub(crate) fn handle(owner: &mut impl Owner, now: Time, input: Input<'_>) {
         Input::Connected { .. } => {
             let (demand, channel) = (demand(owner, id), owner.channel_mut());
             let mut token = ::core::mem::take(&mut channel.token);
-            if id.is_probe() && channel.probe.is_guess {
+            let main = channel.get(id).filter(|connection| connection.main_link() == Some(link));
+            if id.is_probe() && !channel.probe.may_send_token(main.map(Connection::address)) {
                 token.clear();
             }
             if let Some((connection, endpoints)) = channel.with_endpoints(id) {
@@ -116,8 +117,9 @@ pub(crate) fn handle(owner: &mut impl Owner, now: Time, input: Input<'_>) {
 
 pub(crate) fn queued(owner: &mut impl Owner, now: Time, link: LinkId) {
     let Some(id) = touch(owner, now, link) else { return };
-    let left = demand(owner, id).left;
-    owner.channel_mut().touch(id).queued(now, link, left);
+    if let Demand { left, waits_in_line: true, .. } = demand(owner, id) {
+        owner.channel_mut().touch(id).queued(now, link, left);
+    }
 }
 
 pub(crate) fn secured(owner: &mut impl Owner, now: Time, link: LinkId) {
@@ -219,13 +221,13 @@ fn demand(owner: &impl Owner, id: ConnectionId) -> Demand {
     if id.is_probe() { Demand::ANY_NODE } else { owner.demand(id) }
 }
 
-/// Only a tick finds a node silent, because the I/O driver reads all sockets before it looks at the time.
+/// Only a tick finds a node silent, because the I/O driver reads from every socket before it looks at the time.
 fn tick(owner: &mut impl Owner) {
     let channel = owner.channel_mut();
     let now = channel.now;
     let due = channel.slots.iter().filter(|(_, slot)| slot.deadline <= now);
     let due: Vec<ConnectionId> = due.map(|(id, _)| *id).collect();
-    if channel.probe.deadline <= now {
+    if channel.probe.deadline.is_some_and(|at| at <= now) {
         channel.tend_probe();
     }
     for id in due {
@@ -350,10 +352,16 @@ fn link_down<O: Owner>(owner: &mut O, id: ConnectionId, left: Left<O::Subject>) 
     let (Left { endpoint, error, unanswered }, channel) = (left, owner.channel_mut());
     let endpoints = channel.cluster.endpoints(id.shard);
     let (is_replaced, addresses) = (error.is_other_cluster() && endpoints.is_replaced(), endpoints.count());
+    if matches!(error, LinkError::Refused { .. } | LinkError::OtherShard { .. }) && !error.is_other_cluster()
+    {
+        endpoints.refusing.insert(endpoint.clone());
+    } else {
+        endpoints.refusing.remove(&endpoint);
+    }
     if !id.is_probe() {
         channel.events.push_back(Output::Down { shard: id.shard, endpoint, error });
         forget_link(owner, id, unanswered);
-    } else if channel.probe.failed(channel.now, &error, addresses) && !is_replaced {
+    } else if channel.probe.failed(channel.now, endpoint, &error, addresses) && !is_replaced {
         channel.close(id);
         channel.tend_probe();
     }

@@ -5,6 +5,7 @@
 //! Beside an alias, the announced addresses are *unproven* until one of them has answered.
 
 use ::core::time::Duration;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use palisade_types::{ClusterId, ClusterIdentity, NodeId, Time};
@@ -84,6 +85,8 @@ pub(crate) struct Endpoints {
     pub(crate) shards: Option<u32>,
     /// The shortest time in which the nodes notice that their leader is gone. The longest is twice that.
     pub(crate) election: Duration,
+    /// The addresses whose nodes refused the last hello.
+    pub(crate) refusing: BTreeSet<String>,
     /// An address that was only announced has answered.
     is_proven: bool,
     links: u64,
@@ -98,6 +101,7 @@ impl Endpoints {
             identity: None,
             shards: None,
             election: Duration::from_secs(1),
+            refusing: BTreeSet::new(),
             is_proven: false,
             links: config.first_number(),
         };
@@ -238,6 +242,7 @@ impl Endpoints {
     pub(crate) fn record_hello(&mut self, address: &str, hello: &ServerHello) {
         (self.cluster, self.identity, self.shards) =
             (Some(hello.cluster), hello.identity, Some(hello.shards));
+        self.refusing.clear();
         self.election = Duration::from_millis(u64::from(hello.election_timeout_ms));
         let Some(endpoint) = self.get_mut(address) else { return };
         endpoint.greeter = match endpoint.greeter {

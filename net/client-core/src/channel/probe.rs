@@ -5,6 +5,8 @@
 
 use ::core::time::Duration;
 use alloc::collections::BTreeSet;
+use alloc::string::String;
+use palisade_types::shards::all_shards;
 use palisade_types::{SHARDS_MAX, ShardId, Time};
 use palisade_wire::RefusedReason;
 
@@ -16,29 +18,25 @@ const DELAY: Duration = Duration::from_secs(2);
 /// The pause after a shard has failed is this times its number. Most clusters have few shards, and one that is down should
 /// not have its hosts' ports scanned quickly by all its clients.
 const PACE: Duration = Duration::from_millis(100);
-/// The pause after a hello, and after the last shard.
+/// The pause after a hello. The first of the other shards is also asked again after so long, because it is the likeliest.
 const REST: Duration = Duration::from_secs(5);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Probe {
-    /// Since when there has been work and no node. `FAR` otherwise.
-    stranded_since: Time,
-    /// The shard that is being asked, or else the first that may be asked next.
-    shard: u32,
+    /// Since when there has been work and no node.
+    stranded_since: Option<Time>,
+    /// The shard that is being asked.
+    open: Option<ShardId>,
+    /// The search goes on from this shard.
+    next: u32,
     not_before: Time,
-    is_open: bool,
+    /// When the first of the other shards is asked again.
+    first_at: Time,
     failures: u32,
-    /// The port is only a guess, and what listens there has not asked for credentials yet. So it gets no token.
-    pub(super) is_guess: bool,
+    /// Present while the port is only a guess. Then only these addresses get the token, because they have asked for one.
+    want_token: Option<BTreeSet<String>>,
     /// When to call [`Probe::begin`] again.
-    pub(super) deadline: Time,
-}
-
-impl Default for Probe {
-    fn default() -> Probe {
-        let (stranded_since, not_before, deadline) = (Time::FAR, Time::ZERO, Time::FAR);
-        Probe { stranded_since, shard: 0, not_before, is_open: false, failures: 0, is_guess: false, deadline }
-    }
+    pub(super) deadline: Option<Time>,
 }
 
 impl Probe {
@@ -50,55 +48,60 @@ impl Probe {
         in_use: &BTreeSet<ShardId>,
         has_side_links: bool,
     ) -> Option<ShardId> {
-        (self.stranded_since, self.deadline) = (self.stranded_since.min(now), Time::FAR);
-        if self.is_open || cluster.scope == Scope::Shard {
+        let since = *self.stranded_since.get_or_insert(now);
+        self.deadline = None;
+        if self.open.is_some() || cluster.scope == Scope::Shard {
             return None;
         }
         let may_guess = has_side_links && cluster.config.takes_hints;
         let shards = cluster.shards().unwrap_or(if may_guess { SHARDS_MAX } else { 1 });
-        let mut others = (0..shards).filter(|shard| !in_use.contains(&ShardId(*shard)));
-        let (first, next) = (others.clone().next()?, others.find(|shard| *shard >= self.shard));
-        if next.is_none() {
-            (self.shard, self.not_before) = (0, now + REST);
-        }
+        let mut others = all_shards(shards).filter(|shard| !in_use.contains(shard));
+        let (first, next) = (others.next()?, others.find(|shard| shard.0 >= self.next));
         // A shard that the caller has named may not exist, and only another shard can say so.
         let is_named = !cluster.is_known() && !in_use.contains(&cluster.home());
-        let due = self.not_before.max(if is_named { now } else { self.stranded_since + DELAY });
+        let due = self.not_before.max(if is_named { now } else { since + DELAY });
+        // The search has passed the first shard, so the time to return there runs.
+        if next.is_none() || now >= due {
+            self.first_at = self.first_at.min(now + REST);
+        }
+        let due = if next.is_none() { due.max(self.first_at) } else { due };
         if now < due {
-            self.deadline = due;
+            self.deadline = Some(due);
             return None;
         }
-        (self.shard, self.is_open, self.failures) = (next.unwrap_or(first), true, 0);
-        self.is_guess = !cluster.is_known() && self.shard > cluster.home().0;
-        Some(ShardId(self.shard))
-    }
-
-    /// No probe is needed at present. Returns the shard of the one that is to be closed. A pause in the work does not end
-    /// the search, because the calls of a proxy are shorter than that.
-    pub(super) fn stand_down(&mut self, has_contact: bool) -> Option<ShardId> {
-        let open = ::core::mem::take(&mut self.is_open).then_some(ShardId(self.shard));
-        self.deadline = Time::FAR;
-        if has_contact {
-            (self.stranded_since, self.shard) = (Time::FAR, 0);
+        let shard = next.filter(|_| now < self.first_at).unwrap_or(first);
+        if shard == first {
+            (self.first_at, self.next) = (Time::FAR, if next.is_some() { self.next } else { 0 });
         }
-        open
+        self.want_token = (!cluster.is_known() && shard > cluster.home()).then(BTreeSet::new);
+        (self.open, self.failures) = (Some(shard), 0);
+        self.open
     }
 
-    /// A node has answered its hello.
+    pub(super) fn may_send_token(&self, address: Option<&str>) -> bool {
+        self.want_token.as_ref().is_none_or(|asking| address.is_some_and(|address| asking.contains(address)))
+    }
+
+    /// A node has answered where there is work. Returns the shard of the probe that is to be closed.
+    pub(super) fn stand_down(&mut self) -> Option<ShardId> {
+        (self.stranded_since, self.deadline, self.next, self.first_at) = (None, None, 0, Time::ZERO);
+        self.open.take()
+    }
+
+    /// A node has answered the probe's hello.
     pub(super) fn succeeded(&mut self, now: Time) {
-        (self.is_open, self.shard, self.not_before) = (false, 0, now + REST);
+        (self.open, self.next, self.first_at, self.not_before) = (None, 0, Time::ZERO, now + REST);
     }
 
     /// A link has failed. Returns whether that ends the probe, because each of so many addresses has had its turn.
-    pub(super) fn failed(&mut self, now: Time, error: &LinkError, addresses: u32) -> bool {
+    pub(super) fn failed(&mut self, now: Time, address: String, error: &LinkError, addresses: u32) -> bool {
         let wants_token = matches!(error, LinkError::Refused { reason: RefusedReason::Credentials, .. });
-        if !(wants_token && ::core::mem::take(&mut self.is_guess)) {
+        if !(wants_token && self.want_token.as_mut().is_some_and(|asking| asking.insert(address))) {
             self.failures += 1;
         }
-        if self.failures >= addresses {
-            (self.is_open, self.not_before) = (false, now + PACE * self.shard);
-            self.shard += 1;
+        if let Some(shard) = self.open.take_if(|_| self.failures >= addresses) {
+            (self.next, self.not_before) = (self.next.max(shard.0 + 1), now + PACE * shard.0);
         }
-        !self.is_open
+        self.open.is_none()
     }
 }

@@ -61,6 +61,7 @@ impl Owner for Router {
             leader: self.has_work_for_leader(shard),
             any_node,
             is_awaited: !self.only_holds(shard),
+            waits_in_line: true,
             errand,
         }
     }

@@ -186,10 +186,10 @@ impl Part {
         }
     }
 
-    /// Its claims and writes can be sent from now on.
+    /// Its claims and writes can be sent from now on. Writes go first, because a release would void its holder's.
     fn queue_work(&self, out: &mut Outbox) {
-        self.claims.iter().for_each(|claim| out.queue_upkeep(self.name.shard, Item::Claim(*claim)));
         self.writes.iter().for_each(|write| out.queue_upkeep(self.name.shard, Item::Write(*write)));
+        self.claims.iter().for_each(|claim| out.queue_upkeep(self.name.shard, Item::Claim(*claim)));
     }
 
     pub(super) fn detach(&mut self) {

@@ -108,7 +108,7 @@ impl Parts {
         let (next, expiry) = (part.next_time(now), part.deadline().unwrap_or(Time::FAR));
         out.timers.set(Item::Part(name), &mut part.timer, next);
         shard.expiries.set(name.session, &mut part.expiry, expiry);
-        if part.renew_at <= now {
+        if part.renew_at <= now && part.renews && !part.is_closing {
             shard.must_renew = true;
             out.touch(name.shard);
         }

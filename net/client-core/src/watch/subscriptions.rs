@@ -54,6 +54,8 @@ struct Subscription {
 pub(super) struct Subscriptions {
     all: BTreeMap<(WatchId, ShardId), Subscription>,
     loads: BTreeMap<ConnectionId, Load>,
+    /// The connections that may have room.
+    roomy: BTreeSet<ConnectionId>,
     last_connection: u64,
     per_connection: usize,
     /// There is only one watch. It never fails for lack of room, and takes its connection along to another node.
@@ -66,10 +68,11 @@ pub(super) struct Subscriptions {
 
 impl Subscriptions {
     pub(super) fn new() -> Subscriptions {
-        let (all, loads, paused, news) = Default::default();
+        let (all, loads, roomy, paused, news) = Default::default();
         Subscriptions {
             all,
             loads,
+            roomy,
             last_connection: 0,
             per_connection: PER_CONNECTION,
             is_single: false,
@@ -105,6 +108,7 @@ impl Subscriptions {
         self.last_connection += 1;
         let connection = ConnectionId { shard, number: self.last_connection };
         self.loads.insert(connection, Load { aim, ..Load::default() });
+        self.roomy.insert(connection);
         channel.touch(connection);
         aim.into_iter().for_each(|node| channel.open_at(connection, node));
         connection
@@ -134,18 +138,26 @@ impl Subscriptions {
     /// Gives a subscription to the oldest connection with room, at a node that has not turned it away.
     fn assign(&mut self, channel: &mut Channel, id: WatchId, shard: ShardId) {
         let Some(Subscription { stream, .. }) = self.all.get(&(id, shard)) else { return };
-        let suits = |(connection, load): &(&ConnectionId, &Load)| {
-            let node = || channel.peer(**connection).map(|peer| peer.node).or(load.aim);
-            load.watches.len() < self.per_connection && !node().is_some_and(|node| stream.avoids(node))
+        let suits = |connection: &ConnectionId| {
+            let Some(load) = self.loads.get(connection) else { return false };
+            let node = channel.peer(*connection).map(|peer| peer.node).or(load.aim);
+            load.watches.len() < self.per_connection && !node.is_some_and(|node| stream.avoids(node))
         };
-        let mut in_shard =
-            self.loads.range(ConnectionId::first(shard)..ConnectionId::first(ShardId(shard.0 + 1)));
-        let found = in_shard.find(suits).map(|(connection, _)| *connection);
+        let found = self
+            .roomy
+            .range(ConnectionId::first(shard)..)
+            .take_while(|it| it.shard == shard)
+            .copied()
+            .find(suits);
         let nodes = || channel.cluster.members(shard).iter().map(|member| member.node);
         let aim =
             nodes().find(|node| !stream.avoids(*node)).filter(|_| nodes().any(|node| stream.avoids(node)));
         let connection = found.unwrap_or_else(|| self.open(channel, shard, aim));
-        self.loads.entry(connection).or_default().watches.insert(id);
+        let watches = &mut self.loads.entry(connection).or_default().watches;
+        watches.insert(id);
+        if watches.len() >= self.per_connection {
+            self.roomy.remove(&connection);
+        }
         self.all.entry((id, shard)).and_modify(|subscription| subscription.connection = Some(connection));
         self.ask_again(channel, id, shard);
     }
@@ -154,6 +166,7 @@ impl Subscriptions {
     fn unassign(&mut self, channel: &mut Channel, id: WatchId, shard: ShardId) -> Option<()> {
         let subscription = self.all.get_mut(&(id, shard))?;
         let connection = subscription.connection.take()?;
+        self.roomy.insert(connection);
         let (load, connection) = (self.loads.get_mut(&connection)?, channel.touch(connection));
         load.watches.remove(&id);
         load.to_ask.remove(&id);
@@ -207,6 +220,7 @@ impl Subscriptions {
     pub(super) fn send(&mut self, channel: &mut Channel, connection: ConnectionId) {
         let Some(load) = self.loads.get_mut(&connection).filter(|load| !load.watches.is_empty()) else {
             self.loads.remove(&connection);
+            self.roomy.remove(&connection);
             return channel.close(connection);
         };
         while channel.peer_with_room(connection).is_some() {

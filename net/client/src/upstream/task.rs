@@ -109,6 +109,9 @@ impl Task {
                 woken = self.links.wait(&mut self.upstream, Time::FAR, Time::FAR) => woken.ok()?,
                 count = inbox.recv_many(&mut orders, ORDERS_PER_TURN) => (count > 0).then_some(())?,
             }
+            // A socket that is never idle must not hold up renewals.
+            let room = ORDERS_PER_TURN - orders.len();
+            orders.extend(std::iter::from_fn(|| inbox.try_recv().ok()).take(room));
             let now = clock::now();
             self.share_layout(now, false);
             orders.drain(..).for_each(|order| self.take(now, order));

@@ -41,7 +41,8 @@ impl Watches {
     /// returns.
     ///
     /// # Errors
-    /// [`ConnectError::Config`] when the configuration has a fault, or the system gives no timer.
+    /// [`ConnectError::Config`] when the configuration has a fault, and [`ConnectError::System`] when the kernel gives no
+    /// timer.
     pub fn start(
         config: &ClientConfig,
         identity: Identity,

@@ -58,6 +58,10 @@ async fn look(global: &Global, last: &str) -> Result<Survey, Failure> {
     let surveyor = Surveyor::new(&global.endpoints, global.timeout.min(LAST_LOOK));
     let (heard_of, _) = endpoint_status::split_shard(last);
     let first = surveyor.clone().ask(ShardId(0)).await?.authenticated()?;
+    if let (None, Some(shard @ ShardId(1..))) = (first.shards, heard_of) {
+        // Shard 0 is down too, but the command did not need it.
+        return surveyor.ask(shard).await;
+    }
     let others: Vec<ShardId> = all_shards(first.shards.unwrap_or(1)).skip(1).collect();
     if others.is_empty() {
         return Ok(first);
@@ -80,7 +84,9 @@ fn explanation(survey: &Survey, last: &str, next: &str) -> String {
         }
         false => "",
     };
-    let is_named = survey.shards.is_some_and(|shards| shards > 1) || survey.shard != ShardId(0);
+    let has_several =
+        survey.shards.map_or(endpoint_status::split_shard(last).0.is_some(), |shards| shards > 1);
+    let is_named = has_several || survey.shard != ShardId(0);
     let shard = if is_named { format!("in shard {}, ", survey.shard) } else { String::new() };
     match survey.trouble() {
         Some(trouble) => {
@@ -130,6 +136,7 @@ mod tests {
         let (global, survey) = nobody("db1:7401,db2:7401");
         assert!(explanation(&survey, "db3:7401: DNS fails", "").ends_with("\n  db3:7401: DNS fails"));
         assert!(!explanation(&survey, "db2:7401: DNS fails", "").contains("DNS"));
+        assert!(explanation(&survey, "shard 0: db2:7401: refused", "").starts_with("; in shard 0, 0 of 2"));
         assert!(!next_step(&global, &survey).contains("palisade dev"));
         assert!(next_step(&global, &Survey { shard: ShardId(2), ..survey }).contains("has moved"));
     }

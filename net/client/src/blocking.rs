@@ -32,10 +32,10 @@
 //! # Panics
 //! Blocking calls panic inside an async task on tokio, because they would stall its thread.
 
-mod access;
+mod audit;
+mod calls;
 mod notes;
 mod once;
-mod reads;
 mod set;
 mod streams;
 
@@ -45,8 +45,7 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use palisade_types::reply::NodeStatus;
-use palisade_types::{Fence, ValueRow};
+use palisade_types::Fence;
 use tokio::runtime::{Builder, EnterGuard, Handle};
 use tokio::task::{AbortHandle, JoinHandle};
 
@@ -56,7 +55,7 @@ use crate::Queued;
 use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason, ShutDownError, TooLate};
 
-pub use access::Audit;
+pub use audit::Audit;
 pub use once::Run;
 pub use set::{SetGuard, SetRequest};
 
@@ -138,14 +137,6 @@ impl Client {
         SessionBuilder { inner: self.inner.session(), thread: self.thread.clone() }
     }
 
-    /// How many shards the cluster has. See [`crate::Client::shards`].
-    ///
-    /// # Errors
-    /// As [`crate::Client::shards`].
-    pub fn shards(&self) -> Result<u32, CallError> {
-        self.thread.block_on(self.inner.shards())
-    }
-
     /// This client, but for one shard. See [`crate::Client::shard`].
     pub fn shard(&self, shard: crate::ShardId) -> Client {
         Client { inner: self.inner.shard(shard), thread: self.thread.clone() }
@@ -156,20 +147,9 @@ impl Client {
         self.inner.named_shard()
     }
 
-    /// Reads the connected node's status, for monitoring. See [`crate::Client::status`].
-    ///
-    /// # Errors
-    /// As [`crate::Client::status`].
-    pub fn status(&self) -> Result<NodeStatus, CallError> {
-        self.thread.block_on(self.inner.status())
-    }
-
-    /// Reads all ephemeral keys under `prefix`, for service discovery. See [`crate::Client::list`].
-    ///
-    /// # Errors
-    /// As [`crate::Client::list`].
-    pub fn list(&self, prefix: &str) -> Result<Vec<ValueRow>, CallError> {
-        self.thread.block_on(self.inner.list(prefix))
+    /// The cluster in use, without a request or a right. See [`crate::Client::known_cluster`].
+    pub fn known_cluster(&self) -> Option<crate::KnownCluster> {
+        self.inner.known_cluster()
     }
 
     /// Blocks on a call of the async client. Use it for calls that have no blocking form, such as those of
@@ -186,7 +166,7 @@ impl Client {
     }
 }
 
-pub use reads::{LeaseReader, Reader, StaleReader};
+pub use calls::{LeaseReader, Reader, StaleReader};
 
 /// Sets a session's TTL and tags before it is opened. Made by [`Client::session`].
 #[must_use = "a builder opens nothing until `open` is called"]

@@ -69,19 +69,10 @@ impl Shared {
         &self,
         answer: oneshot::Receiver<Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        self.answer_within(self.given.call_timeout, answer).await
+        self.limit(Duration::MAX, async { answer.await.unwrap_or(Err(CallError::Stopped)) }).await
     }
 
-    /// Waits for an answer no longer than this, and no longer than calls may take.
-    pub(crate) async fn answer_within<T>(
-        &self,
-        time: Duration,
-        answer: oneshot::Receiver<Result<T, CallError>>,
-    ) -> Result<T, CallError> {
-        self.limit(time, async { answer.await.unwrap_or(Err(CallError::Stopped)) }).await
-    }
-
-    /// The same for any wait.
+    /// Waits no longer than this, and no longer than calls may take.
     pub(crate) async fn limit<T>(
         &self,
         time: Duration,

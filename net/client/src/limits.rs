@@ -35,17 +35,9 @@ impl Client {
         changes: LimitChanges,
         if_revision: LogIndex,
     ) -> Result<LogIndex, CallError> {
-        let revision = self.change_limits(changes, if_revision).await?;
+        let revision = self.operate(CallRequest::SetLimits { changes, if_revision }).await?;
         self.spread(copy).await?;
         Ok(revision)
-    }
-
-    async fn change_limits(
-        &self,
-        changes: LimitChanges,
-        if_revision: LogIndex,
-    ) -> Result<LogIndex, CallError> {
-        self.operate(CallRequest::SetLimits { changes, if_revision }).await
     }
 }
 
@@ -59,6 +51,6 @@ async fn copy(first: Client, other: Client) -> Result<bool, CallError> {
     if changes.iter().next().is_none() {
         return Ok(true);
     }
-    other.change_limits(changes, present.revision).await?;
+    other.operate(CallRequest::SetLimits { changes, if_revision: present.revision }).await?;
     Ok(first.limits().await?.value.revision == newest.revision)
 }

@@ -1,7 +1,8 @@
 //! Pools: any free one of so many places.
 
+use crate::scatter::bad;
 use palisade_client_core::{AcquireSpec, CallRequest};
-use palisade_types::{LogIndex, Mode, PoolSize, Refusal};
+use palisade_types::{LogIndex, Mode, PoolSize};
 
 use crate::client::Client;
 use crate::command::ClaimSpec;
@@ -23,7 +24,7 @@ impl Place {
     ) -> Result<Claimed, AcquireError> {
         let size = size(self.size)?;
         if spec.mode == Mode::Shared {
-            return Err(bad("a place of a pool cannot be shared").into());
+            return Err(bad("a place of a pool cannot be shared".to_owned()).into());
         }
         let (reader, key) = (Client::of(request.handle.shared.clone()).read_stale(), spec.key.clone());
         // A stale read needs no quorum, so its answer comes before that of the claim, which never waits for it.
@@ -44,13 +45,9 @@ impl Place {
     }
 }
 
-fn bad(reason: &str) -> CallError {
-    CallError::Refused(Refusal::BadRequest { reason: reason.to_owned() })
-}
-
 fn size(places: u16) -> Result<PoolSize, CallError> {
     PoolSize::new(places)
-        .ok_or_else(|| bad(&format!("a pool has 1 to {} places, not {places}", PoolSize::MAX.get())))
+        .ok_or_else(|| bad(format!("a pool has 1 to {} places, not {places}", PoolSize::MAX.get())))
 }
 
 impl Client {

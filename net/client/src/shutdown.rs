@@ -169,5 +169,5 @@ fn before(handle: &Handle) -> Result<(), ShutDownError> {
 async fn close(handle: &Handle) -> Result<(), ShutDownError> {
     let (reply, answer) = oneshot::channel();
     handle.shared.send(Command::Close { tag: handle.tag, reply: Some(reply) })?;
-    Ok(handle.shared.answer_within(CLOSE_WITHIN, answer).await?)
+    Ok(handle.shared.limit(CLOSE_WITHIN, handle.shared.answer(answer)).await?)
 }

@@ -12,11 +12,11 @@ use ::core::time::Duration;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::{NodeId, Reply, RequestId, Rng, Signature, Term, Time};
-use palisade_wire::{Errand, Push, Request};
+use palisade_types::{NodeId, RequestId, Rng, Term, Time};
+use palisade_wire::{Errand, Request, ServerHello};
 
 use crate::channel::endpoints::Endpoints;
-use crate::channel::link::{Arrival, Link, Peer, Pending, Stage};
+use crate::channel::link::{Arrival, Link, Peer, Stage};
 use crate::config::{CoreConfig, SideLinks};
 use crate::io::{LinkError, LinkId, LinkRole};
 use crate::timeouts::{Wait, timeout};
@@ -72,15 +72,6 @@ impl Demand {
 pub(crate) enum Command {
     Dial(LinkId, String),
     Hangup(LinkId),
-}
-
-/// What the main link has for the owner. Grants may come with a signature.
-pub(crate) enum Incoming<T> {
-    Hello(Peer),
-    Reply(Pending<T>, Reply, Option<Signature>),
-    Push(Push, Option<Signature>),
-    /// The node tells of another leadership. This is how it stood before.
-    Leader(Peer),
 }
 
 /// A link is no longer the main link.
@@ -240,7 +231,7 @@ impl<T> Connection<T> {
         }
     }
 
-    /// Takes bytes. Those of the main link come out of [`Connection::next_incoming`].
+    /// Takes bytes. Those of the main link come out of [`Connection::next_arrival`].
     pub(super) fn receive(&mut self, now: Time, id: LinkId, bytes: &[u8], endpoints: &mut Endpoints) {
         match self.main(id) {
             Some(link) => link.receive(now, bytes),
@@ -248,42 +239,25 @@ impl<T> Connection<T> {
         }
     }
 
-    /// What has arrived on this link next, while it is the main link. A hello has been accepted when it is returned.
-    pub(super) fn next_incoming(
+    /// What has arrived on this link next, while it is the main link.
+    pub(super) fn next_arrival(&mut self, id: LinkId) -> Result<Option<Arrival<T>>, LinkError> {
+        self.main(id).map_or(Ok(None), Link::next_arrival)
+    }
+
+    /// Takes the hello of the main link's node, if that is of this cluster.
+    pub(super) fn greeted(
         &mut self,
-        id: LinkId,
+        hello: ServerHello,
         endpoints: &mut Endpoints,
-    ) -> Result<Option<Incoming<T>>, LinkError> {
-        let newest = self.term;
-        while let Some(link) = self.link.as_mut().filter(|link| link.id == id)
-            && let Some(arrival) = link.next_arrival()?
-        {
-            let incoming = match arrival {
-                Arrival::Hello(hello) => {
-                    let peer = link.greeted(&hello, (endpoints.cluster, &self.config), newest)?;
-                    endpoints.record_hello(&self.address, &hello);
-                    self.set_members(hello.members, endpoints);
-                    self.note_leader(peer.leader, false, endpoints);
-                    self.joined(peer);
-                    self.say_if_relayed();
-                    Some(Incoming::Hello(peer))
-                }
-                Arrival::Leader { term, leader } => {
-                    self.leader_changed(leader, term, endpoints).map(Incoming::Leader)
-                }
-                Arrival::Push(Push::MembersChanged { members }, _) => {
-                    self.set_members(members, endpoints);
-                    None
-                }
-                Arrival::Reply(request, reply, signature) => Some(Incoming::Reply(request, reply, signature)),
-                Arrival::Push(push, signature) => Some(Incoming::Push(push, signature)),
-                Arrival::Unwanted => None,
-            };
-            if incoming.is_some() {
-                return Ok(incoming);
-            }
-        }
-        Ok(None)
+    ) -> Result<Peer, LinkError> {
+        let link = self.link.as_mut().ok_or(LinkError::Closed)?;
+        let peer = link.greeted(&hello, (endpoints.cluster, &self.config), self.term)?;
+        endpoints.record_hello(&self.address, &hello);
+        self.set_members(hello.members, endpoints);
+        self.note_leader(peer.leader, false, endpoints);
+        self.joined(peer);
+        self.say_if_relayed();
+        Ok(peer)
     }
 
     /// Whether the node has greeted, and takes another request.

@@ -10,7 +10,8 @@ use alloc::vec::Vec;
 use palisade_types::{NodeId, Refusal, Reply, Signature, Time};
 use palisade_wire::Push;
 
-use super::connection::{Change, Connection, Incoming, Left};
+use super::connection::{Change, Connection, Left};
+use super::link::Arrival;
 use super::{Channel, ConnectionId, Demand, Need, Peer, Pending};
 use crate::config::Layout;
 use crate::io::{Input, LinkError, LinkId, Output};
@@ -251,23 +252,32 @@ fn receive<O: Owner>(owner: &mut O, id: ConnectionId, link: LinkId, bytes: &[u8]
         connection.receive(now, link, bytes, endpoints);
     }
     while let Some((connection, endpoints)) = owner.channel_mut().with_endpoints(id)
-        && let Some(incoming) = connection.next_incoming(link, endpoints)?
+        && let Some(arrival) = connection.next_arrival(link)?
     {
-        match incoming {
-            Incoming::Hello(peer) => link_up(owner, id, peer, Readiness::Connected),
-            Incoming::Leader(before) => leader_changed(owner, id, before)?,
-            Incoming::Reply(
+        match arrival {
+            Arrival::Hello(hello) => {
+                let peer = connection.greeted(hello, endpoints)?;
+                link_up(owner, id, peer, Readiness::Connected);
+            }
+            Arrival::Leader { term, leader } => {
+                if let Some(before) = connection.leader_changed(leader, term, endpoints) {
+                    leader_changed(owner, id, before)?;
+                }
+            }
+            Arrival::Push(Push::MembersChanged { members }, _) => connection.set_members(members, endpoints),
+            Arrival::Unwanted => {}
+            Arrival::Reply(
                 request,
                 Reply::Refused(Refusal::NotLeader { leader } | Refusal::Interrupted { leader }),
                 _,
             ) => redirected(owner, id, request.what, leader)?,
-            Incoming::Reply(request, reply, signature) => {
+            Arrival::Reply(request, reply, signature) => {
                 if !matches!(reply, Reply::Refused(_)) {
                     connection.served(endpoints);
                 }
                 owner.event(id, ConnectionEvent::Reply(request, reply, signature))?;
             }
-            Incoming::Push(push, signature) => owner.event(id, ConnectionEvent::Push(push, signature))?,
+            Arrival::Push(push, signature) => owner.event(id, ConnectionEvent::Push(push, signature))?,
         }
     }
     // The first hello may have come on a side link.

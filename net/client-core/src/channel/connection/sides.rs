@@ -381,7 +381,7 @@ impl<T> Connection<T> {
         Ok(())
     }
 
-    pub(super) fn set_members(&mut self, members: Vec<Member>, endpoints: &mut Endpoints) {
+    pub(crate) fn set_members(&mut self, members: Vec<Member>, endpoints: &mut Endpoints) {
         endpoints.set_members(members);
         self.sides.look_at = Time::ZERO;
     }

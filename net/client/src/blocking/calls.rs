@@ -1,7 +1,8 @@
-//! Reads that wait for their answers, of the same three strengths.
+//! The client's calls and its readers, each of which waits for its answer.
 
 use super::{Client, Thread};
 use crate::readers::with_reads;
+use crate::{Credentials, Document, LimitChanges, LogIndex, NodeStatus, ValueRow};
 
 macro_rules! forward {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
@@ -47,6 +48,15 @@ reader! {
 
 impl Client {
     with_reads!(forward);
+    forward! {
+        fn shards() -> u32;
+        fn status() -> NodeStatus;
+        fn list(prefix: &str) -> Vec<ValueRow>;
+        fn use_credentials(credentials: Credentials) -> ();
+        fn apply_access(document: Document, if_revision: LogIndex) -> LogIndex;
+        fn set_limits(changes: LimitChanges, if_revision: LogIndex) -> LogIndex;
+        fn resize_pool(key: &str, from: u16, to: u16) -> LogIndex;
+    }
 
     /// Reads linearizably from the leader, as [`Client::describe`] does. See [`crate::Client::read`].
     pub fn read(&self) -> Reader {

@@ -1,0 +1,50 @@
+//! The blocking front of the audit.
+
+use super::{Client, Thread};
+use crate::{AuditCursor, AuditError, AuditRow, CallError};
+
+/// A stream of who changed what: see [`crate::Audit`]. The iteration ends at the present, or after the first error.
+pub struct Audit {
+    inner: crate::Audit,
+    thread: Thread,
+    has_failed: bool,
+}
+
+impl Audit {
+    /// Waits for the next row. Use it instead of iterating to go on beyond the present.
+    ///
+    /// # Errors
+    /// As [`crate::Audit::follow`].
+    #[allow(clippy::result_large_err, reason = "`AuditError` is released without a box")]
+    pub fn follow(&mut self) -> Result<(AuditRow, AuditCursor), AuditError> {
+        if self.thread.is_missing() {
+            return Err(CallError::Stopped.into());
+        }
+        self.thread.block_on(self.inner.follow())
+    }
+
+    /// As [`crate::Audit::shards_with_gap`].
+    pub fn shards_with_gap(&self) -> Vec<crate::ShardId> {
+        self.inner.shards_with_gap()
+    }
+}
+
+impl Iterator for Audit {
+    type Item = Result<(AuditRow, AuditCursor), AuditError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if std::mem::take(&mut self.has_failed) {
+            return None;
+        }
+        let next = self.thread.block_on(self.inner.next());
+        self.has_failed = next.is_err();
+        next.transpose()
+    }
+}
+
+impl Client {
+    /// Prepares an [`Audit`]. See [`crate::Client::audit`].
+    pub fn audit(&self, from: Option<AuditCursor>) -> Audit {
+        Audit { inner: self.inner.audit(from), thread: self.thread.clone(), has_failed: false }
+    }
+}

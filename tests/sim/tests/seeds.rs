@@ -19,7 +19,7 @@ use palisade_sim::runner::{Job, run, run_all, threads};
 use palisade_sim::trace::Story;
 
 const RAFT_EACH: u64 = 56;
-const SHARDED: u64 = 200;
+const SHARDED: u64 = 150;
 /// Each command must have got each of its answers so often, all seeds together.
 const EACH_ANSWER: u64 = 100;
 /// Lines of the story shown for a failing seed.

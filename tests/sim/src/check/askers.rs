@@ -53,8 +53,12 @@ impl AskersCheck {
         pushes: &[(ConnId, Push)],
         is_open: impl Fn(ConnId) -> bool,
     ) -> Checked {
-        let term = shard.raft().term();
-        let (waiting, awaits) = (self.waiting.entry(term).or_default(), self.awaits.entry(term).or_default());
+        // A deposed leader may still answer, but owes no push.
+        let (mut waiting, mut awaits) = (&mut BTreeMap::new(), &mut BTreeMap::new());
+        if shard.is_serving() {
+            let term = shard.raft().term();
+            (waiting, awaits) = (self.waiting.entry(term).or_default(), self.awaits.entry(term).or_default());
+        }
         for (conn, request, reply) in answers {
             match (request, reply) {
                 (_, &Reply::Queued { session, ticket, .. }) => {

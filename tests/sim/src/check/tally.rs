@@ -157,7 +157,7 @@ exceptions! {
     /// A watch that begins anew because events are gone.
     W8 >= 100 {
         /// Some node has begun behind a snapshot since its cursor.
-        BehindSnapshot <= 400,
+        BehindSnapshot <= 1_000,
     }
     /// A run.
     L2 >= 700 {

@@ -20,7 +20,8 @@ impl Sharded {
     pub(super) fn judge_start(&mut self) -> Checked {
         let apps = self.apps.iter().filter(|app| app.kind != Kind::Stray).map(|app| app.router.layout());
         let watchers = self.watchers.iter_mut().map(|watcher| watcher.machine()?.layout());
-        let proxies = self.proxies.all.iter().map(|proxy| proxy.upstream.layout());
+        // The first callers may all have gone to one proxy.
+        let proxies = [self.proxies.all.iter().find_map(|proxy| proxy.upstream.layout())];
         let known: Vec<bool> = apps.chain(watchers).chain(proxies).map(|layout| layout.is_some()).collect();
         demand(!known.contains(&false), "L11", || format!("not all know the layout: {known:?}"))
     }

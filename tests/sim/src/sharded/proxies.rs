@@ -14,7 +14,7 @@ use palisade_types::{
 use palisade_wire::{Request, Wait};
 
 use super::ways::Peer;
-use super::{CLOSE, END, PROMPT, Sharded, config};
+use super::{END, PROMPT, REST_BEGINS, Sharded, config};
 use crate::check::{Checked, Violation, demand};
 
 pub(super) const PROXIES: usize = 2;
@@ -170,7 +170,8 @@ impl Sharded {
         for call in
             all.iter_mut().flat_map(|proxy| proxy.calls.values_mut()).filter(|call| call.due < Time::FAR)
         {
-            if !call.is_renewal && callers[LOYAL].session.as_ref().is_some_and(waits) {
+            // The shared wait of a session that its caller has given up lasts its whole time.
+            if !call.is_renewal && callers[LOYAL].session.as_ref().is_none_or(waits) {
                 call.due = now + PROMPT;
             }
             demand(now <= call.due, "L10", || format!("a call of {} waits at a proxy", call.sent))?;
@@ -180,7 +181,8 @@ impl Sharded {
 
     fn caller_acts(&mut self, at: usize) {
         let (now, rng, proxies) = (self.now, &mut self.rng, &mut self.proxies);
-        let winds_down = now > CLOSE && (now <= END || proxies.all.iter().all(|proxy| proxy.has_served));
+        let winds_down =
+            now > REST_BEGINS && (now <= END || proxies.all.iter().all(|proxy| proxy.has_served));
         let [is_calling, is_renewing] = [false, true].map(|is_renewal| proxies.is_asking(at, is_renewal));
         let (caller, is_loyal) = (&mut proxies.callers[at], at == LOYAL && now < END);
         caller.session.take_if(|session| !session.is_believed(now));

@@ -6,7 +6,7 @@ use palisade_machine::Machine;
 use palisade_shard::{Actions, CoreId, Input, Note, Shard, ShardConfig};
 use palisade_types::{
     Block, ClusterId, ClusterIdentity, ClusterLimits, ConnId, Incarnation, LogIndex, Mutants, Name, NodeId,
-    OperatorAct, RequestId, Rng, SessionId, ShardId, Time,
+    OperatorAct, Reply, RequestId, Rng, SessionId, ShardId, Time,
 };
 use palisade_wal::{Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard};
 use palisade_wire::{
@@ -15,7 +15,7 @@ use palisade_wire::{
 
 use super::apps::Kind;
 use super::ways::{Parcel, Peer};
-use super::{FIRST_PORT, Sharded};
+use super::{FIRST_PORT, STORM_ENDS, Sharded};
 use crate::check::watches::Committed;
 use crate::check::{Checked, Violation};
 
@@ -197,6 +197,10 @@ impl Sharded {
             let news = Push::LeaderChanged { leader: group.leader, term: group.shard.raft().term() };
             out.pushes.extend(group.greeted.iter().map(|conn| (*conn, news.clone())));
         }
+        // Now and then a connection breaks as soon as a watch is accepted, so that its listing never comes.
+        let accepted = out.replies.iter().find(|(.., reply)| matches!(reply, Reply::Watching { .. }));
+        let broken = accepted.map(|(conn, ..)| *conn).filter(|_| now < STORM_ENDS && self.rng.per_mille(100));
+        out.pushes.retain(|(conn, _)| Some(*conn) != broken);
         let replies =
             out.replies.iter().map(|(conn, id, reply)| (conn, encoded(|to| encode_reply(reply, *id, to))));
         let pushes = out.pushes.iter().map(|(conn, push)| (conn, encoded(|to| push.encode(to))));
@@ -204,6 +208,10 @@ impl Sharded {
             self.trace.event(now, 1, &[conn.0]);
             self.trace.bytes(&bytes);
             self.ways.answer(now, *conn, Parcel::Bytes(bytes));
+        }
+        if let Some(conn) = broken.and_then(|conn| group.greeted.take(&conn)) {
+            group.inbox.push(Input::ConnClosed { conn });
+            self.ways.answer(now, conn, Parcel::End);
         }
         for note in out.notes {
             if let Note::SessionEnded { session, cause } = note

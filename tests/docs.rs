@@ -340,7 +340,14 @@ fn every_limit_of_a_cluster_is_that_of_its_row() {
     let (shortest, longest) = (limits::TTL_MIN.as_millis(), limits::TTL_MAX.as_secs_f64() / 3_600.0);
     limit_is("Time to live", format!("{shortest} ms to {longest} h"));
     limit_is("Name of a key", format!("1 to {NAME_BYTES_MAX} bytes"));
-    limit_is("Value of an ephemeral key", size(limits::VALUE_BYTES_MAX as u64));
+    limit_is("Value of a key", size(limits::VALUE_BYTES_MAX as u64));
+    limit_is("[Lasting keys]", count(limits::LASTING_KEYS_DEFAULT));
+    limit_is(
+        "Changes of one",
+        format!("{}, and {} guards", limits::WRITE_CHANGES_MAX, limits::WRITE_GUARDS_MAX),
+    );
+    limit_is("Keys and values of one write", count(limits::WRITE_BYTES_MAX));
+    limit_is("Successful writes", limits::RECEIPTS_KEPT);
     limit_is("Rows of a page", count(limits::PAGE_ROWS_MAX));
     limit_is("Waiters that `describe`", limits::DESCRIBE_WAITERS_MAX);
     limit_is("Access document", size(DOCUMENT_BYTES_MAX as u64));

@@ -90,4 +90,5 @@ mod upgrade;
 mod values;
 mod watch;
 mod words;
+mod writes;
 mod zombie;

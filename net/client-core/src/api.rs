@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
+use palisade_types::write::{FailedGuard, Write};
 use palisade_types::{
     Cause, Class, Fence, HolderInfo, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct,
     Outcome, PoolSize, Refusal, Reply, SessionId, ShardId, SlotRun, Ticket, Time, Value,
@@ -143,7 +144,7 @@ pub struct OnceSpec {
     pub wait: Wait,
 }
 
-/// What a session writes: its ephemeral keys, and what it says as a holder or leader.
+/// What a session writes: keys, and what it says as a holder or leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteSpec {
     /// Give it a value.
@@ -184,6 +185,8 @@ pub enum WriteSpec {
         /// 0 is a success.
         status: u8,
     },
+    /// Change keys of one shard together, if all guards are true. [`Event::Written`] has the result.
+    Guarded(Write),
 }
 
 /// Which node answers a linearizable read.
@@ -385,8 +388,11 @@ pub enum Event {
         /// How it ended.
         result: Result<(), Refusal>,
     },
+    /// A guarded write has changed its keys at this revision, or has changed nothing because of this guard. Any other
+    /// refusal is a `WriteDone`. There, `TicketFinished` and `NotLeader` mean that the write may have been applied.
+    Written { write: WriteId, result: Result<LogIndex, FailedGuard> },
     /// The session is over, and whether the put or delete took effect before is not known. That matters
-    /// only for notes and results of runs: the session's ephemeral keys are gone, or about to be.
+    /// only for lasting keys, notes and results of runs: the session's ephemeral keys are gone, or about to be.
     WriteLost { write: WriteId, reason: LostReason },
     /// A call is answered, or refused for good or for lack of room.
     CallDone {

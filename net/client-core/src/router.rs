@@ -244,7 +244,7 @@ impl Router {
         claim.is_some_and(|claim| self.out.channel.has_live_leader(ConnectionId::first(claim.part.shard)))
     }
 
-    /// Puts or deletes an ephemeral key of a session. It is retried until it is answered, and a limit that is in the way
+    /// Changes keys on behalf of a session. It is retried until it is answered, and a limit that is in the way
     /// is an answer. A write that names a ticket in place of a key goes to the session's first part.
     pub fn write(&mut self, now: Time, session: SessionHandle, spec: WriteSpec) -> WriteId {
         let id = WriteId(self.enter(now));

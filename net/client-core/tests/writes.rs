@@ -1,9 +1,10 @@
-//! Puts and deletes of ephemeral keys: done once, whatever the connection does.
+//! Puts, deletes and guarded writes: done once, whatever the connection does.
 
 use palisade_client_core::{
     CallRequest, Event, LostReason, Query, ReadFrom, SessionHandle, WriteId, WriteSpec,
 };
 use palisade_types::reply::{Consistency, ReadMark};
+use palisade_types::write::{Change, Write};
 use palisade_types::{Cause, Key, LogIndex, NodeId, Outcome, Refusal, Reply, RequestId, SessionId, Ticket};
 use palisade_wire::{Push, Request};
 
@@ -201,4 +202,49 @@ fn reads_of_ephemeral_keys_are_calls_like_others() {
     let reply = Reply::Values { read, rows: Vec::new(), more: false };
     w.reply(id, reply.clone());
     assert_eq!(w.take_events(), [Event::CallDone { call, result: Ok(Box::new(reply)) }]);
+}
+
+fn guarded(w: &mut World, handle: SessionHandle) -> WriteId {
+    let write = Write::new(&[], &[Change::Lasting { key: "k", value: b"v" }]).unwrap();
+    w.core.write(w.now, handle, WriteSpec::Guarded(write))
+}
+
+/// The guarded write that is sent next, after any pause.
+fn guarded_request(w: &mut World) -> (RequestId, Ticket) {
+    w.advance(1_000);
+    match w.request() {
+        (id, Request::Write { ticket, .. }) => (id, ticket),
+        (_, other) => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_guarded_write_gets_a_new_ticket_only_if_it_is_known_to_have_failed() {
+    let mut w = World::new();
+    let (handle, session) = w.open(TTL);
+    let write = guarded(&mut w, handle);
+    let (id, first) = guarded_request(&mut w);
+    w.reply(id, finished(first, Outcome::Refused));
+    let (id, ticket) = guarded_request(&mut w);
+    assert_ne!(ticket, first);
+    w.take_events();
+    w.reply(id, finished(ticket, Outcome::Unknown));
+    let result = Err(Refusal::TicketFinished { ticket, outcome: Outcome::Unknown });
+    assert_eq!(w.take_events(), [Event::WriteDone { write, result }]);
+    assert_eq!(w.request().1, Request::Release { session, ticket });
+}
+
+#[test]
+fn a_full_disk_does_not_end_a_guarded_write_that_an_earlier_attempt_may_have_applied() {
+    let mut w = World::new();
+    let (handle, session) = w.open(TTL);
+    let write = guarded(&mut w, handle);
+    let (id, ticket) = guarded_request(&mut w);
+    w.reply(id, refused(Refusal::Busy { retry_after_ms: 1 }));
+    let (id, _) = guarded_request(&mut w);
+    w.take_events();
+    w.reply(id, refused(Refusal::DiskFull { node: NodeId(1) }));
+    let (id, again) = guarded_request(&mut w);
+    w.reply(id, Reply::Written { session, ticket: again, revision: LogIndex(9) });
+    assert_eq!((again, w.take_events()), (ticket, vec![Event::Written { write, result: Ok(LogIndex(9)) }]));
 }

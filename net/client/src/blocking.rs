@@ -38,6 +38,7 @@ mod notes;
 mod once;
 mod set;
 mod streams;
+mod write;
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -58,6 +59,7 @@ use crate::error::{AcquireError, CallError, ConnectError, LostReason, ShutDownEr
 pub use audit::Audit;
 pub use once::Run;
 pub use set::{SetGuard, SetRequest};
+pub use write::WriteRequest;
 
 /// The client's own thread, as others see it.
 #[derive(Clone, Debug)]

@@ -7,7 +7,8 @@ use std::time::Duration;
 use palisade_client_core::{
     AcquireSpec, CallRequest, Layout, OnceSpec, SessionHandle, SessionSpec, WriteSpec,
 };
-use palisade_types::{PoolSize, Refusal, Reply, SessionId, ShardId, Time, Value};
+use palisade_types::write::{FailedGuard, Write};
+use palisade_types::{LogIndex, PoolSize, Refusal, Reply, SessionId, ShardId, Time, Value};
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::claim::{Report, Reporter, Shown};
@@ -102,6 +103,11 @@ pub(crate) enum Work {
         spec: WriteSpec,
         reply: Answer<()>,
     },
+    GuardedWrite {
+        session: SessionHandle,
+        write: Write,
+        reply: Answer<Written>,
+    },
     /// Writes what only the holder of a claim may.
     WriteAsHolder {
         claim: Arc<Report>,
@@ -109,6 +115,9 @@ pub(crate) enum Work {
         reply: Answer<()>,
     },
 }
+
+/// The revision of a guarded write, or the guard that has stopped it.
+pub(crate) type Written = Result<LogIndex, FailedGuard>;
 
 /// What a claim is for.
 pub(crate) enum ClaimSpec {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use foldhash::fast::FixedState;
 use palisade_client_core::{
-    CallId, ClaimId, Conflict, Event, Layout, Router, SessionHandle, SideLinks, WriteId,
+    CallId, ClaimId, Conflict, Event, Layout, Router, SessionHandle, SideLinks, WriteId, WriteSpec,
 };
 use palisade_types::{Refusal, Reply, Time};
 use rustix::rand::{GetRandomFlags, getrandom};
@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use crate::claim::Report;
 use crate::clock;
-use crate::command::{Answer, Command, DrainSender, HolderWrite, Opened, Tag, Work};
+use crate::command::{Answer, Command, DrainSender, HolderWrite, Opened, Tag, Work, Written};
 use crate::config::ClientConfig;
 use crate::error::{CallError, ConnectError, LostReason};
 use crate::links::{Links, Notice};
@@ -40,6 +40,7 @@ enum Waiter {
     Call(Answer<Reply>),
     Greeting(Answer<Layout>),
     Write(SessionHandle, Answer<()>),
+    GuardedWrite(SessionHandle, Answer<Written>),
 }
 
 pub(crate) struct Driver {
@@ -151,7 +152,9 @@ impl Driver {
             Command::Withdraw(tag) => {
                 let Some(number) = self.work_tags.remove(&tag) else { return };
                 match self.replies.remove(&number) {
-                    Some(Waiter::Write(..)) => self.router.drop_write(now, WriteId(number)),
+                    Some(Waiter::Write(..) | Waiter::GuardedWrite(..)) => {
+                        self.router.drop_write(now, WriteId(number))
+                    }
                     Some(_) => self.router.drop_call(CallId(number)),
                     None => {}
                 }
@@ -177,6 +180,11 @@ impl Driver {
             }
             Work::Greet { shard, request, reply } => {
                 return Some((self.router.greet(now, shard, *request).0, Waiter::Greeting(reply)));
+            }
+            // A session that shuts down may still save its progress.
+            Work::GuardedWrite { session, write, reply } => {
+                let write = self.router.write(now, session, WriteSpec::Guarded(write));
+                return Some((write.0, Waiter::GuardedWrite(session, reply)));
             }
             Work::Write { session, spec, reply } => {
                 (self.admit(session).map(|()| (self.router.write(now, session, spec), session)), reply)
@@ -207,6 +215,14 @@ impl Driver {
             HolderWrite::FinishRun { status, stopped: true } => self.router.stop_run(now, claim, status),
         };
         Ok((write, session))
+    }
+
+    fn fail_write(&mut self, write: WriteId, error: impl FnOnce(&Driver, SessionHandle) -> CallError) {
+        match self.replies.remove(&write.0) {
+            Some(Waiter::Write(session, reply)) => _ = reply.send(Err(error(self, session))),
+            Some(Waiter::GuardedWrite(session, reply)) => _ = reply.send(Err(error(self, session))),
+            _ => {}
+        }
     }
 
     fn poll(&mut self, now: Time) {
@@ -245,15 +261,21 @@ impl Driver {
                     let _ = reply.send(self.router.layout().ok_or(CallError::Refused(Refusal::ClusterReset)));
                 }
             }
-            Event::WriteDone { write, result } => {
-                if let Some(Waiter::Write(session, reply)) = self.replies.remove(&write.0) {
-                    let _ = reply.send(result.map_err(|refusal| self.refused(refusal, Some(session))));
+            Event::WriteDone { write, result: Ok(()) } => {
+                if let Some(Waiter::Write(_, reply)) = self.replies.remove(&write.0) {
+                    let _ = reply.send(Ok(()));
                 }
             }
-            Event::WriteLost { write, reason } => {
-                if let Some(Waiter::Write(_, reply)) = self.replies.remove(&write.0) {
-                    let _ = reply.send(Err(CallError::SessionLost(LostReason::of_core(reason))));
+            Event::Written { write, result } => {
+                if let Some(Waiter::GuardedWrite(_, reply)) = self.replies.remove(&write.0) {
+                    let _ = reply.send(Ok(result));
                 }
+            }
+            Event::WriteDone { write, result: Err(refusal) } => {
+                self.fail_write(write, |driver, session| driver.refused(refusal, Some(session)));
+            }
+            Event::WriteLost { write, reason } => {
+                self.fail_write(write, |_, _| CallError::SessionLost(LostReason::of_core(reason)));
             }
             // Only the released form of polling has these.
             Event::LinkUp { .. } | Event::LinkDown { .. } => {}

@@ -89,7 +89,7 @@ impl Leadership {
     /// too long; [`CallError::Unavailable`].
     pub async fn proclaim(&self, said: impl AsRef<[u8]>) -> Result<(), CallError> {
         let value = value(said.as_ref()).map_err(CallError::Refused)?;
-        self.guard.write(HolderWrite::Proclaim(value)).await
+        self.guard.write_as_holder(HolderWrite::Proclaim(value)).await
     }
 
     /// Resigns so that the next candidate can lead, and waits for the cluster to confirm it. A new campaign

@@ -76,6 +76,7 @@ mod switch;
 pub mod upstream;
 mod values;
 mod watch;
+mod write;
 
 pub use audit::{Audit, AuditCursor, AuditCursorError, AuditError};
 pub use backup::{Backup, BackupPiece};
@@ -103,6 +104,7 @@ pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview, Ve
 pub use palisade_types::reply::{
     ClusterReport, Consistency, HostStatus, LinkStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
 };
+pub use palisade_types::write::InvalidWrite;
 pub use palisade_types::{
     Actor, AuditRow, BackupPlan, Caller, Cause, Class, ClusterId, ClusterIdentity, ClusterLimit,
     ClusterVersion, Cursor, CursorError, Description, Epoch, Event, Fence, FenceError, Floor, Happened,
@@ -121,3 +123,4 @@ pub use session::{Session, SessionBuilder};
 pub use set::{SetError, SetGuard, SetRequest};
 pub use shutdown::Termination;
 pub use watch::{Listing, NoteItem, Watch, WatchError, WatchItem, WatchRequest, Watched};
+pub use write::{WriteError, WriteRequest};

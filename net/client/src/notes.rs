@@ -45,7 +45,7 @@ impl Guard {
     /// [`CallError::Unavailable`].
     pub async fn set_note(&self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
         let value = value(note.as_ref()).map_err(CallError::Refused)?;
-        self.write(HolderWrite::Note { value: value.clone(), release: false }).await?;
+        self.write_as_holder(HolderWrite::Note { value: value.clone(), release: false }).await?;
         let note = (!value.is_empty()).then(|| Note { value, epoch: self.fence().epoch() });
         *self.note.lock().unwrap_or_else(PoisonError::into_inner) = note;
         Ok(())
@@ -57,11 +57,11 @@ impl Guard {
     /// As [`Guard::set_note`]. The lock is released then too, as by `drop`.
     pub async fn release_with_note(self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
         let value = value(note.as_ref()).map_err(CallError::Refused)?;
-        self.write(HolderWrite::Note { value, release: true }).await
+        self.write_as_holder(HolderWrite::Note { value, release: true }).await
     }
 
     /// Writes as the holder of the key, and waits for the answer.
-    pub(crate) async fn write(&self, what: HolderWrite) -> Result<(), CallError> {
+    pub(crate) async fn write_as_holder(&self, what: HolderWrite) -> Result<(), CallError> {
         let shared = &self.handle().shared;
         let (reply, answer) = oneshot::channel();
         let is_result = matches!(what, HolderWrite::FinishRun { .. });

@@ -194,7 +194,7 @@ impl Run {
     /// # Errors
     /// [`CallError::SessionLost`] when the lock was lost before the cluster confirmed the result. The slot may run again.
     pub async fn finish(self, status: u8) -> Result<(), CallError> {
-        self.guard.write(HolderWrite::FinishRun { status, stopped: false }).await
+        self.guard.write_as_holder(HolderWrite::FinishRun { status, stopped: false }).await
     }
 
     /// Records the status of a run that was told to stop from outside, as when its host shuts down, and releases the job.
@@ -204,7 +204,7 @@ impl Run {
     /// # Errors
     /// As [`Run::finish`].
     pub async fn stopped(self, status: u8) -> Result<(), CallError> {
-        self.guard.write(HolderWrite::FinishRun { status, stopped: self.may_repeat }).await
+        self.guard.write_as_holder(HolderWrite::FinishRun { status, stopped: self.may_repeat }).await
     }
 
     pub(crate) async fn conclude<T, E>(self, result: Result<T, E>) -> Result<Once<T>, OnceError<E>> {

@@ -200,7 +200,7 @@ impl Client {
         }
     }
 
-    /// Looks up one ephemeral key, such as a service's address. The read is linearizable. A key may briefly
+    /// Looks up one key, such as a service's address. The read is linearizable. A key may briefly
     /// outlive its session; its row then has `ending` set.
     ///
     /// ```no_run
@@ -221,7 +221,7 @@ impl Client {
         }
     }
 
-    /// Reads one page of the ephemeral keys under `prefix` (empty for all). Use it when [`Client::list`]
+    /// Reads one page of the ephemeral and lasting keys under `prefix` (empty for all). Use it when [`Client::list`]
     /// would return too much. Paging works as in [`Client::locks`], but large values can shorten a page.
     ///
     /// # Errors

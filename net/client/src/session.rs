@@ -107,6 +107,14 @@ impl Handle {
         self.opened.as_ref().expect("a session is handed out only after its open was answered")
     }
 
+    /// The driver keeps no memory of sessions that are over, but their handles do.
+    pub(crate) fn explain(&self, error: CallError) -> CallError {
+        match (error, self.lost_now()) {
+            (CallError::SessionLost(_), Some(reason)) => CallError::SessionLost(reason),
+            (error, _) => error,
+        }
+    }
+
     /// Why it is lost, if the driver has noticed yet.
     pub(crate) fn lost_now(&self) -> Option<LostReason> {
         let seen = self.lost.borrow().clone();

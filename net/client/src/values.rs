@@ -33,11 +33,11 @@ impl Session {
     ///
     /// # Errors
     /// [`CallError::Refused`] with `OwnedByOther` when another session has the key, `SessionFull` when
-    /// this one has as many keys as it may, `QuotaExceeded`, or `BadRequest` when the value is too long;
+    /// this one has as many keys as it may, `QuotaExceeded`, or `BadRequest` for a lasting key or too long a value;
     /// [`CallError::SessionLost`], [`CallError::Unavailable`], [`CallError::Name`].
     pub async fn put(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), CallError> {
         let (key, value) = (name("key", key)?, self::value(value.as_ref()).map_err(CallError::Refused)?);
-        self.write(WriteSpec::Put { key, value }).await
+        self.write_ephemeral(WriteSpec::Put { key, value }).await
     }
 
     /// Removes an ephemeral key of this session, to withdraw it before the session ends. A missing key is not
@@ -46,17 +46,13 @@ impl Session {
     /// # Errors
     /// [`CallError::Refused`] with `OwnedByOther`; otherwise as [`Session::put`].
     pub async fn delete(&self, key: &str) -> Result<(), CallError> {
-        self.write(WriteSpec::Delete { key: name("key", key)? }).await
+        self.write_ephemeral(WriteSpec::Delete { key: name("key", key)? }).await
     }
 
-    async fn write(&self, spec: WriteSpec) -> Result<(), CallError> {
+    async fn write_ephemeral(&self, spec: WriteSpec) -> Result<(), CallError> {
         let session = self.handle.opened().handle;
         let result = self.handle.shared.ask(|reply| Work::Write { session, spec, reply }).await;
-        match (result, self.handle.lost_now()) {
-            // The driver keeps no memory of sessions that are over; their handles do.
-            (Err(CallError::SessionLost(_)), Some(reason)) => Err(CallError::SessionLost(reason)),
-            (result, _) => result,
-        }
+        result.map_err(|error| self.handle.explain(error))
     }
 }
 
@@ -70,7 +66,7 @@ pub(crate) fn value(bytes: &[u8]) -> Result<Value, Refusal> {
 }
 
 impl Client {
-    /// Reads all ephemeral keys under `prefix`, in order, for example to discover a service's instances. A
+    /// Reads all ephemeral and lasting keys under `prefix`, in order, for example to discover a service's instances. A
     /// result that needs several pages may miss changes made during the call.
     ///
     /// # Errors

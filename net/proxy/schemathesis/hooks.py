@@ -9,6 +9,7 @@ import schemathesis
 
 HANDLE = re.compile(r"[0-9]{1,9}-[0-9]{1,19}\.[0-9a-fA-F]{32}")
 CLUSTER = re.compile(r"[0-9a-fA-F]{16}|[0-9a-fA-F]{32}(-[0-9a-fA-F]{16})?")
+FENCE = re.compile(r".+(@|%40)[0-9]{1,19}/[0-9]{1,19}")
 CURSOR = re.compile(r"(01[0-9a-f]{16})[0-4][0-9a-f]00([0-9a-f]{24}){1,64}")
 
 
@@ -35,9 +36,28 @@ def before_call(_: schemathesis.HookContext, case: schemathesis.Case, options: d
         return
     if type(body.get("wait_ms")) is int and 1 < body["wait_ms"] <= 60_000:
         body["wait_ms"] = 1
+    if case.operation.path == "/v1/keys/write":
+        make_coherent(body)
     # A handle that was made up meets only 410.
     if isinstance(body.get("session"), str) and HANDLE.fullmatch(body["session"]):
         body["session"] = requests.post(f"{url}/v1/sessions/open", timeout=30).json()["session"]
+
+
+def make_coherent(write: dict[str, Any]) -> None:
+    """No schema says that a write changes each key once, or that a fence has a barrier at most its epoch."""
+    for guard in objects(write.get("guards")):
+        if isinstance(guard.get("fence"), str) and FENCE.fullmatch(guard["fence"]):
+            guard["fence"] = "report@1/1"
+    seen: set[str] = set()
+    for position, change in enumerate(objects(write.get("changes"))):
+        if isinstance(key := change.get("key"), str):
+            # If the key is invalid, its first use still is.
+            change["key"] = f"key-{position}" if key in seen else key
+            seen.add(key)
+
+
+def objects(items: object) -> list[dict[str, Any]]:
+    return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
 
 
 def cut_stream(response: requests.Response, **_: Any) -> None:

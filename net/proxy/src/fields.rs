@@ -120,14 +120,21 @@ impl Serialize for Session {
     }
 }
 
-pub(crate) struct Text(Value);
+pub(crate) struct Fence(pub(crate) palisade_types::Fence);
+
+text_field!(Fence, |text| text.parse().map_err(|error| format!("{error}; give the `fence` of a grant")), {
+    "description": "The `fence` of a grant.",
+    "pattern": "^.+(@|%40)[0-9]{1,19}/[0-9]{1,19}$", "examples": ["report@5/5"],
+});
+
+pub(crate) struct Text(pub(crate) Value);
 
 text_field!(Text, |text| value(text.as_bytes()), {
     "description": "A value of at most 16,384 bytes, as text.",
     "maxLength": VALUE_BYTES_MAX,
 });
 
-pub(crate) struct Hex(Value);
+pub(crate) struct Hex(pub(crate) Value);
 
 text_field!(Hex, |text| value(&unhex(text).ok_or("give two hexadecimal digits for each byte")?), {
     "description": "A value of at most 16,384 bytes, as two hexadecimal digits for each.",

@@ -7,12 +7,13 @@ use std::time::Duration;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use palisade_client::upstream::Failure;
+use palisade_types::write::{FailedGuard, Guard};
 use palisade_types::{HolderInfo, LimitKind, Refusal, SessionId, ShardId, Ticket};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer};
 
 use crate::answer;
-use crate::fields::{Name, SessionName, cause_word};
+use crate::fields::{Digits, Name, SessionName, cause_word};
 use crate::rows::{Class, Holder, Outcome};
 
 pub(crate) const MEDIA_TYPE: &str = "application/problem+json";
@@ -50,6 +51,7 @@ codes! {
     NoMethod = METHOD_NOT_ALLOWED, "no_route", "The path has no such method";
     TooSlow = REQUEST_TIMEOUT, "too_slow", "The body did not arrive in time";
     Held = CONFLICT, "held", "Somebody else holds the key";
+    GuardFailed = CONFLICT, "guard_failed", "A guard of the write is false";
     TicketFinished = CONFLICT, "ticket_finished", "The claim or write is over";
     TicketMismatch = CONFLICT, "ticket_mismatch", "The ticket was used for something else";
     ClassMismatch = CONFLICT, "class_mismatch", "The key is of another class";
@@ -111,6 +113,15 @@ pub(crate) struct Facts {
     /// Of `held`: how many wait.
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting: Option<u32>,
+    /// Of `guard_failed`: the position of the first false guard in `guards`, from 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    guard: Option<u8>,
+    /// Of `guard_failed`: the key or lock of that guard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    /// Of `guard_failed`, unless the guard is a fence: the key's present revision, or "0" if it is absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    modified: Option<Digits>,
     /// Of `ticket_finished` and `ticket_mismatch`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ticket: Option<u64>,
@@ -171,6 +182,19 @@ impl Problem {
         Problem::with(Code::Held, detail, facts)
     }
 
+    pub(crate) fn guard_failed(guard: Guard<'_>, failed: FailedGuard) -> Problem {
+        let (key, present) = (guard.key(), failed.modified.0);
+        let why = match guard {
+            Guard::Held { epoch, .. } => format!("the lock {key} is not held under epoch {epoch}"),
+            Guard::Revision { .. } if present == 0 => format!("{key} does not exist"),
+            Guard::Revision { .. } => format!("{key} has revision {present}"),
+        };
+        let modified = matches!(guard, Guard::Revision { .. }).then_some(Digits(present));
+        let facts =
+            Facts { guard: Some(failed.guard), key: Some(key.to_owned()), modified, ..Facts::default() };
+        Problem::with(Code::GuardFailed, format!("nothing was written, because {why}"), facts)
+    }
+
     pub(crate) fn other_shard(key: &str, shard: ShardId, session: SessionId) -> Problem {
         let detail = format!(
             "{key} is in shard {shard}, and session {session} takes only keys of shard {}, because it was opened for \
@@ -228,6 +252,9 @@ impl From<Refusal> for Problem {
                 return Problem::busy_for(Duration::from_millis(retry_after_ms.into()), "the node is busy");
             }
             _ if refusal.is_not_allowed() => (Code::NotAllowed, none),
+            _ if refusal.is_other_kind() => {
+                return Problem::new(Code::BadRequest, detail).conflict(Code::ClassMismatch);
+            }
             // A snapshot soon makes room, and the ticket is still good.
             _ if refusal.limit_kind() == Some(LimitKind::Log) => (Code::Unavailable, none),
             Refusal::QuotaExceeded { limit, .. } | Refusal::SessionFull { limit, .. } => {
@@ -262,12 +289,14 @@ impl From<Refusal> for Problem {
 /// The next step, where a refusal does not name it.
 fn remedy(refusal: &Refusal) -> &'static str {
     match (refusal, refusal.limit_kind()) {
-        (_, Some(LimitKind::Sessions | LimitKind::Claims | LimitKind::StateBytes)) => {
-            "; an operator can raise it with `palisade limits`"
-        }
+        (
+            _,
+            Some(LimitKind::Sessions | LimitKind::Claims | LimitKind::StateBytes | LimitKind::LastingKeys),
+        ) => "; an operator can raise it with `palisade limits`",
         (Refusal::ClassMismatch { .. }, _) => {
             "; use another key, or have this one retired with `palisade retire`"
         }
+        _ if refusal.is_other_kind() => "; delete it with a write first, or use another key",
         _ => "",
     }
 }

@@ -4,6 +4,7 @@ mod batch;
 mod claims;
 mod cluster;
 mod findings;
+mod guarded;
 mod health;
 mod overview;
 mod reads;
@@ -43,6 +44,7 @@ fn table() -> Vec<Operation> {
         waits::operations(),
         slots::operations(),
         writes::operations(),
+        guarded::operations(),
         reads::operations(),
         overview::operations(),
         cluster::operations(),

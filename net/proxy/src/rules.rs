@@ -12,6 +12,14 @@ fn lacks(field: &str) -> Value {
     json!({"properties": {field: {"type": "null"}}})
 }
 
+fn is_on(flag: &str) -> Value {
+    json!({"required": [flag], "properties": {flag: {"const": true}}})
+}
+
+fn is_off(flag: &str) -> Value {
+    json!({"properties": {flag: {"enum": [false, null]}}})
+}
+
 /// Adds the rule that one of these cases holds, each in all its parts.
 pub(crate) fn either<const N: usize>(schema: &mut Schema, cases: [&[Value]; N]) {
     let rule = json!({"anyOf": cases.iter().map(|parts| json!({"allOf": parts})).collect::<Vec<_>>()});
@@ -37,16 +45,29 @@ pub(crate) fn session_or_open(schema: &mut Schema) {
 }
 
 pub(crate) fn resource_or_advisory(schema: &mut Schema) {
-    let fenced = [has("resource", "string"), json!({"properties": {"advisory": {"enum": [false, null]}}})];
-    let advisory =
-        [lacks("resource"), json!({"required": ["advisory"], "properties": {"advisory": {"const": true}}})];
+    let fenced = [has("resource", "string"), is_off("advisory")];
+    let advisory = [lacks("resource"), is_on("advisory")];
     either(schema, [&fenced, &advisory]);
 }
 
 pub(crate) fn shared_or_place(schema: &mut Schema) {
-    either(schema, [&[lacks("of")], &[json!({"properties": {"shared": {"enum": [false, null]}}})]]);
+    either(schema, [&[lacks("of")], &[is_off("shared")]]);
 }
 
 pub(crate) fn key_or_prefix(schema: &mut Schema) {
     either(schema, [&[has("key", "string"), lacks("prefix")], &[has("prefix", "string"), lacks("key")]]);
+}
+
+pub(crate) fn revision_or_fence(schema: &mut Schema) {
+    let revision = [has("key", "string"), has("modified", "string"), lacks("fence")];
+    either(schema, [&revision, &[has("fence", "string"), lacks("key"), lacks("modified")]]);
+}
+
+pub(crate) fn value_or_delete(schema: &mut Schema) {
+    let text = [has("value", "string"), lacks("value_hex"), is_off("delete")];
+    let hex = [has("value_hex", "string"), lacks("value"), is_off("delete")];
+    either(
+        schema,
+        [&text, &hex, &[is_on("delete"), lacks("value"), lacks("value_hex"), is_off("ephemeral")]],
+    );
 }

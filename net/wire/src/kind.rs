@@ -107,6 +107,8 @@ kinds! {
     Get = 0x0142, Request, since 1;
     /// [`crate::Request::ListValues`].
     ListValues = 0x0143, Request, since 1;
+    /// [`crate::Request::Write`].
+    Write = 0x0144, Request, since 8;
 
     /// [`crate::Request::Watch`].
     Watch = 0x0150, Request, since 1;
@@ -236,6 +238,10 @@ kinds! {
     Value = 0x0242, Reply, since 1;
     /// `Reply::Values`.
     Values = 0x0243, Reply, since 1;
+    /// `Reply::Written`.
+    Written = 0x0244, Reply, since 8;
+    /// `Reply::GuardFailed`.
+    GuardFailed = 0x0245, Reply, since 8;
     /// `Reply::Watching`.
     Watching = 0x0250, Reply, since 1;
     /// `Reply::Unwatched`.
@@ -352,6 +358,7 @@ impl Kind {
                 | Kind::Proclaim
                 | Kind::Put
                 | Kind::Delete
+                | Kind::Write
                 | Kind::SetNote
                 | Kind::Once
                 | Kind::FinishRun

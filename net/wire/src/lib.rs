@@ -49,7 +49,7 @@ pub const FRAME_BYTES_MAX: usize = 1 << 20;
 pub const HEADER_BYTES: usize = 20;
 /// The longest body of any frame, in bytes.
 pub const BODY_BYTES_MAX: usize = FRAME_BYTES_MAX - HEADER_BYTES;
-/// The longest body of a request, in bytes: a put of the longest value under the longest name, and some
+/// The longest body of a request, in bytes: the longest write, and some
 /// room. A server never buffers more for a client.
 pub const REQUEST_BODY_BYTES_MAX: usize = 20 * 1024;
 /// The longest body of a push of events, in bytes.

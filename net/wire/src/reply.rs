@@ -5,10 +5,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::access::AccessReport;
 use palisade_types::reply::ReadMark;
+use palisade_types::write::FailedGuard;
 use palisade_types::{
-    Actor, AuditRow, BackupPlan, ClusterIdentity, DecodeError, LimitsReport, LogIndex, Note, NotedGrant,
-    PoolRow, Reader, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, ShardId, Signature, Term,
-    Ticket, Writer, block,
+    Actor, AuditRow, BackupPlan, ClusterIdentity, ClusterVersion, DecodeError, LimitsReport, LogIndex, Note,
+    NotedGrant, PoolRow, Reader, Refusal, Reply, RequestId, SNAPSHOT_CHUNK_MAX, SessionId, ShardId,
+    Signature, Term, Ticket, Writer, block,
 };
 
 use crate::findings::{
@@ -51,6 +52,8 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::OperatorActs { .. } => Kind::OperatorActs,
         Reply::PutDone { .. } => Kind::PutDone,
         Reply::Deleted { .. } => Kind::Deleted,
+        Reply::Written { .. } => Kind::Written,
+        Reply::GuardFailed { .. } => Kind::GuardFailed,
         Reply::Value { .. } => Kind::Value,
         Reply::Values { .. } => Kind::Values,
         Reply::ResourceClaimed { .. } => Kind::ResourceClaimed,
@@ -172,9 +175,14 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Health(health) => put_health(w, health),
         Reply::Host(host) => put_host(w, version, host),
         Reply::OperatorDone { action } => w.u64(action.0),
-        Reply::PutDone { session, ticket, revision } => {
+        Reply::PutDone { session, ticket, revision } | Reply::Written { session, ticket, revision } => {
             put_claim(w, *session, *ticket);
             w.u64(revision.0);
+        }
+        Reply::GuardFailed { session, ticket, failed } => {
+            put_claim(w, *session, *ticket);
+            w.u8(failed.guard);
+            w.u64(failed.modified.0);
         }
         Reply::Deleted { session, ticket, existed } => {
             put_claim(w, *session, *ticket);
@@ -226,10 +234,17 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
             put_rows(w, *read, rows, *more, put_dated_row)
         }
         Reply::Audit { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
-        Reply::Limits { read, report } => report.encode(after_read(w, *read)),
+        Reply::Limits { read, report } => put_limits(after_read(w, *read), version, report),
         Reply::Access { read, report } => report.encode(after_read(w, *read)),
         Reply::Actors { read, rows } => put_actors(after_read(w, *read), rows),
     }
+}
+
+/// A client refuses a report with a limit that it does not know.
+fn put_limits(w: &mut Writer<'_>, version: u16, report: &LimitsReport) {
+    let known =
+        if version < Kind::Write.min_version() { ClusterVersion::LIMITS } else { ClusterVersion::NEWEST };
+    report.clone().in_version(known).encode(w);
 }
 
 fn put_blocks(w: &mut Writer<'_>, blocks: &[impl AsRef<[u8]>]) {
@@ -338,14 +353,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
             Reply::Described { read: read(&mut r)?, description: Box::new(description(&mut r)?) }
         }
         Kind::OperatorDone => Reply::OperatorDone { action: LogIndex(r.u64()?) },
-        Kind::PutDone => {
-            let (session, ticket) = claim(&mut r)?;
-            Reply::PutDone { session, ticket, revision: LogIndex(r.u64()?) }
-        }
-        Kind::Deleted => {
-            let (session, ticket) = claim(&mut r)?;
-            Reply::Deleted { session, ticket, existed: r.bool("existed")? }
-        }
+        Kind::PutDone | Kind::Deleted | Kind::Written | Kind::GuardFailed => decode_change(kind, &mut r)?,
         Kind::Value => Reply::Value { read: read(&mut r)?, row: r.optional(value_row)?.map(Box::new) },
         Kind::HealthIs => Reply::Health(Box::new(health(&mut r)?)),
         Kind::OverviewIs => Reply::Overview(Box::new(overview(&mut r)?)),
@@ -399,6 +407,21 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
     };
     r.finish()?;
     Ok(reply)
+}
+
+/// The answers to changes of keys.
+fn decode_change(kind: Kind, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {
+    let (session, ticket) = claim(r)?;
+    Ok(match kind {
+        Kind::PutDone => Reply::PutDone { session, ticket, revision: LogIndex(r.u64()?) },
+        Kind::Deleted => Reply::Deleted { session, ticket, existed: r.bool("existed")? },
+        Kind::Written => Reply::Written { session, ticket, revision: LogIndex(r.u64()?) },
+        _ => Reply::GuardFailed {
+            session,
+            ticket,
+            failed: FailedGuard { guard: r.u8()?, modified: LogIndex(r.u64()?) },
+        },
+    })
 }
 
 fn decode_page(kind: Kind, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {

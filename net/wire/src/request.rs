@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use core::num::NonZeroU16;
 use palisade_types::access::Document;
 use palisade_types::reply::Consistency;
+use palisade_types::write::Write;
 use palisade_types::{
     Class, Cursor, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct, PoolSize, Selector,
     SessionId, SessionToken, Ticket, Value,
@@ -289,6 +290,8 @@ pub enum Request {
         from: PoolSize,
         to: PoolSize,
     },
+    /// Changes keys of one shard together, if all guards are true. The answer is `Written` or `GuardFailed`.
+    Write { session: SessionId, ticket: Ticket, write: Write },
 }
 
 impl Request {
@@ -322,6 +325,7 @@ impl Request {
             Request::SetAccess { .. } => Kind::SetAccess,
             Request::WithToken { .. } => Kind::WithToken,
             Request::RenewWithTokens { .. } => Kind::RenewWithTokens,
+            Request::Write { .. } => Kind::Write,
             Request::Await { .. } => Kind::Await,
             Request::StandBy => Kind::StandBy,
             Request::Unreached { .. } => Kind::Unreached,
@@ -372,6 +376,7 @@ impl Request {
             | Request::Proclaim { session, .. }
             | Request::Put { session, .. }
             | Request::Delete { session, .. }
+            | Request::Write { session, .. }
             | Request::SetNote { session, .. }
             | Request::Once { session, .. }
             | Request::OnceOnOffer { session, .. }

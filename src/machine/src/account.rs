@@ -20,7 +20,7 @@ pub(crate) fn cost_of_new(key: &Key, resource: Option<&Name>) -> u64 {
 }
 
 impl Machine {
-    /// Bytes of sessions, keys, claims, campaigns, ephemeral keys, notes, jobs and claims to resources, by the account.
+    /// Bytes of sessions, keys, claims, campaigns, ephemeral and lasting keys, notes, jobs and claims to resources, by the account.
     pub fn state_bytes(&self) -> u64 {
         let sessions = self.sessions.live() as u64 * SESSION_COST + self.sessions.tag_bytes();
         let keys = self.locks.records.len() as u64 * KEY_COST + self.locks.name_bytes;
@@ -31,7 +31,7 @@ impl Machine {
         sessions + keys + claims + values + resources + kept + self.candidates.bytes()
     }
 
-    /// Whether so many bytes of notes, or of jobs, exceed their share of the quota, and how that is refused.
+    /// Whether so many bytes of notes, of jobs or of lasting keys exceed their share of the quota, and how that is refused.
     pub(crate) fn over_share(&self, kind: LimitKind, bytes: u64) -> Option<Refusal> {
         let limit = self.limits.state_bytes / KEPT_SHARE;
         (bytes > limit).then(|| kind.exceeded(limit))

@@ -140,7 +140,7 @@ impl Machine {
                 self.access.over_bounds(owner, wish.key.name(&self.locks), Use::Waiter)
             }
             Wanted::New(ref key) if wish.once.is_some() || wish.pool.is_some() => {
-                self.access.over_prefix(key, Use::NoteOrJob)
+                self.access.over_prefix(key, Use::Kept)
             }
             _ => None,
         })

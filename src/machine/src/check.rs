@@ -28,6 +28,7 @@ impl Machine {
             .check(|session| self.sessions.find(session).map(|slot| self.sessions.records[slot].values()));
         self.acts.check();
         assert!(self.lost.iter().all(|(session, tickets)| self.lost_fits(*session, tickets)));
+        assert!(self.receipts.iter().all(|(session, receipts)| self.receipts_fit(*session, receipts)));
         self.check_access();
         self.resources.check(self.limits_past.highest.resource_claims as usize);
         self.candidates.check();

@@ -10,6 +10,7 @@ mod owned;
 
 use core::num::NonZeroU16;
 
+use palisade_types::write::WriteRef;
 use palisade_types::{
     ActRef, Cause, Class, ClusterVersion, Mode, OnDeath, PoolSize, SessionId, SessionToken, Ticket,
 };
@@ -126,6 +127,8 @@ pub enum CommandRef<'a> {
         ticket: Ticket,
         key: &'a str,
     },
+    /// See [`Command::Write`].
+    Write { session: SessionId, ticket: Ticket, write: WriteRef<'a> },
     /// See [`Command::ClaimResource`].
     ClaimResource {
         /// What is protected.

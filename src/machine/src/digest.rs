@@ -165,6 +165,7 @@ impl Machine {
         }
         if self.version >= ClusterVersion::REPEATS {
             d.u64(self.longest_ttl_opened_ms.into());
+            self.digest_writes(&mut d);
         }
         for record in self.acts.iter() {
             d.u64(record.revision.0);
@@ -210,6 +211,18 @@ impl Machine {
             d.u64(session.0);
             d.u64(tickets.len() as u64);
             tickets.iter().for_each(|ticket| d.u64(ticket.0));
+        }
+    }
+
+    fn digest_writes(&self, d: &mut Digest) {
+        d.u64(self.lasting_keys_max);
+        for (session, receipts) in self.receipts.iter() {
+            [session.0, receipts.forgotten, receipts.kept.len() as u64].into_iter().for_each(|n| d.u64(n));
+            receipts
+                .kept
+                .iter()
+                .flat_map(|it| [it.ticket.0, it.revision.0, it.digest])
+                .for_each(|n| d.u64(n));
         }
     }
 

@@ -133,6 +133,7 @@ impl Machine {
             self.limits.ended_sessions,
         );
         self.lost.remove(&session.opened);
+        self.receipts.remove(&session.opened);
         if !self.mutants.has(Mutant::GrantToEndedSession) {
             for lock in self.withdraw_waits(slot) {
                 self.admit(at, lock, effects);

@@ -90,6 +90,7 @@ impl Machine {
         self.jobs.discard(garbage);
         self.pools.discard(garbage);
         self.lost.discard(garbage);
+        self.receipts.discard(garbage);
         self.roll.discard(garbage);
         garbage.0.extend(self.garbage.0);
     }

@@ -25,7 +25,7 @@
 //! - Everything is bounded by the highest limits that the cluster has had, and one command does a bounded amount of work:
 //!   at most 50 releases, at most 1,000 grants, and the withdrawal of at most the waits of one session. The end of a
 //!   run also answers the waiters of its slot, which the length of a queue bounds. So does it bound the waiters
-//!   that are passed over for lack of a right. Only a change of the document's limits looks at the whole state,
+//!   that are passed over for lack of a right. A guard on a shared lock looks at that lock's holders. Only a change of the document's limits looks at the whole state,
 //!   and the raise to version 6 at all sessions.
 //!
 //! An acquire is judged in this order, and the first that fits is the answer:
@@ -41,6 +41,11 @@
 //! session's (`OwnedByOther`) · the session has no room for one more (`SessionFull`) · the state has no
 //! room for what it adds (`QuotaExceeded`) · it is done, which finishes the ticket as every other answer
 //! does.
+//!
+//! A write is judged in the same order up to the access document, and then: a guard is false (`GuardFailed`) · a key is
+//! of the other kind (`BadRequest`) or another session's (`OwnedByOther`) · the session has no room for its new ephemeral keys
+//! (`SessionFull`) · the number of lasting keys, their share of the state, the state, or a limit of the access document
+//! has no room for what it adds (`QuotaExceeded`) · all its changes are made.
 //!
 //! A claim of a key to a resource is a command of neither session nor ticket: it is on record · the state has
 //! no room for it (`QuotaExceeded`) · it is put on record, and the one not made again for longest goes if
@@ -106,6 +111,7 @@ mod pools;
 mod prefetch;
 mod put;
 mod queue;
+mod receipts;
 mod release;
 mod repeats;
 mod resources;
@@ -119,12 +125,15 @@ mod steps;
 mod tests;
 mod tickets;
 mod values;
+mod write;
 
 pub use access::{Ask, Deed, InForce, Named, Party, Tie};
 pub use command::{Command, CommandRef};
 pub use garbage::Garbage;
 pub use index::Index;
-pub use machine::{Applied, ApplyError, ClaimView, Counts, Effect, Machine, NoteAndJobCounts, SessionView};
+pub use machine::{
+    Applied, ApplyError, ClaimView, Counts, Effect, LastingCounts, Machine, NoteAndJobCounts, SessionView,
+};
 pub use news::Place;
 pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored, Share};
 pub use roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};

@@ -29,7 +29,13 @@ pub(crate) struct LimitsPast {
 impl Machine {
     /// The limits in force, and how much of each is in use.
     pub fn limits(&self) -> LimitsReport {
-        LimitsReport::new(self.limits_past.changed, &self.limits, |limit| self.used(limit))
+        let mut report = LimitsReport::new(self.limits_past.changed, &self.limits, |limit| self.used(limit));
+        report.rows.iter_mut().for_each(|row| row.value = self.limit(row.limit));
+        report.in_version(self.version)
+    }
+
+    fn limit(&self, limit: ClusterLimit) -> u64 {
+        if limit == ClusterLimit::LastingKeys { self.lasting_keys_max } else { self.limits.get(limit) }
     }
 
     /// Only the limits in force.
@@ -46,6 +52,7 @@ impl Machine {
             ClusterLimit::EndedSessions => Some(counts.ended_sessions),
             ClusterLimit::StateBytes => Some(counts.state_bytes),
             ClusterLimit::ResourceClaims => Some(counts.resource_claims),
+            ClusterLimit::LastingKeys => Some(self.lasting_counts().keys),
             _ => None,
         }
     }
@@ -60,8 +67,8 @@ impl Machine {
         if_revision: LogIndex,
     ) -> Result<LogIndex, Refusal> {
         self.must(caller, Need::All(Verb::Access))?;
-        let (before, present) = (self.limits, self.limits_past.changed);
-        if before.with(changes) == before {
+        let present = self.limits_past.changed;
+        if changes.iter().all(|(limit, value)| self.limit(limit) == value) {
             return Ok(present);
         }
         if if_revision != present {
@@ -72,14 +79,17 @@ impl Machine {
         }
         let told: Vec<String> = changes
             .iter()
-            .map(|(limit, value)| format!("{limit} from {} to {value}", before.get(limit)))
+            .map(|(limit, value)| format!("{limit} from {} to {value}", self.limit(limit)))
             .collect();
         self.audit("limits-changed", caller).detail = told.join(", ");
         let highest = self.limits_past.highest;
         let raised = LimitChanges::new(changes.iter().filter(|&(limit, value)| value > highest.get(limit)));
         self.limits_past.highest = highest.with(&raised.expect("some of those that are within bounds"));
         self.limits_past.changed = at.index;
-        self.limits = before.with(changes);
+        self.limits = self.limits.with(changes);
+        if let Some((_, value)) = changes.iter().find(|(limit, _)| *limit == ClusterLimit::LastingKeys) {
+            self.lasting_keys_max = value;
+        }
         Ok(at.index)
     }
 }

@@ -5,6 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use foldhash::fast::FixedState;
+use palisade_types::limits::{LASTING_KEYS_DEFAULT, VALUE_COST};
 use palisade_types::{
     Cause, Class, ClusterLimits, ClusterVersion, DecodeError, Epoch, Event, Fence, Key, LogIndex, Members,
     Mode, Mutants, Name, NoteEvent, OnDeath, PoolSize, Refusal, Reply, SessionId, SessionToken, ShardId,
@@ -27,6 +28,7 @@ use crate::notes::{ByHolder, Notes};
 use crate::once::SlotWish;
 use crate::operate::Acts;
 use crate::places::Pools;
+use crate::receipts::AllReceipts;
 use crate::repeats::Purpose;
 use crate::resources::Resources;
 use crate::roll::Roll;
@@ -172,6 +174,15 @@ pub struct NoteAndJobCounts {
     pub job_bytes: u64,
 }
 
+/// How many lasting keys there are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct LastingCounts {
+    pub keys: u64,
+    /// What they use of their share of the state, in bytes.
+    pub bytes: u64,
+}
+
 impl Applied {
     pub(crate) fn when(self) -> When {
         When { revision: self.index, clock_ms: self.clock_ms }
@@ -233,6 +244,8 @@ pub struct Machine {
     /// Those in force.
     pub(crate) limits: ClusterLimits,
     pub(crate) limits_past: LimitsPast,
+    /// The one limit that [`ClusterLimits`] lacks.
+    pub(crate) lasting_keys_max: u64,
     pub(crate) shard: ShardId,
     pub(crate) mutants: Mutants,
     /// The index of the last command applied.
@@ -259,6 +272,7 @@ pub struct Machine {
     pub(crate) acts: Acts,
     pub(crate) lost: Lost,
     pub(crate) values: Values,
+    pub(crate) receipts: AllReceipts,
     pub(crate) notes: Notes,
     pub(crate) jobs: Jobs,
     pub(crate) pools: Pools,
@@ -287,6 +301,7 @@ impl Machine {
         Machine {
             limits,
             limits_past: LimitsPast { formatted: limits, highest: limits, changed: LogIndex(0) },
+            lasting_keys_max: LASTING_KEYS_DEFAULT,
             shard,
             mutants,
             applied: LogIndex(0),
@@ -305,6 +320,7 @@ impl Machine {
             acts: Acts::default(),
             lost: Lost::default(),
             values: Values::default(),
+            receipts: AllReceipts::default(),
             notes: Notes::default(),
             jobs: Jobs::default(),
             pools: Pools::default(),
@@ -402,7 +418,10 @@ impl Machine {
                 self.set_note(at, ByHolder { session, ticket, holds }, value, release, effects);
             }
             CommandRef::Put { session, ticket, key, value } => {
-                effects.push(Effect::Reply(self.put(at, session, ticket, key, value)));
+                effects.push(Effect::Reply(self.put(session, ticket, key, value)));
+            }
+            CommandRef::Write { session, ticket, write } => {
+                effects.push(Effect::Reply(self.write(session, ticket, write)))
             }
             CommandRef::Delete { session, ticket, key } => {
                 effects.push(Effect::Reply(self.delete(session, ticket, key)))
@@ -524,8 +543,8 @@ impl Machine {
             claims: self.claims.records.len() as u64,
             backlog: self.backlog_len() as u64,
             quarantined_sessions: self.sessions.quarantined() as u64,
-            values: self.values.len() as u64,
-            value_bytes: self.values.bytes(),
+            values: self.values.ephemeral().keys,
+            value_bytes: self.values.ephemeral().bytes,
             state_bytes: self.state_bytes(),
             ended_sessions: self.ended.len() as u64,
             resources: self.resources.resources_len() as u64,
@@ -548,6 +567,12 @@ impl Machine {
             jobs: self.jobs.len() as u64,
             job_bytes: self.jobs.share_bytes(),
         }
+    }
+
+    /// How much there is of lasting keys.
+    pub fn lasting_counts(&self) -> LastingCounts {
+        let total = self.values.lasting();
+        LastingCounts { keys: total.keys, bytes: total.keys * VALUE_COST + total.bytes }
     }
 
     /// The highest epoch of all reclaimed records: a key without a record starts above it.

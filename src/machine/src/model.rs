@@ -37,6 +37,7 @@ mod resources;
 mod rights;
 mod roll;
 mod values;
+mod writes;
 
 #[derive(Clone, Debug)]
 struct Session {
@@ -132,6 +133,7 @@ struct Left {
 pub struct Model {
     limits: ClusterLimits,
     limits_changed: LogIndex,
+    lasting_keys: u64,
     shard: ShardId,
     version: ClusterVersion,
     sessions: Vec<Session>,
@@ -159,6 +161,7 @@ pub struct Model {
     /// Oldest first; the clock in place of the time since.
     operators: Vec<OperatorRow>,
     values: values::Values,
+    successes: Vec<writes::Success>,
     /// The index of the last command, and what it changed.
     now: LogIndex,
     news: Vec<Event>,
@@ -180,6 +183,7 @@ impl Model {
         Model {
             limits,
             limits_changed: LogIndex(0),
+            lasting_keys: 100_000,
             shard,
             version: ClusterVersion(1),
             sessions: Vec::new(),
@@ -197,6 +201,7 @@ impl Model {
             epoch_floor: 0,
             operators: Vec::new(),
             values: values::Values::default(),
+            successes: Vec::new(),
             now: LogIndex(0),
             news: Vec::new(),
             noted: None,
@@ -321,10 +326,13 @@ impl Model {
                 self.set_note(at, (session, ticket, holds), value, release, effects);
             }
             Command::Put { session, ticket, key, value } => {
-                effects.push(Effect::Reply(self.put(at, session, ticket, key, &value)));
+                effects.push(Effect::Reply(self.put(session, ticket, key, &value)));
             }
             Command::Delete { session, ticket, key } => {
                 effects.push(Effect::Reply(self.delete(session, ticket, &key)));
+            }
+            Command::Write { session, ticket, write } => {
+                effects.push(Effect::Reply(self.write(session, ticket, write)));
             }
             Command::ClaimResource { resource, key } => {
                 effects.push(Effect::Reply(self.claim_resource(at.index, caller, &resource, &key)));

@@ -295,7 +295,7 @@ impl Machine {
         Event {
             revision: self.applied,
             key: Some(key.clone()),
-            session: self.id(value.session),
+            session: self.session_of(value),
             owner: value.owner.clone(),
             what,
         }
@@ -352,11 +352,11 @@ impl Machine {
         self.news.push(event);
     }
 
-    /// Something happened to an ephemeral key.
-    pub(crate) fn tell_value(&mut self, key: &Key, value: &Value, what: Happened) {
+    /// Something happened to a key. The audit names the writer, which may not be the key's session.
+    pub(crate) fn tell_value(&mut self, key: &Key, value: &Value, writer: Option<Slot>, what: Happened) {
         let event = self.of_value(key, value, what);
-        if let Some(session) = self.sessions.find(value.session) {
-            self.access.sign(self.news.len(), session);
+        if let Some(writer) = writer {
+            self.access.sign(self.news.len(), writer);
         }
         self.news.push(event);
     }

@@ -131,7 +131,7 @@ impl Machine {
             0 if self.notes.by_key.len() >= NOTES_MAX => {
                 return Some(LimitKind::Notes.exceeded(NOTES_MAX as u64));
             }
-            0 if let Some(refusal) = self.access.over_prefix(key, Use::NoteOrJob) => return Some(refusal),
+            0 if let Some(refusal) = self.access.over_prefix(key, Use::Kept) => return Some(refusal),
             0 => (NOTE_COST + longer, KEY_COST + key.len() as u64),
             _ => (longer, 0),
         };
@@ -148,7 +148,7 @@ impl Machine {
         self.access.count(
             None,
             &lock.key,
-            Use::NoteOrJob,
+            Use::Kept,
             i32::from(!value.is_empty()) - i32::from(lock.has_note),
         );
         lock.has_note = !value.is_empty();

@@ -98,7 +98,7 @@ impl Machine {
         SlotWish { slot, tries }: SlotWish,
     ) {
         let record = &mut self.locks.records[lock];
-        self.access.count(None, &record.key, Use::NoteOrJob, i32::from(!record.is_job()));
+        self.access.count(None, &record.key, Use::Kept, i32::from(!record.is_job()));
         record.role = Role::Job;
         let is_new = self.jobs.add_bid(claim, Bid { lock, slot, tries, asked: at.index });
         assert!(is_new, "a command makes one claim");

@@ -318,7 +318,7 @@ impl Machine {
         self.write_note(slot, None, &[]);
         self.jobs.forget(key);
         self.pools.sizes.remove(key);
-        self.access.count(None, key, Use::NoteOrJob, -i32::from(self.locks.records[slot].role != Role::Lock));
+        self.access.count(None, key, Use::Kept, -i32::from(self.locks.records[slot].role != Role::Lock));
         self.locks.reclaim(slot);
     }
 

@@ -108,7 +108,7 @@ impl Machine {
     pub(crate) fn found_pool(&mut self, pool: Slot, size: PoolSize) {
         let record = &mut self.locks.records[pool];
         record.role = Role::Pool;
-        self.access.count(None, &record.key, Use::NoteOrJob, 1);
+        self.access.count(None, &record.key, Use::Kept, 1);
         self.pools.sizes.insert(record.key.clone(), size);
     }
 

@@ -11,25 +11,18 @@ use palisade_types::{
 
 use crate::access::Use;
 use crate::acquire::{bad_ticket, tickets_full};
-use crate::machine::{Applied, Machine};
+use crate::machine::Machine;
 use crate::page::page_of_values;
 use crate::repeats::Purpose;
 use crate::session::Life;
 use crate::slab::Slot;
 use crate::tickets::TICKET_MAX;
-use crate::values::Value;
+use crate::values::{LASTING, Value};
 
 impl Machine {
     /// Gives a key of the session a value. The order of the questions is part of the replicated
     /// behaviour.
-    pub(crate) fn put(
-        &mut self,
-        at: Applied,
-        session: SessionId,
-        ticket: Ticket,
-        key: &str,
-        value: &[u8],
-    ) -> Reply {
+    pub(crate) fn put(&mut self, session: SessionId, ticket: Ticket, key: &str, value: &[u8]) -> Reply {
         let purpose = Purpose::Put { key, value };
         let owner = match self.new_ticket(session, ticket, purpose) {
             Ok(owner) => owner,
@@ -40,8 +33,8 @@ impl Machine {
         }
         self.finish_ticket(owner, ticket, Outcome::Done, purpose);
         let key = Key::new(key).expect("checked when the command was decoded");
-        self.set_value(at, owner, key, Arc::from(value));
-        Reply::PutDone { session, ticket, revision: at.index }
+        self.set_value(owner, key, Arc::from(value), false);
+        Reply::PutDone { session, ticket, revision: self.applied }
     }
 
     /// Removes a key of the session; one that is not there is as good as removed.
@@ -56,11 +49,17 @@ impl Machine {
         }
         self.finish_ticket(owner, ticket, Outcome::Done, purpose);
         let key = Key::new(key).expect("checked when the command was decoded");
-        let removed = self.remove_value(&key);
-        if let Some(value) = &removed {
-            self.tell_value(&key, value, Happened::Deleted);
+        Reply::Deleted { session, ticket, existed: self.delete_value(owner, &key) }
+    }
+
+    /// Removes a key on behalf of a session. Returns whether the key existed.
+    pub(crate) fn delete_value(&mut self, writer: Slot, key: &Key) -> bool {
+        let Some(mut value) = self.remove_value(key) else { return false };
+        if value.is_lasting() {
+            value.owner = self.sessions.records[writer].owner.clone();
         }
-        Reply::Deleted { session, ticket, existed: removed.is_some() }
+        self.tell_value(key, &value, Some(writer), Happened::Deleted);
+        true
     }
 
     /// The live session, if this is a ticket that it has not seen and has room for; else the answer.
@@ -114,22 +113,30 @@ impl Machine {
         self.over_quota(more)
     }
 
-    fn owned_by_other(&self, owner: Slot, key: &str) -> Option<Refusal> {
+    /// Why a session may not treat a key as its own ephemeral key.
+    pub(crate) fn owned_by_other(&self, owner: Slot, key: &str) -> Option<Refusal> {
         let value = self.values.find(key)?;
-        if value.session == self.sessions.records[owner].opened {
-            return None;
+        if value.is_lasting() {
+            return Some(Refusal::other_kind(key, true));
         }
-        Some(Refusal::OwnedByOther { session: self.id(value.session), owner: value.owner.clone() })
+        let is_other = value.session != self.sessions.records[owner].opened;
+        is_other
+            .then(|| Refusal::OwnedByOther { session: self.id(value.session), owner: value.owner.clone() })
     }
 
-    /// The one place where an ephemeral key gets a value.
-    fn set_value(&mut self, at: Applied, owner: Slot, key: Key, bytes: Arc<[u8]>) {
-        let record = &self.sessions.records[owner];
-        let (session, tag) = (record.opened, record.owner.clone());
-        let created = self.values.find(&key).map_or(at.index, |value| value.created);
+    /// A lasting key has the same session 0-0 in every shard.
+    pub(crate) fn session_of(&self, value: &Value) -> SessionId {
+        if value.is_lasting() { SessionId::default() } else { self.id(value.session) }
+    }
+
+    /// The one place where a key gets a value.
+    pub(crate) fn set_value(&mut self, writer: Slot, key: Key, bytes: Arc<[u8]>, is_lasting: bool) {
+        let record = &self.sessions.records[writer];
+        let (session, tag) = (if is_lasting { LASTING } else { record.opened }, record.owner.clone());
+        let created = self.values.find(&key).map_or(self.applied, |value| value.created);
         let what = Happened::Put { created, value: bytes.clone() };
-        let value = Value { bytes, session, owner: tag, created, modified: at.index, ending: None };
-        self.tell_value(&key, &value, what);
+        let value = Value { bytes, session, owner: tag, created, modified: self.applied, ending: None };
+        self.tell_value(&key, &value, Some(writer), what);
         let before = self.values.insert(key.clone(), value);
         if before.as_ref().is_none_or(|value| value.session != session) {
             self.count_value(session, &key, true);
@@ -139,17 +146,22 @@ impl Machine {
         }
     }
 
-    /// The one place where an ephemeral key goes, whatever the reason.
-    fn remove_value(&mut self, key: &Key) -> Option<Value> {
+    /// The one place where a key goes, whatever the reason.
+    pub(crate) fn remove_value(&mut self, key: &Key) -> Option<Value> {
         let value = self.values.remove(key)?;
         self.count_value(value.session, key, false);
         Some(value)
     }
 
-    /// A session has one key more or less.
+    /// There is one key more or less, of a session or lasting.
     fn count_value(&mut self, session: LogIndex, key: &Key, more: bool) {
         let slot = self.sessions.find(session);
-        self.access.count(slot, key, Use::Key, if more { 1 } else { -1 });
+        self.access.count(
+            slot,
+            key,
+            if session == LASTING { Use::Kept } else { Use::Key },
+            if more { 1 } else { -1 },
+        );
         let Some(slot) = slot else { return };
         if let Life::Live { values, .. } = &mut self.sessions.records[slot].life {
             *values = if more { *values + 1 } else { *values - 1 };
@@ -179,17 +191,17 @@ impl Machine {
         if let Some(value) = self.remove_value(key)
             && !self.mutants.has(Mutant::SessionKeyLossNotWatched)
         {
-            self.tell_value(key, &value, Happened::Vanished { cause });
+            self.tell_value(key, &value, None, Happened::Vanished { cause });
         }
     }
 
-    /// An ephemeral key and its value.
+    /// A key and its value.
     pub fn get(&self, key: &Key) -> Option<Box<ValueRow>> {
         let value = self.values.find(key)?;
         Some(Box::new(self.value_row(key, value)))
     }
 
-    /// A page of the ephemeral keys with a prefix in the order of their keys, from behind `after`, of at
+    /// A page of the keys with a prefix in the order of their keys, from behind `after`, of at
     /// most `PAGE_ROWS_MAX` rows and `PAGE_VALUE_BYTES_MAX` bytes of values; and whether more follow.
     pub fn list_values(&self, prefix: &str, after: Option<&str>, rows: u32) -> (Vec<ValueRow>, bool) {
         let all = self.values.after(prefix, after).map(|(key, value)| self.value_row(key, value));
@@ -200,7 +212,7 @@ impl Machine {
         ValueRow {
             key: key.clone(),
             value: value.bytes.clone(),
-            session: self.id(value.session),
+            session: self.session_of(value),
             owner: value.owner.clone(),
             created: value.created,
             modified: value.modified,

@@ -41,6 +41,8 @@ pub(crate) enum Purpose<'a> {
         status: u8,
         stopped: bool,
     },
+    /// A guarded write. Its receipt tells it from other writes, so that their tickets still form runs.
+    Write,
 }
 
 impl Purpose<'_> {
@@ -57,6 +59,7 @@ impl Purpose<'_> {
             Purpose::FinishRun { holds, status, stopped } => {
                 [6, holds.0.into(), status.into(), stopped.into()]
             }
+            Purpose::Write => [7, 0, 0, 0],
         };
         (hash128(words.map(u128::to_le_bytes).as_flattened()) as u32).max(NO_DIGEST + 1)
     }

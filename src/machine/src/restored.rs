@@ -64,7 +64,7 @@ pub const RESTORE_FLOOR_MAX: Epoch = Epoch(1 << 62);
 impl Machine {
     /// Makes this the first state of a new cluster, as of the next index: ends all sessions, which empties all
     /// queues, releases all holds that did not ask for quarantine, and removes all ephemeral keys; raises
-    /// every epoch to the highest of `floor` and of all there are; and puts that on record. Keeps records of
+    /// every epoch to the highest of `floor` and of all there are; and puts that on record. Keeps lasting keys, records of
     /// keys with their classes, pasts, notes, slots and sizes, the registry of resources, the access document, the limits, and what
     /// operators did. Equal states and arguments give equal states. Unlike a command it does as much work as there is state.
     ///
@@ -113,7 +113,7 @@ impl Machine {
         // They are those of the old cluster.
         self.members = None;
         self.roll = Roll::default();
-        let (sessions, values) = (self.sessions.live() as u64, self.values.len() as u64);
+        let (sessions, values) = (self.sessions.live() as u64, self.values.ephemeral().keys);
         let held = self.held_keys();
         let waits = self.drop_queues(at);
         self.end_all(at);
@@ -156,6 +156,10 @@ impl Machine {
         let others = self.locks.records.iter().filter(|(_, lock)| !share.has(&lock.key));
         for (slot, key) in others.map(|(slot, lock)| (slot, lock.key.clone())).collect::<Vec<_>>() {
             self.forget_key(slot, &key);
+        }
+        let others = self.values.iter().map(|(key, _)| key).filter(|key| !share.has(key));
+        for key in others.cloned().collect::<Vec<_>>() {
+            self.remove_value(&key);
         }
         self.resources.retain(|resource| share.has(resource));
         // Each action stays on record once. Those without a key name sessions and members of the old shard.

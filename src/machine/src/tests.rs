@@ -39,6 +39,7 @@ mod snapshot;
 mod snapshot_damage;
 mod tickets;
 mod values;
+mod writes;
 
 const SHARD: ShardId = ShardId(4);
 

@@ -1,4 +1,4 @@
-//! Ephemeral keys and their values: found and listed in the order of the keys, and by
+//! Ephemeral and lasting keys with their values: found and listed in the order of the keys, and ephemeral ones by
 //! the session that put them. Their names are a space of their own, apart from those of locks.
 //!
 //! Puts are rare beside acquires, so these are plain maps, and nothing of them stands in the records that
@@ -16,11 +16,11 @@ use crate::page::with_prefix;
 use crate::queue::Queue;
 use crate::snapshot::frozen::{FrozenMap, FrozenQueue};
 
-/// What an ephemeral key holds.
+/// What a key holds.
 #[derive(Clone)]
 pub(crate) struct Value {
     pub(crate) bytes: Arc<[u8]>,
-    /// Whose: the session's id within the shard, and its owner tag.
+    /// The session's id within the shard, or [`LASTING`], and the owner tag of the last writer.
     pub(crate) session: LogIndex,
     pub(crate) owner: Option<Name>,
     /// The revisions of the first put and of the last.
@@ -30,7 +30,23 @@ pub(crate) struct Value {
     pub(crate) ending: Option<Cause>,
 }
 
-/// All ephemeral keys.
+/// In place of the session of a key that has none.
+pub(crate) const LASTING: LogIndex = LogIndex(0);
+
+impl Value {
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.session == LASTING
+    }
+}
+
+/// A number of keys, and the bytes of their names and values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Total {
+    pub(crate) keys: u64,
+    pub(crate) bytes: u64,
+}
+
+/// All keys.
 #[derive(Default)]
 pub(crate) struct Values {
     by_key: BTreeMap<Key, Value>,
@@ -38,8 +54,8 @@ pub(crate) struct Values {
     by_session: BTreeMap<LogIndex, BTreeSet<Key>>,
     /// Those of ended sessions, first to go first.
     ending: Queue<Key>,
-    /// Of all names and values.
-    bytes: u64,
+    /// Of the ephemeral keys, and of the lasting ones.
+    totals: [Total; 2],
     frozen: Option<Box<FrozenMap<Key, Value>>>,
     frozen_ending: Option<Box<FrozenQueue<Key>>>,
 }
@@ -49,6 +65,13 @@ fn size(key: &Key, value: &Value) -> u64 {
 }
 
 impl Values {
+    /// Adds a key to the total of its kind (1), or takes it out (-1).
+    fn count(&mut self, key: &Key, value: &Value, sign: i64) {
+        let total = &mut self.totals[usize::from(value.is_lasting())];
+        total.keys = total.keys.strict_add_signed(sign);
+        total.bytes = total.bytes.strict_add_signed(sign * size(key, value) as i64);
+    }
+
     fn keep(&mut self, key: &Key) {
         if let Some(frozen) = &mut self.frozen {
             frozen.keep(key, self.by_key.get(key));
@@ -90,8 +113,8 @@ impl Values {
     /// The next of a snapshot's keys. False if they do not ascend.
     pub(crate) fn restore(&mut self, key: Key, value: Value) -> bool {
         let is_next = self.by_key.last_key_value().is_none_or(|(last, _)| *last < key);
-        self.bytes += size(&key, &value);
-        if value.ending.is_none() {
+        self.count(&key, &value, 1);
+        if value.ending.is_none() && !value.is_lasting() {
             self.by_session.entry(value.session).or_default().insert(key.clone());
         }
         self.by_key.insert(key, value);
@@ -123,24 +146,34 @@ impl Values {
         self.ending.len()
     }
 
+    pub(crate) fn ephemeral(&self) -> Total {
+        self.totals[0]
+    }
+
+    pub(crate) fn lasting(&self) -> Total {
+        self.totals[1]
+    }
+
     /// Bytes of all names and values.
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
+        self.ephemeral().bytes + self.lasting().bytes
     }
 
     pub(crate) fn find(&self, key: &str) -> Option<&Value> {
         self.by_key.get(key)
     }
 
-    /// Puts a value of a live session in the place of what the key had; returns that.
+    /// Puts a lasting value, or one of a live session, in the place of what the key had; returns that.
     pub(crate) fn insert(&mut self, key: Key, value: Value) -> Option<Value> {
         self.keep(&key);
-        self.bytes += size(&key, &value);
-        self.by_session.entry(value.session).or_default().insert(key.clone());
+        self.count(&key, &value, 1);
+        if !value.is_lasting() {
+            self.by_session.entry(value.session).or_default().insert(key.clone());
+        }
         let session = value.session;
         let before = self.by_key.insert(key.clone(), value);
         if let Some(before) = &before {
-            self.bytes -= size(&key, before);
+            self.count(&key, before, -1);
             if before.session != session {
                 self.disown(before.session, &key);
             }
@@ -152,7 +185,7 @@ impl Values {
     pub(crate) fn remove(&mut self, key: &Key) -> Option<Value> {
         self.keep(key);
         let value = self.by_key.remove(key)?;
-        self.bytes -= size(key, &value);
+        self.count(key, &value, -1);
         self.disown(value.session, key);
         Some(value)
     }
@@ -208,21 +241,23 @@ impl Values {
 
     /// Asserts that the indexes agree. `live` gives how many keys a live session counts as its own.
     pub(crate) fn check(&self, live: impl Fn(LogIndex) -> Option<u32>) {
-        let mut bytes = 0;
+        let mut totals = [Total::default(); 2];
         for (key, value) in &self.by_key {
-            bytes += size(key, value);
+            let total = &mut totals[usize::from(value.is_lasting())];
+            *total = Total { keys: total.keys + 1, bytes: total.bytes + size(key, value) };
             assert!(value.created <= value.modified, "a key is put before it is put again");
             let listed = self.by_session.get(&value.session).is_some_and(|keys| keys.contains(key));
-            assert_eq!(listed, value.ending.is_none(), "{key} is its session's, or about to go");
+            let is_owned = value.ending.is_none() && !value.is_lasting();
+            assert_eq!(listed, is_owned, "{key} is its session's, lasting, or about to go");
             assert_eq!(live(value.session).is_some(), listed, "E1: {key} and its session live together");
         }
-        assert_eq!(self.bytes, bytes);
+        assert_eq!(self.totals, totals);
         for (&session, keys) in &self.by_session {
             assert_eq!(live(session), Some(keys.len() as u32), "session {session} counts its keys");
             assert!(!keys.is_empty());
         }
         let listed: usize = self.by_session.values().map(BTreeSet::len).sum();
-        assert_eq!(listed + self.ending.len(), self.by_key.len(), "every key is in one place");
+        assert_eq!((listed + self.ending.len()) as u64, self.ephemeral().keys, "every key is in one place");
         assert!(self.ending.iter().all(|key| self.by_key.get(key).is_some_and(|v| v.ending.is_some())));
     }
 }

@@ -136,6 +136,7 @@ impl Echo {
             | Request::FinishRun { .. }
             | Request::Put { .. }
             | Request::Delete { .. }
+            | Request::Write { .. }
             | Request::Operate { .. }
             | Request::Watch { .. }
             | Request::ClaimResource { .. }

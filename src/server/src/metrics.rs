@@ -189,6 +189,10 @@ metrics! {
     values, "gauge", "palisade_ephemeral_keys";
     /// Bytes of the names and values of ephemeral keys.
     value_bytes, "gauge", "palisade_ephemeral_bytes";
+    /// Lasting keys.
+    lasting_keys, "gauge", "palisade_lasting_keys";
+    /// Bytes of lasting keys. They may fill a quarter of the quota.
+    lasting_bytes, "gauge", "palisade_lasting_bytes";
     /// Keys that have a note.
     notes, "gauge", "palisade_notes";
     /// Bytes of notes and their keys. They may fill a quarter of the quota.

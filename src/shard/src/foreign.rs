@@ -2,6 +2,7 @@
 //! its clients.
 
 use alloc::format;
+use alloc::string::ToString;
 
 use palisade_types::{Mutant, OperatorAct, Refusal, SessionId, ShardId, shard_of};
 use palisade_wire::{Query, Request};
@@ -19,6 +20,11 @@ pub(crate) fn refusal(config: &ShardConfig, request: &Request) -> Option<Refusal
         && !config.mutants.has(Mutant::OtherShardsKeyTaken)
     {
         return Some(bad(&format!("the key or resource {}", elsewhere(home))));
+    }
+    if let Request::Write { write, .. } = request.inner()
+        && let Err(stray) = write.as_ref().check_shard(shards)
+    {
+        return Some(bad(&stray.to_string()));
     }
     // This shard would call it forgotten, while it may live. One of no shard at all is just unknown.
     let session = find_session(request, &|session| session.shard != own && session.shard.0 < shards)?;
@@ -39,6 +45,7 @@ fn find_session(request: &Request, is_meant: &dyn Fn(&SessionId) -> bool) -> Opt
         | Request::Proclaim { session, .. }
         | Request::Put { session, .. }
         | Request::Delete { session, .. }
+        | Request::Write { session, .. }
         | Request::SetNote { session, .. }
         | Request::Once { session, .. }
         | Request::OnceOnOffer { session, .. }

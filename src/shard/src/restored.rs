@@ -19,6 +19,9 @@ use palisade_wal::{BackupError, BackupHeader, BackupPart, BackupReader, snapshot
 /// Who is on record for a restore: the same on every node, whoever typed the command.
 const BY: &str = "palisade restore";
 
+/// The highest floor of revisions. The revisions of all shards can still be added up.
+const REVISION_FLOOR_MAX: u64 = 1 << 56;
+
 /// Why no state can be made of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
@@ -91,7 +94,7 @@ struct OldShard {
 }
 
 impl Restoration {
-    /// For a cluster of so many shards. Every epoch of a key there is above `floor`, and above all in its backup.
+    /// For a cluster of so many shards. Every epoch and revision there is above `floor`, and above all in its backup.
     pub fn new(floor: Epoch, shards: u32) -> Restoration {
         Restoration { floor, shards, old: Vec::new() }
     }
@@ -170,7 +173,8 @@ impl Restoration {
         let mut shards = BTreeMap::new();
         for OldShard { header, digest, heirs, .. } in self.old {
             let end = header.end;
-            let edge = Edge { index: end.index.next(), chain: chain_of(cluster, end.chain), ..end };
+            let edge =
+                Edge { index: first_revision(end, self.floor), chain: chain_of(cluster, end.chain), ..end };
             for (shard, restored, chunks) in heirs {
                 let id = snapshot_of(edge, chunks.iter().map(Vec::as_slice));
                 shards.insert(
@@ -200,11 +204,17 @@ impl OldShard {
         let (Ok(by), Ok(reason)) = (Name::new(BY), Name::new(&reason)) else {
             return Err(RestoreError::Unfit("the restore has no fit name".to_string()));
         };
-        let at = Applied { index: end.index.next(), clock_ms: end.clock_ms };
+        let at = Applied { index: first_revision(*end, floor), clock_ms: end.clock_ms };
         let restored = machine.restore_share(at, floor, by, reason, share)?;
         self.heirs.push((machine.shard(), restored, chunks_of(&mut machine)));
         Ok(())
     }
+}
+
+/// The revision of a restore. The old cluster has used the revisions after the backup's, and a guard that names one of
+/// them must not match another value. So revisions jump to the same floor as epochs.
+fn first_revision(end: Edge, floor: Epoch) -> LogIndex {
+    end.index.next().max(LogIndex(floor.0.min(REVISION_FLOOR_MAX)))
 }
 
 /// Whether a backup of `old` shards can be restored into `new` ones: only then has each new shard one old one.
@@ -302,7 +312,7 @@ fn why(error: ApplyError) -> String {
 /// The id of a restored cluster: nodes that were restored from other backups, or with other floors, are
 /// strangers to each other.
 fn cluster_of(formatted: ClusterId, backups: &[OldShard]) -> ClusterId {
-    let mut bytes = b"palisade restored cluster, version 1\n".to_vec();
+    let mut bytes = b"palisade restored cluster, version 2\n".to_vec();
     let mut w = Writer(&mut bytes);
     w.u128(formatted.0);
     for old in backups {

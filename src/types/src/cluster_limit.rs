@@ -6,12 +6,13 @@ use core::ops::RangeInclusive;
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::ids::LogIndex;
-use crate::limits::{ClusterLimits, LOST_KEPT};
+use crate::limits::{ClusterLimits, LASTING_KEYS_DEFAULT, LOST_KEPT};
+use crate::version::ClusterVersion;
 
 /// An index grows by one of its 1,024 parts at a time, so one command then moves some 20,000 entries at most.
 const RECORDS_MAX: u64 = 20_000_000;
 
-/// One of the [`ClusterLimits`].
+/// A limit that an operator can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum ClusterLimit {
@@ -31,6 +32,8 @@ pub enum ClusterLimit {
     StateBytes,
     /// [`ClusterLimits::resource_claims`].
     ResourceClaims,
+    /// The number of lasting keys. It is not among the [`ClusterLimits`], whose fields are part of a cluster's identity.
+    LastingKeys,
 }
 
 impl ClusterLimit {
@@ -44,6 +47,7 @@ impl ClusterLimit {
         ClusterLimit::EndedSessions,
         ClusterLimit::StateBytes,
         ClusterLimit::ResourceClaims,
+        ClusterLimit::LastingKeys,
     ];
 
     /// Its name on the command line.
@@ -57,7 +61,13 @@ impl ClusterLimit {
             ClusterLimit::EndedSessions => "ended-sessions",
             ClusterLimit::StateBytes => "state-bytes",
             ClusterLimit::ResourceClaims => "resource-claims",
+            ClusterLimit::LastingKeys => "lasting-keys",
         }
+    }
+
+    /// The first version of a cluster in which it can change.
+    pub fn min_version(self) -> ClusterVersion {
+        if self == ClusterLimit::LastingKeys { ClusterVersion::WRITES } else { ClusterVersion::LIMITS }
     }
 
     /// What it may be changed to. Every member checks this as it reads the log, so wider bounds need a new version of
@@ -81,7 +91,7 @@ impl fmt::Display for ClusterLimit {
 }
 
 impl ClusterLimits {
-    /// The value of one limit.
+    /// The value of one limit. For [`ClusterLimit::LastingKeys`] it is the default.
     pub fn get(&self, limit: ClusterLimit) -> u64 {
         match limit {
             ClusterLimit::Sessions => self.sessions.into(),
@@ -92,6 +102,7 @@ impl ClusterLimits {
             ClusterLimit::EndedSessions => self.ended_sessions.into(),
             ClusterLimit::StateBytes => self.state_bytes,
             ClusterLimit::ResourceClaims => self.resource_claims.into(),
+            ClusterLimit::LastingKeys => LASTING_KEYS_DEFAULT,
         }
     }
 
@@ -110,6 +121,7 @@ impl ClusterLimits {
                 ClusterLimit::EndedSessions => self.ended_sessions = count,
                 ClusterLimit::StateBytes => self.state_bytes = value,
                 ClusterLimit::ResourceClaims => self.resource_claims = count,
+                ClusterLimit::LastingKeys => {}
             }
         }
         self
@@ -150,6 +162,11 @@ impl LimitChanges {
     /// In the order of [`ClusterLimit::ALL`].
     pub fn iter(&self) -> impl Iterator<Item = (ClusterLimit, u64)> {
         self.0.iter().copied()
+    }
+
+    /// The first version of a cluster that has all these limits.
+    pub fn min_version(&self) -> ClusterVersion {
+        self.iter().map(|(limit, _)| limit.min_version()).fold(ClusterVersion::LIMITS, ClusterVersion::max)
     }
 
     /// Appends a count u8, then for each change the limit's number u8 and the value u64.
@@ -212,6 +229,13 @@ impl LimitsReport {
         LimitsReport { revision, rows: ClusterLimit::ALL.iter().map(row).collect() }
     }
 
+    /// The same without the limits that a later version of the cluster has brought.
+    #[must_use]
+    pub fn in_version(mut self, version: ClusterVersion) -> LimitsReport {
+        self.rows.retain(|row| row.limit.min_version() <= version.max(ClusterVersion::LIMITS));
+        self
+    }
+
     /// Appends the revision u64, a count u8, then for each limit its value u64 and an optional use u64.
     pub fn encode(&self, w: &mut Writer<'_>) {
         w.u64(self.revision.0);
@@ -258,7 +282,8 @@ mod tests {
                 let changes = LimitChanges::new([(limit, most), (limit, value)]).unwrap();
                 assert_eq!(read(&[(number, value)]).as_ref(), Ok(&changes));
                 for &other in ClusterLimit::ALL {
-                    let expected = if other == limit { value } else { before.get(other) };
+                    let is_changed = other == limit && limit != ClusterLimit::LastingKeys;
+                    let expected = if is_changed { value } else { before.get(other) };
                     assert_eq!(before.with(&changes).get(other), expected);
                 }
             }
@@ -272,7 +297,7 @@ mod tests {
     #[test]
     fn changes_that_are_unknown_repeated_or_out_of_order_are_not_read() {
         assert!(read(&[(0, 5), (1, 5)]).is_ok());
-        for pairs in [[(0, 5), (8, 5)], [(1, 5), (1, 5)], [(1, 5), (0, 5)]] {
+        for pairs in [[(0, 5), (9, 5)], [(1, 5), (1, 5)], [(1, 5), (0, 5)]] {
             assert!(read(&pairs).is_err(), "{pairs:?}");
         }
     }

@@ -36,6 +36,20 @@ pub struct Event {
 const _: () = assert!(size_of::<Event>() <= 96);
 
 impl Event {
+    /// Whether it is about a lasting key. Such an event has the session 0-0, and the owner tag of the writer.
+    pub fn is_lasting(&self) -> bool {
+        self.what.is_of_value() && self.session == SessionId::default()
+    }
+
+    /// What its key names, in one word: `lock`, `ephemeral` or `lasting`.
+    pub fn space(&self) -> &'static str {
+        match (self.is_lasting(), self.what.is_of_value()) {
+            (true, _) => "lasting",
+            (false, true) => "ephemeral",
+            (false, false) => "lock",
+        }
+    }
+
     /// Appends the event: kind, revision, session, key, owner, then what the kind carries.
     pub fn encode(&self, w: &mut Writer<'_>) {
         let (key, owner) = (self.key.as_deref().unwrap_or(""), self.owner.as_deref().unwrap_or(""));
@@ -71,9 +85,14 @@ impl Event {
         rest.get(..usize::from(u16::from_le_bytes(*len))).unwrap_or_default()
     }
 
-    /// Whether an encoded event is about an ephemeral key.
+    /// Whether an encoded event is about an ephemeral or lasting key.
     pub fn is_of_value(encoded: &[u8]) -> bool {
         encoded.first().is_some_and(|kind| happened::is_of_value(*kind))
+    }
+
+    /// [`Event::is_lasting`] of an encoded event.
+    pub fn is_of_lasting(encoded: &[u8]) -> bool {
+        Event::is_of_value(encoded) && encoded.get(9..KEY_AT) == Some(&[0; 12])
     }
 
     /// [`Happened::grant`] of an encoded event, without decoding the rest; nothing also when these bytes

@@ -1,7 +1,7 @@
 //! What can happen to a key or a session, and how the present state is shown: the part of an event that
 //! says what it is.
 //!
-//! Locks and elections share one name space, and ephemeral keys have another: an event says by its kind of
+//! Locks and elections share one name space, and ephemeral and lasting keys another: an event says by its kind of
 //! which of the two its key is.
 
 use core::fmt;
@@ -121,7 +121,7 @@ pub enum Happened {
     },
     /// The session has ended. Its keys are released by events of their own.
     SessionEnded { cause: Cause },
-    /// Present state: the ephemeral key exists.
+    /// Present state: the key exists. [`crate::Event::is_lasting`] tells its kind.
     Stands {
         /// The revision of its first put.
         created: LogIndex,
@@ -131,13 +131,13 @@ pub enum Happened {
         ending: bool,
         value: Value,
     },
-    /// The session gave the ephemeral key a value.
+    /// The key was given a value.
     Put {
         /// The revision of its first put: that of the event if the key is new.
         created: LogIndex,
         value: Value,
     },
-    /// The session deleted the ephemeral key.
+    /// The key was deleted.
     Deleted,
     /// The ephemeral key was removed because its session ended.
     Vanished {
@@ -210,12 +210,12 @@ impl Happened {
         )
     }
 
-    /// Whether it is about an ephemeral key, and not about a lock, an election or a session.
+    /// Whether it is about an ephemeral or lasting key, and not about a lock, an election or a session.
     pub fn is_of_value(&self) -> bool {
         is_of_value(self.kind())
     }
 
-    /// What a leader says, or the value of an ephemeral key.
+    /// What a leader says, or the value of a key.
     pub fn value(&self) -> Option<&Value> {
         match self {
             Happened::Leads { value, .. }

@@ -45,6 +45,7 @@ pub mod time;
 pub mod value;
 pub mod version;
 pub mod watch;
+pub mod write;
 
 pub use address::AddressError;
 pub use audit::{Actor, AuditRow};

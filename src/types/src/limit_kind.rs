@@ -72,6 +72,10 @@ limit_kinds! {
     TicketsPerSession = 15, "open tickets and ranges of finished ones";
     /// The number of pools.
     Pools = 16, "the number of pools";
+    /// The number of lasting keys.
+    LastingKeys = 17, "the number of lasting keys";
+    /// The lasting keys' share of the state.
+    LastingBytes = 18, "the size of all lasting keys in bytes";
 }
 
 impl LimitKind {

@@ -32,7 +32,7 @@ pub const PAGE_ROWS_MAX: u32 = 1_000;
 pub const BEHIND_MAX: u64 = 10_000;
 /// The most waiters `describe` lists.
 pub const DESCRIBE_WAITERS_MAX: usize = 100;
-/// The longest value of an ephemeral key, in bytes.
+/// The longest value of a key, in bytes.
 pub const VALUE_BYTES_MAX: usize = 16 * 1024;
 /// A page of values ends before it holds more bytes of values than this. One value always fits.
 pub const PAGE_VALUE_BYTES_MAX: usize = 256 * 1024;
@@ -43,6 +43,17 @@ pub const TRANSITIONS_KEPT: usize = 8;
 pub const RESOURCES_PER_KEY_MAX: usize = 100;
 /// The most keys of a resource that a row of a listing names.
 pub const RESOURCE_KEYS_SHOWN: usize = 16;
+
+/// The most guards of one write.
+pub const WRITE_GUARDS_MAX: usize = 8;
+/// The most keys that one write changes.
+pub const WRITE_CHANGES_MAX: usize = 8;
+/// The most bytes that all keys and values of one write have together, so that it fits one request.
+pub const WRITE_BYTES_MAX: usize = 20_000;
+/// How many of its last successful writes a session can retry, and get the first answer again.
+pub const RECEIPTS_KEPT: usize = 256;
+/// The most lasting keys, until [`crate::ClusterLimit::LastingKeys`] is changed.
+pub const LASTING_KEYS_DEFAULT: u64 = 100_000;
 
 /// The most keys with a note.
 pub const NOTES_MAX: usize = 100_000;
@@ -56,8 +67,8 @@ pub const POOLS_MAX: usize = 100_000;
 pub const STOPS_MAX: u8 = 10;
 /// How many slots of a job are remembered as done, and how many others beside them.
 pub const SLOTS_KEPT: usize = 1_000;
-/// Notes with their keys may fill one part in this many of [`ClusterLimits::state_bytes`], and jobs another. Nothing
-/// reclaims them, so without a share of their own they would crowd out sessions and locks.
+/// Notes with their keys may fill one part in this many of [`ClusterLimits::state_bytes`], and so may jobs and lasting
+/// keys. Nothing reclaims them, so without a share of their own they would crowd out sessions and locks.
 pub const KEPT_SHARE: u64 = 4;
 
 /// How many of the operators' last actions are kept on record.
@@ -71,7 +82,7 @@ pub const SESSION_COST: u64 = 256;
 pub const KEY_COST: u64 = 448;
 /// The same of a claim, held or waiting, beside the bytes of the resource it names.
 pub const CLAIM_COST: u64 = 96;
-/// The same of an ephemeral key, beside the bytes of its name and value.
+/// The same of an ephemeral or lasting key, beside the bytes of its name and value.
 pub const VALUE_COST: u64 = 192;
 /// The same of a key's claim to a resource, beside the bytes of both names.
 pub const RESOURCE_CLAIM_COST: u64 = 256;

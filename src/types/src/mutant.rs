@@ -319,6 +319,13 @@ mutants! {
     PX2: AwaitNotRepeated = 196,
     /// A proxy passes on a call that was routed by another number of shards than the cluster has.
     PX3: RoutingNotChecked = 197,
+    // Guarded writes.
+    /// A write is applied although a key does not have the revision that a guard names.
+    GW1: GuardIgnored = 202,
+    /// Only the first change of a write is applied.
+    GW2: HalfWriteApplied = 203,
+    /// A write is applied although the grant that a guard names is over.
+    GW3: LostHolderWrites = 204,
 }
 
 /// Makes the released lists of mutants, by the place of their tests.

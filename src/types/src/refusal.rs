@@ -165,6 +165,9 @@ pub enum Refusal {
 /// variants. It never changes: before version 7 of the protocol nothing else tells of a missing right.
 const NOT_ALLOWED: &str = "not allowed: ";
 
+/// Begins the reason of [`Refusal::other_kind`], and never changes either.
+const OTHER_KIND: &str = "a key keeps its kind, and ";
+
 struct Hint(Option<NodeId>);
 
 impl fmt::Display for Hint {
@@ -223,6 +226,17 @@ impl fmt::Display for Gone {
 }
 
 impl Refusal {
+    /// The refusal of a write that would turn an ephemeral key into a lasting key, or the reverse.
+    pub fn other_kind(key: &str, is_lasting: bool) -> Refusal {
+        let kind = if is_lasting { "lasting" } else { "ephemeral" };
+        Refusal::BadRequest { reason: alloc::format!("{OTHER_KIND}{key} is {kind}") }
+    }
+
+    /// Whether it is [`Refusal::other_kind`].
+    pub fn is_other_kind(&self) -> bool {
+        matches!(self, Refusal::BadRequest { reason } if reason.starts_with(OTHER_KIND))
+    }
+
     /// The refusal of a caller that lacks a right.
     pub fn not_allowed(why: &str) -> Refusal {
         Refusal::BadRequest { reason: [NOT_ALLOWED, why].concat() }

@@ -26,6 +26,7 @@ use crate::refusal::Refusal;
 pub use crate::status::{HostStatus, LinkStatus, NodeStatus, REPAIR_ROLE, TlsStatus};
 use crate::value::Value;
 use crate::watch::ClusterIdentity;
+use crate::write::FailedGuard;
 
 /// What a lock is for, told apart by type. A key has one class while its record
 /// lives.
@@ -226,14 +227,15 @@ pub struct LockRow {
     pub waiting: u32,
 }
 
-/// An ephemeral key and its value: there as long as the session that put it.
+/// A key and its value. An ephemeral key exists as long as the session that put it, and a lasting key until it is deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValueRow {
     pub key: Key,
     /// At most [`crate::limits::VALUE_BYTES_MAX`] bytes.
     pub value: Value,
+    /// The session of an ephemeral key. It is 0-0 for a lasting key.
     pub session: SessionId,
-    /// The owner tag of that session.
+    /// The owner tag of the session that wrote the key last.
     pub owner: Option<Name>,
     /// The revision of the first put.
     pub created: LogIndex,
@@ -241,6 +243,13 @@ pub struct ValueRow {
     pub modified: LogIndex,
     /// Its session has ended; the key is about to be removed by a sweep.
     pub ending: bool,
+}
+
+impl ValueRow {
+    /// Whether the key outlives sessions.
+    pub fn is_lasting(&self) -> bool {
+        self.session == SessionId::default()
+    }
 }
 
 /// A resource in a listing, and the keys that claim to protect it.
@@ -459,6 +468,10 @@ pub enum Reply {
         /// Whether it was there.
         existed: bool,
     },
+    /// All changes of a write were made at this revision, by this request or an earlier one.
+    Written { session: SessionId, ticket: Ticket, revision: LogIndex },
+    /// A write has changed nothing, because a guard was false. Its ticket is finished.
+    GuardFailed { session: SessionId, ticket: Ticket, failed: FailedGuard },
     /// The answer to a get.
     Value {
         /// Consistency and revision.
@@ -466,7 +479,7 @@ pub enum Reply {
         /// What is there, if anything.
         row: Option<Box<ValueRow>>,
     },
-    /// A page of ephemeral keys with their values, in order.
+    /// A page of keys with their values, in order.
     Values {
         /// Consistency and revision.
         read: ReadMark,

@@ -16,7 +16,7 @@ use core::fmt;
 /// | 4 | notes, jobs that run once, and snapshots of format 2 |
 /// | 5 | names of clients, the access document, and snapshots of format 3 |
 /// | 6 | lost claims that are kept until released, changes of the limits, pools, offers and stops of runs, dates, and snapshots of format 4 |
-/// | 7 | digests of finished writes, tokens that open again after an unused session, the longest TTL so far, and snapshots of format 5 |
+/// | 7 | digests of finished writes, tokens that open again after an unused session, the longest TTL so far, lasting keys and guarded writes, and snapshots of format 5 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -39,6 +39,8 @@ impl ClusterVersion {
     /// From here on a finished ticket tells a repeat from another request, a session that has expired unused does not spend
     /// its token, and the longest TTL is on record.
     pub const REPEATS: ClusterVersion = ClusterVersion(7);
+    /// From here on there are lasting keys and guarded writes.
+    pub const WRITES: ClusterVersion = ClusterVersion::REPEATS;
     /// The highest that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::REPEATS;
 }

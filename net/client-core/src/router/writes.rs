@@ -1,4 +1,4 @@
-//! Puts, deletes, proclamations, notes and results of runs. A write is sent under a ticket until it is known to be done, or
+//! Guarded writes, puts, deletes, proclamations, notes and results of runs. A write is sent under a ticket until it is known to be done, or
 //! is given up by a release of that ticket. The ticket makes retries harmless: the first application finishes it, and a
 //! retry is told how it was finished.
 //!
@@ -6,7 +6,8 @@
 //! order.
 
 use alloc::collections::BTreeMap;
-use palisade_types::{Outcome, Refusal, Reply, RequestId, SessionId, ShardId, Ticket, Time};
+use palisade_types::write::Change;
+use palisade_types::{Key, LimitKind, Outcome, Refusal, Reply, RequestId, SessionId, ShardId, Ticket, Time};
 use palisade_wire::Request;
 
 use super::claims::Claims;
@@ -27,6 +28,8 @@ pub(super) struct Write {
     /// `None` once nobody waits for it. Then its ticket is released.
     spec: Option<WriteSpec>,
     attempts: Attempts,
+    /// How often it was sent under this ticket.
+    sent: u32,
     timer: Time,
 }
 
@@ -34,7 +37,14 @@ impl Write {
     /// Its shard is set when it is added to its session.
     pub(super) fn new(session: SessionHandle, spec: WriteSpec) -> Write {
         let part = PartId { shard: ShardId(0), session };
-        Write { part, ticket: None, spec: Some(spec), attempts: Attempts::default(), timer: Time::FAR }
+        Write {
+            part,
+            ticket: None,
+            spec: Some(spec),
+            attempts: Attempts::default(),
+            sent: 0,
+            timer: Time::FAR,
+        }
     }
 
     pub(super) fn is_awaited(&self) -> bool {
@@ -42,8 +52,24 @@ impl Write {
     }
 
     pub(super) fn key(&self) -> Option<&str> {
-        let Some(WriteSpec::Put { key, .. } | WriteSpec::Delete { key }) = &self.spec else { return None };
-        Some(key)
+        match self.spec.as_ref()? {
+            WriteSpec::Put { key, .. } | WriteSpec::Delete { key } => Some(key),
+            WriteSpec::Guarded(write) => Some(write.as_ref().first_key()),
+            _ => None,
+        }
+    }
+
+    /// Whether it must not take effect twice, nor be reported as refused if it has taken effect.
+    fn is_guarded(&self) -> bool {
+        matches!(self.spec, Some(WriteSpec::Guarded(_)))
+    }
+
+    /// Whether its caller is told that the cluster is full. A leader that has no room in its log does not look at the
+    /// ticket, so that says nothing about an earlier attempt.
+    fn ends_at_limit(&self, refusal: &Refusal) -> bool {
+        let is_unread =
+            matches!(refusal, Refusal::DiskFull { .. }) || refusal.limit_kind() == Some(LimitKind::Log);
+        self.is_awaited() && cluster_is_full(refusal) && !(self.is_guarded() && is_unread && self.sent > 1)
     }
 
     fn request(&self, session: SessionId, ticket: Ticket) -> Request {
@@ -51,6 +77,7 @@ impl Write {
         match spec {
             WriteSpec::Put { key, value } => Request::Put { session, ticket, key, value },
             WriteSpec::Delete { key } => Request::Delete { session, ticket, key },
+            WriteSpec::Guarded(write) => Request::Write { session, ticket, write },
             WriteSpec::Proclaim { leads, value } => Request::Proclaim { session, ticket, leads, value },
             WriteSpec::Note { holds, value, release } => {
                 Request::SetNote { session, ticket, holds, value, release }
@@ -123,6 +150,7 @@ impl Writes {
         let ticket = *write.ticket.get_or_insert_with(|| part.next_ticket());
         match leader.translate(write.request(session, ticket)) {
             Ok(request) => {
+                write.sent = write.sent.saturating_add(1);
                 write.attempts.in_flight = Some(out.send(write.part.shard, Subject::Write(id), &request))
             }
             Err(refusal) => self.hopeless(out, parts, id, refusal),
@@ -139,8 +167,15 @@ impl Writes {
         reply: Reply,
     ) -> Result<(), LinkError> {
         let write = self.0.get_mut(&id);
+        let written = match reply {
+            Reply::Written { revision, .. } => Some(Ok(revision)),
+            Reply::GuardFailed { failed, .. } => Some(Err(failed)),
+            _ => None,
+        };
         let is_done = match reply {
             Reply::PutDone { session, ticket, .. }
+            | Reply::Written { session, ticket, .. }
+            | Reply::GuardFailed { session, ticket, .. }
             | Reply::Deleted { session, ticket, .. }
             | Reply::Finished { session, ticket, .. } => write.is_some_and(|write| {
                 write.ticket == Some(ticket)
@@ -158,6 +193,15 @@ impl Writes {
         match (spec, parts.get_mut(part)) {
             (WriteSpec::Put { key, .. }, Some(part)) => _ = part.keys.insert(key),
             (WriteSpec::Delete { key }, Some(part)) => _ = part.keys.remove(&key),
+            (WriteSpec::Guarded(write), Some(part)) if matches!(written, Some(Ok(_))) => {
+                for change in write.as_ref().changes() {
+                    match change {
+                        Change::Ephemeral { key, .. } => part.keys.extend(Key::new(key)),
+                        Change::Delete { key } => _ = part.keys.remove(key),
+                        Change::Lasting { .. } => {}
+                    }
+                }
+            }
             (
                 WriteSpec::Note { holds, release: true, .. }
                 | WriteSpec::FinishRun { holds, .. }
@@ -166,7 +210,10 @@ impl Writes {
             ) => claims.released_by_write(out, parts, part, holds),
             _ => {}
         }
-        out.emit(Event::WriteDone { write: id, result: Ok(()) });
+        out.emit(match written {
+            Some(result) => Event::Written { write: id, result },
+            None => Event::WriteDone { write: id, result: Ok(()) },
+        });
         Ok(())
     }
 
@@ -174,15 +221,21 @@ impl Writes {
     fn refused(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId, refusal: Refusal) -> bool {
         let Some(write) = self.0.get_mut(&id) else { return false };
         match refusal {
+            Refusal::TicketFinished { outcome: Outcome::Unknown | Outcome::Done, .. }
+                if write.is_guarded() =>
+            {
+                self.hopeless(out, parts, id, refusal);
+                return false;
+            }
             Refusal::TicketFinished { ticket, outcome: Outcome::Done } if Some(ticket) == write.ticket => {
                 return true;
             }
             // An answer that got lost said no, and may have said why: ask again, under a new ticket. Another ticket is
             // named when the campaign of a proclamation is over.
             Refusal::TicketFinished { ticket, .. } if write.is_awaited() && Some(ticket) == write.ticket => {
-                write.ticket = None;
+                (write.ticket, write.sent) = (None, 0);
             }
-            _ if is_hopeless(&refusal) || write.is_awaited() && cluster_is_full(&refusal) => {
+            _ if is_hopeless(&refusal) || write.ends_at_limit(&refusal) => {
                 self.hopeless(out, parts, id, refusal);
                 return false;
             }

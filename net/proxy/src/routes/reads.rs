@@ -25,8 +25,8 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::read("/v1/locks/list", "List locks, elections and jobs.", list_locks),
         Operation::read("/v1/elections/leader", "Who leads an election.", leader)
             .refuses(&[Code::ClassMismatch]),
-        Operation::read("/v1/keys/get", "Read an ephemeral key.", get_key),
-        Operation::read("/v1/keys/list", "List ephemeral keys.", list_keys),
+        Operation::read("/v1/keys/get", "Read an ephemeral or lasting key.", get_key),
+        Operation::read("/v1/keys/list", "List ephemeral and lasting keys.", list_keys),
         Operation::read("/v1/notes/get", "Read the note of a key.", get_note),
         Operation::read("/v1/notes/list", "List notes.", list_notes),
         Operation::read("/v1/jobs/list", "List the newest run of each job.", list_jobs),
@@ -288,7 +288,11 @@ struct Item {
     key: Name,
     #[serde(flatten)]
     value: Shown,
+    /// It outlives sessions.
+    lasting: bool,
+    /// "0-0" for a lasting key.
     session_id: SessionName,
+    /// That of the session that wrote the key last.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
     /// The revision of the first put.
@@ -302,6 +306,7 @@ struct Item {
 impl From<ValueRow> for Item {
     fn from(row: ValueRow) -> Item {
         Item {
+            lasting: row.is_lasting(),
             key: Name(row.key),
             value: Shown(row.value),
             session_id: SessionName(row.session),

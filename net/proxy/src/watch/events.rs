@@ -55,7 +55,7 @@ impl<'a> Data<'a> {
         let has_fence = !matches!(what, Happened::Free { .. } | Happened::Retired { .. });
         Data {
             what: what.word(),
-            space: if what.is_of_value() { "ephemeral" } else { "lock" },
+            space: event.space(),
             key: event.key.as_deref().unwrap_or_default(),
             revision: Some(Digits(event.revision.0)),
             session_id: session_name(event.session),

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use palisade_types::access::Document;
+use palisade_types::write::WriteRef;
 use palisade_types::{
     Class, Cursor, DecodeError, LimitChanges, LogIndex, Name, NodeId, OperatorAct, PoolSize, Reader,
     RequestId, Selector, SessionId, SessionToken, Ticket, Writer,
@@ -117,11 +118,11 @@ impl Request {
                 w.bytes(value);
             }
             Request::Unwatch { watch } => w.u64(*watch),
-            _ => self.encode_job_or_pool(w),
+            _ => self.encode_rare(w),
         }
     }
 
-    fn encode_job_or_pool(&self, w: &mut Writer<'_>) {
+    fn encode_rare(&self, w: &mut Writer<'_>) {
         match self {
             Request::Once { session, ticket, key, slot, tries, wait }
             | Request::OnceOnOffer { session, ticket, key, slot, tries, wait } => {
@@ -150,7 +151,11 @@ impl Request {
                 w.u16(to.get());
                 w.name(key);
             }
-            other => unreachable!("{:?} is about no job or pool", other.kind()),
+            Request::Write { session, ticket, write } => {
+                put_claim(w, *session, *ticket);
+                w.0.extend_from_slice(write.as_ref().bytes());
+            }
+            other => unreachable!("{:?} is encoded by `encode_body`", other.kind()),
         }
     }
 
@@ -234,9 +239,12 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
             let (holds, release) = (Ticket(r.u64()?), r.bool("release")?);
             Request::SetNote { session, ticket, holds, release, value: value(&mut r)? }
         }
-        Kind::Once | Kind::OnceOnOffer | Kind::FinishRun | Kind::StopRun | Kind::AcquirePlace => {
-            of_job_or_pool(kind, &mut r)?
-        }
+        Kind::Once
+        | Kind::OnceOnOffer
+        | Kind::FinishRun
+        | Kind::StopRun
+        | Kind::AcquirePlace
+        | Kind::Write => decode_rare(kind, &mut r)?,
         Kind::ResizePool => Request::ResizePool {
             from: PoolSize::decode(&mut r)?,
             to: PoolSize::decode(&mut r)?,
@@ -273,7 +281,8 @@ fn class_of_acquire(r: &mut Reader<'_>) -> Result<Class, DecodeError> {
     }
 }
 
-fn of_job_or_pool(kind: Kind, r: &mut Reader<'_>) -> Result<Request, DecodeError> {
+/// Requests about jobs and pools, and writes.
+fn decode_rare(kind: Kind, r: &mut Reader<'_>) -> Result<Request, DecodeError> {
     let (session, ticket) = claim(r)?;
     Ok(match kind {
         Kind::Once | Kind::OnceOnOffer => {
@@ -285,6 +294,7 @@ fn of_job_or_pool(kind: Kind, r: &mut Reader<'_>) -> Result<Request, DecodeError
             }
         }
         Kind::FinishRun => Request::FinishRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? },
+        Kind::Write => Request::Write { session, ticket, write: WriteRef::decode(r)?.to_write() },
         Kind::StopRun => Request::StopRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? },
         _ => {
             let (class, on_death, wait, size) =

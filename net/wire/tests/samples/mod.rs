@@ -16,6 +16,7 @@ mod set_limits;
 mod shards;
 mod standbys;
 mod tokens;
+mod writes;
 
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
 use palisade_types::{
@@ -670,5 +671,5 @@ pub(crate) fn version_8() -> Vec<(String, Message)> {
         ("reply awaiting", Message::Reply(id, Reply::Awaiting { ask_again: vec![Ticket(9)] })),
         ("push awaited elsewhere", Message::Push(Push::AwaitedElsewhere { session })),
     ];
-    samples.map(|(name, message)| (name.to_owned(), message)).into()
+    [samples.map(|(name, message)| (name.to_owned(), message)).into(), writes::all()].concat()
 }

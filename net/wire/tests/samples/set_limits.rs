@@ -10,7 +10,8 @@ pub(crate) fn all() -> Vec<(String, Message)> {
     let values = [(ClusterLimit::Sessions, 1_000_000), (ClusterLimit::StateBytes, 4 << 30)];
     let changes = LimitChanges::new(values).expect("within bounds");
     let used = |limit| (limit == ClusterLimit::Sessions).then_some(7);
-    let report = Box::new(LimitsReport::new(revision, &ClusterLimits::default().with(&changes), used));
+    let report = LimitsReport::new(revision, &ClusterLimits::default().with(&changes), used);
+    let report = Box::new(report.in_version(palisade_types::ClusterVersion::LIMITS));
     let limits = Request::Read { consistency: read.consistency, query: Query::Limits };
     vec![
         (

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use palisade_types::access::{Need, Rights, Verb};
+use palisade_types::write::{Guard, WriteRef};
 use palisade_types::{Caller, Mutant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket};
 
 use super::Access;
@@ -22,6 +23,8 @@ pub enum Ask<'a> {
     Delete(&'a str),
     /// To change something as the holder under this ticket.
     AsHolder(Ticket),
+    /// To make a guarded write.
+    Write(WriteRef<'a>),
 }
 
 impl Access {
@@ -46,6 +49,7 @@ impl Machine {
                 return None;
             }
             Ask::Put(key) | Ask::Delete(key) => Need::Key(Verb::Put, key),
+            Ask::Write(write) => unmet_need(self.access.rights_of(owner)?, write)?,
             Ask::AsHolder(holds) => {
                 let claim = self.sessions.records[owner].open.find(holds)?;
                 Need::Key(Verb::Lock, &self.locks.records[self.claims.records[claim].lock].key)
@@ -60,6 +64,7 @@ impl Machine {
         let (session, ticket, ask) = match command {
             CommandRef::Put { session, ticket, key, .. } => (session, ticket, Ask::Put(key)),
             CommandRef::Delete { session, ticket, key } => (session, ticket, Ask::Delete(key)),
+            CommandRef::Write { session, ticket, write } => (session, ticket, Ask::Write(write)),
             CommandRef::Downgrade { session, ticket, holds }
             | CommandRef::Proclaim { session, ticket, leads: holds, .. }
             | CommandRef::SetNote { session, ticket, holds, .. } => (session, ticket, Ask::AsHolder(holds)),
@@ -130,4 +135,17 @@ impl Machine {
         let lock = &self.locks.records[self.claims.records[claim].lock];
         lock.is_job().then_some(lock.key.as_str())
     }
+}
+
+/// The first right that a write lacks. A guard reveals something about its key, so it needs a right too.
+fn unmet_need<'a>(rights: &Rights, write: WriteRef<'a>) -> Option<Need<'a>> {
+    let of_guards = write.guards().map(|guard| match guard {
+        Guard::Held { key, .. } if !rights.meet(Need::Key(Verb::Read, key)) => Need::Key(Verb::Lock, key),
+        guard => Need::Key(Verb::Read, guard.key()),
+    });
+    write
+        .changes()
+        .map(|change| Need::Key(Verb::Put, change.key()))
+        .chain(of_guards)
+        .find(|need| !rights.meet(*need))
 }

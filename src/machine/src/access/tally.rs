@@ -24,8 +24,8 @@ pub(crate) enum Use {
     Key,
     /// A claim in a queue, which is a key as well.
     Waiter,
-    /// A note or a job. If they counted as keys, a full prefix would refuse the claim that removes a note.
-    NoteOrJob,
+    /// A note, a job or a lasting key. If they counted as keys, a full prefix would refuse the claim that removes a note.
+    Kept,
 }
 
 type Usage = [i32; 4];
@@ -37,7 +37,7 @@ impl Use {
             Use::Session => ("sessions", bounds.sessions?),
             Use::Key => ("keys", bounds.keys?),
             Use::Waiter => ("waiters", bounds.waiters?),
-            Use::NoteOrJob => ("notes and jobs", bounds.keys?),
+            Use::Kept => ("notes, jobs and lasting keys", bounds.keys?),
         };
         (i64::from(usage[self as usize]) >= i64::from(bound)).then(|| Refusal::QuotaExceeded {
             what: LimitKind::AccessDocument.labelled(format!("the number of {what} {of} {whom:?}")),
@@ -128,6 +128,22 @@ impl Access {
         let bounds = self.rights_of(session)?.bounds();
         self.over_name(self.caller_of(session).name(), bounds, what).or_else(|| self.over_prefix(key, what))
     }
+
+    /// The same for several keys that come together. A lasting key counts for no name.
+    pub(crate) fn over_bounds_of_all(&mut self, session: Slot, keys: &[(&str, Use)]) -> Option<Refusal> {
+        let (&(key, what), others) = keys.split_first().filter(|_| self.has_bounds())?;
+        let owner = matches!(what, Use::Key).then_some(session);
+        let refusal = match owner {
+            Some(owner) => self.over_bounds(owner, key, what),
+            None => self.over_prefix(key, what),
+        };
+        refusal.or_else(|| {
+            self.add(owner, key, what, 1);
+            let refusal = self.over_bounds_of_all(session, others);
+            self.add(owner, key, what, -1);
+            refusal
+        })
+    }
 }
 
 impl Machine {
@@ -184,11 +200,11 @@ impl Machine {
             let lock = &self.locks.records[slot];
             usage[Use::Key as usize] += (self.holding(slot) + lock.queue.len) as i32;
             usage[Use::Waiter as usize] += lock.queue.len as i32;
-            usage[Use::NoteOrJob as usize] += i32::from(lock.has_note) + i32::from(lock.role != Role::Lock);
+            usage[Use::Kept as usize] += i32::from(lock.has_note) + i32::from(lock.role != Role::Lock);
         }
-        for _ in self.values.after(prefix, None) {
+        for (_, value) in self.values.after(prefix, None) {
             budget.one().await;
-            usage[Use::Key as usize] += 1;
+            usage[if value.is_lasting() { Use::Kept } else { Use::Key } as usize] += 1;
         }
         usage
     }

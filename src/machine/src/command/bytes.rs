@@ -29,6 +29,7 @@
 //! 23 stop run     as 20
 //! 24 acquire place   session, ticket u64, flags u8 (as of an acquire, never shared), size u16, key name, resource name?
 //! 25 date         ms u64
+//! 26 write        session, ticket u64, and the rest as in `palisade_types::write`
 //! session: shard u32, opened u64
 //! ```
 
@@ -36,6 +37,7 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
+use palisade_types::write::{Write, WriteRef};
 use palisade_types::{
     ActRef, Cause, Class, ClusterVersion, DecodeError, LogIndex, Mode, NameError, OnDeath, PoolSize, Reader,
     SessionId, SessionToken, ShardId, Ticket, Writer,
@@ -68,6 +70,7 @@ const ONCE_ON_OFFER: u8 = 22;
 const STOP_RUN: u8 = 23;
 const ACQUIRE_PLACE: u8 = 24;
 const DATE: u8 = 25;
+const WRITE: u8 = 26;
 
 const CAUSE_CLOSED: u8 = 1;
 const CAUSE_EXPIRED: u8 = 2;
@@ -85,9 +88,10 @@ const OPEN_BYTES_MAX: usize = 1 + 16 + 4 + 2 * NAME_FIELD_MAX;
 const ACQUIRE_BYTES_MAX: usize = 1 + SESSION_BYTES + 8 + 1 + 2 + 2 * NAME_FIELD_MAX;
 pub(super) const OPERATOR_BYTES_MAX: usize = 1 + 2 * NAME_FIELD_MAX + ActRef::BYTES_MAX;
 const PUT_BYTES_MAX: usize = 1 + CLAIM_BYTES + NAME_FIELD_MAX + 4 + VALUE_BYTES_MAX;
-pub(super) const CAMPAIGN_BYTES_MAX: usize = PUT_BYTES_MAX + 1;
+const CAMPAIGN_BYTES_MAX: usize = PUT_BYTES_MAX + 1;
+pub(super) const WRITE_BYTES_MAX: usize = 1 + CLAIM_BYTES + Write::ENCODED_MAX;
 const _: () = assert!(OPERATOR_BYTES_MAX > OPEN_BYTES_MAX && OPERATOR_BYTES_MAX > ACQUIRE_BYTES_MAX);
-const _: () = assert!(PUT_BYTES_MAX > OPERATOR_BYTES_MAX);
+const _: () = assert!(WRITE_BYTES_MAX > CAMPAIGN_BYTES_MAX && PUT_BYTES_MAX > OPERATOR_BYTES_MAX);
 pub(super) const ROLL_BYTES_MAX: usize = 3 + 16 * LEADERSHIPS_MAX;
 const _: () = assert!(PUT_BYTES_MAX > ROLL_BYTES_MAX && ROLL_BYTES_MAX >= 3 + 8 * HEARD_MAX);
 
@@ -201,6 +205,10 @@ impl<'a> CommandRef<'a> {
                 let flags = flags_of_acquire(class, Mode::Exclusive, wait, on_death);
                 put_place(&mut w, flags, size, key, resource);
             }
+            CommandRef::Write { session, ticket, write } => {
+                put_claim(&mut w, WRITE, session, ticket);
+                w.0.extend_from_slice(write.bytes());
+            }
             CommandRef::Date { ms } => w.0.extend([DATE].into_iter().chain(ms.to_le_bytes())),
             CommandRef::Named { bytes } => w.0.extend([NAMED].iter().chain(bytes)),
             CommandRef::Heard { sessions } => put_list(&mut w, HEARD, sessions),
@@ -301,6 +309,10 @@ impl<'a> CommandRef<'a> {
             kind @ (FINISH_RUN | STOP_RUN) => {
                 let ((session, ticket), stopped) = (get_claim(&mut r)?, kind == STOP_RUN);
                 CommandRef::FinishRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()?, stopped }
+            }
+            WRITE => {
+                let (session, ticket) = get_claim(&mut r)?;
+                CommandRef::Write { session, ticket, write: WriteRef::decode(&mut r)? }
             }
             ACQUIRE_PLACE => get_place(&mut r)?,
             DATE => CommandRef::Date { ms: r.u64()? },

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::num::NonZeroU16;
 
+use palisade_types::write::Write;
 use palisade_types::{
     Cause, Class, ClusterVersion, DecodeError, Key, Mode, Name, OnDeath, OperatorAct, PoolSize, SessionId,
     SessionToken, Ticket, Value,
@@ -200,6 +201,8 @@ pub enum Command {
         /// What becomes of the place should the session die with it.
         on_death: OnDeath,
     },
+    /// Changes keys together, if all guards are true.
+    Write { session: SessionId, ticket: Ticket, write: Write },
     /// Says what the leader's wall clock shows. It dates records, and decides nothing.
     Date {
         /// Since 1970.
@@ -214,7 +217,7 @@ pub enum Command {
 
 impl Command {
     /// No command has more bytes than this, not counting a caller that it names.
-    pub const BYTES_MAX: usize = bytes::CAMPAIGN_BYTES_MAX;
+    pub const BYTES_MAX: usize = bytes::WRITE_BYTES_MAX;
     /// No command but those that carry a value, and those of roll calls, has more bytes than this.
     pub const PLAIN_BYTES_MAX: usize = bytes::OPERATOR_BYTES_MAX;
     /// No command of a roll call has more bytes than this.
@@ -289,6 +292,9 @@ impl Command {
             Command::AcquirePlace { session, ticket, ref key, class, ref resource, size, wait, on_death } => {
                 let resource = resource.as_deref();
                 CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death }
+            }
+            Command::Write { session, ticket, ref write } => {
+                CommandRef::Write { session, ticket, write: write.as_ref() }
             }
             Command::Date { ms } => CommandRef::Date { ms },
             Command::Named { ref bytes } => CommandRef::Named { bytes },
@@ -366,6 +372,9 @@ impl CommandRef<'_> {
             CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death } => {
                 let (key, resource) = (Key::new(key)?, resource.map(Name::new).transpose()?);
                 Command::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death }
+            }
+            CommandRef::Write { session, ticket, write } => {
+                Command::Write { session, ticket, write: write.to_write() }
             }
             CommandRef::Date { ms } => Command::Date { ms },
             CommandRef::Named { bytes } => Command::Named { bytes: crate::Named::decode(bytes)?.to_bytes() },

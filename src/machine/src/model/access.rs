@@ -43,6 +43,9 @@ impl Model {
             Command::Put { session, ticket, key, .. } | Command::Delete { session, ticket, key } => {
                 (session, ticket, Verb::Put, key)
             }
+            Command::Write { session, ticket, write } => {
+                return self.forbid_ticket(session, ticket, self.may_not_write(session, &write)?);
+            }
             Command::Downgrade { session, ticket, holds }
             | Command::Proclaim { session, ticket, leads: holds, .. }
             | Command::SetNote { session, ticket, holds, .. } => (
@@ -53,10 +56,14 @@ impl Model {
             ),
             _ => return None,
         };
+        self.forbid_ticket(session, ticket, self.lacks(self.caller_of(session), Need::Key(verb, &key))?)
+    }
+
+    /// Only a new ticket is refused for lack of a right.
+    fn forbid_ticket(&mut self, session: SessionId, ticket: Ticket, refusal: Refusal) -> Option<Refusal> {
         if self.not_new(session, ticket).is_some() {
             return None;
         }
-        let refusal = self.lacks(self.caller_of(session), Need::Key(verb, &key))?;
         self.finish(session, ticket, Outcome::Refused);
         Some(refusal)
     }

@@ -5,6 +5,7 @@ use alloc::format;
 use palisade_types::access::{Bounds, Limit};
 
 use super::rights::pieces;
+use super::values::LASTING;
 use super::*;
 
 type Bound = fn(Bounds) -> Option<u32>;
@@ -52,14 +53,17 @@ impl Model {
         self.over_name(caller, "sessions", |b| b.sessions, self.sessions.iter().map(|s| s.id))
     }
 
-    /// Ephemeral keys of an ended session count under their prefix, but no longer for its name.
-    pub(super) fn too_many_keys(&self, session: SessionId, key: &Key) -> Option<Refusal> {
+    /// Ephemeral keys of an ended session count under their prefix, but no longer for its name. `before` are the
+    /// keys that the same command has added already.
+    pub(super) fn too_many_keys(&self, session: SessionId, key: &Key, before: &[&Key]) -> Option<Refusal> {
         self.bounds().first()?;
-        let values = self.values.sorted();
+        let mut values = self.values.sorted();
+        values.retain(|row| row.session != LASTING);
         let claims = self
             .locks
             .iter()
-            .flat_map(|(key, lock)| lock.holders.iter().chain(&lock.queue).map(move |c| (key, c.session)));
+            .flat_map(|(key, lock)| lock.holders.iter().chain(&lock.queue).map(move |c| (key, c.session)))
+            .chain(before.iter().map(|key| (*key, session)));
         let users = claims
             .clone()
             .map(|claim| claim.1)
@@ -75,20 +79,21 @@ impl Model {
             .or_else(|| self.over_prefix(key, "waiters", |b| b.waiters, all.map(|waiter| waiter.0)))
     }
 
-    pub(super) fn too_many_notes_and_jobs(&self, key: &Key) -> Option<Refusal> {
+    pub(super) fn too_many_kept(&self, key: &Key, before: &[&Key]) -> Option<Refusal> {
         let notes = self.locks.iter().filter(|(_, lock)| lock.note.is_some());
         let jobs = self.locks.iter().filter(|(_, lock)| !lock.runs.is_empty() || lock.size.is_some());
-        self.over_prefix(key, "notes and jobs", |b| b.keys, notes.chain(jobs).map(|(key, _)| key))
+        let values = self.values.sorted();
+        let lasting = values.iter().filter(|row| row.session == LASTING).map(|row| &row.key);
+        let keys = notes.chain(jobs).map(|(key, _)| key).chain(lasting).chain(before.iter().copied());
+        self.over_prefix(key, "notes, jobs and lasting keys", |b| b.keys, keys)
     }
 
     /// The limit that a claim would exceed.
     pub(super) fn too_many_for(&self, key: &Key, claim: &Claim) -> Option<Refusal> {
         let further = match self.locks.get(key) {
             Some(_) => self.too_many_waiters(claim.session, key).filter(|_| !self.may_enter(key, claim.mode)),
-            None => {
-                self.too_many_notes_and_jobs(key).filter(|_| claim.once.is_some() || claim.pool.is_some())
-            }
+            None => self.too_many_kept(key, &[]).filter(|_| claim.once.is_some() || claim.pool.is_some()),
         };
-        self.too_many_keys(claim.session, key).or(further)
+        self.too_many_keys(claim.session, key, &[]).or(further)
     }
 }

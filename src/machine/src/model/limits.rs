@@ -23,7 +23,7 @@ impl Model {
             return Reply::Refused(refusal);
         }
         let present = self.limits_changed;
-        if changes.iter().all(|(limit, value)| self.limits.get(limit) == value) {
+        if changes.iter().all(|(limit, value)| self.limit(limit) == value) {
             return Reply::OperatorDone { action: present };
         }
         if expected != present {
@@ -33,12 +33,21 @@ impl Model {
             return Reply::Refused(Refusal::BadRequest { reason });
         }
         (self.limits, self.limits_changed) = (self.limits.with(changes), self.now);
+        let lasting_keys = changes.iter().find(|(limit, _)| *limit == ClusterLimit::LastingKeys);
+        self.lasting_keys = lasting_keys.map_or(self.lasting_keys, |(_, value)| value);
         Reply::OperatorDone { action: self.now }
+    }
+
+    fn limit(&self, limit: ClusterLimit) -> u64 {
+        match limit {
+            ClusterLimit::LastingKeys => self.lasting_keys,
+            _ => self.limits.get(limit),
+        }
     }
 
     /// See `Machine::limits`.
     pub fn limits(&self) -> LimitsReport {
-        LimitsReport::new(self.limits_changed, &self.limits, |limit| {
+        let mut report = LimitsReport::new(self.limits_changed, &self.limits, |limit| {
             let count = match limit {
                 ClusterLimit::StateBytes => return Some(self.state_bytes()),
                 ClusterLimit::Sessions => self.sessions.len(),
@@ -46,9 +55,13 @@ impl Model {
                 ClusterLimit::Claims => self.locks.values().map(|l| l.holders.len() + l.queue.len()).sum(),
                 ClusterLimit::EndedSessions => self.ended.len(),
                 ClusterLimit::ResourceClaims => self.resources.len(),
+                ClusterLimit::LastingKeys => self.values.of(values::LASTING),
                 _ => return None,
             };
             Some(count as u64)
-        })
+        });
+        report.rows.retain(|row| row.limit != ClusterLimit::LastingKeys || self.version.0 >= 7);
+        report.rows.iter_mut().for_each(|row| row.value = self.limit(row.limit));
+        report
     }
 }

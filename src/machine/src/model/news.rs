@@ -38,7 +38,7 @@ impl Model {
     }
 
     /// What who watches from the beginning knows of keys: who holds what, what leaders say, and the
-    /// ephemeral keys; as rows of a present state.
+    /// keys with values; as rows of a present state.
     pub fn present(&self) -> Vec<Event> {
         let mut rows = Vec::new();
         let row = |key: &Key, session, owner: &Option<Name>, what| Event {

@@ -3,7 +3,7 @@
 use super::*;
 use palisade_types::{NoteRow, RunState};
 
-fn quota(what: &str, limit: u64) -> Refusal {
+pub(super) fn quota(what: &str, limit: u64) -> Refusal {
     Refusal::QuotaExceeded { what: what.to_string(), limit }
 }
 
@@ -130,7 +130,7 @@ impl Model {
                 None
             } else if before == 0 && notes == 100_000 {
                 Some(quota("the number of notes", 100_000))
-            } else if let Some(refusal) = model.too_many_notes_and_jobs(key).filter(|_| before == 0) {
+            } else if let Some(refusal) = model.too_many_kept(key, &[]).filter(|_| before == 0) {
                 Some(refusal)
             } else if bytes + record + after - before > share {
                 Some(quota("the size of all notes in bytes", share))

@@ -29,6 +29,11 @@ impl Model {
         }
     }
 
+    /// How a ticket of a live session has finished, as far as that is remembered.
+    pub fn outcome_of(&self, session: SessionId, ticket: Ticket) -> Option<Outcome> {
+        Model::outcome(self.live(session)?, ticket)
+    }
+
     /// The answer to the command that is being applied, if its ticket is finished.
     pub(super) fn repeated(&self, s: &Session, ticket: Ticket) -> Option<Reply> {
         let (outcome, asked) = (Model::outcome(s, ticket)?, self.asked());

@@ -1,13 +1,22 @@
-//! Ephemeral keys in the naive machine: one vector, in the order in which they were put.
+//! Ephemeral and lasting keys in the naive machine: one vector, in the order in which they were put.
 
 use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use palisade_types::{Cause, Happened, Key, Outcome, Refusal, Reply, SessionId, Ticket, ValueRow};
+use palisade_types::{
+    Cause, Happened, Key, LogIndex, Outcome, Refusal, Reply, SessionId, ShardId, Ticket, ValueRow,
+};
 
 use super::{Model, bad_ticket, tickets_full};
-use crate::Applied;
+
+/// What a lasting key has in place of a session.
+pub(super) const LASTING: SessionId = SessionId { shard: ShardId(0), opened: LogIndex(0) };
+
+/// What a key counts in the account of the state.
+pub(super) fn cost(key: &str, value: &[u8]) -> u64 {
+    192 + key.len() as u64 + value.len() as u64
+}
 
 /// The rows as they are read, and the keys of the dead, first to go first.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +26,7 @@ pub(super) struct Values {
 }
 
 impl Values {
-    fn find(&self, key: &str) -> Option<&ValueRow> {
+    pub(super) fn find(&self, key: &str) -> Option<&ValueRow> {
         self.rows.iter().find(|row| row.key.as_str() == key)
     }
 
@@ -40,7 +49,12 @@ impl Values {
 
     /// What they count in the account of the state.
     pub(super) fn cost(&self) -> u64 {
-        self.rows.iter().map(|row| 192 + row.key.len() as u64 + row.value.len() as u64).sum()
+        self.rows.iter().map(|row| cost(&row.key, &row.value)).sum()
+    }
+
+    /// The same of the lasting keys alone.
+    pub(super) fn lasting_cost(&self) -> u64 {
+        self.rows.iter().filter(|row| row.session == LASTING).map(|row| cost(&row.key, &row.value)).sum()
     }
 
     /// How many keys of the dead are still there.
@@ -76,14 +90,7 @@ impl Values {
 }
 
 impl Model {
-    pub(super) fn put(
-        &mut self,
-        at: Applied,
-        session: SessionId,
-        ticket: Ticket,
-        key: Key,
-        value: &[u8],
-    ) -> Reply {
+    pub(super) fn put(&mut self, session: SessionId, ticket: Ticket, key: Key, value: &[u8]) -> Reply {
         if let Some(reply) = self.not_new(session, ticket) {
             return reply;
         }
@@ -94,32 +101,37 @@ impl Model {
                 self.over_quota((value.len() - row.value.len()) as u64)
             }
             Some(_) => None,
-            None => {
-                let more = 192 + key.len() as u64 + value.len() as u64;
-                self.full(session)
-                    .or_else(|| self.over_quota(more))
-                    .or_else(|| self.too_many_keys(session, &key))
-            }
+            None => self
+                .full(session)
+                .or_else(|| self.over_quota(cost(&key, value)))
+                .or_else(|| self.too_many_keys(session, &key, &[])),
         };
         if let Some(refusal) = refusal {
             self.finish(session, ticket, Outcome::Refused);
             return Reply::Refused(refusal);
         }
         self.finish(session, ticket, Outcome::Done);
-        self.values.remove(&key);
-        let row = ValueRow {
-            key,
-            value: value.into(),
-            session,
-            owner: self.live(session).and_then(|s| s.owner.clone()),
-            created: known.map_or(at.index, |row| row.created),
-            modified: at.index,
-            ending: false,
-        };
-        let what = Happened::Put { created: row.created, value: row.value.clone() };
-        self.tell(Some(&row.key), session, row.owner.as_ref(), what);
-        self.values.rows.push(row);
-        Reply::PutDone { session, ticket, revision: at.index }
+        self.set(session, session, key, value);
+        Reply::PutDone { session, ticket, revision: self.now }
+    }
+
+    /// A writer gives a key a value, and makes it a key of this session, or a lasting key.
+    pub(super) fn set(&mut self, writer: SessionId, session: SessionId, key: Key, value: &[u8]) {
+        let created = self.values.remove(&key).map_or(self.now, |row| row.created);
+        let owner = self.live(writer).and_then(|s| s.owner.clone());
+        self.tell(Some(&key), session, owner.as_ref(), Happened::Put { created, value: value.into() });
+        let (value, modified) = (value.into(), self.now);
+        self.values.rows.push(ValueRow { key, value, session, owner, created, modified, ending: false });
+    }
+
+    /// A writer deletes a key. Returns whether the key existed.
+    pub(super) fn unset(&mut self, writer: SessionId, key: &Key) -> bool {
+        let Some(row) = self.values.remove(key) else { return false };
+        let owner = self
+            .live(if row.session == LASTING { writer } else { row.session })
+            .and_then(|s| s.owner.clone());
+        self.tell(Some(key), row.session, owner.as_ref(), Happened::Deleted);
+        true
     }
 
     pub(super) fn delete(&mut self, session: SessionId, ticket: Ticket, key: &Key) -> Reply {
@@ -131,11 +143,7 @@ impl Model {
             return Reply::Refused(other(&row));
         }
         self.finish(session, ticket, Outcome::Done);
-        let removed = self.values.remove(key);
-        if let Some(row) = &removed {
-            self.tell(Some(key), session, row.owner.as_ref(), Happened::Deleted);
-        }
-        Reply::Deleted { session, ticket, existed: removed.is_some() }
+        Reply::Deleted { session, ticket, existed: self.unset(session, key) }
     }
 
     /// The answer to a command of one step whose session or ticket alone decides it.
@@ -155,8 +163,13 @@ impl Model {
 
     /// Why a session may have no key more.
     pub(super) fn full(&self, session: SessionId) -> Option<Refusal> {
+        self.full_with(session, 0)
+    }
+
+    /// The same once it has so many more.
+    pub(super) fn full_with(&self, session: SessionId, more: usize) -> Option<Refusal> {
         let limit = self.limits.keys_per_session;
-        let keys = self.claims_of(session).len() + self.values.of(session);
+        let keys = self.claims_of(session).len() + self.values.of(session) + more;
         let what = "keys held, awaited or put".to_string();
         (keys >= limit as usize).then_some(Refusal::SessionFull { what, limit: limit.into() })
     }
@@ -182,6 +195,6 @@ impl Model {
     }
 }
 
-fn other(row: &ValueRow) -> Refusal {
+pub(super) fn other(row: &ValueRow) -> Refusal {
     Refusal::OwnedByOther { session: row.session, owner: row.owner.clone() }
 }

@@ -35,6 +35,7 @@ pub(crate) struct Freeze {
     access: Option<v3::Access>,
     limits: Option<v4::Limits>,
     longest_ttl_ms: Option<u32>,
+    writes: Option<v5::Writes>,
 }
 
 impl Machine {
@@ -63,6 +64,7 @@ impl Machine {
             access,
             limits: (format >= 4).then(|| self.limits_record()),
             longest_ttl_ms: (format >= 5).then_some(self.longest_ttl_opened_ms),
+            writes: (format >= 5).then(|| self.writes_record()),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -78,6 +80,7 @@ impl Machine {
         self.jobs.freeze();
         self.access.callers.freeze();
         self.lost.freeze();
+        self.receipts.freeze();
         self.pools.sizes.freeze();
     }
 
@@ -104,6 +107,7 @@ impl Machine {
         self.jobs.thaw(garbage);
         self.access.callers.thaw(garbage);
         self.lost.thaw(garbage);
+        self.receipts.thaw(garbage);
         self.pools.sizes.thaw(garbage);
     }
 
@@ -219,6 +223,8 @@ impl Machine {
             section::LOST => self.lost_chunk(BYTES),
             section::POOLS => self.pool_chunk(BYTES),
             section::LONGEST_TTL => freeze.longest_ttl_ms.take().map(|ms| chunk(at, &Vec::from([ms]))),
+            section::WRITES => freeze.writes.take().map(|writes| chunk(at, &Vec::from([writes]))),
+            section::RECEIPTS => self.receipt_chunk(BYTES),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

@@ -1,6 +1,8 @@
 //! The machine of a snapshot's records: places, links and indexes. Nothing is followed before it is known to
 //! lead to a record, and nothing that could go round in circles is followed further than it says.
 
+use palisade_types::ClusterVersion;
+
 use super::SnapshotFault;
 use super::restore::Seen;
 use crate::claims::{Claim, List, State};
@@ -207,7 +209,7 @@ impl Machine {
 
     /// Sessions count their ephemeral keys.
     async fn link_values(&mut self, budget: &mut StepBudget) -> Checked {
-        let Machine { values, sessions, .. } = self;
+        let Machine { values, sessions, version, .. } = self;
         for (session, count) in values.owners() {
             budget.one().await;
             let slot = found(sessions.find(session), "an ephemeral key is of no session")?;
@@ -219,6 +221,11 @@ impl Machine {
             budget.one().await;
             let fits = value.ending.is_none() || sessions.find(value.session).is_none();
             require(fits, "an ephemeral key goes, and its session lives")?;
+            let may_last = value.ending.is_none() && *version >= ClusterVersion::WRITES;
+            require(
+                may_last || !value.is_lasting(),
+                "a lasting key is to go, or is older than lasting keys",
+            )?;
         }
         Ok(())
     }

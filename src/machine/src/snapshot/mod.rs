@@ -76,7 +76,9 @@ pub(crate) mod section {
     pub(crate) const POOLS: u16 = 30;
     /// Only from format 5 on: see [`super::v5`].
     pub(crate) const LONGEST_TTL: u16 = 31;
-    pub(crate) const LAST: u16 = LONGEST_TTL;
+    pub(crate) const WRITES: u16 = 32;
+    pub(crate) const RECEIPTS: u16 = 33;
+    pub(crate) const LAST: u16 = RECEIPTS;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }

@@ -196,6 +196,7 @@ impl Restore {
         self.missing[usize::from(section::ACCESS)] = u64::from(format_at(self.machine.version) >= 3);
         self.missing[usize::from(section::LIMITS)] = u64::from(format_at(self.machine.version) >= 4);
         self.missing[usize::from(section::LONGEST_TTL)] = u64::from(format_at(self.machine.version) >= 5);
+        self.missing[usize::from(section::WRITES)] = u64::from(format_at(self.machine.version) >= 5);
         self.has_head = true;
         Ok(1)
     }
@@ -315,6 +316,14 @@ fn take_uncounted(
             m.longest_ttl_opened_ms = ms;
             true
         }),
+        section::WRITES => to.all(FIELD, v5::writes, |(lasting_keys_max, receipts)| {
+            missing[usize::from(section::RECEIPTS)] = receipts;
+            m.lasting_keys_max = lasting_keys_max;
+            true
+        }),
+        section::RECEIPTS => {
+            to.all("receipts do not fit their session", v5::receipts, |it| m.restore_receipts(it))
+        }
         _ => to.all("lost claims do not fit their session", v4::lost, |lost| m.restore_lost(lost)),
     }
 }

@@ -2,8 +2,9 @@
 
 use super::*;
 use alloc::vec;
-use palisade_types::limits::VALUE_BYTES_MAX;
+use palisade_types::limits::{VALUE_BYTES_MAX, WRITE_BYTES_MAX, WRITE_CHANGES_MAX, WRITE_GUARDS_MAX};
 use palisade_types::name::NAME_BYTES_MAX;
+use palisade_types::write::{Change, Guard};
 use palisade_types::{DecodeError, Epoch, Mode, OnDeath, OperatorAct, Value};
 
 fn operator(act: OperatorAct, release_now: u32) -> Command {
@@ -88,6 +89,8 @@ fn samples() -> Vec<Command> {
         },
         pools::resize(&caller, "gpus", 8, 10_000),
         Command::Date { ms: pools::DATE },
+        writes::write(session, 9, &[], &[writes::set("k")]),
+        longest_write(session),
         Command::Cancel { session, ticket, timeout: true },
         Command::Cancel { session, ticket, timeout: false },
         operator(OperatorAct::ReportDead { session }, 50),
@@ -101,6 +104,17 @@ fn samples() -> Vec<Command> {
         set_limits::set(&rights::admin(), &[(palisade_types::ClusterLimit::Claims, 9)], 7),
         names::deed(&rights::admin(), crate::Deed::SetAccess { document, if_revision: Some(LogIndex(7)) }),
     ]
+}
+
+fn longest_write(session: SessionId) -> Command {
+    let guards = [Guard::Revision { key: "g", modified: LogIndex(7) }; WRITE_GUARDS_MAX];
+    let value = &[7; (WRITE_BYTES_MAX - WRITE_GUARDS_MAX) / WRITE_CHANGES_MAX - 1];
+    writes::write(
+        session,
+        9,
+        &guards,
+        &["a", "b", "c", "d", "e", "f", "g", "h"].map(|key| Change::Ephemeral { key, value }),
+    )
 }
 
 #[test]

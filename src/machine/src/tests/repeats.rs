@@ -204,7 +204,7 @@ fn the_sessions_of_one_token_keep_their_own_ends_until_they_are_forgotten() {
     assert_eq!(w.machine.ended(stray), None);
 }
 
-/// Digests of every kind of request, a token with three sessions, and a long TTL that no live session has.
+/// Digests of every kind of request, a token with three sessions, a long TTL that no live session has, and a lasting key.
 pub(super) fn some_of_everything() -> World {
     let mut w = world_at(ClusterVersion::REPEATS);
     let a = busy_session(&mut w);
@@ -216,16 +216,29 @@ pub(super) fn some_of_everything() -> World {
         w.end(session, EXPIRED, 0);
     }
     w.open(2);
+    w.does(&golden_write(a));
+    w.does(&set_limits::set(&rights::admin(), &[(palisade_types::ClusterLimit::LastingKeys, 7)], 0));
     w
+}
+
+fn golden_write(session: SessionId) -> Command {
+    writes::write(session, 14, &[], &[writes::set("lasting")])
 }
 
 const GOLDEN_KINDS: [usize; 6] = [0, 5, 6, 8, 14, 15];
 
 #[test]
-fn the_golden_file_of_format_5_knows_its_repeats_and_its_longest_ttl() {
+fn the_golden_file_of_format_5_knows_its_repeats_its_longest_ttl_and_its_lasting_keys() {
     let mut machine = snapshot_damage::read_and_write_again(include_bytes!("snapshot_v5.golden"));
     assert_eq!(machine.longest_ttl_ms(), 600_000);
     let a = machine.session_by_token(SessionToken(1)).unwrap().session;
+    let row = machine.get(&name("lasting")).filter(|row| row.is_lasting()).unwrap();
+    let written = Reply::Written { session: a, ticket: Ticket(14), revision: row.modified };
+    let at = Applied { index: machine.applied().next(), clock_ms: 0 };
+    let (mut bytes, mut effects) = (Vec::new(), Vec::new());
+    golden_write(a).encode(&mut bytes);
+    machine.apply(at, &bytes, &mut effects).unwrap();
+    assert_eq!((effects, machine.lasting_keys_max), (Vec::from([Effect::Reply(written)]), 7));
     for (ticket, kind) in (8..).zip(GOLDEN_KINDS) {
         let repeat = &successes(a, ticket)[kind];
         assert_eq!(notes::alone(&mut machine, repeat), Some(finished(ticket, Outcome::Done)), "{repeat:?}");

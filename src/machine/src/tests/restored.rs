@@ -186,7 +186,8 @@ fn lasting(m: &Machine) -> BTreeSet<(Key, alloc::string::String)> {
         .map(|((key, epoch), run)| (key.clone(), format!("{epoch} {} {:?}", run.slot, run.state)));
     let pools = m.pools.sizes.iter().map(|(key, size)| (key.clone(), format!("{size:?}")));
     let resources = m.resources.iter().map(|(_, resource, key)| (resource.clone(), format!("of {key}")));
-    closed.chain(notes).chain(runs).chain(pools).chain(resources).collect()
+    let keys = m.list_values("", None, 1_000).0.into_iter().map(|row| (row.key.clone(), format!("{row:?}")));
+    closed.chain(keys).chain(notes).chain(runs).chain(pools).chain(resources).collect()
 }
 
 #[test]

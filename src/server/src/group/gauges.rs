@@ -68,6 +68,9 @@ impl Group {
         metrics.expiry_lag_ms.set(shard.expiry_lag().as_millis() as u64);
         metrics.values.set(counts.values);
         metrics.value_bytes.set(counts.value_bytes);
+        let lasting = shard.machine().lasting_counts();
+        metrics.lasting_keys.set(lasting.keys);
+        metrics.lasting_bytes.set(lasting.bytes);
         let kept = shard.machine().note_and_job_counts();
         metrics.notes.set(kept.notes);
         metrics.note_bytes.set(kept.note_bytes);

@@ -57,6 +57,9 @@ impl Lead {
             | Request::Once { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Lock(key))?,
             Request::Put { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Put(key))?,
             Request::Delete { session, ticket, ref key } => of_session(session, ticket, Ask::Delete(key))?,
+            Request::Write { session, ticket, ref write } => {
+                of_session(session, ticket, Ask::Write(write.as_ref()))?
+            }
             Request::Downgrade { session, ticket, holds }
             | Request::Proclaim { session, ticket, leads: holds, .. }
             | Request::SetNote { session, ticket, holds, .. } => {
@@ -123,12 +126,10 @@ impl Lead {
         }
         match (replica.machine.objection(session, ticket, ask), ask) {
             (Some(refusal), _) => Err(refusal),
-            (None, Ask::Lock(key) | Ask::Put(key) | Ask::Delete(key))
-                if !replica.machine.has_seen(session, ticket) =>
-            {
-                Ok(Some(key))
-            }
-            (None, _) => Ok(None),
+            (None, _) if replica.machine.has_seen(session, ticket) => Ok(None),
+            (None, Ask::Lock(key) | Ask::Put(key) | Ask::Delete(key)) => Ok(Some(key)),
+            (None, Ask::Write(write)) => Ok(Some(write.first_key())),
+            (None, Ask::AsHolder(_)) => Ok(None),
         }
     }
 }

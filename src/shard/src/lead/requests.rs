@@ -41,6 +41,7 @@ impl Lead {
             | Request::FinishRun { .. }
             | Request::StopRun { .. } => replica.requires(ClusterVersion::NOTES)?,
             Request::AcquirePlace { .. } => self.requires(replica, ClusterVersion::POOLS)?,
+            Request::Write { .. } => self.requires(replica, ClusterVersion::WRITES)?,
             _ => {}
         }
         if let Some(session) = request.session() {
@@ -168,7 +169,7 @@ impl Lead {
                 )
             }
             Request::SetLimits { changes, if_revision } => {
-                self.requires(replica, ClusterVersion::LIMITS)?;
+                self.requires(replica, changes.min_version())?;
                 self.submit_deed(
                     replica,
                     conn,
@@ -189,7 +190,7 @@ impl Lead {
         }
     }
 
-    /// Takes a request about a note, a job or a pool.
+    /// Takes a write, or a request about a note, a job or a pool.
     fn take_kept(
         &mut self,
         replica: &Replica,
@@ -202,6 +203,9 @@ impl Lead {
         let (command, priority, wait_until) = match *request {
             Request::SetNote { session, ticket, holds, ref value, release } => {
                 (CommandRef::SetNote { session, ticket, holds, value, release }, Priority::Value, None)
+            }
+            Request::Write { session, ticket, ref write } => {
+                (CommandRef::Write { session, ticket, write: write.as_ref() }, Priority::Value, None)
             }
             Request::Once { session, ticket, ref key, ref slot, tries, wait }
             | Request::OnceOnOffer { session, ticket, ref key, ref slot, tries, wait } => {

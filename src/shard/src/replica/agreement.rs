@@ -119,6 +119,12 @@ fn numbers(effect: &Effect) -> [u64; 5] {
         | Effect::SlotOver { session, ticket, run } => {
             of_claim(20, session, ticket, [run.epoch.0, u64::from(run.state.number())])
         }
+        Effect::Reply(Reply::Written { session, ticket, revision }) => {
+            of_claim(40, session, ticket, [revision.0, 0])
+        }
+        Effect::Reply(Reply::GuardFailed { session, ticket, failed }) => {
+            of_claim(41, session, ticket, [failed.guard.into(), failed.modified.0])
+        }
         // Refusals, for the most part: that one was refused is said, not why.
         Effect::Reply(_) => [11, 0, 0, 0, 0],
         Effect::Offered { session, ticket } => of_claim(30, session, ticket, [0, 0]),

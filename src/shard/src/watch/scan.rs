@@ -130,8 +130,8 @@ struct Seen<'a> {
     sessions: BTreeSet<&'a [u8]>,
     /// Of each key: nobody below this epoch holds it, and of these grants the newest change is known.
     keys: BTreeMap<&'a [u8], (Epoch, BTreeSet<Epoch>)>,
-    /// Ephemeral keys, which may have the names of others.
-    values: BTreeSet<&'a [u8]>,
+    /// Keys with values, and whether each is lasting: a watcher may follow only one kind.
+    values: BTreeSet<(&'a [u8], bool)>,
     notes: BTreeSet<&'a [u8]>,
 }
 
@@ -146,7 +146,7 @@ impl<'a> Seen<'a> {
             return self.notes.insert(key);
         }
         if Event::is_of_value(encoded) {
-            return self.values.insert(key);
+            return self.values.insert((key, Event::is_of_lasting(encoded)));
         }
         let Some((epoch, barrier)) = Event::grant_in(encoded) else { return true };
         let (over, known) = self.keys.entry(key).or_default();

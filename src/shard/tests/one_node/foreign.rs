@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use palisade_types::write::{Change, Guard, Write};
 use palisade_types::{Mutant, Mutants};
 use palisade_wire::Kind;
 
@@ -33,6 +34,13 @@ fn keys_of_other_shards_are_refused_with_the_right_shard() {
     let with_token = |request| Request::WithToken { token: SessionToken(7), request: Box::new(request) };
     belongs_to(node.ask(with_token(acquire(session, 1, other, Wait::No))), 3);
     belongs_to(node.ask(Request::ClaimResource { resource: name(resource), key: name(own) }), 1);
+    let delete = |key| Change::Delete { key };
+    let stray_guard = [Guard::Revision { key: other, modified: LogIndex(0) }];
+    for (guards, changes) in [(&[][..], &[delete(own), delete(other)][..]), (&stray_guard, &[delete(own)])] {
+        let write = Write::new(guards, changes).expect("a valid write");
+        let reply = node.ask(with_token(Request::Write { session, ticket: Ticket(1), write }));
+        assert!(format!("{reply:?}").contains("are in different shards"), "{reply:?}");
+    }
 
     assert_eq!(node.epoch(session, 1, own), 1, "no refusal has used up the ticket");
     let claimed = node.ask(Request::ClaimResource { resource: name(own), key: name(other) });
@@ -58,6 +66,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         | R::Proclaim { session, .. }
         | R::Put { session, .. }
         | R::Delete { session, .. }
+        | R::Write { session, .. }
         | R::SetNote { session, .. }
         | R::Once { session, .. }
         | R::OnceOnOffer { session, .. }

@@ -1,0 +1,215 @@
+//! Lasting keys and guarded writes (`docs/keys.md`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use palisade_types::write::{self, Change, InvalidWrite, Write};
+use palisade_types::{Fence, LogIndex, Refusal, Value};
+
+use crate::client::Client;
+use crate::command::Work;
+use crate::driver::random;
+use crate::error::{CallError, LostReason};
+use crate::lock::Guard;
+use crate::session::{Handle, Session};
+
+/// The pause of [`WriteRequest::update`] after a conflict grows to at most this.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// Why a write has failed. Ask [`WriteError::is_in_doubt`] before you make the same write again.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum WriteError {
+    /// A key does not have the revision that was named. Nothing was changed.
+    #[error("nothing was written, because {key} {}", has_revision(*modified))]
+    Conflict {
+        /// The key of the guard.
+        key: String,
+        /// Its present revision, or 0 if it is absent.
+        modified: LogIndex,
+    },
+    /// The grant with this fence is over. Nothing was changed.
+    #[error("nothing was written, because the lock {0} is no longer held")]
+    NotHeld(Fence),
+    /// The write breaks a rule, and was not sent.
+    #[error(transparent)]
+    Invalid(#[from] InvalidWrite),
+    /// Its answer was lost, and the session has made too many writes since to find out what the answer was.
+    #[error("the write may have been applied, but its answer was lost: read the keys to find out")]
+    Forgotten,
+    /// The cluster has refused the write, or has not answered.
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+fn has_revision(modified: LogIndex) -> String {
+    if modified.0 == 0 { "does not exist".to_owned() } else { format!("has revision {modified}") }
+}
+
+impl WriteError {
+    /// Whether the write may have been applied in spite of this error.
+    pub fn is_in_doubt(&self) -> bool {
+        match self {
+            WriteError::Call(error) => !matches!(error, CallError::Refused(_) | CallError::Name { .. }),
+            other => *other == WriteError::Forgotten,
+        }
+    }
+}
+
+#[derive(Clone)]
+enum Condition {
+    Revision(String, LogIndex),
+    Held(Fence),
+}
+
+#[derive(Clone)]
+enum Edit {
+    Lasting(Value),
+    Ephemeral(Value),
+    Delete,
+}
+
+/// Changes of up to 8 keys of one shard, which are made together or not at all. Made by [`Session::write`] and
+/// [`Guard::write`].
+#[derive(Clone)]
+#[must_use = "nothing is written before `commit`"]
+pub struct WriteRequest {
+    handle: Arc<Handle>,
+    /// Those on locks come first, so that a lost lock is not reported as a conflict.
+    conditions: Vec<Condition>,
+    edits: Vec<(String, Edit)>,
+    /// A lock of the write that is known to be lost.
+    lost: Option<Fence>,
+}
+
+impl WriteRequest {
+    fn new(handle: &Arc<Handle>) -> WriteRequest {
+        WriteRequest { handle: Arc::clone(handle), conditions: Vec::new(), edits: Vec::new(), lost: None }
+    }
+
+    fn edit(mut self, key: impl Into<String>, edit: Edit) -> WriteRequest {
+        self.edits.push((key.into(), edit));
+        self
+    }
+
+    /// Sets a lasting key to a value of at most 16 KiB. The key exists until it is deleted.
+    pub fn set(self, key: impl Into<String>, value: impl AsRef<[u8]>) -> WriteRequest {
+        self.edit(key, Edit::Lasting(value.as_ref().into()))
+    }
+
+    /// Sets a key that vanishes with this session, like [`Session::put`].
+    pub fn ephemeral(self, key: impl Into<String>, value: impl AsRef<[u8]>) -> WriteRequest {
+        self.edit(key, Edit::Ephemeral(value.as_ref().into()))
+    }
+
+    /// Deletes a key, if it exists. Another session's ephemeral key also needs [`WriteRequest::if_revision`].
+    pub fn delete(self, key: impl Into<String>) -> WriteRequest {
+        self.edit(key, Edit::Delete)
+    }
+
+    /// Writes only if this key was last modified at this revision. `LogIndex(0)` requires that the key is absent.
+    pub fn if_revision(mut self, key: impl Into<String>, modified: LogIndex) -> WriteRequest {
+        self.conditions.push(Condition::Revision(key.into(), modified));
+        self
+    }
+
+    /// Writes only if the grant with this fence is still held. The fence may be that of another session.
+    pub fn if_held(mut self, fence: &Fence) -> WriteRequest {
+        self.conditions.insert(0, Condition::Held(fence.clone()));
+        self
+    }
+
+    /// Makes the changes, and returns their revision. Each key that was set has that revision as its `modified`.
+    ///
+    /// A write whose future is dropped may have been applied.
+    ///
+    /// # Errors
+    /// [`WriteError`]. [`CallError::Refused`] has `OwnedByOther` for a key of another session, `QuotaExceeded` for a
+    /// limit, `BadRequest` for a key of the other kind or keys of different shards, and `NotYet` during an upgrade.
+    pub async fn commit(self) -> Result<LogIndex, WriteError> {
+        let write = self.encode()?;
+        if let Some(fence) = self.lost {
+            return Err(WriteError::NotHeld(fence));
+        }
+        let session = self.handle.opened().handle;
+        match self.handle.shared.ask(|reply| Work::GuardedWrite { session, write, reply }).await {
+            Ok(Ok(revision)) => Ok(revision),
+            Ok(Err(failed)) => Err(match self.conditions.into_iter().nth(failed.guard.into()) {
+                Some(Condition::Revision(key, _)) => WriteError::Conflict { key, modified: failed.modified },
+                Some(Condition::Held(fence)) => WriteError::NotHeld(fence),
+                None => WriteError::Forgotten,
+            }),
+            Err(CallError::Refused(Refusal::TicketFinished { .. })) => Err(WriteError::Forgotten),
+            Err(error) => Err(self.handle.explain(error).into()),
+        }
+    }
+
+    /// Reads a lasting key, and sets it to what `change` makes of its value, together with the other changes of this
+    /// write. If the key has changed meanwhile, it starts again, so `change` may be called several times. Returns the new
+    /// value.
+    ///
+    /// # Errors
+    /// As [`WriteRequest::commit`]. A conflict is returned only for another key, or for your own guard on this key.
+    pub async fn update<V: AsRef<[u8]>>(
+        self,
+        key: &str,
+        mut change: impl FnMut(Option<&[u8]>) -> V,
+    ) -> Result<V, WriteError> {
+        let client = Client::of(Arc::clone(&self.handle.shared));
+        let is_ours =
+            !self.conditions.iter().any(|it| matches!(it, Condition::Revision(named, _) if named == key));
+        let mut pause = Duration::from_millis(1);
+        loop {
+            let row = client.get(key).await?.value;
+            let value = change(row.as_ref().map(|row| &*row.value));
+            let write = self.clone().if_revision(key, row.map_or(LogIndex(0), |row| row.modified));
+            match write.set(key, &value).commit().await {
+                Err(WriteError::Conflict { key: changed, .. }) if is_ours && changed == key => {}
+                result => return result.map(|_| value),
+            }
+            // Callers that have met in one conflict would otherwise meet in the next.
+            let [share] = random().unwrap_or([u8::MAX]);
+            tokio::time::sleep(pause * u32::from(share) / 255).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    fn encode(&self) -> Result<Write, InvalidWrite> {
+        let guards = self.conditions.iter().map(|condition| match condition {
+            Condition::Revision(key, modified) => write::Guard::Revision { key, modified: *modified },
+            Condition::Held(fence) => write::Guard::Held { key: fence.key(), epoch: fence.epoch() },
+        });
+        let changes = self.edits.iter().map(|(key, edit)| match edit {
+            Edit::Lasting(value) => Change::Lasting { key, value },
+            Edit::Ephemeral(value) => Change::Ephemeral { key, value },
+            Edit::Delete => Change::Delete { key },
+        });
+        Write::new(&guards.collect::<Vec<_>>(), &changes.collect::<Vec<_>>())
+    }
+}
+
+impl Session {
+    /// Begins a write of lasting keys. Use it for state that must outlive the session, such as a checkpoint.
+    ///
+    /// ```no_run
+    /// # async fn example(session: palisade_client::Session) -> Result<(), palisade_client::WriteError> {
+    /// let revision = session.write().set("config/mode", "safe").commit().await?;
+    /// session.write().if_revision("config/mode", revision).set("config/mode", "fast").commit().await?;
+    /// session.write().update("config/log", |old| [old.unwrap_or_default(), b"."].concat()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn write(&self) -> WriteRequest {
+        WriteRequest::new(&self.handle)
+    }
+}
+
+impl Guard {
+    /// Begins a write that the cluster makes only while this lock is held. A holder that was replaced changes nothing.
+    pub fn write(&self) -> WriteRequest {
+        // A holder whose session shuts down may still save its progress.
+        let is_lost = self.lost_by_now().is_some_and(|reason| reason != LostReason::ShuttingDown);
+        let write = WriteRequest::new(self.handle()).if_held(self.fence());
+        WriteRequest { lost: is_lost.then(|| self.fence().clone()), ..write }
+    }
+}

@@ -4,6 +4,7 @@ mod http;
 pub(crate) mod layout;
 pub(crate) mod node_log;
 pub(crate) mod nodes;
+mod temporary;
 pub(crate) mod tls;
 
 use std::fs::File;
@@ -16,7 +17,7 @@ use palisade_os::{clock, stdio};
 
 use self::layout::Layout;
 use self::node_log::Logs;
-use self::nodes::Nodes;
+use self::nodes::{Nodes, Settings};
 use crate::args::{DEFAULT_PORT, DevArgs, Global};
 use crate::connect::advice;
 use crate::connect::credentials;
@@ -32,6 +33,10 @@ const PORTS_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Runs the cluster until a signal ends it.
 pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
+    let logs = global.log.clone().map_or(Logs::Files, Logs::Here);
+    if args.temporary {
+        return temporary::run(args.shards.unwrap_or(1), &logs).await;
+    }
     let shards = shards_asked(args.shards)?.unwrap_or(1);
     let layout = Layout { dir: layout::locate(args.dir)?, nodes: args.nodes, shards, port: args.port };
     if let Some(remark) = usize::try_from(layout.nodes).ok().and_then(advice::even) {
@@ -52,7 +57,6 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
     }
 
     let mut ends = Ends::listen()?;
-    let logs = global.log.clone().map_or(Logs::Files, Logs::Here);
     let what = if matches!(logs, Logs::Files) { "data and logs" } else { "data" };
     stdio::say(format_args!(
         "palisade dev: {} nodes, with their {what} in {}",
@@ -60,7 +64,7 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
         layout.dir.display()
     ));
     let http = http::addresses(&layout);
-    let mut nodes = Nodes::start("palisade dev", &layout, &logs, &http);
+    let mut nodes = Nodes::start("palisade dev", &layout, &logs, &http, Settings::Inherited);
     let end = tokio::select! {
         end = announce(&layout, &mut nodes, client.as_deref(), &http) => end,
         _ = ends.next() => Ok(0),

@@ -43,6 +43,12 @@ pub(crate) struct DevArgs {
     /// The certificates are made in DIR/tls. The output says what to export.
     #[arg(long)]
     pub(crate) tls: bool,
+    /// Run one node for a test, on free ports and in a temporary directory.
+    ///
+    /// When the node is ready, one line of JSON with its `url` and `endpoints` is printed. The node stops and its data
+    /// is deleted when stdin ends or a signal comes. The node ignores all `PALISADE_*` settings.
+    #[arg(long, conflicts_with_all = ["nodes", "dir", "port", "fresh", "tls"])]
+    pub(crate) temporary: bool,
 }
 
 #[derive(Args, Debug)]

@@ -56,7 +56,12 @@ const TRY: &[Topic] = &[
     topic(
         "dev",
         LOG,
-        &["palisade dev", "palisade dev --tls", "palisade dev --nodes 5 --port 8400 --dir second-cluster"],
+        &[
+            "palisade dev",
+            "palisade dev --tls",
+            "palisade dev --nodes 5 --port 8400 --dir second-cluster",
+            "palisade dev --temporary",
+        ],
     ),
 ];
 

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use crate::args::Global;
 use crate::dev::layout::{self, Layout};
 use crate::dev::node_log::Logs;
-use crate::dev::nodes::Nodes;
+use crate::dev::nodes::{Nodes, Settings};
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
 use actor::PATIENCE;
@@ -36,23 +36,20 @@ const STRIDE: u16 = 200;
 /// Tells the story. Whatever ends it, no process and no file are left.
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let mut ends = Ends::listen()?;
-    let dir = tempfile::Builder::new().prefix("palisade-demo-").tempdir();
-    let dir = dir.map_err(|e| {
-        Failure::new(exit::OS, format!("no temporary directory in {}: {e}", std::env::temp_dir().display()))
-    })?;
+    let dir = layout::temporary("palisade-demo-")?;
     let layout = Layout { dir: dir.path().to_owned(), nodes: NODES, shards: 1, port: free_port()? };
     layout::prepare(&layout)?;
     let mut teller = Teller::new(global.json);
     begin(&mut teller, &dir)?;
-    let mut nodes = Nodes::start("palisade demo", &layout, &Logs::Here("error".to_owned()), &[]);
+    let logs = Logs::Here("error".to_owned());
+    let mut nodes = Nodes::start("palisade demo", &layout, &logs, &[], Settings::Inherited);
     let end = tokio::select! {
         end = tell(&mut teller, &dir, &layout, &mut nodes) => end,
         signal = ends.next() => Ok(exit::of_signal(signal)),
     };
     // The workers have ended with the story.
     nodes.stop().await;
-    let path = dir.path().to_owned();
-    dir.close().map_err(|e| Failure::new(exit::OS, format!("{}: cannot be removed: {e}", path.display())))?;
+    layout::remove_temporary(dir)?;
     end
 }
 

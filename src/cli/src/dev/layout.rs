@@ -12,6 +12,7 @@ use palisade_datadir::format::{FormatError, FormatSpec};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_types::{ClusterId, Name, NodeId};
 use palisade_wal::{BOOT_FILE, IDENTITY_FILE, Identity, read_boot, read_identity};
+use tempfile::TempDir;
 
 use crate::exit::{self, Failure};
 
@@ -110,6 +111,18 @@ fn locate_in(given: Option<PathBuf>, variable: impl Fn(&str) -> Option<PathBuf>)
         Some(base) => Ok(base.join("palisade/dev")),
         None => Err(Failure::new(exit::CONFIG, "neither XDG_STATE_HOME nor HOME is set: give --dir DIR")),
     }
+}
+
+/// Makes a new directory among the system's temporary files.
+pub(crate) fn temporary(prefix: &str) -> Result<TempDir, Failure> {
+    tempfile::Builder::new().prefix(prefix).tempdir().map_err(|e| {
+        Failure::new(exit::OS, format!("no temporary directory in {}: {e}", std::env::temp_dir().display()))
+    })
+}
+
+pub(crate) fn remove_temporary(dir: TempDir) -> Result<(), Failure> {
+    let path = dir.path().to_owned();
+    dir.close().map_err(|e| Failure::new(exit::OS, format!("{}: cannot be removed: {e}", path.display())))
 }
 
 /// Makes the directory if need be and claims it for this process, until the file is dropped.

@@ -31,6 +31,14 @@ const FIRST_TRIES: u32 = 5;
 /// How long a node may take to hand over and stop.
 const STOP_TIME: Duration = Duration::from_secs(5);
 
+/// Which `PALISADE_*` variables the nodes get.
+#[derive(Clone, Copy)]
+pub(crate) enum Settings {
+    /// Those of this process.
+    Inherited,
+    Only(&'static [(&'static str, &'static str)]),
+}
+
 /// Nodes that run until they are stopped. When this process ends, whatever ends it, they are killed.
 pub(crate) struct Nodes {
     /// Who started them, as it calls itself on stderr.
@@ -43,7 +51,13 @@ pub(crate) struct Nodes {
 impl Nodes {
     /// Starts those of a layout whose directories are prepared, each with its address for HTTP if there are any. To be
     /// called on the main thread.
-    pub(crate) fn start(name: &'static str, layout: &Layout, logs: &Logs, http: &[SocketAddrV4]) -> Nodes {
+    pub(crate) fn start(
+        name: &'static str,
+        layout: &Layout,
+        logs: &Logs,
+        http: &[SocketAddrV4],
+        settings: Settings,
+    ) -> Nodes {
         let (stop, stopping) = watch::channel(false);
         let (report, reports) = mpsc::unbounded_channel();
         let program = own_program();
@@ -52,7 +66,7 @@ impl Nodes {
             let (program, report) = (program.clone(), report.clone());
             let (dir, log_file, logs) = (layout.node_dir(node), layout.log_file(node), logs.clone());
             let http = http.get(node as usize - 1).copied();
-            let runner = NodeRunner { node, http, dir, log_file, program, logs, report };
+            let runner = NodeRunner { node, http, settings, dir, log_file, program, logs, report };
             runners.spawn(runner.run(stopping.clone()));
         }
         Nodes { name, stop, runners, reports }
@@ -63,8 +77,15 @@ impl Nodes {
     /// # Errors
     /// When a node ends again and again, with its own exit code.
     pub(crate) async fn ready(&mut self, layout: &Layout) -> Result<(), Failure> {
-        let mut ready =
-            std::pin::pin!(connect::until_usable(self.name, layout.endpoints(), layout.cluster()));
+        self.until(connect::until_usable(self.name, layout.endpoints(), layout.cluster())).await
+    }
+
+    /// Like [`Nodes::ready`], with another test of readiness.
+    pub(crate) async fn until(
+        &mut self,
+        ready: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let mut ready = std::pin::pin!(ready);
         loop {
             tokio::select! {
                 end = &mut ready => return end,
@@ -156,6 +177,7 @@ impl Report {
 struct NodeRunner {
     node: u32,
     http: Option<SocketAddrV4>,
+    settings: Settings,
     dir: PathBuf,
     program: PathBuf,
     logs: Logs,
@@ -222,6 +244,14 @@ impl NodeRunner {
             .env_remove(crate::forming::LISTEN)
             .env_remove("NOTIFY_SOCKET")
             .env_remove(HttpAddress::VARIABLE);
+        if let Settings::Only(settings) = self.settings {
+            for (name, _) in
+                std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PALISADE_"))
+            {
+                command.env_remove(name);
+            }
+            command.envs(settings.iter().copied());
+        }
         // Not in the file, so that an older build can still serve the directory.
         command.envs(self.http.map(|address| (HttpAddress::VARIABLE, address.to_string())));
         // Tables in huge pages, where the host allows it to those who ask: see docs/tuning.md.

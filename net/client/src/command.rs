@@ -180,7 +180,8 @@ impl Lease {
     /// The deadline, and the end; none once it is lost.
     pub(crate) fn times(&self) -> Option<(Time, Time)> {
         let deadline = self.read(&self.deadline);
-        (deadline > Time::ZERO).then(|| (deadline, self.read(&self.end)))
+        // The first read has shown that this is the right process, which costs a system call.
+        (deadline > Time::ZERO).then(|| (deadline, Time(self.end.load(Ordering::Acquire))))
     }
 
     /// The deadline was missed. The lease itself goes on to its end: nobody else is granted before.

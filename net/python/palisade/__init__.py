@@ -13,6 +13,7 @@ from . import sql
 from ._errors import (
     Busy,
     Closed,
+    Conflict,
     Error,
     GivenUp,
     LockLost,
@@ -23,19 +24,20 @@ from ._errors import (
     Unauthenticated,
     Unavailable,
 )
-from ._records import Consistency, Description, Event, Fence, Holder, Leader, RunRecord
+from ._records import Consistency, Description, Event, Fence, Holder, Item, Leader, RunRecord
 from ._sync import Client, Election, Job, Lock, Lost, Registration, Run, Watch, configure
 from ._sync import DefaultClient as _DefaultClient
 from .sql import fenced
 
 __version__ = "0.1.0"
 
+# Without `set`, which `import *` would put in the place of the built-in.
 __all__ = [
-    "Busy", "Client", "Closed", "Consistency", "Description", "Election", "Error", "Event", "Fence", "GivenUp",
-    "Holder", "Job", "Leader", "Lock", "LockLost", "Lost", "NotAllowed", "NotRecorded", "Refused", "Registration",
-    "Run", "RunRecord", "Superseded", "Unauthenticated", "Unavailable", "Watch",
-    "configure", "describe", "elect", "fenced", "follow", "get", "get_note", "leader", "list_keys", "lock", "once",
-    "register", "runs", "sql", "watch",
+    "Busy", "Client", "Closed", "Conflict", "Consistency", "Description", "Election", "Error", "Event", "Fence",
+    "GivenUp", "Holder", "Item", "Job", "Leader", "Lock", "LockLost", "Lost", "NotAllowed", "NotRecorded", "Refused",
+    "Registration", "Run", "RunRecord", "Superseded", "Unauthenticated", "Unavailable", "Watch",
+    "configure", "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note", "leader",
+    "list_items", "list_keys", "lock", "once", "register", "runs", "sql", "update", "watch", "write",
 ]  # fmt: skip
 
 _default = _DefaultClient()
@@ -45,7 +47,13 @@ register = _default.register
 once = _default.once
 follow = _default.follow
 watch = _default.watch
+write = _default.write
+set = _default.set
+delete = _default.delete
+update = _default.update
 get = _default.get
+get_item = _default.get_item
+list_items = _default.list_items
 list_keys = _default.list_keys
 leader = _default.leader
 describe = _default.describe

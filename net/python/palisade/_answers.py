@@ -20,6 +20,7 @@ ACQUIRE = "/v1/locks/acquire"
 CAMPAIGN = "/v1/elections/campaign"
 ONCE = "/v1/jobs/once"
 PUT = "/v1/keys/put"
+WRITE = "/v1/keys/write"
 WATCH = "/v1/watch"
 RELEASE = "/v1/release"
 BATCH = "/v1/batch"
@@ -66,7 +67,8 @@ _READ = {"consistency": str, "revision": _DIGITS}
 _NOTE = Shape(_VALUE)
 _HOLDER = Shape({"session_id": str, "epoch": _DIGITS, "shared": bool, "held_ms": int, "standing": str})
 _RUN = Shape({"slot": str, "state": str, "tries": int, "epoch": _DIGITS, "ago_ms": int, "time": str})
-_ITEM = Shape({"key": str, **_VALUE})
+_ITEM = Shape({"key": str, "modified?": _DIGITS, "created?": _DIGITS, "lasting?": bool, **_VALUE})
+_FALSE_GUARD = Shape({"guard": int, "modified?": _DIGITS})
 _PROBLEM = Shape({"code": str, "status": int, "holder?": _HOLDER, "retry_after_ms?": int})
 _STATES = {
     "granted": Shape({"ticket": int, "fence": _FENCE, "key": str, "epoch": _DIGITS, "note?": _NOTE, "place?": int}),
@@ -89,6 +91,7 @@ _SHAPES = {
     OPEN: Shape({"session": str, "ttl_ms": int, "shard?": int}),
     RENEW: Shape({"lost_tickets": [int]}),
     RELEASE: Shape({"outcome": str}),
+    WRITE: Shape({"revision": _DIGITS}),
     "/v1/keys/shard": Shape({"shard": int, "shards": int}),
     "/v1/jobs/slot": Shape({"slot": str}),
     "/v1/cluster/id": Shape({"cluster": str}),
@@ -142,6 +145,8 @@ def is_real(request: Request, status: int, answer: Any, is_named: bool) -> bool:
     if type(answer) is not dict:
         return False
     if status >= 400:
+        if answer.get("code") == "guard_failed" and not _names_guard(request.body.get("guards", ()), answer):
+            return False
         return is_problem(answer) and answer["status"] == status
     path = request.path
     if path in (ACQUIRE, CAMPAIGN, ONCE):
@@ -163,6 +168,12 @@ def is_real(request: Request, status: int, answer: Any, is_named: bool) -> bool:
 
 def is_problem(answer: Json) -> bool:
     return _PROBLEM.fits(answer) and answer["status"] >= 400
+
+
+def _names_guard(guards: Sequence[Json], problem: Json) -> bool:
+    if not (_FALSE_GUARD.fits(problem) and 0 <= problem["guard"] < len(guards)):
+        return False
+    return "fence" in guards[problem["guard"]] or problem.get("modified") is not None
 
 
 def _answers_batch(calls: Sequence[Request], answers: Any) -> bool:
@@ -217,6 +228,12 @@ def error_of(problem: Json, path: str) -> Exception:
     # These are no fault of the route. The calls or claims then go in another way.
     if (path in (BATCH, WAIT) and (status == 404 or code == "bad_request")) or (path, code) == (WAIT, "not_yet"):
         return refusal(problem)
+    if (path, code) == (WRITE, "not_yet"):
+        return refusal(problem)
+    if (path, code) == (WRITE, "no_route"):
+        too_old = Failure("is too old for lasting keys")
+        too_old.refusal = refusal({**problem, "detail": "the proxy is too old for lasting keys: upgrade it"})
+        return too_old
     if code == "no_route":
         return Unusable("has no such route: does the URL have a path too many, or is the proxy too old?")
     failure = Failure(str(problem.get("detail") or code))

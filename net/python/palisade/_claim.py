@@ -83,6 +83,13 @@ class Claim:
     def _lost(self, why: str) -> LockLost:
         return LockLost(f"{self.key!r} is no longer held: {why}")
 
+    def refuted(self, why: str) -> LockLost:
+        """Takes note that the cluster has called the grant over."""
+        if (ticket := self.ticket) and not ticket.given_up:
+            ticket.lose(why)
+            ticket.abandon()
+        return self._lost(self.why_lost() or why)
+
     async def until_lost(self, io: Io, timeout: float | None) -> bool:
         assert self.ticket is not None
         until = NEVER if timeout is None else now() + timeout
@@ -352,9 +359,7 @@ class Claim:
                 and error.code == "ticket_finished"
                 and error.problem.get("ticket") == held.number
             ):
-                held.lose(FORCED)
-                held.abandon()
-                raise self._lost(FORCED) from None
+                raise self.refuted(FORCED) from None
             if isinstance(error, Error) and not held.session.remaining():
                 raise self._lost(held.session.end_reason) from None
             raise

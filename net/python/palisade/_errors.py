@@ -31,6 +31,13 @@ class GivenUp(Error):
     last: RunRecord | None = None
 
 
+class Conflict(Error):
+    """A write has changed nothing, because `key` has the revision `modified`, which is 0 if the key is absent."""
+
+    key: str = ""
+    modified: int = 0
+
+
 class Superseded(Error):
     """The database has seen a newer fence. Do not repeat the write."""
 
@@ -85,6 +92,8 @@ def refusal(problem: Json) -> Refused:
     detail = str(problem.get("detail") or code)
     if code == "limit_reached" and "held, awaited or put" in detail:
         detail += " (one session keeps all keys of a client: release some, or use a further client)"
+    if code == "not_yet":
+        detail += " (finish the upgrade of the cluster first)"
     if code == "unauthenticated":
         error: Refused = Unauthenticated(f"{detail} (the token comes from token=, token_file= or PALISADE_TOKEN_FILE)")
     else:

@@ -8,6 +8,8 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, Generic, TypeVar
 
+from ._io import BLOCKING, Io
+
 F = TypeVar("F", bound=Callable[..., object])
 T = TypeVar("T")
 
@@ -66,6 +68,12 @@ async def awaited(function: Callable[..., object], call: Any) -> Any:
     if not isinstance(call, Awaitable):
         check_result(function, call)
     return check_result(function, await call, was_awaited=True)
+
+
+async def call_back(io: Io, function: Callable[[Any], object], argument: object) -> Any:
+    """Under asyncio, a callback may be async."""
+    result = function(argument)
+    return await result if io is not BLOCKING and isinstance(result, Awaitable) else result
 
 
 class JobFunction(Generic[T]):

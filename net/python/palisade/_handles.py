@@ -18,7 +18,7 @@ from ._errors import Error, GivenUp, LockLost, NotRecorded
 from ._functions import Deferred
 from ._grants import Grants
 from ._io import NEVER, Io, now
-from ._records import Fence, Json, run_of, value_field, value_of
+from ._records import Fence, Json, checked_key, run_of, value_field, value_of
 from ._runtime import INFO, WARNING, log
 from ._settings import Settings, seconds
 
@@ -92,9 +92,7 @@ class Handle:
         timeout: float | None,
         on_lost: Callable[[Any], object] | None,
     ) -> None:
-        if not isinstance(key, str):
-            raise TypeError(f"a key is a str, not {type(key).__name__}")
-        self.key = key
+        self.key = checked_key(key)
         self._core = core
         self._io = io
         self._path = path
@@ -243,6 +241,17 @@ class Granted(Handle):
     def note(self) -> str | None:
         """What this or an earlier holder has left with `set_note`."""
         return value_of(self._claim().grant.get("note"))
+
+
+def guard_of(held: Granted | str | None) -> Claim | Fence | None:
+    """What `if_held` names."""
+    if isinstance(held, Granted):
+        claim = held._claim()
+        claim.check()
+        return claim
+    if not (held is None or isinstance(held, str)):
+        raise TypeError(f"if_held= takes one lock, leadership or run, or its fence, not {type(held).__name__}")
+    return None if held is None else Fence(held)
 
 
 class BaseLock(Granted):

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from ._core import Core
 from ._io import Io
-from ._records import Consistency, Description, Json, Leader, RunRecord, holder_of, run_of, value_of
+from ._records import Consistency, Description, Item, Json, Leader, RunRecord, holder_of, item_of, run_of, value_of
 
 
 async def get(core: Core, io: Io, key: str, consistency: Consistency) -> str | None:
     return value_of((await core.read(io, "/v1/keys/get", {"key": key, "consistency": consistency})).get("item"))
+
+
+async def get_item(core: Core, io: Io, key: str, consistency: Consistency) -> Item | None:
+    item = (await core.read(io, "/v1/keys/get", {"key": key, "consistency": consistency})).get("item")
+    return None if item is None else item_of(item)
 
 
 async def get_note(core: Core, io: Io, key: str, consistency: Consistency) -> str | None:
@@ -16,8 +21,12 @@ async def get_note(core: Core, io: Io, key: str, consistency: Consistency) -> st
 
 
 async def list_keys(core: Core, io: Io, prefix: str, consistency: Consistency) -> dict[str, str]:
+    return {item.key: item.value for item in await list_items(core, io, prefix, consistency)}
+
+
+async def list_items(core: Core, io: Io, prefix: str, consistency: Consistency) -> list[Item]:
     items = await _pages(core, io, "/v1/keys/list", {"prefix": prefix or None, "consistency": consistency}, "key")
-    return {item["key"]: value_of(item) or "" for item in items}
+    return [item_of(item) for item in items]
 
 
 async def runs(core: Core, io: Io, key: str, consistency: Consistency) -> list[RunRecord]:

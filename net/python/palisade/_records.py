@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Literal, NamedTuple
 
 Json = dict[str, Any]
+Value = str | bytes
 Consistency = Literal["linearizable", "lease", "stale"]
 
 
@@ -71,6 +72,18 @@ class Leader(NamedTuple):
     epoch: int
 
 
+class Item(NamedTuple):
+    """A key with its value. `created` and `modified` are revisions. A lasting key has no `session_id`."""
+
+    key: str
+    value: str
+    modified: int
+    created: int
+    lasting: bool
+    owner: str | None
+    session_id: str | None
+
+
 class RunRecord(NamedTuple):
     """The last run of a slot, `ago` seconds old. `time` is that in UTC, such as 2026-10-25T04:00:07Z."""
 
@@ -100,7 +113,13 @@ class Event(NamedTuple):
     cursor: str | None = None
 
 
-def value_field(value: str | bytes) -> Json:
+def checked_key(key: object) -> str:
+    if not isinstance(key, str):
+        raise TypeError(f"a key is a str, not {type(key).__name__}")
+    return key
+
+
+def value_field(value: object) -> Json:
     if isinstance(value, bytes):
         return {"value_hex": value.hex()}
     if not isinstance(value, str):
@@ -124,6 +143,12 @@ def value_of(item: Json | None) -> str | None:
 def holder_of(item: Json) -> Holder:
     held = item["held_ms"] / 1000
     return Holder(item.get("owner"), item["session_id"], int(item["epoch"]), item["shared"], held, item["standing"])
+
+
+def item_of(item: Json) -> Item:
+    revisions, lasting = (int(item.get("modified") or 0), int(item.get("created") or 0)), bool(item.get("lasting"))
+    session_id = None if lasting else item.get("session_id")
+    return Item(item["key"], value_of(item) or "", *revisions, lasting, item.get("owner"), session_id)
 
 
 def run_of(item: Json) -> RunRecord:

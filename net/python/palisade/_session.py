@@ -168,6 +168,8 @@ class Session:
         self.tickets: set[Ticket] = set()
         # The claims that wait on requests of their own.
         self.polling: set[Ticket] = set()
+        # The guarded writes that may still be applied, with the keys that they change.
+        self.writes: dict[Ticket, frozenset[str]] = {}
         self.waits = Waits(proxies.settings.ttl / 3)
         self.ready = Signal()
         self.ended = Signal()

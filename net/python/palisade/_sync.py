@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, TypeVar, overload
 
@@ -14,11 +14,12 @@ from ._claim import Claim
 from ._core import DEFAULT
 from ._errors import Busy
 from ._functions import JobFunction, check_function, check_result
-from ._handles import BaseClient, BaseJob, BaseLock, BaseRun, Default, Granted, Handle, lock_fields
+from ._handles import BaseClient, BaseJob, BaseLock, BaseRun, Default, Granted, Handle, checked_timeout, guard_of, lock_fields
 from ._io import BLOCKING, run
-from ._records import Consistency, Description, Event, Leader, RunRecord, value_field
+from ._records import Consistency, Description, Event, Item, Leader, RunRecord, Value, value_field
 from ._settings import Settings
 from ._watch import Members, Source, Stream
+from ._writes import Write, revision_of, update_key
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 S = TypeVar("S")
 T = TypeVar("T")
+V = TypeVar("V", bound=Value)
 
 
 class Lost:
@@ -116,6 +118,21 @@ class _Noting(Granted):
     def set_note(self, value: str | bytes) -> None:
         """Leaves up to 16 KiB for later holders, durably. An empty value removes the note."""
         run(self._set("/v1/notes/set", value))
+
+    def write(
+        self,
+        *,
+        set: Mapping[str, Value] | None = None,
+        delete: Iterable[str] = (),
+        ephemeral: Mapping[str, Value] | None = None,
+        if_revision: Mapping[str, int] | None = None,
+    ) -> int:
+        """`Client.write` with `if_held` set to this grant."""
+        return run(Write(set, delete, ephemeral, if_revision, guard_of(self)).send(self._core(), BLOCKING))
+
+    def set(self, key: str, value: Value, *, if_revision: int | None = None) -> int:
+        """`Client.set` with `if_held` set to this grant."""
+        return self.write(set={key: value}, if_revision=revision_of(key, if_revision))
 
 
 class Lock(_Held, _Noting, BaseLock):
@@ -288,19 +305,75 @@ class Client(BaseClient):
         return Job(self._core, BLOCKING, key, slot, schedule, zone, tries, retry_after, timeout, on_lost)
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
-        """The ephemeral keys with this prefix and their values: now, and anew after each change."""
+        """The lasting and ephemeral keys with this prefix and their values: now, and again after each change."""
         return Watch(Members(self._core, prefix))
 
     def watch(self, key: str | None = None, *, prefix: str | None = None, cursor: str | None = None) -> Watch[Event]:
         """The present state of locks, keys and notes and then each change, or only the changes behind a `cursor`."""
         return Watch(Stream(self._core, key, prefix, cursor))
 
+    def write(
+        self,
+        *,
+        set: Mapping[str, Value] | None = None,
+        delete: Iterable[str] = (),
+        ephemeral: Mapping[str, Value] | None = None,
+        if_revision: Mapping[str, int] | None = None,
+        if_held: Granted | str | None = None,
+    ) -> int:
+        """Changes up to 8 keys of one shard, all or none, and returns their new revision.
+
+        If it raises `Unavailable`, the write may have been applied.
+
+        Args:
+            set: Lasting keys and their values, of at most 16 KiB each.
+            delete: Keys to delete. They need not exist.
+            ephemeral: Keys that vanish with this client's session, and their values.
+            if_revision: Raise `Conflict` unless each of these keys has this `modified`. 0 means that it is absent.
+            if_held: Raise `LockLost` unless this lock, leadership or run is held. It can also be anybody's fence.
+        """
+        return run(Write(set, delete, ephemeral, if_revision, guard_of(if_held)).send(self._core(), BLOCKING))
+
+    def set(
+        self, key: str, value: Value, *, if_revision: int | None = None, if_held: Granted | str | None = None
+    ) -> int:
+        """Sets one lasting key as `write` does."""
+        return self.write(set={key: value}, if_revision=revision_of(key, if_revision), if_held=if_held)
+
+    def delete(self, key: str, *, if_revision: int | None = None, if_held: Granted | str | None = None) -> int:
+        """Deletes one key as `write` does."""
+        return self.write(delete=[key], if_revision=revision_of(key, if_revision), if_held=if_held)
+
+    def update(
+        self,
+        key: str,
+        function: Callable[[str | None], V],
+        *,
+        if_held: Granted | str | None = None,
+        timeout: float | None = None,
+    ) -> V:
+        """Sets a lasting key to `function(its value or None)`, and returns the new value.
+
+        If the key changes meanwhile, the function is called again. After `timeout` seconds that raises `Conflict`.
+        """
+        held, timeout = guard_of(if_held), checked_timeout(timeout)
+        value: V = run(update_key(self._core(), BLOCKING, key, function, held, timeout))
+        return value
+
+    def get_item(self, key: str, *, consistency: Consistency = "linearizable") -> Item | None:
+        """A key with its value, its revision `modified`, and whether it is `lasting`."""
+        return run(_reads.get_item(self._core(), BLOCKING, key, consistency))
+
+    def list_items(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> list[Item]:
+        """The items with this prefix, ordered by key. Each 1,000 are one read."""
+        return run(_reads.list_items(self._core(), BLOCKING, prefix, consistency))
+
     def get(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
-        """The value of an ephemeral key."""
+        """The value of a lasting or ephemeral key."""
         return run(_reads.get(self._core(), BLOCKING, key, consistency))
 
     def list_keys(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> dict[str, str]:
-        """The ephemeral keys with this prefix and their values. Each 1,000 are one read."""
+        """The lasting and ephemeral keys with this prefix and their values. Each 1,000 are one read."""
         return run(_reads.list_keys(self._core(), BLOCKING, prefix, consistency))
 
     def leader(self, key: str, *, consistency: Consistency = "linearizable") -> Leader | None:

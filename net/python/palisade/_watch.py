@@ -1,4 +1,4 @@
-"""A watch that goes on at another proxy when its stream breaks, and the view of ephemeral keys that one gives."""
+"""A watch that goes on at another proxy when its stream breaks, and the views that one gives."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from ._runtime import INFO, log
 SILENCE = 15.0
 # Far more changes than one revision makes.
 REPEATS_MAX = 1_000_000
+_OF_KEYS = ("ephemeral", "lasting")
 
 
 T_co = TypeVar("T_co", covariant=True)
@@ -165,7 +166,7 @@ def _event_of(kind: str, data: Json) -> Event:
 
 
 class Members:
-    """The ephemeral keys with a prefix. Changes that arrive together give one view, and half a listing gives none."""
+    """The keys with a prefix. Changes that arrive together give one view, and half a listing or write gives none."""
 
     def __init__(self, core: Callable[[], Core], prefix: str) -> None:
         self._stream = Stream(core, None, prefix, None)
@@ -182,11 +183,13 @@ class Members:
                 self._members, self._is_whole = {}, False
             elif event.kind == "listed":
                 self._is_whole = True
-            elif event.space == "ephemeral" and event.what in ("stands", "put"):
+            elif event.space in _OF_KEYS and event.what in ("stands", "put"):
                 self._members[event.key] = event.value or ""
-            elif event.space == "ephemeral":
+            elif event.space in _OF_KEYS:
                 self._members.pop(event.key, None)
-            if self._is_whole and not self._stream.events and self._members != self._shown:
+            # Only the last change of a revision has a cursor.
+            is_settled = self._is_whole and (event.kind == "listed" or event.cursor) and not self._stream.events
+            if is_settled and self._members != self._shown:
                 self._shown = self._members.copy()
                 return self._members.copy()
         return None

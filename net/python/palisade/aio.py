@@ -10,10 +10,11 @@ loop that is held up loses nothing.
 from __future__ import annotations
 
 import asyncio
+import builtins
 import functools
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, TypeVar, overload
 
@@ -25,28 +26,31 @@ from ._claim import Claim
 from ._core import DEFAULT
 from ._errors import Busy
 from ._functions import JobFunction, awaited, check_function
-from ._handles import BaseClient, BaseJob, BaseLock, BaseRun, Default, Granted, Handle, lock_fields
+from ._handles import BaseClient, BaseJob, BaseLock, BaseRun, Default, Granted, Handle, checked_timeout, guard_of, lock_fields
 from ._io import Io
-from ._records import Consistency, Description, Event, Leader, RunRecord, value_field
+from ._records import Consistency, Description, Event, Item, Leader, RunRecord, Value, value_field
 from ._runtime import WARNING, log
 from ._watch import Members, Source, Stream
+from ._writes import Write, revision_of, update_key
 from .sql import fenced_async as fenced
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
+# Without `set`, which `import *` would put in the place of the built-in.
 __all__ = [
     "Client", "Election", "Job", "Lock", "Lost", "Registration", "Run", "Watch",
-    "describe", "elect", "fenced", "follow", "get", "get_note", "leader", "list_keys", "lock", "once", "register",
-    "runs", "watch",
+    "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note", "leader", "list_items",
+    "list_keys", "lock", "once", "register", "runs", "update", "watch", "write",
 ]  # fmt: skip
 
 P = ParamSpec("P")
 S = TypeVar("S")
 T = TypeVar("T")
+V = TypeVar("V", bound=Value)
 
 # The loop keeps only weak references to tasks.
-_callbacks: set[asyncio.Future[object]] = set()
+_callbacks: builtins.set[asyncio.Future[object]] = builtins.set()
 
 
 class Lost:
@@ -216,6 +220,21 @@ class _Noting(Granted):
         """Leaves up to 16 KiB for later holders, durably. An empty value removes the note."""
         await self._set("/v1/notes/set", value)
 
+    async def write(
+        self,
+        *,
+        set: Mapping[str, Value] | None = None,
+        delete: Iterable[str] = (),
+        ephemeral: Mapping[str, Value] | None = None,
+        if_revision: Mapping[str, int] | None = None,
+    ) -> int:
+        """`Client.write` with `if_held` set to this grant."""
+        return await Write(set, delete, ephemeral, if_revision, guard_of(self)).send(self._core(), self._io)
+
+    async def set(self, key: str, value: Value, *, if_revision: int | None = None) -> int:
+        """`Client.set` with `if_held` set to this grant."""
+        return await self.write(set={key: value}, if_revision=revision_of(key, if_revision))
+
 
 class Lock(_Held, _Noting, BaseLock):
     """A lock: a context manager, a decorator, or `acquire` and `release`."""
@@ -377,19 +396,65 @@ class Client(BaseClient):
         return Job(self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost)
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
-        """The ephemeral keys with this prefix and their values: now, and anew after each change."""
+        """The lasting and ephemeral keys with this prefix and their values: now, and again after each change."""
         return Watch(Members(self._core, prefix), self._io)
 
     def watch(self, key: str | None = None, *, prefix: str | None = None, cursor: str | None = None) -> Watch[Event]:
         """The present state of locks, keys and notes and then each change, or only the changes behind a `cursor`."""
         return Watch(Stream(self._core, key, prefix, cursor), self._io)
 
+    async def write(
+        self,
+        *,
+        set: Mapping[str, Value] | None = None,
+        delete: Iterable[str] = (),
+        ephemeral: Mapping[str, Value] | None = None,
+        if_revision: Mapping[str, int] | None = None,
+        if_held: Granted | str | None = None,
+    ) -> int:
+        """Changes up to 8 keys of one shard, all or none, and returns their new revision. See `palisade.write`."""
+        return await Write(set, delete, ephemeral, if_revision, guard_of(if_held)).send(self._core(), self._io)
+
+    async def set(
+        self, key: str, value: Value, *, if_revision: int | None = None, if_held: Granted | str | None = None
+    ) -> int:
+        """Sets one lasting key as `write` does."""
+        return await self.write(set={key: value}, if_revision=revision_of(key, if_revision), if_held=if_held)
+
+    async def delete(self, key: str, *, if_revision: int | None = None, if_held: Granted | str | None = None) -> int:
+        """Deletes one key as `write` does."""
+        return await self.write(delete=[key], if_revision=revision_of(key, if_revision), if_held=if_held)
+
+    async def update(
+        self,
+        key: str,
+        function: Callable[[str | None], V | Awaitable[V]],
+        *,
+        if_held: Granted | str | None = None,
+        timeout: float | None = None,
+    ) -> V:
+        """Sets a lasting key to `function(its value or None)`, and returns the new value.
+
+        If the key changes meanwhile, the function is called again. After `timeout` seconds that raises `Conflict`.
+        """
+        held, timeout = guard_of(if_held), checked_timeout(timeout)
+        value: V = await update_key(self._core(), self._io, key, function, held, timeout)
+        return value
+
+    async def get_item(self, key: str, *, consistency: Consistency = "linearizable") -> Item | None:
+        """A key with its value, its revision `modified`, and whether it is `lasting`."""
+        return await _reads.get_item(self._core(), self._io, key, consistency)
+
+    async def list_items(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> list[Item]:
+        """The items with this prefix, ordered by key. Each 1,000 are one read."""
+        return await _reads.list_items(self._core(), self._io, prefix, consistency)
+
     async def get(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
-        """The value of an ephemeral key."""
+        """The value of a lasting or ephemeral key."""
         return await _reads.get(self._core(), self._io, key, consistency)
 
     async def list_keys(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> dict[str, str]:
-        """The ephemeral keys with this prefix and their values. Each 1,000 are one read."""
+        """The lasting and ephemeral keys with this prefix and their values. Each 1,000 are one read."""
         return await _reads.list_keys(self._core(), self._io, prefix, consistency)
 
     async def leader(self, key: str, *, consistency: Consistency = "linearizable") -> Leader | None:
@@ -433,7 +498,13 @@ register = _default.register
 once = _default.once
 follow = _default.follow
 watch = _default.watch
+write = _default.write
+set = _default.set
+delete = _default.delete
+update = _default.update
 get = _default.get
+get_item = _default.get_item
+list_items = _default.list_items
 list_keys = _default.list_keys
 leader = _default.leader
 describe = _default.describe

@@ -7,6 +7,7 @@ import signal
 import sys
 import threading
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
@@ -15,6 +16,7 @@ import palisade
 
 KINDS = {
     palisade.Busy: "busy",
+    palisade.Conflict: "conflict",
     palisade.LockLost: "lost",
     palisade.Unavailable: "unavailable",
     palisade.NotAllowed: "not_allowed",
@@ -87,6 +89,24 @@ class Driver:
 
     async def op_get(self, key):
         return {"value": await self.call(self.client.get, key)}
+
+    async def op_item(self, key):
+        item = await self.call(self.client.get_item, key)
+        if item is None:
+            return {"value": None, "modified": "0", "lasting": False}
+        return {"value": item.value, "modified": str(item.modified), "lasting": item.lasting}
+
+    async def op_write(self, set=None, delete=None, if_revision=None, if_held=None, if_fence=None):
+        revisions = {key: int(revision) for key, revision in (if_revision or {}).items()}
+        held = self.held[if_held] if if_held else if_fence
+        write = partial(self.client.write, set=set, delete=delete or (), if_revision=revisions, if_held=held)
+        return {"revision": str(await self.call(write))}
+
+    async def op_increment(self, key, times):
+        value = None
+        for _ in range(times):
+            value = await self.call(self.client.update, key, lambda old: str(int(old or 0) + 1))
+        return {"value": value}
 
     async def op_once(self, key, fail=False, stop=False, retry_after_ms=0, **which):
         job = self.client.once(key, retry_after=retry_after_ms / 1000, **which)

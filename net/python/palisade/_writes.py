@@ -1,0 +1,200 @@
+"""Guarded writes of lasting and ephemeral keys."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from . import _reads
+from ._answers import WRITE
+from ._claim import LEAST_TIME, Claim
+from ._core import Core
+from ._errors import Conflict, Error, LockLost, Refused, Unavailable
+from ._functions import call_back
+from ._io import NEVER, Io, jitter, now
+from ._proxies import Terms
+from ._records import Fence, Json, Value, checked_key, value_field
+from ._session import Ticket
+
+CHANGES_MAX = GUARDS_MAX = 8
+# The pauses of `update` after its first conflict, and after many.
+BACKOFF_MIN, BACKOFF_MAX = 0.004, 0.25
+GUARD_FAILED = "the cluster has refused a write under its fence"
+
+
+def _pairs(name: str, given: Mapping[str, object] | None) -> Mapping[str, object]:
+    if not isinstance(given, (Mapping, type(None))):
+        raise TypeError(f"{name}= is a dict with an entry for each key, not {type(given).__name__}")
+    return given or {}
+
+
+def _revision(key: str, revision: object) -> str:
+    if type(revision) is not int:
+        raise TypeError(f"the revision of {key!r} is an int, such as item.modified, not {type(revision).__name__}")
+    if not 0 <= revision < 2**64:
+        raise ValueError(f"invalid revision {revision} of {key!r}: give item.modified, or 0 for an absent key")
+    return str(revision)
+
+
+def revision_of(key: str, revision: int | None) -> dict[str, int] | None:
+    return None if revision is None else {key: revision}
+
+
+class Write:
+    """Changes that are made together or not at all, and their guards."""
+
+    def __init__(
+        self,
+        lasting: Mapping[str, Value] | None,
+        deleted: Iterable[str],
+        ephemeral: Mapping[str, Value] | None,
+        revisions: Mapping[str, int] | None,
+        held: Claim | Fence | None,
+    ) -> None:
+        if isinstance(deleted, (str, bytes)):
+            raise TypeError(f"delete= is a list of keys: give [{deleted!r}]")
+        changes = [{"key": key, **value_field(value)} for key, value in _pairs("set", lasting).items()]
+        for key, value in _pairs("ephemeral", ephemeral).items():
+            changes.append({"key": key, **value_field(value), "ephemeral": True})
+        changes += [{"key": key, "delete": True} for key in deleted]
+        # The cluster reports the first false guard, and a lost lock says more than a conflict.
+        guards: list[Json] = [{"fence": held.grant["fence"] if isinstance(held, Claim) else held}] if held else []
+        for key, revision in _pairs("if_revision", revisions).items():
+            guards.append({"key": checked_key(key), "modified": _revision(key, revision)})
+        self._keys = frozenset(checked_key(change["key"]) for change in changes)
+        if not 1 <= len(changes) <= CHANGES_MAX:
+            raise ValueError(f"a write changes 1 to {CHANGES_MAX} keys, not {len(changes)}")
+        if len(self._keys) < len(changes):
+            raise ValueError("a write can change each key only once: name it in one of set=, ephemeral= and delete=")
+        if len(guards) > GUARDS_MAX:
+            raise ValueError(f"a write can have at most {GUARDS_MAX} guards, including if_held=, not {len(guards)}")
+        self._key: str = changes[0]["key"]
+        self._guards = guards
+        self._fields = {"guards": guards, "changes": changes}
+        self._held = held
+
+    async def send(self, core: Core, io: Io) -> int:
+        """Returns the revision. A further ticket is used only if the last one has certainly changed nothing."""
+        patience, misses = core.patience(), 0
+        while (revision := await self._try(core, io, patience)) is None:
+            if misses and now() >= patience:
+                raise Unavailable(f"the write of {self._key!r} was not applied: no attempt has succeeded in time")
+            await io.wait(core.closed, now() + jitter(0.02 * min(misses, 25)))
+            misses += 1
+        return revision
+
+    def _check(self, core: Core) -> None:
+        core.check_open()
+        if isinstance(self._held, Claim):
+            self._held.check()
+
+    async def _try(self, core: Core, io: Io, patience: float) -> int | None:
+        self._check(core)
+        try:
+            shard = await core.shards.shard_of(io, self._key, Terms(core.closed, patience))
+        except Unavailable:
+            core.check_open()
+            raise
+        with core.mutex:
+            session = core.session(shard, self._key)
+        ticket, terms, was_ready = Ticket(session), session.terms(patience), False
+        try:
+            if not (session.is_ready or await session.until_ready(io, session.terms(patience, patience + LEAST_TIME))):
+                raise session.failure()
+            was_ready = True
+            await self._settle(io, ticket, terms)
+            self._check(core)
+            if not session.remaining():
+                return None
+            session.writes[session.draw(ticket)] = self._keys
+            answer = await ticket.send(io, WRITE, self._fields, terms)
+            ticket.finish()
+            return int(answer["revision"])
+        except (Refused, Unavailable) as error:
+            if ticket.number:
+                await self._explain(core, io, ticket, error)
+                return None
+            core.check_open()
+            if session.is_misplaced:
+                core.shards.forget()
+            if session.remaining() or not (was_ready or session.has_lapsed):
+                raise
+            return None
+        finally:
+            ticket.abandon()
+            if not ticket.is_open:
+                session.writes.pop(ticket, None)
+
+    async def _settle(self, io: Io, ticket: Ticket, terms: Terms) -> None:
+        """Withdraws the unanswered writes of these keys, so that none lands after this one."""
+        writes = ticket.session.writes
+        for earlier, keys in writes.copy().items():
+            if earlier.given_up and earlier.is_open and keys & self._keys:
+                await earlier.withdraw(io, terms)
+            if not earlier.is_open:
+                writes.pop(earlier, None)
+
+    async def _explain(self, core: Core, io: Io, ticket: Ticket, error: Refused | Unavailable) -> None:
+        """Raises the error for the caller, or returns if the write is to be sent again."""
+        if not isinstance(error, Refused) or error.status == 410:
+            raise self._uncertain(error) from None
+        if error.code == "guard_failed":
+            ticket.finish()
+            raise self._false_guard(error.problem) from None
+        if error.code == "ticket_finished":
+            ticket.finish()
+            if error.problem.get("outcome") in ("refused", "cancelled"):
+                return
+            raise self._uncertain("the cluster no longer knows its outcome") from None
+        if error.code == "other_shard":
+            core.shards.forget()
+            return
+        if error.status != 409 and await _may_be_done(core, io, ticket):
+            raise self._uncertain(error) from None
+        raise error
+
+    def _uncertain(self, cause: object) -> Unavailable:
+        return Unavailable(f"the write of {self._key!r} may have been applied, so read the key to find out: {cause}")
+
+    def _false_guard(self, problem: Json) -> Error:
+        guard, held = self._guards[problem["guard"]], self._held
+        if "key" in guard:
+            key, modified = guard["key"], int(problem["modified"])
+            found = f"has revision {modified}" if modified else "is absent"
+            wanted = "it to be absent" if guard["modified"] == "0" else f"revision {guard['modified']}"
+            conflict = Conflict(f"{key!r} {found}, but the write expected {wanted}")
+            conflict.key, conflict.modified = key, modified
+            return conflict
+        return held.refuted(GUARD_FAILED) if isinstance(held, Claim) else LockLost(f"{held} is no longer held")
+
+
+async def _may_be_done(core: Core, io: Io, ticket: Ticket) -> bool:
+    """One proxy can refuse a retry although another has carried the write out. Its release tells."""
+    try:
+        return await ticket.withdraw(io, ticket.session.terms(core.patience())) in ("done", "unknown")
+    except Error as error:
+        return not isinstance(error, Refused) or error.status == 410
+
+
+async def update_key(
+    core: Core,
+    io: Io,
+    key: str,
+    function: Callable[[str | None], object],
+    held: Claim | Fence | None,
+    timeout: float | None,
+) -> Any:
+    deadline, backoff = NEVER if timeout is None else now() + timeout, BACKOFF_MIN
+    while True:
+        if isinstance(held, Claim):
+            held.check()
+        item = await _reads.get_item(core, io, checked_key(key), "linearizable")
+        value = await call_back(io, function, item.value if item else None)
+        try:
+            await Write({key: value}, (), None, {key: item.modified if item else 0}, held).send(core, io)
+            return value
+        except Conflict:
+            if now() >= deadline:
+                raise
+        await io.wait(core.closed, min(deadline, now() + jitter(backoff)))
+        backoff = min(backoff * 2, BACKOFF_MAX)

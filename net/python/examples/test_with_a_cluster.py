@@ -1,18 +1,8 @@
-"""A test of code that takes locks. It needs `palisade dev`, or PALISADE_URL."""
-
-import unittest
+"""Tests of code that takes locks, for pytest. They need the program `palisade`."""
 
 import palisade
 
 
-class Report(unittest.TestCase):
-    def setUp(self) -> None:
-        palisade.configure(patience=1)
-
-    def test_a_second_writer_is_kept_out(self) -> None:
-        with palisade.Client() as rival, rival.lock("tests/report", advisory=True):
-            self.assertFalse(palisade.lock("tests/report", advisory=True).acquire(blocking=False))
-
-
-if __name__ == "__main__":
-    unittest.main()
+def test_a_second_writer_is_kept_out(palisade_client: palisade.Client) -> None:
+    with palisade_client.lock("report", advisory=True):
+        assert not palisade.lock("report", advisory=True).acquire(blocking=False)

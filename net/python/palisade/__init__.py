@@ -5,6 +5,7 @@
 
 The functions of this module are the methods of a `Client` that takes its settings from the environment.
 `palisade.aio` has the same for asyncio, and `palisade.sql` checks fences in PostgreSQL and SQLite.
+`palisade.testing` starts a cluster for tests.
 """
 
 from typing import TYPE_CHECKING
@@ -25,7 +26,21 @@ from ._errors import (
     Unavailable,
 )
 from ._records import Consistency, Description, Event, Fence, Holder, Item, Leader, RunRecord
-from ._sync import Client, Election, Job, Lock, Lost, Registration, Run, Watch, configure
+from ._sync import (
+    Client,
+    Election,
+    Grant,
+    Job,
+    Lock,
+    Locked,
+    Locks,
+    Lost,
+    Registration,
+    Run,
+    Watch,
+    configure,
+    current_lock,
+)
 from ._sync import DefaultClient as _DefaultClient
 from .sql import fenced
 
@@ -34,14 +49,22 @@ __version__ = "0.1.0"
 # Without `set`, which `import *` would put in the place of the built-in.
 __all__ = [
     "Busy", "Client", "Closed", "Conflict", "Consistency", "Description", "Election", "Error", "Event", "Fence",
-    "GivenUp", "Holder", "Item", "Job", "Leader", "Lock", "LockLost", "Lost", "NotAllowed", "NotRecorded", "Refused",
-    "Registration", "Run", "RunRecord", "Superseded", "Unauthenticated", "Unavailable", "Watch",
-    "configure", "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note", "leader",
-    "list_items", "list_keys", "lock", "once", "register", "runs", "sql", "update", "watch", "write",
+    "GivenUp", "Grant", "Holder", "Item", "Job", "Leader", "Lock", "LockLost", "Locked", "Locks", "Lost", "NotAllowed",
+    "NotRecorded", "Refused", "Registration", "Run", "RunRecord", "Superseded", "Unauthenticated", "Unavailable",
+    "Watch",
+    "configure", "current_lock", "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note",
+    "holds", "is_locked", "lead", "leader", "list_items", "list_keys", "lock", "lock_all", "locked", "observe", "once",
+    "register", "runs", "sql", "update", "watch", "write",
 ]  # fmt: skip
 
 _default = _DefaultClient()
 lock = _default.lock
+lock_all = _default.lock_all
+locked = _default.locked
+is_locked = _default.is_locked
+holds = _default.holds
+lead = _default.lead
+observe = _default.observe
 elect = _default.elect
 register = _default.register
 once = _default.once

@@ -6,6 +6,7 @@ import math
 import os
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 
 from ._answers import PUT, Request
@@ -36,6 +37,14 @@ MISSES_MAX = 8
 class Claim:
     """Whoever makes one calls `abandon` at any exception, so that no interruption leaves a ticket behind."""
 
+    max_hold: float | None = None
+    is_reentrant = False
+    # Once a grant has been re-entered, its open holds. They share this list and the ticket, which the last releases.
+    levels: list[Claim] | None = None
+    _listeners: tuple[Callable[[], object], ...] = ()
+    # Why another thread has ended its wait.
+    _interruption = ""
+
     def __init__(self, core: Core, key: str, path: str, is_block: bool, user: Callable[[], object]) -> None:
         self.core = core
         self.key = key
@@ -58,6 +67,7 @@ class Claim:
         self._user = user
         self._path = path
         self._names: list[tuple[object, bool, str]] = []
+        self._fields: Json = {}
         self._queued: Json = {}
         self._place: Place | None = None
         # Whether another caller of this client wanted its key first.
@@ -68,6 +78,16 @@ class Claim:
     def is_over(self) -> bool:
         """Whether the application has given it up, or has begun to."""
         return self.ended_at != NEVER
+
+    @property
+    def signal(self) -> Signal:
+        """Is set when the grant is lost."""
+        assert self.ticket is not None
+        return self.ticket.lost
+
+    def listen(self, on_loss: Callable[[], object]) -> None:
+        self._listeners += (on_loss,)
+        self.signal.listen(on_loss)
 
     def remaining(self) -> float:
         return self.ticket.remaining() if self.ticket and self.grant else 0.0
@@ -91,10 +111,9 @@ class Claim:
         return self._lost(self.why_lost() or why)
 
     async def until_lost(self, io: Io, timeout: float | None) -> bool:
-        assert self.ticket is not None
         until = NEVER if timeout is None else now() + timeout
         while not self.why_lost() and now() < until:
-            await io.wait(self.ticket.lost, min(until, now() + min(self.remaining() or GLANCE, GLANCE)))
+            await io.wait(self.signal, min(until, now() + min(self.remaining() or GLANCE, GLANCE)))
         return bool(self.why_lost())
 
     async def take(self, io: Io, fields: Json, timeout: float | None) -> Json:
@@ -104,6 +123,9 @@ class Claim:
         # One caller may hold several places.
         own = (self if "of" in fields else self.caller, is_put, self.key)
         self._names = [own] if "of" in fields else [own, (self.thread, is_put, self.key)]
+        if self.is_reentrant and isinstance(holder := self.core.claims.get(own), Claim) and not holder.is_over:
+            return self._reenter(holder, fields)
+        self._fields = fields
         if "of" not in fields and self._would_wait_for_itself(io, timeout):
             raise RuntimeError(f"{self.key!r} is not re-entrant, and this thread or task has it already")
         self._patience, self._deadline = self.core.patience(), NEVER if timeout is None else now() + timeout
@@ -116,15 +138,64 @@ class Claim:
         if self.ticket and self.grant:
             queues.hold(place)
             self.ticket.lost.listen(self._leave_queue)
+            if self.max_hold is not None:
+                self.core.expiry.add(self.ticket, now() + self.max_hold)
         else:
             self._leave_queue()
         return answer
+
+    def _reenter(self, holder: Claim, fields: Json) -> Json:
+        """A grant that is lost is not replaced, because the outer hold's work depends on it."""
+        held = holder._fields
+        if holder._path != self._path or held.get("resource") != fields.get("resource"):
+            raise RuntimeError(f"cannot re-enter {self.key!r}: it is held for another resource, or is not a lock")
+        if held["shared"] and not fields["shared"]:
+            raise RuntimeError(f"cannot re-enter {self.key!r} exclusively: release the shared lock first")
+        self.levels = holder.levels = holder.levels or [holder]
+        ticket = holder.check()
+        self._fields, self._place, self.grant = held, holder._place, holder.grant
+        self.ticket = ticket
+        self.levels.append(self)
+        # Another thread may have begun to release it, and not have seen this hold.
+        if holder.is_over:
+            raise self._lost("it was released")
+        self.listen(self._leave_queue)
+        return self.grant
+
+    def _leave_level(self, levels: list[Claim]) -> None:
+        """If another hold is open, leaves the ticket to it, and keeps a finished one that tells how this hold ended."""
+        self.ended_at = min(self.ended_at, now())
+        ticket, others = self.ticket, [level for level in levels if not level.is_over]
+        if ticket and ticket.number and others:
+            ended = Ticket(ticket.session)
+            ended.given_up, ended.loss = True, ticket.why_lost()
+            for listener in () if ended.loss else self._listeners:
+                ticket.lost.forget(listener)
+            for name in self._names:
+                if self.core.claims.get(name) is self:
+                    self.core.claims[name] = others[0]
+            self._place, self.ticket = None, ended
+        with suppress(ValueError):
+            levels.remove(self)
+
+    def interrupt(self, why: str) -> None:
+        """Ends the wait with `LockLost`, from any thread."""
+        self._interruption = why
+        if (place := self._place) and place.bell:
+            place.bell.ring()
+        if (ticket := self.ticket) and not self.grant:
+            ticket.abandon()
+
+    def _check_wanted(self) -> None:
+        self.core.check_open()
+        if self._interruption:
+            raise LockLost(f"the wait for {self.key!r} is over: {self._interruption}")
 
     async def _until_admitted(self, io: Io, place: Place) -> None:
         """A caller whose time or patience ends here leaves the queue and asks, so that its error names the cause."""
         core = self.core
         assert place.bell is not None
-        while not (place.is_admitted or place.failure or core.closed.is_set):
+        while not (place.is_admitted or place.failure or self._interruption or core.closed.is_set):
             until = self._deadline if core.proxies.cluster.is_reached else min(self._deadline, self._patience)
             if now() >= until:
                 return core.queues.leave(place)
@@ -166,7 +237,7 @@ class Claim:
         while True:
             ticket, was_ready = None, False
             try:
-                self.core.check_open()
+                self._check_wanted()
                 shards = self.core.shards
                 shard = (
                     None if shards.count == 1 else await shards.shard_of(io, self.key, self._terms(self.core.closed))
@@ -178,8 +249,8 @@ class Claim:
                 if not was_ready:
                     raise session.failure()
                 session.draw(ticket)
-                # The end of the program may have passed over the ticket while it had no number.
-                self.core.check_open()
+                # The end of the program or of the wait may have passed over the ticket while it had no number.
+                self._check_wanted()
                 if answer := await (self._put if self._path == PUT else self._queue)(io, ticket, fields):
                     return answer
             except (Refused, Unavailable) as error:
@@ -390,6 +461,8 @@ class Claim:
 
     async def release(self, io: Io) -> None:
         """Raises `LockLost` if the claim did not last until now."""
+        if self.levels:
+            self._leave_level(self.levels)
         ticket = self.ticket
         assert ticket is not None
         self.ended_at = min(self.ended_at, now())
@@ -414,12 +487,15 @@ class Claim:
 
     def abandon(self) -> None:
         """Leaves to the background whatever is not yet released."""
+        if self.levels:
+            self._leave_level(self.levels)
         if self.ticket:
             self.ticket.loss = self.ticket.why_lost() if self.grant else ""
             self.ticket.abandon()
             if not self.ticket.loss:
                 # They refer to the handle, which would then live as long as its caller.
                 self.ticket.lost.listeners.clear()
+        self._listeners = ()
         self.ended_at = min(self.ended_at, now())
         self._forget()
         self._leave_queue()
@@ -427,7 +503,9 @@ class Claim:
     def review(self) -> bool:
         """Says whether the application has dropped the object through which it could release the key."""
         if not self.remaining():
-            self._forget()
+            # Until a lost hold ends, a call that re-enters it must find it.
+            if self.is_over or not (self.is_block or self.is_reentrant or self.levels) or self._user() is None:
+                self._forget()
             return False
         return self._path != PUT and self._user() is None
 

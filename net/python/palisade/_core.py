@@ -8,12 +8,13 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Protocol
 
 from ._callers import Caller, modules_on_stack
 from ._errors import Closed, Error
+from ._expiry import Expiry
 from ._io import BLOCKING, Io, Signal, now, run
 from ._lanes import LISTS, Call
 from ._proxies import Proxies, Terms
@@ -34,6 +35,8 @@ class Holding(Protocol):
     is_on_loop: bool
     grant: Json
 
+    def remaining(self) -> float: ...
+
     def review(self) -> bool: ...
 
     def warn_if_orphaned(self) -> None: ...
@@ -48,6 +51,7 @@ class Core:
         self.closed = Signal()
         self.queues = Queues()
         self.closed.listen(self.queues.wake_all)
+        self.expiry = Expiry()
         self.callbacks = Worker("on-lost", spawn_for_application)
         # The grants, by the caller or the thread that has taken them, the kind of key, and the key.
         self.claims: dict[tuple[object, bool, str], Holding] = {}
@@ -90,6 +94,14 @@ class Core:
             # Their threads may be greenlets, which a thread of the client must not touch.
             self.callbacks.add(warn)
         self.queues.abandon_orphans()
+
+    def holds(self, key: str) -> bool:
+        caller = Caller.current()
+        # The place of a pool is not filed under its caller.
+        return any(
+            name[1:] == (False, key) and claim.caller is caller and claim.remaining()
+            for name, claim in self.claims.copy().items()
+        )
 
     async def read(self, io: Io, path: str, body: Json) -> Json:
         self.check_open()
@@ -136,6 +148,23 @@ class PerProcess:
         core, self._settings, self._cores = self._cores.get(os.getpid()), settings, {}
         if core:
             run(core.close(BLOCKING))
+
+    def close(self) -> None:
+        if core := self._cores.get(os.getpid()):
+            run(core.close(BLOCKING))
+
+    @contextmanager
+    def set_aside(self, settings: Callable[[], Settings]) -> Iterator[None]:
+        """Uses other settings during the block. The present core keeps its locks meanwhile."""
+        before = self._settings, self._cores
+        self._settings, self._cores = settings, {}
+        try:
+            yield
+        finally:
+            try:
+                self.close()
+            finally:
+                self._settings, self._cores = before
 
 
 DEFAULT = PerProcess(Settings)

@@ -24,7 +24,7 @@ class Grants:
         self._after_loss: Claim | None = None
 
     def begin(self, claim: Claim) -> None:
-        earlier: Claim | None = claim.caller.latest.get(self)
+        earlier = self._latest(claim.caller)
         # An acquire that fails leaves the caller with the grant that it had.
         if not (earlier and earlier.remaining()):
             claim.previous = earlier if earlier is None or earlier.grant else earlier.previous
@@ -39,6 +39,14 @@ class Grants:
                 self._after_loss = claim
         self._open[claim] = None
         self._last = claim
+
+    def _latest(self, caller: Caller) -> Claim | None:
+        """When a hold that has re-entered is over, or has failed, the hold around it counts again."""
+        claim: Claim | None = caller.latest.get(self)
+        if claim and claim.levels and claim.is_over:
+            ours = (level for level in claim.levels[::-1] if level in self._open or level is self.own)
+            return next(ours, claim)
+        return claim
 
     def _held(self) -> list[Claim]:
         """The grants whose release has not begun, oldest first. They may be lost."""
@@ -55,8 +63,7 @@ class Grants:
             return self.own
         caller = Caller.current()
         for user in (caller, *caller.ancestors):
-            mine: Claim | None = user.latest.get(self)
-            if mine:
+            if mine := self._latest(user):
                 if mine.grant and not mine.is_over:
                     return mine
                 later = [claim for claim in self._held() if _may_take_over(user, mine, claim)]
@@ -66,7 +73,7 @@ class Grants:
         held = self._held()
         claim = held[0] if held else self._last
         cut_short = self._cut_short
-        is_unclear = sum(bool(each.remaining()) for each in held) > 1 or (
+        is_unclear = len({each.ticket or each for each in held if each.remaining()}) > 1 or (
             claim.is_block and cut_short is not None and cut_short.caller is not claim.caller
         )
         # Each of those two callers releases once, so the later grant stays held until both have finished.

@@ -5,13 +5,14 @@ from __future__ import annotations
 import enum
 import time
 import weakref
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Iterable, Iterator
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _slots
 from ._answers import PUT
 from ._callers import Block, Caller
 from ._claim import Claim
+from ._claims import Claims
 from ._core import Core, PerProcess
 from ._credentials import Path
 from ._errors import Error, GivenUp, LockLost, NotRecorded
@@ -25,6 +26,8 @@ from ._settings import Settings, seconds
 if TYPE_CHECKING:
     from typing_extensions import Self
 
+G = TypeVar("G", bound="Granted")
+
 # How a process ends that was told to by SIGHUP, SIGINT or SIGTERM.
 STOPS = (129, 130, 143)
 
@@ -35,13 +38,6 @@ class Default(enum.Enum):
 
 def checked_timeout(timeout: float | None) -> float | None:
     return None if timeout is None else seconds("timeout", timeout)
-
-
-def lock_fields(resource: str | None, advisory: bool, shared: bool, of: int | None) -> Json:
-    if (resource is None) != bool(advisory):
-        raise ValueError("give either resource=, the name of what the lock protects, or advisory=True")
-    purpose: Json = {"advisory": True} if advisory else {"resource": resource}
-    return {**purpose, "shared": bool(shared), **({} if of is None else {"of": of})}
 
 
 class BaseClient:
@@ -74,6 +70,10 @@ class BaseClient:
         settings = Settings(url, ttl, owner, tied, token, token_file, authorities, patience, cluster_id)
         self._core = PerProcess(lambda: settings)
 
+    def holds(self, key: str) -> bool:
+        """Whether this thread or task holds the lock, leadership or job through this client. It sends nothing."""
+        return self._core().holds(checked_key(key))
+
 
 class Handle:
     """Takes grants. Each `with` and each acquire returns a copy of it that stands for that one grant."""
@@ -81,6 +81,7 @@ class Handle:
     # The object that the application has made, if this is the handle of a grant.
     _origin: Handle | None = None
     _is_acquired = False
+    _claim_type = Claim
 
     def __init__(
         self,
@@ -91,8 +92,16 @@ class Handle:
         fields: Json,
         timeout: float | None,
         on_lost: Callable[[Any], object] | None,
+        max_hold: float | None = None,
+        reentrant: bool = False,
     ) -> None:
+        if max_hold is not None and not seconds("max_hold", max_hold):
+            raise ValueError("max_hold must be above 0: leave it out for a hold without a limit")
+        if reentrant and "of" in fields and self._claim_type is Claim:
+            raise ValueError("a pool cannot be reentrant, because one caller may hold several of its places")
         self.key = checked_key(key)
+        self._max_hold = max_hold
+        self._is_reentrant = reentrant
         self._core = core
         self._io = io
         self._path = path
@@ -138,7 +147,8 @@ class Handle:
         raise RuntimeError(f"{self.key!r} has not been acquired by this thread or task")
 
     def _new_claim(self, is_block: bool) -> Claim:
-        claim = Claim(self._core(), self.key, self._path, is_block, weakref.ref(self._origin or self))
+        claim = self._claim_type(self._core(), self.key, self._path, is_block, weakref.ref(self._origin or self))
+        claim.max_hold, claim.is_reentrant = self._max_hold, self._is_reentrant
         self._grants.begin(claim)
         return claim
 
@@ -178,8 +188,8 @@ class Handle:
         return handle
 
     def _listen(self, claim: Claim) -> None:
-        if self._on_lost and claim.ticket:
-            claim.ticket.lost.listen(self._notifier(claim, self._on_lost))
+        if self._on_lost:
+            claim.listen(self._notifier(claim, self._on_lost))
 
     def _drop(self, claim: Claim) -> None:
         claim.abandon()
@@ -259,6 +269,30 @@ class BaseLock(Granted):
     def place(self) -> int | None:
         """Which place of its pool this is, from 0. None unless it was asked for with `of`."""
         return self._claim().grant.get("place")
+
+
+class BaseLocks(Handle):
+    _claim_type = Claims
+
+    def __iter__(self) -> Iterator[str]:
+        """The keys, in the order in which they are taken."""
+        return iter(self._fields)
+
+    @property
+    def fences(self) -> dict[str, Fence]:
+        """The fence of each key. Raises `LockLost` unless all are held."""
+        self._claim().check()
+        return {key: Fence(part.grant["fence"]) for key, part in self._parts().items()}
+
+    def _parts(self) -> dict[str, Claim]:
+        claim = self._claim()
+        assert isinstance(claim, Claims)
+        return {part.key: part for part in claim.parts}
+
+    def _grant_of(self, key: str, kind: type[G]) -> G:
+        grant = kind(self._core, self._io, self._path, key, {}, None, None)
+        grant._grants.own = self._parts()[key]
+        return grant
 
 
 class BaseRun(Granted):

@@ -119,6 +119,13 @@ def checked_key(key: object) -> str:
     return key
 
 
+def lock_fields(resource: str | None, advisory: bool, shared: bool, of: int | None) -> Json:
+    if (resource is None) != bool(advisory):
+        raise ValueError("give either resource=, the name of what the lock protects, or advisory=True")
+    purpose: Json = {"advisory": True} if advisory else {"resource": resource}
+    return {**purpose, "shared": bool(shared), **({} if of is None else {"of": of})}
+
+
 def value_field(value: object) -> Json:
     if isinstance(value, bytes):
         return {"value_hex": value.hex()}

@@ -19,6 +19,7 @@ from ._waits import Waits
 FORCED = "an operator has released it by force"
 FORKED = "it belongs to the process that this one was forked from"
 CLOSED = "the client was closed"
+OVERHELD = "the longest hold (max_hold) has passed"
 RESET = "the cluster was restored or replaced"
 
 
@@ -34,6 +35,7 @@ class Ticket:
         "__weakref__",
         "deletes",
         "deletion",
+        "expires",
         "given_up",
         "holds",
         "is_swept",
@@ -51,6 +53,8 @@ class Ticket:
         # The key, once the application has been told that it holds it.
         self.holds = ""
         self.given_up = self.is_swept = False
+        # When its longest hold ends.
+        self.expires = NEVER
         self.loss = ""
         self.lost = Signal()
         self.writes: set[Ticket] = set()
@@ -63,11 +67,15 @@ class Ticket:
 
     def remaining(self) -> float:
         left = self.session.remaining()
-        return 0.0 if self.given_up or self.loss else left
+        if self.given_up or self.loss:
+            return 0.0
+        return left if self.expires == NEVER else max(min(left, self.expires - now()), 0.0)
 
     def why_lost(self) -> str:
         if not self.given_up and self.session.remaining() == 0:
             return self.loss or self.session.end_reason or FORKED
+        if self.expires != NEVER and now() >= self.expires:
+            self.lose(OVERHELD)
         return self.loss
 
     def lose(self, why: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from ._credentials import Path, Reloading, authorization, tls_context
@@ -64,10 +64,6 @@ def _endpoint(url: str) -> Endpoint:
     raise ValueError(f"{url!r} is no URL of a proxy: give http://HOST:PORT, https://HOST:PORT or unix:/PATH, by commas")
 
 
-def _variable(name: str) -> str | None:
-    return os.environ.get(name, "").strip() or None
-
-
 def seconds(name: str, value: float) -> float:
     try:
         if value >= 0:
@@ -78,8 +74,8 @@ def seconds(name: str, value: float) -> float:
     raise ValueError(f"{name} is in seconds and at least 0, not {value}")
 
 
-def _pin(given: str | None) -> str | None:
-    source, text = ("cluster_id", given) if given else ("PALISADE_CLUSTER_ID", _variable("PALISADE_CLUSTER_ID") or "")
+def _pin(given: str | None, variable: str | None) -> str | None:
+    source, text = ("cluster_id", given) if given else ("PALISADE_CLUSTER_ID", variable or "")
     pin = str(text).strip().lower()
     if pin and not re.fullmatch(r"[0-9a-f]{16}|[0-9a-f]{32}(-[0-9a-f]{16})?", pin):
         raise ValueError(f"invalid {source} {text!r}: use the 16 hexadecimal digits that `palisade status` prints")
@@ -98,11 +94,15 @@ class Settings:
         authorities: Path | None = None,
         patience: float = 10.0,
         cluster_id: str | None = None,
+        environment: Mapping[str, str] | None = None,
     ) -> None:
-        self.has_url = url is not None or bool(_variable("PALISADE_URL"))
-        self.endpoints = endpoints((_variable("PALISADE_URL") or DEFAULT_URL) if url is None else url)
+        def variable(name: str) -> str | None:
+            return (os.environ if environment is None else environment).get(name, "").strip() or None
+
+        self.has_url = url is not None or bool(variable("PALISADE_URL"))
+        self.endpoints = endpoints((variable("PALISADE_URL") or DEFAULT_URL) if url is None else url)
         self.ttl, self.owner, self.tied, self.patience = ttl, owner, tied, seconds("patience", patience)
-        self.pin = _pin(cluster_id)
+        self.pin = _pin(cluster_id, variable("PALISADE_CLUSTER_ID"))
         schemes = {endpoint.scheme for endpoint in self.endpoints}
         if not 0.5 <= seconds("ttl", ttl) <= 3600:
             raise ValueError(f"ttl is in seconds and lies between 0.5 and 3600, not {ttl}")
@@ -111,12 +111,12 @@ class Settings:
         if token is not None and token_file is not None:
             raise ValueError("give token or token_file, not both")
         if token is None and token_file is None:
-            token_file = _variable("PALISADE_TOKEN_FILE")
+            token_file = variable("PALISADE_TOKEN_FILE")
         self._token = "" if token is None else authorization(token, "the argument token")
-        if token is None and token_file is None and (text := _variable("PALISADE_TOKEN")):
+        if token is None and token_file is None and (text := variable("PALISADE_TOKEN")):
             self._token = authorization(text, "PALISADE_TOKEN")
         self._token_file = None if token_file is None else Reloading(token_file, "token file", authorization, True)
-        authorities = authorities or _variable("PALISADE_AUTHORITIES")
+        authorities = authorities or variable("PALISADE_AUTHORITIES")
         for endpoint in self.endpoints:
             if (self._token or self._token_file) and not endpoint.is_private:
                 raise ValueError(f"the token would go to {endpoint} unencrypted: use https://")

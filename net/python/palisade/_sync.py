@@ -5,20 +5,35 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Iterable, Mapping
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast, overload
 
 from . import _reads
 from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
 from ._callers import Block, exit_of_block
 from ._claim import Claim
+from ._claims import fields_of_all
 from ._core import DEFAULT
 from ._errors import Busy
 from ._functions import JobFunction, check_function, check_result
-from ._handles import BaseClient, BaseJob, BaseLock, BaseRun, Default, Granted, Handle, checked_timeout, guard_of, lock_fields
+from ._handles import (
+    BaseClient,
+    BaseJob,
+    BaseLock,
+    BaseLocks,
+    BaseRun,
+    Default,
+    Granted,
+    Handle,
+    checked_timeout,
+    guard_of,
+)
 from ._io import BLOCKING, run
-from ._records import Consistency, Description, Event, Item, Leader, RunRecord, Value, value_field
+from ._leading import Campaign, OnLeader
+from ._locked import BaseLocked, Current, Name
+from ._records import Consistency, Description, Event, Item, Leader, RunRecord, Value, lock_fields, value_field
+from ._runtime import spawn_for_application
 from ._settings import Settings
-from ._watch import Members, Source, Stream
+from ._watch import Leaders, Members, Source, Stream
 from ._writes import Write, revision_of, update_key
 
 if TYPE_CHECKING:
@@ -28,6 +43,7 @@ P = ParamSpec("P")
 S = TypeVar("S")
 T = TypeVar("T")
 V = TypeVar("V", bound=Value)
+Skipped = TypeVar("Skipped")
 
 
 class Lost:
@@ -139,6 +155,46 @@ class Lock(_Held, _Noting, BaseLock):
     """A lock: a context manager, a decorator, or `acquire` and `release`. See `Client.lock`."""
 
 
+class Grant(_Handle, _Noting):
+    """One key of `Locks`, with its `fence`, `note` and `lost`. It is released with the others."""
+
+
+class Locks(_Held, BaseLocks):
+    """Several locks that are taken, lost and released as one. See `Client.lock_all`."""
+
+    def __getitem__(self, key: str) -> Grant:
+        return self._grant_of(key, Grant)
+
+
+_current: Current[Lock] = Current("palisade.current_lock")
+
+
+def current_lock() -> Lock:
+    """The lock of the innermost call that has the decorator `locked`."""
+    return _current.get()
+
+
+class Locked(BaseLocked[Lock], Generic[Skipped]):
+    """The decorator that `Client.locked` returns."""
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T | Skipped]:
+        check_function(function, is_async=False)
+        lock_of = self._lock_of(function)
+
+        @functools.wraps(function)
+        def holding(*args: P.args, **kwargs: P.kwargs) -> Any:
+            shared, lock = lock_of((args, kwargs)), None
+            try:
+                with shared as lock, _current.set(lock):
+                    return check_result(function, function(*args, **kwargs))
+            except Busy:
+                if lock is not None or not self._skips:
+                    raise
+                return None
+
+        return holding
+
+
 class Election(_Held, _Noting):
     """A candidacy, which leads while it is held. See `Client.elect`."""
 
@@ -212,9 +268,9 @@ class Watch(Generic[T]):
         return self
 
     def __next__(self) -> T:
-        if (item := run(self._source.next(BLOCKING))) is None:
+        if (item := run(self._source.next(BLOCKING))) is None and self._source.is_closed:
             raise StopIteration
-        return item
+        return cast(T, item)
 
     def close(self) -> None:
         """Ends the iteration, from any thread."""
@@ -240,6 +296,8 @@ class Client(BaseClient):
         of: int | None = None,
         timeout: float | None = None,
         on_lost: Callable[[Lock], object] | None = None,
+        max_hold: float | None = None,
+        reentrant: bool = False,
     ) -> Lock:
         """A lock that is not yet acquired. The cluster serves its queue in order.
 
@@ -253,8 +311,53 @@ class Client(BaseClient):
             of: Hold any free one of so many places of the pool `key`. `lock.place` says which.
             timeout: How many seconds to wait before `with` raises `Busy`. None is for ever.
             on_lost: Is called with the handle of the grant, on a thread of the client, if it is lost.
+            max_hold: So many seconds after the grant, the lock is lost and then released.
+            reentrant: If this thread holds the key, use that grant again. The last hold to end releases it.
         """
-        return Lock(self._core, BLOCKING, ACQUIRE, key, lock_fields(resource, advisory, shared, of), timeout, on_lost)
+        fields = lock_fields(resource, advisory, shared, of)
+        return Lock(self._core, BLOCKING, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
+
+    def lock_all(
+        self,
+        keys: Mapping[str, str] | Iterable[str],
+        *,
+        advisory: bool = False,
+        shared: bool = False,
+        timeout: float | None = None,
+        on_lost: Callable[[Locks], object] | None = None,
+        max_hold: float | None = None,
+        reentrant: bool = False,
+    ) -> Locks:
+        """Locks on up to 64 keys, all or none. Every client takes them in the same order, so they cannot deadlock.
+
+        `keys` is a dict of each key and its resource, or a list if `advisory`. The other arguments are those of `lock`.
+        `timeout` covers all keys, and `max_hold` begins when all are held.
+        """
+        name, fields = fields_of_all(keys, advisory, shared)
+        return Locks(self._core, BLOCKING, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant)
+
+    @overload
+    def locked(
+        self, key: Name, *, resource: Name | None = None, skip_if_busy: Literal[False] = False, **options: Any
+    ) -> Locked[NoReturn]: ...
+
+    @overload
+    def locked(
+        self, key: Name, *, resource: Name | None = None, skip_if_busy: bool, **options: Any
+    ) -> Locked[None]: ...
+
+    def locked(
+        self, key: Name, *, resource: Name | None = None, skip_if_busy: bool = False, **options: Any
+    ) -> Locked[Any]:
+        """A decorator that holds a lock during each call. Inside, `current_lock()` returns that lock.
+
+        Args:
+            key: A format string over the parameters, such as "account/{account.id}", or a function of the arguments.
+            resource: The same for the resource.
+            skip_if_busy: Return None instead of raising `Busy`. The call then waits only if it has a `timeout`.
+            options: Those of `lock`.
+        """
+        return Locked(self.lock, key, resource, skip_if_busy, options)
 
     def elect(
         self,
@@ -263,9 +366,56 @@ class Client(BaseClient):
         *,
         timeout: float | None = None,
         on_lost: Callable[[Election], object] | None = None,
+        max_hold: float | None = None,
     ) -> Election:
         """A candidacy: `with` waits until it leads. Others read `value` by `leader`."""
-        return Election(self._core, BLOCKING, CAMPAIGN, key, value_field(value), timeout, on_lost)
+        return Election(self._core, BLOCKING, CAMPAIGN, key, value_field(value), timeout, on_lost, max_hold)
+
+    def lead(
+        self,
+        key: str,
+        value: Value,
+        on_elected: Callable[[Election], object],
+        *,
+        on_lost: Callable[[Election], object] | None = None,
+        on_leader: OnLeader | None = None,
+        max_hold: float | None = None,
+    ) -> None:
+        """Campaigns again and again, until an exception or `close` ends it. It waits out losses and outages.
+
+        Args:
+            key: The election's name.
+            value: What `leader` tells others.
+            on_elected: Does the leader's work, and must return when `lost` is set. The client then resigns.
+            on_lost: Is called with a lost leadership, after its work has ended.
+            on_leader: Is called on a thread of its own with each leader or None, as `observe` gives them.
+            max_hold: After so many seconds a leadership is lost.
+        """
+        check_function(on_elected, is_async=False)
+        election = self.elect(key, value, max_hold=max_hold)
+        campaign = Campaign(self._core(), BLOCKING, key, on_leader)
+        try:
+            while campaign.goes_on:
+                leadership, failure = None, None
+                try:
+                    if run(campaign.must_start_observer()):
+                        spawn_for_application("on-leader", lambda: run(campaign.observe()))
+                    with election as leadership:
+                        check_result(on_elected, on_elected(leadership))
+                except Exception as error:
+                    failure = error
+                is_lost = leadership is not None and leadership.lost.is_set()
+                if on_lost and leadership and is_lost:
+                    on_lost(leadership)
+                if failure and not campaign.outlasts(failure, leadership is not None, is_lost):
+                    raise failure
+                run(campaign.recover(failure, is_lost))
+        finally:
+            campaign.close()
+
+    def observe(self, key: str) -> Watch[Leader | None]:
+        """The leader of an election, or None: now, and again after each change."""
+        return Watch(Leaders(self._core, key))
 
     def register(
         self,
@@ -383,6 +533,10 @@ class Client(BaseClient):
     def describe(self, key: str, *, consistency: Consistency = "linearizable") -> Description:
         """Who holds a lock, and how many wait."""
         return run(_reads.describe(self._core(), BLOCKING, key, consistency))
+
+    def is_locked(self, key: str) -> bool:
+        """Whether anybody holds the lock. That can change as soon as it is read."""
+        return self.describe(key).holding > 0
 
     def get_note(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
         """The note of a lock, election or job."""

@@ -15,7 +15,7 @@ from ._errors import Failure, Refused, Unavailable
 from ._http import EventStream, Malformed, Message
 from ._io import Io, Signal, jitter, now
 from ._proxies import Race, Terms
-from ._records import Event, Json, value_of
+from ._records import Event, Json, Leader, value_of
 from ._runtime import INFO, log
 
 # Three times the pause between a proxy's signs of life.
@@ -29,6 +29,9 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class Source(Protocol[T_co]):
+    @property
+    def is_closed(self) -> bool: ...
+
     async def next(self, io: Io) -> T_co | None: ...
 
     def close(self) -> None: ...
@@ -52,6 +55,10 @@ class Stream:
         self._backoff = 0.0
         # It is raised after the events that came before it.
         self._refusal: Refused | None = None
+
+    @property
+    def is_closed(self) -> bool:
+        return self._closed.is_set
 
     def close(self) -> None:
         self._closed.set()
@@ -165,31 +172,60 @@ def _event_of(kind: str, data: Json) -> Event:
     )
 
 
-class Members:
-    """The keys with a prefix. Changes that arrive together give one view, and half a listing or write gives none."""
+class _View:
+    def __init__(self, stream: Stream) -> None:
+        self._stream = stream
 
-    def __init__(self, core: Callable[[], Core], prefix: str) -> None:
-        self._stream = Stream(core, None, prefix, None)
-        self._members: dict[str, str] = {}
-        self._shown: dict[str, str] | None = None
-        self._is_whole = False
+    @property
+    def is_closed(self) -> bool:
+        return self._stream.is_closed
 
     def close(self) -> None:
         self._stream.close()
 
+
+def _ends_revision(event: Event) -> bool:
+    """Within a listing or a revision, only the last event has a cursor."""
+    return event.kind == "listed" or bool(event.cursor)
+
+
+class Leaders(_View):
+    """The leader of an election, or None. A handover within one revision shows no gap."""
+
+    def __init__(self, core: Callable[[], Core], key: str) -> None:
+        super().__init__(Stream(core, key, None, None))
+        self._leader: Leader | None = None
+        self._shown: tuple[Leader | None] | None = None
+
+    async def next(self, io: Io) -> Leader | None:
+        while event := await self._stream.next(io):
+            if event.space == "lock" and event.what in ("leads", "elected", "proclaimed"):
+                self._leader = Leader(event.value or "", event.owner, event.session_id or "", event.epoch or 0)
+            elif event.space == "lock" or event.kind == "listing":
+                self._leader = None
+            if _ends_revision(event) and (self._leader,) != self._shown:
+                self._shown = (self._leader,)
+                return self._leader
+        return None
+
+
+class Members(_View):
+    """The keys with a prefix. Changes that arrive together give one view, and half a listing or write gives none."""
+
+    def __init__(self, core: Callable[[], Core], prefix: str) -> None:
+        super().__init__(Stream(core, None, prefix, None))
+        self._members: dict[str, str] = {}
+        self._shown: dict[str, str] | None = None
+
     async def next(self, io: Io) -> dict[str, str] | None:
         while event := await self._stream.next(io):
             if event.kind == "listing":
-                self._members, self._is_whole = {}, False
-            elif event.kind == "listed":
-                self._is_whole = True
+                self._members = {}
             elif event.space in _OF_KEYS and event.what in ("stands", "put"):
                 self._members[event.key] = event.value or ""
             elif event.space in _OF_KEYS:
                 self._members.pop(event.key, None)
-            # Only the last change of a revision has a cursor.
-            is_settled = self._is_whole and (event.kind == "listed" or event.cursor) and not self._stream.events
-            if is_settled and self._members != self._shown:
+            if _ends_revision(event) and not self._stream.events and self._members != self._shown:
                 self._shown = self._members.copy()
                 return self._members.copy()
         return None

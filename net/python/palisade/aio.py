@@ -13,24 +13,37 @@ import asyncio
 import builtins
 import functools
 import inspect
-import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast, overload
 
 from . import _reads
 from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
 from ._asyncio import ASYNCIO, call_from_anywhere
-from ._callers import Block, exit_of_block, is_on_loop
+from ._callers import Block, exit_of_block
 from ._claim import Claim
+from ._claims import fields_of_all
 from ._core import DEFAULT
 from ._errors import Busy
-from ._functions import JobFunction, awaited, check_function
-from ._handles import BaseClient, BaseJob, BaseLock, BaseRun, Default, Granted, Handle, checked_timeout, guard_of, lock_fields
+from ._functions import JobFunction, awaited, call_back, check_function
+from ._guard import Guard
+from ._handles import (
+    BaseClient,
+    BaseJob,
+    BaseLock,
+    BaseLocks,
+    BaseRun,
+    Default,
+    Granted,
+    Handle,
+    checked_timeout,
+    guard_of,
+)
 from ._io import Io
-from ._records import Consistency, Description, Event, Item, Leader, RunRecord, Value, value_field
-from ._runtime import WARNING, log
-from ._watch import Members, Source, Stream
+from ._leading import Campaign, OnLeader
+from ._locked import BaseLocked, Current, Name
+from ._records import Consistency, Description, Event, Item, Leader, RunRecord, Value, lock_fields, value_field
+from ._watch import Leaders, Members, Source, Stream
 from ._writes import Write, revision_of, update_key
 from .sql import fenced_async as fenced
 
@@ -39,15 +52,17 @@ if TYPE_CHECKING:
 
 # Without `set`, which `import *` would put in the place of the built-in.
 __all__ = [
-    "Client", "Election", "Job", "Lock", "Lost", "Registration", "Run", "Watch",
-    "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note", "leader", "list_items",
-    "list_keys", "lock", "once", "register", "runs", "update", "watch", "write",
+    "Client", "Election", "Grant", "Job", "Lock", "Locked", "Locks", "Lost", "Registration", "Run", "Watch",
+    "current_lock", "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note", "holds",
+    "is_locked", "lead", "leader", "list_items", "list_keys", "lock", "lock_all", "locked", "observe", "once",
+    "register", "runs", "update", "watch", "write",
 ]  # fmt: skip
 
 P = ParamSpec("P")
 S = TypeVar("S")
 T = TypeVar("T")
 V = TypeVar("V", bound=Value)
+Skipped = TypeVar("Skipped")
 
 # The loop keeps only weak references to tasks.
 _callbacks: builtins.set[asyncio.Future[object]] = builtins.set()
@@ -68,65 +83,6 @@ class Lost:
     async def wait(self, timeout: float | None = None) -> bool:
         """Returns True as soon as the key is lost, and False after `timeout` seconds."""
         return await self._claim.until_lost(self._io, timeout)
-
-
-def _cancellations(task: asyncio.Task[Any]) -> int:
-    if sys.version_info >= (3, 11):
-        return task.cancelling()
-    return 0
-
-
-class _Guard:
-    """Cancels the current task if a claim is lost, as `asyncio.timeout` does when its time is over."""
-
-    def __init__(self, claim: Claim) -> None:
-        task = asyncio.current_task()
-        assert task is not None and claim.ticket is not None
-        self._claim = claim
-        self._is_armed = True
-        self._has_fired = False
-        self._guard(task)
-        claim.ticket.lost.listen(functools.partial(call_from_anywhere, task.get_loop(), self._fire))
-
-    def _guard(self, task: asyncio.Task[Any]) -> None:
-        self._task, self._earlier = task, _cancellations(task)
-        if self._claim.block:
-            task.add_done_callback(self._pass_on)
-
-    def _pass_on(self, done: asyncio.Task[Any]) -> None:
-        """The block outlives its task, as after `gather(stack.enter_async_context(...))`, so the gatherer is in it."""
-        if not self._is_armed or self._claim.is_over:
-            return
-        for task in asyncio.all_tasks(done.get_loop()):
-            # asyncio has no public way to ask who awaits a task.
-            if done in getattr(getattr(task, "_fut_waiter", None), "_children", ()):
-                self._guard(task)
-                if self._claim.why_lost():
-                    self._fire()
-                return
-        log(WARNING, "the task that took %r has ended, so a loss will cancel no task: watch `lost`", self._claim.key)
-
-    def _fire(self) -> None:
-        if self._is_armed and not self._has_fired:
-            self._has_fired = self._task.cancel(f"{self._claim.key!r} is no longer held: {self._claim.why_lost()}")
-
-    def end(self, error: BaseException | None) -> None:
-        """Raises `LockLost` in the place of its own cancellation, unless somebody else has cancelled the task too."""
-        self._is_armed = False
-        self._task.remove_done_callback(self._pass_on)
-        if self._has_fired and _current_task() is self._task:
-            if sys.version_info >= (3, 11):
-                self._task.uncancel()
-            # A generator is closed while its consumer is being cancelled.
-            if (
-                isinstance(error, (asyncio.CancelledError, GeneratorExit))
-                and _cancellations(self._task) <= self._earlier
-            ):
-                self._claim.check()
-
-
-def _current_task() -> asyncio.Task[Any] | None:
-    return asyncio.current_task() if is_on_loop() else None
 
 
 class _Handle(Handle):
@@ -171,7 +127,7 @@ class _Held(_Handle):
         claim = self._enter()
         try:
             handle = await self._take(claim, self._timeout)
-            claim.on_leave = _Guard(claim).end
+            claim.on_leave = Guard(claim).end
         except BaseException:
             self._drop(claim)
             raise
@@ -240,6 +196,47 @@ class Lock(_Held, _Noting, BaseLock):
     """A lock: a context manager, a decorator, or `acquire` and `release`."""
 
 
+class Grant(_Handle, _Noting):
+    """One key of `Locks`, with its `fence`, `note` and `lost`. It is released with the others."""
+
+
+class Locks(_Held, BaseLocks):
+    """Several locks that are taken, lost and released as one. See `Client.lock_all`."""
+
+    def __getitem__(self, key: str) -> Grant:
+        return self._grant_of(key, Grant)
+
+
+_current: Current[Lock] = Current("palisade.aio.current_lock")
+
+
+def current_lock() -> Lock:
+    """The lock of the innermost call that has the decorator `locked`."""
+    return _current.get()
+
+
+class Locked(BaseLocked[Lock], Generic[Skipped]):
+    """The decorator that `Client.locked` returns."""
+
+    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T | Skipped]]:
+        check_function(function, is_async=True)
+        lock_of = self._lock_of(function)
+
+        @functools.wraps(function)
+        async def holding(*args: P.args, **kwargs: P.kwargs) -> Any:
+            shared, lock = lock_of((args, kwargs)), None
+            try:
+                async with shared as lock:
+                    with _current.set(lock):
+                        return await awaited(function, function(*args, **kwargs))
+            except Busy:
+                if lock is not None or not self._skips:
+                    raise
+                return None
+
+        return holding
+
+
 class Election(_Held, _Noting):
     """A candidacy, which leads while it is held."""
 
@@ -298,7 +295,7 @@ class Job(BaseJob):
         try:
             if not await this._begin(claim, self._retry_after):
                 return []
-            guard = _Guard(claim)
+            guard = Guard(claim)
             try:
                 result = await function(this)
             except BaseException as error:
@@ -324,9 +321,9 @@ class Watch(Generic[T]):
         return self
 
     async def __anext__(self) -> T:
-        if (item := await self._source.next(self._io)) is None:
+        if (item := await self._source.next(self._io)) is None and self._source.is_closed:
             raise StopAsyncIteration
-        return item
+        return cast(T, item)
 
     async def aclose(self) -> None:
         """Ends the iteration, from any task."""
@@ -354,9 +351,47 @@ class Client(BaseClient):
         of: int | None = None,
         timeout: float | None = None,
         on_lost: Callable[[Lock], object] | None = None,
+        max_hold: float | None = None,
+        reentrant: bool = False,
     ) -> Lock:
         """A lock that is not yet acquired. It protects a `resource`, or is `advisory`."""
-        return Lock(self._core, self._io, ACQUIRE, key, lock_fields(resource, advisory, shared, of), timeout, on_lost)
+        fields = lock_fields(resource, advisory, shared, of)
+        return Lock(self._core, self._io, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
+
+    def lock_all(
+        self,
+        keys: Mapping[str, str] | Iterable[str],
+        *,
+        advisory: bool = False,
+        shared: bool = False,
+        timeout: float | None = None,
+        on_lost: Callable[[Locks], object] | None = None,
+        max_hold: float | None = None,
+        reentrant: bool = False,
+    ) -> Locks:
+        """Locks on up to 64 keys, all or none. Every client takes them in the same order, so they cannot deadlock.
+
+        `keys` is a dict of each key and its resource, or a list if `advisory`. The other arguments are those of `lock`.
+        `timeout` covers all keys, and `max_hold` begins when all are held.
+        """
+        name, fields = fields_of_all(keys, advisory, shared)
+        return Locks(self._core, self._io, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant)
+
+    @overload
+    def locked(
+        self, key: Name, *, resource: Name | None = None, skip_if_busy: Literal[False] = False, **options: Any
+    ) -> Locked[NoReturn]: ...
+
+    @overload
+    def locked(
+        self, key: Name, *, resource: Name | None = None, skip_if_busy: bool, **options: Any
+    ) -> Locked[None]: ...
+
+    def locked(
+        self, key: Name, *, resource: Name | None = None, skip_if_busy: bool = False, **options: Any
+    ) -> Locked[Any]:
+        """A decorator that holds a lock during each call. Inside, `current_lock()` returns that lock."""
+        return Locked(self.lock, key, resource, skip_if_busy, options)
 
     def elect(
         self,
@@ -365,9 +400,53 @@ class Client(BaseClient):
         *,
         timeout: float | None = None,
         on_lost: Callable[[Election], object] | None = None,
+        max_hold: float | None = None,
     ) -> Election:
         """A candidacy: `async with` waits until it leads. Others read `value` by `leader`."""
-        return Election(self._core, self._io, CAMPAIGN, key, value_field(value), timeout, on_lost)
+        return Election(self._core, self._io, CAMPAIGN, key, value_field(value), timeout, on_lost, max_hold)
+
+    async def lead(
+        self,
+        key: str,
+        value: Value,
+        on_elected: Callable[[Election], Awaitable[object]],
+        *,
+        on_lost: Callable[[Election], object] | None = None,
+        on_leader: OnLeader | None = None,
+        max_hold: float | None = None,
+    ) -> None:
+        """Campaigns again and again, until it is cancelled or the client is closed. See `palisade.lead`.
+
+        A loss cancels `on_elected`. `on_leader` runs in a task of its own.
+        """
+        check_function(on_elected, is_async=True)
+        election = self.elect(key, value, max_hold=max_hold)
+        campaign = Campaign(self._core(), self._io, key, on_leader)
+        observer: asyncio.Task[None] | None = None
+        try:
+            while campaign.goes_on:
+                leadership, failure = None, None
+                try:
+                    if await campaign.must_start_observer():
+                        observer = asyncio.create_task(campaign.observe())
+                    async with election as leadership:
+                        await awaited(on_elected, on_elected(leadership))
+                except Exception as error:
+                    failure = error
+                is_lost = leadership is not None and leadership.lost.is_set()
+                if on_lost and leadership and is_lost:
+                    await call_back(self._io, on_lost, leadership)
+                if failure and not campaign.outlasts(failure, leadership is not None, is_lost):
+                    raise failure
+                await campaign.recover(failure, is_lost)
+        finally:
+            campaign.close()
+            if observer:
+                observer.cancel()
+
+    def observe(self, key: str) -> Watch[Leader | None]:
+        """The leader of an election, or None: now, and again after each change."""
+        return Watch(Leaders(self._core, key), self._io)
 
     def register(
         self,
@@ -465,6 +544,10 @@ class Client(BaseClient):
         """Who holds a lock, and how many wait."""
         return await _reads.describe(self._core(), self._io, key, consistency)
 
+    async def is_locked(self, key: str) -> bool:
+        """Whether anybody holds the lock. That can change as soon as it is read."""
+        return (await self.describe(key)).holding > 0
+
     async def get_note(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
         """The note of a lock, election or job."""
         return await _reads.get_note(self._core(), self._io, key, consistency)
@@ -493,6 +576,12 @@ class _DefaultClient(Client):
 
 _default = _DefaultClient()
 lock = _default.lock
+lock_all = _default.lock_all
+locked = _default.locked
+is_locked = _default.is_locked
+holds = _default.holds
+lead = _default.lead
+observe = _default.observe
 elect = _default.elect
 register = _default.register
 once = _default.once

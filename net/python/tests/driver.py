@@ -24,6 +24,11 @@ KINDS = {
     asyncio.CancelledError: "cancelled",
     KeyboardInterrupt: "cancelled",
 }
+END = object()
+
+
+def seconds(milliseconds):
+    return None if milliseconds is None else milliseconds / 1000
 
 
 class Failed(Exception):
@@ -37,6 +42,7 @@ class Driver:
         self.held = {}
         self.waits = {}
         self.views = {}
+        self.campaigns = {}
         self.followers = []
         self.changed = asyncio.Condition()
 
@@ -45,14 +51,42 @@ class Driver:
             ttl=(ttl_ms or 30_000) / 1000, owner=owner, tied=bool(tied), cluster_id=cluster_id
         )
 
-    async def op_lock(self, name, key, shared=False, timeout_ms=None, of=None):
-        timeout = None if timeout_ms is None else timeout_ms / 1000
-        lock = self.client.lock(key, resource=f"test://{key}", shared=shared, of=of, timeout=timeout)
+    async def op_lock(self, name, key, shared=False, timeout_ms=None, of=None, max_hold_ms=None):
+        limits = {"timeout": seconds(timeout_ms), "max_hold": seconds(max_hold_ms)}
+        lock = self.client.lock(key, resource=f"test://{key}", shared=shared, of=of, **limits)
         return {**await self.take(name, lock), "place": lock.place}
 
+    async def op_lock_all(self, name, keys, timeout_ms=None):
+        self.held[name] = self.client.lock_all({key: f"test://{key}" for key in keys}, timeout=seconds(timeout_ms))
+        await self.enter(name, self.held[name])
+        return {"fences": self.held[name].fences}
+
+    async def op_is_locked(self, key):
+        return {"locked": await self.call(self.client.is_locked, key)}
+
     async def op_elect(self, name, key, value, timeout_ms=None):
-        timeout = None if timeout_ms is None else timeout_ms / 1000
-        return await self.take(name, self.client.elect(key, value, timeout=timeout))
+        return await self.take(name, self.client.elect(key, value, timeout=seconds(timeout_ms)))
+
+    async def op_lead(self, name, key, value):
+        loop, fences = asyncio.get_running_loop(), []
+
+        def on_elected(leadership):
+            fences.append(leadership.fence)
+            asyncio.run_coroutine_threadsafe(self.show(name, fences.copy()), loop)
+            return leadership.lost.wait()
+
+        async def lead():
+            try:
+                await self.cancellable(name, partial(self.client.lead, key, value, on_elected))
+            except palisade.Error as error:
+                await self.show(name, error)
+
+        self.campaigns[name] = asyncio.create_task(lead())
+        # From its first step on, it can be cancelled.
+        await asyncio.sleep(0)
+
+    async def op_led(self, name, times):
+        return {"fence": (await self.until(name, lambda fences: len(fences) >= times))[-1]}
 
     async def take(self, name, claim):
         self.held[name] = claim
@@ -66,6 +100,8 @@ class Driver:
     async def op_cancel(self, name):
         if cancel := self.waits.pop(name, None):
             cancel()
+        if name in self.campaigns:
+            await asyncio.wait([self.campaigns[name]])
 
     async def op_valid(self, name):
         remaining = self.held[name].remaining
@@ -118,14 +154,20 @@ class Driver:
             return {"ran": False}
 
     async def op_follow(self, name, prefix):
-        async def follow(views):
+        self.follow(name, self.client.follow(prefix))
+
+    async def op_observe(self, name, key):
+        self.follow(name, self.client.observe(key))
+
+    def follow(self, name, views):
+        async def follow():
             try:
-                while (view := await self.next(views)) is not None:
+                while (view := await self.next(views)) is not END:
                     await self.show(name, view)
             except palisade.Error as error:
                 await self.show(name, error)
 
-        self.followers.append(asyncio.create_task(follow(self.client.follow(prefix))))
+        self.followers.append(asyncio.create_task(follow()))
 
     async def show(self, name, view):
         async with self.changed:
@@ -133,10 +175,18 @@ class Driver:
             self.changed.notify_all()
 
     async def op_members(self, name, equal):
+        await self.until(name, lambda members: members == equal)
+
+    async def op_observed(self, name, value=None):
+        await self.until(name, lambda leader: (leader and leader.value) == value)
+
+    async def until(self, name, condition):
         async with self.changed:
-            while (view := self.views.get(name)) != equal:
-                if isinstance(view, Exception):
+            while True:
+                if isinstance(view := self.views.get(name), Exception):
                     raise view
+                if name in self.views and condition(view):
+                    return view
                 await self.changed.wait()
 
     async def answer(self, command):
@@ -162,14 +212,17 @@ class Asyncio(Driver):
         return await method(*arguments)
 
     async def enter(self, name, claim):
+        await self.cancellable(name, claim.__aenter__)
+
+    async def cancellable(self, name, function):
         self.waits[name] = asyncio.current_task().cancel
         try:
-            await claim.__aenter__()
+            await function()
         finally:
             self.waits.pop(name, None)
 
     async def next(self, views):
-        return await anext(views, None)
+        return await anext(views, END)
 
     async def body(self, run, fail, stop):
         if stop:
@@ -191,6 +244,10 @@ class Blocking(Driver):
         return await in_thread(method, *arguments)
 
     async def enter(self, name, claim):
+        # The interrupt may come just after the grant, where a program would be inside its block.
+        await self.cancellable(name, claim.__enter__, lambda: claim.valid and claim.release())
+
+    async def cancellable(self, name, function, tidy_up=bool):
         gate = threading.Lock()
         state = {"thread": None, "cancelled": False}
 
@@ -203,31 +260,29 @@ class Blocking(Driver):
                     # The signal ends the system call, and Python then raises the exception.
                     signal.pthread_kill(state["thread"], signal.SIGUSR1)
 
-        def enter():
+        def work():
             try:
                 with gate:
                     if state["cancelled"]:
                         raise KeyboardInterrupt
                     state["thread"] = threading.get_ident()
                 try:
-                    claim.__enter__()
+                    function()
                 finally:
                     with gate:
                         state["thread"] = None
             except KeyboardInterrupt:
-                # It may have come just after the grant, where a program would be inside its block.
-                if claim.valid:
-                    claim.release()
+                tidy_up()
                 raise asyncio.CancelledError from None
 
         self.waits[name] = cancel
         try:
-            await in_thread(enter)
+            await in_thread(work)
         finally:
             self.waits.pop(name, None)
 
     async def next(self, views):
-        return await in_thread(next, views, None)
+        return await in_thread(next, views, END)
 
     def body(self, run, fail, stop):
         if stop:

@@ -1,5 +1,6 @@
 """The cluster of the tests, programs that use it, and servers that misbehave."""
 
+import asyncio
 import importlib.util
 import json
 import logging
@@ -59,6 +60,10 @@ def in_thread(function, *arguments):
     return future
 
 
+def elsewhere(function, *arguments):
+    return in_thread(function, *arguments).result(PATIENCE)
+
+
 def operate(*arguments):
     command = [os.environ.get("PALISADE_BIN", "palisade"), *map(str, arguments), "--reason", "a test"]
     subprocess.run(command, check=True, capture_output=True, timeout=PATIENCE)
@@ -94,6 +99,8 @@ class WithCluster(Programs):
         if "PALISADE_URL" not in os.environ:
             skip("PALISADE_URL names no cluster")
         self.key = f"python/{uuid.uuid4().hex}"
+        # Keys of one shard.
+        self.a, self.b, self.c = (f"{{{self.key}}}/{name}" for name in "abc")
         self.client = self.new_client()
         self.rival = self.new_client(owner="rival")
 
@@ -104,6 +111,13 @@ class WithCluster(Programs):
 
     def lock(self, client=None, **options):
         return (client or self.client).lock(self.key, advisory=True, **options)
+
+    def run_with(self, main, ttl=HOUR):
+        async def within():
+            async with palisade.aio.Client(ttl=ttl, patience=PATIENCE) as client:
+                return await asyncio.wait_for(main(client), PATIENCE * 2)
+
+        return asyncio.run(within())
 
     def claims(self, key=None):
         seen = self.rival.describe(key or self.key)

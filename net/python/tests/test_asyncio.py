@@ -11,13 +11,6 @@ from .support import HOUR, PATIENCE, WithCluster, operate
 
 
 class Tasks(WithCluster, unittest.TestCase):
-    def run_with(self, main, ttl=HOUR):
-        async def within():
-            async with palisade.aio.Client(ttl=ttl, patience=PATIENCE) as client:
-                return await asyncio.wait_for(main(client), PATIENCE * 2)
-
-        return asyncio.run(within())
-
     def test_a_loss_cancels_the_block_which_raises_lock_lost(self):
         async def main(client):
             told = asyncio.Queue()

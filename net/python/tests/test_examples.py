@@ -2,7 +2,7 @@ import re
 import signal
 import unittest
 
-from .support import ROOT, WithCluster, until
+from .support import ROOT, WithCluster, operate, until
 
 EXAMPLES = ROOT / "examples"
 
@@ -24,8 +24,30 @@ class Examples(WithCluster, unittest.TestCase):
     def test_acquire_and_the_decorator(self):
         self.assertEqual(len(set(re.findall(r"@\d+", self.output(self.example("acquire_release.py"))))), 2)
 
-    def test_the_test(self):
-        self.output(self.example("test_with_a_cluster.py"), ".*OK\n")
+    def test_several_keys_and_a_key_from_the_arguments(self):
+        self.assertEqual(len(set(re.findall(r"account/.@\d+", self.output(self.example("accounts.py"))))), 3)
+
+    def test_lasting_keys(self):
+        self.assertRegex(self.output(self.example("lasting_keys.py")), r"(?s)has changed.*'closed'.*visitor \d+")
+
+    def test_only_the_present_leader_writes_the_checkpoint(self):
+        first = self.example("checkpoint.py", "one")
+        self.assertIn("importing part", first.stdout.readline())
+        until(lambda: self.client.get("{import}/checkpoint"))
+        second = self.example("checkpoint.py", "two")
+        until(lambda: self.claims("{import}/leader") == (1, 1))
+        first.send_signal(signal.SIGSTOP)
+        operate("force-release", "{import}/leader", "--epoch", self.client.leader("{import}/leader").epoch)
+        part = int(second.stdout.readline().split()[-1])
+        self.assertGreater(part, 1)
+        until(lambda: int(self.client.get("{import}/checkpoint")) >= part)
+        second.send_signal(signal.SIGSTOP)
+        first.send_signal(signal.SIGCONT)
+        self.assertIn("is lost", first.stderr.readline())
+        self.assertEqual(self.client.get_item("{import}/checkpoint").owner.rpartition(":")[2], str(second.pid))
+        second.send_signal(signal.SIGCONT)
+        self.stop(first)
+        self.stop(second)
 
     def test_nightly_job(self):
         before = self.client.runs("nightly")
@@ -53,7 +75,8 @@ class Examples(WithCluster, unittest.TestCase):
 class Manual(unittest.TestCase):
     def test_its_code_is_that_of_the_examples(self):
         examples = [path.read_text() for path in EXAMPLES.glob("*.py")]
-        blocks = re.findall(r"```python\n(.*?)```", (ROOT.parents[1] / "docs/python.md").read_text(), re.DOTALL)
+        pages = "".join((ROOT.parents[1] / "docs" / page).read_text() for page in ("python.md", "schedulers.md"))
+        blocks = re.findall(r"```python\n(.*?)```", pages, re.DOTALL)
         self.assertGreater(len(blocks), 5)
         for block in blocks:
             self.assertTrue(any(block in example for example in examples), block)

@@ -11,11 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import palisade
 
-from .support import HOUR, PATIENCE, WithCluster, in_thread, until
-
-
-def elsewhere(function, *arguments):
-    return in_thread(function, *arguments).result(PATIENCE)
+from .support import HOUR, PATIENCE, WithCluster, elsewhere, until
 
 
 def wrapped(function):

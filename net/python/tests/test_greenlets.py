@@ -71,6 +71,36 @@ class Greenlets(WithCluster):
         operate("force-release", self.key, "--epoch", 1)
         self.assertEqual(self.output(program, ".* is lost: .*"), "True True\n")
 
+    def test_the_longest_hold_ends_the_lock_of_a_greenlet_that_never_yields(self):
+        source = """
+            import ctypes, threading, palisade
+            told = threading.Event()
+            client = palisade.Client(ttl=3600)
+            lock = client.lock(KEY, advisory=True, max_hold=0.1, on_lost=lambda _: told.set()).acquire()
+            print("taken")
+            ctypes.CDLL(None).getchar()
+            print(lock.valid, told.wait())
+        """
+        program = self.patched(source)
+        self.assertEqual(program.stdout.readline(), "taken\n")
+        self.until_claims(0, 0)
+        self.assertEqual(self.output(program, ".* longest hold .*"), "False True\n")
+
+    def test_each_greenlet_reenters_only_its_own_locks(self):
+        source = """
+            import time, palisade
+            client = palisade.Client(ttl=3600)
+            both = client.lock_all([KEY, KEY + "/b"], advisory=True)
+
+            def work():
+                with both as outer, client.lock(KEY, advisory=True, reentrant=True) as inner:
+                    time.sleep(0)
+                    return outer.fences[KEY] == inner.fence and inner.epoch
+
+            print(sorted(map(result, [spawn(work) for _ in range(3)])))
+        """
+        self.assertEqual(self.output(self.patched(source)), "[1, 2, 3]\n")
+
 
 class Gevent(Greenlets, unittest.TestCase):
     library = "gevent"

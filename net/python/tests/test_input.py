@@ -71,6 +71,31 @@ class Arguments(unittest.TestCase):
             ("lock.fence", lambda: palisade.Fence(client.lock("k", advisory=True))),
             ("str or bytes", lambda: client.register("k", 80)),
             ("key or prefix", client.watch),
+            ("1 to 8 keys", client.write),
+            ("1 to 8 keys", lambda: client.write(delete=list("abcdefghi"))),
+            ("8 guards", lambda: client.write(delete=["a"], if_revision=dict.fromkeys("abcdefgh", 0), if_held="k@1/1")),
+            ("only once", lambda: client.write(set={"a": ""}, delete=["a"])),
+            ("list of keys", lambda: client.write(delete="ab")),
+            ("is a dict", lambda: client.write(delete=["a"], if_revision=7)),
+            ("item.modified", lambda: client.set("a", "", if_revision="7")),
+            ("item.modified", lambda: client.set("a", "", if_revision=-1)),
+            ("str or bytes", lambda: client.set("a", None)),
+            ("not bool", lambda: client.set("a", "", if_held=False)),
+            ("no fence", lambda: client.set("a", "", if_held="")),
+            ("not been acquired", lambda: client.lock("k", advisory=True).set("a", "")),
+            ("a dict of each key", lambda: client.lock_all(["a"])),
+            ("a dict of each key", lambda: client.lock_all("ab", advisory=True)),
+            ("its own resource", lambda: client.lock_all({"a": "r", "b": "r"})),
+            ("1 to 64", lambda: client.lock_all([], advisory=True)),
+            ("1 to 64", lambda: client.lock_all(map(str, range(65)), advisory=True)),
+            ("above 0", lambda: client.lock("k", advisory=True, max_hold=0)),
+            ("pool", lambda: client.lock("k", advisory=True, of=2, reentrant=True)),
+            ("advisory", lambda: client.locked("k")),
+            ("wait", lambda: client.locked("k", advisory=True, wait=1)),
+            ("shard tag", lambda: client.locked("{acme}/k", advisory=True)(lambda account: None)),
+            ("palisade.aio", lambda: client.locked("k", advisory=True)(coroutine)),
+            ("only inside", palisade.current_lock),
+            ("palisade.aio", lambda: client.lead("k", "v", coroutine)),
         ]:
             with self.assertRaisesRegex((ValueError, TypeError, RuntimeError), words):
                 mistake()
@@ -133,7 +158,7 @@ class Import(Programs, unittest.TestCase):
             before = set(sys.modules)
             import palisade
             palisade.once("job", slot="day")
-            heavy = {"asyncio", "ssl", "logging", "inspect", "http", "sqlite3"} & set(sys.modules) - before
+            heavy = {"asyncio", "ssl", "logging", "inspect", "http", "sqlite3", "pytest"} & set(sys.modules) - before
             print(heavy, threading.active_count(), palisade.aio.__name__)
         """
         self.assertEqual(self.output(self.script(source, PALISADE_URL="ftp://x")), "set() 1 palisade.aio\n")
@@ -143,4 +168,5 @@ class Import(Programs, unittest.TestCase):
             return {name for name in dir(client) if not name.startswith("_")} - {"close", "aclose"}
 
         self.assertEqual(methods(palisade.Client), methods(palisade.aio.Client))
-        self.assertLessEqual(methods(palisade.Client), set(palisade.__all__) & set(palisade.aio.__all__))
+        self.assertLessEqual(methods(palisade.Client), {"set", *palisade.__all__} & {"set", *palisade.aio.__all__})
+        self.assertNotIn("set", palisade.__all__ + palisade.aio.__all__)

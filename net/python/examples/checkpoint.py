@@ -1,0 +1,17 @@
+"""checkpoint.py NAME: start several. The leader imports, and its successor continues where it stopped."""
+
+import sys
+
+import palisade
+
+
+def import_parts(leader: palisade.Election) -> None:
+    part = int(palisade.get("{import}/checkpoint") or 0)
+    while not leader.lost.is_set():
+        part += 1
+        print("importing part", part, flush=True)
+        leader.set("{import}/checkpoint", str(part))
+        leader.lost.wait(1)
+
+
+palisade.lead("{import}/leader", sys.argv[1], import_parts)

@@ -1,0 +1,129 @@
+"""The claims of `lock_all`, which act as one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+
+from ._claim import HURRY, Claim
+from ._core import Core
+from ._errors import Busy, LockLost
+from ._io import NEVER, Io, Signal, now
+from ._records import Json, checked_key, lock_fields
+from ._session import Ticket
+
+KEYS_MAX = 64
+
+
+def fields_of_all(keys: Mapping[str, str] | Iterable[str], advisory: bool, shared: bool) -> tuple[str, Json]:
+    """A name for messages, and the fields of each key's claim in the order in which all clients take the keys."""
+    if isinstance(keys, (str, bytes)) or isinstance(keys, Mapping) == bool(advisory):
+        raise TypeError("give either a dict of each key and the resource that it protects, or a list and advisory=True")
+    resources: Mapping[str, str | None] = keys if isinstance(keys, Mapping) else dict.fromkeys(keys)
+    # The order of code points is that of the bytes in UTF-8.
+    ordered = sorted(map(checked_key, resources))
+    if not 1 <= len(ordered) <= KEYS_MAX:
+        raise ValueError(f"lock_all takes 1 to {KEYS_MAX} keys, not {len(ordered)}")
+    fields = {key: lock_fields(resources[key], advisory, shared, None) for key in ordered}
+    if not advisory and len(set(resources.values())) < len(ordered):
+        raise ValueError("two keys name the same resource, but a fence covers only one key: give each its own resource")
+    return ", ".join(ordered[:3] + ["..."] * (len(ordered) > 3)), fields
+
+
+class Claims(Claim):
+    """It has no ticket of its own."""
+
+    def __init__(self, core: Core, key: str, path: str, is_block: bool, user: Callable[[], object]) -> None:
+        super().__init__(core, key, path, is_block, user)
+        self.parts: list[Claim] = []
+        self._any_lost = Signal()
+
+    @property
+    def signal(self) -> Signal:
+        return self._any_lost
+
+    def remaining(self) -> float:
+        return min(part.remaining() for part in self.parts) if self.grant and not self.is_over else 0.0
+
+    def why_lost(self) -> str:
+        return _first_loss(self.parts) if self.grant else ""
+
+    def check(self) -> Ticket:
+        if not self.remaining():
+            raise self._lost(self.why_lost() or "it was released")
+        return self.parts[0].check()
+
+    async def take(self, io: Io, fields: Json, timeout: float | None) -> Json:
+        deadline = NEVER if timeout is None else now() + timeout
+        while True:
+            try:
+                why = await self._take_each(io, fields, deadline)
+            except Busy:
+                # The caller may turn to other keys next, or tell others that these are free.
+                await self._release_each(io)
+                raise
+            if not why:
+                break
+            await self._release_each(io)
+            if now() >= deadline:
+                raise Busy(f"the timeout has ended before all keys were held together ({why})")
+        expires = NEVER if self.max_hold is None else now() + self.max_hold
+        self.grant = {"state": "granted"}
+        for part in self.parts:
+            part.listen(self._any_lost.set)
+            if expires != NEVER and part.ticket and not part.levels:
+                self.core.expiry.add(part.ticket, expires)
+        return self.grant
+
+    async def _take_each(self, io: Io, fields: Json, deadline: float) -> str:
+        """Returns why it must begin again, if it must."""
+        parts: list[Claim] = []
+        self.parts = parts
+        for key, own_fields in fields.items():
+            part = Claim(self.core, key, self._path, self.is_block, self._user)
+            part.is_reentrant = self.is_reentrant
+            parts.append(part)
+            if why := _first_loss(parts):
+                return why
+            try:
+                await part.take(io, own_fields, None if deadline == NEVER else max(deadline - now(), 0.0))
+            except LockLost:
+                if why := _first_loss(parts):
+                    return why
+                raise
+            part.listen(partial(_interrupt_last, parts))
+        return _first_loss(parts)
+
+    async def _release_each(self, io: Io) -> None:
+        """In an outage only one release waits, and the others go on in the background."""
+        limit = now() + HURRY if self.is_cut_short else self.core.patience()
+        for part in reversed(self.parts):
+            part.is_cut_short = self.is_cut_short
+            if part.remaining() and now() < limit:
+                try:
+                    await part.release(io)
+                except LockLost:
+                    self._any_lost.set()
+            part.abandon()
+
+    async def release(self, io: Io) -> None:
+        self.ended_at = min(self.ended_at, now())
+        await self._release_each(io)
+        if why := self.why_lost():
+            raise self._lost(why)
+
+    def abandon(self) -> None:
+        self.ended_at = min(self.ended_at, now())
+        for part in self.parts:
+            part.abandon()
+        if not self.why_lost():
+            self._any_lost.listeners.clear()
+        self._listeners = ()
+
+
+def _first_loss(parts: list[Claim]) -> str:
+    return next((f"{part.key!r} is lost: {why}" for part in parts if part.grant and (why := part.why_lost())), "")
+
+
+def _interrupt_last(parts: list[Claim]) -> None:
+    parts[-1].interrupt("an earlier key was lost")

@@ -1,0 +1,72 @@
+"""How a loss reaches the task that is inside the block."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import sys
+from typing import Any
+
+from ._asyncio import call_from_anywhere
+from ._callers import is_on_loop
+from ._claim import Claim
+from ._runtime import WARNING, log
+
+
+def _cancellations(task: asyncio.Task[Any]) -> int:
+    if sys.version_info >= (3, 11):
+        return task.cancelling()
+    return 0
+
+
+class Guard:
+    """Cancels the current task if a claim is lost, as `asyncio.timeout` does when its time is over."""
+
+    def __init__(self, claim: Claim) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._claim = claim
+        self._is_armed = True
+        self._has_fired = False
+        self._guard(task)
+        claim.listen(functools.partial(call_from_anywhere, task.get_loop(), self._fire))
+
+    def _guard(self, task: asyncio.Task[Any]) -> None:
+        self._task, self._earlier = task, _cancellations(task)
+        if self._claim.block:
+            task.add_done_callback(self._pass_on)
+
+    def _pass_on(self, done: asyncio.Task[Any]) -> None:
+        """The block outlives its task, as after `gather(stack.enter_async_context(...))`, so the gatherer is in it."""
+        if not self._is_armed or self._claim.is_over:
+            return
+        for task in asyncio.all_tasks(done.get_loop()):
+            # asyncio has no public way to ask who awaits a task.
+            if done in getattr(getattr(task, "_fut_waiter", None), "_children", ()):
+                self._guard(task)
+                if self._claim.why_lost():
+                    self._fire()
+                return
+        log(WARNING, "the task that took %r has ended, so a loss will cancel no task: watch `lost`", self._claim.key)
+
+    def _fire(self) -> None:
+        if self._is_armed and not self._has_fired:
+            self._has_fired = self._task.cancel(f"{self._claim.key!r} is no longer held: {self._claim.why_lost()}")
+
+    def end(self, error: BaseException | None) -> None:
+        """Raises `LockLost` in the place of its own cancellation, unless somebody else has cancelled the task too."""
+        self._is_armed = False
+        self._task.remove_done_callback(self._pass_on)
+        if self._has_fired and _current_task() is self._task:
+            if sys.version_info >= (3, 11):
+                self._task.uncancel()
+            # A generator is closed while its consumer is being cancelled.
+            if (
+                isinstance(error, (asyncio.CancelledError, GeneratorExit))
+                and _cancellations(self._task) <= self._earlier
+            ):
+                self._claim.check()
+
+
+def _current_task() -> asyncio.Task[Any] | None:
+    return asyncio.current_task() if is_on_loop() else None

@@ -1,0 +1,216 @@
+"""The longest hold, re-entrance, and the decorator `locked`."""
+
+import asyncio
+import gc
+import queue
+import threading
+import unittest
+import weakref
+from types import SimpleNamespace
+
+import palisade
+
+from .support import HOUR, PATIENCE, Server, WithCluster, elsewhere, granting, in_thread, until
+
+
+class LongestHold(WithCluster, unittest.TestCase):
+    def test_a_hung_holder_is_told_and_replaced_and_keeps_its_other_locks(self):
+        told = queue.Queue()
+        other = self.client.lock(self.a, advisory=True, max_hold=HOUR).acquire()
+        for kind in (self.lock, lambda **options: self.client.elect(self.b, **options)):
+            hung = kind(max_hold=0.05, on_lost=told.put).acquire()
+            self.assertLessEqual(hung.remaining, 0.05)
+            until(lambda hung=hung: not self.rival.is_locked(hung.key))
+            self.assertIs(told.get(timeout=PATIENCE), hung)
+            self.assertRaisesRegex(palisade.LockLost, "longest hold", hung.release)
+        self.assertTrue(other.valid and self.rival.is_locked(self.a))
+
+    def test_the_holder_is_told_before_the_release_is_sent(self):
+        def answer(path, body):
+            if path == "/v1/release":
+                seen.put(held.result(PATIENCE)._claim().signal.is_set)
+            return granting(path, body)
+
+        seen = queue.Queue()
+        held = in_thread(self.lock(self.new_client(Server(self, answer).url), max_hold=0.05).acquire)
+        self.assertTrue(seen.get(timeout=PATIENCE))
+
+    def test_many_locks_share_a_thread_that_ends_with_them(self):
+        def threads():
+            return sum(thread.name == "palisade-expiry" for thread in threading.enumerate())
+
+        locks = [self.client.lock(f"{self.a}{n}", advisory=True, max_hold=HOUR).acquire() for n in range(10)]
+        until(lambda: threads() == 1)
+        for lock in locks:
+            lock.release()
+        until(lambda: threads() == 0)
+        self.assertFalse(any(lock.lost for lock in locks))
+
+    def test_a_forked_child_has_limits_of_its_own_and_leaves_those_of_its_parent(self):
+        source = """
+            import os, warnings, palisade
+            warnings.simplefilter("ignore")
+            client = palisade.Client(ttl=3600)
+            with client.lock(KEY, advisory=True, max_hold=3600, reentrant=True) as lock:
+                if os.fork() == 0:
+                    again = client.lock(KEY, advisory=True, reentrant=True).acquire(blocking=False)
+                    own = client.lock(KEY + "/child", advisory=True, max_hold=0.05).acquire()
+                    while client.is_locked(own.key):
+                        pass
+                    print(lock.valid, client.holds(KEY), again, own.lost.is_set())
+                    os._exit(0)
+                os.wait()
+                print(lock.valid, client.is_locked(KEY))
+        """
+        self.assertEqual(
+            self.output(self.script(source), "(.* longest hold .*)?"), "False False False True\nTrue True\n"
+        )
+
+
+class Reentrance(WithCluster, unittest.TestCase):
+    def again(self, client=None, **options):
+        return self.lock(client, reentrant=True, **options)
+
+    def test_the_holder_gets_its_grant_again_until_the_outermost_hold_ends(self):
+        with self.lock() as outer:
+            with (
+                self.again() as middle,
+                middle as inner,
+                self.client.lock_all([self.key], advisory=True, reentrant=True),
+            ):
+                self.assertEqual((middle.fence, inner.fence), (outer.fence, outer.fence))
+            self.assertEqual((inner.valid, middle.valid, outer.valid, self.claims()), (False, False, True, (1, 0)))
+            self.assertRaisesRegex(RuntimeError, "re-entrant", self.lock().acquire)
+        self.assertEqual(self.claims(), (0, 0))
+
+    def test_one_object_counts_as_an_rlock_does(self):
+        lock = self.again()
+        for _ in range(3):
+            lock.acquire()
+        self.assertEqual(elsewhere(getattr, lock, "fence"), lock.fence)
+        for _ in range(3):
+            self.assertTrue(lock.valid and self.client.holds(self.key) and self.client.is_locked(self.key))
+            lock.release()
+        self.assertFalse(lock.valid or self.client.holds(self.key) or self.client.is_locked(self.key))
+        self.assertRaisesRegex(RuntimeError, "released already", lock.release)
+
+    def test_holds_that_end_in_another_order_keep_the_key_until_the_last(self):
+        first, second = self.again().acquire(), self.again().acquire()
+        waiter = in_thread(self.again().acquire)
+        first.release()
+        with self.again() as third:
+            self.assertEqual((third.epoch, second.valid, waiter.done()), (1, True, False))
+        second.release()
+        self.assertEqual(waiter.result(PATIENCE).epoch, 2)
+
+    def test_holds_that_end_on_several_threads_release_the_key(self):
+        for _ in range(5):
+            for release in [in_thread(hold.release) for hold in [self.again().acquire() for _ in range(4)]]:
+                release.result(PATIENCE)
+            self.until_claims(0, 0)
+
+    def test_other_threads_and_tasks_are_other_callers(self):
+        async def stranger(client):
+            return client.holds(self.key), await self.again(client).acquire(blocking=False)
+
+        async def main(client):
+            async with self.again(client) as outer, self.again(client) as inner:
+                self.assertEqual((inner.fence, client.holds(self.key)), (outer.fence, True))
+                self.assertEqual(await asyncio.create_task(stranger(client)), (False, False))
+
+        self.run_with(main)
+        with self.again():
+            self.assertFalse(elsewhere(self.client.holds, self.key) or elsewhere(self.again().acquire, False))
+
+    def test_a_place_of_a_pool_is_held(self):
+        with self.lock(of=2):
+            self.assertTrue(self.client.holds(self.key) and self.client.is_locked(self.key))
+            self.assertFalse(elsewhere(self.client.holds, self.key))
+
+    def test_only_a_grant_that_covers_the_call_is_reentered(self):
+        with self.again(shared=True), self.again(shared=True):
+            self.assertRaisesRegex(RuntimeError, "exclusively", self.again().acquire)
+        with self.again(), self.again(shared=True):
+            self.assertRaisesRegex(
+                RuntimeError, "resource", self.client.lock(self.key, resource="r", reentrant=True).acquire
+            )
+        with self.client.elect(self.a):
+            self.assertRaisesRegex(
+                RuntimeError, "not a lock", self.client.lock(self.a, advisory=True, reentrant=True).acquire
+            )
+        self.assertEqual(self.claims(), (0, 0))
+
+    def test_a_loss_reaches_the_open_holds_and_no_new_grant_hides_it(self):
+        told = queue.Queue()
+        client = self.new_client(ttl=3)
+        lock = self.again(client, on_lost=told.put)
+        outer = lock.acquire()
+        with lock as ended:
+            pass
+        inner = lock.acquire()
+        self.force(inner)
+        self.assertEqual([id(told.get(timeout=PATIENCE)) for _ in range(2)], [id(outer), id(inner)])
+        client._core().review()
+        self.assertEqual((bool(ended.lost), client.holds(self.key)), (False, False))
+        for step in (lock.acquire, lock.release, lock.acquire, lock.release):
+            self.assertRaisesRegex(palisade.LockLost, "by force", step)
+        with lock:
+            self.assertEqual(lock.epoch, 2)
+
+    def test_a_loss_cancels_a_task_once_through_all_levels(self):
+        async def main(client):
+            with self.assertRaisesRegex(palisade.LockLost, "by force"):
+                async with self.again(client, max_hold=HOUR), self.again(client, max_hold=0.001) as inner:
+                    self.force(inner)
+                    await asyncio.Event().wait()
+            async with self.again(client) as lock:
+                self.assertEqual(lock.epoch, 2)
+
+        self.run_with(main, ttl=3)
+
+    def test_an_inner_hold_that_has_ended_is_not_kept_alive(self):
+        with self.again():
+            with (inner := self.again(on_lost=print)):
+                pass
+            gone, inner = weakref.ref(inner), None
+            gc.collect()
+            self.assertIsNone(gone())
+
+
+class Decorator(WithCluster, unittest.TestCase):
+    def test_the_key_and_the_resource_come_from_the_arguments(self):
+        def which(account, part="x"):
+            lock = palisade.current_lock()
+            return lock.key, self.rival.describe(lock.key).resource
+
+        account = SimpleNamespace(id=self.key)
+        by_format = self.client.locked("{{{account.id}}}/{part}", resource="db://{account.id}/{part}")(which)
+        self.assertEqual(by_format(account), (f"{{{self.key}}}/x", f"db://{self.key}/x"))
+        self.assertEqual(by_format(part="y", account=account)[0], f"{{{self.key}}}/y")
+        self.assertEqual(
+            self.client.locked(lambda account: account.id, advisory=True)(which)(account), (self.key, None)
+        )
+        self.assertRaises(RuntimeError, palisade.current_lock)
+
+    def test_only_a_call_whose_own_key_is_busy_is_skipped(self):
+        @self.client.locked("{key}", advisory=True, skip_if_busy=True)
+        def nested(key):
+            with self.lock(timeout=0):
+                return "ran"
+
+        with self.lock(self.rival):
+            self.assertIsNone(nested(self.key))
+            self.assertRaises(palisade.Busy, nested, self.a)
+            self.assertRaises(palisade.Busy, self.client.locked("{key}", advisory=True, timeout=0)(nested), self.key)
+        self.assertEqual(nested(self.a), "ran")
+
+    def test_a_recursive_coroutine_has_one_grant_and_its_rival_is_skipped(self):
+        async def main(client):
+            @client.locked("{key}", advisory=True, reentrant=True, skip_if_busy=True)
+            async def descend(key, depth):
+                below = await descend(key, depth - 1) if depth else [await asyncio.create_task(descend(key, 0))]
+                return [*below, palisade.aio.current_lock().epoch]
+
+            return await descend(self.key, 2)
+
+        self.assertEqual(self.run_with(main), [None, 1, 1, 1])

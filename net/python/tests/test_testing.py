@@ -1,0 +1,62 @@
+"""The cluster for users' own tests."""
+
+import asyncio
+import os
+import re
+import tempfile
+import unittest
+from pathlib import Path
+from unittest import mock
+
+import palisade
+from palisade.testing import Cluster
+
+from .support import ROOT, WithCluster, need, until
+
+
+class Temporary(WithCluster, unittest.TestCase):
+    def folder(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        return Path(folder.name)
+
+    def test_it_ignores_the_environment_and_restores_it(self):
+        self.addCleanup(palisade.configure)
+        outside, folder = palisade.lock(self.key, advisory=True).acquire(), self.folder()
+        foreign = {"PALISADE_TOKEN_FILE": str(folder / "none"), "PALISADE_CLUSTER_ID": "0" * 16, "TMPDIR": str(folder)}
+        with mock.patch.dict(os.environ, foreign):
+            before = dict(os.environ)
+            with Cluster() as cluster:
+                client = cluster.client(owner="test")
+                client.lock(self.a, advisory=True).acquire()
+                self.assertFalse(asyncio.run(cluster.aio_client().is_locked(self.key)))
+                with cluster.as_default(), palisade.Client() as new:
+                    self.assertTrue(palisade.is_locked(self.a) and new.is_locked(self.a))
+                    self.assertFalse(palisade.holds(self.key))
+            self.assertEqual(os.environ, before)
+        self.assertTrue(outside.valid and palisade.holds(self.key))
+        self.assertRaises(palisade.Closed, client.get, self.a)
+        self.assertEqual(list(folder.iterdir()), [])
+
+    def test_a_test_run_that_is_killed_leaves_nothing(self):
+        folder = self.folder()
+        source = "from palisade.testing import Cluster; cluster = Cluster(); print(cluster.url); input()"
+        program = self.script(source, TMPDIR=str(folder))
+        self.assertIn("http://127.0.0.1:", program.stdout.readline())
+        self.assertTrue(list(folder.iterdir()))
+        program.kill()
+        until(lambda: not list(folder.iterdir()))
+
+    def test_a_program_that_is_missing_or_fails_is_named(self):
+        failing = self.folder() / "old"
+        failing.write_text("#!/bin/sh\necho unexpected argument >&2\nexit 2\n")
+        failing.chmod(0o755)
+        for program, words in [(failing.with_name("none"), "set PALISADE_BIN"), (failing, "unexpected argument")]:
+            with mock.patch.dict(os.environ, PALISADE_BIN=str(program)):
+                self.assertRaisesRegex(palisade.Error, words, Cluster)
+
+    def test_pytest_has_the_fixtures(self):
+        need("pytest")
+        plugin = re.search(r'pytest11]\npalisade = "(.*)"', (ROOT / "pyproject.toml").read_text())[1]
+        options = ["-q", "-p", plugin, "-p", "no:cacheprovider", ROOT / "examples/test_with_a_cluster.py"]
+        self.assertIn("1 passed", self.output(self.start("-m", "pytest", *options, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")))

@@ -19,6 +19,7 @@
  *   reason: string, ago_ms: number }} Act
  * @typedef {{ what: string, cause?: string, session_id: string, epoch: string, ago_ms: number }} Transition
  * @typedef {{ value?: string, value_hex?: string }} Value
+ * @typedef {Owned & Value & { key: string, modified: string, lasting?: boolean }} Item
  * @typedef {Value & {
  *   class?: string, resource?: string, epoch: string, holding: number, holders: Holder[], waiting: number,
  *   waiters: (Owned & { shared: boolean, waited_ms: number })[], transitions: Transition[],
@@ -38,7 +39,7 @@
  * @typedef {{
  *   "cluster/overview": Overview, "locks/find": Page<Lock>, "locks/describe": Description, "jobs/results": Page<Job>,
  *   "jobs/runs": Page<Run>, "pools/list": Page<Pool>, "acts/list": Page<Act>, "sessions/describe": Session,
- *   "notes/get": { note?: Value }, "keys/get": { item?: Owned & Value },
+ *   "notes/get": { note?: Value }, "keys/get": { item?: Item }, "keys/list": Page<Item>,
  * }} Answers
  */
 

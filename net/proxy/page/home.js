@@ -4,9 +4,11 @@ import { Problem, answering, read, within } from "./api.js";
 import { charts } from "./charts.js";
 import { members, shards } from "./cluster.js";
 import { element, tag } from "./dom.js";
-import { address, clock, count, holderOf, keyLink, listing, result, since, span, stacked, when, who } from "./parts.js";
+import {
+  address, badge, clock, count, holderOf, keyLink, listing, result, since, span, stacked, when, who, writerOf,
+} from "./parts.js";
 
-/** @import { Act, Job, Lock, Overview, Page, Pool } from "./api.js" */
+/** @import { Act, Item, Job, Lock, Overview, Page, Pool } from "./api.js" */
 /** @import { Columns } from "./parts.js" */
 
 const ROWS = 25;
@@ -31,6 +33,14 @@ const JOBS = {
   Host: ({ newest }) => tag("span.name", newest.owner),
   Time: ({ newest }) => (newest.state === "running" ? since : when)(newest.ago_ms),
   "Last success": ({ success }) => (success ? stacked(clock(success.ago_ms), `slot ${success.slot}`) : "never"),
+};
+
+/** @type {Columns<Item>} */
+const ITEMS = {
+  Key: (item) => keyLink(item.key),
+  Kind: (item) => badge("plain", item.lasting ? "lasting" : "ephemeral"),
+  Revision: (item) => item.modified,
+  "Last writer": writerOf,
 };
 
 /** @param {Pool} pool */
@@ -140,10 +150,13 @@ export async function home(cluster) {
 export async function found(cluster, text) {
   const asked = { prefix: text || undefined, limit: FOUND, ...within(cluster) };
   const [locks, results] = [await read("locks/find", asked), await read("jobs/results", asked)];
+  // The answer has the values too, of up to 16 KiB each, so it is kept short.
+  const items = await read("keys/list", { ...asked, limit: ROWS });
   const hasJobs = results instanceof Problem || results.items.length > 0;
   return [
     tag("h2.subject", text ? ["Keys that begin with ", tag("span.name", text)] : "All keys"),
     ...(hasJobs ? [listing("Jobs", results, "", JOBS)] : []),
     listing("Keys", locks, "No lock, election, job or pool that you may read has such a key.", HELD),
+    listing("Keys with values", items, "No lasting or ephemeral key that you may read begins like that.", ITEMS),
   ];
 }

@@ -4,7 +4,7 @@ import { Problem, read, within } from "./api.js";
 import { element, tag } from "./dom.js";
 import * as parts from "./parts.js";
 
-/** @import { Description, Overview, Pool, Run, Transition } from "./api.js" */
+/** @import { Description, Item, Overview, Pool, Run, Transition } from "./api.js" */
 /** @typedef {{ session_id: string, epoch: string, began?: number, end?: Transition }} Tenure */
 
 const { badge, count, listing, section, since, span, table, who } = parts;
@@ -125,6 +125,12 @@ async function placesOf(cluster, name) {
   });
 }
 
+/** @param {Item} item */
+function itemView(item) {
+  const facts = { Value: parts.valueOf(item), Revision: item.modified, "Last writer": parts.writerOf(item) };
+  return section(item.lasting ? "Lasting key" : "Ephemeral key", parts.facts(facts));
+}
+
 /** @param {Run[]} runs */
 function runsOf(runs) {
   return section(
@@ -159,10 +165,10 @@ export async function keyView(cluster, name) {
   if (key instanceof Problem) return [title, parts.trouble(key)];
   const put = await read("keys/get", { key: name });
   const item = put instanceof Problem ? undefined : put.item;
-  const ephemeral = item && section("Ephemeral key", parts.facts({ Value: parts.valueOf(item), "Put by": who(item) }));
-  // It may be an ephemeral key that this port does not show.
+  const stored = item && itemView(item);
+  // It may be a key with a value that this port does not show.
   const absent = put instanceof Problem ? parts.trouble(put) : tag("p.aside", "The cluster has no record of this key.");
-  if (key.class === undefined) return [title, ephemeral ?? absent];
+  if (key.class === undefined) return [title, stored ?? absent];
 
   const slots = await read("jobs/runs", { key: name, limit: 10 });
   const pools = await read("pools/list", { prefix: name, limit: 1, ...within(cluster) });
@@ -188,7 +194,7 @@ export async function keyView(cluster, name) {
     }),
     runs.length > 0 && runsOf(runs),
     !pool && timeline(key),
-    ephemeral,
+    stored,
     section("To intervene", resize ?? interventions(cluster, name, key, runs[0])),
   ];
   return views.filter((view) => view instanceof Element);

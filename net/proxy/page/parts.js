@@ -3,7 +3,7 @@
 import { Problem } from "./api.js";
 import { element, tag } from "./dom.js";
 
-/** @import { Holder, Overview, Owned, Page, Run, Value } from "./api.js" */
+/** @import { Holder, Item, Overview, Owned, Page, Run, Value } from "./api.js" */
 /** @import { Child } from "./dom.js" */
 
 /** @type {Record<string, string>} */
@@ -87,6 +87,12 @@ export function keyLink(key) {
 export function who({ session_id, owner }) {
   const link = element("a.name", { href: address("session", session_id) }, owner ?? `session ${session_id}`);
   return owner === undefined ? link : stacked(link, `session ${session_id}`);
+}
+
+/** @param {Item} item A lasting key has no session to link to. */
+export function writerOf(item) {
+  if (!item.lasting) return who(item);
+  return item.owner === undefined ? tag("span.aside", "no owner tag") : tag("span.name", item.owner);
 }
 
 /**

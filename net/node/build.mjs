@@ -23,6 +23,8 @@ if (!existsSync(TSC)) run(process.env.npm_execpath, "ci", "--ignore-scripts", "-
 run(TSC, "-p", path("tsconfig.json"));
 run(TSC, "-p", path("tsconfig.cjs.json"));
 writeFileSync(path("dist/cjs/package.json"), '{ "type": "commonjs" }\n');
-for (const name of ["import.mjs", "import.d.mts"]) {
-  writeFileSync(path(`dist/cjs/${name}`), 'export * from "./index.js";\n');
+for (const [name, module] of Object.entries({ import: "index", "import-testing": "testing" })) {
+  for (const ending of ["mjs", "d.mts"]) {
+    writeFileSync(path(`dist/cjs/${name}.${ending}`), `export * from "./${module}.js";\n`);
+  }
 }

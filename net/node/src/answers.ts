@@ -105,7 +105,7 @@ const isWait: Check = ({ granted, ask_again }, request, envelope) => {
   return granted.every(isGrant) && ask_again.every((ticket) => claims.has(ticket));
 };
 
-/** All other paths are writes, closes and ties. */
+/** All other paths are other writes, closes and ties. */
 const CHECKS: Record<string, Check | undefined> = {
   "/v1/sessions/open": ({ session, session_id, ttl_ms }, { secret }) =>
     isText(session) && session.endsWith(secret as string) && isText(session_id) && isNumber(ttl_ms),
@@ -116,6 +116,7 @@ const CHECKS: Record<string, Check | undefined> = {
   [BATCH]: isBatch,
   [WAIT]: isWait,
   "/v1/release": ({ outcome }) => isText(outcome),
+  "/v1/keys/write": ({ revision }) => isDigits(revision),
   "/v1/keys/shard": ({ shard, shards }) => isNumber(shard) && isNumber(shards) && shard >= 0 && shard < shards,
   "/v1/cluster/id": ({ cluster }) => isText(cluster),
   "/v1/jobs/slot": ({ slot }) => isText(slot),

@@ -2,7 +2,7 @@
 
 import { now } from "./clock.js";
 import type { Cluster } from "./cluster.js";
-import { misconfigured, Miss, problemOf, UnavailableError } from "./errors.js";
+import { misconfigured, Miss, problemOf, RefusedError, UnavailableError } from "./errors.js";
 import type { Exchange } from "./http.js";
 import type { Lane, Route, Routes } from "./routes.js";
 import { after, afterSilence, atDeadline, backoff, ignore, onAbort, throwIfAborted, type Signals } from "./waiting.js";
@@ -67,6 +67,8 @@ export interface Repeat {
   brief?: boolean;
   /** Whether to give up as soon as every route has failed. */
   hasty?: boolean;
+  /** Whether to give up if the cluster has not been upgraded for this request. */
+  needsUpgrade?: boolean;
   /** How long the proxy is asked to wait. */
   waitMs?: () => number;
   /** Of a request about a session's life: how much time it has left. */
@@ -77,6 +79,8 @@ export interface Repeat {
   isUrgent?: () => boolean;
   /** Hears why every attempt so far has failed. */
   onMiss?: (error: () => Error) => void;
+  /** Hears of each attempt that may have taken effect without an answer. */
+  onDoubt?: () => void;
 }
 
 /**
@@ -176,7 +180,9 @@ export class Attempts<T> {
   }
 
   silent(attempt: Attempt, miss = silenceOf(attempt)): void {
-    if (!attempt.closed) this.#missed(attempt, miss);
+    if (attempt.closed) return;
+    this.repeat.onDoubt?.();
+    this.#missed(attempt, miss);
   }
 
   succeeded(attempt: Attempt, answer: T): void {
@@ -189,6 +195,10 @@ export class Attempts<T> {
     if (!this.#close(attempt)) return;
     const problem = problemOf(error);
     if (problem && problem.status !== 410 && this.repeat.stubborn) error = new Miss((error as Error).message);
+    if (error instanceof Miss && error.facts.code === "not_yet" && this.repeat.needsUpgrade) {
+      error = new RefusedError({ status: 503, code: "not_yet", detail: error.message });
+    }
+    if (error instanceof Miss && !error.facts.refusal) this.repeat.onDoubt?.();
     if (!(error instanceof Miss)) this.giveUp(error);
     else if (error.facts.stale) this.#repeatOnRoute(attempt, true);
     else this.#missed(attempt, error);

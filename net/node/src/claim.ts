@@ -7,6 +7,7 @@ import type { Position } from "./lines.js";
 import { PLAIN_MAX } from "./proxies.js";
 import { TICKETS_MAX, type Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
+import { deadlineOf } from "./settings.js";
 import type { LostReason, WaitOptions } from "./types.js";
 import { atMost, backoff, ignore, pause, throwIfAborted, Trigger, waitFor, type Signals } from "./waiting.js";
 
@@ -14,7 +15,7 @@ import { atMost, backoff, ignore, pause, throwIfAborted, Trigger, waitFor, type 
 const POLLS_MAX = 2;
 const FIRST_WAIT_MS = 1000;
 /** How long a wait that is over still listens for its last answer, and for that to its withdrawal. */
-const GRACE_MS = 1000;
+export const GRACE_MS = 1000;
 /** How long each request may take even if the timeout is shorter, as that of a call that does not queue is. */
 const REQUEST_MS = 2000;
 /** Somebody has ended the session on purpose, which also ends the waits in it. */
@@ -57,11 +58,8 @@ export async function claim<F extends Fields>(
   { timeoutMs = Infinity, signal: caller }: WaitOptions,
   closed: Trigger,
 ): Promise<Claim> {
-  if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
-    throw new TypeError(`timeoutMs must be a number of milliseconds, 0 or more, not ${timeoutMs}`);
-  }
   const signals = [caller, closed];
-  const deadline = timeoutMs === Infinity ? Infinity : now() + timeoutMs;
+  const deadline = deadlineOf(timeoutMs);
   const until = (): number => (deadline === Infinity ? Infinity : Math.max(deadline + GRACE_MS, now() + REQUEST_MS));
   const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed };
   const end = until();

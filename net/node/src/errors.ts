@@ -31,10 +31,30 @@ export class BusyError extends PalisadeError {
   }
 }
 
+/** A write was guarded by a revision that the key does not have. Nothing was changed. */
+export class ConflictError extends PalisadeError {
+  override name = "ConflictError";
+
+  constructor(
+    readonly key: string,
+    /** The key's present revision, or 0 if it is absent. */
+    readonly modified: bigint,
+  ) {
+    const state = modified ? `has the revision ${modified}` : "is absent";
+    super("conflict", `nothing was written, because ${key} ${state}. Read the key again, or use update()`);
+  }
+
+  override toJSON(): object {
+    return { ...super.toJSON(), modified: String(this.modified) };
+  }
+}
+
 const LOSSES: Record<LostReason, string> = {
   deadline_passed: "no renewal was confirmed in time: they failed, or this process stood still",
   forced: "an operator has released it by force",
   released: "it was released",
+  max_hold: "its longest hold (`maxHoldMs`) has passed",
+  cancelled: "its candidate was told to stop",
   closed: "its session was closed",
   expired: "its session has expired",
   reported_dead: "its session was reported dead",
@@ -78,6 +98,7 @@ function explain({ code, detail = code }: Problem): string {
   if (code === "limit_reached" && detail.includes("held, awaited or put")) {
     return `${detail}. A client has one session in each shard: release some keys, or use a further client`;
   }
+  if (code === "no_route") return `${detail}. Check the URL, and upgrade the proxy if it runs an earlier release`;
   if (code !== "foreign_origin" || detail.includes("balancer")) return detail;
   return `${detail}. If a load balancer passes the requests on, make it send \`Host: localhost\``;
 }

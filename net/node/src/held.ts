@@ -3,12 +3,14 @@
 import { types } from "node:util";
 
 import type { Claim } from "./claim.js";
+import { now } from "./clock.js";
 import { LostError, problemOf } from "./errors.js";
 import { encodeValue, serializable } from "./json.js";
+import type { Keys } from "./keys.js";
 import type { Link } from "./queue.js";
 import type { Session } from "./session.js";
-import type { CallOptions, LostReason, Note, Value } from "./types.js";
-import { abortable, atMost, ignore, onAbort, pending, type Trigger } from "./waiting.js";
+import type { CallOptions, LostReason, Note, SetOptions, Value, WriteOptions } from "./types.js";
+import { abortable, after, atMost, ignore, onAbort, pending, type Trigger } from "./waiting.js";
 
 /** How long the end of a block waits for its release. The release then goes on in the background. */
 const RELEASE_MS = 3000;
@@ -38,6 +40,9 @@ export abstract class Held implements AsyncDisposable {
   readonly #onEnd?: () => void;
   #writes: Promise<unknown> = Promise.resolve();
   #release?: Promise<void>;
+  /** When its longest hold has passed, if it has one. */
+  #until?: number;
+  #cancelLimit = ignore;
 
   /** @internal */
   constructor(key: string, session: Session, caller?: AbortSignal, taken?: Trigger, onEnd?: () => void) {
@@ -53,7 +58,12 @@ export abstract class Held implements AsyncDisposable {
 
   /** How long it is still yours without a further renewal, by the clock now. 0 once it is lost or released. */
   get remainingMs(): number {
-    return this.#release || this.#lostBy ? 0 : this.#session.remainingMs();
+    if (this.#release || this.#lostBy) return 0;
+    const leaseMs = this.#session.remainingMs();
+    if (this.#until === undefined || leaseMs === 0) return leaseMs;
+    const holdMs = this.#until - now();
+    if (holdMs <= 0) this.forfeit(new LostError("max_hold"));
+    return Math.max(Math.min(leaseMs, holdMs), 0);
   }
 
   /** Whether it is still yours, by the clock now. */
@@ -63,7 +73,8 @@ export abstract class Held implements AsyncDisposable {
 
   /** Aborts with a `LostError` at a loss, and not at a release. */
   get signal(): AbortSignal {
-    this.#session.remainingMs();
+    // Reading the clock may show a loss.
+    void this.remainingMs;
     this.#lost ??= new AbortController();
     if (this.#lostBy) this.#lost.abort(this.#lostBy);
     return this.#lost.signal;
@@ -77,8 +88,7 @@ export abstract class Held implements AsyncDisposable {
 
   /** Waits until it is lost or released, and keeps the process alive until then. */
   ended(): Promise<void> {
-    if (this.#lostBy ?? this.#release) return Promise.resolve();
-    return pending((this.#ended ??= new Promise((resolve) => (this.#resolveEnded = resolve))));
+    return pending(this.whenEnded());
   }
 
   /** Gives it up, and waits until the cluster knows. Throws `LostError` if it was lost before that. */
@@ -98,6 +108,44 @@ export abstract class Held implements AsyncDisposable {
     return { key: this.key, valid: this.valid };
   }
 
+  /** @internal */
+  whenEnded(): Promise<void> {
+    if (this.#lostBy ?? this.#release) return Promise.resolve();
+    return (this.#ended ??= new Promise((resolve) => (this.#resolveEnded = resolve)));
+  }
+
+  /** @internal As `check`, but a release is no error. */
+  throwIfLost(): void {
+    const loss = this.valid ? undefined : this.#loss();
+    if (loss) throw loss;
+  }
+
+  /** @internal Sets the time at which its longest hold has passed. */
+  limit(until: number): void {
+    if (!this.valid) return;
+    this.#until = until;
+    // A timer can fire a moment before the clock shows its time.
+    this.#cancelLimit = after(Math.ceil(until - now()), () => this.limit(until));
+  }
+
+  /** @internal Tells the holder of a loss, and then releases the key. */
+  protected forfeit(reason: LostError): void {
+    this.#lose(reason);
+    this.giveUp().catch(ignore);
+  }
+
+  /** @internal Tells the holder to stop. The key stays held until the result is called, or for the longest hold. */
+  stepDown(): (() => Promise<unknown>) | undefined {
+    if (!this.valid) return undefined;
+    this.#lose(new LostError("cancelled"));
+    const giveUp = (): Promise<void> => this.giveUp().catch(ignore);
+    const cancel = after((this.#until ?? Infinity) - now(), () => void giveUp());
+    return () => {
+      cancel();
+      return this.briefly(giveUp());
+    };
+  }
+
   /** @internal Waits for a release, but does not let an outage hold up the caller. */
   briefly(release: Promise<unknown>): Promise<unknown> {
     return pending(atMost(RELEASE_MS, release, this.#caller));
@@ -115,7 +163,7 @@ export abstract class Held implements AsyncDisposable {
   }
 
   /** @internal Writes take effect in the order of their calls, even those that nobody waits for any more. */
-  protected async write(work: () => Promise<void>, signal?: AbortSignal): Promise<void> {
+  protected async inTurn(work: () => Promise<void>, signal?: AbortSignal): Promise<void> {
     this.check();
     signal?.throwIfAborted();
     const written = this.#writes.then(work);
@@ -125,6 +173,7 @@ export abstract class Held implements AsyncDisposable {
 
   #end(): void {
     this.#forget();
+    this.#cancelLimit();
     this.#session.held.remove(this.#link);
     this.#resolveEnded();
     this.#onEnd?.();
@@ -136,7 +185,8 @@ export abstract class Held implements AsyncDisposable {
     this.#end();
     this.#lost?.abort(reason);
     // A session names all its keys in one warning.
-    if (reason !== session.lost.reason) session.proxies.log.warn(`lost ${this.key}: ${reason.message}`);
+    if (reason === session.lost.reason || reason.reason === "cancelled") return;
+    session.proxies.log.warn(`lost ${this.key}: ${reason.message}`);
   }
 
   #loss(): LostError | undefined {
@@ -153,13 +203,15 @@ export class Lock extends Held {
   /** Which place of its pool this is, from 0, if it was asked for with `of`. */
   readonly place?: number;
   readonly #claim: Claim;
+  readonly #keys: Keys;
   #note?: Note;
 
   /** @internal */
-  constructor(claim: Claim) {
+  constructor(claim: Claim, keys: Keys) {
     const { key, session, caller, taken, position } = claim;
     super(key, session, caller, taken, () => session.lines.move(position, "left"));
     this.#claim = claim;
+    this.#keys = keys;
     this.place = claim.answer.place;
     ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, note: this.#note } = claim.answer);
   }
@@ -183,10 +235,31 @@ export class Lock extends Held {
   async setNote(value: Value, { signal }: CallOptions = {}): Promise<void> {
     const [fields, bytes] = [encodeValue(value), Buffer.from(value)];
     const note = serializable({ epoch: this.epoch, value: bytes.toString(), bytes: new Uint8Array(bytes) });
-    await this.write(async () => {
+    await this.inTurn(async () => {
       await this.writeAsHolder("/v1/notes/set", fields);
       this.#note = bytes.length > 0 ? note : undefined;
     }, signal);
+  }
+
+  /** As `client.write` with `ifHeld`: it changes nothing unless this lock is still held. */
+  async write(options: Omit<WriteOptions, "ifHeld">): Promise<bigint> {
+    return this.#keys.write(this.#guarded(options));
+  }
+
+  /** As `client.set` with `ifHeld`. */
+  async set(key: string, value: Value, options: Omit<SetOptions, "ifHeld"> = {}): Promise<bigint> {
+    return this.#keys.set(key, value, this.#guarded(options));
+  }
+
+  #guarded<T extends object>(options: T): T & { ifHeld: Lock } {
+    if ("ifHeld" in Object(options)) throw new TypeError("a lock guards its own writes, so leave `ifHeld` out");
+    return { ...options, ifHeld: this };
+  }
+
+  /** @internal The cluster has said that the grant is over, perhaps before a renewal could. Throws `LostError`. */
+  refute(): void {
+    if (this.valid) this.forfeit(new LostError("unknown"));
+    this.check();
   }
 
   /** @internal */
@@ -197,6 +270,7 @@ export class Lock extends Held {
     } catch (error) {
       const problem = problemOf(error);
       if (problem?.code !== "ticket_finished" || problem.ticket !== ticket) throw error;
+      this.throwIfLost();
       taken.abort(new LostError(problem.outcome === "forced" ? "forced" : "unknown"));
       void session.release(ticket);
       throw taken.reason as LostError;
@@ -215,7 +289,7 @@ export class Leadership extends Lock {
   /** Replaces what others read of the leader. */
   async proclaim(value: Value, { signal }: CallOptions = {}): Promise<void> {
     const fields = encodeValue(value);
-    await this.write(() => this.writeAsHolder("/v1/elections/proclaim", fields), signal);
+    await this.inTurn(() => this.writeAsHolder("/v1/elections/proclaim", fields), signal);
   }
 }
 
@@ -225,8 +299,8 @@ export class Run extends Lock {
   readonly #claim: Claim;
 
   /** @internal */
-  constructor(claim: Claim, slot: string) {
-    super(claim);
+  constructor(claim: Claim, keys: Keys, slot: string) {
+    super(claim, keys);
     this.#claim = claim;
     this.slot = slot;
   }
@@ -267,7 +341,7 @@ export class Registration extends Held {
 
   async set(value: Value, { signal }: CallOptions = {}): Promise<void> {
     const fields = { key: this.key, ...encodeValue(value) };
-    await this.write(async () => {
+    await this.inTurn(async () => {
       await this.#session.write("/v1/keys/put", fields).catch((error: unknown) => {
         // An earlier attempt, whose answer was lost, may have had a valid token.
         this.#put ||= problemOf(error)?.status === 401;
@@ -295,18 +369,24 @@ export function refuseGenerator(): never {
   );
 }
 
+/** @internal */
+export function refuseIfGenerator(result: unknown): void {
+  if (types.isGeneratorObject(result)) refuseGenerator();
+}
+
 /** @internal Runs the work if there is any, and then gives up what is held. An error of the work goes before a loss. */
 export function holding<H extends Held, T>(held: H, work?: (held: H) => T): H | Promise<Awaited<T>> {
   return work ? during(held, work) : held;
 }
 
-async function during<H extends Held, T>(held: H, work: (held: H) => T): Promise<Awaited<T>> {
+/** @internal */
+export async function during<H extends AsyncDisposable, T>(held: H, work: (held: H) => T): Promise<Awaited<T>> {
   let result: Awaited<T>;
   try {
     result = await work(held);
-    if (types.isGeneratorObject(result)) refuseGenerator();
+    refuseIfGenerator(result);
   } catch (error) {
-    await held[Symbol.asyncDispose]().catch(ignore);
+    await held[Symbol.asyncDispose]().then(undefined, ignore);
     throw error;
   }
   await held[Symbol.asyncDispose]();

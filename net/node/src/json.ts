@@ -72,5 +72,6 @@ function convert(given: Fields): Fields {
       result[camel] = Array.isArray(value) ? value.map(nested) : nested(value);
     }
   }
-  return "epoch" in result || "revision" in result || "bytes" in result ? serializable(result) : result;
+  const needsHelp = "epoch" in result || "revision" in result || "modified" in result || "bytes" in result;
+  return needsHelp ? serializable(result) : result;
 }

@@ -119,6 +119,11 @@ export class Session {
     return this.#tickets;
   }
 
+  /** A ticket for a write. */
+  nextTicket(): number {
+    return ++this.#tickets;
+  }
+
   /** The cluster has finished this ticket. */
   forget(ticket: number): void {
     this.#claims.delete(ticket);
@@ -139,7 +144,7 @@ export class Session {
    */
   async write(path: string, fields: object, { frees = false } = {}): Promise<void> {
     for (let tries = 1; ; tries++) {
-      const ticket = ++this.#tickets;
+      const ticket = this.nextTicket();
       try {
         const body = { session: this.handle, ticket, ...fields };
         await this.call(path, () => body, { signals: [this.lost], outlastsToken: frees });

@@ -82,6 +82,11 @@ export class Sessions {
     }
   }
 
+  /** All that the application has. */
+  *held(): Generator<{ key: string }> {
+    for (const { session } of this.#entries.values()) yield* session.held;
+  }
+
   /** What to throw when the time is over, and this session is not usable. */
   unavailable({ lastMiss }: Session): Error {
     return lastMiss instanceof UnavailableError ? lastMiss : this.#proxies.routes.unavailable();

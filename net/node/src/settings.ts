@@ -3,13 +3,16 @@
 import { isIPv4 } from "node:net";
 import { hostname } from "node:os";
 
-import { timersAreFake } from "./clock.js";
+import { now, timersAreFake } from "./clock.js";
 import { authoritiesIn, fixedToken, tokenIn, type Credentials } from "./credentials.js";
 import { misconfigured } from "./errors.js";
 import { Log } from "./log.js";
 import type { ClientOptions } from "./types.js";
 
 const DEV_URLS = "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703";
+
+/** The option of the clients of a test cluster. */
+export const IGNORES_ENVIRONMENT = Symbol("ignores the environment");
 
 export interface Endpoint {
   url: string;
@@ -24,6 +27,7 @@ export interface Settings extends Credentials {
   ttlMs: number;
   owner: string;
   tied: boolean;
+  trackCallers: boolean;
   pin?: string;
   log: Log;
   /** What to tell the user if nothing answers, unless it is the usual advice. */
@@ -39,13 +43,27 @@ export function checkOptions(options: object, ...known: string[]): void {
   if (unknown !== undefined) throw new TypeError(`there is no option ${unknown}, only ${known.join(", ")}`);
 }
 
+export function deadlineOf(timeoutMs = Infinity): number {
+  if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
+    throw new TypeError(`timeoutMs must be a number of milliseconds, 0 or more, not ${timeoutMs}`);
+  }
+  return timeoutMs === Infinity ? Infinity : now() + timeoutMs;
+}
+
+export function checkMaxHold(maxHoldMs?: number): void {
+  if (maxHoldMs !== undefined && (typeof maxHoldMs !== "number" || !(maxHoldMs > 0))) {
+    throw new TypeError(`maxHoldMs must be a number of milliseconds above 0, not ${maxHoldMs}`);
+  }
+}
+
 export function resolveSettings(options: ClientOptions): Settings {
-  checkOptions(options, "url", "ttlMs", "owner", "tied", "token", "tokenFile", "authorities", "clusterId", "logger");
-  const { ttlMs = 30_000, owner = `${hostname()}:${process.pid}`, tied = false } = options;
+  const access = ["token", "tokenFile", "authorities", "clusterId"];
+  checkOptions(options, "url", "ttlMs", "owner", "tied", "trackCallers", ...access, "logger");
+  const { ttlMs = 30_000, owner = `${hostname()}:${process.pid}`, tied = false, trackCallers = false } = options;
   if (!Number.isInteger(ttlMs) || ttlMs < 500 || ttlMs > 3_600_000) {
     throw new TypeError(`ttlMs must be a whole number of milliseconds from 500 to 3600000, not ${ttlMs}`);
   }
-  const [log, url] = [new Log(options.logger), options.url ?? variable("PALISADE_URL")];
+  const [log, url] = [new Log(options.logger), options.url ?? variable(options, "PALISADE_URL")];
   const endpoints = parseUrls(url ?? DEV_URLS);
   if (tied && !endpoints.some(isUnix)) {
     throw misconfigured("`tied` needs the Unix socket of a proxy on this host: give a URL such as unix:/PATH");
@@ -54,11 +72,12 @@ export function resolveSettings(options: ClientOptions): Settings {
     log.error("fake timers were installed before palisade-client was loaded, so it cannot renew locks. Load it first");
   }
   const advice = url === undefined ? "Start `palisade dev`, or set PALISADE_URL" : undefined;
-  return { endpoints, ttlMs, owner, tied, pin: pinOf(options), log, advice, ...credentialsOf(options, endpoints, log) };
+  const pin = pinOf(options);
+  return { endpoints, ttlMs, owner, tied, trackCallers, pin, log, advice, ...credentialsOf(options, endpoints, log) };
 }
 
-function pinOf({ clusterId }: ClientOptions): string | undefined {
-  const pin = String(clusterId ?? "").trim() || variable("PALISADE_CLUSTER_ID");
+function pinOf(options: ClientOptions): string | undefined {
+  const pin = String(options.clusterId ?? "").trim() || variable(options, "PALISADE_CLUSTER_ID");
   if (pin === undefined || /^([\da-f]{32}|([\da-f]{32}-)?[\da-f]{16})$/i.test(pin)) return pin?.toLowerCase();
   throw misconfigured(
     `invalid cluster ID "${pin}". Set \`clusterId\` or PALISADE_CLUSTER_ID to the 16 hexadecimal digits that ` +
@@ -67,9 +86,9 @@ function pinOf({ clusterId }: ClientOptions): string | undefined {
 }
 
 function credentialsOf(options: ClientOptions, endpoints: Endpoint[], log: Log): Credentials {
-  const tokenFile = options.tokenFile ?? variable("PALISADE_TOKEN_FILE");
-  const text = options.token ?? (tokenFile === undefined ? variable("PALISADE_TOKEN") : undefined);
-  const caFile = options.authorities ?? variable("PALISADE_AUTHORITIES");
+  const tokenFile = options.tokenFile ?? variable(options, "PALISADE_TOKEN_FILE");
+  const text = options.token ?? (tokenFile === undefined ? variable(options, "PALISADE_TOKEN") : undefined);
+  const caFile = options.authorities ?? variable(options, "PALISADE_AUTHORITIES");
   const exposed = endpoints.find((endpoint) => !isPrivate(endpoint));
   if (exposed && (text ?? tokenFile) !== undefined) {
     throw misconfigured(`${exposed.url} would carry the token in the clear: use https`);
@@ -81,8 +100,8 @@ function credentialsOf(options: ClientOptions, endpoints: Endpoint[], log: Log):
   return { authorities, token: fixedToken(text, source) };
 }
 
-function variable(name: string): string | undefined {
-  return process.env[name]?.trim() || undefined;
+function variable(options: ClientOptions, name: string): string | undefined {
+  return IGNORES_ENVIRONMENT in options ? undefined : process.env[name]?.trim() || undefined;
 }
 
 export function parseUrls(given: string | readonly string[]): Endpoint[] {

@@ -1,5 +1,8 @@
 // What callers give and get. Epochs and revisions can pass 2^53, so they are bigints.
 
+import type { LostError } from "./errors.js";
+import type { Lock } from "./held.js";
+
 export interface ClientOptions {
   /** Proxies or nodes, in a list or with commas. By default `PALISADE_URL`, or else those of `palisade dev`. */
   url?: string | readonly string[] | undefined;
@@ -9,6 +12,8 @@ export interface ClientOptions {
   owner?: string | undefined;
   /** Frees the locks at once when this process dies. It needs a `unix:` URL. */
   tied?: boolean | undefined;
+  /** Lets `holds` know the caller in every callback, and not only in those of `reentrant` locks. */
+  trackCallers?: boolean | undefined;
   token?: string | undefined;
   /** By default `PALISADE_TOKEN_FILE`. It may be replaced while the client runs. */
   tokenFile?: string | undefined;
@@ -38,17 +43,77 @@ export interface WaitOptions extends CallOptions {
   timeoutMs?: number | undefined;
 }
 
-/** A lock names the resource that its fence protects, or says that it is only advisory. */
-export type LockOptions = WaitOptions & {
+export interface HoldOptions extends WaitOptions {
+  /** This long after the grant, the holder is told of a loss, and the key is released. */
+  maxHoldMs?: number | undefined;
+}
+
+export interface LockAllOptions extends HoldOptions {
   shared?: boolean | undefined;
+}
+
+/** A lock names the resource that its fence protects, or says that it is only advisory. */
+export type LockOptions<Resource = string> = LockAllOptions & {
   /** Asks for any free one of so many places of the pool `key`. `lock.place` says which. */
   of?: number | undefined;
-} & ({ resource: string; advisory?: false | undefined } | { resource?: undefined; advisory: true });
+  /** Inside the callback of a `reentrant` lock of this key, gives the same lock again. It needs a callback. */
+  reentrant?: boolean | undefined;
+} & ({ resource: Resource; advisory?: false | undefined } | { resource?: undefined; advisory: true });
 
-export interface ElectOptions extends WaitOptions {
+/** A text, or a function that makes it from the arguments of each call. */
+export type FromArguments<A extends unknown[]> = string | ((...args: A) => string);
+
+export type LockedOptions<A extends unknown[]> = LockOptions<FromArguments<A>> & {
+  /** A call that does not get the lock returns `undefined`. It waits only if `timeoutMs` is given. */
+  skipIfBusy?: boolean | undefined;
+};
+
+export interface ElectOptions extends HoldOptions {
   /** What others read of the leader, such as its address. */
   value?: Value | undefined;
 }
+
+export interface LeadOptions extends Omit<ElectOptions, "timeoutMs" | "signal"> {
+  /** Ends the loop. It aborts `leader.signal`, and the client resigns when the work has returned. */
+  signal?: AbortSignal | undefined;
+  /** Called after a loss, when the work has returned. The next campaign waits for it. */
+  onLost?: ((error: LostError) => unknown) | undefined;
+  /** Called with what `observe` yields, one call at a time. */
+  onLeader?: ((leader: ObservedLeader | undefined) => unknown) | undefined;
+}
+
+export type ByKey<T> = Readonly<Record<string, T>> | ReadonlyMap<string, T>;
+
+/** The `modified` of a key. 0 stands for a key that is absent. */
+export type Revision = bigint | number | string;
+
+export interface GuardOptions extends CallOptions {
+  /** Writes only while this grant is held, and otherwise throws `LostError`. A fence may be that of any client. */
+  ifHeld?: Lock | string | undefined;
+}
+
+export interface WriteOptions extends GuardOptions {
+  /** Lasting keys. */
+  set?: ByKey<Value> | undefined;
+  /** Keys that vanish with the client's session. */
+  ephemeral?: ByKey<Value> | undefined;
+  delete?: readonly string[] | undefined;
+  /** Writes only if these keys have these revisions, and otherwise throws `ConflictError`. */
+  ifRevision?: ByKey<Revision> | undefined;
+}
+
+export interface SetOptions extends GuardOptions {
+  /** Writes only if the key has this revision, and otherwise throws `ConflictError`. It must not be `undefined`. */
+  ifRevision?: Revision;
+}
+
+export interface UpdateOptions extends GuardOptions {
+  /** After this time, a conflict is thrown and not retried. By default there is no limit. */
+  timeoutMs?: number | undefined;
+}
+
+/** Makes the new value of a key from the old one. Both arguments are `undefined` if the key is absent. */
+export type Updater<V extends Value> = (value: string | undefined, item: Item | undefined) => V | PromiseLike<V>;
 
 export interface OnceOptions extends WaitOptions {
   /** `day`, `hour` or `week` of the local calendar, or a name for the piece of work. */
@@ -102,16 +167,21 @@ export interface Description {
   waiting: number;
 }
 
-export interface Leader extends Owned, Contents {
+export interface ObservedLeader extends Owned, Contents {
   epoch: bigint;
+}
+
+export interface Leader extends ObservedLeader {
   standing: string;
 }
 
-/** An ephemeral key. */
+/** A key with a value. */
 export interface Item extends Owned, Contents {
   key: string;
   created: bigint;
   modified: bigint;
+  /** It belongs to no session. Its `owner` is its last writer, and its `sessionId` is 0-0. */
+  lasting: boolean;
   /** Its session has ended, and it is about to vanish. */
   ending: boolean;
 }
@@ -140,7 +210,7 @@ export type Once<T> = { ran: true; value: T } | { ran: false; record?: RunRecord
 /** A row of the present state, or a change. */
 export interface KeyEvent extends Partial<Owned>, Partial<Contents> {
   type: "row" | "change";
-  space: "lock" | "ephemeral" | "note";
+  space: "lock" | "ephemeral" | "lasting" | "note";
   what: string;
   key: string;
   revision: bigint;
@@ -163,6 +233,8 @@ export type LostReason =
   | "deadline_passed"
   | "forced"
   | "released"
+  | "max_hold"
+  | "cancelled"
   | "closed"
   | "expired"
   | "reported_dead"
@@ -179,6 +251,9 @@ export interface Problem extends Partial<Owned> {
   holder?: Holder;
   ticket?: number;
   outcome?: string;
+  guard?: number;
+  key?: string;
+  modified?: bigint;
   cause?: string;
   retryAfterMs?: number;
 }

@@ -106,24 +106,36 @@ function read(stream: Attempt, signals: Signals): Promise<string> {
   return abortable(piece, signals).finally(cancel);
 }
 
-/** The ephemeral keys that these events tell of, whenever they are whole and have changed. */
+/** The keys and values that these events tell of, whenever they are whole and have changed. */
 export async function* members(events: AsyncIterable<WatchEvent[]>): AsyncGenerator<Map<string, string>, void> {
   const view = new Map<string, string>();
-  let [whole, changed] = [false, false];
+  /** What has come since the last cursor. It may be half of a write, or half of a listing. */
+  const staged = new Map<string, string | undefined>();
+  let [isListing, changed] = [false, false];
   for await (const batch of events) {
     for (const event of batch) {
       if (event.type === "listing") {
         view.clear();
-        [whole, changed] = [false, true];
-      } else if (event.type === "listed") {
-        whole = true;
-      } else if (event.space === "ephemeral") {
-        if ((event.what === "stands" || event.what === "put") && !event.ending) view.set(event.key, event.value ?? "");
-        else view.delete(event.key);
-        changed = true;
+        staged.clear();
+        [isListing, changed] = [true, true];
+        continue;
       }
+      if (event.type === "listed") {
+        isListing = false;
+      } else {
+        const exists = (event.what === "stands" || event.what === "put") && !event.ending;
+        const hasValue = event.space === "ephemeral" || event.space === "lasting";
+        if (hasValue) staged.set(event.key, exists ? (event.value ?? "") : undefined);
+        if (event.cursor === undefined) continue;
+      }
+      for (const [key, value] of staged) {
+        if (value === undefined) view.delete(key);
+        else view.set(key, value);
+      }
+      changed ||= staged.size > 0;
+      staged.clear();
     }
-    if (whole && changed) {
+    if (changed && !isListing) {
       changed = false;
       yield new Map(view);
     }

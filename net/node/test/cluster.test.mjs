@@ -7,13 +7,9 @@ import { test } from "node:test";
 
 import { BusyError, GivenUpError, LostError } from "palisade-client";
 
-import { ADVISORY, clientOf, CLUSTER, examples, fresh, program } from "./support.mjs";
+import { ADVISORY, clientOf, CLUSTER, examples, fresh, program, untilWaiting } from "./support.mjs";
 
 process.on("warning", (warning) => assert.fail(warning));
-
-async function untilWaiting(client, key, count) {
-  while ((await client.describe(key)).waiting !== count);
-}
 
 test("tasks of one client exclude each other, and their fences rise", CLUSTER, async (t) => {
   const [client, key, epochs] = [clientOf(t), fresh(), []];
@@ -242,8 +238,8 @@ test("locks, records, events and errors can be written as JSON", CLUSTER, async 
 });
 
 test("the examples of the manual run", CLUSTER, async () => {
-  // Those that need other packages run in the test of the package.
-  const [first, ...others] = examples("js").filter((example) => !/"pg"|jest\./.test(example));
+  // Those that need other packages run in the test of the package, and `testing.test.mjs` runs its own.
+  const [first, ...others] = examples("js").filter((example) => !/"pg"|jest\.|startCluster/.test(example));
   assert.match(await program(first), /^write with the fence report@\d+\/\d+$/);
   assert.ok(others.length >= 4);
   const start = first.slice(0, first.indexOf("await"));

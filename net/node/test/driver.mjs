@@ -7,12 +7,13 @@ import { isDeepStrictEqual } from "node:util";
 
 import { Client, GivenUpError } from "palisade-client";
 
-const KINDS = ["busy", "lost", "unavailable", "not_allowed", "unauthenticated"];
+const KINDS = ["busy", "conflict", "lost", "unavailable", "not_allowed", "unauthenticated"];
 
 let client;
 const held = new Map();
 const stops = new Map();
 const views = new Map();
+const loops = new Map();
 
 function stoppable(name) {
   stops.set(name, new AbortController());
@@ -24,27 +25,74 @@ function granted(name, lock) {
   return { fence: lock.fence, epoch: String(lock.epoch), note: lock.note?.value ?? null, place: lock.place ?? null };
 }
 
-async function follow(prefix, signal, view) {
-  try {
-    for await (view.members of client.follow(prefix, { signal })) view.emit("change");
-  } catch (error) {
-    view.error = error;
-    view.emit("change");
+/** Runs a task in the background. `until` waits for the states that it shows, and gets its error. */
+function background(name, task) {
+  const view = new EventEmitter().setMaxListeners(0);
+  views.set(name, view);
+  const show = (fields) => Object.assign(view, fields).emit("change");
+  return task(stoppable(name), (state) => show({ state })).catch((error) => show({ error }));
+}
+
+async function until(name, isReached) {
+  const view = views.get(name);
+  while (!("state" in view && isReached(view.state))) {
+    if (view.error) throw view.error;
+    await once(view, "change");
   }
+  return view.state;
 }
 
 const operations = {
   client({ ttl_ms, owner, tied, cluster_id }) {
     client = new Client({ ttlMs: ttl_ms, owner, tied, clusterId: cluster_id });
   },
-  async lock({ name, key, shared, of, timeout_ms }) {
-    const options = { resource: `test://${key}`, shared, of, timeoutMs: timeout_ms, signal: stoppable(name) };
+  async lock({ name, key, shared, of, timeout_ms: timeoutMs, max_hold_ms: maxHoldMs }) {
+    const options = { resource: `test://${key}`, shared, of, timeoutMs, maxHoldMs, signal: stoppable(name) };
     return granted(name, await client.lock(key, options));
   },
   async elect({ name, key, value, timeout_ms }) {
     return granted(name, await client.elect(key, { value, timeoutMs: timeout_ms, signal: stoppable(name) }));
   },
-  cancel: ({ name }) => stops.get(name).abort(),
+  async lock_all({ name, keys, timeout_ms }) {
+    const resources = new Map(keys.map((key) => [key, `test://${key}`]));
+    held.set(name, await client.lockAll(resources, { timeoutMs: timeout_ms, signal: stoppable(name) }));
+    return { fences: held.get(name).fences };
+  },
+  is_locked: async ({ key }) => ({ locked: await client.isLocked(key) }),
+  lead({ name, key, value }) {
+    const fences = [];
+    const campaign = (signal, show) =>
+      client.lead(key, { value, signal }, (leader) => {
+        fences.push(granted(name, leader).fence);
+        show(fences);
+        return leader.ended();
+      });
+    loops.set(name, background(name, campaign));
+  },
+  led: async ({ name, times }) => ({ fence: (await until(name, ({ length }) => length >= times)).at(-1) }),
+  observe({ name, key }) {
+    background(name, async (signal, show) => {
+      for await (const leader of client.observe(key, { signal })) show(leader?.value);
+    });
+  },
+  observed: async ({ name, value }) => void (await until(name, (last) => last === value)),
+  async write({ set, delete: gone, if_revision: ifRevision, if_held, if_fence }) {
+    const ifHeld = if_held === undefined ? if_fence : held.get(if_held);
+    return { revision: String(await client.write({ set, delete: gone, ifRevision, ifHeld })) };
+  },
+  async item({ key }) {
+    const { value = null, modified = 0, lasting = false } = (await client.get(key)) ?? {};
+    return { value, modified: String(modified), lasting };
+  },
+  async increment({ key, times }) {
+    let value;
+    for (let n = 0; n < times; n++) value = await client.update(key, (old = "0") => String(Number(old) + 1));
+    return { value };
+  },
+  async cancel({ name }) {
+    stops.get(name).abort();
+    await loops.get(name);
+  },
   valid({ name }) {
     const remaining = held.get(name).remainingMs;
     return { valid: remaining > 0, remaining_ms: Math.floor(remaining) };
@@ -79,15 +127,12 @@ const operations = {
     }
   },
   follow({ name, prefix }) {
-    views.set(name, new EventEmitter());
-    follow(prefix, stoppable(name), views.get(name));
+    background(name, async (signal, show) => {
+      for await (const members of client.follow(prefix, { signal })) show(members);
+    });
   },
   async members({ name, equal }) {
-    const view = views.get(name);
-    while (!isDeepStrictEqual(view.members, new Map(Object.entries(equal)))) {
-      if (view.error) throw view.error;
-      await once(view, "change");
-    }
+    await until(name, (members) => isDeepStrictEqual(members, new Map(Object.entries(equal))));
   },
   close: () => client.close(),
 };

@@ -18,6 +18,25 @@ describe("a program", { concurrency: true }, () => {
     );
   });
 
+  test("ends although a longest hold has not passed, and after it has waited for one lock of several", async (t) => {
+    const source = `${START} const options = { advisory: true, maxHoldMs: 3_000_000 };
+      await client.lock("k", options);
+      const all = await client.lockAll(["a", "b"], options);
+      await Promise.all([all.ended(), all.locks.get("a").release()]);
+      console.log(all.locks.get("b").valid);`;
+    assert.equal(await program(source, { PALISADE_URL: (await mock(t)).url }), "true");
+  });
+
+  test("tracks no async context until it asks for re-entrance", async (t) => {
+    const source = `${START} import { AsyncLocalStorage } from "node:async_hooks"; import { mock } from "node:test";
+      const runs = mock.method(AsyncLocalStorage.prototype, "run");
+      await client.lock("k", { advisory: true }, () => client.lockAll(["a"], { advisory: true }, () => {}));
+      const before = runs.mock.callCount();
+      await client.lock("k", { advisory: true, reentrant: true }, () => {});
+      console.log(before, runs.mock.callCount());`;
+    assert.equal(await program(source, { PALISADE_URL: (await mock(t)).url }), "0 1");
+  });
+
   test("ends although nothing answers its release or its close", async (t) => {
     const proxy = await mock(t, { release: silent, "sessions/close": silent });
     const source = `${LOCK} await lock[Symbol.asyncDispose](); console.log(lock.valid);`;

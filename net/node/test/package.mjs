@@ -44,9 +44,12 @@ async function install(t, project, source) {
   writeFileSync(join(project, "use.cjs"), `const { Client } = require("palisade-client"); ${USE}`);
   const imports = `import * as imported from "palisade-client"; import { createRequire } from "node:module";`;
   writeFileSync(join(project, "both.mjs"), imports + BOTH);
+  const testing = (imports + BOTH).replaceAll("palisade-client", "palisade-client/testing");
+  writeFileSync(join(project, "testing.mjs"), testing);
   for (const flags of [[], OLDER_NODE]) {
     for (const file of ["use.mjs", "use.cjs"]) assert.equal(await node(...flags, file), "k@1/1");
-    assert.equal(await node(...flags, "both.mjs"), "true 7");
+    assert.equal(await node(...flags, "both.mjs"), "true 8");
+    assert.equal(await node(...flags, "testing.mjs"), "true 1");
   }
   return node;
 }
@@ -60,8 +63,19 @@ async function compiles(project, node) {
       client.lock("k", { advisory: true, signal, timeoutMs });
       client.once("k", { slot: text, signal }, () => {});
       client.watch({ prefix: "", cursor: text, signal });
+      client.lockAll({ a: "r" }, { signal, maxHoldMs: timeoutMs }, (all) => all.fences.a);
+      // @ts-expect-error: an array names no resources
+      client.lockAll(["a"], {});
+      const pay = client.locked((id: string) => id, { resource: (id) => id }, (lock, _: string, sum: number) => sum);
+      const paid: Promise<number> = pay("a", 1);
+      // @ts-expect-error: a skipped call has no result
+      const skipped: Promise<number> = client.locked("k", { advisory: true, skipIfBusy: true }, () => 1)();
+      const updated: Promise<string> = client.update("k", (old = "") => old + "x", { ifHeld: text });
+      client.lead("k", { signal, onLeader: (leader) => leader?.value }, (leader) => leader.set("k", "v"));
       return client;
-    }`;
+    }
+    import { startCluster } from "palisade-client/testing";
+    export const ofTest = async (): Promise<Client> => (await startCluster()).client({ ttlMs: 500 });`;
   // A client from CommonJS has the type that an ES module knows.
   const mixed = `import { optional as other } from "./typed.cjs"; export const same: () => Client = other;`;
   writeFileSync(join(project, "typed.cts"), `import { Client } from "palisade-client"; ${everywhere}`);

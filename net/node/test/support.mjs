@@ -33,6 +33,10 @@ export function clientOf(t, options) {
   return client;
 }
 
+export async function untilWaiting(client, key, count) {
+  while ((await client.describe(key)).waiting !== count);
+}
+
 /** A logger that keeps its lines by level. */
 export function recorder() {
   const logger = { lines: {} };
@@ -102,6 +106,7 @@ export const NOT_FOUND = [
 const WILLING = {
   "keys/shard": () => ({ shard: 0, shards: 1 }),
   "keys/get": () => READ,
+  "keys/write": () => ({ revision: "9" }),
   "sessions/open": ({ secret, ttl_ms }) => ({ session: `0-1.${secret}`, session_id: "0-1", ttl_ms }),
   "sessions/renew": () => ({ lost_tickets: [] }),
   "locks/acquire": granted,

@@ -1,0 +1,97 @@
+// Knows which grants the present async context holds. On Node 20 and 22, the first use of `AsyncLocalStorage` slows
+// every promise of the process down, so only the callbacks of those who ask for it are tracked.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import { during, type Lock } from "./held.js";
+
+/** How a lock was asked for. */
+export interface Terms {
+  resource?: string;
+  shared?: boolean;
+  of?: number;
+}
+
+export interface Grant {
+  lock: Lock;
+  /** Leaderships and runs have none, and cannot be entered again. */
+  terms?: Terms;
+}
+
+/** What one call has taken. The last of its levels to end releases it. */
+interface Hold {
+  owner: Callers;
+  grants: Grant[];
+  taken?: AsyncDisposable;
+  levels: number;
+}
+
+/** One callback. A task that it has started and that outlives it holds nothing. */
+interface Level {
+  hold: Hold;
+  isOpen: boolean;
+}
+
+const storage = new AsyncLocalStorage<Level[]>();
+
+function openLevels(): Level[] {
+  return storage.getStore()?.filter(({ isOpen }) => isOpen) ?? [];
+}
+
+/** `entered` is the lock that this level has asked for again. */
+function nest<T>(hold: Hold, work: () => T, entered?: Lock): Promise<Awaited<T>> {
+  const level = { hold, isOpen: true };
+  hold.levels++;
+  const end = async (): Promise<void> => {
+    level.isOpen = false;
+    if (--hold.levels === 0) await hold.taken?.[Symbol.asyncDispose]();
+    else (entered ? [entered] : hold.grants.map(({ lock }) => lock)).forEach((lock) => lock.throwIfLost());
+  };
+  return during({ [Symbol.asyncDispose]: end }, () => storage.run([level, ...openLevels()], work));
+}
+
+export class Callers {
+  readonly #tracked = new WeakSet<object>();
+
+  constructor(readonly tracksAll: boolean) {}
+
+  /** Runs the work as the holder of these grants, and then disposes of what was `taken`. */
+  track<T>(grants: Grant[], work: () => T, taken?: AsyncDisposable): Promise<Awaited<T>> {
+    for (const { lock } of grants) this.#tracked.add(lock);
+    return nest({ owner: this, grants, taken, levels: 0 }, work);
+  }
+
+  /** Runs the work under the caller's grant of this key. Nothing if it has none, or has released it. */
+  reenter<T>(key: string, asked: Terms, work: (lock: Lock) => T): Promise<Awaited<T>> | undefined {
+    for (const [hold, { lock, terms }] of this.#grantsOf(key)) {
+      lock.throwIfLost();
+      if (!terms || !lock.valid) continue;
+      if (terms.shared && !asked.shared) {
+        throw new TypeError(`the caller holds ${key} shared, so it cannot enter it exclusively. Take it so at first`);
+      }
+      if (terms.resource !== asked.resource || terms.of !== asked.of) {
+        throw new TypeError(`the caller holds ${key} with another \`resource\` or \`of\`. Give the same at each level`);
+      }
+      return nest(hold, () => work(lock), lock);
+    }
+    return undefined;
+  }
+
+  /** `held` are all grants of the key that the client has. An untracked one could be the caller's. */
+  holds(key: string, held: object[]): boolean {
+    if (this.#grantsOf(key).some(([, { lock }]) => lock.valid)) return true;
+    if (this.tracksAll || held.every((lock) => this.#tracked.has(lock))) return false;
+    throw new TypeError(
+      `cannot tell which caller holds ${key}. Take it with \`reentrant: true\`, or make the client with ` +
+        "`trackCallers: true`",
+    );
+  }
+
+  /** The innermost comes first. */
+  #grantsOf(key: string): [Hold, Grant][] {
+    const holds = openLevels().flatMap(({ hold }) => (hold.owner === this ? [hold] : []));
+    return holds.flatMap((hold) =>
+      hold.grants.filter(({ lock }) => lock.key === key).map((grant): [Hold, Grant] => [hold, grant]),
+    );
+  }
+}

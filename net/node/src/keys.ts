@@ -1,0 +1,160 @@
+// Guarded writes. A write that may have been applied is never sent again under another ticket.
+
+import { types as is } from "node:util";
+
+import { ATTEMPTS_MIN, OUTAGE_MS } from "./attempts.js";
+import { now } from "./clock.js";
+import { ConflictError, LostError, problemOf, UnavailableError } from "./errors.js";
+import { Lock } from "./held.js";
+import { encodeValue, isObject } from "./json.js";
+import { TICKETS_MAX, type Session } from "./session.js";
+import type { Sessions } from "./sessions.js";
+import { checkOptions, deadlineOf } from "./settings.js";
+import type { ByKey, Item, Revision, SetOptions, UpdateOptions, Updater, Value, WriteOptions } from "./types.js";
+import { pause, pending, throwIfAborted, type Trigger } from "./waiting.js";
+
+/** The pause after a conflict is random, below a limit that doubles from the first of these to the second. */
+const CONFLICT_PAUSE_MS = [4, 200] as const;
+/** These refusals can come from one proxy, or before the ticket is looked up. They say nothing of earlier attempts. */
+const SHALLOW = [401, 403, 404, 503];
+
+interface Request {
+  guards: object[];
+  changes: { key: string }[];
+}
+
+export function entriesOf<T>(given: ByKey<T>, name: string): [string, T][] {
+  if (is.isMap(given)) return [...given];
+  if (isObject(given) && !is.isSet(given)) return Object.entries(given as Record<string, T>);
+  throw new TypeError(`${name} must be an object or a Map, with an entry for each key`);
+}
+
+function digitsOf(revision: Revision, key: string): string {
+  const isExact = typeof revision !== "number" || Number.isSafeInteger(revision);
+  if (isExact && /^\d+$/.test(String(revision))) return String(revision);
+  throw new TypeError(`invalid revision ${revision} for ${key}. Give its \`modified\`, or 0 if it must be absent`);
+}
+
+/** Throws `LostError` if the lock is known to be over. */
+function fenceOf(ifHeld: Lock | string): string {
+  if (ifHeld instanceof Lock) return ifHeld.fence;
+  if (typeof ifHeld === "string") return ifHeld;
+  throw new TypeError("`ifHeld` must be one lock, or the text of its fence");
+}
+
+function requestOf({ set = {}, ephemeral = {}, delete: gone = [], ifRevision = {}, ifHeld }: WriteOptions): Request {
+  if (!Array.isArray(gone)) throw new TypeError("`delete` must be an array of keys");
+  const changes = [
+    ...entriesOf(set, "`set`").map(([key, value]) => ({ key, ...encodeValue(value) })),
+    ...entriesOf(ephemeral, "`ephemeral`").map(([key, value]) => ({ key, ...encodeValue(value), ephemeral: true })),
+    ...gone.map((key: string) => ({ key, delete: true })),
+  ];
+  if (changes.length === 0) throw new TypeError("the write has no change. Give `set`, `delete` or `ephemeral`");
+  const revisions = entriesOf(ifRevision, "`ifRevision`").map(([key, at]) => ({ key, modified: digitsOf(at, key) }));
+  // The first false guard is reported. A holder that was replaced must hear of that, and not retry after a conflict.
+  return { guards: ifHeld === undefined ? revisions : [{ fence: fenceOf(ifHeld) }, ...revisions], changes };
+}
+
+/** An `ifRevision` that is `undefined` is refused. It comes from `item?.modified`, and would leave no guard. */
+function guardsOf(key: string, options: SetOptions): WriteOptions {
+  checkOptions(options, "ifRevision", "ifHeld", "signal");
+  const ifRevision = "ifRevision" in options ? new Map([[key, options.ifRevision!]]) : undefined;
+  return { ...options, ifRevision };
+}
+
+function inDoubt(error: unknown): UnavailableError {
+  const detail = `the result of a write is unknown: ${(error as Error).message}`;
+  return new UnavailableError(detail, "The write may have been applied, so read its keys before you repeat it");
+}
+
+export class Keys {
+  readonly #sessions: Sessions;
+  readonly #closed: Trigger;
+
+  constructor(sessions: Sessions, closed: Trigger) {
+    this.#sessions = sessions;
+    this.#closed = closed;
+  }
+
+  async write(options: WriteOptions): Promise<bigint> {
+    checkOptions(options, "set", "delete", "ephemeral", "ifRevision", "ifHeld", "signal");
+    return pending(this.#write(requestOf(options), options));
+  }
+
+  set(key: string, value: Value, options: SetOptions): Promise<bigint> {
+    return this.write({ ...guardsOf(key, options), set: new Map([[key, value]]) });
+  }
+
+  delete(key: string, options: SetOptions): Promise<bigint> {
+    return this.write({ ...guardsOf(key, options), delete: [key] });
+  }
+
+  async update<V extends Value>(
+    key: string,
+    read: () => Promise<Item | undefined>,
+    change: Updater<V>,
+    { ifHeld, timeoutMs, signal }: UpdateOptions,
+  ): Promise<V> {
+    const deadline = deadlineOf(timeoutMs);
+    for (let rounds = 0; ; rounds++) {
+      if (ifHeld !== undefined) fenceOf(ifHeld);
+      const item = await read();
+      const value = await change(item?.value, item);
+      try {
+        await this.set(key, value, { ifRevision: item?.modified ?? 0n, ifHeld, signal });
+        return value;
+      } catch (error) {
+        if (!(error instanceof ConflictError) || now() >= deadline) throw error;
+      }
+      const longestMs = Math.min(CONFLICT_PAUSE_MS[0] * 2 ** rounds, CONFLICT_PAUSE_MS[1], deadline - now());
+      await pending(pause(Math.random() * longestMs, [signal, this.#closed]));
+    }
+  }
+
+  async #write(request: Request, { ifHeld, signal }: WriteOptions): Promise<bigint> {
+    const [sessions, signals, { key }] = [this.#sessions, [signal, this.#closed], request.changes[0]!];
+    for (let tries = 1, misrouted = 0; ; tries++) {
+      throwIfAborted(signals);
+      const until = now() + OUTAGE_MS;
+      const session = sessions.find(key) ?? (await sessions.open(key, signals, () => until));
+      if (ifHeld instanceof Lock) ifHeld.check();
+      try {
+        return await send(session, request, signal);
+      } catch (error) {
+        const problem = problemOf(error);
+        if (problem?.code === "guard_failed") {
+          if (ifHeld === undefined || problem.guard !== 0) throw new ConflictError(problem.key!, problem.modified!);
+          if (ifHeld instanceof Lock) ifHeld.refute();
+          throw new LostError("unknown");
+        }
+        if (error === session.lost.reason) throwIfAborted(signals);
+        const changedNothing = error === session.lost.reason || problem?.code === "ticket_finished";
+        const again = changedNothing || (sessions.forgetShardsAt(error) && ++misrouted < ATTEMPTS_MIN);
+        if (!again || tries === TICKETS_MAX) throw error;
+      }
+    }
+  }
+}
+
+/** Sends under one ticket. Nothing was changed if it throws a refusal or the loss of the session. */
+async function send(session: Session, request: Request, signal?: AbortSignal): Promise<bigint> {
+  const ticket = session.nextTicket();
+  let [wasSent, wasUnanswered] = [false, false];
+  const body = (): object => {
+    wasSent = true;
+    return { session: session.handle, ticket, ...request };
+  };
+  const repeat = { signals: [signal, session.lost], needsUpgrade: true, onDoubt: () => (wasUnanswered = true) };
+  try {
+    return (await session.call<{ revision: bigint }>("/v1/keys/write", body, repeat)).revision;
+  } catch (error) {
+    const problem = problemOf(error);
+    if (problem?.code === "guard_failed") throw error;
+    if (problem?.code === "ticket_finished") {
+      throw problem.outcome === "refused" || problem.outcome === "cancelled" ? error : inDoubt(error);
+    }
+    void session.release(ticket);
+    if (error instanceof TypeError || (signal?.aborted && error === signal.reason)) throw error;
+    throw (problem ? wasUnanswered && SHALLOW.includes(problem.status) : wasSent) ? inDoubt(error) : error;
+  }
+}

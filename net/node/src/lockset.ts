@@ -1,0 +1,131 @@
+// Several locks that are taken in one order, and are then held as one.
+
+import { GRACE_MS } from "./claim.js";
+import { now } from "./clock.js";
+import { UnavailableError } from "./errors.js";
+import type { Lock } from "./held.js";
+import { entriesOf } from "./keys.js";
+import type { ByKey } from "./types.js";
+import { atMost, backoff, onAbort, pause, pending, throwIfAborted, Trigger } from "./waiting.js";
+
+const KEYS_MAX = 64;
+
+/** The locks of `lockAll`. It is lost when any of them is. The others then stay held until it is released. */
+export class LockSet implements AsyncDisposable {
+  /** By key, in the order in which they were taken. */
+  readonly locks: ReadonlyMap<string, Lock>;
+  readonly #all: Lock[];
+  #lost?: AbortController;
+
+  /** @internal */
+  constructor(locks: Lock[]) {
+    this.#all = locks;
+    this.locks = new Map(locks.map((lock) => [lock.key, lock]));
+  }
+
+  /** The fence of each key. Throws `LostError` once any lock is lost or released. */
+  get fences(): Record<string, string> {
+    return Object.fromEntries(this.#all.map((lock) => [lock.key, lock.fence]));
+  }
+
+  /** How long all of them are still yours without a further renewal, by the clock now. */
+  get remainingMs(): number {
+    return Math.min(...this.#all.map((lock) => lock.remainingMs));
+  }
+
+  get valid(): boolean {
+    return this.remainingMs > 0;
+  }
+
+  /** Aborts with a `LostError` at the first loss, and not at a release. */
+  get signal(): AbortSignal {
+    const signals = this.#all.map((lock) => lock.signal);
+    if (!this.#lost) {
+      const lost = (this.#lost = new AbortController());
+      const first = signals.find(({ aborted }) => aborted);
+      if (first) lost.abort(first.reason);
+      else onAbort(signals, (reason) => lost.abort(reason));
+    }
+    return this.#lost.signal;
+  }
+
+  /** Throws `LostError` unless all of them are still yours. */
+  check(): void {
+    for (const lock of this.#all) lock.check();
+  }
+
+  /** Waits until any of them is lost or released, and keeps the process alive until then. */
+  ended(): Promise<void> {
+    return pending(Promise.race(this.#all.map((lock) => lock.whenEnded())));
+  }
+
+  /** Gives all of them up, and waits until the cluster knows. Throws `LostError` if one was lost before that. */
+  release(): Promise<void> {
+    return afterAll(this.#all.map((lock) => lock.release()));
+  }
+
+  /** As `release`, but during an outage it soon leaves the rest to the background. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return afterAll(this.#all.map((lock) => lock[Symbol.asyncDispose]()));
+  }
+
+  toJSON(): object {
+    return { valid: this.valid, locks: this.#all };
+  }
+}
+
+async function afterAll(releases: Promise<void>[]): Promise<void> {
+  for (const result of await Promise.allSettled(releases)) if (result.status === "rejected") throw result.reason;
+}
+
+/** Each key once, with its resource. All clients sort by UTF-8 bytes, and `sort` alone would compare UTF-16. */
+export function inOrder(keys: readonly string[] | ByKey<string>, advisory?: boolean): Map<string, string | undefined> {
+  if (Array.isArray(keys) !== Boolean(advisory)) {
+    throw new TypeError("give lockAll either an object with each key's resource, or an array and `advisory: true`");
+  }
+  const wanted = advisory
+    ? [...new Set(keys as string[])].map((key) => [key, undefined] as const)
+    : entriesOf(keys as ByKey<string>, "the first argument of lockAll");
+  if (wanted.length === 0 || wanted.length > KEYS_MAX) {
+    throw new TypeError(`lockAll takes 1 to ${KEYS_MAX} keys, not ${wanted.length}`);
+  }
+  if (wanted.some(([key, resource]) => typeof key !== "string" || (!advisory && typeof resource !== "string"))) {
+    throw new TypeError("the keys and resources of lockAll must be strings");
+  }
+  return new Map<string, string | undefined>(wanted.sort(([a], [b]) => Buffer.compare(Buffer.from(a), Buffer.from(b))));
+}
+
+/** Takes all keys or none. `take` must end when its trigger aborts. */
+export async function takeAll(
+  keys: string[],
+  take: (key: string, timeoutMs: number, stop: Trigger) => Promise<Lock>,
+  deadline: number,
+  signal: AbortSignal | undefined,
+  closed: Trigger,
+): Promise<Lock[]> {
+  for (let rounds = 0; ; rounds++) {
+    throwIfAborted([signal, closed]);
+    const [locks, stop]: [Lock[], Trigger] = [[], new Trigger()];
+    const end = (reason: unknown): void => stop.abort(reason);
+    const forgets = [onAbort([closed], end)];
+    try {
+      for (const key of keys) {
+        const lock = await take(key, Math.max(deadline - now(), 0), stop);
+        locks.push(lock);
+        forgets.push(onAbort([lock.signal], end));
+        lock.signal.throwIfAborted();
+      }
+      throwIfAborted([signal, ...locks.map((lock) => lock.signal)]);
+      return locks;
+    } catch (error) {
+      const isLoss = locks.some((lock) => lock.signal.aborted && lock.signal.reason === error);
+      const released = Promise.allSettled(locks.map((lock) => lock.leave()));
+      if (!(error instanceof UnavailableError)) await atMost(GRACE_MS, released, signal);
+      throwIfAborted([signal, closed]);
+      if (!isLoss || now() >= deadline) throw error;
+    } finally {
+      for (const forget of forgets) forget();
+    }
+    await pause(Math.min(backoff(rounds), deadline - now()), [signal, closed]);
+  }
+}

@@ -1,0 +1,80 @@
+/// <reference lib="es2022" preserve="true" />
+/// <reference lib="esnext.disposable" preserve="true" />
+
+// A real cluster of one node, for the tests of applications.
+
+import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
+import type { Socket } from "node:net";
+
+import { Client } from "./client.js";
+import { misconfigured, type PalisadeError } from "./errors.js";
+import { parse } from "./json.js";
+import { IGNORES_ENVIRONMENT } from "./settings.js";
+import type { ClientOptions } from "./types.js";
+import { afterSilence, ignore, pending } from "./waiting.js";
+
+/** After this time, a program that has not become ready, or has not stopped, is killed. */
+const PATIENCE_MS = 30_000;
+const STDERR_CHARS_KEPT = 2000;
+
+export interface TestCluster extends AsyncDisposable {
+  /** Of the HTTP API, as PALISADE_URL takes it. */
+  readonly url: string;
+  /** For the command line, as PALISADE_ENDPOINTS takes them. */
+  readonly endpoints: string;
+  /** A new client, which ignores the URL, the credentials and the cluster ID of the environment. */
+  client(options?: Omit<ClientOptions, "url">): Client;
+  /** Closes those clients, stops the node, and waits until its data is deleted. */
+  stop(): Promise<void>;
+}
+
+/**
+ * Runs `palisade dev --temporary`. The program is `PALISADE_BIN`, or else `palisade` on the PATH.
+ * The cluster does not keep the process alive, and ends with the process, even if that is killed.
+ */
+export async function startCluster(): Promise<TestCluster> {
+  const program = process.env.PALISADE_BIN?.trim() || "palisade";
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("PALISADE_")));
+  const child = spawn(program, ["dev", "--temporary"], { env });
+  const ended = new Promise((resolve) => child.on("close", resolve));
+  for (const handle of [child, child.stdin, child.stdout, child.stderr]) (handle as Socket).unref?.();
+  child.stdin.on("error", ignore);
+  const end = async (): Promise<void> => {
+    child.stdin.end();
+    await pending(ended).finally(afterSilence(PATIENCE_MS, () => child.kill("SIGKILL")));
+  };
+  const { url, endpoints } = await pending(ready(child, program)).catch(async (error: unknown) => {
+    child.kill();
+    await end();
+    throw error;
+  });
+  const clients: Client[] = [];
+  const stop = (): Promise<void> => Promise.all(clients.splice(0).map((client) => client.close())).then(end);
+  const client = (options = {}): Client => {
+    clients.push(new Client({ ...options, url, [IGNORES_ENVIRONMENT]: true } as ClientOptions));
+    return clients.at(-1)!;
+  };
+  return { url, endpoints, client, stop, [Symbol.asyncDispose]: stop };
+}
+
+/** The one line that the program prints. */
+function ready(child: ChildProcessWithoutNullStreams, program: string): Promise<{ url: string; endpoints: string }> {
+  let [stdout, stderr, cancel] = ["", "", ignore];
+  const failure = (what: string): PalisadeError =>
+    misconfigured(
+      `\`${program} dev --temporary\` ${what}. Install a current Palisade on the PATH, or set PALISADE_BIN to its ` +
+        `program${stderr && `. It said: ${stderr.trim()}`}`,
+    );
+  return new Promise<{ url: string; endpoints: string }>((resolve, reject) => {
+    cancel = afterSilence(PATIENCE_MS, () => reject(failure(`was not ready after ${PATIENCE_MS / 1000} s`)));
+    child.on("error", (error) => reject(failure(`cannot be started (${error.message})`)));
+    child.on("close", (status, signal) => reject(failure(`has ended with ${signal ?? `status ${status}`}`)));
+    child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr = (stderr + text).slice(-STDERR_CHARS_KEPT)));
+    child.stdout.setEncoding("utf8").on("data", (text: string) => {
+      if (!(stdout += text).includes("\n")) return;
+      const { url, endpoints } = parse(stdout.split("\n")[0]!) ?? {};
+      if (typeof url === "string" && typeof endpoints === "string") resolve({ url, endpoints });
+      else reject(failure(`has printed ${JSON.stringify(stdout.slice(0, 200))}, and not its URL`));
+    });
+  }).finally(() => cancel());
+}

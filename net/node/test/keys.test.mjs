@@ -1,0 +1,199 @@
+// Lasting keys and guarded writes: against a cluster, and against proxies that fail in chosen ways.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { describe, test } from "node:test";
+
+import { ConflictError } from "palisade-client";
+
+import { ADVISORY, clientOf, CLUSTER, fresh, mock, READ, recorder, silent, times } from "./support.mjs";
+
+const IN_DOUBT = { name: "UnavailableError", message: /may have been applied/ };
+const finished = (outcome) => ({ ticket }) => ({ status: 409, code: "ticket_finished", ticket, outcome });
+const hangUp = (_, response) => void response.destroy();
+const badGateway = (_, response) => void response.writeHead(502).end();
+
+/** A client of a proxy that gives these answers to writes, and then repeats the last one. */
+async function writer(t, ...answers) {
+  const write = (...request) => (answers.length > 1 ? answers.shift() : answers[0])(...request);
+  const proxy = await mock(t, { "keys/write": write });
+  const tickets = (path) => proxy.bodies(path).map(({ ticket }) => ticket);
+  return { proxy, tickets, client: clientOf(t, { url: proxy.url, logger: recorder() }) };
+}
+
+describe("a cluster", CLUSTER, () => {
+  test("keeps a lasting key after its writer has gone, and drops an ephemeral one", async (t) => {
+    const [client, other, tag] = [clientOf(t, { owner: "writer" }), clientOf(t), `{${fresh()}}`];
+    const set = new Map([[`${tag}a`, ""], [`${tag}b`, Uint8Array.of(0xff)]]);
+    const revision = await client.write({ set, ephemeral: { [`${tag}c`]: "mine" }, delete: [`${tag}missing`] });
+    const kinds = async () => (await other.list(tag)).map((item) => [item.lasting, item.modified, item.owner]);
+    assert.deepEqual(await kinds(), [true, true, false].map((lasting) => [lasting, revision, "writer"]));
+    await assert.rejects(client.set(`${tag}c`, "lasting"), { code: "class_mismatch" });
+    await assert.rejects(other.delete(`${tag}c`), { code: "owned_by_other" });
+    await client.close();
+    while ((await kinds()).length > 2);
+    assert.deepEqual((await other.list(tag)).map(({ bytes }) => [...bytes]), [[], [0xff]]);
+  });
+
+  test("changes nothing at a false revision, and names the present one", async (t) => {
+    const [client, tag] = [clientOf(t), `{${fresh()}}`];
+    const [a, b] = [`${tag}a`, `${tag}b`];
+    const modified = await client.set(a, "1", { ifRevision: 0 });
+    const conflict = await client.write({ set: { [b]: "x" }, ifRevision: { [b]: 0n, [a]: "0" } }).catch((e) => e);
+    assert.ok(conflict instanceof ConflictError);
+    assert.deepEqual([conflict.key, conflict.modified, await client.get(b)], [a, modified, undefined]);
+    assert.equal(JSON.parse(JSON.stringify(conflict)).modified, String(modified));
+    await client.delete(a, { ifRevision: modified });
+    await assert.rejects(client.set(a, "2", { ifRevision: modified }), { code: "conflict", modified: 0n });
+  });
+
+  test("loses no update of concurrent callers", async (t) => {
+    const [clients, key] = [times(2, () => clientOf(t)), fresh()];
+    const results = await Promise.all(times(12, (n) => clients[n % 2].update(key, async (old = "") => `${old}x`)));
+    assert.deepEqual(results.sort(), times(12, (n) => "x".repeat(n + 1)));
+  });
+
+  test("takes writes of a lock, a leader and a run only while they are held", async (t) => {
+    const [client, other, tag] = [clientOf(t), clientOf(t), `{${fresh()}}`];
+    const key = `${tag}value`;
+    const work = async (held) => {
+      await held.set(key, "own");
+      await other.set(key, held.key, { ifHeld: held.fence });
+      return [held, held.fence];
+    };
+    const over = [
+      await client.lock(`${tag}lock`, { ...ADVISORY, shared: true }, work),
+      await client.lock(`${tag}pool`, { ...ADVISORY, of: 2 }, work),
+      await client.elect(`${tag}leader`, {}, work),
+      (await client.once(`${tag}job`, { slot: "s" }, work)).value,
+    ];
+    for (const [held, fence] of over) {
+      await assert.rejects(held.write({ delete: [key] }), { name: "LostError", reason: "released" });
+      await assert.rejects(other.set(key, "stale", { ifHeld: fence, ifRevision: 0 }), { name: "LostError" });
+    }
+    assert.equal((await other.get(key)).value, `${tag}job`);
+  });
+
+  test("refuses a write beyond the limits, and the session goes on", async (t) => {
+    const [client, tag] = [clientOf(t), `{${fresh()}}`];
+    await assert.rejects(client.write({ delete: times(9, (n) => tag + n) }), { code: "bad_request" });
+    await assert.rejects(client.set(tag, "x".repeat(16_385)), { name: "RefusedError" });
+    await client.set(tag, "x".repeat(16_384));
+  });
+
+  test("shows both kinds of keys to a follower", async (t) => {
+    const [client, tag] = [clientOf(t), `{${fresh()}}`];
+    await client.set(`${tag}a`, "1");
+    const following = client.follow(tag);
+    // Its node may be behind.
+    while ((await following.next()).value.get(`${tag}a`) !== "1");
+    await client.write({ delete: [`${tag}a`], set: { [`${tag}b`]: "2" }, ephemeral: { [`${tag}c`]: "3" } });
+    assert.deepEqual([...(await following.next()).value.values()].sort(), ["2", "3"]);
+  });
+});
+
+describe("a write", { concurrency: true }, () => {
+  const written = () => ({ revision: "9007199254740993" });
+
+  test("is retried under its ticket until an answer has a revision", async (t) => {
+    const { client, tickets } = await writer(t, hangUp, () => ({}), written);
+    assert.equal(await client.set("k", "v"), 9007199254740993n);
+    assert.deepEqual([tickets("keys/write"), tickets("release")], [[1, 1, 1], []]);
+  });
+
+  test("gets a new ticket if the cluster says that it changed nothing", async (t) => {
+    const { client, tickets } = await writer(t, finished("refused"), finished("cancelled"), written);
+    await client.set("k", "v");
+    assert.deepEqual(tickets("keys/write"), [1, 2, 3]);
+  });
+
+  for (const [name, answer] of Object.entries({
+    "its outcome is forgotten": finished("unknown"),
+    "its session has ended": () => ({ status: 410, code: "session_ended", cause: "expired" }),
+  })) {
+    test(`is never sent again if ${name}`, async (t) => {
+      const { client, tickets } = await writer(t, answer, written);
+      await assert.rejects(client.update("k", () => "v"), IN_DOUBT);
+      assert.deepEqual(tickets("keys/write"), [1]);
+      await client.set("k", "the next");
+    });
+  }
+
+  for (const [code, status] of Object.entries({ not_yet: 503, no_route: 404, not_allowed: 403 })) {
+    test(`is refused with ${code}, unless an earlier attempt had no answer`, async (t) => {
+      const refuse = () => ({ status, code });
+      await assert.rejects((await writer(t, refuse)).client.set("k", "v"), { name: "RefusedError", code });
+      await assert.rejects((await writer(t, badGateway, refuse)).client.set("k", "v"), IN_DOUBT);
+    });
+  }
+
+  test("releases its ticket when it is aborted, and is in doubt when the client is closed", async (t) => {
+    const [{ client, proxy, tickets }, stop] = [await writer(t, silent), new AbortController()];
+    proxy.once("keys/write", () => stop.abort("enough"));
+    await assert.rejects(client.set("k", "v", { signal: stop.signal }), (reason) => reason === "enough");
+    await proxy.until("release", 1);
+    assert.deepEqual(tickets("release"), [1]);
+    proxy.once("keys/write", () => client.close());
+    await assert.rejects(client.set("k", "v"), IN_DOUBT);
+  });
+
+  test("with a false fence loses its lock, which then sends nothing more", async (t) => {
+    const { client, proxy } = await writer(t, () => ({ status: 409, code: "guard_failed", guard: 0, key: "k" }));
+    const lock = await client.lock("k", ADVISORY);
+    await assert.rejects(lock.set("a", "v", { ifRevision: 3 }), (error) => error === lock.signal.reason);
+    await assert.rejects(client.update("a", assert.fail, { ifHeld: lock }), { name: "LostError" });
+    await proxy.until("release", 1);
+    const guards = proxy.bodies("keys/write").map(({ guards }) => guards);
+    assert.deepEqual(guards, [[{ fence: "k@1/1" }, { key: "a", modified: "3" }]]);
+  });
+
+  test("of update ends with the conflict at the timeout, and with an error of the function", async (t) => {
+    const conflict = () => ({ status: 409, code: "guard_failed", guard: 0, key: "k", modified: "4" });
+    const { client } = await writer(t, conflict);
+    await assert.rejects(client.update("k", () => "v", { timeoutMs: 20 }), { code: "conflict", modified: 4n });
+    let calls = 0;
+    const failing = () => {
+      calls++;
+      throw new ConflictError("other", 1n);
+    };
+    await assert.rejects(client.update("k", failing), { key: "other" });
+    assert.equal(calls, 1);
+  });
+
+  test("with a wrong argument sends nothing", async (t) => {
+    const { client, proxy } = await writer(t, written);
+    for (const call of [
+      client.write({}),
+      client.write({ delete: "key" }),
+      client.write({ set: ["k", "v"] }),
+      client.write({ set: { k: "v" }, ifrevision: {} }),
+      client.set("k", 7),
+      client.set("k", "v", { ifHeld: null }),
+      ...[undefined, null, -1, 1.5, 2 ** 53, "x"].map((ifRevision) => client.set("k", "v", { ifRevision })),
+      client.update("k", {}, () => "v"),
+    ].map((call) => call.catch((error) => error))) {
+      assert.equal((await call).name, "TypeError");
+    }
+    assert.deepEqual(proxy.seen, []);
+  });
+});
+
+test("a key of an earlier release's proxy is not lasting", async (t) => {
+  const proxy = await mock(t, { "keys/get": () => ({ ...READ, item: { key: "k", value: "v", modified: "1" } }) });
+  assert.equal((await clientOf(t, proxy.url).get("k")).lasting, false);
+});
+
+test("a follower yields no half of a write, even if that half comes with a whole write", async (t) => {
+  const put = (key, id) => {
+    const data = JSON.stringify({ what: "put", space: "lasting", key, value: "v", revision: "2" });
+    return `event: change\n${id ? `id: ${id}\n` : ""}data: ${data}\n\n`;
+  };
+  const proxy = await mock(t, { watch: (_, response) => void proxy.emit("stream", response) });
+  const following = clientOf(t, proxy.url).follow("");
+  const [first, [stream]] = [following.next(), await once(proxy, "stream")];
+  stream.writeHead(200, { "content-type": "text/event-stream" });
+  stream.write(`event: listing\ndata: {"why":"asked"}\n\nevent: listed\nid: 1\ndata: {}\n\n${put("a", 2)}${put("b")}`);
+  assert.deepEqual([...(await first).value.keys()], ["a"]);
+  stream.write(put("c", 3));
+  assert.deepEqual([...(await following.next()).value.keys()], ["a", "b", "c"]);
+});

@@ -1,0 +1,59 @@
+// The cluster that applications start for their own tests.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readdirSync, watch, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
+import { describe, test } from "node:test";
+
+import { examples, folder, program, ROOT } from "./support.mjs";
+
+const PROGRAM = { skip: !process.env.PALISADE_BIN && "SKIPPED: PALISADE_BIN names no program" };
+const START = `import { startCluster } from "palisade-client/testing";`;
+const LOCK = `${START} const cluster = await startCluster();
+  console.log((await cluster.client().lock("k", { advisory: true })).valid);`;
+
+async function untilEmpty(path) {
+  const watcher = watch(path);
+  while (readdirSync(path).length > 0) await once(watcher, "change");
+  watcher.close();
+}
+
+describe("a test cluster", { concurrency: 2 }, () => {
+  test("runs the manual's example whatever the environment says, and its stop leaves nothing", PROGRAM, async (t) => {
+    const TMPDIR = folder(t);
+    const env = { TMPDIR, PALISADE_URL: "@", PALISADE_TOKEN_FILE: join(TMPDIR, "none"), PALISADE_CLUSTER_ID: "x" };
+    assert.equal(await program(examples("js").find((code) => code.includes("startCluster")), env), "true");
+    assert.deepEqual(readdirSync(TMPDIR), []);
+  });
+
+  test("does not keep a program alive, and ends with it", PROGRAM, async (t) => {
+    const TMPDIR = folder(t);
+    assert.equal(await program(LOCK, { TMPDIR }), "true");
+    await untilEmpty(TMPDIR);
+  });
+
+  test("ends with a program that is killed", PROGRAM, async (t) => {
+    const TMPDIR = folder(t);
+    const args = ["--input-type=module", "--eval", `${LOCK} process.stdin.resume();`];
+    const child = spawn(process.execPath, args, { cwd: ROOT, env: { ...process.env, TMPDIR } });
+    await Promise.race([once(child.stdout, "data"), once(child, "exit")]);
+    const running = readdirSync(TMPDIR).length;
+    child.kill("SIGKILL");
+    assert.equal(running, 1);
+    await untilEmpty(TMPDIR);
+  });
+
+  test("says why its program is of no use", async (t) => {
+    const PALISADE_BIN = join(folder(t), "palisade");
+    const failure = async (script) => {
+      if (script) writeFileSync(PALISADE_BIN, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+      return program(`${START} await startCluster().catch((e) => console.log(e.code, e.message));`, { PALISADE_BIN });
+    };
+    assert.match(await failure(), /^misconfigured .*ENOENT.*set PALISADE_BIN/);
+    assert.match(await failure("echo unknown option >&2; exit 2"), /status 2.*It said: unknown option/);
+    assert.match(await failure("echo hello; read line"), /has printed "hello/);
+  });
+});

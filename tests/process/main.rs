@@ -65,6 +65,7 @@ mod seccomp;
 mod secure;
 mod service;
 mod sessions;
+mod set;
 mod sets;
 mod shards;
 mod sharing;

@@ -17,6 +17,7 @@ mod shards;
 mod short;
 mod topics;
 mod usage_errors;
+mod writes;
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
@@ -44,6 +45,7 @@ pub(crate) use reads::{
 };
 pub(crate) use shards::ShardsArg;
 pub(crate) use usage_errors::explained;
+pub(crate) use writes::{DeleteArgs, GuardArgs, SetArgs};
 
 /// The port below those of the nodes that clients ask by default.
 pub(crate) const DEFAULT_PORT: u16 = 7400;
@@ -166,9 +168,17 @@ pub(crate) enum Verb {
     Check(CheckArgs),
     /// Publish an ephemeral key while a command runs.
     Put(PutArgs),
-    /// Print the value of an ephemeral key.
+    /// Set a lasting key, and print its revision.
+    ///
+    /// The key exists until it is deleted. One write can change up to 8 keys of one shard. Manual: docs/keys.md
+    Set(SetArgs),
+    /// Delete lasting keys, and print the revision of the write.
+    ///
+    /// All are deleted, or none. A key that does not exist is not an error.
+    Delete(DeleteArgs),
+    /// Print the value of a lasting or ephemeral key.
     Get(GetArgs),
-    /// List ephemeral keys.
+    /// List lasting and ephemeral keys.
     Ls(LsArgs),
     /// Show the state, holders, queue, note and slots of a key.
     Describe(DescribeArgs),

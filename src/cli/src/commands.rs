@@ -27,4 +27,6 @@ pub(crate) mod restore;
 pub(crate) mod slot;
 pub(crate) mod status;
 pub(crate) mod transfer;
+mod value;
 pub(crate) mod watch;
+pub(crate) mod write;

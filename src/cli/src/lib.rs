@@ -24,7 +24,7 @@ use palisade_os::stdio;
 use args::{Cli, Verb};
 use commands::{
     access, audit, backup, certs, check, doctor, elect, gate, generate, limits, lock, log, member, node,
-    note, observe, once, operator, pool, proxy, put, reads, status, watch,
+    note, observe, once, operator, pool, proxy, put, reads, status, watch, write,
 };
 use connect::{credentials, outage};
 use exec::{interrupt, supervisor};
@@ -102,6 +102,8 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Note(args) => note::run(&global, args).await,
                     Verb::Check(args) => check::run(&global, &args).await,
                     Verb::Put(args) => put::run(&global, args).await,
+                    Verb::Set(args) => write::set(&global, args).await,
+                    Verb::Delete(args) => write::delete(&global, args).await,
                     Verb::Get(args) => reads::get(&global, &args).await,
                     Verb::Ls(args) => reads::ls(&global, &args).await,
                     Verb::Describe(args) => reads::describe(&global, &args).await,

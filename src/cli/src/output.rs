@@ -397,10 +397,10 @@ pub(crate) fn bytes_text(bytes: &[u8]) -> String {
     }
 }
 
-/// An ephemeral key as an object. A value that is no text is given in hexadecimal.
+/// A key with a value as an object. A value that is no text is given in hexadecimal.
 pub(crate) fn value_json(row: &ValueRow) -> Value {
     let text = std::str::from_utf8(&row.value).ok();
-    json!({
+    let mut object = json!({
         "key": row.key.as_str(),
         "value": text,
         "hex": hex_unless_text(&row.value),
@@ -409,10 +409,14 @@ pub(crate) fn value_json(row: &ValueRow) -> Value {
         "created": row.created.0,
         "modified": row.modified.0,
         "ending": row.ending,
-    })
+    });
+    if row.is_lasting() {
+        (object["lasting"], object["session"]) = (true.into(), Value::Null);
+    }
+    object
 }
 
-/// An ephemeral key as an object, with what its read promises.
+/// A key with a value as an object, with what its read promises.
 pub(crate) fn value_read_json(row: &ValueRow, read: ReadMark) -> Value {
     let mut object = value_json(row);
     if let (Value::Object(all), Value::Object(mark)) = (&mut object, mark_json(read)) {
@@ -421,12 +425,15 @@ pub(crate) fn value_read_json(row: &ValueRow, read: ReadMark) -> Value {
     object
 }
 
-/// An ephemeral key for people. What is no text of a line is escaped.
+/// A key with a value for people. What is no text of a line is escaped.
 pub(crate) fn value_text(row: &ValueRow) -> String {
     let value = bytes_text(&row.value);
     let owner = row.owner.as_deref().map(|o| format!("{o}, ")).unwrap_or_default();
-    let ending = if row.ending { ", which has ended" } else { "" };
-    format!("{:<32} {value:<24} {owner}session {}{ending}", row.key.as_str(), row.session)
+    let life = match row.is_lasting() {
+        true => format!("lasting, revision {}", row.modified),
+        false => format!("session {}{}", row.session, if row.ending { ", which has ended" } else { "" }),
+    };
+    format!("{:<32} {value:<24} {owner}{life}", row.key.as_str())
 }
 
 /// An operator's action as an object.

@@ -36,8 +36,9 @@ fn cell(text: Option<&clap::builder::StyledStr>) -> String {
     text.replace("\n\n", " ").replace('|', "\\|").trim_end_matches('.').to_owned()
 }
 
-fn value_name(arg: &Arg) -> &str {
-    &arg.get_value_names().expect("a derived argument names its value")[0]
+fn value_name(arg: &Arg) -> String {
+    let names = arg.get_value_names().expect("a derived argument names its value");
+    names.iter().map(clap::builder::Str::as_str).collect::<Vec<_>>().join(" ")
 }
 
 fn command_row(path: &str, command: &Command) -> String {
@@ -58,7 +59,11 @@ fn command_row(path: &str, command: &Command) -> String {
 /// The name of an option, and the cells with its default and its meaning.
 fn option_cells(arg: &Arg) -> (String, String) {
     let mut names: Vec<String> = arg.get_short().iter().map(|short| format!("`-{short}`")).collect();
-    let value = if arg.get_action().takes_values() { format!(" {}", value_name(arg)) } else { String::new() };
+    let value = match arg.get_action().takes_values() {
+        true if arg.is_require_equals_set() => format!("[={}]", value_name(arg)),
+        true => format!(" {}", value_name(arg)),
+        false => String::new(),
+    };
     names
         .extend(arg.get_long_and_visible_aliases().iter().flatten().map(|long| format!("`--{long}{value}`")));
     let mut meaning = cell(arg.get_long_help().or(arg.get_help()));

@@ -48,6 +48,11 @@ pub(crate) struct CheckArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct GetArgs {
+    /// Print the key's revision instead of its value, or 0 if the key is absent.
+    ///
+    /// Read the revision before the value, and give it to `set --if-revision`.
+    #[arg(long)]
+    pub(crate) revision: bool,
     #[command(flatten)]
     pub(crate) how: How,
     /// The key.

@@ -5,11 +5,13 @@ use std::ffi::OsString;
 
 use clap::{Args, Command};
 
-use super::{CheckArgs, ElectArgs, GetArgs, Global, LockArgs, NoteArgs, OnceArgs, PutArgs};
+use super::{
+    CheckArgs, DeleteArgs, ElectArgs, GetArgs, Global, LockArgs, NoteArgs, OnceArgs, PutArgs, SetArgs,
+};
 
 type AddArguments = fn(Command) -> Command;
 
-const VERBS: [(&str, AddArguments); 7] = [
+const VERBS: [(&str, AddArguments); 9] = [
     ("lock", LockArgs::augment_args),
     ("once", OnceArgs::augment_args),
     ("elect", ElectArgs::augment_args),
@@ -17,6 +19,8 @@ const VERBS: [(&str, AddArguments); 7] = [
     ("check", CheckArgs::augment_args),
     ("note", NoteArgs::augment_args),
     ("get", GetArgs::augment_args),
+    ("set", SetArgs::augment_args),
+    ("delete", DeleteArgs::augment_args),
 ];
 
 /// Has the verbs that occur among these words, in whatever place.

@@ -41,6 +41,15 @@ const HOLDING: &[&str] = &[
     "84  the key was lost while the command ran",
 ];
 
+const WRITING: &[&str] = &[
+    "0   all changes were made",
+    "1   a key has another revision, and nothing was changed",
+    "64  wrong usage",
+    "69  a limit is reached, or no answer: the write may then have been applied",
+    NOT_ALLOWED,
+    "84  the lock of --if-held is lost, and nothing was changed",
+];
+
 /// The visible commands, in the order of `palisade --help`.
 pub(super) const GROUPS: &[(&str, &[Topic])] = &[
     ("Try it", TRY),
@@ -116,8 +125,21 @@ const USE: &[Topic] = &[
         "69  no answer: a write may still take effect",
         "84  the lock is lost",
     ]),
-    topic("get", ALL, &["palisade get services/web/1"]).exits(&[
-        "0   the key exists",
+    topic(
+        "set",
+        ALL,
+        &[
+            "palisade set config/mode safe",
+            "palisade set --if-revision 41 config/mode fast",
+            "palisade set --if-held '{import}/checkpoint' 4200",
+            "palisade set '{a}/open' yes --set '{a}/since' 9:00 --delete '{a}/note'",
+        ],
+    )
+    .exits(WRITING),
+    topic("delete", ALL, &["palisade delete config/mode", "palisade delete --if-revision 41 config/mode"])
+        .exits(WRITING),
+    topic("get", ALL, &["palisade get services/web/1", "palisade get --revision config/mode"]).exits(&[
+        "0   the key exists, or --revision is given",
         "1   it does not",
         NO_CLUSTER,
     ]),

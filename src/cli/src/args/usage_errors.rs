@@ -21,12 +21,14 @@ const ELSEWHERE: [(&[&str], &str); 15] = [
         &["endpoint", "endpoints", "health", "cluster", "cluster-health", "info", "nodes"],
         "`palisade status` asks every endpoint, and exits with 69 when nothing can be locked",
     ),
-    (&["list", "keys", "kv"], "`palisade locks` lists locks, `palisade ls` ephemeral keys"),
-    (&["set", "create"], "`palisade put` gives an ephemeral key a value for as long as it runs"),
+    (&["list", "keys", "kv"], "`palisade locks` lists locks, `palisade ls` keys with values"),
     (
-        &["del", "delete", "rm", "remove"],
-        "an ephemeral key is deleted when its `palisade put` ends; `palisade retire` deletes the record of \
-         an unused lock",
+        &["create", "write", "cas", "txn"],
+        "`palisade set` writes lasting keys, and `palisade put` an ephemeral key",
+    ),
+    (
+        &["del", "rm", "remove"],
+        "`palisade delete` deletes lasting keys, and `palisade retire` the record of an unused lock",
     ),
     (&["lease", "leases", "session"], "`palisade sessions` lists the live sessions"),
     (
@@ -106,6 +108,11 @@ fn tip(error: &clap::Error, verb: &str) -> Option<String> {
             let is_alike = error.get(ContextKind::SuggestedArg).is_some();
             (!is_alike && word != "--version")
                 .then(|| format!("put the command and its arguments after --: -- {word} …"))
+        }
+        ErrorKind::UnknownArgument if verb == "set" && !named(ContextKind::InvalidArg)?.starts_with('-') => {
+            let tip = "quote a value that has spaces, add more keys with --set KEY VALUE, and name a fence with \
+                       --if-held=FENCE";
+            Some(tip.to_owned())
         }
         _ => None,
     }

@@ -31,8 +31,7 @@ struct Given {
 pub(crate) async fn run(global: &Global, args: &CheckArgs) -> Result<u8, Failure> {
     let given = Given::of_environment(variable)?;
     // Any other cluster would call the lock lost.
-    let named_by = if variable(CLUSTER).is_some() { CLUSTER } else { connect::CLUSTER };
-    let client = connect::client_for(global, named_by)?;
+    let client = client_of_wrapper(global)?;
     // Whoever renews it knows of a loss first, also when no cluster can be reached.
     if let Err(failure) = given.left(global).await {
         // One that is stopped says nothing, but the cluster may know by now.
@@ -51,6 +50,11 @@ pub(crate) async fn run(global: &Global, args: &CheckArgs) -> Result<u8, Failure
     }
     out.flush()?;
     Ok(0)
+}
+
+/// A client that uses only the cluster of the process that runs this command.
+pub(super) fn client_of_wrapper(global: &Global) -> Result<Client, Failure> {
+    connect::client_for(global, if variable(CLUSTER).is_some() { CLUSTER } else { connect::CLUSTER })
 }
 
 impl Given {

@@ -20,8 +20,9 @@ use crate::output::{self, Output, columns, remark};
 
 /// How many slots of a job `describe` shows.
 const SLOTS_SHOWN: u32 = 10;
-/// Why an ephemeral key may be missing.
-const EPHEMERAL: &str = "an ephemeral key is there while the `palisade put` runs that gives it its value";
+/// Why a key may be missing.
+const ORIGIN: &str =
+    "an ephemeral key is there while its `palisade put` runs, and `palisade set` makes a lasting key";
 
 /// Asks as the flags say: each kind of answer comes from a reader of its own.
 macro_rules! ask {
@@ -411,13 +412,18 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
     if answer.read.consistency != Consistency::Linearizable {
         remark(&output::mark_text(answer.read));
     }
+    let mut out = Output::new(global.json);
+    if args.revision {
+        let modified = answer.value.map_or(0, |row| row.modified.0);
+        out.line(|| json!({ "key": args.key, "modified": modified }), || modified.to_string())?;
+        return out.flush().map(|()| 0);
+    }
     let Some(row) = answer.value else {
-        return Err(Failure::new(exit::REFUSED, format!("{}: there is no such key; {EPHEMERAL}", args.key)));
+        return Err(Failure::new(exit::REFUSED, format!("{}: there is no such key; {ORIGIN}", args.key)));
     };
     if row.ending {
         remark(&format!("the session of {} has ended; the key is about to go", row.key));
     }
-    let mut out = Output::new(global.json);
     if global.json {
         out.line(|| output::value_read_json(&row, answer.read), String::new)?;
     } else {
@@ -427,7 +433,7 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
     Ok(0)
 }
 
-/// The ephemeral keys with a prefix.
+/// The lasting and ephemeral keys with a prefix.
 pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     let client = shards::for_prefix(connect::client(global)?, &args.prefix).await?;
     let mut listing = Listing::new(global, args.paging, columns::VALUES);
@@ -437,7 +443,7 @@ pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
         let page = page.map_err(|e| connect::failure(&e))?;
         if !listing.show(&page, output::value_json, output::value_text, columns::value)? {
             if terminal::shows_stderr() {
-                return listing.say_if_none(global, &client, EPHEMERAL).await;
+                return listing.say_if_none(global, &client, ORIGIN).await;
             }
             return Ok(0);
         }

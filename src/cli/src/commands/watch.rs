@@ -126,12 +126,6 @@ fn item_json(item: &WatchItem) -> Value {
     }
 }
 
-/// What kind of thing the key of an event names: locks and elections stand apart from ephemeral keys.
-fn space_of(event: &Event) -> Option<&'static str> {
-    event.key.as_ref()?;
-    Some(if event.what.is_of_value() { "ephemeral" } else { "lock" })
-}
-
 /// The operator's action behind it, if there is one.
 fn action_of(event: &Event) -> Option<u64> {
     let of_cause = |cause| match cause {
@@ -155,8 +149,8 @@ fn event_json(event: &Event, coalesced: bool, cursor: Option<&Cursor>) -> Value 
         "what": what,
         "revision": event.revision.0,
         "key": event.key.as_deref(),
-        "space": space_of(event),
-        "session": event.session.to_string(),
+        "space": event.key.as_ref().map(|_| event.space()),
+        "session": (!event.is_lasting()).then(|| event.session.to_string()),
         "owner": event.owner.as_deref(),
         "cause": cause,
         "action": action_of(event),
@@ -245,6 +239,11 @@ fn event_text(event: &Event, name: &str) -> String {
     let Event { revision, what, .. } = event;
     let Some(key) = &event.key else { return format!("{revision:>8}  {who} {what}") };
     match what {
+        _ if event.is_lasting() => {
+            let modified = if let Happened::Stands { modified, .. } = what { modified } else { revision };
+            let value = what.value().map(|value| format!(": {}", bytes_text(value))).unwrap_or_default();
+            format!("{revision:>8}  lasting {key} {what}: {owner}revision {modified}{name}{value}")
+        }
         Happened::Free { epoch } | Happened::Retired { epoch } => {
             format!("{revision:>8}  {key} {what}, epoch {epoch}")
         }

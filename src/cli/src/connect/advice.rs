@@ -65,6 +65,9 @@ fn after_refusal(refusal: &Refusal) -> Option<&'static str> {
             "campaign for it with `palisade elect`; if it was to be a lock, free it and forget its class with \
              `palisade retire KEY`",
         ),
+        _ if refusal.is_other_kind() => Some(
+            "a lasting key ends with `palisade delete`, and an ephemeral key when its `palisade put` ends",
+        ),
         Refusal::OwnedByOther { .. } => Some(
             "it is free when that session ends: within its TTL if it is silent, at once with `palisade report-dead \
              --session` if its process is dead for certain",

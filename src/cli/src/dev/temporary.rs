@@ -56,7 +56,7 @@ pub(super) async fn run(shards: u32, logs: &Logs) -> Result<u8, Failure> {
         let end = tokio::select! {
             ready = nodes.until(place.until_ready()) => match ready {
                 Ok(()) => Some(place.serve(&mut nodes, &mut stop).await),
-                Err(failure) if failure.code == exit::OS && starts < STARTS => None,
+                Err(failure) if failure.code == exit::OS && starts < STARTS && place.is_taken() => None,
                 Err(failure) => Some(Err(failure)),
             },
             why = &mut stop => Some(why.before_ready()),
@@ -116,6 +116,11 @@ impl Place {
         };
         let reservations: io::Result<Vec<_>> = layout.addresses().chain([http]).map(reserve).collect();
         Some(Place { layout, http, _reservations: reservations.ok()? })
+    }
+
+    /// Whether something listens on one of its ports.
+    fn is_taken(&self) -> bool {
+        self.layout.addresses().chain([self.http]).any(|address| TcpListener::bind(address).is_err())
     }
 
     /// Returns when the HTTP API answers, and every shard has all features of this build.

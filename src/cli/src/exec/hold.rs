@@ -204,16 +204,21 @@ impl SessionArgs {
     /// A session to be opened, under the tags by which others know it.
     pub(crate) fn begin(&self, client: &Client, key: &str) -> Result<SessionBuilder, Failure> {
         let session = client.session().near(key).ttl(self.ttl);
-        if let Some(owner) = &self.owner {
-            return Ok(session.owner(owner));
+        match &self.owner {
+            Some(owner) => Ok(session.owner(owner)),
+            None => under_own_name(session),
         }
-        let mut drawn = [0; 8];
-        getrandom(&mut drawn, GetRandomFlags::empty())
-            .map_err(|e| Failure::new(exit::OS, format!("no random number: {e}")))?;
-        let incarnation = format!("{:016x}", u64::from_le_bytes(drawn));
-        let owner = own_name(&connect::host(), std::process::id(), &incarnation, counts_as_its_host());
-        Ok(session.owner(owner).incarnation(incarnation))
     }
+}
+
+/// Gives a session the owner and the incarnation of this process.
+pub(crate) fn under_own_name(session: SessionBuilder) -> Result<SessionBuilder, Failure> {
+    let mut drawn = [0; 8];
+    getrandom(&mut drawn, GetRandomFlags::empty())
+        .map_err(|e| Failure::new(exit::OS, format!("no random number: {e}")))?;
+    let incarnation = format!("{:016x}", u64::from_le_bytes(drawn));
+    let owner = own_name(&connect::host(), std::process::id(), &incarnation, counts_as_its_host());
+    Ok(session.owner(owner).incarnation(incarnation))
 }
 
 /// How others know this process. In every container the first process is number 1, and many containers have one host

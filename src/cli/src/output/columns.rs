@@ -85,7 +85,10 @@ pub(crate) fn resource(row: &ResourceRow) -> Vec<String> {
 pub(crate) const VALUES: &[&str] = &["KEY", "VALUE", "SESSION", "OWNER"];
 
 pub(crate) fn value(row: &ValueRow) -> Vec<String> {
-    let session = format!("{}{}", row.session, if row.ending { ", ended" } else { "" });
+    let session = match row.is_lasting() {
+        true => "lasting".to_owned(),
+        false => format!("{}{}", row.session, if row.ending { ", ended" } else { "" }),
+    };
     vec![row.key.to_string(), bytes_text(&row.value), session, who(row.owner.as_deref())]
 }
 

@@ -1,0 +1,126 @@
+//! `palisade set` and `palisade delete`: one guarded write of lasting keys, in a session of its own.
+
+use std::ffi::OsString;
+
+use palisade_client::{CallError, Fence, LogIndex, Refusal, WriteError};
+use serde_json::json;
+
+use super::{check, value};
+use crate::args::{DeleteArgs, Global, GuardArgs, SetArgs, variable};
+use crate::connect::{self, advice};
+use crate::exec::hold::{check_name, farewell, under_own_name};
+use crate::exit::{self, Failure};
+use crate::output::Output;
+
+const FENCE: &str = "PALISADE_FENCE";
+
+/// A key and its new value, or `None` to delete the key.
+type Change = (String, Option<Vec<u8>>);
+
+pub(crate) async fn set(global: &Global, args: SetArgs) -> Result<u8, Failure> {
+    let words: Vec<OsString> = [args.key, args.value].into_iter().chain(args.set).collect();
+    let (pairs, _) = words.as_chunks();
+    if pairs.iter().filter(|[_, text]| text == value::STDIN).count() > 1 {
+        return Err(Failure::usage("only one value can be `-`, which reads stdin"));
+    }
+    let mut changes = Vec::new();
+    for [key, text] in pairs {
+        let key =
+            key.to_str().ok_or_else(|| Failure::usage(format!("the key {} is not UTF-8", key.display())))?;
+        changes.push((key.to_owned(), Some(value::read("a value", text)?)));
+    }
+    changes.extend(args.delete.into_iter().map(|key| (key, None)));
+    write(global, changes, args.guards).await
+}
+
+pub(crate) async fn delete(global: &Global, args: DeleteArgs) -> Result<u8, Failure> {
+    write(global, args.keys.into_iter().map(|key| (key, None)).collect(), args.guards).await
+}
+
+/// There is at least one change.
+async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Result<u8, Failure> {
+    changes.iter().try_for_each(|(key, _)| check_name("KEY", key))?;
+    let revisions = revisions(guards.if_revision, &changes)?;
+    let (fence, client) = match guards.if_held {
+        // In another cluster the fence could be that of another grant.
+        Some(None) => (Some(enclosing_fence(&changes)?), check::client_of_wrapper(global)?),
+        given => (given.flatten(), connect::client(global)?),
+    };
+    let opening = under_own_name(client.session().near(&changes[0].0))?;
+    let session = opening.open().await.map_err(|error| connect::failure(&error))?;
+    let mut write = session.write();
+    if let Some(fence) = &fence {
+        write = write.if_held(fence);
+    }
+    for (key, revision) in revisions {
+        write = write.if_revision(key, revision);
+    }
+    for (key, value) in changes {
+        write = match value {
+            Some(value) => write.set(key, value),
+            None => write.delete(key),
+        };
+    }
+    let written = write.commit().await;
+    // Without a cluster nobody would confirm the close either. The session then expires.
+    if !matches!(written, Err(WriteError::Call(CallError::Unavailable { .. }))) {
+        farewell(global, "close the session", session.close()).await;
+    }
+    let revision = written.map_err(|error| failure(&error))?;
+    let mut out = Output::new(global.json);
+    out.line(|| json!({ "revision": revision.0 }), || revision.to_string())?;
+    out.flush()?;
+    Ok(0)
+}
+
+/// Gives each guard its key.
+fn revisions(
+    guards: Vec<(Option<String>, LogIndex)>,
+    changes: &[Change],
+) -> Result<Vec<(String, LogIndex)>, Failure> {
+    let with_key = |(key, revision): (Option<String>, LogIndex)| match (key, changes) {
+        (Some(key), _) => check_name("--if-revision", &key).map(|()| (key, revision)),
+        (None, [(only, _)]) => Ok((only.clone(), revision)),
+        (None, _) => Err(Failure::usage(format!(
+            "--if-revision {revision} does not say which of the keys it is about\n\
+             hint: write --if-revision KEY={revision}"
+        ))),
+    };
+    guards.into_iter().map(with_key).collect()
+}
+
+/// The fence of the `lock`, `once` or `elect` that runs this command.
+fn enclosing_fence(changes: &[Change]) -> Result<Fence, Failure> {
+    // After `--if-held FENCE` the fence would be taken for a key.
+    if let Some((key, _)) = changes.iter().find(|(key, _)| key.parse::<Fence>().is_ok()) {
+        return Err(Failure::usage(format!(
+            "the key {key} looks like a fence\nhint: to name a fence, write --if-held=FENCE with the equals sign"
+        )));
+    }
+    let text = variable(FENCE).ok_or_else(|| {
+        Failure::usage(format!(
+            "--if-held has no fence, because {FENCE} is not set\n\
+             hint: run this command under `palisade lock`, `once` or `elect`, or write --if-held=FENCE"
+        ))
+    })?;
+    text.parse().map_err(|error| Failure::usage(format!("{FENCE}: {error}")))
+}
+
+fn failure(error: &WriteError) -> Failure {
+    match error {
+        WriteError::Conflict { .. } => Failure::new(exit::REFUSED, error.to_string()),
+        WriteError::NotHeld(_) => Failure::new(exit::LOST, error.to_string()),
+        WriteError::Invalid(_) => Failure::usage(error.to_string()),
+        WriteError::Call(call) if error.is_in_doubt() => {
+            let text = advice::text(call);
+            let doubt = "the write may have been applied: read the keys to find out";
+            Failure::new(exit::UNAVAILABLE, format!("{text}\nhint: {doubt}"))
+        }
+        WriteError::Call(call @ CallError::Refused(Refusal::OwnedByOther { .. })) => {
+            let hint = "to delete another session's ephemeral key, name its revision with --if-revision";
+            connect::failure_saying(call, format!("{call}\nhint: {hint}"))
+        }
+        WriteError::Call(call) => connect::failure(call),
+        _ => Failure::new(exit::UNAVAILABLE, error.to_string()),
+    }
+}

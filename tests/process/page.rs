@@ -65,6 +65,15 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     ["Tab", "Enter"].into_iter().for_each(|key| browser.presses(key));
     browser.sees("main", &["Session", "second", "Holds"]);
 
+    // A lasting key outlives its writer's session, so the only link in its row is its own.
+    cluster.prints("palisade set saved/step '<b>7</b>'");
+    browser.value("location.hash = '#/find/saved'");
+    browser.sees(&section("Keys with values"), &["saved/step", "lasting"]);
+    assert_eq!(browser.value("document.querySelectorAll('main a').length"), 1);
+    browser.value("document.querySelector('main a').click()");
+    browser.sees(&section("Lasting key"), &["<b>7</b>", "Revision", "Last writer"]);
+    assert_eq!(browser.value("document.querySelectorAll('main a').length"), 0);
+
     let mut marked = Process::start(
         cluster
             .command(["lock", "--advisory", "--hold"])

@@ -1,0 +1,258 @@
+package palisade;
+
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.ProtocolException;
+import java.net.SocketAddress;
+import java.net.UnixDomainSocketAddress;
+import java.nio.charset.StandardCharsets;
+import java.security.cert.CertificateException;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Locale;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.BiConsumer;
+import javax.net.ssl.SSLException;
+import javax.net.ssl.SSLSocketFactory;
+
+/** One request sent over one route, in a thread of its own. It follows no redirect, and uses no web proxy. */
+final class Attempt {
+    /** How long a connection may take before another address is tried too. */
+    private static final long STAGGER = 250 * Clock.MILLISECOND;
+
+    final Route route;
+    final Request request;
+    final long sent = Clock.now();
+    /** Closes the connection, unless the answer has been read to its end. */
+    final Signal over;
+    /** If set: the flight that carries these calls. */
+    Flight flight;
+    List<Call> calls = List.of();
+    /** It must use a new connection. */
+    boolean isFresh;
+    boolean isOverdue;
+    /** It has become a stream, which its reader cancels. */
+    boolean isHandedOver;
+
+    private final Proxies proxies;
+    private final Hub hub;
+    private Connection connection;
+    /** What a real answer names. */
+    private String id;
+
+    Attempt(Proxies proxies, Route route, Request request, Signal life) {
+        this.proxies = proxies;
+        this.route = route;
+        this.request = request;
+        hub = proxies.hub;
+        over = life.child();
+        over.listen(() -> use(null));
+    }
+
+    void cancel() {
+        over.set(Failure.CANCELLED);
+    }
+
+    /** Takes a connection in the place of the present one. */
+    private boolean use(Connection next) {
+        if (connection != null) {
+            connection.close();
+        }
+        connection = next;
+        if (next != null && over.isSet()) {
+            next.close();
+        }
+        return next != null;
+    }
+
+    /** Under the lock, {@code then} gets a success of the client's own cluster or a failure. It must cancel later. */
+    void start(BiConsumer<Reply, Failure> then) {
+        hub.spawn(() -> {
+            try {
+                var reply = send();
+                // A failed check would close the connection of a tie, which releases the locks.
+                boolean isSettled = reply.refusal == null ? !request.path.equals(Request.TIE) : reply.refusal.isFinal();
+                if (reply.cluster.isEmpty() && !reply.isEchoed && isSettled) {
+                    reply.cluster = proxies.identity.vet(this);
+                }
+                hub.run(() -> then.accept(reply, accept(reply)));
+            } catch (IOException | RuntimeException e) {
+                hub.run(() -> then.accept(null, explain(e)));
+            }
+        });
+    }
+
+    /** Returns the failure that a real answer stands for, or null. */
+    private Failure accept(Reply reply) {
+        try {
+            // A success that could not be checked does not show that the URL serves the client's cluster.
+            if (!reply.cluster.isEmpty() || reply.refusal != null || request.key != null) {
+                proxies.identity.recognize(route.endpoint, reply);
+            }
+        } catch (Failure otherCluster) {
+            return otherCluster;
+        }
+        var asked = request.path.equals(Request.BATCH) ? request.parts : List.of(request);
+        for (int i = 0; i < asked.size(); i++) {
+            var refusal = reply.part(i).refusal;
+            if (refusal != null && refusal.isLoss() && asked.get(i).session != null) {
+                asked.get(i).session.end(refusal);
+            }
+        }
+        return reply.refusal;
+    }
+
+    /** Adds the next step to a failure that the configuration has caused. */
+    static Failure explain(Exception e) {
+        if (e instanceof Failure failure) {
+            return failure;
+        } else if (e instanceof ProtocolException) {
+            return new Failure(Failure.Kind.MISFIT, "it does not speak HTTP. Is this the binary port, or does it need "
+                    + "https://? " + Failure.PORT_ADVICE);
+        } else if (e instanceof SSLException && e.getCause() instanceof CertificateException) {
+            return new Failure(Failure.Kind.MISFIT, "its certificate is not trusted (" + e.getMessage()
+                    + "). Check the host's name, and PALISADE_AUTHORITIES");
+        } else if (e instanceof SSLException && String.valueOf(e.getMessage()).contains("ecognized SSL message")) {
+            return new Failure(Failure.Kind.MISFIT, "it does not speak TLS. Try http://");
+        }
+        return new Failure(Failure.Kind.BROKEN, e.getMessage() != null ? e.getMessage() : e.toString());
+    }
+
+    /** Fails unless it gets a real answer. It runs without the lock, as do the methods below. */
+    Reply send() throws IOException {
+        var response = post();
+        // Proxies of the previous release send neither header.
+        var reply = new Reply(response.has("palisade-answer"));
+        reply.attempt = this;
+        reply.cluster = response.header("palisade-cluster").toLowerCase(Locale.ROOT);
+        if (reply.isEchoed && !response.header("palisade-answer").equals(id)) {
+            throw new IOException("the answer belongs to another request. Is there a cache in between?");
+        }
+        int status = response.status();
+        try {
+            Json.require(reply.cluster.isEmpty() || Identity.isId(reply.cluster));
+            if (status == 200 && request.path.equals(Request.WATCH)) {
+                Json.require(response.header("content-type").matches("(?i)text/event-stream *(;.*)?"));
+                reply.stream = response;
+                return reply;
+            } else if (status == 200 && request.path.equals(Request.TIE)) {
+                reply.stream = response;
+                return reply.read(request, status, Json.parse(firstLine(response)), 0);
+            }
+            return reply.read(request, status, Json.parse(body(response)), response.retryAfter());
+        } catch (Json.Mismatch e) {
+            throw Failure.page(status, response.retryAfter());
+        }
+    }
+
+    private static byte[] firstLine(Response response) throws IOException {
+        var line = new ByteArrayOutputStream();
+        for (int next = response.read(); next >= 0 && next != '\n' && line.size() < 4096; next = response.read()) {
+            line.write(next);
+        }
+        return line.toByteArray();
+    }
+
+    /** Reads the whole body, and keeps the connection for the next request. */
+    private byte[] body(Response response) throws IOException {
+        int most = request.answerSize();
+        byte[] body = response.readNBytes(most + 1);
+        if (body.length > most) {
+            throw new IOException("the answer has more than " + most + " bytes");
+        }
+        hub.run(() -> {
+            if (!over.isSet() && !response.isLast() && connection.isDrained()
+                    && !request.path.equals(Request.CLUSTER_ID)) {
+                route.keep(hub, request, connection);
+                connection = null;
+            }
+        });
+        return body;
+    }
+
+    private Response post() throws IOException {
+        var idle = hub.get(() -> !isFresh && !over.isSet() && use(route.take(request)) ? connection : null);
+        if (idle != null) {
+            // A server may close an idle connection, and some say 408 first. That is not a failure of the route.
+            try {
+                var response = idle.roundTrip(encode());
+                if (response.status() != 408 || !response.isLast() || !maySendAgain()) {
+                    return response;
+                }
+            } catch (Connection.HungUp e) {
+                if (!maySendAgain()) {
+                    throw e;
+                }
+            }
+        }
+        return connect().roundTrip(encode());
+    }
+
+    /** A call that has ended must not be sent again. The first sending may have arrived. */
+    private boolean maySendAgain() {
+        return hub.get(() -> {
+            calls.forEach(call -> call.unheard++);
+            return !over.isSet() && calls.stream().noneMatch(Call::isOver);
+        });
+    }
+
+    private Connection connect() throws IOException {
+        var address = route.endpoint.address;
+        var to = address.socket() != null ? UnixDomainSocketAddress.of(address.socket()) : hub.get(this::locate);
+        var made = new Connection(address);
+        var stagger = hub.get(() -> {
+            use(made);
+            boolean hasOthers = flight != null && route.endpoint.routes.size() > 1;
+            return hasOthers ? hub.after(STAGGER, () -> flight.hurry(this)) : null;
+        });
+        try {
+            made.connect(to);
+        } catch (IOException e) {
+            throw new Failure(Failure.Kind.UNREACHABLE, "cannot connect (" + explain(e).getMessage() + ")");
+        } finally {
+            if (stagger != null) {
+                stagger.cancel(false);
+            }
+        }
+        if (address.isSecure()) {
+            var trusted = proxies.authorities.get();
+            made.secure(trusted != null ? trusted : (SSLSocketFactory) SSLSocketFactory.getDefault());
+        }
+        return made;
+    }
+
+    private SocketAddress locate() {
+        try {
+            route.endpoint.locate(route, new Limit(proxies, over));
+            return new InetSocketAddress(route.ip, route.endpoint.address.port());
+        } catch (InterruptedException e) {
+            throw Failure.CANCELLED;
+        }
+    }
+
+    /** Gives the attempt a new ID, and returns its request. */
+    private byte[] encode() {
+        byte[] random = new byte[16];
+        ThreadLocalRandom.current().nextBytes(random);
+        id = HexFormat.of().formatHex(random);
+        byte[] body = request.writeBody(new StringBuilder()).toString().getBytes(StandardCharsets.UTF_8);
+        var address = route.endpoint.address;
+        var head = new StringBuilder("POST ").append(address.prefix()).append(request.path)
+                .append(" HTTP/1.1\r\nHost: ").append(address.authority())
+                .append("\r\nUser-Agent: palisade-java\r\nContent-Type: application/json\r\nContent-Length: ")
+                .append(body.length).append("\r\nPalisade-Request: ").append(id);
+        String cluster = hub.get(proxies.identity::name);
+        if (!cluster.isEmpty()) {
+            head.append("\r\nPalisade-Cluster: ").append(cluster);
+        }
+        String token = proxies.token.get();
+        if (token != null) {
+            head.append("\r\nAuthorization: Bearer ").append(token);
+        }
+        var all = new ByteArrayOutputStream(head.length() + 4 + body.length);
+        all.writeBytes(head.append("\r\n\r\n").toString().getBytes(StandardCharsets.US_ASCII));
+        all.writeBytes(body);
+        return all.toByteArray();
+    }
+}

@@ -1,0 +1,166 @@
+package palisade;
+
+import java.lang.System.Logger.Level;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.ExecutionException;
+import java.util.function.Consumer;
+
+/** Campaigns again and again until it is closed. {@link Client#lead} makes one. */
+public final class Candidate implements AutoCloseable {
+    private final Client client;
+    private final Hub hub;
+    private final String key;
+    private final Signal stopped;
+    private final List<Thread> threads = new ArrayList<>();
+    private Throwable failure;
+
+    private interface Round {
+        void run() throws Exception;
+    }
+
+    Candidate(Client client, String key, String value, Work<Leadership, ?> onElected,
+            Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
+        this.client = client;
+        this.key = key;
+        hub = client.hub;
+        stopped = hub.get(hub.closed::child);
+        threads.add(Hub.daemon("candidate", () -> repeat(() -> serve(value, onElected, onLost))));
+        if (onLeader != null) {
+            threads.add(Hub.daemon("observer", () -> repeat(() -> observe(onLeader))));
+        }
+        threads.forEach(Thread::start);
+    }
+
+    private void repeat(Round round) {
+        var limit = new Limit(client.proxies, stopped);
+        try {
+            while (!hub.get(stopped::isSet)) {
+                round.run();
+                hub.perform(() -> limit.awaitUntil(Clock.now() + Clock.backoff(1)));
+            }
+        } catch (Throwable e) {
+            hub.run(() -> {
+                if (!stopped.isSet()) {
+                    failure = e;
+                    hub.log(Level.ERROR, "the candidate for `" + key + "` has stopped: " + e);
+                    stopped.set(Failure.CANCELLED);
+                }
+            });
+        }
+    }
+
+    private void waitOut(UnavailableException outage) throws InterruptedException {
+        hub.log(Level.WARNING, "cannot reach the election `" + key + "`, retrying: " + outage.getMessage());
+        hub.perform(() -> new Limit(client.proxies, stopped).awaitUntil(Clock.now() + 5 * Clock.SECOND));
+    }
+
+    /** Serves one term. */
+    private void serve(String value, Work<Leadership, ?> onElected, Consumer<? super LostException> onLost)
+            throws Exception {
+        Leadership leadership;
+        try {
+            leadership = hub.call(() -> client.campaign(key, value, true, new Limit(client.proxies, stopped)));
+        } catch (UnavailableException outage) {
+            waitOut(outage);
+            return;
+        }
+        Exception thrown = null;
+        LostException loss;
+        try {
+            work(leadership, onElected);
+        } catch (Exception e) {
+            thrown = e;
+        } finally {
+            loss = resign(leadership);
+        }
+        if (loss == null && thrown != null) {
+            throw thrown;
+        } else if (loss != null && onLost != null && !hub.get(stopped::isSet)) {
+            // The interrupt or a refused fence may have caused any exception.
+            Optional.ofNullable(thrown).ifPresent(loss::addSuppressed);
+            onLost.accept(loss);
+        }
+    }
+
+    /** Interrupts only the work, so that no interrupt is left for the resignation or the next campaign. */
+    private void work(Leadership leadership, Work<Leadership, ?> onElected) throws Exception {
+        var thread = Thread.currentThread();
+        var returned = new Signal();
+        var over = leadership.claim.over;
+        hub.run(() -> {
+            stopped.listenUntil(returned, thread::interrupt);
+            over.listenUntil(returned, () -> {
+                if (over.cause() != Failure.RELEASED) {
+                    thread.interrupt();
+                }
+            });
+        });
+        try {
+            if (!thread.isInterrupted()) {
+                onElected.run(leadership);
+            }
+        } finally {
+            hub.run(returned::set);
+            Thread.interrupted();
+        }
+    }
+
+    private static LostException resign(Leadership leadership) {
+        try {
+            leadership.close();
+            return null;
+        } catch (LostException loss) {
+            return loss;
+        }
+    }
+
+    private void observe(Consumer<Optional<Leader>> onLeader) throws InterruptedException {
+        try (var leaders = client.observe(key)) {
+            Runnable close = leaders::close;
+            hub.run(() -> stopped.listen(close));
+            while (true) {
+                Optional<Leader> leader;
+                try {
+                    leader = leaders.next();
+                } catch (UnavailableException outage) {
+                    hub.run(() -> stopped.unlisten(close));
+                    waitOut(outage);
+                    return;
+                }
+                onLeader.accept(leader);
+            }
+        }
+    }
+
+    /**
+     * Waits until the candidate or its client is closed, and the work has returned.
+     *
+     * @throws ExecutionException if a refusal of the cluster or an exception of a callback has stopped the candidate
+     */
+    public void await() throws InterruptedException, ExecutionException {
+        for (var thread : threads) {
+            thread.join();
+        }
+        if (failure != null) {
+            throw new ExecutionException(failure);
+        }
+    }
+
+    /**
+     * Interrupts the work, waits until it has returned, and resigns. In a callback, or if this thread is interrupted,
+     * it does not wait.
+     */
+    @Override
+    public void close() {
+        hub.run(() -> stopped.set(Failure.CANCELLED));
+        try {
+            for (var thread : threads.contains(Thread.currentThread()) ? List.<Thread>of() : threads) {
+                thread.join();
+            }
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        }
+    }
+}

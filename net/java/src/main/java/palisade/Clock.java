@@ -1,0 +1,67 @@
+package palisade;
+
+import java.time.Duration;
+import java.util.concurrent.ThreadLocalRandom;
+
+/**
+ * Nanoseconds that continue while the machine sleeps. Java has no such clock, so this is the monotonic clock plus all
+ * steps that the wall clock has made forwards. A correction of the wall clock can end a lease early, but never late.
+ */
+final class Clock {
+    static final long MILLISECOND = 1_000_000;
+    static final long SECOND = 1000 * MILLISECOND;
+    static final long MINUTE = 60 * SECOND;
+    static final long NEVER = Long.MAX_VALUE;
+    /** Timers stall while the machine sleeps, so whoever waits for a lease reads the clock this often. */
+    static final long GLANCE = 250 * MILLISECOND;
+
+    private static final long NOISE = 10 * MILLISECOND;
+    private static final Duration LONGEST = Duration.ofDays(36_500);
+    private static final long STARTED = System.nanoTime();
+    private static final Clock SYSTEM = new Clock();
+
+    /** The wall clock minus the monotonic clock, at the last reading. */
+    private long skew = NEVER;
+    private long steps;
+
+    /** The present time, which is positive. */
+    static long now() {
+        synchronized (SYSTEM) {
+            while (true) {
+                long before = System.nanoTime();
+                long wall = System.currentTimeMillis() * MILLISECOND;
+                long after = System.nanoTime();
+                // A pause of the thread between the readings would look like a step.
+                if (after - before < MILLISECOND) {
+                    return SYSTEM.read(after - STARTED + 1, wall);
+                }
+            }
+        }
+    }
+
+    long read(long monotonic, long wall) {
+        if (skew != NEVER && wall - monotonic - skew > NOISE) {
+            steps += wall - monotonic - skew;
+        }
+        skew = wall - monotonic;
+        return monotonic + steps;
+    }
+
+    /** The end of a span that begins now. A null span never ends. */
+    static long after(Duration span) {
+        return span == null || span.compareTo(LONGEST) > 0 ? NEVER : now() + span.toNanos();
+    }
+
+    /** The pause after so many earlier rounds of failures: at most a second, with jitter. */
+    static long backoff(int round) {
+        long most = Math.min((25 * MILLISECOND) << Math.min(round, 6), SECOND);
+        return most / 2 + ThreadLocalRandom.current().nextLong(most / 2);
+    }
+
+    static Duration notNegative(Duration span, String what) {
+        if (span.isNegative()) {
+            throw new IllegalArgumentException(what + " is " + span + ": give zero or more");
+        }
+        return span;
+    }
+}

@@ -1,0 +1,160 @@
+package palisade;
+
+import java.io.BufferedInputStream;
+import java.io.ByteArrayInputStream;
+import java.io.FileInputStream;
+import java.io.IOException;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.attribute.BasicFileAttributes;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.CertificateFactory;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.function.Function;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLSocketFactory;
+import javax.net.ssl.TrustManagerFactory;
+
+/** A fixed value, or the last good content of a file. */
+final class Credential<T> {
+    private static final int BYTES_MAX = 4 << 20;
+    private static final int PIPE_SECONDS = 10;
+    /** A pipe can be read only once, so all clients of the process share what it has given. */
+    private static final Map<List<Object>, FutureTask<String>> PIPES = new ConcurrentHashMap<>();
+
+    private final Path file;
+    private final Function<String, T> parse;
+    private String text;
+    private T value;
+
+    Credential(T fixed) {
+        file = null;
+        parse = null;
+        value = fixed;
+    }
+
+    Credential(Path file, Function<String, T> parse) {
+        this.file = file;
+        this.parse = parse;
+        try {
+            var there = Files.readAttributes(file, BasicFileAttributes.class);
+            text = there.isOther() ? readPipe(Arrays.asList(file, there.fileKey())) : read();
+            value = parse.apply(text);
+        } catch (IOException e) {
+            throw new IllegalArgumentException("cannot read `" + file + "`: " + e, e);
+        } catch (IllegalArgumentException e) {
+            throw new IllegalArgumentException("cannot use `" + file + "`: " + e.getMessage(), e);
+        }
+    }
+
+    /** Compares the content of the file, because a swapped link or a copy may keep its time and size. */
+    synchronized T get() {
+        try {
+            String present = file != null && Files.isRegularFile(file) ? read() : text;
+            if (present != null && !present.equals(text)) {
+                value = parse.apply(present);
+                text = present;
+            }
+            return value;
+        } catch (IOException | IllegalArgumentException e) {
+            return value;
+        }
+    }
+
+    private String readPipe(List<Object> identity) throws IOException {
+        var reading = PIPES.computeIfAbsent(identity, unused -> {
+            // Nothing can interrupt the open of a pipe that has no writer.
+            var task = new FutureTask<>(this::read);
+            Hub.daemon("pipe", task).start();
+            return task;
+        });
+        try {
+            String given = reading.get(PIPE_SECONDS, TimeUnit.SECONDS);
+            if (given.isEmpty()) {
+                PIPES.remove(identity);
+            }
+            return given;
+        } catch (ExecutionException e) {
+            PIPES.remove(identity);
+            throw new IOException(e.getCause());
+        } catch (TimeoutException e) {
+            throw new IOException("no program has written to the pipe and closed it within " + PIPE_SECONDS + " s", e);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            throw new IOException("the wait for the pipe was interrupted", e);
+        }
+    }
+
+    /** Reads as the command line does: PowerShell's > writes UTF-16, and cat leaves byte order marks in the middle. */
+    private String read() throws IOException {
+        try (var in = new BufferedInputStream(new FileInputStream(file.toFile()))) {
+            byte[] saved = in.readNBytes(BYTES_MAX + 1);
+            if (saved.length > BYTES_MAX) {
+                throw new IOException("it has more than " + BYTES_MAX + " bytes");
+            }
+            boolean isWide = saved.length >= 2 && saved[0] == (byte) 0xff && saved[1] == (byte) 0xfe;
+            return new String(saved, isWide ? StandardCharsets.UTF_16LE : StandardCharsets.UTF_8).replace("\ufeff", "");
+        }
+    }
+
+    /** Removes what editors and shells leave around a value. */
+    static String trim(String text) {
+        return text == null ? "" : text.replace("\ufeff", "").strip();
+    }
+
+    static String token(String text) {
+        String token = trim(text);
+        if (token.isEmpty() || token.chars().anyMatch(c -> c <= ' ' || c > '~')) {
+            throw new IllegalArgumentException("a token must be one word of ASCII");
+        }
+        return token;
+    }
+
+    static SSLSocketFactory authorities(String text) {
+        String advice = "it holds no valid certificate, so give a PEM file such as ca.crt";
+        try {
+            var store = KeyStore.getInstance(KeyStore.getDefaultType());
+            store.load(null, null);
+            var pem = new ByteArrayInputStream(trim(text).getBytes(StandardCharsets.UTF_8));
+            for (var certificate : CertificateFactory.getInstance("X.509").generateCertificates(pem)) {
+                store.setCertificateEntry(String.valueOf(store.size()), certificate);
+            }
+            if (store.size() == 0) {
+                throw new IllegalArgumentException(advice);
+            }
+            var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+            trust.init(store);
+            var context = SSLContext.getInstance("TLS");
+            context.init(null, trust.getTrustManagers(), null);
+            return context.getSocketFactory();
+        } catch (GeneralSecurityException | IOException e) {
+            throw new IllegalArgumentException(advice, e);
+        }
+    }
+
+    /**
+     * Whether the command line would refuse a secret for its mode. Platforms mount secrets readable for all where only
+     * one program can see them, so a file that this user cannot change is accepted.
+     */
+    static boolean isLeftOpen(Path file) {
+        try {
+            int mode = (Integer) Files.getAttribute(file, "unix:mode");
+            boolean isRoots = Files.getAttribute(file, "unix:uid").equals(0);
+            boolean isExposed = (mode & 0037) != 0 || ((mode & 0040) != 0 && !isRoots);
+            boolean isGiven = (mode & 0200) == 0 || !Files.isWritable(file);
+            return isExposed && ((mode & 0022) != 0 || !isGiven) && Files.isRegularFile(file)
+                    && !Files.getFileStore(file).isReadOnly();
+        } catch (IOException | UnsupportedOperationException | IllegalArgumentException e) {
+            return false;
+        }
+    }
+}

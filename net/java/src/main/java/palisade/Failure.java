@@ -1,0 +1,133 @@
+package palisade;
+
+/** What has gone wrong, inside the client. Threads share failures, so the application gets {@link #toPublic}. */
+final class Failure extends RuntimeException {
+    static final Failure CLOSED = new Failure(Kind.CLOSED, "the client is closed");
+    static final Failure RELEASED = new Failure(Kind.OTHER, "it was released");
+    static final Failure CANCELLED = new Failure(Kind.OTHER, "the call was cancelled");
+    /** Ends a wait for many claims, each of which then has to wait on a request of its own. */
+    static final Failure FALLBACK = new Failure(Kind.OTHER, "the proxy cannot wait for many claims");
+    static final Failure FORCED = lost("an operator has released the key by force");
+    static final Failure NO_ANSWER = new Failure(Kind.BROKEN, "no answer in time");
+    static final String PORT_ADVICE =
+            "Give the address of `palisade proxy` or a node's HTTP port, 7701 under `palisade dev`";
+
+    private static final long serialVersionUID = 1;
+
+    enum Kind {
+        /** A real answer with a problem. */
+        REFUSED,
+        /** No connection was made. */
+        UNREACHABLE,
+        /** The connection broke, or the answer was not real. */
+        BROKEN,
+        /** Waiting does not fix it, but another URL may: a wrong port, a foreign certificate. */
+        MISFIT,
+        OTHER_CLUSTER,
+        LOST,
+        UNAVAILABLE,
+        CLOSED,
+        OTHER
+    }
+
+    final Kind kind;
+    /** The status of the answer, real or not, or else 0. */
+    final int status;
+    final transient Json problem;
+    /** How long the URL wants to be left alone. */
+    final long rest;
+
+    Failure(Kind kind, String message) {
+        this(kind, message, 0, Json.ABSENT, 0);
+    }
+
+    private Failure(Kind kind, String message, int status, Json problem, long rest) {
+        super(message, null, false, false);
+        this.kind = kind;
+        this.status = status;
+        this.problem = problem;
+        this.rest = Math.min(Math.max(rest, 0), Clock.MINUTE);
+    }
+
+    static Failure lost(String why) {
+        return new Failure(Kind.LOST, why);
+    }
+
+    /** Reads a problem. The header's pause counts only if the body names none. */
+    static Failure refusal(Json problem, long retryAfter) {
+        String code = problem.get("code").text();
+        long status = problem.get("status").number();
+        Json.require(!code.isEmpty() && status >= 400 && status < 600);
+        if (code.equals("held")) {
+            Holder.of(problem.get("holder"));
+        } else if (code.equals("guard_failed")) {
+            problem.get("guard").number();
+            problem.get("key").text();
+            problem.get("modified").digits(0);
+        }
+        long asked = Math.min(problem.get("retry_after_ms").number(0), 60_000) * Clock.MILLISECOND;
+        // A new JVM generates code at the first use of +, and a caller may be just before its deadline.
+        String message = String.join(": ", code, problem.get("detail").text(""));
+        return new Failure(Kind.REFUSED, message, (int) status, problem, asked > 0 ? asked : retryAfter);
+    }
+
+    /** An answer that is not real. */
+    static Failure page(int status, long retryAfter) {
+        String message = "the answer with status " + status + " is not from Palisade's HTTP API";
+        if (status < 300 || isPassing(status)) {
+            return new Failure(Kind.BROKEN, message, status, Json.ABSENT, retryAfter);
+        }
+        message += ". Is this the administration port, or a wrong path? " + PORT_ADVICE;
+        return new Failure(Kind.MISFIT, message, status, Json.ABSENT, retryAfter);
+    }
+
+    private static boolean isPassing(int status) {
+        return status == 408 || status == 421 || status == 429 || status >= 500;
+    }
+
+    /** Whether this is a refusal with the code. */
+    boolean is(String code) {
+        return problem.get("code").is(code);
+    }
+
+    boolean isLoss() {
+        return kind == Kind.LOST || (kind == Kind.REFUSED && status == 410);
+    }
+
+    /** Whether asking again, here or at another proxy, would get the same answer. */
+    boolean isFinal() {
+        return kind == Kind.REFUSED && !isPassing(status) && !isDoubtful();
+    }
+
+    /** Whether the refusal may be the fault of one proxy. */
+    boolean isDoubtful() {
+        return kind == Kind.REFUSED && (status == 401 || is("no_route") || is("foreign_origin")
+                || (is("bad_request") && !problem.has("field")));
+    }
+
+    /** Whether an attempt that has failed in this way is known to have changed nothing. */
+    boolean hadNoEffect() {
+        return kind == Kind.REFUSED ? (status < 500 && status != 410) || is("not_yet")
+                : kind == Kind.UNREACHABLE || kind == Kind.MISFIT || kind == Kind.OTHER_CLUSTER;
+    }
+
+    RuntimeException toPublic() {
+        String message = getMessage();
+        if (isLoss()) {
+            return new LostException(message);
+        } else if (kind == Kind.CLOSED) {
+            return new IllegalStateException(message);
+        } else if (kind == Kind.UNAVAILABLE) {
+            return new UnavailableException(message);
+        } else if (kind != Kind.REFUSED) {
+            return new PalisadeException(message);
+        } else if (is("unauthenticated")) {
+            message += ". This client takes it from its builder or PALISADE_TOKEN_FILE";
+        } else if (is("no_route") || is("not_yet")) {
+            message += ". Upgrade the proxies and the cluster, and check the URL";
+        } else if (message.startsWith("limit_reached: the session is full")) {
+            message += ". Release some, or use a further Client";
+        }
+        return new RefusedException(problem.get("code").text(), message);
+    }
+}

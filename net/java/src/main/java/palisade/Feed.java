@@ -1,0 +1,107 @@
+package palisade;
+
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.Optional;
+import java.util.SortedMap;
+import java.util.TreeMap;
+import java.util.function.Function;
+
+/**
+ * What a watch shows, step by step. It outlasts broken streams and outages, and keeps a connection and a thread until
+ * it is closed.
+ *
+ * @param <T> what a step is
+ */
+public final class Feed<T> implements AutoCloseable {
+    private static final Failure CLOSED = new Failure(Failure.Kind.CLOSED, "the feed is closed");
+
+    private final Watcher watcher;
+    private final boolean takesAll;
+    /** Returns null if the events bring nothing new. */
+    private final Function<List<Event>, T> fold;
+
+    private Feed(Watcher watcher, boolean takesAll, Function<List<Event>, T> fold) {
+        this.watcher = watcher;
+        this.takesAll = takesAll;
+        this.fold = fold;
+    }
+
+    static Feed<Event> events(Proxies proxies, String field, String key, String cursor) {
+        return new Feed<>(new Watcher(proxies, field, key, cursor, false), false, events -> events.get(0));
+    }
+
+    static Feed<SortedMap<String, String>> members(Proxies proxies, String prefix) {
+        var members = new TreeMap<String, String>();
+        return new Feed<>(new Watcher(proxies, "prefix", prefix, "", true), true, events -> {
+            boolean isNew = false;
+            for (var event : events) {
+                if (event.kind() == Event.Kind.LISTING) {
+                    members.clear();
+                } else if (!event.space().equals("ephemeral") && !event.space().equals("lasting")) {
+                    continue;
+                } else if (event.what().equals("stands") || event.what().equals("put")) {
+                    members.put(event.key(), event.value());
+                } else if (event.what().equals("deleted") || event.what().equals("vanished")) {
+                    members.remove(event.key());
+                }
+                isNew = true;
+            }
+            return isNew ? Collections.unmodifiableSortedMap(new TreeMap<>(members)) : null;
+        });
+    }
+
+    static Feed<Optional<Leader>> leaders(Proxies proxies, String key) {
+        return new Feed<>(new Watcher(proxies, "key", key, "", true), false, new Function<>() {
+            private Optional<Leader> shown;
+
+            @Override
+            public Optional<Leader> apply(List<Event> events) {
+                var before = shown;
+                for (var event : events) {
+                    if (List.of("leads", "elected", "proclaimed").contains(event.what())) {
+                        shown = Optional.of(new Leader(event.value(), event.owner(), event.epoch()));
+                    } else if (event.kind() == Event.Kind.LISTING || event.space().equals("lock")) {
+                        shown = Optional.empty();
+                    }
+                }
+                return shown == null || shown.equals(before) ? null : shown;
+            }
+        });
+    }
+
+    /**
+     * Waits for the next step.
+     *
+     * @throws RefusedException if the watch is not allowed
+     * @throws UnavailableException if the cluster has never answered this client
+     * @throws IllegalStateException if the feed or the client is closed
+     */
+    public T next() throws InterruptedException {
+        return next(Clock.NEVER);
+    }
+
+    /** Does {@link #next()}, but returns nothing after the timeout. */
+    public Optional<T> next(Duration timeout) throws InterruptedException {
+        return Optional.ofNullable(next(Clock.after(Clock.notNegative(timeout, "the timeout"))));
+    }
+
+    private T next(long deadline) throws InterruptedException {
+        return watcher.proxies.hub.call(() -> {
+            while (true) {
+                var events = watcher.take(deadline, takesAll);
+                T step = events.isEmpty() ? null : fold.apply(events);
+                if (step != null || events.isEmpty()) {
+                    return step;
+                }
+            }
+        });
+    }
+
+    /** Ends the watch, and the calls of {@link #next()} that wait. */
+    @Override
+    public void close() {
+        watcher.proxies.hub.run(() -> watcher.over.set(CLOSED));
+    }
+}

@@ -1,0 +1,192 @@
+package palisade;
+
+import java.lang.System.Logger;
+import java.util.List;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
+
+/**
+ * The lock and the threads of one client. The lock guards all of the client's state. A thread holds it except while it
+ * waits for a {@link Signal}, does I/O or runs the application's code, so nothing can hold up a renewal.
+ */
+final class Hub {
+    /** How many records may wait for the logger. */
+    private static final int RECORDS_MAX = 64;
+
+    /** Set when the application closes the client. */
+    final Signal closed = new Signal();
+
+    private final ReentrantLock lock = new ReentrantLock();
+    private final ThreadPoolExecutor workers = new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.MINUTES,
+            new SynchronousQueue<>(), work -> daemon("worker", work), new ThreadPoolExecutor.DiscardPolicy());
+    private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1,
+            work -> daemon("timer", work), new ThreadPoolExecutor.DiscardPolicy());
+    private final AtomicInteger records = new AtomicInteger();
+    private final Logger logger;
+
+    interface Blocking<T> {
+        T get() throws InterruptedException;
+    }
+
+    interface Step {
+        void run() throws InterruptedException;
+    }
+
+    /** Without a logger, the hub looks for one when it has something to log. */
+    Hub(Logger logger) {
+        this.logger = logger;
+        timer.setRemoveOnCancelPolicy(true);
+    }
+
+    static Thread daemon(String name, Runnable work) {
+        var thread = new Thread(null, work, "palisade-" + name, 0, false);
+        thread.setDaemon(true);
+        return thread;
+    }
+
+    <T> T get(Supplier<T> work) {
+        lock.lock();
+        try {
+            return work.get();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    void run(Runnable work) {
+        lock.lock();
+        try {
+            work.run();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    <T> T within(Blocking<T> work) throws InterruptedException {
+        lock.lockInterruptibly();
+        try {
+            return work.get();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    /** Runs a call of the application, which gets a failure as a public exception with its own stack trace. */
+    <T> T call(Blocking<T> work) throws InterruptedException {
+        try {
+            return within(work);
+        } catch (Failure failure) {
+            throw failure.toPublic();
+        }
+    }
+
+    void perform(Step work) throws InterruptedException {
+        call(() -> {
+            work.run();
+            return null;
+        });
+    }
+
+    /** Starts the work again after each interrupt, and leaves the thread interrupted afterwards. */
+    void insist(Step work) {
+        boolean wasInterrupted = false;
+        try {
+            while (true) {
+                try {
+                    perform(work);
+                    return;
+                } catch (InterruptedException e) {
+                    wasInterrupted = true;
+                }
+            }
+        } finally {
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    /** Gives up the lock until a signal is set or the time has come. It may return earlier. */
+    void park(long until, List<Signal> signals) throws InterruptedException {
+        var woken = lock.newCondition();
+        Runnable wake = woken::signal;
+        signals.forEach(signal -> signal.listen(wake));
+        try {
+            woken.awaitNanos(until - Clock.now());
+        } finally {
+            signals.forEach(signal -> signal.unlisten(wake));
+        }
+    }
+
+    /** Runs work in another thread, without the lock. */
+    void spawn(Runnable work) {
+        workers.execute(work);
+    }
+
+    /** Runs a listener of the application, also after the client was closed. */
+    void tell(Runnable listener) {
+        if (workers.isShutdown()) {
+            daemon("worker", listener).start();
+        } else {
+            spawn(listener);
+        }
+    }
+
+    /** Runs work under the lock in another thread, whether or not its caller still waits for it. */
+    Signal task(Step work) {
+        var done = new Signal();
+        if (closed.isSet()) {
+            done.set(Failure.CLOSED);
+            return done;
+        }
+        spawn(() -> run(() -> {
+            try {
+                work.run();
+            } catch (Failure failure) {
+                done.set(failure);
+            } catch (InterruptedException e) {
+                done.set(Failure.CANCELLED);
+            } finally {
+                done.set();
+            }
+        }));
+        return done;
+    }
+
+    /** Runs work under the lock after a delay. Work with the same delay runs in order. */
+    Future<?> after(long nanos, Runnable work) {
+        return timer.schedule(() -> run(work), nanos, TimeUnit.NANOSECONDS);
+    }
+
+    Logger logger() {
+        return logger != null ? logger : System.getLogger("palisade");
+    }
+
+    /** Logs in the background, because a logger may block. */
+    void log(Logger.Level level, String message) {
+        if (records.incrementAndGet() > RECORDS_MAX) {
+            records.decrementAndGet();
+        } else {
+            spawn(() -> report(level, message));
+        }
+    }
+
+    private void report(Logger.Level level, String message) {
+        try {
+            logger().log(level, message);
+        } finally {
+            records.decrementAndGet();
+        }
+    }
+
+    void stop() {
+        timer.shutdownNow();
+        workers.shutdown();
+    }
+}

@@ -1,0 +1,170 @@
+package palisade;
+
+import java.io.IOException;
+import java.lang.System.Logger.Level;
+import java.util.HexFormat;
+import java.util.Locale;
+
+/** Which cluster is the client's own. An empty text stands for an ID that is not known. */
+final class Identity {
+    /** How long a URL must have named a new cluster before the client takes that for a restore. */
+    private static final long RESTORE_TIME = 2 * Clock.SECOND;
+    private static final long SURVEY_TIME = 30 * Clock.SECOND;
+
+    /** As it was given. It may be the older ID of 32 digits, which only proxies can check. */
+    final String pin;
+    /** Runs when the client has moved to a restored cluster. */
+    Runnable onMove;
+
+    private final Proxies proxies;
+    private String id;
+    private long heardAt;
+    private boolean hasWarned;
+
+    Identity(Proxies proxies, String given) {
+        this.proxies = proxies;
+        pin = given.toLowerCase(Locale.ROOT);
+        if (!pin.isEmpty() && !isId(pin) && !pin.matches("[0-9a-f]{32}(-[0-9a-f]{16})?")) {
+            throw new IllegalArgumentException("`" + given + "` is not a cluster ID: set clusterId or "
+                    + "PALISADE_CLUSTER_ID to the 16 hexadecimal digits that `palisade status` prints");
+        }
+        id = isId(pin) ? pin : pin.substring(Math.min(33, pin.length()));
+    }
+
+    static boolean isId(String text) {
+        return text.length() == 16 && text.chars().allMatch(HexFormat::isHexDigit);
+    }
+
+    /** What requests name as their cluster. */
+    String name() {
+        return pin.isEmpty() ? id : pin;
+    }
+
+    /** Fails if a real answer is from another cluster. Without a pin, the first cluster that answers is the own. */
+    void recognize(Endpoint from, Reply reply) {
+        String named = reply.cluster;
+        boolean isRefused = reply.refusal != null && reply.refusal.is("other_cluster");
+        if (name().isEmpty() && !named.isEmpty() && !isRefused) {
+            id = named;
+            proxies.endpoints.stream().filter(other -> other != from).forEach(this::survey);
+        }
+        if (isRefused && pin.isEmpty() && named.equals(id)) {
+            return; // The attempt was sent before the client moved.
+        }
+        if (isRefused || (!named.isEmpty() && !id.isEmpty() && !named.equals(id))) {
+            String why = "it leads to the cluster " + (named.isEmpty() ? "(unnamed)" : named) + ", not to " + name();
+            if (!from.hasStrayed) {
+                from.hasStrayed = true;
+                proxies.hub.log(Level.ERROR, from.address + ": " + why + ". Check the URLs and PALISADE_CLUSTER_ID");
+            }
+            followRestore(from, named);
+            throw new Failure(Failure.Kind.OTHER_CLUSTER, why);
+        }
+        if (!named.isEmpty() || reply.refusal == null) {
+            from.hasServed = true;
+            heardAt = Clock.now();
+        }
+        proxies.isReached = true;
+    }
+
+    /** Moves the client to the cluster that a URL names, if that has replaced the client's own everywhere. */
+    private void followRestore(Endpoint from, String named) {
+        long now = Clock.now();
+        from.failedAt = now;
+        if (!pin.isEmpty() || named.isEmpty() || !from.hasServed) {
+            return;
+        }
+        if (!from.stranger.equals(named) || from.namedSince <= heardAt) {
+            from.stranger = named;
+            from.namedSince = now;
+        }
+        if (now - from.namedSince < RESTORE_TIME
+                || proxies.endpoints.stream().anyMatch(other -> other.failedAt < from.namedSince)) {
+            return;
+        }
+        proxies.hub.log(Level.ERROR, "the cluster " + id + " was restored or replaced by " + named
+                + ", so all sessions have ended");
+        id = named;
+        for (var other : proxies.endpoints) {
+            other.hasServed = other == from;
+            other.hasStrayed = false;
+            other.stranger = "";
+        }
+        onMove.run();
+    }
+
+    /** Asks a URL for its cluster, so that a wrong URL is logged before it is needed. */
+    private void survey(Endpoint endpoint) {
+        proxies.hub.task(() -> {
+            endpoint.locate(endpoint.routes.get(0), proxies.limit().until(Clock.now() + SURVEY_TIME));
+            for (var route : endpoint.routes) {
+                var attempt = new Attempt(proxies, route, new Request(Request.CLUSTER_ID, ""), proxies.stopped);
+                var timer = proxies.hub.after(SURVEY_TIME, attempt::cancel);
+                attempt.start((reply, failure) -> {
+                    timer.cancel(false);
+                    attempt.cancel();
+                });
+            }
+        });
+    }
+
+    /**
+     * Finds the cluster of a proxy that ignores the ID, as those of the previous release do. It returns nothing if
+     * there is no need or no way. Every open is checked, and another answer once after each failure of the route: the
+     * same secret may have opened a session with the same handle in another cluster. It runs without the lock.
+     */
+    String vet(Attempt attempt) throws IOException {
+        var hub = proxies.hub;
+        var request = attempt.request;
+        var route = attempt.route;
+        if (request.key == null
+                || hub.get(() -> name().isEmpty() || (route.isVetted && !request.path.equals(Request.OPEN)))) {
+            return "";
+        }
+        String own = hub.get(() -> id);
+        String found = "";
+        boolean isForbidden = false;
+        try {
+            found = own.isEmpty() ? "" : watchForId(attempt);
+        } catch (Failure failure) {
+            if (!failure.isFinal()) {
+                throw failure;
+            }
+            isForbidden = failure.is("not_allowed");
+        }
+        boolean isUnknown = found.isEmpty();
+        boolean isVetted = found.equals(own) || isForbidden;
+        hub.run(() -> {
+            route.isVetted = isVetted;
+            if (isUnknown && !hasWarned) {
+                hasWarned = true;
+                hub.log(Level.WARNING, "cannot check the cluster ID at " + route + ", a proxy of the previous release: "
+                        + "upgrade the proxy, or pin the 16-digit ID and allow this client to watch its keys");
+            }
+        });
+        return found;
+    }
+
+    /** Reads the cluster ID from the first cursor of a watch. */
+    private String watchForId(Attempt beside) throws IOException {
+        var request = new Request(Request.WATCH, Json.members("key", beside.request.key));
+        var watch = proxies.hub.get(() -> new Attempt(proxies, beside.route, request, beside.over));
+        try {
+            var reply = watch.send();
+            if (!reply.cluster.isEmpty()) {
+                return reply.cluster;
+            } else if (reply.refusal != null) {
+                throw reply.refusal;
+            }
+            var events = new EventReader(reply.stream);
+            String cursor = "";
+            while (cursor.isEmpty()) {
+                cursor = events.next().id();
+            }
+            Json.require(cursor.length() >= 18 && isId(cursor.substring(2, 18)));
+            return HexFormat.of().toHexDigits(Long.reverseBytes(HexFormat.fromHexDigitsToLong(cursor, 2, 18)));
+        } finally {
+            proxies.hub.run(watch::cancel);
+        }
+    }
+}

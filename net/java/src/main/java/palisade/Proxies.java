@@ -1,0 +1,178 @@
+package palisade;
+
+import java.lang.System.Logger.Level;
+import java.util.ArrayList;
+import java.util.List;
+import javax.net.ssl.SSLSocketFactory;
+
+/** All places that the client may ask, and what it knows about them. */
+final class Proxies {
+    final Hub hub;
+    final List<Endpoint> endpoints = new ArrayList<>();
+    /** Its value is null if there is no token. */
+    final Credential<String> token;
+    /** Its value is null for the CAs of the JVM. */
+    final Credential<SSLSocketFactory> authorities;
+    final Identity identity;
+    /** Set after the client has closed its sessions. It ends all attempts. */
+    final Signal stopped = new Signal();
+    /** There has been a real answer that was not from another cluster. */
+    boolean isReached;
+    /** A request has failed on all routes, and none has been answered since. */
+    boolean isInOutage;
+    /** The route that has answered last, or null. */
+    Route last;
+
+    private final boolean isDefault;
+    private int batchBytes;
+    private long batchBytesUntil;
+
+    Proxies(Hub hub, String urls, String pin, Credential<String> token, Credential<SSLSocketFactory> authorities) {
+        this.hub = hub;
+        this.token = token;
+        this.authorities = authorities;
+        isDefault = urls.isEmpty();
+        identity = new Identity(this, pin);
+        for (var address : Address.parseAll(urls)) {
+            if (!address.isPrivate() && token.get() != null) {
+                throw new IllegalArgumentException(
+                        "the token would travel unencrypted to " + address + ": use https:// or unix:");
+            } else if (!address.isPrivate() && authorities.get() != null) {
+                hub.logger().log(Level.WARNING, "a CA file is set, but " + address + " is not encrypted: use https://");
+            }
+            endpoints.add(new Endpoint(address));
+        }
+    }
+
+    List<Route> routes() {
+        var all = new ArrayList<Route>();
+        endpoints.forEach(endpoint -> all.addAll(endpoint.routes));
+        return all;
+    }
+
+    /** The routes to proxies on this host. */
+    List<Route> sockets() {
+        return routes().stream().filter(route -> route.endpoint.address.socket() != null).toList();
+    }
+
+    /** Long enough to try every route. */
+    long patience() {
+        return Request.ANSWER_TIME * Math.max(2, routes().size());
+    }
+
+    /** The limit of a call of the application. */
+    Limit limit() {
+        return new Limit(this, hub.closed);
+    }
+
+    /** Runs a call until it is answered or its life ends. Without a lane it has a request of its own. */
+    Call start(Call call, Lane lane, Signal life) {
+        life.listenUntil(call.done, () -> call.abandon(life.cause()));
+        if (lane != null) {
+            lane.add(List.of(call));
+        } else {
+            new Flight(this, null, List.of(call)).fly();
+        }
+        return call;
+    }
+
+    /** Starts a call, and waits for its success. */
+    Reply ask(Call call, Lane lane, Signal life, Limit limit) throws InterruptedException {
+        if (limit.isOver()) {
+            throw limit.failure();
+        }
+        try {
+            if (!limit.awaitUntil(Clock.NEVER, start(call, lane, life).done)) {
+                if (limit.hasTimedOut() && call.flight != null) {
+                    call.flight.giveUp();
+                } else if (limit.hasTimedOut() && lane != null) {
+                    lane.hurry();
+                }
+                throw limit.failure();
+            }
+        } finally {
+            call.abandon(Failure.CANCELLED);
+        }
+        call.done.throwCause();
+        return call.reply;
+    }
+
+    void answered(Route route) {
+        var from = last != null ? last : endpoints.get(0).routes.get(0);
+        if (isInOutage) {
+            hub.log(Level.DEBUG, "the cluster answers again at " + route);
+        } else if (from != route && from.failure != null) {
+            hub.log(Level.DEBUG, "failed over from " + from + " to " + route + ": " + from.failure.getMessage());
+        }
+        isInOutage = false;
+        last = route;
+        route.failure = null;
+        route.shunned = 0;
+        route.endpoint.restUntil = 0;
+        route.endpoint.refusesUntil = 0;
+    }
+
+    /**
+     * Makes later attempts begin elsewhere. It drops the route's connections, which may all lead to the one bad proxy
+     * behind a load balancer.
+     */
+    void failed(Route route, Failure why) {
+        var endpoint = route.endpoint;
+        long now = Clock.now();
+        route.failure = why;
+        route.shunned = now;
+        endpoint.failedAt = now;
+        if (why.kind == Failure.Kind.REFUSED) {
+            endpoint.refusesUntil = Math.max(endpoint.refusesUntil, now + why.rest);
+        } else {
+            endpoint.restUntil = Math.max(endpoint.restUntil, now + why.rest);
+        }
+        route.hangUp();
+    }
+
+    /** What is wrong with each route, for the end of a message. */
+    String failures() {
+        var text = new StringBuilder();
+        boolean isAnyListening = false;
+        for (var route : routes()) {
+            if (route.failure != null) {
+                text.append("; ").append(route).append(": ").append(route.failure.getMessage());
+            }
+            isAnyListening |= route.failure == null || route.failure.kind != Failure.Kind.UNREACHABLE;
+        }
+        return text + (isDefault && !isAnyListening ? ". Start `palisade dev`, or set PALISADE_URL" : "");
+    }
+
+    int batchBytesMax() {
+        return Clock.now() < batchBytesUntil ? batchBytes : Lane.BYTES_MAX;
+    }
+
+    /** Whether each call and each wait needs a request of its own. */
+    boolean isPlain() {
+        return batchBytesMax() == 0;
+    }
+
+    /**
+     * Tells whether a batch or a wait has failed only for what it is. If so, requests take another form for a minute,
+     * after which the proxy or the balancer may have changed.
+     */
+    boolean adapt(Request request, Failure why) {
+        boolean isWait = request.path.equals(Request.WAIT);
+        if (request.path.equals(Request.BATCH) && why.status == 413) {
+            batchBytes = Math.min(request.size() / 2, batchBytesMax());
+        } else if (!request.parts.isEmpty() && why.status == 404
+                || isWait && (why.status == 413 || why.is("not_yet"))) {
+            batchBytes = 0;
+        } else {
+            return false;
+        }
+        batchBytesUntil = Clock.now() + Clock.MINUTE;
+        return true;
+    }
+
+    void close() {
+        stopped.set(Failure.CLOSED);
+        routes().forEach(Route::hangUp);
+        hub.stop();
+    }
+}

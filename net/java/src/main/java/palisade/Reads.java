@@ -1,0 +1,124 @@
+package palisade;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Locale;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.function.Function;
+
+/**
+ * Reads at one consistency. A read needs no session. It throws {@link UnavailableException} after 5 s without an answer
+ * for each address of the cluster, and at least 10 s.
+ */
+public sealed class Reads permits Client {
+    final Sessions sessions;
+    final Proxies proxies;
+    final Hub hub;
+
+    private final Consistency consistency;
+
+    /** How new the answer to a read must be. */
+    public enum Consistency {
+        /** It shows all that was acknowledged before the read. */
+        LINEARIZABLE,
+        /** It is linearizable if the clocks of the nodes can be trusted. */
+        LEASE,
+        /** It may be out of date, and needs no leader. */
+        STALE
+    }
+
+    private record Page<T>(List<T> items, boolean hasMore) { }
+
+    Reads(Sessions sessions, Consistency consistency) {
+        this.sessions = sessions;
+        this.consistency = Objects.requireNonNull(consistency);
+        proxies = sessions.proxies;
+        hub = proxies.hub;
+    }
+
+    /** Tells who holds a lock, an election or a job, and how many wait. */
+    public final Description describe(String key) throws InterruptedException {
+        return hub.call(() -> read("/v1/locks/describe", key, proxies.limit(), Description::of));
+    }
+
+    /** Tells whether anybody holds the lock. The answer may be out of date as soon as you have it. */
+    public final boolean isLocked(String key) throws InterruptedException {
+        return describe(key).holding() > 0;
+    }
+
+    /** Reads the leader of an election. */
+    public final Optional<Leader> leader(String key) throws InterruptedException {
+        return hub.call(() -> read("/v1/elections/leader", key, proxies.limit(), optional("leader", Leader::of)));
+    }
+
+    /** Reads the note that a holder of the key has left. */
+    public final Optional<String> note(String key) throws InterruptedException {
+        return hub.call(() -> read("/v1/notes/get", key, proxies.limit(), optional("note", Json::content)));
+    }
+
+    /** Reads a lasting or an ephemeral key. */
+    public final Optional<Item> get(String key) throws InterruptedException {
+        return hub.call(() -> get(key, proxies.limit()));
+    }
+
+    final Optional<Item> get(String key, Limit limit) throws InterruptedException {
+        return read("/v1/keys/get", key, limit, optional("item", Item::of));
+    }
+
+    /** Lists the lasting and ephemeral keys with a prefix, in order. Each 1,000 of them are a read of their own. */
+    public final List<Item> list(String prefix) throws InterruptedException {
+        return pages("/v1/keys/list", "prefix", prefix, Item::of, Item::key);
+    }
+
+    /** Lists the slots of a job that are on record, newest first. */
+    public final List<SlotRun> runs(String key) throws InterruptedException {
+        return pages("/v1/jobs/runs", "key", key, SlotRun::of, run -> Long.toUnsignedString(run.epoch()));
+    }
+
+    private static <T> Function<Json, Optional<T>> optional(String name, Function<Json, T> decode) {
+        return body -> body.has(name) ? Optional.of(decode.apply(body.get(name))) : Optional.empty();
+    }
+
+    private <T> List<T> pages(String path, String field, String key, Function<Json, T> decode,
+            Function<T, String> nameOf) throws InterruptedException {
+        var all = new ArrayList<T>();
+        for (boolean hasMore = true; hasMore;) {
+            String after = all.isEmpty() ? null : nameOf.apply(all.get(all.size() - 1));
+            var call = call(path, key, Json.members(field, key, "limit", 1000, "after", after), body -> {
+                Json.require(body.has("more"));
+                return new Page<>(body.get("items").list().stream().map(decode).toList(), body.get("more").flag());
+            });
+            call.answerBytesMax = Request.LIST_BYTES_MAX;
+            Page<T> page = hub.call(() -> ask(call, field.equals("key"), proxies.limit()));
+            all.addAll(page.items);
+            hasMore = page.hasMore;
+        }
+        return all;
+    }
+
+    private <T> T read(String path, String key, Limit limit, Function<Json, T> decode) throws InterruptedException {
+        return ask(call(path, key, Json.members("key", key), decode), true, limit);
+    }
+
+    private Call call(String path, String key, String members, Function<Json, ?> decode) {
+        var call = new Call(path, members + Json.members("consistency", consistency.name().toLowerCase(Locale.ROOT)));
+        call.key = key.isEmpty() ? Request.ANY_KEY : key;
+        call.isHasty = true;
+        call.answerBytesMax = Request.READ_BYTES_MAX;
+        call.decode = body -> {
+            body.get("consistency").text();
+            body.get("revision").digits();
+            return decode.apply(body);
+        };
+        return call;
+    }
+
+    /** A stale read needs no leader, so it must not wait with the calls of its shard, which do. */
+    private <T> T ask(Call call, boolean isOfOneShard, Limit given) throws InterruptedException {
+        var limit = given.patient(false);
+        var lane = isOfOneShard && consistency != Consistency.STALE
+                ? sessions.laneOf(sessions.shardOf(call.key, limit)) : sessions.lists;
+        return proxies.ask(call, lane, hub.closed, limit).result();
+    }
+}

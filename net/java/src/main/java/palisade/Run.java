@@ -1,0 +1,78 @@
+package palisade;
+
+/** The right to run a slot of a job. */
+public final class Run extends Grant {
+    /** How long a thread that is interrupted waits for the result to be recorded. */
+    private static final long GRACE = 2 * Clock.SECOND;
+
+    private final String slot;
+    private final boolean mayStop;
+
+    Run(Client client, Claim claim, String slot, boolean mayStop) {
+        super(client, claim, claim);
+        this.slot = slot;
+        this.mayStop = mayStop;
+    }
+
+    /** {@return the name of the slot, such as 2026-10-25 for {@code day}} */
+    public String slot() {
+        return slot;
+    }
+
+    <E extends Exception> void perform(Work<Run, E> work) throws E, InterruptedException {
+        try {
+            work.run(this);
+        } catch (Throwable failure) {
+            try {
+                record(1, failure instanceof InterruptedException || Thread.currentThread().isInterrupted());
+            } catch (RuntimeException unrecorded) {
+                failure.addSuppressed(unrecorded);
+            }
+            throw failure;
+        }
+        record(0, false);
+    }
+
+    private void record(int status, boolean isStopped) {
+        var recorded = hub.get(() -> {
+            client.holdings.remove(claim);
+            claim.check();
+            claim.over.set(Failure.RELEASED);
+            var task = hub.task(() -> finish(status, isStopped && mayStop));
+            client.sessions.results.add(task);
+            task.listen(() -> client.sessions.results.remove(task));
+            return task;
+        });
+        try {
+            if (!isStopped) {
+                hub.perform(() -> await(recorded, Clock.NEVER));
+                return;
+            }
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        }
+        long end = Clock.now() + GRACE;
+        hub.insist(() -> await(recorded, end));
+    }
+
+    private void await(Signal recorded, long end) throws InterruptedException {
+        client.proxies.limit().until(end).await(recorded);
+        recorded.throwCause();
+    }
+
+    /** Records the result, which also releases the job. It tries for as long as the session lives. */
+    private void finish(int status, boolean isStopped) throws InterruptedException {
+        try {
+            claim.write(Request.FINISH, Json.members("holds", claim.ticket, "status", status, "stopped", isStopped),
+                    new Limit(client.proxies, claim.session.over));
+        } catch (Failure failure) {
+            // Nothing but an earlier attempt of this write can have released the grant.
+            if (!failure.is("ticket_finished") || !failure.problem.get("outcome").is("released")) {
+                claim.stop(Failure.RELEASED);
+                throw failure.is("ticket_finished") ? Failure.lost("the run had ended before its result came")
+                        : failure;
+            }
+        }
+        claim.forget();
+    }
+}

@@ -1,0 +1,204 @@
+package palisade;
+
+import java.lang.System.Logger.Level;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.Stream;
+
+/** Keeps the lease on which a client's claims and keys in one shard depend. */
+final class Session {
+    final Sessions all;
+    final Proxies proxies;
+    final Family family;
+    final Lane lane;
+    /** Set when the client stops relying on the session. */
+    final Signal over;
+    /** Set when claims may be sent. */
+    final Signal ready = new Signal();
+    final Lines lines = new Lines();
+    final Waits waits = new Waits(this);
+    final Map<Long, Claim> claims = new HashMap<>();
+    final Map<String, Entry> entries = new HashMap<>();
+    /** Null until the cluster has opened the session, as is the ID. */
+    String handle;
+    String id;
+
+    /** A key of its shard. */
+    private final String key;
+    private long ttl;
+    /** When the latest renewal was sent that has succeeded, or the first attempt of the open. */
+    private long renewed = Clock.now();
+    private long tickets;
+
+    private record Opened(String handle, String id, long ttlMs, long shard) { }
+
+    Session(Sessions all, Family family, Lane lane, String key) {
+        this.all = all;
+        this.family = family;
+        this.lane = lane;
+        this.key = key;
+        proxies = all.proxies;
+        ttl = all.ttl;
+        over = proxies.hub.closed.child();
+    }
+
+    long nextTicket() {
+        return ++tickets;
+    }
+
+    /** How long the lease may still be relied on. Once it is not positive, it never is again. */
+    private long leaseLeft() {
+        return renewed + ttl - Math.min(ttl / 10, Clock.SECOND) - Clock.now();
+    }
+
+    /** Reads the clock, and ends the session if its lease is over. It is 0 for a session that has ended. */
+    long remaining() {
+        long left = over.isSet() ? 0 : leaseLeft();
+        if (left <= 0 && !over.isSet()) {
+            end(Failure.lost("the session is lost, because no renewal was answered in time" + proxies.failures()));
+        }
+        return Math.max(left, 0);
+    }
+
+    boolean isValid() {
+        return handle != null && remaining() > 0;
+    }
+
+    /** Tells the cluster nothing, because the work may still be stopping. */
+    void end(Failure cause) {
+        if (!over.isSet()) {
+            warn("locks or keys are lost", ": " + cause.getMessage());
+            over.set(cause);
+        }
+    }
+
+    /** Logs trouble with the keys that it affects. It is quiet if the session holds nothing. */
+    private void warn(String what, String why) {
+        var keys = Stream.<Tenure>concat(claims.values().stream(), entries.values().stream())
+                .filter(held -> held.isGiven && !held.over.isSet()).map(held -> held.key).distinct().limit(10).toList();
+        if (!keys.isEmpty()) {
+            proxies.hub.log(Level.WARNING, what + " " + keys + why);
+        }
+    }
+
+    private void watchLease() {
+        long left = remaining();
+        if (left > 0) {
+            proxies.hub.after(Math.min(left, Clock.GLANCE), this::watchLease);
+        }
+    }
+
+    void open(Sessions.Shard expected) {
+        var open = new Call(Request.OPEN, Json.members("secret", family.secret, "ttl_ms", ttl / Clock.MILLISECOND,
+                "owner", all.owner, "key", key));
+        open.key = key;
+        open.isHasty = true;
+        open.lease = this::leaseLeft;
+        open.decode = body -> {
+            var opened = new Opened(body.get("session").text(), body.get("session_id").text(),
+                    body.get("ttl_ms").number(), body.get("shard").number(-1));
+            Json.require(opened.handle.endsWith(family.secret) && opened.ttlMs > 0);
+            return opened;
+        };
+        over.listen(() -> family.leave(this));
+        watchLease();
+        proxies.start(open, null, over).done.listen(() -> {
+            if (open.done.cause() != null) {
+                end(open.done.cause());
+            } else {
+                begin(open.reply.result(), expected);
+            }
+        });
+    }
+
+    private void begin(Opened opened, Sessions.Shard expected) {
+        if (opened.shard != (expected.count() > 1 ? expected.number() : -1)) {
+            all.forgetShards();
+            end(Failure.lost("the shards of the cluster have changed"));
+            return;
+        }
+        handle = opened.handle;
+        id = opened.id;
+        ttl = Math.min(ttl / Clock.MILLISECOND, opened.ttlMs) * Clock.MILLISECOND;
+        all.ids.add(id);
+        renew();
+        var tied = family.tie();
+        tied.listenUntil(over, () -> {
+            if (tied.cause() != null) {
+                end(tied.cause());
+            }
+            ready.set();
+        });
+    }
+
+    private void renew() {
+        var renewal = call(Request.RENEW, "");
+        renewal.lease = this::leaseLeft;
+        renewal.due = () -> renewed + ttl / 3;
+        renewal.failing = () -> warn("renewals are failing, retrying for", proxies.failures());
+        renewal.decode = body -> {
+            var lost = new ArrayList<Long>();
+            body.get("lost_tickets").list().forEach(ticket -> lost.add(ticket.number()));
+            Json.require(!lost.contains(0L));
+            return lost;
+        };
+        renewal.repeat = (reply, sent) -> {
+            for (long ticket : reply.<List<Long>>result()) {
+                // The client may have finished the ticket before.
+                (claims.containsKey(ticket) ? claims.get(ticket) : new Claim(this, "", ticket, null))
+                        .force(Failure.FORCED);
+            }
+            if (leaseLeft() > 0) {
+                renewed = sent;
+            }
+        };
+        proxies.start(renewal, null, over);
+    }
+
+    /** Tells the cluster that the session is over. */
+    Signal close() {
+        var close = call(Request.CLOSE, "");
+        close.lease = this::leaseLeft;
+        close.failing = () -> { }; // The caller gets the error.
+        proxies.hub.after(Math.min(leaseLeft(), proxies.patience()), () -> close.abandon(new Failure(
+                Failure.Kind.UNAVAILABLE, "cannot close the session, so it will expire" + proxies.failures())));
+        return proxies.start(close, null, proxies.stopped).done;
+    }
+
+    /** Makes a call in the name of the session. */
+    Call call(String path, String members) {
+        var call = new Call(path, members);
+        call.session = this;
+        call.key = key;
+        return call;
+    }
+
+    /** Finishes a ticket. The release goes on until it is answered or the session is lost. */
+    Call release(long ticket) {
+        var release = call(Request.RELEASE, "");
+        release.ticket = ticket;
+        return proxies.start(release, lane, over);
+    }
+
+    /** Sends a write under a new ticket, and sets the signal when the write can no longer take effect. */
+    Reply write(Call write, Limit limit, Signal finished) throws InterruptedException {
+        write.ticket = nextTicket();
+        try {
+            return proxies.ask(write, lane, over, limit);
+        } finally {
+            var why = write.done.cause();
+            if (write.isOver() && (why == null || why.is("ticket_finished") || why.is("guard_failed"))) {
+                finished.set();
+            } else {
+                release(write.ticket).done.listen(finished::set);
+            }
+        }
+    }
+
+    /** How long a proxy may hold a request. */
+    long longestWait() {
+        return Math.min(ttl / 3, Clock.MINUTE);
+    }
+}

@@ -1,0 +1,150 @@
+package palisade;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/** The sessions and lanes of a client, by shard. */
+final class Sessions {
+    /** The client remembers the shards of at most this many keys. */
+    private static final int KEYS_KEPT = 10_000;
+
+    final Proxies proxies;
+    final long ttl;
+    final String owner;
+    final boolean isTied;
+    /** For calls that a proxy answers alone. */
+    final Lane lookups;
+    /** For reads that need every shard, and for stale reads. */
+    final Lane lists;
+    /** Of all sessions that this client has opened. */
+    final Set<String> ids = new HashSet<>();
+    /** Results of jobs that are being recorded. */
+    final Set<Signal> results = new HashSet<>();
+    /** The family that new sessions join, or null. */
+    Family family;
+
+    private final Map<Long, Session> latest = new HashMap<>();
+    private final Map<Long, Lane> lanes = new HashMap<>();
+    private final Map<String, Shard> shards = new HashMap<>();
+    private boolean hasOneShard;
+
+    record Shard(long number, long count) { }
+
+    interface Task<T> {
+        T run(Session session) throws InterruptedException;
+    }
+
+    Sessions(Proxies proxies, long ttl, String owner, boolean isTied) {
+        this.proxies = proxies;
+        this.ttl = ttl;
+        this.owner = owner;
+        this.isTied = isTied;
+        lookups = new Lane(proxies);
+        lists = new Lane(proxies);
+        proxies.identity.onMove = () -> {
+            forgetShards();
+            latest.values().forEach(session -> session.end(Failure.lost("the cluster was restored or replaced")));
+        };
+    }
+
+    /**
+     * Runs a task in the session of a key. It runs the task again if the session is lost before the task has got
+     * anything, or is of another shard. If the call waits, an outage does not end it.
+     */
+    <T> T run(String key, boolean waits, Limit limit, Task<T> task) throws InterruptedException {
+        int misses = 0;
+        for (int round = 0;; round++) {
+            var session = sessionOf(key, waits, limit.patient(waits));
+            try {
+                return task.run(session);
+            } catch (Failure failure) {
+                if (failure.is("other_shard") && misses++ < 3) {
+                    forgetShards();
+                } else if (!failure.isLoss() && !failure.is("ticket_finished")) {
+                    throw failure;
+                }
+            }
+            limit.pause(Clock.backoff(round));
+        }
+    }
+
+    /** The open session that takes a key. It opens one if there is none, or if the last is lost. */
+    private Session sessionOf(String key, boolean waits, Limit limit) throws InterruptedException {
+        for (int round = 0;; round++) {
+            try {
+                var session = presentOrNew(shardOf(key, limit), key);
+                limit.await(session.ready, session.over);
+                session.remaining();
+                session.over.throwCause();
+                return session;
+            } catch (Failure failure) {
+                // An open that outlasts its lease begins again, because the lease counts from its first attempt.
+                if (!failure.isLoss() && !(waits && proxies.isReached && failure.kind == Failure.Kind.UNAVAILABLE)) {
+                    throw failure;
+                }
+            }
+            limit.pause(Clock.backoff(Math.min(round, 3)));
+        }
+    }
+
+    Shard shardOf(String key, Limit limit) throws InterruptedException {
+        var shard = hasOneShard ? new Shard(0, 1) : shards.get(key);
+        if (shard != null) {
+            return shard;
+        }
+        var lookup = new Call("/v1/keys/shard", Json.members("key", key));
+        lookup.key = key;
+        lookup.isHasty = true;
+        lookup.decode = body -> {
+            Json.require(body.get("shard").number() < body.get("shards").number());
+            return new Shard(body.get("shard").number(), body.get("shards").number());
+        };
+        shard = proxies.ask(lookup, lookups, proxies.hub.closed, limit).result();
+        if (shards.size() >= KEYS_KEPT) {
+            shards.clear();
+        }
+        shards.put(key, shard);
+        hasOneShard = shard.count == 1;
+        return shard;
+    }
+
+    Lane laneOf(Shard shard) {
+        return lanes.computeIfAbsent(shard.number, unused -> new Lane(proxies));
+    }
+
+    private Session presentOrNew(Shard shard, String key) {
+        proxies.hub.closed.throwCause();
+        var old = latest.get(shard.number);
+        if (old != null && old.remaining() > 0) {
+            return old;
+        }
+        // A secret that has been used in a shard would find the old session there.
+        if (family == null || (old != null && old.family == family)) {
+            family = new Family(this);
+        }
+        var session = new Session(this, family, laneOf(shard), key);
+        latest.put(shard.number, session);
+        family.join(session);
+        session.open(shard);
+        return session;
+    }
+
+    /** Is for a cluster whose shards are not as the client thought. It may have used its secret in any of them. */
+    void forgetShards() {
+        shards.clear();
+        hasOneShard = false;
+        family = null;
+    }
+
+    /** Ends all calls and holds, and only then tells the cluster. It returns what to wait for. */
+    List<Signal> close() {
+        var valid = new ArrayList<>(latest.values());
+        valid.removeIf(session -> !session.isValid());
+        proxies.hub.closed.set(Failure.CLOSED);
+        return valid.stream().map(Session::close).toList();
+    }
+}

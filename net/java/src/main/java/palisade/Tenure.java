@@ -1,0 +1,137 @@
+package palisade;
+
+import java.time.Duration;
+
+/** The state behind a {@link Hold}: something that lasts until it is given up or lost. */
+abstract class Tenure {
+    final Session session;
+    final String key;
+    /** Its cause is {@link Failure#RELEASED}, a loss, or the end of the client. */
+    final Signal over;
+    /** The application has it, and no longer waits for it. */
+    boolean isGiven;
+    /** Set while no write can take effect. */
+    Signal idle = Signal.past();
+
+    private Duration maxHold;
+    private long end = Clock.NEVER;
+    private Signal givenUp;
+
+    Tenure(Session session, String key, Signal life) {
+        this.session = session;
+        this.key = key;
+        over = life.child();
+    }
+
+    /** Tells the cluster, and returns what to wait for. */
+    abstract Signal giveUp();
+
+    /** How long what it depends on stays valid. */
+    long lease() {
+        return session.remaining();
+    }
+
+    /** Reads the clock. It is 0 once the tenure is over. */
+    final long remaining() {
+        long lease = lease();
+        long left = end - Clock.now();
+        if (left <= 0 && !over.isSet()) {
+            lose(Failure.lost("the longest hold of " + maxHold.toMillis() + " ms has passed"));
+        }
+        return over.isSet() ? 0 : Math.min(lease, left);
+    }
+
+    /** Reads the clock, and returns why the tenure is over, or null. */
+    final Failure cause() {
+        remaining();
+        return over.cause();
+    }
+
+    /** What the application is told when it uses the tenure after its end. */
+    final LostException loss() {
+        return new LostException("`" + key + "` is no longer held: " + over.cause().getMessage());
+    }
+
+    final void check() {
+        if (cause() != null) {
+            throw loss();
+        }
+    }
+
+    final void limitTo(Duration longest) {
+        maxHold = longest;
+        end = Clock.after(longest);
+        if (end != Clock.NEVER) {
+            var timer = session.proxies.hub.after(end - Clock.now(), this::remaining);
+            over.listen(() -> timer.cancel(false));
+        }
+    }
+
+    /** Ends the tenure, and only then lets the cluster give the key to another. */
+    final Signal stop(Failure why) {
+        remaining();
+        over.set(why);
+        return tell();
+    }
+
+    private Signal tell() {
+        if (givenUp == null) {
+            givenUp = giveUp();
+        }
+        return givenUp;
+    }
+
+    private void lose(Failure why) {
+        if (isGiven && !over.isSet()) {
+            session.proxies.hub.log(System.Logger.Level.WARNING, "`" + key + "` is lost: " + why.getMessage());
+        }
+        over.set(why);
+        tell();
+    }
+
+    /** Gives up a tenure that the cluster has ended. */
+    void force(Failure why) {
+        remaining();
+        lose(why);
+    }
+
+    /**
+     * Makes one write at a time. One that was given up holds up the next until its ticket is finished, or it could
+     * arrive late and undo the next.
+     */
+    final void write(String path, String members, Limit limit) throws InterruptedException {
+        while (true) {
+            while (!idle.isSet()) {
+                limit.await(idle);
+            }
+            idle = new Signal();
+            var write = session.call(path, members);
+            try {
+                session.write(write, limit, idle);
+                return;
+            } catch (Failure failure) {
+                if (!failure.is("ticket_finished") || !Long.valueOf(write.ticket).equals(
+                        failure.problem.get("ticket").value())) {
+                    throw failure;
+                } else if (failure.problem.get("outcome").is("done")) {
+                    return;
+                }
+                // The real answer was missed, and a new ticket gets it again.
+            }
+        }
+    }
+
+    /** Writes for as long as the tenure lasts. */
+    final void writeWhileValid(String path, String members) throws InterruptedException {
+        check();
+        try {
+            write(path, members, new Limit(session.proxies, over));
+        } catch (Failure failure) {
+            if (failure.is("ticket_finished")) {
+                force(Failure.FORCED);
+            }
+            check();
+            throw failure;
+        }
+    }
+}

@@ -1,0 +1,102 @@
+package palisade;
+
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.function.Predicate;
+
+/** What a call has met on its way from route to route. */
+final class Tour {
+    private final Proxies proxies;
+    private final Call call;
+    /** The latest failure of each route. */
+    private final Map<Route, Failure> failures = new HashMap<>();
+    /** The pauses that this call was asked for. */
+    private final Map<Endpoint, Long> rests = new HashMap<>();
+    private int attempts;
+    private int rounds;
+    /** Since when the failures include a refusal that may be reported. */
+    private long refusedSince;
+    private boolean hasWarned;
+
+    private Tour(Proxies proxies, Call call) {
+        this.proxies = proxies;
+        this.call = call;
+    }
+
+    /** Records that an attempt of the call has failed or is overdue. */
+    static void note(Proxies proxies, Call call, Attempt attempt, Failure why) {
+        if (call.tour == null) {
+            call.tour = new Tour(proxies, call);
+        }
+        proxies.failed(attempt.route, why);
+        call.tour.failures.put(attempt.route, why);
+        call.tour.rests.merge(attempt.route.endpoint, Clock.now() + call.limit(why.rest), Math::max);
+        call.tour.attempts += attempt.isOverdue ? 0 : 1;
+    }
+
+    long restUntil(Endpoint endpoint) {
+        return rests.getOrDefault(endpoint, 0L);
+    }
+
+    /** Returns the pause before the next round. It ends the call if further rounds are of no use. */
+    long endRound(boolean isAnyOpen) {
+        // One attempt says little about a load balancer.
+        if (attempts >= 2) {
+            var verdict = call.insists() ? null : verdict(isAnyOpen);
+            if (verdict != null) {
+                call.finish(null, verdict);
+                return Clock.NEVER;
+            }
+            warn();
+        }
+        return call.limit(Clock.backoff(rounds++));
+    }
+
+    private Failure verdict(boolean isAnyOpen) {
+        // A cluster that lacks lasting keys may stay so for days, which a caller should not wait out.
+        Predicate<Failure> isReportable = why -> why.isDoubtful()
+                || (why.is("not_yet") && call.path.equals(Request.WRITE));
+        var refusal = failures.values().stream().filter(isReportable).findAny().orElse(null);
+        // The result of a job outlasts a change of the token. A token that stays wrong ends the session.
+        if (refusal == null || (refusal.status == 401 && call.path.equals(Request.FINISH))) {
+            refusedSince = 0;
+        } else if (!isAnyOpen && (isEverywhere(isReportable) || proxies.last == null)
+                || refusedSince > 0 && Clock.now() - refusedSince >= Request.ANSWER_TIME) {
+            return refusal;
+        } else if (refusedSince == 0) {
+            // Another route may still work, so it gets some time before the refusal is blamed on the caller.
+            refusedSince = Clock.now();
+        }
+        boolean isNew = !proxies.isReached;
+        boolean trustsPin = !proxies.identity.pin.isEmpty() && (isNew || call.isHasty);
+        if (isEverywhere(why -> why.kind == Failure.Kind.MISFIT ? isNew
+                : trustsPin && why.kind == Failure.Kind.OTHER_CLUSTER)) {
+            return new Failure(Failure.Kind.UNAVAILABLE,
+                    "no URL serves the HTTP API of the cluster" + proxies.failures());
+        }
+        return null;
+    }
+
+    /** Whether every URL has had a failure of some kind. */
+    private boolean isEverywhere(Predicate<Failure> isOfKind) {
+        var endpoints = new HashSet<Endpoint>();
+        failures.forEach((route, why) -> {
+            if (isOfKind.test(why)) {
+                endpoints.add(route.endpoint);
+            }
+        });
+        return endpoints.size() == proxies.endpoints.size();
+    }
+
+    /** Logs an outage once, however many requests meet it. */
+    private void warn() {
+        if (!hasWarned && call.failing != null) {
+            call.failing.run();
+        } else if (!hasWarned && !proxies.isInOutage) {
+            proxies.isInOutage = true;
+            proxies.hub.log(System.Logger.Level.DEBUG, "the cluster is unavailable, retrying" + proxies.failures());
+        }
+        hasWarned = true;
+    }
+}

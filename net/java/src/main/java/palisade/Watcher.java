@@ -1,0 +1,148 @@
+package palisade;
+
+import java.io.IOException;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.List;
+import java.util.Locale;
+
+/** Reads a watch in a thread of its own, and resumes it when a stream breaks. */
+final class Watcher {
+    /** A proxy sends an event every 5 s. */
+    private static final long SILENCE_MAX = 15 * Clock.SECOND;
+    /** With so many steps unread, the stream is not read further. The server then coalesces or lists again. */
+    private static final int STEPS_MAX = 256;
+    private static final List<String> NAMES = List.of("listing", "row", "listed", "change", "progress");
+
+    final Proxies proxies;
+    final Signal over;
+
+    private final Hub hub;
+    private final String members;
+    private final String key;
+    /** Whether a step is a whole listing or revision, and not one event. */
+    private final boolean isWhole;
+    private final Deque<List<Event>> steps = new ArrayDeque<>();
+    /** Set and replaced when a step is added or taken. */
+    private Signal changed = new Signal();
+    private String cursor;
+    private boolean isListing;
+
+    Watcher(Proxies proxies, String field, String key, String cursor, boolean isWhole) {
+        this.proxies = proxies;
+        this.cursor = cursor;
+        this.isWhole = isWhole;
+        this.key = key.isEmpty() ? Request.ANY_KEY : key;
+        members = Json.members(field, key);
+        hub = proxies.hub;
+        over = hub.get(hub.closed::child);
+        hub.spawn(this::run);
+    }
+
+    private void announce() {
+        var old = changed;
+        changed = new Signal();
+        old.set();
+    }
+
+    /** Waits for a step until the deadline, and then takes all that there are, or only the first. */
+    List<Event> take(long deadline, boolean takesAll) throws InterruptedException {
+        var limit = new Limit(proxies, over);
+        while (steps.isEmpty() && limit.awaitUntil(deadline, changed)) {
+            continue;
+        }
+        if (steps.isEmpty() || (over.isSet() && over.cause().kind == Failure.Kind.CLOSED)) {
+            over.throwCause();
+        }
+        var events = new ArrayList<Event>();
+        while (!steps.isEmpty() && (takesAll || events.isEmpty())) {
+            events.addAll(steps.remove());
+            announce();
+        }
+        return events;
+    }
+
+    private void run() {
+        var limit = hub.get(() -> new Limit(proxies, over).patient(true));
+        try {
+            for (int round = 0;; round++) {
+                long began = Clock.now();
+                stream(limit);
+                // After a sound stream, the pauses begin again.
+                round = Clock.now() - began > 2 * SILENCE_MAX ? 0 : round;
+                long pause = Clock.backoff(round);
+                hub.perform(() -> limit.awaitUntil(Clock.now() + pause));
+            }
+        } catch (InterruptedException | RuntimeException e) {
+            hub.run(() -> over.set(Attempt.explain(e)));
+        }
+    }
+
+    /** Reads one stream to its end, and throws if another would be of no use. */
+    private void stream(Limit limit) throws InterruptedException {
+        var call = new Call(Request.WATCH, members + Json.members("cursor", cursor.isEmpty() ? null : cursor));
+        call.key = key;
+        Attempt attempt = null;
+        try {
+            attempt = hub.within(() -> {
+                var from = proxies.ask(call, null, over, limit).attempt;
+                over.listenUntil(from.over, from::cancel);
+                return from;
+            });
+            read(new EventReader(call.reply.stream), attempt, limit);
+        } catch (IOException | RuntimeException e) {
+            var failure = Attempt.explain(e);
+            var broken = attempt;
+            if (failure.is("cluster_reset") && !cursor.isEmpty()) {
+                cursor = "";
+            } else if (broken == null || failure.isFinal() || hub.get(over::isSet)) {
+                throw failure;
+            } else {
+                hub.run(() -> proxies.failed(broken.route, broken.over.isSet() ? Failure.NO_ANSWER : failure));
+            }
+        } finally {
+            if (attempt != null) {
+                hub.run(attempt::cancel);
+            }
+        }
+    }
+
+    private void read(EventReader reader, Attempt attempt, Limit limit) throws IOException, InterruptedException {
+        // If the stream breaks within a step, the next stream repeats all of that step.
+        var step = new ArrayList<Event>();
+        while (true) {
+            var silence = hub.after(SILENCE_MAX, attempt::cancel);
+            EventReader.Message message;
+            try {
+                message = reader.next();
+            } finally {
+                silence.cancel(false);
+            }
+            if (!NAMES.contains(message.name())) {
+                continue;
+            }
+            var kind = Event.Kind.valueOf(message.name().toUpperCase(Locale.ROOT));
+            isListing = kind == Event.Kind.LISTING || (isListing && kind != Event.Kind.LISTED);
+            boolean endsStep = !isListing && !message.id().isEmpty();
+            String next = isListing ? "" : endsStep ? message.id() : cursor;
+            step.add(Event.of(kind, next, Json.parse(message.data())));
+            cursor = next;
+            if (endsStep || !isWhole) {
+                add(List.copyOf(step), limit);
+                step.clear();
+            }
+        }
+    }
+
+    private void add(List<Event> step, Limit limit) throws InterruptedException {
+        hub.within(() -> {
+            while (steps.size() >= STEPS_MAX) {
+                limit.await(changed);
+            }
+            steps.add(step);
+            announce();
+            return null;
+        });
+    }
+}

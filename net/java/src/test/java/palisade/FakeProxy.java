@@ -1,0 +1,70 @@
+package palisade;
+
+import com.sun.net.httpserver.HttpExchange;
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.nio.charset.StandardCharsets;
+import java.util.List;
+import java.util.Map;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedQueue;
+
+/** Keeps sessions as a proxy of the previous release does, and gives scripted answers to all else. */
+final class FakeProxy implements AutoCloseable {
+    private final HttpServer server = HttpServer.create(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0), 0);
+    private final Map<String, Queue<String>> scripts = new ConcurrentHashMap<>();
+    private final Queue<Map.Entry<String, Json>> requests = new ConcurrentLinkedQueue<>();
+
+    FakeProxy() throws IOException {
+        server.createContext("/", this::serve);
+        server.start();
+        script("/v1/keys/shard", "200 {'shard':0,'shards':1}");
+        script(Request.RELEASE, "200 {'outcome':'cancelled'}");
+        script(Request.RENEW, "200 {'lost_tickets':[]}");
+        script(Request.CLOSE, "200 {}");
+    }
+
+    /** Each answer is a status and a body with single quotes. The last is repeated. */
+    FakeProxy script(String path, String... answers) {
+        scripts.put(path, new ConcurrentLinkedQueue<>(List.of(answers)));
+        return this;
+    }
+
+    static String problem(int status, String code, String members) {
+        return status + " {'status':" + status + ",'code':'" + code + "'" + members + "}";
+    }
+
+    Client.Builder builder() {
+        return new Client.Builder(Map.of()).url("localhost:" + server.getAddress().getPort());
+    }
+
+    /** One member of each request to the path. */
+    List<Object> sent(String path, String member) {
+        return requests.stream().filter(request -> request.getKey().equals(path))
+                .map(request -> request.getValue().get(member).value()).toList();
+    }
+
+    private void serve(HttpExchange exchange) throws IOException {
+        String path = exchange.getRequestURI().getPath();
+        var body = Json.parse(exchange.getRequestBody().readAllBytes());
+        requests.add(Map.entry(path, body));
+        var script = scripts.get(path);
+        String answer = script != null ? script.size() > 1 ? script.remove() : script.element()
+                : path.equals(Request.OPEN)
+                ? "200 {'session':'0-1." + body.get("secret").text() + "','session_id':'0-1','ttl_ms':30000}"
+                : "404 <html>";
+        exchange.getResponseHeaders().add("Content-Type", path.equals(Request.WATCH) ? "text/event-stream" : "any/any");
+        try (exchange) {
+            exchange.sendResponseHeaders(Integer.parseInt(answer.substring(0, 3)), 0);
+            exchange.getResponseBody().write(answer.substring(4).replace('\'', '"').getBytes(StandardCharsets.UTF_8));
+        }
+    }
+
+    @Override
+    public void close() {
+        server.stop(0);
+    }
+}

@@ -1,0 +1,127 @@
+package palisade;
+
+import static palisade.FakeProxy.problem;
+import static palisade.Suite.check;
+import static palisade.Suite.equal;
+import static palisade.Suite.fails;
+import static palisade.Suite.has;
+import static palisade.Suite.until;
+
+import java.time.Duration;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
+
+/** Answers that a sound cluster does not give on demand. */
+final class FaultTests {
+    private static final String WRITTEN = "200 {'revision':'58'}";
+    private static final String LISTED = "200 event: listing\ndata: {}\n\nevent: listed\nid: %s\ndata: {}\n\n";
+
+    private static String finished(String outcome) {
+        return problem(409, "ticket_finished", ",'ticket':1,'outcome':'" + outcome + "'");
+    }
+
+    private static String put(String key, String id) {
+        return "event: change\n" + (id.isEmpty() ? "" : "id: " + id + "\n")
+                + "data: {'space':'lasting','what':'put','key':'" + key + "','value':'v'}\n\n";
+    }
+
+    void aWriteGetsANewTicketOnlyIfItHasChangedNothing() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            proxy.script(Request.WRITE, "502 <html>", "200 {}", finished("refused"), WRITTEN);
+            equal(client.set("k", "v"), 58L);
+            equal(proxy.sent(Request.WRITE, "ticket"), List.of(1L, 1L, 1L, 2L));
+        }
+    }
+
+    void aWriteThatMayHaveBeenAppliedIsNotSentAgain() throws Exception {
+        for (String end : List.of(finished("unknown"), problem(410, "session_ended", ""),
+                problem(403, "not_allowed", ""))) {
+            try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+                proxy.script(Request.WRITE, problem(503, "unavailable", ""), end, WRITTEN);
+                has(fails(UnavailableException.class, () -> client.set("k", "v")), "may have been applied");
+                equal(proxy.sent(Request.WRITE, "ticket"), List.of(1L, 1L));
+            }
+        }
+    }
+
+    void theTicketOfAnInterruptedWriteIsReleased() throws Exception {
+        try (var proxy = new FakeProxy().script(Request.WRITE, "502 <html>"); var client = proxy.builder().build()) {
+            var write = new Suite.Aside<>(() -> client.set("k", "v"));
+            until(() -> !proxy.sent(Request.WRITE, "ticket").isEmpty());
+            write.thread.interrupt();
+            write.fails(InterruptedException.class);
+            until(() -> proxy.sent(Request.RELEASE, "ticket").contains(1L));
+            fails(UnavailableException.class, () -> client.write(new Write().delete("k").timeout(Duration.ZERO)));
+        }
+    }
+
+    void aClusterWithoutLastingKeysIsReportedAsSuch() throws Exception {
+        for (String refusal : List.of(problem(503, "not_yet", ""), problem(404, "no_route", ""))) {
+            try (var proxy = new FakeProxy().script(Request.WRITE, refusal); var client = proxy.builder().build()) {
+                has(fails(RefusedException.class, () -> client.set("k", "v")), "Upgrade");
+            }
+        }
+    }
+
+    void aPinIsCheckedByAWatchAtAProxyThatNamesNoCluster() throws Exception {
+        try (var proxy = new FakeProxy().script(Request.WRITE, WRITTEN);
+                var right = proxy.builder().clusterId("0123456789ABCDEF").build();
+                var wrong = proxy.builder().clusterId("efcdab8967452301").build()) {
+            proxy.script(Request.WATCH, LISTED.formatted("01efcdab896745230100"));
+            has(fails(UnavailableException.class, () -> wrong.set("k", "v")), "the cluster 0123456789abcdef");
+            equal(proxy.sent(Request.WRITE, "ticket"), List.of());
+            equal(right.set("k", "v"), 58L);
+        }
+    }
+
+    void aFollowerShowsNoHalfOfAWriteWhoseStreamBreaks() throws Exception {
+        try (var proxy = new FakeProxy().script(Request.WATCH, LISTED.formatted("c1") + put("a", ""));
+                var client = proxy.builder().build(); var members = client.follow("")) {
+            equal(members.next(), Map.of());
+            until(() -> proxy.sent(Request.WATCH, "cursor").contains("c1"));
+            check(members.next(Duration.ZERO).orElse(new TreeMap<>()).isEmpty(), "half of a write");
+            proxy.script(Request.WATCH, "200 " + put("a", "") + put("b", "c2"), problem(403, "not_allowed", ""));
+            until(() -> proxy.sent(Request.WATCH, "cursor").contains("c2"));
+            equal(members.next(), Map.of("a", "v", "b", "v"));
+            equal(fails(RefusedException.class, members::next).code(), "not_allowed");
+        }
+    }
+
+    void aWatchListsAgainAfterARestore() throws Exception {
+        String reset = problem(410, "cluster_reset", "");
+        try (var proxy = new FakeProxy().script(Request.WATCH, reset, LISTED.formatted("c2"));
+                var client = proxy.builder().build(); var events = client.watch("", "c1")) {
+            equal(events.next().kind(), Event.Kind.LISTING);
+            equal(events.next().cursor(), "c2");
+        }
+    }
+
+    void aWrongPortIsAnErrorWithAdvice() throws Exception {
+        try (var proxy = new FakeProxy().script("/v1/keys/shard", "404 <html>"); var client = proxy.builder().build()) {
+            has(fails(UnavailableException.class, () -> client.lock("k", LockOptions.advisory())), "wrong path");
+        }
+    }
+
+    void aClosedClientEndsItsCallsAndThreads() throws Exception {
+        var before = new HashSet<>(Thread.getAllStackTraces().keySet());
+        try (var proxy = new FakeProxy().script("/v1/locks/acquire", "502 <html>")) {
+            proxy.script(Request.WATCH, "502 <html>");
+            var client = proxy.builder().build();
+            var feed = client.watch("");
+            var waiter = new Suite.Aside<>(() -> client.lock("k", LockOptions.advisory()));
+            until(() -> !proxy.sent("/v1/locks/acquire", "key").isEmpty());
+            Thread.currentThread().interrupt();
+            client.close();
+            check(Thread.interrupted(), "the interrupt is kept");
+            client.close();
+            equal(proxy.sent(Request.CLOSE, "session").size(), 1);
+            waiter.fails(IllegalStateException.class);
+            fails(IllegalStateException.class, feed::next);
+            fails(IllegalStateException.class, () -> client.get("k"));
+        }
+        until(() -> Thread.getAllStackTraces().keySet().stream()
+                .allMatch(thread -> before.contains(thread) || !thread.getName().startsWith("palisade-")));
+    }
+}

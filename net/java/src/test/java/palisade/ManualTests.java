@@ -1,0 +1,66 @@
+package palisade;
+
+import static palisade.Suite.equal;
+import static palisade.Suite.fails;
+import static palisade.Suite.has;
+
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.regex.Pattern;
+
+/** The manual's commands and examples, as a new user runs them. */
+final class ManualTests {
+    private static List<String> blocks(String language) throws IOException {
+        String page = Files.readString(Path.of("../../docs/java.md"));
+        return Pattern.compile("(?s)```" + language + "\n(.*?)```").matcher(page)
+                .results().map(block -> block.group(1)).toList();
+    }
+
+    private static String shell(Path folder, String url, String script) throws Exception {
+        var command = new ProcessBuilder("sh", "-ec", script).directory(folder.toFile()).redirectErrorStream(true);
+        command.environment().keySet().removeIf(name -> name.startsWith("PALISADE_") && !name.equals("PALISADE_BIN"));
+        command.environment().put("PALISADE_URL", url);
+        // These halve the work of a JVM that runs for seconds.
+        command.environment().put("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
+        var process = command.start();
+        String output = new String(process.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
+        Suite.check(process.waitFor() == 0, script + "\n" + output);
+        return output;
+    }
+
+    void theJarBuildsAndAllExamplesRun() throws Exception {
+        Suite.need("PALISADE_BIN");
+        var examples = blocks("java");
+        var folder = Files.createTempDirectory("palisade-manual");
+        Files.createSymbolicLink(folder.resolve("net"), Path.of("..").toRealPath());
+        Files.writeString(folder.resolve("Main.java"), examples.get(0));
+        Files.writeString(folder.resolve("Rest.java"), """
+                import java.time.*; import java.util.*; import palisade.*;
+                class Rest {
+                    static void work(String fence) { System.out.println("work " + fence); }
+                    public static void main(String[] args) throws Exception {
+                        try (var client = Client.create()) { { %s } }
+                    }
+                }""".formatted(String.join("} {", examples.subList(1, examples.size()))));
+        try (var cluster = TestCluster.start(); var client = cluster.client()) {
+            String output = shell(folder, cluster.url(), blocks("sh").get(0)
+                    + "java -cp palisade-client.jar Main.java; java -cp palisade-client.jar Rest.java");
+            for (String line : List.of("write with fence report@1/1", "work account/3@", "prices is fresh",
+                    "the leader is 10.0.0.7:9000", "{api/host-1=10.0.0.7:80}", "ran here: true", "excluded: true")) {
+                has(output, line);
+            }
+            equal(client.list("").stream().map(Item::value).toList(), List.of("1", "part 3"));
+        } finally {
+            shell(folder, "", "rm -r \"$PWD\"");
+        }
+    }
+
+    void aTestClusterSaysWhatIsWrongWithItsProgram() {
+        has(fails(UncheckedIOException.class, () -> TestCluster.start("no-such-program")), "PALISADE_BIN");
+        has(fails(PalisadeException.class, () -> TestCluster.start("true")), "has not reported its URL");
+    }
+}

@@ -1,0 +1,341 @@
+package palisade.test;
+
+import java.io.BufferedReader;
+import java.io.FileDescriptor;
+import java.io.FileOutputStream;
+import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.time.ZoneId;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.function.Function;
+import java.util.function.Predicate;
+import palisade.BusyException;
+import palisade.Candidate;
+import palisade.Client;
+import palisade.ConflictException;
+import palisade.DriverJson;
+import palisade.Feed;
+import palisade.Grant;
+import palisade.Hold;
+import palisade.Item;
+import palisade.Job;
+import palisade.Leader;
+import palisade.Leadership;
+import palisade.LockOptions;
+import palisade.LostException;
+import palisade.RefusedException;
+import palisade.UnavailableException;
+import palisade.Write;
+
+/**
+ * Lets the conformance suite steer a client: it runs one JSON command for each line of its input, all at the same time,
+ * and answers each with one line.
+ */
+public final class Driver {
+    private static final List<String> NAMING = List.of("lock", "lock_all", "elect", "put", "follow", "lead", "observe");
+
+    private final PrintStream output =
+            new PrintStream(new FileOutputStream(FileDescriptor.out), false, StandardCharsets.UTF_8);
+    private final Map<String, Thing> things = new HashMap<>();
+    private Client client;
+
+    private record Command(Map<?, ?> fields) {
+        String text(String name) {
+            return (String) fields.get(name);
+        }
+
+        boolean has(String name) {
+            return fields.get(name) != null;
+        }
+
+        boolean flag(String name) {
+            return Boolean.TRUE.equals(fields.get(name));
+        }
+
+        int number(String name) {
+            return has(name) ? ((Long) fields.get(name)).intValue() : 0;
+        }
+
+        Duration millis(String name) {
+            return Duration.ofMillis(number(name));
+        }
+
+        List<String> list(String name) {
+            return has(name) ? ((List<?>) fields.get(name)).stream().map(String.class::cast).toList() : List.of();
+        }
+
+        Map<?, ?> map(String name) {
+            return has(name) ? (Map<?, ?>) fields.get(name) : Map.of();
+        }
+    }
+
+    /** What a name stands for: a claim, a key, a stream or a candidate. */
+    private static final class Thing {
+        final CompletableFuture<Object> made = new CompletableFuture<>();
+        Thread thread;
+        /** What a stream or a candidate has shown last, and how often it has shown something. */
+        private Object latest;
+        private int count;
+        private Exception failure;
+
+        synchronized void show(Object value) {
+            latest = value;
+            count++;
+            notifyAll();
+        }
+
+        synchronized void fail(Exception e) {
+            failure = e;
+            notifyAll();
+        }
+
+        synchronized Object await(Predicate<Thing> isSo) throws Exception {
+            while (count == 0 || !isSo.test(this)) {
+                if (failure != null) {
+                    throw failure;
+                }
+                wait();
+            }
+            return latest;
+        }
+
+        <T> T as(Class<T> type) throws InterruptedException, ExecutionException {
+            return type.cast(made.get());
+        }
+    }
+
+    private Driver() {
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        var driver = new Driver();
+        var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        for (String line = input.readLine(); line != null; line = input.readLine()) {
+            driver.start(new Command(DriverJson.parse(line)));
+        }
+        if (driver.client != null) {
+            driver.client.close();
+        }
+    }
+
+    private static Thread daemon(Runnable work) {
+        var thread = new Thread(work);
+        thread.setDaemon(true);
+        return thread;
+    }
+
+    /** Binds names and starts commands in the order of the lines. */
+    private void start(Command command) throws InterruptedException {
+        String op = command.text("op");
+        if (NAMING.contains(op)) {
+            things.put(command.text("name"), new Thing());
+        }
+        var thing = things.get(command.text(op.equals("write") ? "if_held" : "name"));
+        if (op.equals("client")) {
+            answer(command, null);
+            return;
+        }
+        var started = new CountDownLatch(1);
+        var thread = daemon(() -> {
+            started.countDown();
+            answer(command, thing);
+        });
+        if (NAMING.contains(op)) {
+            thing.thread = thread;
+        }
+        thread.start();
+        started.await();
+    }
+
+    private void answer(Command command, Thing thing) {
+        Map<String, Object> line;
+        try {
+            line = run(command, thing);
+        } catch (Exception e) {
+            line = result("error", kind(e), "message", e.toString());
+            if (NAMING.contains(command.text("op"))) {
+                thing.made.completeExceptionally(e);
+            }
+        }
+        line.put("id", command.fields.get("id"));
+        output.print(DriverJson.write(line) + "\n");
+    }
+
+    private static Map<String, Object> result(Object... pairs) {
+        var result = new HashMap<String, Object>();
+        for (int i = 0; i < pairs.length; i += 2) {
+            result.put((String) pairs[i], pairs[i + 1]);
+        }
+        return result;
+    }
+
+    private static String kind(Exception e) {
+        if (e instanceof RefusedException refused) {
+            return List.of("not_allowed", "unauthenticated").contains(refused.code()) ? refused.code() : "other";
+        }
+        return Map.<Class<?>, String>of(BusyException.class, "busy", LostException.class, "lost",
+                InterruptedException.class, "cancelled", UnavailableException.class, "unavailable",
+                ConflictException.class, "conflict").getOrDefault(e.getClass(), "other");
+    }
+
+    /** Runs a command that has a result. */
+    private Map<String, Object> run(Command command, Thing thing) throws Exception {
+        String key = command.text("key");
+        return switch (command.text("op")) {
+            case "lock" -> {
+                var lock = client.lock(key, options(command));
+                var result = granted(thing, lock);
+                lock.place().ifPresent(place -> result.put("place", place));
+                yield result;
+            }
+            case "lock_all" -> {
+                var locks = client.lockAll(command.list("keys"), options(command));
+                thing.made.complete(locks);
+                var fences = new HashMap<String, String>();
+                locks.grants().forEach(grant -> fences.put(grant.key(), grant.fence()));
+                yield result("fences", fences);
+            }
+            case "elect" -> granted(thing, client.campaign(key, command.text("value")));
+            case "valid" -> {
+                var left = thing.as(Hold.class).remaining();
+                yield result("valid", !left.isZero(), "remaining_ms", left.toMillis());
+            }
+            case "leader" -> result("value", client.leader(key).map(Leader::value).orElse(null));
+            case "get", "item" -> {
+                var item = client.get(key);
+                yield result("value", item.map(Item::value).orElse(null),
+                        "modified", Long.toUnsignedString(item.map(Item::modified).orElse(0L)),
+                        "lasting", item.map(Item::lasting).orElse(false));
+            }
+            case "is_locked" -> result("locked", client.isLocked(key));
+            case "write" -> result("revision", Long.toUnsignedString(client.write(write(command, thing))));
+            case "increment" -> {
+                String value = null;
+                for (int i = 0; i < command.number("times"); i++) {
+                    value = client.update(key, old -> String.valueOf(Long.parseLong(old.orElse("0")) + 1));
+                }
+                yield result("value", value);
+            }
+            case "once" -> result("ran", once(command));
+            case "led" -> result("fence", thing.await(led -> led.count >= command.number("times")));
+            default -> {
+                perform(command, thing, key, command.text("value"));
+                yield result();
+            }
+        };
+    }
+
+    /** Runs a command that has no result. */
+    private void perform(Command command, Thing thing, String key, String value) throws Exception {
+        switch (command.text("op")) {
+            case "client" -> client = Client.builder().ttl(command.millis("ttl_ms")).owner(command.text("owner"))
+                    .tied(command.flag("tied")).clusterId(command.text("cluster_id")).build();
+            case "put" -> thing.made.complete(client.register(key, value));
+            case "release" -> thing.as(AutoCloseable.class).close();
+            case "set_note" -> thing.as(Grant.class).setNote(value);
+            case "proclaim" -> thing.as(Leadership.class).proclaim(value);
+            case "await_lost" -> {
+                var lost = new CountDownLatch(1);
+                thing.as(Hold.class).onLost(loss -> lost.countDown());
+                lost.await();
+            }
+            case "cancel" -> {
+                thing.thread.interrupt();
+                if (thing.made.exceptionally(e -> null).get() instanceof Candidate candidate) {
+                    candidate.close();
+                }
+            }
+            case "follow" -> read(thing, client.follow(command.text("prefix")), members -> members);
+            case "members" -> thing.await(feed -> feed.latest.equals(command.map("equal")));
+            case "observe" -> read(thing, client.observe(key), leader -> leader.map(Leader::value));
+            case "observed" -> thing.await(feed -> feed.latest.equals(Optional.ofNullable(value)));
+            case "lead" -> lead(thing, key, value);
+            case "close" -> client.close();
+            default -> throw new IllegalArgumentException("there is no op " + command.text("op"));
+        }
+    }
+
+    private static LockOptions options(Command command) {
+        var options = LockOptions.resourceOf(key -> "test://" + key);
+        options = command.flag("shared") ? options.shared() : options;
+        options = command.has("of") ? options.poolOf(command.number("of")) : options;
+        options = command.has("max_hold_ms") ? options.maxHold(command.millis("max_hold_ms")) : options;
+        return command.has("timeout_ms") ? options.timeout(command.millis("timeout_ms")) : options;
+    }
+
+    private static Map<String, Object> granted(Thing thing, Grant grant) {
+        thing.made.complete(grant);
+        return result("fence", grant.fence(), "epoch", Long.toUnsignedString(grant.epoch()),
+                "note", grant.note().orElse(null), "place", null);
+    }
+
+    private static Write write(Command command, Thing held) throws Exception {
+        var write = new Write();
+        for (var entry : command.map("set").entrySet()) {
+            write = write.set((String) entry.getKey(), (String) entry.getValue());
+        }
+        for (String key : command.list("delete")) {
+            write = write.delete(key);
+        }
+        for (var entry : command.map("if_revision").entrySet()) {
+            write = write.ifRevision((String) entry.getKey(), Long.parseUnsignedLong((String) entry.getValue()));
+        }
+        write = command.has("if_fence") ? write.ifHeld(command.text("if_fence")) : write;
+        return held != null ? write.ifHeld(held.as(Grant.class)) : write;
+    }
+
+    private boolean once(Command command) throws Exception {
+        var job = command.has("slot") ? Job.of(command.text("key"), command.text("slot"))
+                : Job.scheduled(command.text("key"), command.text("schedule"), ZoneId.of(command.text("zone")));
+        job = command.has("tries") ? job.tries(command.number("tries")) : job;
+        var failure = command.flag("stop") ? new InterruptedException() : new Exception("the body fails");
+        try {
+            return client.once(job.retryAfter(command.millis("retry_after_ms")), run -> {
+                if (command.flag("stop") || command.flag("fail")) {
+                    throw failure;
+                }
+            });
+        } catch (Exception e) {
+            if (e != failure || e.getSuppressed().length > 0) {
+                throw e;
+            }
+            return true;
+        }
+    }
+
+    private static <T> void read(Thing thing, Feed<T> feed, Function<T, Object> shown) {
+        thing.made.complete(feed);
+        daemon(() -> {
+            try {
+                while (true) {
+                    thing.show(shown.apply(feed.next()));
+                }
+            } catch (InterruptedException | RuntimeException e) {
+                thing.fail(e);
+            }
+        }).start();
+    }
+
+    private void lead(Thing thing, String key, String value) {
+        var candidate = client.lead(key, value, leadership -> {
+            thing.show(leadership.fence());
+            Thread.sleep(Long.MAX_VALUE);
+        });
+        thing.made.complete(candidate);
+        daemon(() -> {
+            try {
+                candidate.await();
+            } catch (InterruptedException | ExecutionException e) {
+                thing.fail(e.getCause() instanceof Exception cause ? cause : e);
+            }
+        }).start();
+    }
+}

@@ -1,0 +1,146 @@
+"""For a supervisor whose own loop must prove that it is alive, and must never wait longer than it has planned.
+
+    from palisade import manual
+
+    session = manual.Session(client, "{db}/leader", ttl=30, timeout=10)
+    session.write(ephemeral={"{db}/leader": "host-1"}, if_revision={"{db}/leader": 0}, timeout=10)
+    while is_healthy():
+        session.renew(timeout=10)
+
+Every call here raises `Unavailable` when its `timeout` in seconds has passed, however many URLs are silent.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Iterable, Mapping
+
+from . import _reads, _session
+from ._answers import RENEW, Request
+from ._core import Core
+from ._errors import LockLost, Refused, Unavailable
+from ._io import BLOCKING, NEVER, Io, now, run
+from ._proxies import Race, Terms
+from ._records import Item, Json, Value, checked_key
+from ._settings import seconds
+from ._sync import Client
+from ._writes import Write
+
+__all__ = ["Session", "get_item", "list_items"]
+
+
+class _Lease(_session.Session):
+    """A session without a thread."""
+
+    def terms(self, patience: float, limit: float = NEVER) -> Terms:
+        return Terms(self.ended, patience, min(patience, limit))
+
+    def check(self) -> None:
+        if not self.remaining():
+            raise LockLost(f"the keys of the session are lost: {self.end_reason or _session.FORKED}")
+
+    async def open(self, ttl: float, limit: float) -> None:
+        self._ttl = ttl
+        self._race.terms = self.terms(limit, self._deadline())
+        if not await self._open(limit):
+            raise self.failure()
+        self.ready.set()
+
+    async def renew(self, limit: float) -> None:
+        self.check()
+        race = Race(self.proxies, Request(RENEW, {"session": self.handle}), self.terms(limit), self.shard)
+        try:
+            renewed = await race.finish(BLOCKING)
+        except (Refused, Unavailable) as error:
+            if isinstance(error, Refused):
+                self.hear(error)
+            self.check()
+            raise
+        self.check()
+        self._renewed = max(self._renewed, renewed.sent)
+
+
+class _Call(Core):
+    """A client's core for one call. It shares the connections and the cluster ID, but has a time limit."""
+
+    def __init__(self, client: Client, timeout: float, lease: _Lease | None = None) -> None:
+        self.__dict__.update(client._core().__dict__)
+        self.check_open()
+        self.limit = now() + seconds("timeout", timeout)
+        self._terms = Terms(self.closed, self.limit, self.limit)
+        self._lease = lease
+
+    def patience(self) -> float:
+        return self.limit
+
+    def shard_of(self, key: str) -> int | None:
+        return run(self.shards.shard_of(BLOCKING, key, self._terms))
+
+    def session(self, shard: int | None, key: str) -> _Lease:
+        assert self._lease is not None
+        self._lease.check()
+        if shard != self._lease.shard:
+            raise ValueError(f"{key!r} is not in the shard of {self._lease.key!r}: give both keys the same {{tag}}")
+        return self._lease
+
+    async def read(self, io: Io, path: str, body: Json) -> Json:
+        return (await Race(self.proxies, Request(path, body), self._terms).finish(io)).answer
+
+
+class Session:
+    """A session that only `renew` extends. The end of this process or of the client does not end it.
+
+    Its ephemeral keys vanish `ttl` seconds after the last renewal. Until then another session can take one over, with
+    a write that names the key's revision. That is how a restarted process keeps its keys, and how a TTL is changed.
+    """
+
+    id: str
+    """What items show as their `session_id`."""
+    ttl: float
+
+    def __init__(self, client: Client, key: str, *, ttl: float, timeout: float) -> None:
+        """Opens the session in the shard of `key`. It can write only keys of that shard."""
+        if not 0.5 <= seconds("ttl", ttl) <= 3600:
+            raise ValueError(f"ttl is in seconds and lies between 0.5 and 3600, not {ttl}")
+        call = _Call(client, timeout)
+        shard = call.shard_of(checked_key(key))
+        owner = call.settings.owner or f"{socket.gethostname()}:{os.getpid()}"
+        opening = {"secret": os.urandom(16).hex(), "ttl_ms": round(ttl * 1000), "owner": owner, "key": key}
+        self._client = client
+        self._lease = lease = _Lease(call.proxies, call.shards.lanes, opening, shard, lambda: None, lambda _: None)
+        try:
+            run(lease.open(ttl, call.limit))
+        finally:
+            if lease.is_misplaced:
+                call.shards.forget()
+        self.id, self.ttl = lease.handle.partition(".")[0], ttl
+
+    def renew(self, *, timeout: float) -> None:
+        """Keeps the session for `ttl` seconds from the start of this call. Raises `LockLost` if it is too late."""
+        run(self._lease.renew(_Call(self._client, timeout).limit))
+
+    def write(
+        self,
+        *,
+        set: Mapping[str, Value] | None = None,
+        delete: Iterable[str] = (),
+        ephemeral: Mapping[str, Value] | None = None,
+        if_revision: Mapping[str, int] | None = None,
+        timeout: float,
+    ) -> int:
+        """Writes as `Client.write` does, and renews nothing. Raises `LockLost` if the session is known to be over."""
+        write, call = Write(set, delete, ephemeral, if_revision, None), _Call(self._client, timeout, self._lease)
+        # The write's own lookup has no time limit, so it must find the answer ready.
+        call.shard_of(write._key)
+        return run(write.send(call, BLOCKING))
+
+
+def get_item(client: Client, key: str, *, timeout: float) -> Item | None:
+    """A linearizable `Client.get_item`."""
+    return run(_reads.get_item(_Call(client, timeout), BLOCKING, key, "linearizable"))
+
+
+def list_items(client: Client, prefix: str, *, timeout: float) -> list[Item]:
+    """A linearizable `Client.list_items`."""
+    return run(_reads.list_items(_Call(client, timeout), BLOCKING, prefix, "linearizable"))

@@ -1,0 +1,233 @@
+"""Groups and elections.
+
+A group is a lasting key, a member an ephemeral key with its capabilities, and a group's leader holds an election. The
+keys of a group have its name as their tag, so they are in one shard and can guard each other.
+"""
+
+import functools
+import logging
+import random
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
+from urllib.parse import quote, unquote_to_bytes
+
+import palisade
+import tooz
+from oslo_utils import netutils
+from tooz import coordination, utils
+from tooz.coordination import Capabilities, Characteristics, CoordinatorResult
+
+from ._errors import translated
+from ._lock import Lock
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+logger = logging.getLogger("palisade.tooz")
+
+OPTIONS = ("timeout", "patience", "namespace", "token_file", "authorities", "cluster_id", "executor")
+# The longest pauses after the first conflict, and after many.
+BACKOFF_MIN, BACKOFF_MAX = 0.01, 0.5
+
+
+def _quoted(name: str | bytes) -> str:
+    """A name of tooz can have any bytes. In a key it must have no control character, slash or brace."""
+    return quote(name, safe="")
+
+
+def _capabilities(member: palisade.Item) -> Capabilities | None:
+    return cast(Capabilities | None, utils.loads(member.value.encode(errors="surrogateescape")))
+
+
+def _seconds(options: dict[str, Any], name: str, default: float) -> float:
+    try:
+        return float(options.get(name, default))
+    except ValueError:
+        raise ValueError(f"{name} is a number of seconds, not {options[name]!r}") from None
+
+
+def _submitted(
+    method: Callable[Concatenate["Driver", P], T],
+) -> Callable[Concatenate["Driver", P], CoordinatorResult[T]]:
+    """Runs a method on the driver's executor, and again if another member has changed a key that it has read."""
+
+    @functools.wraps(method)
+    def submit(driver: "Driver", /, *args: P.args, **kwargs: P.kwargs) -> CoordinatorResult[T]:
+        def run() -> T:
+            backoff = BACKOFF_MIN
+            while True:
+                with translated(), suppress(palisade.Conflict):
+                    return method(driver, *args, **kwargs)
+                time.sleep(random.uniform(0, backoff))
+                backoff = min(backoff * 2, BACKOFF_MAX)
+
+        return CoordinatorResult(driver._executor.submit(run))
+
+    return submit
+
+
+class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.CoordinationDriverWithExecutor):
+    """The driver for `palisade://HOST:PORT,HOST:PORT?OPTION=VALUE`, and `palisade+https://` for TLS."""
+
+    CHARACTERISTICS = (
+        # As with ZooKeeper, the client renews its session without the application's heartbeat.
+        Characteristics.NON_TIMEOUT_BASED,
+        Characteristics.DISTRIBUTED_ACROSS_THREADS,
+        Characteristics.DISTRIBUTED_ACROSS_PROCESSES,
+        Characteristics.DISTRIBUTED_ACROSS_HOSTS,
+        Characteristics.LINEARIZABLE,
+    )
+
+    def __init__(self, member_id: bytes, parsed_url: netutils.SplitResult, options: dict[str, Any]) -> None:
+        super().__init__(member_id, parsed_url, options)
+        options = self._options
+        # A service may pass options that are meant for other drivers.
+        if unknown := sorted(options.keys() - OPTIONS):
+            logger.warning("ignoring %s: the options are %s", ", ".join(unknown), ", ".join(OPTIONS))
+        scheme = "https" if parsed_url.scheme.endswith("https") else "http"
+        urls = [f"{scheme}://{host}{parsed_url.path}" for host in parsed_url.netloc.split(",") if host]
+        self._namespace = options.get("namespace", "tooz")
+        self._leaderships: dict[str, palisade.Election] = {}
+        try:
+            if scheme == "https" and not urls:
+                raise ValueError("palisade+https:// needs a host, such as palisade+https://proxy.example:7701")
+            self._new_client = functools.partial(
+                palisade.Client,
+                urls or None,
+                ttl=_seconds(options, "timeout", 30),
+                patience=_seconds(options, "patience", 10),
+                token_file=options.get("token_file"),
+                authorities=options.get("authorities"),
+                cluster_id=options.get("cluster_id"),
+            )
+            self._client = self._new_client()
+        except (ValueError, OSError) as error:
+            raise tooz.ToozError(f"invalid URL for Palisade: {error}") from error
+
+    def _start(self) -> None:
+        with translated():
+            self._client.get(f"{self._namespace}/groups/")
+
+    def _stop(self) -> None:
+        client, self._client, self._leaderships = self._client, self._new_client(), {}
+        client.close()
+
+    def get_lock(self, name: bytes) -> Lock:
+        return Lock(name, f"{self._namespace}/locks/{_quoted(name)}", lambda: self._client)
+
+    def _key(self, kind: str, group_id: bytes) -> str:
+        return f"{self._namespace}/{kind}/{{{_quoted(group_id)}}}"
+
+    def _member_key(self, group_id: bytes, member_id: bytes) -> str:
+        return f"{self._key('members', group_id)}/{_quoted(member_id)}"
+
+    def _group(self, group_id: bytes) -> palisade.Item:
+        if (group := self._client.get_item(self._key("groups", group_id))) is None:
+            raise coordination.GroupNotCreated(group_id)
+        return group
+
+    def _member(self, group_id: bytes, member_id: bytes) -> palisade.Item:
+        if (member := self._client.get_item(self._member_key(group_id, member_id))) is None:
+            self._group(group_id)
+            raise coordination.MemberNotJoined(group_id, member_id)
+        return member
+
+    def _members(self, group_id: bytes) -> dict[bytes, palisade.Item]:
+        prefix = self._member_key(group_id, b"")
+        if not (members := self._client.list_items(prefix)):
+            self._group(group_id)
+        return {unquote_to_bytes(member.key.removeprefix(prefix)): member for member in members}
+
+    @_submitted
+    def create_group(self, group_id: bytes) -> None:
+        try:
+            self._client.set(self._key("groups", group_id), "", if_revision=0)
+        except palisade.Conflict:
+            raise coordination.GroupAlreadyExist(group_id) from None
+
+    @_submitted
+    def delete_group(self, group_id: bytes) -> None:
+        group = self._group(group_id)
+        if self._members(group_id):
+            raise coordination.GroupNotEmpty(group_id)
+        self._client.delete(group.key, if_revision=group.modified)
+
+    @_submitted
+    def get_groups(self) -> list[bytes]:
+        prefix = f"{self._namespace}/groups/"
+        return [unquote_to_bytes(key.removeprefix(prefix)[1:-1]) for key in self._client.list_keys(prefix)]
+
+    @_submitted
+    def join_group(self, group_id: bytes, capabilities: Capabilities | None = None) -> None:
+        group, key = self._group(group_id), self._member_key(group_id, self._member_id)
+        try:
+            # The group gets a new revision, which stops a deletion that has seen it empty.
+            self._client.write(
+                set={group.key: ""},
+                ephemeral={key: utils.dumps(capabilities)},
+                if_revision={key: 0, group.key: group.modified},
+            )
+        except palisade.Conflict as conflict:
+            if conflict.key == key:
+                raise coordination.MemberAlreadyExist(group_id, self._member_id) from None
+            raise
+        self._joined_groups.add(group_id)
+
+    @_submitted
+    def leave_group(self, group_id: bytes) -> None:
+        self._joined_groups.discard(group_id)
+        member = self._member(group_id, self._member_id)
+        self._client.delete(member.key, if_revision=member.modified)
+
+    @_submitted
+    def update_capabilities(self, group_id: bytes, capabilities: Capabilities) -> None:
+        member = self._member(group_id, self._member_id)
+        self._client.write(ephemeral={member.key: utils.dumps(capabilities)}, if_revision={member.key: member.modified})
+
+    @_submitted
+    def get_members(self, group_id: bytes) -> set[bytes]:
+        return set(self._members(group_id))
+
+    @_submitted
+    def get_members_with_capabilities(self, group_id: bytes) -> dict[bytes, Capabilities | None]:
+        return {member_id: _capabilities(member) for member_id, member in self._members(group_id).items()}
+
+    @_submitted
+    def get_member_capabilities(self, group_id: bytes, member_id: bytes) -> Capabilities | None:
+        return _capabilities(self._member(group_id, member_id))
+
+    @_submitted
+    def get_member_info(self, group_id: bytes, member_id: bytes) -> dict[str, Any]:
+        """Has only `capabilities`, because Palisade keeps no times."""
+        return {"capabilities": _capabilities(self._member(group_id, member_id))}
+
+    @_submitted
+    def get_leader(self, group_id: bytes) -> Any:
+        """The member ID, or None. The annotation of tooz omits the None that its tests demand."""
+        leader = self._client.leader(self._key("leaders", group_id))
+        return None if leader is None else unquote_to_bytes(leader.value)
+
+    def run_elect_coordinator(self) -> None:
+        for group_id, hooks in list(self._hooks_elected_leader.items()):
+            key = self._key("leaders", group_id)
+            if not hooks or ((held := self._leaderships.get(key)) and held.valid):
+                continue
+            with translated():
+                leadership = self._client.elect(key, _quoted(self._member_id)).acquire(blocking=False)
+            if leadership:
+                self._leaderships[key] = leadership
+                hooks.run(coordination.LeaderElected(group_id, self._member_id))
+
+    def stand_down_group_leader(self, group_id: bytes) -> bool:
+        if leadership := self._leaderships.pop(self._key("leaders", group_id), None):
+            with suppress(palisade.LockLost):
+                leadership.release()
+                return True
+        return False
+
+    def run_watchers(self, timeout: float | None = None) -> list[Any]:
+        results = super().run_watchers(timeout)
+        self.run_elect_coordinator()
+        return results

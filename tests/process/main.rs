@@ -22,6 +22,7 @@ mod disk_faults;
 mod doctor;
 mod endpoints;
 mod examples;
+mod features;
 mod forked;
 mod forming;
 mod gate;

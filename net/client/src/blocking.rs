@@ -34,6 +34,8 @@
 
 mod audit;
 mod calls;
+mod candidate;
+mod locked;
 mod notes;
 mod once;
 mod set;
@@ -57,6 +59,8 @@ use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason, ShutDownError, TooLate};
 
 pub use audit::Audit;
+pub use candidate::Candidate;
+pub use locked::Holder;
 pub use once::Run;
 pub use set::{SetGuard, SetRequest};
 pub use write::WriteRequest;
@@ -348,6 +352,11 @@ macro_rules! request {
                 $name { inner: self.inner.quarantine(), ..self }
             }
 
+            /// Gives the lock up this long after its grant. See [`crate::FencedRequest::max_hold`].
+            pub fn max_hold(self, time: Duration) -> $name {
+                $name { inner: self.inner.max_hold(time), ..self }
+            }
+
             /// Sends the request and blocks until the lock is granted.
             ///
             /// # Errors
@@ -505,6 +514,11 @@ waiting! {
 }
 
 impl CampaignRequest {
+    /// Ends the leadership after this time. See [`crate::FencedRequest::max_hold`].
+    pub fn max_hold(self, time: Duration) -> CampaignRequest {
+        CampaignRequest { inner: self.inner.max_hold(time), ..self }
+    }
+
     /// Blocks until this candidate is the leader.
     ///
     /// # Errors

@@ -70,6 +70,8 @@ pub(crate) enum Command {
     },
     /// Releases a granted claim, which ends when that is done.
     Release(Arc<Report>),
+    /// Loses and releases a granted claim at this time.
+    LimitHold(Arc<Report>, Time),
     /// Downgrades a granted claim and says under which fence it holds from then on.
     Downgrade {
         claim: Arc<Report>,

@@ -52,7 +52,7 @@ pub(crate) struct Driver {
     /// The sessions that are being shut down, and how far that is.
     drains: Map<SessionHandle, DrainSender>,
     claims: Map<ClaimId, ClaimEntry>,
-    /// When claims with a limit on their wait end, unless a leader is at work on them.
+    /// When claims with a limit on their wait end, unless a leader is at work on them; and when longest holds end.
     limits: BTreeSet<(Time, ClaimId)>,
     call_timeout: Duration,
     /// The router's number for each read or write that somebody waits for. Calls and writes never share one.
@@ -141,6 +141,7 @@ impl Driver {
             Command::Drain { tag, reply } => self.drain(now, tag, reply),
             Command::Acquire { session, spec, reporter } => self.acquire(now, session, spec, reporter),
             Command::Release(claim) => self.release(now, &claim),
+            Command::LimitHold(claim, until) => self.limit_hold(&claim, until),
             Command::Downgrade { claim, reply } => self.downgrade(now, &claim, reply),
             Command::Abandon(claim) => self.abandon(now, &claim),
             Command::Begin(tag, work) => {

@@ -28,7 +28,7 @@ use crate::values::value;
 /// # }
 /// ```
 #[must_use = "nothing is asked before `lead` is awaited"]
-pub struct CampaignRequest(Request);
+pub struct CampaignRequest(pub(crate) Request);
 
 impl Session {
     /// Prepares a campaign in an election. Use it when one instance must lead and others need to find it.
@@ -43,6 +43,12 @@ impl Session {
 waiting_methods!(CampaignRequest, "the candidate waits for ever");
 
 impl CampaignRequest {
+    /// Ends the leadership after this time. See [`crate::FencedRequest::max_hold`].
+    pub fn max_hold(mut self, time: Duration) -> CampaignRequest {
+        self.0.max_hold = Some(time);
+        self
+    }
+
     /// Waits until this candidate is the leader. Dropping the future withdraws it, and resigns if it won
     /// meanwhile.
     ///
@@ -69,7 +75,7 @@ impl CampaignRequest {
 #[must_use = "a leadership is resigned when it is dropped"]
 #[derive(Debug)]
 pub struct Leadership {
-    guard: Guard,
+    pub(crate) guard: Guard,
 }
 
 impl Deref for Leadership {

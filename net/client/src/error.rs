@@ -44,6 +44,9 @@ pub enum LostReason {
     /// The client's task no longer runs, so nobody renews the session.
     #[error("the client has stopped")]
     Stopped,
+    /// The lock's [`max_hold`](crate::FencedRequest::max_hold) is over, and the client releases it. The session lives on.
+    #[error("the longest hold (max_hold) of the lock has passed")]
+    MaxHold,
 }
 
 impl LostReason {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_client_core::{AcquireSpec, Conflict};
 use palisade_types::pool::place_of;
 use palisade_types::{
-    Class, Fence, HolderInfo, Mode, Note, OnDeath, Refusal, SessionId, Signature, SignedFence, SlotRun,
+    Class, Fence, HolderInfo, Mode, Note, OnDeath, Refusal, SessionId, Signature, SignedFence, SlotRun, Time,
 };
 use palisade_wire::Wait;
 use tokio::sync::oneshot;
@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use crate::claim::{End, Progress, Report, Reporter, Shown};
 use crate::command::{ClaimSpec, Command};
 use crate::error::{AcquireError, CallError, LostReason, NotDowngraded, name};
+use crate::hold;
 use crate::pool::Place;
 use crate::renewals::Renewals;
 use crate::session::Handle;
@@ -36,15 +37,16 @@ type OnQueued = Box<dyn FnMut(Queued) + Send>;
 pub(crate) struct Request {
     pub(crate) handle: Arc<Handle>,
     pub(crate) key: String,
-    class: Class,
+    pub(crate) class: Class,
     pub(crate) resource: Option<String>,
     pub(crate) mode: Mode,
     pub(crate) wait: Wait,
+    pub(crate) max_hold: Option<Duration>,
     on_death: OnDeath,
     value: Option<Vec<u8>>,
     pub(crate) on_queued: Option<OnQueued>,
     /// Of a claim to a place of a pool.
-    place: Option<Box<Place>>,
+    pub(crate) place: Option<Box<Place>>,
 }
 
 impl Request {
@@ -57,6 +59,7 @@ impl Request {
             resource: None,
             mode: Mode::Exclusive,
             wait: Wait::Forever,
+            max_hold: None,
             on_death: OnDeath::Release,
             value: None,
             on_queued: None,
@@ -82,12 +85,16 @@ impl Request {
 
     pub(crate) async fn acquire(mut self) -> Result<Guard, AcquireError> {
         let spec = self.spec()?;
+        hold::check(self.max_hold)?;
         let claimed = match self.place.take() {
             None => self.claim(ClaimSpec::Acquire(spec)).await,
             Some(place) => Box::pin(place.claim(&mut self, spec)).await,
         };
         match claimed? {
-            Claimed::Granted(guard) => Ok(guard),
+            Claimed::Granted(mut guard) => {
+                guard.limit_hold(self.max_hold);
+                Ok(guard)
+            }
             Claimed::SlotOver(_) => {
                 let reason = "the server answered a lock as if it were a job".to_owned();
                 Err(CallError::Refused(Refusal::BadRequest { reason }).into())
@@ -115,7 +122,8 @@ impl Request {
                 }
                 Progress::Granted(shown, note) => {
                     let note = Mutex::new(note);
-                    let guard = Guard { claim, class, mode, shown, note, names_resource, is_place };
+                    let guard =
+                        Guard { claim, class, mode, shown, note, names_resource, is_place, until: None };
                     return Ok(Claimed::Granted(guard));
                 }
                 Progress::Over(end) => break end,
@@ -247,6 +255,14 @@ macro_rules! request_methods {
                 self
             }
 
+            /// Gives the lock up this long after its grant, so that a hung holder does not block the key. The guard is
+            /// first lost with [`LostReason::MaxHold`], and then the key is released. The session and its other locks
+            /// live on. A time of zero is refused.
+            pub fn max_hold(mut self, time: Duration) -> $name {
+                self.0.max_hold = Some(time);
+                self
+            }
+
             /// Sends the request and waits for the lock. Dropping the future cancels the wait, and releases a
             /// grant that arrived meanwhile.
             ///
@@ -294,7 +310,7 @@ macro_rules! request_methods {
 /// # }
 /// ```
 #[must_use = "nothing is asked before `acquire` is awaited"]
-pub struct FencedRequest(Request);
+pub struct FencedRequest(pub(crate) Request);
 
 impl FencedRequest {
     pub(crate) fn new(handle: Arc<Handle>, key: String, resource: String) -> FencedRequest {
@@ -316,7 +332,7 @@ request_methods!(FencedRequest);
 /// # }
 /// ```
 #[must_use = "nothing is asked before `acquire` is awaited"]
-pub struct AdvisoryRequest(Request);
+pub struct AdvisoryRequest(pub(crate) Request);
 
 impl AdvisoryRequest {
     pub(crate) fn new(handle: Arc<Handle>, key: String) -> AdvisoryRequest {
@@ -367,6 +383,8 @@ pub struct Guard {
     pub(crate) note: Mutex<Option<Note>>,
     names_resource: bool,
     is_place: bool,
+    /// When its longest hold ends.
+    pub(crate) until: Option<Time>,
 }
 
 impl Guard {
@@ -432,20 +450,24 @@ impl Guard {
     /// How long the lock may still be relied upon without another renewal; zero once it is lost. Use it as the
     /// timeout of a call made under the lock.
     pub fn remaining(&self) -> Duration {
-        if self.lost_by_now().is_some() { Duration::ZERO } else { self.claim.handle.lease.remaining() }
+        match self.lost_by_now() {
+            Some(_) => Duration::ZERO,
+            None => self.claim.handle.lease.remaining().min(self.hold_left()),
+        }
     }
 
     /// Why it is lost, if it is.
     pub(crate) fn lost_by_now(&self) -> Option<LostReason> {
-        self.claim.report.lost_now()
+        self.claim.report.lost_now().or_else(|| self.hold_left().is_zero().then_some(LostReason::MaxHold))
     }
 
     /// The time left to clean up after [`Guard::lost`], before the session's lease can expire.
     ///
     /// It exceeds [`Guard::remaining`] by the safety margin, and is zero once the cluster has reported the
-    /// session's end. It does not apply to a lock that an operator has released by force.
+    /// session's end. It does not apply to a lock that an operator has released by force. It ends with
+    /// the lock's [`max_hold`](FencedRequest::max_hold) at the latest.
     pub fn grace(&self) -> Duration {
-        self.claim.handle.lease.until_end()
+        self.claim.handle.lease.until_end().min(self.hold_left())
     }
 
     /// Completes with the reason when the lock is lost. Await it beside your work to know when to stop.

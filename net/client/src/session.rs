@@ -18,7 +18,7 @@ use crate::renewals::Renewals;
 #[derive(Clone)]
 #[must_use = "a builder opens nothing until `open` is awaited"]
 pub struct SessionBuilder {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     ttl: Option<Duration>,
     owner: Option<String>,
     incarnation: Option<String>,

@@ -8,13 +8,16 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use palisade_types::{Class, Fence, Mode};
+use palisade_types::{Class, Fence, Mode, Time};
 use palisade_wire::Wait;
 
-use crate::clock;
 use crate::error::{AcquireError, CallError, LostReason};
 use crate::lock::{Guard, Request, wait_of};
 use crate::session::{Handle, Session};
+use crate::{clock, hold};
+
+/// The most keys of [`Session::lock_all`], in every client.
+const LOCK_ALL_MAX: usize = 64;
 
 /// Why a set was not acquired. Whatever of it was granted is released.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,6 +31,12 @@ pub enum SetError {
     Duplicate {
         /// The repeated key.
         key: String,
+    },
+    /// [`Session::lock_all`] was given more than 64 keys. Final.
+    #[error("lock_all takes at most {LOCK_ALL_MAX} keys, not {keys}; use one lock for a group of keys")]
+    TooMany {
+        /// The number of different keys.
+        keys: usize,
     },
     /// One of the keys could not be acquired.
     #[error("key {key} of the set: {error}")]
@@ -57,14 +66,14 @@ impl SetError {
     /// Whether the same set, on the same session, can never be acquired. Ask this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
-            SetError::Empty | SetError::Duplicate { .. } => true,
+            SetError::Empty | SetError::Duplicate { .. } | SetError::TooMany { .. } => true,
             SetError::Acquire { error, .. } => error.is_final(),
             SetError::Lost { reason, .. } => !matches!(reason, LostReason::Finished(_)),
         }
     }
 }
 
-/// Collects several locks and acquires all or none of them. Made by [`Session::set`].
+/// Collects several locks and acquires all or none of them. Made by [`Session::set`] and [`Session::lock_all`].
 ///
 /// The keys are acquired one after the other, in the order of their bytes, whatever the order in which
 /// they were named. So sets never wait for each other in a circle. For the caller it is all or nothing:
@@ -78,7 +87,7 @@ impl SetError {
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
 /// # async fn transfer(_: &palisade_client::SetGuard) -> Result<(), std::io::Error> { Ok(()) }
-/// let accounts = session.set().fenced("account/7", "ledger").fenced("account/3", "ledger").acquire().await?;
+/// let accounts = session.set().fenced("account/7", "ledger/7").fenced("account/3", "ledger/3").acquire().await?;
 /// tokio::select! {
 ///     (key, reason) = accounts.lost() => eprintln!("stop working: {key} is lost: {reason}"),
 ///     // Each write shows the fence of its account: `accounts.fence("account/7")`.
@@ -94,13 +103,40 @@ pub struct SetRequest {
     requests: Vec<Request>,
     mode: Mode,
     wait: Wait,
+    max_hold: Option<Duration>,
+    /// It follows the rules of [`Session::lock_all`].
+    is_lock_all: bool,
 }
 
 impl Session {
     /// Starts a [`SetRequest`]. Use it when work needs several locks: it orders them to avoid deadlock.
     pub fn set(&self) -> SetRequest {
         let (handle, requests) = (self.handle.clone(), Vec::new());
-        SetRequest { handle, requests, mode: Mode::Exclusive, wait: Wait::Forever }
+        SetRequest {
+            handle,
+            requests,
+            mode: Mode::Exclusive,
+            wait: Wait::Forever,
+            max_hold: None,
+            is_lock_all: false,
+        }
+    }
+
+    /// Prepares advisory locks on all these keys, or none. It differs from [`Session::set`] in three ways, as `lock_all`
+    /// does in every client. It ignores repeated keys, and takes at most 64 keys. If one lock is lost while another is
+    /// awaited, it releases all and begins again, as long as the session and the wait last.
+    pub fn lock_all(&self, keys: impl IntoIterator<Item = impl Into<String>>) -> SetRequest {
+        keys.into_iter().fold(SetRequest { is_lock_all: true, ..self.set() }, SetRequest::advisory)
+    }
+
+    /// As [`Session::lock_all`], but prepares fenced locks from pairs of a key and its resource. Give each key a resource
+    /// of its own: two keys that protect one resource are a [conflict](Guard::conflict).
+    pub fn lock_all_fenced(
+        &self,
+        locks: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+    ) -> SetRequest {
+        let set = SetRequest { is_lock_all: true, ..self.set() };
+        locks.into_iter().fold(set, |set, (key, resource)| set.fenced(key, resource))
     }
 }
 
@@ -137,20 +173,42 @@ impl SetRequest {
         self
     }
 
+    /// Gives all locks up this long after the last of them was granted. See [`crate::FencedRequest::max_hold`].
+    pub fn max_hold(mut self, time: Duration) -> SetRequest {
+        self.max_hold = Some(time);
+        self
+    }
+
     /// Acquires all of them. Dropping the future withdraws the wait and releases what was granted.
     ///
     /// # Errors
     /// [`SetError`]: nothing of the set is held any more, or will be.
     pub async fn acquire(mut self) -> Result<SetGuard, SetError> {
         self.requests.sort_by(|a, b| a.key.as_bytes().cmp(b.key.as_bytes()));
+        if self.is_lock_all {
+            // One key with two resources stays an error.
+            self.requests.dedup_by(|a, b| (&a.key, a.class, &a.resource) == (&b.key, b.class, &b.resource));
+        }
         self.check()?;
         let deadline = match self.wait {
             Wait::Millis(ms) => Some(clock::now() + Duration::from_millis(u64::from(ms))),
             Wait::No | Wait::Forever => None,
         };
+        loop {
+            match self.attempt(deadline).await {
+                // Any other loss is that of the session.
+                Err(SetError::Lost { reason: LostReason::Finished(_), .. }) if self.is_lock_all => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// It borrows mutably, so that its future is `Send`.
+    async fn attempt(&mut self, deadline: Option<Time>) -> Result<SetGuard, SetError> {
         let mut set = SetGuard { guards: Vec::with_capacity(self.requests.len()) };
-        for mut request in self.requests {
-            request.mode = self.mode;
+        for named in &mut self.requests {
+            let mut request = Request::new(self.handle.clone(), named.key.clone(), named.class);
+            (request.resource, request.mode) = (named.resource.clone(), self.mode);
             request.wait = match deadline {
                 Some(deadline) => wait_of(deadline.since(clock::now())),
                 None => self.wait,
@@ -171,6 +229,7 @@ impl SetRequest {
                 Err(error) => return Err(SetError::Acquire { key, error }),
             }
         }
+        set.guards.iter_mut().for_each(|guard| guard.limit_hold(self.max_hold));
         Ok(set)
     }
 
@@ -179,6 +238,9 @@ impl SetRequest {
         if self.requests.is_empty() {
             return Err(SetError::Empty);
         }
+        if self.is_lock_all && self.requests.len() > LOCK_ALL_MAX {
+            return Err(SetError::TooMany { keys: self.requests.len() });
+        }
         for pair in self.requests.windows(2) {
             if pair[0].key == pair[1].key {
                 return Err(SetError::Duplicate { key: pair[0].key.clone() });
@@ -186,7 +248,10 @@ impl SetRequest {
         }
         for request in &self.requests {
             let key = || request.key.clone();
-            request.spec().map_err(|e: CallError| SetError::Acquire { key: key(), error: e.into() })?;
+            request
+                .spec()
+                .and(hold::check(self.max_hold))
+                .map_err(|e: CallError| SetError::Acquire { key: key(), error: e.into() })?;
         }
         Ok(())
     }
@@ -202,9 +267,14 @@ pub struct SetGuard {
 }
 
 impl SetGuard {
+    /// The guard of one key, for example for its signature or note; `None` if the set has no such key.
+    pub fn guard(&self, key: &str) -> Option<&Guard> {
+        self.guards.iter().find(|guard| &**guard.fence().key() == key)
+    }
+
     /// The fence to send with every write under `key`; `None` if the set has no such key.
     pub fn fence(&self, key: &str) -> Option<&Fence> {
-        self.guards.iter().map(Guard::fence).find(|fence| &**fence.key() == key)
+        self.guard(key).map(Guard::fence)
     }
 
     /// The fences of all keys. Use it for a write that touches all of them.

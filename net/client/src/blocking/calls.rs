@@ -51,6 +51,7 @@ impl Client {
     forward! {
         fn shards() -> u32;
         fn status() -> NodeStatus;
+        fn is_locked(key: &str) -> bool;
         fn list(prefix: &str) -> Vec<ValueRow>;
         fn use_credentials(credentials: Credentials) -> ();
         fn apply_access(document: Document, if_revision: LogIndex) -> LogIndex;

@@ -19,6 +19,19 @@ impl Session {
     pub fn set(&self) -> SetRequest {
         SetRequest { inner: self.inner.set(), thread: self.thread.clone() }
     }
+
+    /// Prepares advisory locks on all these keys, or none. See [`crate::Session::lock_all`].
+    pub fn lock_all(&self, keys: impl IntoIterator<Item = impl Into<String>>) -> SetRequest {
+        SetRequest { inner: self.inner.lock_all(keys), thread: self.thread.clone() }
+    }
+
+    /// Prepares fenced locks from pairs of a key and its resource. See [`crate::Session::lock_all_fenced`].
+    pub fn lock_all_fenced(
+        &self,
+        locks: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+    ) -> SetRequest {
+        SetRequest { inner: self.inner.lock_all_fenced(locks), thread: self.thread.clone() }
+    }
 }
 
 impl SetRequest {
@@ -45,6 +58,11 @@ impl SetRequest {
     /// Fails instead of waiting, for work that you can skip. See [`crate::SetRequest::no_wait`].
     pub fn no_wait(self) -> SetRequest {
         SetRequest { inner: self.inner.no_wait(), ..self }
+    }
+
+    /// Gives all locks up this long after the last grant. See [`crate::SetRequest::max_hold`].
+    pub fn max_hold(self, time: Duration) -> SetRequest {
+        SetRequest { inner: self.inner.max_hold(time), ..self }
     }
 
     /// Blocks until every lock of the set is held.

@@ -24,7 +24,7 @@ pub(super) struct ClaimEntry {
     pub(super) is_granted: bool,
     is_job: bool,
     since: Time,
-    /// Its place in [`Driver::limits`], or `FAR`.
+    /// Its place in [`Driver::limits`], or `FAR`: the end of its wait, and after the grant that of its longest hold.
     limit: Time,
     downgrading: Option<Downgraded>,
 }
@@ -64,13 +64,20 @@ impl Driver {
         }
     }
 
-    /// The router ends a wait only by the leader's word, which an outage would hold back until the session is lost. Returns
-    /// whether a claim was ended.
+    /// The router ends a wait only by the leader's word, which an outage would hold back until the session is lost. This
+    /// also ends longest holds. Returns whether a claim was ended.
     pub(super) fn end_unserved_claims(&mut self, now: Time) -> bool {
         let mut has_ended = false;
         while let Some(&(_, claim)) = self.limits.first().filter(|(at, _)| *at <= now) {
             self.limits.pop_first();
             let Some(entry) = self.claims.get_mut(&claim) else { continue };
+            if entry.is_granted {
+                entry.reporter.lose(LostReason::MaxHold);
+                self.router.abandon(now, claim);
+                self.end_claim(claim, End::failed(CallError::SessionLost(LostReason::MaxHold)));
+                has_ended = true;
+                continue;
+            }
             if self.router.has_leader_for(claim) {
                 entry.limit = now + GRACE;
                 self.limits.insert((entry.limit, claim));
@@ -92,8 +99,18 @@ impl Driver {
     }
 
     pub(super) fn release(&mut self, now: Time, report: &Report) {
-        if let Some((claim, _)) = self.claim_of(report) {
+        // A claim whose longest hold is over is ended as lost, later in this turn.
+        if let Some((claim, entry)) = self.claim_of(report).filter(|(_, entry)| now < entry.limit) {
+            let limit = std::mem::replace(&mut entry.limit, Time::FAR);
+            self.limits.remove(&(limit, claim));
             self.router.release(now, claim);
+        }
+    }
+
+    pub(super) fn limit_hold(&mut self, report: &Report, until: Time) {
+        if let Some((claim, entry)) = self.claim_of(report) {
+            entry.limit = until;
+            self.limits.insert((until, claim));
         }
     }
 
@@ -114,7 +131,7 @@ impl Driver {
     pub(super) fn claim_granted(&mut self, claim: ClaimId, fence: Fence) {
         if let Some(entry) = self.claims.get_mut(&claim) {
             entry.is_granted = true;
-            self.limits.remove(&(entry.limit, claim));
+            self.limits.remove(&(std::mem::replace(&mut entry.limit, Time::FAR), claim));
             if let Some(part) = self.router.holder(claim) {
                 let _ = entry.reporter.holder.set(part);
             }

@@ -1,0 +1,89 @@
+//! A candidate whose work runs on the caller's thread.
+
+use std::time::Duration;
+
+use super::{Leadership, SessionBuilder, Thread, Watchers};
+use crate::{CallError, Canceller, LeadError, Leader, LostReason};
+
+/// Leads an election whenever it can. Made by [`SessionBuilder::lead`]; see [`crate::Candidate`].
+#[must_use = "nothing is asked before `run` is called"]
+pub struct Candidate {
+    inner: crate::Candidate,
+    thread: Thread,
+}
+
+impl SessionBuilder {
+    /// Prepares a [`Candidate`], for a service that must lead again after any outage. See
+    /// [`crate::SessionBuilder::lead`].
+    pub fn lead(self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> Candidate {
+        Candidate { inner: self.inner.lead(election, value), thread: self.thread }
+    }
+}
+
+impl Candidate {
+    /// Ends each leadership after this time. See [`crate::FencedRequest::max_hold`].
+    pub fn max_hold(self, time: Duration) -> Candidate {
+        Candidate { inner: self.inner.max_hold(time), ..self }
+    }
+
+    /// Calls `tell` on the caller's thread when a leadership was lost, after the work has returned.
+    pub fn on_lost(self, tell: impl FnMut(LostReason) + Send + 'static) -> Candidate {
+        Candidate { inner: self.inner.on_lost(tell), ..self }
+    }
+
+    /// Calls `tell` with the present leader or `None`, and then with each change. It runs on the thread that renews the
+    /// sessions, so it must not block.
+    pub fn on_leader(self, tell: impl FnMut(Option<&Leader>) + Send + 'static) -> Candidate {
+        Candidate { inner: self.inner.on_leader(tell), ..self }
+    }
+
+    /// Returns a handle that ends [`Candidate::run`], from another thread or from the work.
+    pub fn canceller(&self) -> Canceller {
+        self.inner.canceller()
+    }
+
+    /// Campaigns, and runs `on_elected` each time this candidate wins, as [`crate::Candidate::run`] does.
+    ///
+    /// Nothing can interrupt `on_elected`, so it must return once [`Leadership::lost_within`] or `is_valid` shows a loss.
+    /// It sees a cancellation as [`LostReason::ShuttingDown`].
+    ///
+    /// # Errors
+    /// [`LeadError`]. The candidate has resigned.
+    pub fn run<E>(
+        self,
+        mut on_elected: impl FnMut(&Leadership) -> Result<(), E>,
+    ) -> Result<(), LeadError<E>> {
+        let Candidate { mut inner, thread } = self;
+        if thread.is_missing() {
+            return Err(LeadError::Campaign(CallError::Stopped));
+        }
+        let end = loop {
+            let leadership = match thread.block_on(inner.elected()) {
+                Ok(inner) => Leadership { inner, thread: thread.clone() },
+                Err(end) => break end,
+            };
+            let watchers = leadership.lose_when_cancelled(inner.canceller());
+            let worked = on_elected(&leadership);
+            drop(watchers);
+            inner.tell_loss(thread.block_on(leadership.inner.guard.release_after_work()));
+            if let Err(error) = worked {
+                break Err(LeadError::Failed(error));
+            }
+        };
+        thread.block_on(inner.close());
+        end
+    }
+}
+
+impl Leadership {
+    /// Tells the work of a cancellation, until the result is dropped. The key stays held while the work stops.
+    fn lose_when_cancelled(&self, canceller: Canceller) -> Watchers {
+        let session = crate::Session { handle: self.handle().clone() };
+        let task = self.thread.spawn(async move {
+            canceller.ended().await;
+            // The candidate closes the session when the work has returned.
+            let _ = session.shut_down(Duration::ZERO).await;
+        });
+        Watchers(vec![task.abort_handle()].into())
+    }
+}

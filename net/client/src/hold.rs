@@ -1,0 +1,43 @@
+//! The longest hold: a grant that ends by itself, so that a hung holder does not block its key.
+
+use std::time::Duration;
+
+use crate::clock;
+use crate::command::Command;
+use crate::error::{CallError, LostReason};
+use crate::lock::Guard;
+use crate::scatter::bad;
+
+/// Refuses a longest hold under which no work could be done.
+pub(crate) fn check(max_hold: Option<Duration>) -> Result<(), CallError> {
+    match max_hold {
+        Some(Duration::ZERO) => Err(bad("max_hold is zero; give a longer time, or leave it out".to_owned())),
+        _ => Ok(()),
+    }
+}
+
+impl Guard {
+    /// Makes the driver end this grant after `max_hold`, counted from now.
+    pub(crate) fn limit_hold(&mut self, max_hold: Option<Duration>) {
+        let Some(time) = max_hold else { return };
+        let until = clock::now() + time;
+        self.until = Some(until);
+        // Without a driver the guard is lost already.
+        let _ = self.handle().shared.send(Command::LimitHold(self.report(), until));
+    }
+
+    /// What is left of the longest hold. It reads the clock, so it is right before the driver has run.
+    pub(crate) fn hold_left(&self) -> Duration {
+        self.until.map_or(Duration::MAX, |until| until.since(clock::now()))
+    }
+
+    /// Releases after the work has ended, and returns why the lock may not have been held until then. An outage is
+    /// not such a reason, and the release is still tried.
+    pub(crate) async fn release_after_work(self) -> Option<LostReason> {
+        let lost = (!self.is_valid()).then(|| self.why(LostReason::DeadlinePassed));
+        match self.release().await {
+            Err(CallError::SessionLost(reason)) => lost.or(Some(reason)),
+            _ => lost,
+        }
+    }
+}

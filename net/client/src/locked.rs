@@ -1,0 +1,88 @@
+//! Running a closure under a lock.
+
+use crate::client::Client;
+use crate::error::{AcquireError, CallError, LostReason};
+use crate::lock::{AdvisoryRequest, FencedRequest, Guard};
+
+/// Why [`FencedRequest::locked`] has no result. Match on it to learn whether the work ran.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LockedError<E> {
+    /// The work did not run, because the lock was not acquired.
+    #[error(transparent)]
+    NotStarted(#[from] AcquireError),
+    /// The work ran, and returned this error.
+    #[error("{0}")]
+    Failed(E),
+    /// The lock was lost before it was released. Some or all of the work may have run without it.
+    #[error("the work lost its lock: {0}")]
+    Lost(LostReason),
+}
+
+impl<E> From<CallError> for LockedError<E> {
+    fn from(error: CallError) -> LockedError<E> {
+        LockedError::NotStarted(error.into())
+    }
+}
+
+impl Guard {
+    async fn run<T, E>(self, work: impl AsyncFnOnce(&Guard) -> Result<T, E>) -> Result<T, LockedError<E>> {
+        let result = tokio::select! {
+            // Work must not go on, or begin, under a lock that is known to be lost.
+            biased;
+            reason = self.lost() => return Err(LockedError::Lost(reason)),
+            result = work(&self) => result,
+        };
+        self.conclude(result).await
+    }
+
+    /// Releases after work that has this result. An error of the work goes before a loss.
+    pub(crate) async fn conclude<T, E>(self, result: Result<T, E>) -> Result<T, LockedError<E>> {
+        let lost = self.release_after_work().await;
+        let value = result.map_err(LockedError::Failed)?;
+        lost.map_or(Ok(value), |reason| Err(LockedError::Lost(reason)))
+    }
+}
+
+macro_rules! locked_methods {
+    ($($name:ident),*) => {$(
+        impl $name {
+            /// Acquires the lock, runs `work`, and releases the lock. `work` is dropped if the lock is lost. Dropping
+            /// the future drops `work` and releases the lock.
+            ///
+            /// # Errors
+            /// [`LockedError`].
+            pub async fn locked<T, E>(
+                self,
+                work: impl AsyncFnOnce(&Guard) -> Result<T, E>,
+            ) -> Result<T, LockedError<E>> {
+                self.acquire().await?.run(work).await
+            }
+
+            /// As [`Self::locked`], but skips `work` and returns `None` if the lock is busy.
+            ///
+            /// # Errors
+            /// [`LockedError`].
+            pub async fn try_locked<T, E>(
+                self,
+                work: impl AsyncFnOnce(&Guard) -> Result<T, E>,
+            ) -> Result<Option<T>, LockedError<E>> {
+                let Some(guard) = self.try_acquire().await? else { return Ok(None) };
+                guard.run(work).await.map(Some)
+            }
+        }
+    )*};
+}
+
+locked_methods!(FencedRequest, AdvisoryRequest);
+
+impl Client {
+    /// Whether anybody holds the key, by one linearizable read. A key in quarantine counts as held. The answer can be
+    /// outdated when it arrives, so use it to show a state, and use a lock to decide who works.
+    ///
+    /// # Errors
+    /// As [`Client::describe`].
+    pub async fn is_locked(&self, key: &str) -> Result<bool, CallError> {
+        Ok(self.describe(key).await?.value.holding > 0)
+    }
+}

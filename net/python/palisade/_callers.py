@@ -19,7 +19,7 @@ F = TypeVar("F", bound=Callable[..., object])
 ANCESTORS_MAX = 8
 
 _caller: ContextVar[Caller | None] = ContextVar("palisade.caller", default=None)
-_probe: ContextVar[None] = ContextVar("palisade.probe")
+_probe: ContextVar[object] = ContextVar("palisade.probe")
 _entering: ContextVar[weakref.ref[Block] | None] = ContextVar("palisade.entering", default=None)
 
 
@@ -74,11 +74,17 @@ class Caller:
 
     def _owns_context(self) -> bool:
         """A token can be used only in the context that it was made in, and not in a copy."""
+        fresh = _probe.set(mark := object())
         try:
             _probe.reset(self._token)
         except (ValueError, RuntimeError):
             return False
-        self._token = _probe.set(None)
+        except BaseException:
+            # An interrupt after the token was used up must not make the caller a stranger to its own locks.
+            if _probe.get(None) is not mark:
+                self._token = fresh
+            raise
+        self._token = fresh
         return True
 
 

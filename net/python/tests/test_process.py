@@ -14,7 +14,7 @@ from unittest import mock
 import palisade
 from palisade._io import BLOCKING
 
-from .support import HOUR, PATIENCE, ROOT, WithCluster, in_thread, until
+from .support import HOUR, PATIENCE, ROOT, Server, WithCluster, granting, in_thread, response, until
 
 
 class CtrlC(WithCluster, unittest.TestCase):
@@ -90,6 +90,26 @@ class CtrlC(WithCluster, unittest.TestCase):
             until(lambda: not session.tickets)
             self.assertEqual(self.client.describe(self.key)[3:6], (0, (), 0), at)
         self.assertGreater(at, 100)
+
+    def test_at_any_point_of_several_keys_a_reentry_or_a_write_it_leaves_nothing_and_ends_no_outer_hold(self):
+        def cycle():
+            with client.lock_all(["held", "new"], advisory=True, reentrant=True, max_hold=HOUR) as locks:
+                locks["new"].set("k", "v")
+
+        def answer(path, body):
+            return response({"revision": "1"}) if path == "/v1/keys/write" else granting(path, body)
+
+        client = self.new_client(Server(self, answer).url)
+        with client.lock("held", advisory=True) as outer:
+            (session,) = client._core().shards.sessions.values()
+            before = session.tickets.copy()
+            for at in itertools.count(step=3):
+                if not self.interrupted(at, cycle, KeyboardInterrupt):
+                    break
+                until(lambda: session.tickets == before)
+                self.assertEqual((outer.valid, client.holds("held"), client.holds("new")), (True, True, False), at)
+        self.assertGreater(at, 300)
+        self.assertEqual(session.tickets, set())
 
     def test_at_any_point_of_a_queue_a_batch_or_a_shared_wait_it_leaves_nothing_and_stops_nobody_else(self):
         def cycle():

@@ -43,6 +43,10 @@ func (answer *reply) readBody(r *request, status int, body value) bool {
 			strings.HasSuffix(body.get("session").text(), r.secret)
 	case renewPath:
 		return body.has(shape{"lost_tickets": aList}) && !slices.Contains(answer.result.(renewal).Lost, 0)
+	case writePath:
+		revision, err := body.get("revision").digits()
+		answer.result = revision
+		return err == nil
 	case "/v1/keys/shard":
 		shard := body.get("shard").number()
 		return shard >= 0 && shard < body.get("shards").number()

@@ -21,6 +21,7 @@ type Grant struct {
 
 	ticket          uint64
 	place, poolSize int
+	options         *LockOptions // Nil unless it is a lock.
 }
 
 // SetNote leaves up to 16 KiB for later holders. An empty note removes it. A shared lock cannot write it.
@@ -80,7 +81,7 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 			self := Holder{SessionID: s.id, Owner: s.client.owner, Epoch: answer.Epoch, Shared: w.isShared}
 			s.lines.hold(&c.turn, self)
 			c.isGiven.Store(true)
-			answer.Hold = &c.Hold
+			answer.Hold, c.grants = &c.Hold, append(validGrants(ctx), &answer.Grant)
 			return &answer.Grant, nil
 		}
 	}

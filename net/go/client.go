@@ -1,5 +1,5 @@
-// Package palisade is a client of Palisade's HTTP API: fenced locks, elections, ephemeral keys, notes, jobs that run
-// once, and watches.
+// Package palisade is a client of Palisade's HTTP API: fenced locks, elections, lasting and ephemeral keys, notes,
+// jobs that run once, and watches.
 //
 // A [Client] keeps what it holds in one session for each shard, which it opens at first use and renews automatically.
 // Whatever is held has a context that ends before anybody else can be granted the key, unless an operator steps in. A
@@ -44,6 +44,15 @@ type Config struct {
 	ClusterID string
 	// Logger gets failovers, outages, lost locks and URLs of other clusters. The default is [slog.Default].
 	Logger *slog.Logger
+	// IgnoreEnvironment takes no URL, credentials or cluster ID from the environment.
+	IgnoreEnvironment bool
+}
+
+func (c Config) getenv(name string) string {
+	if c.IgnoreEnvironment {
+		return ""
+	}
+	return os.Getenv(name)
 }
 
 // A Client talks to one cluster. A program needs only one: its goroutines exclude each other as processes do.

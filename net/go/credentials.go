@@ -33,7 +33,7 @@ type credential[T any] struct {
 type authorities = credential[*x509.CertPool]
 
 func newAuthorities(config Config) (*authorities, error) {
-	c := &authorities{file: cmp.Or(config.Authorities, os.Getenv("PALISADE_AUTHORITIES")), parse: parseAuthorities}
+	c := &authorities{file: cmp.Or(config.Authorities, config.getenv("PALISADE_AUTHORITIES")), parse: parseAuthorities}
 	return c, c.load("authorities")
 }
 
@@ -49,8 +49,8 @@ func newToken(config Config) (c *credential[string], err error) {
 	c = &credential[string]{parse: parseToken}
 	text := config.Token
 	if text == "" {
-		c.file = cmp.Or(config.TokenFile, os.Getenv("PALISADE_TOKEN_FILE"))
-		if text = trim(os.Getenv("PALISADE_TOKEN")); c.file != "" || text == "" {
+		c.file = cmp.Or(config.TokenFile, config.getenv("PALISADE_TOKEN_FILE"))
+		if text = trim(config.getenv("PALISADE_TOKEN")); c.file != "" || text == "" {
 			return c, c.load("token")
 		}
 	}

@@ -12,7 +12,8 @@ import (
 var (
 	// ErrBusy says that somebody else holds the key. The error is a [*BusyError].
 	ErrBusy = errors.New("palisade: the key is held")
-	// ErrLost says that the session has ended, that its lease ran out, or that an operator took the key.
+	// ErrLost says that the session has ended, that its lease ran out, that the longest hold has passed, or that an
+	// operator took the key. From a guarded write it says that the grant is not held, and that nothing was changed.
 	ErrLost = errors.New("palisade: lost")
 	// ErrReleased is the cause of a context whose key you have given up.
 	ErrReleased = errors.New("palisade: released")
@@ -28,6 +29,8 @@ var (
 	ErrNotAllowed = errors.New("palisade: not allowed")
 	// ErrTaken says that the ephemeral key is registered already.
 	ErrTaken = errors.New("palisade: the key is taken")
+	// ErrConflict says that a key does not have the revision that a write expected. The error is a [*ConflictError].
+	ErrConflict = errors.New("palisade: conflict")
 	// ErrNotFound says that there is no such key, note or leader.
 	ErrNotFound = errors.New("palisade: not found")
 	// ErrGivenUp says that the slot of a job has had all its tries, and none succeeded.
@@ -54,6 +57,23 @@ func (e *BusyError) Is(target error) bool { return target == ErrBusy }
 
 // Unwrap returns the error of the context that ended the wait.
 func (e *BusyError) Unwrap() error { return e.cause }
+
+// A ConflictError names the key whose revision has stopped a write. Nothing was changed.
+type ConflictError struct {
+	Key string
+	// Modified is the key's present revision, or 0 if the key is absent.
+	Modified uint64
+}
+
+func (e *ConflictError) Error() string {
+	if e.Modified == 0 {
+		return fmt.Sprintf("%v: %q does not exist: read it again, and retry", ErrConflict, e.Key)
+	}
+	return fmt.Sprintf("%v: %q is at revision %d: read it again, and retry", ErrConflict, e.Key, e.Modified)
+}
+
+// Is matches [ErrConflict].
+func (e *ConflictError) Is(target error) bool { return target == ErrConflict }
 
 // A Problem is a refusal by a proxy or the cluster. The manual's page on the HTTP API lists the codes.
 type Problem struct {
@@ -100,6 +120,9 @@ type refusal struct {
 	Outcome      string `json:"outcome"`
 	SessionID    string `json:"session_id"`
 	RetryAfterMs int64  `json:"retry_after_ms"`
+	Guard        int    `json:"guard"`
+	Key          string `json:"key"`
+	Modified     uint64 `json:"modified,string"`
 }
 
 func (r *refusal) Unwrap() error { return &r.Problem }

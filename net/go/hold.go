@@ -17,6 +17,10 @@ type Hold struct {
 	giveUp  func() *task  // Tells the cluster, once.
 	writing chan struct{} // Full while a write may still take effect.
 	isGiven atomic.Bool   // The application has it, and no longer waits for it.
+
+	limit  atomic.Pointer[holdLimit] // Nil without a longest hold.
+	outer  *Hold                     // Of a lock that was re-entered: the hold that releases the key.
+	grants []*Grant                  // What the caller holds, including this hold.
 }
 
 func (h *Hold) init(s *session, key string, giveUp func() *task) {
@@ -26,19 +30,43 @@ func (h *Hold) init(s *session, key string, giveUp func() *task) {
 
 // Context ends with the hold. Do the work under it. Its [context.Cause] is that which [Hold.Err] returns.
 func (h *Hold) Context() context.Context {
-	return leaseContext{h.ctx, func() { h.session.remaining() }}
+	return leaseContext{h.ctx, func() { h.check() }, h.grants}
+}
+
+// under returns a context that ends with ctx and with the hold.
+func (h *Hold) under(ctx context.Context) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	check := func() {
+		if err := h.Err(); err != nil {
+			cancel(err)
+		}
+	}
+	stop := context.AfterFunc(h.ctx, check)
+	return leaseContext{ctx, check, h.grants}, func() {
+		stop()
+		cancel(ErrReleased)
+	}
+}
+
+// check reads the clock, and ends the hold if its time is over. It returns the time that is left.
+func (h *Hold) check() time.Duration {
+	left := h.session.remaining()
+	if limit := h.limit.Load(); limit != nil && h.ctx.Err() == nil {
+		left = min(left, limit.check())
+	}
+	return left
 }
 
 // Err is nil while the hold is valid, and then matches [ErrLost], [ErrReleased] or [ErrClosed]. It reads the clock.
 func (h *Hold) Err() error {
-	h.session.remaining()
+	h.check()
 	return context.Cause(h.ctx)
 }
 
 // Remaining is how long the hold stays valid without a further renewal, and 0 if it is not valid. Use it as the
 // timeout of a write.
 func (h *Hold) Remaining() time.Duration {
-	left := h.session.remaining()
+	left := h.check()
 	if h.ctx.Err() != nil {
 		return 0
 	}
@@ -52,15 +80,19 @@ func (h *Hold) stop(cause error) *task {
 	return h.giveUp()
 }
 
-// force gives up a hold whose key an operator has released.
-func (h *Hold) force() {
-	if h.Err() == nil && h.key != "" {
-		h.session.client.proxies.log(slog.LevelWarn, "a lock is lost", "key", h.key, "error", errForced)
+// lose gives up a hold that is lost while its session lives on.
+func (h *Hold) lose(cause error) {
+	if h.outer != nil {
+		h = h.outer
 	}
-	h.stop(errForced)
+	if h.session.remaining(); h.ctx.Err() == nil && h.key != "" {
+		h.session.client.proxies.log(slog.LevelWarn, "a lock is lost", "key", h.key, "error", cause)
+	}
+	h.stop(cause)
 }
 
 func (h *Hold) release(ctx context.Context) error {
+	h.check()
 	told := h.stop(ErrReleased)
 	if err := context.Cause(h.ctx); !errors.Is(err, ErrReleased) {
 		return err
@@ -95,7 +127,7 @@ func (h *Hold) writeWhileValid(ctx context.Context, path string, content fields)
 	defer cancel()
 	err := h.write(ctx, request{path: path, fields: content})
 	if refused(err, "ticket_finished") != nil {
-		h.force()
+		h.lose(errForced)
 		return h.Err()
 	}
 	return err
@@ -104,7 +136,8 @@ func (h *Hold) writeWhileValid(ctx context.Context, path string, content fields)
 // A leaseContext reads the clock at each question. After a pause of the process, a timer may fire too late.
 type leaseContext struct {
 	context.Context
-	check func()
+	check  func()
+	grants []*Grant
 }
 
 func (c leaseContext) Done() <-chan struct{} {
@@ -119,6 +152,8 @@ func (c leaseContext) Err() error {
 
 // Value is how older releases of [context.Cause] ask.
 func (c leaseContext) Value(key any) any {
-	c.check()
+	if c.check(); key == (grantsKey{}) {
+		return c.grants
+	}
 	return c.Context.Value(key)
 }

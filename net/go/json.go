@@ -2,6 +2,7 @@ package palisade
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -19,7 +20,7 @@ type fields struct {
 	err  error
 }
 
-// with adds a string, a bool or an integer.
+// with adds a string, a bool, an integer or a list of objects.
 func (f fields) with(name string, content any) fields {
 	if f.text == nil {
 		f.text = make([]byte, 0, 96)
@@ -39,6 +40,13 @@ func (f fields) with(name string, content any) fields {
 		f.text = strconv.AppendInt(f.text, v, 10)
 	case uint64:
 		f.text = strconv.AppendUint(f.text, v, 10)
+	case []fields:
+		f.text = append(f.text, '[')
+		for _, object := range v {
+			f.text = append(closeWith(append(append(f.text, '{'), object.text...), '}'), ',')
+			f.err = cmp.Or(f.err, object.err)
+		}
+		f.text = closeWith(f.text, ']')
 	default:
 		panic("palisade: the field " + name + " has no JSON form")
 	}

@@ -3,6 +3,7 @@ package palisade
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 // LockOptions say what a lock is for. Set either Resource or Advisory.
@@ -16,6 +17,12 @@ type LockOptions struct {
 	// Of asks for any free one of so many places of the pool with this key. A pool that exists keeps its size: if that
 	// is another, a warning goes to [Config.Logger].
 	Of int
+	// MaxHold is the longest hold, counted from the grant. After it the lock is lost: its context ends, and then the
+	// key is released. The default is no limit.
+	MaxHold time.Duration
+	// Reentrant returns the same grant again if the call's context is derived from the context of a lock on this key.
+	// The outermost lock releases the key, and only its MaxHold counts.
+	Reentrant bool
 }
 
 // A Lock is held until Unlock, or until it is lost.
@@ -27,7 +34,7 @@ type Lock struct {
 
 // Lock waits in the key's queue until the lock is granted or ctx ends. If its deadline passes while another holds the
 // key, the error is a [*BusyError]. Once the cluster has answered this client, no outage ends the wait. Like a
-// [sync.Mutex], a lock is not re-entrant.
+// [sync.Mutex], a lock is not re-entrant, unless you set [LockOptions.Reentrant].
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
 	return c.lock(ctx, key, options, true)
 }
@@ -40,6 +47,14 @@ func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (
 func (c *Client) lock(ctx context.Context, key string, options LockOptions, queues bool) (*Lock, error) {
 	if options.Advisory == (options.Resource != "") {
 		return nil, errors.New("palisade: set either Resource, to name what the lock protects, or Advisory")
+	}
+	if err := checkMaxHold(options.MaxHold); err != nil {
+		return nil, err
+	}
+	if options.Reentrant {
+		if inner, err := c.reenter(ctx, key, options); inner != nil || err != nil {
+			return inner, err
+		}
 	}
 	w := wish{path: "/v1/locks/acquire", key: key, queues: queues, isShared: options.Shared, isPool: options.Of != 0}
 	if options.Advisory {
@@ -61,6 +76,8 @@ func (c *Client) lock(ctx context.Context, key string, options LockOptions, queu
 		c.proxies.output().WarnContext(ctx, "palisade: the pool has another size",
 			"key", key, "size", grant.poolSize, "of", options.Of)
 	}
+	grant.options = &options
+	c.limitHolds(options.MaxHold, nil, grant.Hold)
 	return &Lock{grant, grant.place}, nil
 }
 
@@ -75,8 +92,17 @@ type Leadership struct{ *Grant }
 
 // Campaign waits until this client leads the election or ctx ends. Others read the value with [Reader.Leader].
 func (c *Client) Campaign(ctx context.Context, key, value string) (*Leadership, error) {
+	return c.campaign(ctx, key, value, true)
+}
+
+// TryCampaign is Campaign, but returns a [*BusyError] if the election has a leader.
+func (c *Client) TryCampaign(ctx context.Context, key, value string) (*Leadership, error) {
+	return c.campaign(ctx, key, value, false)
+}
+
+func (c *Client) campaign(ctx context.Context, key, value string, queues bool) (*Leadership, error) {
 	content := fields{}.withValue(value)
-	grant, err := c.obtain(ctx, wish{path: "/v1/elections/campaign", key: key, fields: content, queues: true})
+	grant, err := c.obtain(ctx, wish{path: "/v1/elections/campaign", key: key, fields: content, queues: queues})
 	if err != nil {
 		return nil, err
 	}

@@ -66,7 +66,7 @@ func TestTheManualsProgramInstallsIntoAnEmptyProject(t *testing.T) {
 func TestTheManualsExamplesRun(t *testing.T) {
 	needCluster(t)
 	source := `package main
-		import ("context"; "errors"; "fmt"; "strconv"; "palisade.invalid/palisade")
+		import ("context"; "errors"; "fmt"; "strconv"; "time"; "palisade.invalid/palisade")
 		func work(ctx context.Context, fence string) error { fmt.Println("work", fence); return ctx.Err() }
 		func must(err error) { if err != nil { panic(err) } }
 		func main() {
@@ -75,11 +75,26 @@ func TestTheManualsExamplesRun(t *testing.T) {
 			must(err)
 			defer client.Close()
 	`
-	for _, example := range blocks(t, "go")[1:] {
-		source += "must(func() error {\n" + example + "return nil }())\n"
+	for _, example := range blocks(t, "go") {
+		if !strings.HasPrefix(example, "package ") {
+			source += "must(func() error {\n" + example + "return nil }())\n"
+		}
 	}
-	output := shell(t, project(t, source+"}"), blocks(t, "sh")[0]+"go run .")
-	for _, line := range []string{"work scheduler@", "api/host-1:10.0.0.7:80", "ran here:"} {
+	app := project(t, source+"}")
+	output := shell(t, app, blocks(t, "sh")[0]+"go run .")
+	for _, line := range []string{
+		"imports so far:", "work account/7@", "work bill/acme@", "work scheduler@", "api/host-1:10.0.0.7:80", "ran here:",
+	} {
 		equal(t, strings.Count(output, line), 1)
 	}
+
+	t.Run("and its test", func(t *testing.T) {
+		if os.Getenv("PALISADE_BIN") == "" {
+			fmt.Println("SKIPPED", t.Name()+": PALISADE_BIN names no program")
+			t.SkipNow()
+		}
+		examples := blocks(t, "go")
+		check(t, os.WriteFile(filepath.Join(app, "main_test.go"), []byte(examples[len(examples)-1]), 0o600))
+		has(t, shell(t, app, "go test -vet=off -v"), "--- PASS")
+	})
 }

@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// How long a call waits for the cluster to hear that its work is over, after its context has ended.
+const grace = 2 * time.Second
+
 // A Job names a piece of work that runs once, however many hosts ask.
 type Job struct {
 	Key string
@@ -47,14 +50,8 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 		return false, err
 	}
 	callers := ctx
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(ErrReleased)
-	check := func() {
-		if err := grant.Err(); err != nil {
-			cancel(err)
-		}
-	}
-	defer context.AfterFunc(grant.ctx, check)()
+	ctx, cancel := grant.under(ctx)
+	defer cancel()
 
 	status := 1
 	defer func() {
@@ -63,7 +60,7 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 			err = errors.Join(err, unrecorded)
 		}
 	}()
-	if err = work(leaseContext{ctx, check}, &Run{grant, slot}); err == nil {
+	if err = work(ctx, &Run{grant, slot}); err == nil {
 		status = 0
 	}
 	return true, err
@@ -132,7 +129,6 @@ func (e *givenUp) Unwrap() error { return ErrGivenUp }
 
 // record waits for the result of a run to be recorded, but not for much longer than ctx lasts.
 func (c *Client) record(ctx context.Context, g *Grant, status int, stopped bool) error {
-	const grace = 2 * time.Second
 	c.mu.Lock()
 	var t *task
 	t = c.start(func() error {

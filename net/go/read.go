@@ -67,7 +67,7 @@ type Leader struct {
 	Value     string `json:"value"`
 }
 
-// An Item is an ephemeral key.
+// An Item is a lasting or an ephemeral key.
 type Item struct {
 	AsOf
 	Key       string `json:"key"`
@@ -76,6 +76,8 @@ type Item struct {
 	Owner     string `json:"owner"`
 	Created   uint64 `json:"created,string"`  // A revision.
 	Modified  uint64 `json:"modified,string"` // A revision.
+	// Lasting says that the key outlives sessions. Its Owner is then that of its last writer.
+	Lasting bool `json:"lasting"`
 }
 
 // A Note is what the holder with this epoch has left.
@@ -123,6 +125,12 @@ func (r Reader) Describe(ctx context.Context, key string) (Description, error) {
 	return read[Description](ctx, r, keyed("/v1/locks/describe", key))
 }
 
+// IsLocked tells whether anybody holds the key.
+func (r Reader) IsLocked(ctx context.Context, key string) (bool, error) {
+	state, err := r.Describe(ctx, key)
+	return state.Holding > 0, err
+}
+
 // Leader returns the leader of an election, or [ErrNotFound].
 func (r Reader) Leader(ctx context.Context, key string) (Leader, error) {
 	answer, err := read[struct {
@@ -140,14 +148,14 @@ func (r Reader) Leader(ctx context.Context, key string) (Leader, error) {
 	return leader, nil
 }
 
-// Get returns an ephemeral key, or [ErrNotFound].
+// Get returns a lasting or an ephemeral key, or [ErrNotFound].
 func (r Reader) Get(ctx context.Context, key string) (Item, error) {
 	answer, err := read[struct {
 		AsOf
 		Found *wireItem `json:"item"`
 	}](ctx, r, keyed("/v1/keys/get", key))
 	if err != nil || answer.Found == nil {
-		return Item{AsOf: answer.AsOf}, notFound(err, "ephemeral key", key)
+		return Item{AsOf: answer.AsOf}, notFound(err, "key", key)
 	}
 	return answer.Found.public(answer.AsOf), nil
 }
@@ -165,7 +173,7 @@ func (r Reader) Note(ctx context.Context, key string) (Note, error) {
 	return answer.Found.public(), nil
 }
 
-// List yields the ephemeral keys with a prefix, in order. Each 1,000 of them are a read of their own.
+// List yields the lasting and ephemeral keys with a prefix, in order. Each 1,000 of them are a read of their own.
 func (r Reader) List(ctx context.Context, prefix string) iter.Seq2[Item, error] {
 	content := fields{}.with("prefix", prefix)
 	list := request{path: "/v1/keys/list", fields: content, key: cmp.Or(prefix, anyKey), isList: true}

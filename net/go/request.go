@@ -18,6 +18,7 @@ const (
 	tiePath     = "/v1/sessions/tie"
 	releasePath = "/v1/release"
 	oncePath    = "/v1/jobs/once"
+	writePath   = "/v1/keys/write"
 	batchPath   = "/v1/batch"
 	waitPath    = "/v1/wait"
 	watchPath   = "/v1/watch"
@@ -145,5 +146,10 @@ func (r *request) isSettledBy(err error) bool {
 		return true
 	}
 	var no *refusal
-	return errors.As(err, &no) && no.isFinal() && (!r.insists || no.Status == http.StatusGone)
+	if !errors.As(err, &no) {
+		return false
+	}
+	// An upgrade may be days away, so the caller has to know.
+	isTooOld := r.path == writePath && no.Code == "not_yet"
+	return isTooOld || (no.isFinal() && (!r.insists || no.Status == http.StatusGone))
 }

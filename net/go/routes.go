@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -67,7 +66,7 @@ type route struct {
 }
 
 func newProxies(config Config) (*proxies, error) {
-	urls := trim(cmp.Or(config.URL, os.Getenv("PALISADE_URL")))
+	urls := trim(cmp.Or(config.URL, config.getenv("PALISADE_URL")))
 	ps := &proxies{
 		isDefault: urls == "",
 		logger:    config.Logger,
@@ -79,7 +78,7 @@ func newProxies(config Config) (*proxies, error) {
 	if err != nil {
 		return nil, err
 	}
-	if ps.cluster, err = parsePin(cmp.Or(trim(config.ClusterID), trim(os.Getenv("PALISADE_CLUSTER_ID")))); err != nil {
+	if ps.cluster, err = parsePin(cmp.Or(trim(config.ClusterID), trim(config.getenv("PALISADE_CLUSTER_ID")))); err != nil {
 		return nil, err
 	}
 	if ps.token, err = newToken(config); err != nil {

@@ -36,6 +36,7 @@ type session struct {
 	renewed time.Duration // When the latest renewal was sent that has succeeded, or the first attempt of the open.
 	claims  map[uint64]*claim
 	keys    map[string]*Registration
+	strays  []*task // The releases of writes that were given up, and may still take effect.
 }
 
 func newSession(c *Client, f *family, in *lane, key string) *session {

@@ -47,7 +47,7 @@ func (s *session) lose(ticket uint64) {
 		c = &claim{}
 		s.record(c, ticket, "")
 	}
-	c.force()
+	c.lose(errForced)
 }
 
 // forget drops a claim whose ticket is finished.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"time"
 )
 
@@ -58,7 +57,9 @@ type Event struct {
 	// Coalesced says that the watch was far behind, and older changes of the key were left out.
 	Coalesced bool `json:"coalesced"`
 
-	hasNext bool
+	hasNext bool // A further event has arrived already.
+	hasID   bool // It completes its revision.
+	isFirst bool // Of its stream.
 }
 
 // Watch yields the present state and then every change. It resumes by itself when a stream breaks, and may then repeat
@@ -74,36 +75,6 @@ func (c *Client) Watch(ctx context.Context, selector Selector) iter.Seq2[Event, 
 	}
 }
 
-// Follow yields the ephemeral keys with a prefix and their values: at once, and again when they have changed. Each map
-// is yours to keep. Changes that arrive together give one map. It ends as [Client.Watch] does.
-func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[map[string]string, error] {
-	return func(yield func(map[string]string, error) bool) {
-		members, isWhole, isNew := map[string]string{}, false, false
-		for event, err := range c.Watch(ctx, Selector{Prefix: prefix}) {
-			switch {
-			case err != nil:
-				yield(nil, err)
-				return
-			case event.Kind == Listing:
-				members, isWhole = map[string]string{}, false
-			case event.Kind == Listed:
-				isWhole, isNew = true, true
-			case event.Space != "ephemeral":
-			case event.What == "stands" || event.What == "put":
-				members[event.Key], isNew = event.Value, true
-			case event.What == "deleted" || event.What == "vanished":
-				delete(members, event.Key)
-				isNew = true
-			}
-			if isWhole && isNew && !event.hasNext {
-				if isNew = false; !yield(maps.Clone(members), nil) {
-					return
-				}
-			}
-		}
-	}
-}
-
 var errEnough = errors.New("the loop over the watch has ended")
 
 // A watch is what outlasts its streams.
@@ -113,6 +84,7 @@ type watch struct {
 	cursor    string
 	isListing bool
 	hasPast   bool // Whether a listing would replace something.
+	isFresh   bool // The present stream has yielded nothing yet.
 	events    int
 }
 
@@ -167,6 +139,7 @@ func (w *watch) stream(ctx context.Context, ps *proxies) (*route, error) {
 		return nil, err
 	}
 	events := answer.result.(*stream)
+	w.isFresh = true
 	context.AfterFunc(ctx, events.from.cancel)
 	silence := time.AfterFunc(silenceMax, func() { cancel(errNoAnswer) })
 	defer silence.Stop()
@@ -202,6 +175,7 @@ func (w *watch) deliver(m message, hasNext bool) error {
 	}
 	event := wire.Event
 	event.Kind, event.Value, event.hasNext = EventKind(m.name), event.Value+string(wire.Hex), hasNext
+	event.hasID, event.isFirst, w.isFresh = m.id != "", w.isFresh, false
 	switch event.Kind {
 	case Listing:
 		event.Missed = w.hasPast || wire.Why != "asked"

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,7 +31,7 @@ type command struct {
 	Shared    bool              `json:"shared"`
 	Of        int               `json:"of"`
 	TimeoutMs *int64            `json:"timeout_ms"`
-	Value     string            `json:"value"`
+	Value     *string           `json:"value"`
 	Slot      string            `json:"slot"`
 	Schedule  string            `json:"schedule"`
 	Zone      string            `json:"zone"`
@@ -40,6 +41,23 @@ type command struct {
 	Tries     uint16            `json:"tries"`
 	Prefix    string            `json:"prefix"`
 	Equal     map[string]string `json:"equal"`
+
+	Set        map[string]string `json:"set"`
+	Delete     []string          `json:"delete"`
+	IfRevision map[string]string `json:"if_revision"`
+	IfHeld     string            `json:"if_held"`
+	IfFence    string            `json:"if_fence"`
+	Times      int               `json:"times"`
+	Keys       []string          `json:"keys"`
+	MaxHoldMs  int64             `json:"max_hold_ms"`
+}
+
+// value is empty if the command has none.
+func (c command) value() string {
+	if c.Value == nil {
+		return ""
+	}
+	return *c.Value
 }
 
 type result map[string]any
@@ -49,15 +67,19 @@ type thing struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	settled chan struct{} // Closed when the next fields are set.
-	hold    *palisade.Hold
+	hold    hold
+	grant   *palisade.Grant
 	release func(context.Context) error
 	setNote func(context.Context, string) error
 	publish func(context.Context, string) error
 
-	mu      sync.Mutex
-	members map[string]string
-	broken  error
-	changed chan struct{}
+	stream
+}
+
+// A hold is one key or several.
+type hold interface {
+	Context() context.Context
+	Remaining() time.Duration
 }
 
 type driver struct {
@@ -93,14 +115,18 @@ func (d *driver) start(c command) {
 		d.client, err = palisade.New(palisade.Config{TTL: ttl, Owner: c.Owner, Tied: c.Tied, ClusterID: c.ClusterID})
 		d.answer(c, nil, err)
 		return
-	case "lock", "elect", "put", "follow":
-		t := &thing{settled: make(chan struct{}), changed: make(chan struct{})}
+	case "lock", "lock_all", "elect", "put", "follow", "lead", "observe":
+		t := &thing{settled: make(chan struct{}), stream: stream{changed: make(chan struct{})}}
+		if c.Op == "lead" {
+			t.loopEnded = make(chan struct{})
+		}
 		t.ctx, t.cancel = context.WithCancel(context.Background())
 		d.things[c.Name] = t
 	}
-	client, t := d.client, d.things[c.Name]
-	if client == nil || (t == nil && c.Name != "") {
-		d.answer(c, nil, fmt.Errorf("there is no client, or nothing has the name %q", c.Name))
+	name := cmp.Or(c.Name, c.IfHeld)
+	client, t := d.client, d.things[name]
+	if client == nil || (t == nil && name != "") {
+		d.answer(c, nil, fmt.Errorf("there is no client, or nothing has the name %q", name))
 		return
 	}
 	go func() {
@@ -128,6 +154,8 @@ func kind(err error) string {
 		return "busy"
 	case errors.Is(err, palisade.ErrLost):
 		return "lost"
+	case errors.Is(err, palisade.ErrConflict):
+		return "conflict"
 	case errors.Is(err, context.Canceled):
 		return "cancelled"
 	case errors.Is(err, palisade.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
@@ -143,12 +171,33 @@ func kind(err error) string {
 func run(client *palisade.Client, t *thing, c command) (result, error) {
 	ctx := context.Background()
 	switch c.Op {
-	case "lock", "elect", "put":
+	case "lock", "lock_all", "elect", "put":
 		defer close(t.settled)
 		return t.acquire(client, c)
 	case "cancel":
-		t.cancel()
+		if t.cancel(); t.loopEnded != nil {
+			<-t.loopEnded
+		}
 		return nil, nil
+	case "write":
+		return write(client, t, c)
+	case "item":
+		return item(client, c.Key)
+	case "increment":
+		return increment(client, c)
+	case "is_locked":
+		locked, err := client.IsLocked(ctx, c.Key)
+		return result{"locked": locked}, err
+	case "lead":
+		go t.lead(client, c)
+		return nil, nil
+	case "led":
+		return t.awaitLed(c.Times)
+	case "observe":
+		go t.observe(client, c.Key)
+		return nil, nil
+	case "observed":
+		return nil, t.awaitLeader(c.Value)
 	case "leader":
 		leader, err := client.Leader(ctx, c.Key)
 		return value(leader.Value, err)
@@ -200,9 +249,10 @@ func once(client *palisade.Client, c command) (result, error) {
 }
 
 func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
-	ctx, take := t.ctx, client.Lock
+	ctx, take, takeAll := t.ctx, client.Lock, client.LockAll
+	maxHold := time.Duration(c.MaxHoldMs) * time.Millisecond
 	if c.TimeoutMs != nil && *c.TimeoutMs == 0 {
-		take = client.TryLock
+		take, takeAll = client.TryLock, client.TryLockAll
 	} else if c.TimeoutMs != nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(*c.TimeoutMs)*time.Millisecond)
@@ -212,19 +262,35 @@ func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
 	r := result{"note": nil, "place": nil}
 	switch c.Op {
 	case "put":
-		registration, err := client.Register(ctx, c.Key, c.Value)
+		registration, err := client.Register(ctx, c.Key, c.value())
 		if err == nil {
 			t.hold, t.release, t.publish = registration.Hold, registration.Delete, registration.Set
 		}
 		return nil, err
+	case "lock_all":
+		set := palisade.LockSet{Resources: map[string]string{}, Shared: c.Shared, MaxHold: maxHold}
+		for _, key := range c.Keys {
+			set.Resources[key] = "test://" + key
+		}
+		locks, err := takeAll(ctx, set)
+		if err != nil {
+			return nil, err
+		}
+		fences := map[string]string{}
+		for key, lock := range locks.ByKey {
+			fences[key] = lock.Fence
+		}
+		t.hold, t.release = locks, locks.Unlock
+		return result{"fences": fences}, nil
 	case "elect":
-		leadership, err := client.Campaign(ctx, c.Key, c.Value)
+		leadership, err := client.Campaign(ctx, c.Key, c.value())
 		if err != nil {
 			return nil, err
 		}
 		grant, t.release, t.publish = leadership.Grant, leadership.Resign, leadership.Proclaim
 	default:
-		lock, err := take(ctx, c.Key, palisade.LockOptions{Resource: "test://" + c.Key, Shared: c.Shared, Of: c.Of})
+		options := palisade.LockOptions{Resource: "test://" + c.Key, Shared: c.Shared, Of: c.Of, MaxHold: maxHold}
+		lock, err := take(ctx, c.Key, options)
 		if err != nil {
 			return nil, err
 		}
@@ -233,7 +299,7 @@ func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
 			r["place"] = lock.Place
 		}
 	}
-	t.hold, t.setNote = grant.Hold, grant.SetNote
+	t.hold, t.grant, t.setNote = grant.Hold, grant, grant.SetNote
 	r["fence"], r["epoch"] = grant.Fence, strconv.FormatUint(grant.Epoch, 10)
 	if grant.Note != "" {
 		r["note"] = grant.Note
@@ -257,30 +323,9 @@ func (t *thing) use(c command) (result, error) {
 	case c.Op == "release":
 		return nil, t.release(ctx)
 	case c.Op == "set_note" && t.setNote != nil:
-		return nil, t.setNote(ctx, c.Value)
+		return nil, t.setNote(ctx, c.value())
 	case c.Op == "proclaim" && t.publish != nil:
-		return nil, t.publish(ctx, c.Value)
+		return nil, t.publish(ctx, c.value())
 	}
 	return nil, fmt.Errorf("%q holds nothing that can %s", c.Name, c.Op)
-}
-
-func (t *thing) follow(client *palisade.Client, prefix string) {
-	for members, err := range client.Follow(t.ctx, prefix) {
-		t.mu.Lock()
-		close(t.changed)
-		t.members, t.broken, t.changed = members, err, make(chan struct{})
-		t.mu.Unlock()
-	}
-}
-
-func (t *thing) awaitMembers(want map[string]string) error {
-	for {
-		t.mu.Lock()
-		members, err, changed := t.members, t.broken, t.changed
-		t.mu.Unlock()
-		if err != nil || (members != nil && maps.Equal(members, want)) {
-			return err
-		}
-		<-changed
-	}
 }

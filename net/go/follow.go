@@ -1,0 +1,107 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"maps"
+)
+
+// Follow yields the lasting and ephemeral keys with a prefix and their values: at once, and again when they have
+// changed. Each map is yours to keep. Changes that arrive together give one map, and no map shows half of a write. It
+// ends as [Client.Watch] does.
+func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[map[string]string, error] {
+	return func(yield func(map[string]string, error) bool) {
+		members, isNew := map[string]string{}, false
+		apply := func(event Event) {
+			switch {
+			case event.Kind == Listing:
+				members, isNew = map[string]string{}, true
+			case event.Space != "ephemeral" && event.Space != "lasting":
+			case event.What == "stands" || event.What == "put":
+				members[event.Key], isNew = event.Value, true
+			case event.What == "deleted" || event.What == "vanished":
+				delete(members, event.Key)
+				isNew = true
+			}
+		}
+		for hasNext, err := range c.revisions(ctx, Selector{Prefix: prefix}, apply) {
+			if err != nil {
+				yield(nil, err)
+			} else if isNew && !hasNext {
+				if isNew = false; !yield(maps.Clone(members), nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Observe yields the leader of an election, or nil if there is none: at once, and again when another leads or the
+// leader's value changes. Like a stale read, it may be behind. It ends as [Client.Watch] does.
+func (c *Client) Observe(ctx context.Context, key string) iter.Seq2[*Leader, error] {
+	return func(yield func(*Leader, error) bool) {
+		if key == "" {
+			yield(nil, errors.New("palisade: the key is empty: name the election to observe"))
+			return
+		}
+		var present, shown Leader // With epoch 0 there is no leader.
+		apply := func(event Event) {
+			switch {
+			case event.Kind == Listing:
+				present = Leader{}
+			case event.Space != "lock":
+			case event.What == "leads" || event.What == "elected" || event.What == "proclaimed":
+				present = Leader{AsOf{Stale, event.Revision}, event.SessionID, event.Owner, event.Epoch, event.Value}
+			case event.What == "released" && event.Epoch == present.Epoch:
+				present = Leader{}
+			}
+		}
+		isFirst := true
+		for _, err := range c.revisions(ctx, Selector{Key: key}, apply) {
+			if err != nil {
+				yield(nil, err)
+			} else if isFirst || present.Epoch != shown.Epoch || present.Value != shown.Value {
+				var leader *Leader
+				if isFirst, shown = false, present; present.Epoch != 0 {
+					leader = new(Leader)
+					*leader = present
+				}
+				if !yield(leader, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// revisions passes the events of a watch to apply, and yields whenever they add up to a state that the cluster has had.
+// It yields whether a further event has arrived already. An error is the last that it yields.
+func (c *Client) revisions(ctx context.Context, selector Selector, apply func(Event)) iter.Seq2[bool, error] {
+	return func(yield func(bool, error) bool) {
+		var pending []Event
+		isListing := false
+		for event, err := range c.Watch(ctx, selector) {
+			if err != nil {
+				yield(false, err)
+				return
+			}
+			// A stream that has broken within a revision begins with that revision again.
+			if event.isFirst || event.Kind == Listing {
+				pending = nil
+			}
+			pending = append(pending, event)
+			isListing = (isListing || event.Kind == Listing) && event.Kind != Listed
+			if isListing || event.hasID || event.Kind == Listed {
+				for _, event := range pending {
+					apply(event)
+				}
+				pending = pending[:0]
+			}
+			// Also within a revision: the state before it may have been held back for this event.
+			if !isListing && !yield(event.hasNext, nil) {
+				return
+			}
+		}
+	}
+}

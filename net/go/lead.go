@@ -1,0 +1,127 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+// A Candidate says what [Client.Lead] campaigns for, and what it does as the leader.
+type Candidate struct {
+	// Key names the election. Others read Value while this candidate leads.
+	Key, Value string
+	// OnElected does the leader's work. Its context ends with the leadership, and with the context of Lead.
+	OnElected func(context.Context, *Leadership) error
+	// OnLost, if set, is called after OnElected has returned from a leadership that was lost. Its argument matches
+	// [ErrLost], and also the error of OnElected, if there was one.
+	OnLost func(error)
+	// OnLeader, if set, gets what [Client.Observe] yields. It is called in a goroutine of its own.
+	OnLeader func(*Leader)
+	// MaxHold is as in [LockOptions], for each leadership.
+	MaxHold time.Duration
+}
+
+// Lead campaigns, calls OnElected, resigns when that returns, and campaigns again. It waits out every outage, even if
+// the cluster has never answered.
+//
+// Lead returns when ctx ends, the client is closed, the cluster refuses the campaign, or OnElected returns an error
+// although its leadership was not lost. No callback is running by then. After ctx has ended, Lead waits for OnElected
+// to return, and then at most 2 s for the cluster to hear of the resignation.
+func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
+	if candidate.OnElected == nil {
+		return errors.New("palisade: OnElected is nil: give the function that does the leader's work")
+	}
+	if err := checkMaxHold(candidate.MaxHold); err != nil {
+		return err
+	}
+	var observer sync.WaitGroup
+	defer observer.Wait()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	if candidate.OnLeader != nil {
+		observer.Add(1)
+		go func() {
+			defer observer.Done()
+			stop(c.outlast(ctx, candidate.Key, func() error { return c.report(ctx, candidate) }))
+		}()
+	}
+	for ctx.Err() == nil {
+		var leadership *Leadership
+		err := c.outlast(ctx, candidate.Key, func() (err error) {
+			leadership, err = c.Campaign(ctx, candidate.Key, candidate.Value)
+			return err
+		})
+		if err == nil {
+			err = c.serve(ctx, candidate, leadership)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// outlast calls attempt again for as long as the cluster is unavailable.
+func (c *Client) outlast(ctx context.Context, key string, attempt func() error) error {
+	for round := 0; ; round++ {
+		err := attempt()
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return context.Cause(ctx)
+		case !errors.Is(err, ErrUnavailable):
+			return err
+		case round == 0:
+			c.proxies.log(slog.LevelWarn, "cannot reach the election, retrying", "key", key, "error", err)
+		}
+		pause(ctx, round)
+	}
+}
+
+// report passes the leaders to OnLeader, and returns why it has stopped.
+func (c *Client) report(ctx context.Context, candidate Candidate) error {
+	for leader, err := range c.Observe(ctx, candidate.Key) {
+		if err != nil {
+			return err
+		}
+		candidate.OnLeader(leader)
+	}
+	return nil
+}
+
+// serve does the work of one leadership. It returns an error if Lead has to end.
+func (c *Client) serve(ctx context.Context, candidate Candidate, leadership *Leadership) error {
+	c.limitHolds(candidate.MaxHold, nil, leadership.Hold)
+	err := func() error {
+		leading, cancel := leadership.under(ctx)
+		defer cancel()
+		defer c.resign(ctx, leadership)
+		return candidate.OnElected(leading, leadership)
+	}()
+	ended := leadership.Err()
+	switch {
+	case errors.Is(ended, ErrLost):
+		if !errors.Is(err, ended) {
+			err = errors.Join(ended, err)
+		}
+		if candidate.OnLost != nil {
+			candidate.OnLost(err)
+		}
+		return nil
+	case errors.Is(ended, ErrClosed):
+		return ended
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// resign waits for the release, but not for much longer than ctx lasts.
+func (c *Client) resign(ctx context.Context, leadership *Leadership) {
+	if _ = leadership.Resign(ctx); ctx.Err() != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), grace)
+		defer cancel()
+		_ = leadership.Resign(ctx)
+	}
+}

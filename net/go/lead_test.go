@@ -1,0 +1,141 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestObserveYieldsEachLeaderOnce(t *testing.T) {
+	client, key := cluster(t)
+	next, stop := iter.Pull2(client.Observe(background, key))
+	defer stop()
+	sees := func(value string, leadership *Leadership) {
+		t.Helper()
+		leader, err, _ := next()
+		check(t, err)
+		if equal(t, leader == nil, leadership == nil); leader != nil {
+			equal(t, leader.Value, value)
+			equal(t, leader.Epoch, leadership.Epoch)
+			equal(t, leader.Owner, client.owner)
+		}
+	}
+	sees("", nil)
+	first, err := client.TryCampaign(background, key, "a")
+	check(t, err)
+	sees("a", first)
+	_, err = client.TryCampaign(background, key, "b")
+	is(t, err, ErrBusy)
+	check(t, first.Proclaim(background, "a"))
+	check(t, first.SetNote(background, "n"))
+	check(t, first.Proclaim(background, "b"))
+	sees("b", first)
+
+	elected := make(chan *Leadership)
+	go func() {
+		leadership, _ := client.Campaign(background, key, "b")
+		elected <- leadership
+	}()
+	awaitWaiters(t, client, key, 1)
+	check(t, first.Resign(background))
+	second := <-elected
+	sees("b", second)
+	check(t, second.Resign(background))
+	sees("", nil)
+}
+
+func TestLeadCampaignsAgainAfterAReturnAndAfterALoss(t *testing.T) {
+	client, key := cluster(t)
+	failure, seen := errors.New("failure"), make(chan struct{})
+	var epochs []uint64
+	var losses []error
+	var hasSeen bool
+	err := client.Lead(background, Candidate{
+		Key: key, Value: "me",
+		OnElected: func(ctx context.Context, leadership *Leadership) error {
+			switch epochs = append(epochs, leadership.Epoch); len(epochs) {
+			case 1:
+				<-seen
+				return nil
+			case 2:
+				leadership.session.lose(leadership.ticket)
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			return failure
+		},
+		OnLost: func(err error) { losses = append(losses, err) },
+		OnLeader: func(leader *Leader) {
+			if leader != nil && leader.Value == "me" && !hasSeen {
+				hasSeen = true
+				close(seen)
+			}
+		},
+	})
+	equal(t, err, failure)
+	equal(t, len(epochs) == 3 && epochs[0] < epochs[1] && epochs[1] < epochs[2], true)
+	equal(t, len(losses), 1)
+	is(t, losses[0], ErrLost, context.Canceled)
+	equal(t, isLocked(t, client, key), false)
+}
+
+func TestCandidatesWorkOneAtATimeUntilTheyAreCancelled(t *testing.T) {
+	client, key := cluster(t)
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	var working, terms atomic.Int32
+	work := func(ctx context.Context, leadership *Leadership) error {
+		defer working.Add(-1)
+		if working.Add(1) != 1 {
+			t.Error("two candidates work")
+		}
+		if terms.Add(1) == 9 {
+			cancel()
+			// A cancelled leader leads until its work has returned.
+			return leadership.Proclaim(background, "stopping")
+		}
+		return leadership.Proclaim(ctx, "working")
+	}
+	together(t, 3, func(int) error {
+		if err := client.Lead(ctx, Candidate{Key: key, OnElected: work}); err != context.Canceled {
+			return errors.Join(errors.New("not cancelled"), err)
+		}
+		return nil
+	})
+	until(func() bool { return !isLocked(t, client, key) })
+}
+
+func TestLeadEndsAtARefusalAndAtClose(t *testing.T) {
+	client, key := cluster(t)
+	candidate := Candidate{Key: key, MaxHold: time.Millisecond}
+	says(t, client.Lead(background, candidate), "OnElected is nil")
+	candidate.OnElected = func(ctx context.Context, _ *Leadership) error {
+		<-ctx.Done()
+		return nil
+	}
+	lock(t, client, key)
+	says(t, client.Lead(background, candidate), "class_mismatch")
+
+	candidate.Key, candidate.OnLost = key+"/election", func(err error) {
+		says(t, err, "longest hold")
+		check(t, client.Close())
+	}
+	is(t, client.Lead(background, candidate), ErrClosed)
+}
+
+func TestLeadWaitsForAClusterThatHasNeverAnswered(t *testing.T) {
+	m := newMock(t)
+	m.always(respond(404, "not here yet"))
+	m.will("/v1/elections/campaign", respond(200, `{"state":"granted","ticket":1,"key":"k","fence":"k@1/1","epoch":"1"}`))
+	records, logger := newJournal()
+	go func() {
+		records.await("cannot reach the election")
+		m.always(usual)
+	}()
+	done := errors.New("done")
+	work := func(context.Context, *Leadership) error { return done }
+	equal(t, connect(t, Config{URL: m.URL, Logger: logger}).Lead(background, Candidate{Key: "k", OnElected: work}), done)
+}

@@ -1,0 +1,100 @@
+// Package palisadetest starts a real Palisade cluster of one node for a test.
+package palisadetest
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"palisade.invalid/palisade"
+)
+
+// How long the program may take to start or to stop before it is killed.
+const patience = time.Minute
+
+// A Cluster runs on free ports of loopback, and keeps its data in a temporary folder.
+type Cluster struct {
+	// URL is that of the HTTP API, as for PALISADE_URL.
+	URL string
+	// Endpoints are for the command line, as for PALISADE_ENDPOINTS.
+	Endpoints string
+	// Client is a client of the cluster, with the default settings.
+	Client *palisade.Client
+}
+
+// Start runs `palisade dev --temporary`, and returns when the cluster is ready. It takes the program from PALISADE_BIN,
+// or else from PATH, and fails the test if there is none. The cluster stops and deletes its data when the test ends, or
+// when the test's process dies.
+func Start(t testing.TB) *Cluster {
+	t.Helper()
+	cluster, stop, err := launch(cmp.Or(os.Getenv("PALISADE_BIN"), "palisade"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := stop(); err != nil {
+			t.Errorf("palisadetest: the cluster has failed: %v", err)
+		}
+	})
+	cluster.Client = cluster.NewClient(t, palisade.Config{})
+	return cluster
+}
+
+// NewClient returns a further client, which is closed when the test ends. It ignores the URL, the credentials and the
+// cluster ID of the environment, and config.URL.
+func (c *Cluster) NewClient(t testing.TB, config palisade.Config) *palisade.Client {
+	t.Helper()
+	config.URL, config.IgnoreEnvironment = c.URL, true
+	client, err := palisade.New(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+func launch(program string) (_ *Cluster, stop func() error, _ error) {
+	command := exec.Command(program, "dev", "--temporary")
+	// Settings for a real cluster must not reach this one.
+	command.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "PALISADE_") })
+	var log bytes.Buffer
+	command.Stderr, command.WaitDelay = &log, time.Second
+	stdin, err := command.StdinPipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	stdout, err := command.StdoutPipe()
+	if err == nil {
+		err = command.Start()
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("palisadetest: cannot run %s (%w): "+
+			"put `palisade` on PATH, or set PALISADE_BIN to the program", program, err)
+	}
+	kill := time.AfterFunc(patience, func() { _ = command.Process.Kill() })
+	stop = func() error {
+		kill.Reset(patience)
+		defer kill.Stop()
+		_ = stdin.Close()
+		if err := command.Wait(); err != nil {
+			return fmt.Errorf("%w\n%s", err, &log)
+		}
+		return nil
+	}
+	line, _ := bufio.NewReader(stdout).ReadBytes('\n')
+	kill.Stop()
+	var ready struct{ URL, Endpoints string }
+	if json.Unmarshal(line, &ready) != nil || ready.URL == "" {
+		return nil, nil, fmt.Errorf("palisadetest: `%s dev --temporary` did not start a cluster, and may be of an "+
+			"earlier release: %w", program, cmp.Or(stop(), fmt.Errorf("it printed %q", line)))
+	}
+	return &Cluster{URL: ready.URL, Endpoints: ready.Endpoints}, stop, nil
+}

@@ -1,0 +1,67 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// grantsKey asks a context for the grants of its caller: the one that the context belongs to, and those under whose
+// contexts that grant was acquired.
+type grantsKey struct{}
+
+func grantsOf(ctx context.Context) []*Grant {
+	grants, _ := ctx.Value(grantsKey{}).([]*Grant)
+	return grants
+}
+
+// validGrants returns a copy without the grants that have ended, so that a chain of locks does not grow.
+func validGrants(ctx context.Context) []*Grant {
+	return slices.DeleteFunc(slices.Clone(grantsOf(ctx)), func(g *Grant) bool { return g.Err() != nil })
+}
+
+// Holds tells whether ctx is derived from the context of a valid grant of the key, or of a grant that was acquired
+// under such a context. It sends no request.
+func (c *Client) Holds(ctx context.Context, key string) bool {
+	return slices.ContainsFunc(validGrants(ctx), func(g *Grant) bool { return g.Key == key && g.session.client == c })
+}
+
+// reenter returns a further level of a lock that the caller holds. It returns neither a lock nor an error if the caller
+// has to ask the cluster.
+func (c *Client) reenter(ctx context.Context, key string, options LockOptions) (*Lock, error) {
+	var lost error
+	for _, g := range grantsOf(ctx) {
+		if g.Key != key || g.session.client != c || g.options == nil {
+			continue
+		}
+		switch err, held := g.Err(), g.options; {
+		case errors.Is(err, ErrReleased):
+		case err != nil:
+			lost = err
+		case ctx.Err() != nil:
+			return nil, context.Cause(ctx)
+		case held.Shared && !options.Shared:
+			return nil, fmt.Errorf("palisade: cannot re-enter the shared lock %q as an exclusive one: "+
+				"take the outer lock exclusively", key)
+		case held.Resource != options.Resource || held.Of != options.Of:
+			return nil, fmt.Errorf("palisade: cannot re-enter %q with other options: "+
+				"give the same Resource, Advisory and Of as for the outer lock", key)
+		default:
+			return &Lock{g.inner(ctx), g.place}, nil
+		}
+	}
+	return nil, lost
+}
+
+// inner returns a copy of the grant that ends with it, and whose release frees nothing.
+func (g *Grant) inner(ctx context.Context) *Grant {
+	nothing := &task{done: make(chan struct{})}
+	close(nothing.done)
+	h := &Hold{session: g.session, key: g.key, writing: g.writing, outer: g.Hold, giveUp: func() *task { return nothing }}
+	h.ctx, h.end = context.WithCancelCause(g.ctx)
+	h.limit.Store(g.limit.Load())
+	inner := *g
+	inner.Hold, h.grants = h, validGrants(ctx)
+	return &inner
+}

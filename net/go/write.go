@@ -1,0 +1,229 @@
+package palisade
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+)
+
+// A Write changes 1 to 8 keys, all or none. It can have up to 8 guards. All its keys, and the key of its lock, must be
+// in one shard: give them the same {tag}. A value can be at most 16 KiB, and all keys and values at most 20,000 bytes.
+type Write struct {
+	// Set has the values of lasting keys, which outlive the session.
+	Set map[string]string
+	// Delete lists keys to remove. A missing key is not an error.
+	Delete []string
+	// Ephemeral has the values of keys that vanish with this client's session.
+	Ephemeral map[string]string
+	// IfRevision has the [Item.Modified] that each key must have, or 0 if the key must be absent.
+	IfRevision map[string]uint64
+	// IfHeld is a grant that must still be held.
+	IfHeld Held
+}
+
+// Held is a [*Lock], a [*Leadership], a [*Run], or the [Fence] of any client's grant.
+type Held interface {
+	// fence also returns the hold, if this process has it.
+	fence() (string, *Hold)
+}
+
+// A Fence is the text of a [Grant.Fence].
+type Fence string
+
+func (f Fence) fence() (string, *Hold) { return string(f), nil }
+
+func (g *Grant) fence() (string, *Hold) { return g.Fence, g.Hold }
+
+// Write makes all changes if all guards are true, and returns the revision that each set key now has.
+//
+// Nothing was changed if the error is a [*ConflictError], or matches [ErrLost] because the grant is not held. If the
+// write was sent and its answer is missing, the error matches [ErrUnavailable] and says that the write may have been
+// applied. The client never applies a write twice.
+func (c *Client) Write(ctx context.Context, w Write) (uint64, error) {
+	return c.write(ctx, w, nil)
+}
+
+// Write is [Client.Write], for as long as this grant is held.
+func (g *Grant) Write(ctx context.Context, w Write) (uint64, error) {
+	return g.session.client.write(ctx, w, []Held{g})
+}
+
+func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint64, err error) {
+	if w.IfHeld != nil {
+		held = append(held, w.IfHeld)
+	}
+	r, err := w.request(held)
+	if err = cmp.Or(err, checkHeld(held)); err != nil {
+		return 0, err
+	}
+	// Errors that inSession sees make it send the write again, so the outcome goes past it.
+	var outcome error
+	err = c.inSession(ctx, r.key, false, func(s *session) error {
+		if outcome = checkHeld(held); outcome != nil {
+			return nil
+		}
+		var mayRepeat bool
+		if revision, mayRepeat, outcome = s.change(ctx, r); mayRepeat {
+			return outcome
+		}
+		return nil
+	})
+	if err = cmp.Or(err, outcome); err != nil {
+		return 0, c.explain(err, held)
+	}
+	return revision, nil
+}
+
+// request puts the fences first, so that a lost grant is reported before a conflict.
+func (w Write) request(held []Held) (request, error) {
+	var guards, changes []fields
+	r := request{path: writePath}
+	for _, h := range held {
+		if h == nil {
+			return r, errors.New("palisade: IfHeld is nil: give a lock, a leadership, a run or a Fence")
+		}
+		fence, _ := h.fence()
+		guards = append(guards, fields{}.with("fence", fence))
+	}
+	for _, key := range slices.Sorted(maps.Keys(w.IfRevision)) {
+		guards = append(guards, fields{}.with("key", key).with("modified", strconv.FormatUint(w.IfRevision[key], 10)))
+	}
+	change := func(key string) fields {
+		r.key = cmp.Or(r.key, key)
+		return fields{}.with("key", key)
+	}
+	for _, key := range slices.Sorted(maps.Keys(w.Set)) {
+		changes = append(changes, change(key).withValue(w.Set[key]))
+	}
+	for _, key := range slices.Sorted(maps.Keys(w.Ephemeral)) {
+		changes = append(changes, change(key).withValue(w.Ephemeral[key]).with("ephemeral", true))
+	}
+	for _, key := range w.Delete {
+		changes = append(changes, change(key).with("delete", true))
+	}
+	if len(changes) == 0 {
+		return r, errors.New("palisade: the write changes nothing: give a key in Set, Delete or Ephemeral")
+	}
+	if len(guards) > 0 {
+		r.fields = r.fields.with("guards", guards)
+	}
+	r.fields = r.fields.with("changes", changes)
+	return r, r.fields.err
+}
+
+// checkHeld fails if the client knows that one of the grants has ended.
+func checkHeld(held []Held) error {
+	for _, h := range held {
+		if h == nil {
+			continue
+		}
+		fence, hold := h.fence()
+		if hold == nil {
+			continue
+		}
+		if err := hold.Err(); errors.Is(err, ErrReleased) {
+			return fmt.Errorf("%w: the grant %s has ended (%w)", ErrLost, fence, err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// change sends a write under a new ticket. It tells whether a write that has failed is known to have changed nothing,
+// and may be sent again.
+func (s *session) change(ctx context.Context, r request) (revision uint64, mayRepeat bool, err error) {
+	if err := s.awaitStrays(ctx); err != nil {
+		return 0, true, err
+	}
+	r.ticket = s.tickets.Add(1)
+	c := s.newCall(r)
+	answer, err := s.client.proxies.ask(ctx, s.ctx, s.lane, c)
+	no := answer.refusal
+	switch {
+	case err == nil:
+		return answer.result.(uint64), false, nil
+	case refused(err, "guard_failed") != nil:
+		return 0, false, err
+	case refused(err, "ticket_finished") != nil && no != nil:
+		if no.Outcome == "refused" || no.Outcome == "cancelled" {
+			return 0, true, err
+		}
+		return 0, false, mayBeApplied(ctx, errors.New("the cluster no longer knows its outcome"))
+	}
+	isRefused := errors.As(err, new(*refusal)) && !errors.Is(err, ErrLost)
+	isStray := !isRefused && c.flight.Load() != nil
+	release := s.client.start(func() error {
+		_, err := s.client.proxies.ask(context.Background(), s.ctx, s.lane, s.newRelease(r.ticket))
+		return err
+	})
+	if !isStray {
+		return 0, true, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.strays = append(s.strays, release)
+	return 0, false, mayBeApplied(ctx, err)
+}
+
+// awaitStrays waits until no write that was given up can arrive late, and undo the next one.
+func (s *session) awaitStrays(ctx context.Context) error {
+	s.mu.Lock()
+	s.strays = slices.DeleteFunc(s.strays, func(release *task) bool { return isClosed(release.done) })
+	strays := slices.Clone(s.strays)
+	s.mu.Unlock()
+	for _, release := range strays {
+		if err := s.client.proxies.await(ctx, release); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayBeApplied never matches [ErrLost], which would say that nothing was changed.
+func mayBeApplied(ctx context.Context, why error) error {
+	err := &unknownOutcome{why: why, matches: []error{ErrUnavailable}}
+	if ctx.Err() != nil {
+		err.matches = append(err.matches, ctx.Err())
+	}
+	if errors.Is(why, ErrClosed) {
+		err.matches = append(err.matches, ErrClosed)
+	}
+	return err
+}
+
+type unknownOutcome struct {
+	why     error
+	matches []error
+}
+
+func (e *unknownOutcome) Error() string {
+	return fmt.Sprintf("%v: the write may have been applied, so read the key before you retry (%v)", ErrUnavailable, e.why)
+}
+
+func (e *unknownOutcome) Unwrap() []error { return e.matches }
+
+// explain turns the refusal of a write into the error for the caller.
+func (c *Client) explain(err error, held []Held) error {
+	if refused(err, "no_route") != nil || refused(err, "not_yet") != nil {
+		return fmt.Errorf("%w. Lasting keys need nodes and proxies of this release: finish the upgrade", err)
+	}
+	failed := refused(err, "guard_failed")
+	if failed == nil {
+		return err
+	}
+	if failed.Guard < 0 || failed.Guard >= len(held) {
+		return &ConflictError{Key: failed.Key, Modified: failed.Modified}
+	}
+	fence, hold := held[failed.Guard].fence()
+	lost := fmt.Errorf("%w: the grant %s is no longer held", ErrLost, fence)
+	// The grant of another client may belong to another cluster.
+	if hold != nil && hold.session.client == c {
+		hold.lose(lost)
+	}
+	return lost
+}

@@ -1,0 +1,286 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+var written = respond(200, `{"revision":"58"}`)
+
+func finishedAs(outcome string) http.HandlerFunc {
+	return problem(409, "ticket_finished", `,"outcome":"`+outcome+`"`)
+}
+
+func isNot(t *testing.T, err, target error) {
+	t.Helper()
+	if errors.Is(err, target) {
+		t.Fatalf("%v matches %v", err, target)
+	}
+}
+
+// together runs so many goroutines, and fails if one of them does.
+func together(t *testing.T, count int, work func(int) error) {
+	t.Helper()
+	results := make(chan error)
+	for i := range count {
+		go func() { results <- work(i) }()
+	}
+	var err error
+	for range count {
+		err = errors.Join(err, <-results)
+	}
+	check(t, err)
+}
+
+func TestAWriteIsRetriedWithItsTicketUntilItHasARealAnswer(t *testing.T) {
+	m := newMock(t)
+	m.will(writePath, hangUp, respond(200, `{}`), respond(200, `{"revision":58}`), written)
+	revision, err := lock(t, connect(t, Config{URL: m.URL}), "k").Write(background, Write{
+		Set: map[string]string{"a": "\xff"}, Ephemeral: map[string]string{"m": ""}, Delete: []string{"b"},
+		IfRevision: map[string]uint64{"a": 41},
+	})
+	check(t, err)
+	equal(t, revision, 58)
+	first := <-m.got(writePath)
+	has(t, first, `"guards":[{"fence":"k@1/1"},{"key":"a","modified":"41"}],"changes":[{"key":"a","value_hex":"ff"},`+
+		`{"key":"m","value":"","ephemeral":true},{"key":"b","delete":true}]`)
+	for range 3 {
+		equal(t, <-m.got(writePath), first)
+	}
+}
+
+func TestAWriteGetsANewTicketOnlyIfItHasChangedNothing(t *testing.T) {
+	m := newMock(t)
+	m.will(writePath, finishedAs("refused"), finishedAs("cancelled"), problem(409, "other_shard", ""), written)
+	_, err := connect(t, Config{URL: m.URL}).Set(background, "a", "x")
+	check(t, err)
+	for ticket := 1; ticket <= 4; ticket++ {
+		has(t, <-m.got(writePath), fmt.Sprint(`"ticket":`, ticket))
+	}
+}
+
+func TestAWriteThatMayHaveBeenAppliedIsNeverSentAgain(t *testing.T) {
+	var suspend func(time.Duration)
+	for name, answer := range map[string]http.HandlerFunc{
+		"forgotten":     finishedAs("unknown"),
+		"session ended": problem(410, "session_ended", ""),
+		"lease over":    func(w http.ResponseWriter, r *http.Request) { suspend(time.Minute); silence(w, r) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMock(t)
+			m.will(writePath, answer, written)
+			client := connect(t, Config{URL: m.URL})
+			suspend = suspender(client)
+			held := lock(t, client, "k")
+			_, err := client.Update(held.Context(), "a", count, IfHeld(held))
+			is(t, err, ErrUnavailable)
+			isNot(t, err, ErrLost)
+			says(t, err, "may have been applied")
+			equal(t, len(m.got(writePath)), 1)
+		})
+	}
+}
+
+func TestACancelledWriteCannotUndoTheNext(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL})
+	ctx, cancel := context.WithCancel(background)
+	released := make(chan struct{})
+	m.will(writePath, func(w http.ResponseWriter, r *http.Request) { cancel(); silence(w, r) }, written)
+	m.will(releasePath, after(released, usual))
+	_, err := client.Set(ctx, "a", "1")
+	is(t, err, context.Canceled, ErrUnavailable)
+	has(t, <-m.got(releasePath), `"ticket":1`)
+
+	ctx, cancel = context.WithTimeout(background, 20*time.Millisecond)
+	defer cancel()
+	_, err = client.Set(ctx, "a", "2")
+	is(t, err, context.DeadlineExceeded)
+	equal(t, strings.Contains(err.Error(), "may have been applied"), false)
+	equal(t, len(m.got(writePath)), 1)
+
+	close(released)
+	_, err = client.Set(background, "a", "3")
+	check(t, err)
+}
+
+func TestAWriteUnderAGrantThatHasEndedIsNotSent(t *testing.T) {
+	m := newMock(t)
+	m.will(writePath, written)
+	client := connect(t, Config{URL: m.URL})
+	suspend := suspender(client)
+	released, lost := lock(t, client, "a"), lock(t, client, "b")
+	check(t, released.Unlock(background))
+	suspend(time.Minute)
+	for _, held := range []*Lock{released, lost} {
+		_, err := held.Set(background, "k", "v")
+		is(t, err, ErrLost)
+		_, err = client.Delete(background, "k", IfHeld(held))
+		is(t, err, ErrLost)
+	}
+	equal(t, len(m.got(writePath)), 0)
+
+	_, err := client.Set(background, "k", "v")
+	check(t, err)
+	equal(t, len(m.got(openPath)), 2)
+}
+
+func TestAFalseFenceEndsItsLock(t *testing.T) {
+	m := newMock(t)
+	m.will(writePath, problem(409, "guard_failed", `,"guard":1,"key":"a","modified":"7"`),
+		problem(409, "guard_failed", `,"guard":0,"key":"k"`))
+	held := lock(t, connect(t, Config{URL: m.URL}), "k")
+	_, err := held.Set(background, "a", "x", IfRevision(0))
+	is(t, err, ErrConflict)
+	check(t, held.Err())
+	_, err = held.Set(background, "a", "x", IfRevision(7))
+	is(t, err, ErrLost)
+	is(t, context.Cause(held.Context()), ErrLost)
+}
+
+func TestAWriteToAnOlderClusterSaysWhatToDo(t *testing.T) {
+	for _, answer := range []http.HandlerFunc{problem(503, "not_yet", ""), problem(404, "no_route", "")} {
+		m := newMock(t)
+		m.will(writePath, answer, answer)
+		_, err := connect(t, Config{URL: m.URL}).Set(background, "a", "x")
+		says(t, err, "finish the upgrade")
+	}
+}
+
+func TestAFollowerNeverSeesHalfAWrite(t *testing.T) {
+	put := func(id, key, value string) string {
+		if id != "" {
+			id = "id: " + id + "\n"
+		}
+		return fmt.Sprintf("event: change\n%sdata: {\"space\":\"lasting\",\"what\":\"put\",\"key\":%q,\"value\":%q}\n\n",
+			id, key, value)
+	}
+	m := newMock(t)
+	m.will(watchPath,
+		events("event: listing\ndata: {}\n\nevent: listed\nid: 1\ndata: {}\n\n"+put("", "a", "1")),
+		events(put("2", "other", "shard")),
+		events(put("", "a", "1")+put("3", "b", "1")))
+	var seen []string
+	for members, err := range connect(t, Config{URL: m.URL}).Follow(background, "") {
+		check(t, err)
+		if seen = append(seen, fmt.Sprint(members)); members["b"] != "" {
+			break
+		}
+	}
+	equal(t, strings.Join(seen, " "), "map[] map[other:shard] map[a:1 b:1 other:shard]")
+}
+
+func count(old string, _ bool) (string, error) {
+	number, _ := strconv.Atoi(old)
+	return strconv.Itoa(number + 1), nil
+}
+
+// tagged is cluster, with a prefix whose keys are all in one shard.
+func tagged(t *testing.T) (*Client, string) {
+	client, key := cluster(t)
+	return client, "{" + key + "}"
+}
+
+func TestAWriteChangesAllItsKeysOrNone(t *testing.T) {
+	client, prefix := tagged(t)
+	a, b, m := prefix+"a", prefix+"b", prefix+"m"
+	first, err := client.Set(background, b, "", IfRevision(0))
+	check(t, err)
+	w := Write{
+		Set: map[string]string{a: "\xff"}, Ephemeral: map[string]string{m: "here"}, Delete: []string{b},
+		IfRevision: map[string]uint64{a: 0, b: 0},
+	}
+	_, err = client.Write(background, w)
+	var conflict *ConflictError
+	equal(t, errors.As(err, &conflict), true)
+	equal(t, *conflict, ConflictError{b, first})
+	_, err = client.Get(background, a)
+	is(t, err, ErrNotFound)
+
+	w.IfRevision[b] = first
+	second, err := client.Write(background, w)
+	check(t, err)
+	var listed []string
+	for item, err := range client.List(background, prefix) {
+		check(t, err)
+		equal(t, item.Modified, second)
+		listed = append(listed, fmt.Sprint(item.Value, item.Lasting))
+	}
+	equal(t, strings.Join(listed, " "), "\xfftrue herefalse")
+
+	other := connect(t, Config{})
+	_, err = other.Delete(background, m)
+	is(t, err, ErrTaken)
+	_, err = client.Set(background, m, "lasting")
+	says(t, err, "class_mismatch")
+	check(t, client.Close())
+	for members, err := range other.Follow(background, prefix) {
+		check(t, err)
+		if len(members) == 1 {
+			equal(t, members[a], "\xff")
+			break
+		}
+	}
+}
+
+func TestABadWriteIsRefusedWithItsCause(t *testing.T) {
+	client, key := tagged(t)
+	_, err := client.Write(background, Write{})
+	says(t, err, "changes nothing")
+	_, err = client.Set(background, "\xff", "v")
+	says(t, err, "not UTF-8")
+	_, err = client.Set(background, key, "v", IfHeld(nil))
+	says(t, err, "IfHeld is nil")
+	_, err = client.Update(background, key, count, IfRevision(1))
+	says(t, err, "not to Update")
+	for _, w := range []Write{
+		{Set: map[string]string{key: strings.Repeat("x", 16<<10+1)}},
+		{Set: map[string]string{key: "v"}, Delete: []string{key}},
+		{Delete: []string{key}, IfHeld: Fence("nonsense")},
+	} {
+		_, err = client.Write(background, w)
+		equal(t, errors.As(err, new(*Problem)), true)
+	}
+}
+
+func TestOnlyTheHolderOfAFenceWrites(t *testing.T) {
+	client, key := tagged(t)
+	other := connect(t, Config{})
+	held := lock(t, client, key)
+	_, err := other.Set(background, key, "1", IfHeld(Fence(held.Fence)))
+	check(t, err)
+	check(t, held.Unlock(background))
+	successor := lock(t, client, key)
+	_, err = other.Set(background, key, "stale", IfRevision(0), IfHeld(Fence(held.Fence)))
+	is(t, err, ErrLost)
+	value, err := other.Update(background, key, count, IfHeld(successor))
+	check(t, err)
+	equal(t, value, "2")
+
+	_, err = client.Once(background, Job{Key: key + "job", Slot: "v1"}, func(ctx context.Context, run *Run) error {
+		_, err := run.Set(ctx, key, "by a run")
+		return err
+	})
+	check(t, err)
+}
+
+func TestConcurrentUpdatesLoseNothing(t *testing.T) {
+	client, key := cluster(t)
+	clients := []*Client{client, connect(t, Config{})}
+	together(t, 12, func(i int) error {
+		_, err := clients[i%2].Update(background, key, count)
+		return err
+	})
+	failure := errors.New("failure")
+	_, err := client.Update(background, key, func(string, bool) (string, error) { return "", failure })
+	equal(t, err, failure)
+	item, err := client.Get(background, key)
+	check(t, err)
+	equal(t, item.Value, "12")
+}

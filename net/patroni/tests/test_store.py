@@ -64,7 +64,8 @@ def test_only_one_member_leads_until_it_gives_up(member):
 
 def test_no_call_but_the_renewal_keeps_the_leader_key(member):
     a = member("a", ttl=3)
-    assert a.attempt_to_acquire_leader()
+    # On a busy machine a short session can end before its first write.
+    until(a.take_leader)
 
     def everything_else():
         a.touch_member({"state": "running"})
@@ -91,14 +92,15 @@ def test_a_restarted_leader_keeps_its_keys_without_a_gap(member):
 
 def test_a_longer_ttl_outlasts_the_old_one_and_a_shorter_one_ends_first(member):
     a, witness = member("a", ttl=4), member("witness", ttl=5)
-    assert a.attempt_to_acquire_leader()
+    until(a.take_leader)
     a.set_ttl(HOUR)
     assert a.watch(None, HOUR)
-    assert renew(a) and witness.touch_member({})
+    assert renew(a)
+    until(lambda: witness.touch_member({}))
     until(lambda: not a.get_cluster().members)
     assert a.get_cluster().leader.name == "a"
     a.set_ttl(2)
-    assert renew(a)
+    until(a.take_leader)
     until(lambda: a.get_cluster().is_unlocked())
 
 

@@ -6,8 +6,9 @@
 /// - `a, b`: of these functions of a scene, with as many shards as `PALISADE_TEST_SHARDS` says.
 /// - `shards = 4; a, b`: the same with this number of shards.
 /// - `uncrowded; ...`: either of these for cases that `PALISADE_TEST_BATCHES` leaves alone, because they make their own
-///   batches, pass by the meddler, or have no call that a batch can carry.
+///   batches, pass by the meddler, or have no call that a batch can carry and other cases lack.
 /// - `a = function`: of a function of the language.
+/// - `released; a = function`: the same for the clients that the last release has.
 macro_rules! for_each_client {
     ($($case:ident),+ $(,)?) => {
         for_each_client!(shards = crate::support::shards(); $($case),+);
@@ -21,7 +22,15 @@ macro_rules! for_each_client {
     (uncrowded; shards = $shards:expr; $($case:ident),+ $(,)?) => {$(
         for_each_client!($case = |language| $case(&Scene::new(Some(language), $shards)));
     )+};
+    (released; $(#[$attribute:meta])* $case:ident = $run:expr $(,)?) => {
+        for_each_client!(@module $case = $run; [$(#[$attribute])*];
+            python_sync PythonSync, python_aio PythonAio, node Node, go Go);
+    };
     ($(#[$attribute:meta])* $case:ident = $run:expr $(,)?) => {
+        for_each_client!(@module $case = $run; [$(#[$attribute])*];
+            python_sync PythonSync, python_aio PythonAio, node Node, go Go, java Java);
+    };
+    (@module $case:ident = $run:expr; $attributes:tt; $($name:ident $language:ident),+) => {
         mod $case {
             use super::*;
             use crate::clients::language::Language;
@@ -33,29 +42,14 @@ macro_rules! for_each_client {
                 }
             }
 
-            #[test]
-            $(#[$attribute])*
-            fn python_sync() {
-                run(Language::PythonSync);
-            }
-
-            #[test]
-            $(#[$attribute])*
-            fn python_aio() {
-                run(Language::PythonAio);
-            }
-
-            #[test]
-            $(#[$attribute])*
-            fn node() {
-                run(Language::Node);
-            }
-
-            #[test]
-            $(#[$attribute])*
-            fn go() {
-                run(Language::Go);
-            }
+            $(for_each_client!(@test $attributes $name $language);)+
+        }
+    };
+    (@test [$(#[$attribute:meta])*] $name:ident $language:ident) => {
+        #[test]
+        $(#[$attribute])*
+        fn $name() {
+            run(Language::$language);
         }
     };
 }
@@ -78,6 +72,7 @@ mod cases {
     mod batches;
     mod clusters;
     mod ends;
+    mod features;
     mod keys;
     mod leases;
     mod locks;
@@ -87,6 +82,7 @@ mod cases {
     mod repeats;
     mod waits;
     mod with_shards;
+    mod writes;
 }
 
 /// Cases that are the same with any number of shards, and take their time.

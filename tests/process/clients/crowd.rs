@@ -157,7 +157,9 @@ impl Crowd {
         if ["valid", "await_lost", "follow", "members", "close"].contains(&op) {
             return;
         }
-        let key = match command["key"].as_str() {
+        let set = command["set"].as_object().and_then(|values| values.keys().next()).map(String::as_str);
+        let named = command["key"].as_str().or(set).or(command["delete"][0].as_str());
+        let key = match named {
             Some(key) => key.to_owned(),
             None => locked(&self.keys_of_names)[&name].clone(),
         };
@@ -196,7 +198,7 @@ impl Crowd {
         let began = Instant::now();
         drop(lane.wait(|traffic| Some(if traffic.is_full() { began } else { began + PAUSE_MAX / 3 })));
         // A call may need a shard lookup first, and should not end that just when a place is free.
-        lane.hurry(if command["key"].is_string() { PAUSE_MIN * 5 } else { PAUSE_MIN });
+        lane.hurry(if named.is_some() { PAUSE_MIN * 5 } else { PAUSE_MIN });
     }
 
     fn is_over(&self, claim: &Claim) -> bool {

@@ -39,7 +39,7 @@ impl Commands {
     fn complete(&self, op: &str, command: &mut Value) -> u64 {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         (command["id"], command["op"]) = (id.into(), op.into());
-        if ["lock", "elect", "put", "follow"].contains(&op) {
+        if ["lock", "lock_all", "elect", "lead", "observe", "put", "follow"].contains(&op) {
             command["name"] = format!("name-{id}").into();
         }
         id
@@ -250,7 +250,7 @@ impl<'a> Asked<'a> {
 /// A lock, a leadership, a key or a stream.
 pub(super) struct Held<'a> {
     driver: &'a Driver,
-    name: Value,
+    pub(super) name: Value,
     pub(super) answer: Value,
     /// When the command was sent, and when its answer came.
     pub(super) sent: Instant,

@@ -6,12 +6,18 @@ use std::sync::OnceLock;
 
 use crate::support::{note, program};
 
+const GO_DRIVER: &str = "go-driver";
+const JAVA_CLASSES: &str = "java-classes";
+/// They make a short run cheap.
+const JAVA_OPTIONS: [&str; 3] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Language {
     PythonSync,
     PythonAio,
     Node,
     Go,
+    Java,
 }
 
 pub(super) fn in_tree(path: &str) -> PathBuf {
@@ -36,7 +42,8 @@ pub(super) fn succeeds(command: &mut Command) -> String {
 }
 
 impl Language {
-    const ALL: [Language; 4] = [Language::PythonSync, Language::PythonAio, Language::Node, Language::Go];
+    const ALL: [Language; 5] =
+        [Language::PythonSync, Language::PythonAio, Language::Node, Language::Go, Language::Java];
 
     pub(super) fn installed() -> Vec<Language> {
         Language::ALL.into_iter().filter(|language| language.is_ready()).collect()
@@ -66,6 +73,7 @@ impl Language {
                     && is_installed(&["test", "-e", &compiler.to_string_lossy()], "`npm ci`")
             }
             Language::Go => is_installed(&["go", "version"], "Go"),
+            Language::Java => is_installed(&["javac", "-version"], "a JDK"),
         }
     }
 
@@ -78,9 +86,20 @@ impl Language {
                 let mut build = program("go");
                 build
                     .args(["build", "-buildvcs=false", "-o"])
-                    .arg(go_driver(source))
+                    .arg(built(source, GO_DRIVER))
                     .arg("./internal/driver");
                 succeeds(build.current_dir(source.join("net/go")));
+            }
+            Language::Java => {
+                let mut build = program("javac");
+                build.args(JAVA_OPTIONS.map(|option| format!("-J{option}"))).args([
+                    "-encoding",
+                    "UTF-8",
+                    "-d",
+                ]);
+                succeeds(
+                    build.arg(built(source, JAVA_CLASSES)).args(java_files(&source.join("net/java/src"))),
+                );
             }
         }
     }
@@ -99,13 +118,29 @@ impl Language {
             Language::PythonSync => script("python3", "net/python/tests/driver.py", &["sync"]),
             Language::PythonAio => script("python3", "net/python/tests/driver.py", &["aio"]),
             Language::Node => script("node", "net/node/test/driver.mjs", &[]),
-            Language::Go => program(go_driver(source)),
+            Language::Go => program(built(source, GO_DRIVER)),
+            Language::Java => java(source, "palisade.test.Driver"),
         }
     }
 }
 
+/// Runs a class that [`Language::build`] has compiled.
+pub(super) fn java(source: &Path, class: &str) -> Command {
+    let mut command = program("java");
+    command.args(JAVA_OPTIONS).arg("-cp").arg(built(source, JAVA_CLASSES)).arg(class);
+    command
+}
+
+fn java_files(path: &Path) -> Vec<PathBuf> {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().flat_map(|entry| java_files(&entry.path())).collect(),
+        Err(_) if path.extension().is_some_and(|extension| extension == "java") => vec![path.to_owned()],
+        Err(_) => Vec::new(),
+    }
+}
+
 /// Nothing is written into the working tree. Any other source is a copy.
-fn go_driver(source: &Path) -> PathBuf {
+fn built(source: &Path, name: &str) -> PathBuf {
     let folder = if source == in_tree(".") { Path::new(env!("CARGO_TARGET_TMPDIR")) } else { source };
-    folder.join("go-driver")
+    folder.join(name)
 }

@@ -27,6 +27,7 @@ pub(super) const RENEW: &str = "/v1/sessions/renew";
 pub(super) const SHARD: &str = "/v1/keys/shard";
 pub(super) const WAIT: &str = "/v1/wait";
 pub(super) const WATCH: &str = "/v1/watch";
+pub(super) const WRITE: &str = "/v1/keys/write";
 
 /// The keys of a crowd begin so, because the narrow token may lock those too.
 pub(super) const CROWD: &str = "narrow/crowd/";

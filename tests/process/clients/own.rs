@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::language::{Language, in_tree, is_installed, succeeds};
+use super::language::{Language, in_tree, is_installed, java, succeeds};
 use super::stage::Stage;
 use crate::support::{OURS, half_the_host, note, one_cluster, program, shards};
 
@@ -19,10 +19,9 @@ fn passes(tests: &mut Command) {
     succeeds(tests).lines().filter(|line| line.contains("SKIPPED")).for_each(note);
 }
 
-fn pass_against_a_cluster(language: Language, folder: &str, line: &str) {
+fn pass_against_a_cluster(language: Language, mut tests: Command) {
     if language.is_ready() {
         let stage = Stage::start(shards(), one_cluster());
-        let mut tests = command(&in_tree(folder), line);
         tests.env("PALISADE_URL", stage.urls()).env("PALISADE_BIN", OURS);
         let endpoints = stage.cluster().endpoints().join(",");
         passes(tests.env("PALISADE_ENDPOINTS", endpoints));
@@ -31,18 +30,28 @@ fn pass_against_a_cluster(language: Language, folder: &str, line: &str) {
 
 #[test]
 fn the_tests_of_the_python_client_pass() {
-    pass_against_a_cluster(Language::PythonSync, "net/python", "python3 -m unittest");
+    pass_against_a_cluster(Language::PythonSync, command(&in_tree("net/python"), "python3 -m unittest"));
 }
 
 #[test]
 fn the_tests_of_the_node_client_pass() {
-    pass_against_a_cluster(Language::Node, ".", "npm test");
+    pass_against_a_cluster(Language::Node, command(&in_tree("."), "npm test"));
 }
 
 /// They also install the module into an empty project.
 #[test]
 fn the_tests_of_the_go_client_pass() {
-    pass_against_a_cluster(Language::Go, "net/go", "go test -v -count=1 -timeout 5m ./...");
+    pass_against_a_cluster(
+        Language::Go,
+        command(&in_tree("net/go"), "go test -v -count=1 -timeout 5m ./..."),
+    );
+}
+
+#[test]
+fn the_tests_of_the_java_client_pass() {
+    let mut tests = java(&in_tree("."), "palisade.test.Tests");
+    tests.current_dir(in_tree("net/java"));
+    pass_against_a_cluster(Language::Java, tests);
 }
 
 #[test]

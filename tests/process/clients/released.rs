@@ -26,6 +26,7 @@ for_each_client!(
 );
 
 for_each_client!(
+    released;
     #[ignore = "needs the released programs: .ci/long asks for it"]
     a_released_client_works_at_a_proxy = a_released_client_works_at_a_proxy
 );

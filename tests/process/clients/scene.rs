@@ -15,7 +15,7 @@ use super::crowd;
 use super::driver::{Asked, Driver};
 use super::http::Answer;
 use super::language::Language;
-use super::meddler::{ACQUIRE, CLUSTER_ID, Call, Meddler, RELEASE, Tally, WAIT};
+use super::meddler::{ACQUIRE, CLUSTER_ID, Call, Meddler, RELEASE, Tally, WAIT, WRITE};
 use super::stage::{Proxy, Stage, list, post};
 use crate::support::{finish, until};
 
@@ -259,7 +259,8 @@ pub(super) struct Rival<'a> {
 impl Rival<'_> {
     /// Sends a claim or a write, and returns its session and ticket.
     pub(super) fn send(&self, path: &str, mut body: Value) -> Value {
-        let (key, mut sessions) = (body["key"].as_str().expect("a key"), self.sessions.borrow_mut());
+        let key = body["key"].as_str().or(body["changes"][0]["key"].as_str()).expect("a key");
+        let mut sessions = self.sessions.borrow_mut();
         let (session, ticket) = sessions.entry(shard_of(key, self.scene.stage.shards)).or_insert_with(|| {
             let open = json!({ "ttl_ms": HOUR.as_millis() as u64, "owner": "rival", "key": key });
             (self.scene.post("/v1/sessions/open", open)["session"].clone(), 0)
@@ -281,6 +282,11 @@ impl Rival<'_> {
 
     pub(super) fn put(&self, key: &str, value: &str) {
         self.send("/v1/keys/put", json!({ "key": key, "value": value }));
+    }
+
+    /// Sets or deletes a lasting key.
+    pub(super) fn change(&self, change: Value) {
+        self.send(WRITE, json!({ "changes": [change] }));
     }
 
     pub(super) fn delete(&self, key: &str) {

@@ -108,7 +108,7 @@ final class Failure extends RuntimeException {
     /** Whether an attempt that has failed in this way is known to have changed nothing. */
     boolean hadNoEffect() {
         return kind == Kind.REFUSED ? (status < 500 && status != 410) || is("not_yet")
-                : kind == Kind.UNREACHABLE || kind == Kind.MISFIT || kind == Kind.OTHER_CLUSTER;
+                : kind == Kind.UNREACHABLE || kind == Kind.OTHER_CLUSTER;
     }
 
     RuntimeException toPublic() {

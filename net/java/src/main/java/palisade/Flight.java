@@ -177,14 +177,6 @@ final class Flight {
         if (at < 0 || attempt.over.isSet()) {
             return;
         }
-        if (failure != null && proxies.adapt(attempt.request, failure)) {
-            attempt.calls.forEach(call -> call.unheard--);
-            if (lane == null) {
-                attempt.calls.get(0).finish(null, Failure.FALLBACK);
-            }
-            land(0);
-            return;
-        }
         var outcomes = new ArrayList<Failure>();
         boolean isAnswered = false;
         for (var call : attempt.calls) {
@@ -193,7 +185,13 @@ final class Flight {
             isAnswered |= call.isSettledBy(outcome);
             call.unheard -= outcome != null && outcome.hadNoEffect() ? 1 : 0;
         }
-        if (isAnswered) {
+        if (failure != null && proxies.adapt(attempt.request, failure)) {
+            if (lane == null) {
+                attempt.calls.get(0).finish(null, Failure.FALLBACK);
+            }
+            land(0);
+            return;
+        } else if (isAnswered) {
             proxies.answered(attempt.route);
         }
         var first = attempt.calls.get(0);

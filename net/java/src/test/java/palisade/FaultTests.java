@@ -46,6 +46,14 @@ final class FaultTests {
         }
     }
 
+    void aPageProvesNothingAboutAWriteWhateverItsStatus() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            proxy.script(Request.WRITE, "404 <html>", problem(403, "not_allowed", ""));
+            has(fails(UnavailableException.class, () -> client.set("k", "v")), "may have been applied");
+            equal(fails(RefusedException.class, () -> client.set("k", "v")).code(), "not_allowed");
+        }
+    }
+
     void theTicketOfAnInterruptedWriteIsReleased() throws Exception {
         try (var proxy = new FakeProxy().script(Request.WRITE, "502 <html>"); var client = proxy.builder().build()) {
             var write = new Suite.Aside<>(() -> client.set("k", "v"));

@@ -52,7 +52,7 @@ public final class Suite {
     public static boolean run(String filter) throws InterruptedException {
         int failed = 0;
         for (var tests : List.of(ParserTests.class, SettingsTests.class, FaultTests.class, LockTests.class,
-                KeyTests.class, ManualTests.class)) {
+                KeyTests.class, TlsTests.class, ManualTests.class)) {
             var methods = tests.getDeclaredMethods();
             Arrays.sort(methods, Comparator.comparing(Method::getName));
             for (var method : methods) {

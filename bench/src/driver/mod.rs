@@ -19,7 +19,7 @@ use std::time::Duration;
 use palisade_wire::Frame;
 
 pub(crate) use pace::{Pace, Pacer};
-pub(crate) use scenario::{Cohort, Mix, RenewalPlan, Scenario};
+pub(crate) use scenario::{Cohort, Mix, RenewalPlan, Scenario, WRITTEN_VALUE};
 pub(crate) use sessions::Totals;
 pub(crate) use team::{Generator, Team};
 

@@ -153,7 +153,7 @@ impl Sessions {
                 session.request = frame(Request::Read { consistency: Consistency::Linearizable, query });
             }
             Mix::Renew => session.request = frame(Request::Renew { sessions: vec![session.id] }),
-            Mix::Cycle | Mix::Contend | Mix::Session => {}
+            Mix::Cycle | Mix::Contend | Mix::Session | Mix::Write => {}
         }
         self.idle(n, now, out);
         Ok(())

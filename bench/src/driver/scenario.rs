@@ -23,7 +23,12 @@ pub(crate) enum Mix {
     Renew,
     /// Sessions are opened and closed.
     Session,
+    /// Every session sets a lasting key of its own, guarded by the revision of its last write. Needs --client.
+    Write,
 }
+
+/// What [`Mix::Write`] stores, in every system.
+pub(crate) const WRITTEN_VALUE: [u8; 64] = [b'v'; 64];
 
 /// Workers, which are measured, beside holders, which give the cluster a state and renewals to serve.
 #[derive(Clone, Debug)]

@@ -275,6 +275,7 @@ impl Sessions {
                 self.send(n, out);
             }
             Mix::Session => self.open_session(n, now, out),
+            Mix::Write => unreachable!("the options allow writes only through the client crate"),
         }
     }
 

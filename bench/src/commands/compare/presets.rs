@@ -67,7 +67,7 @@ const fn watch(name: &'static str, watchers: u32, connections: u32) -> Preset {
 const CHANGES_PER_SECOND: u64 = 5;
 
 /// Those that run unless the command line names others, in this order.
-pub(crate) const PRESETS: [Preset; 12] = [
+pub(crate) const PRESETS: [Preset; 13] = [
     preset("cycle-1000x4", Mix::Cycle, 1000, 4),
     Preset { fenced: true, ..preset("fenced-1000x4", Mix::Cycle, 1000, 4) },
     preset("cycle-1000x16", Mix::Cycle, 1000, 16),
@@ -75,6 +75,7 @@ pub(crate) const PRESETS: [Preset; 12] = [
     preset("cycle-64", Mix::Cycle, 64, 64),
     Preset { client: true, ..preset("client-1000x1", Mix::Cycle, 1000, 1) },
     Preset { client: true, fenced: true, ..preset("client-fenced-1000x1", Mix::Cycle, 1000, 1) },
+    Preset { client: true, ..preset("write-1000x1", Mix::Write, 1000, 1) },
     preset("contend-32", Mix::Contend, 32, 32),
     preset("read-256", Mix::Read, 256, 256),
     preset("read-256x4", Mix::Read, 256, 4),
@@ -83,7 +84,8 @@ pub(crate) const PRESETS: [Preset; 12] = [
 ];
 
 /// Those that run only if they are named.
-const MORE: [Preset; 3] = [
+const MORE: [Preset; 4] = [
+    Preset { client: true, ..preset("write-32x1", Mix::Write, 32, 1) },
     preset("session-32", Mix::Session, 32, 32),
     preset("renew-256", Mix::Renew, 256, 256),
     Preset { kind: Kind::Failover, ..preset("failover", Mix::Cycle, 1, 1) },
@@ -170,6 +172,7 @@ impl Preset {
     fn refusal(&self, peer: Peer) -> Option<&'static str> {
         match peer {
             Peer::Etcd => None,
+            _ if self.kind == Kind::Mix(Mix::Write) => Some("guarded writes are compared only with etcd's"),
             Peer::Zookeeper if self.is_watch() && !self.is_connection_each() => {
                 Some("a connection has one watch of a path, and its client tells the watchers")
             }

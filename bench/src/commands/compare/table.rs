@@ -67,8 +67,9 @@ pub(super) fn render(rows: &[Row]) -> String {
             continue;
         }
         let (what, table, ratios) = match kind {
-            Kind::Mix(_) if client => (
-                format!("cycle, {sessions} tasks on one client of the system's own crate, and one thread"),
+            Kind::Mix(mix) if client => (
+                format!("{mix:?}, {sessions} tasks on one client of the system's own crate, and one thread")
+                    .to_lowercase(),
                 table(&results, &CLIENT_COLUMNS),
                 ratios(&results, &results.peers(), CLIENT_RATIOS),
             ),

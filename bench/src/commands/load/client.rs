@@ -1,14 +1,14 @@
-//! `load --client`: cycles as a program does them, through the client crate. Each session is a task, and all share
-//! one `Client` and one thread.
+//! `load --client`: cycles or guarded writes as a program does them, through the client crate. Each session is a task,
+//! and all share one `Client` and one thread.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use palisade_client::Session;
+use palisade_client::{LogIndex, Session};
 use tokio::task::JoinSet;
 
 use super::{Options, Run};
 use crate::clock::{Clock, nanos};
-use crate::driver::Totals;
+use crate::driver::{Mix, Totals, WRITTEN_VALUE};
 use crate::error::{BenchError, Result};
 use crate::idlers::{Idlers, one_thread};
 use crate::measure::cpu::Sampler;
@@ -40,7 +40,11 @@ pub(super) fn run(
         for (n, session) in (0..).zip(sessions) {
             let keys = (n * each..(n + 1) * each).map(|key| Ok((names.name(key)?.to_string(), 0)));
             let task = Task { keys: keys.collect::<Result<_>>()?, fenced: options.fenced, clock, end };
-            tasks.spawn(task.cycle(session.map_err(failed)?, meter.clone()));
+            let (session, meter) = (session.map_err(failed)?, meter.clone());
+            match options.mix {
+                Mix::Write => tasks.spawn(task.write(session, meter)),
+                _ => tasks.spawn(task.cycle(session, meter)),
+            };
         }
         let grants = tasks.join_all().await.into_iter().sum::<Result<u64>>()?;
         idlers.check()?;
@@ -51,7 +55,7 @@ pub(super) fn run(
 }
 
 struct Task {
-    /// Its own, each with the last epoch granted.
+    /// Its own, each with the last epoch granted, or the revision of its last write.
     keys: Vec<(String, u64)>,
     fenced: bool,
     clock: Clock,
@@ -72,11 +76,7 @@ impl Task {
                 false => session.advisory(key.as_str()).acquire().await,
             };
             let guard = guard.map_err(failed)?;
-            {
-                let mut meter = meter.lock().unwrap_or_else(PoisonError::into_inner);
-                meter.record(asked, self.clock.now());
-                meter.publish();
-            }
+            record(&meter, asked, self.clock.now());
             let epoch = guard.fence().epoch().0;
             if epoch <= *last {
                 return Err(BenchError::Violation(format!("{key}: epoch {epoch} was granted after {last}")));
@@ -87,6 +87,34 @@ impl Task {
         session.close().await.map_err(failed)?;
         Ok(grants)
     }
+
+    /// Sets its keys in turn by compare-and-set until the end, and closes the session. It has no grants.
+    async fn write(mut self, session: Session, meter: Arc<Mutex<Meter>>) -> Result<u64> {
+        for n in (0..self.keys.len()).cycle() {
+            let ((key, last), asked) = (&mut self.keys[n], self.clock.now());
+            if asked >= self.end {
+                break;
+            }
+            let write =
+                session.write().set(key.as_str(), WRITTEN_VALUE).if_revision(key.as_str(), LogIndex(*last));
+            let revision = write.commit().await.map_err(failed)?.0;
+            record(&meter, asked, self.clock.now());
+            if revision <= *last {
+                return Err(BenchError::Violation(format!(
+                    "{key}: revision {revision} was written after {last}"
+                )));
+            }
+            *last = revision;
+        }
+        session.close().await.map_err(failed)?;
+        Ok(0)
+    }
+}
+
+fn record(meter: &Mutex<Meter>, asked: u64, answered: u64) {
+    let mut meter = meter.lock().unwrap_or_else(PoisonError::into_inner);
+    meter.record(asked, answered);
+    meter.publish();
 }
 
 fn failed(error: impl ToString) -> BenchError {

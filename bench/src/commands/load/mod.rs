@@ -154,7 +154,11 @@ fn figures(
 fn text(options: &Options, report: &Report) -> String {
     let pace = options.rate.map_or("closed loop".to_owned(), |rate| format!("{rate}/s asked"));
     let unit = if report.number("acquisitions_per_s").is_some() { "acquisitions/s" } else { "operations/s" };
-    let class = if options.fenced { "fenced" } else { "advisory" };
+    let class = match options.mix {
+        Mix::Write => "lasting keys",
+        _ if options.fenced => "fenced",
+        _ => "advisory",
+    };
     let locks = format!("{class}{}", if options.client { " through the client crate" } else { "" });
     let sharded =
         report.number("shards").filter(|n| *n > 1.0).map(|n| format!(", {n} shards")).unwrap_or_default();

@@ -37,10 +37,10 @@ pub(crate) struct Options {
     /// Takes fenced locks instead of advisory ones. Each key protects a resource, which is claimed once.
     #[arg(long)]
     pub(crate) fenced: bool,
-    /// Does the cycles through the client crate: a task for each session, all on one client and one thread.
+    /// Does cycles or writes through the client crate: a task for each session, all on one client and one thread.
     ///
-    /// It does not go with --mix, --connections, --zipf, --rate, --hold-ms, --renew-every or --survive.
-    #[arg(long, conflicts_with_all = ["mix", "connections", "zipf", "rate", "hold_ms", "renew_every", "survive"])]
+    /// It does not go with --connections, --zipf, --rate, --hold-ms, --renew-every or --survive.
+    #[arg(long, conflicts_with_all = ["connections", "zipf", "rate", "hold_ms", "renew_every", "survive"])]
     pub(crate) client: bool,
     /// Different keys, all sessions together [default: 8 a session; 1 with `contend`].
     #[arg(long)]
@@ -192,7 +192,7 @@ impl Options {
         let default = match self.mix {
             Mix::Cycle => self.sessions.saturating_mul(KEYS_PER_SESSION),
             Mix::Contend => 1,
-            Mix::Read | Mix::Renew | Mix::Session => self.sessions,
+            Mix::Read | Mix::Renew | Mix::Session | Mix::Write => self.sessions,
         };
         self.keys.unwrap_or(default)
     }
@@ -204,9 +204,11 @@ impl Options {
     /// Says what is wrong with the options together.
     pub(crate) fn check(&self) -> Result<()> {
         let shards = self.shards.unwrap_or(1);
-        let own_keys = matches!(self.mix, Mix::Cycle | Mix::Read);
+        let own_keys = matches!(self.mix, Mix::Cycle | Mix::Read | Mix::Write);
         let wrong = if self.sessions == 0 || self.connections == 0 {
             "there must be sessions and connections"
+        } else if self.mix != Mix::Cycle && self.client != (self.mix == Mix::Write) {
+            "--mix write needs --client, and --client does only cycles and writes"
         } else if self.sessions / shards < self.connections && !self.client {
             "there are more connections than sessions, in a shard at least"
         } else if self.rate.is_some_and(|rate| (1..shards.into()).contains(&rate)) {
@@ -281,6 +283,8 @@ mod tests {
             &["--sessions", "3", "--connections", "4"][..],
             &["--sessions", "10", "--keys", "9"],
             &["--key-bytes", "22"],
+            &["--mix", "write"],
+            &["--mix", "read", "--client"],
             &["--rate", "0"],
             &["--rate", "3", "--shards", "4"],
             &["--sessions", "15", "--shards", "4"],

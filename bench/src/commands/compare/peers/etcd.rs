@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::window::{Samples, Window, gather, in_batches, lifetime};
 use super::{PeerError, RENEW_EVERY, failover, fresh_name};
 use crate::commands::load::Workload;
-use crate::driver::Mix;
+use crate::driver::{Mix, WRITTEN_VALUE};
 use crate::measure::Measured;
 use crate::measure::cpu::Sampler;
 use crate::measure::probe::Pulse;
@@ -44,6 +44,7 @@ pub(crate) async fn run(
             Mix::Read => tasks.spawn(session.read(samples)),
             Mix::Renew => tasks.spawn(session.renew(samples)),
             Mix::Session => tasks.spawn(session.open_and_close(samples, ttl)),
+            Mix::Write => tasks.spawn(session.write(samples)),
         };
     }
     let measured = gather(workload, window, tasks, sampler).await?;
@@ -171,6 +172,23 @@ impl Session {
             let held = self.client.lock(name.clone(), Some(options)).await?;
             samples.record(asked);
             self.client.unlock(held.key()).await?;
+        }
+        Ok(samples)
+    }
+
+    /// Compare-and-set of a key without a lease. The revision of an absent key is 0.
+    async fn write(mut self, mut samples: Samples) -> Result<Samples, PeerError> {
+        let mut revision = 0;
+        while samples.is_open() {
+            let asked = Instant::now();
+            let unchanged = Compare::mod_revision(self.key.clone(), CompareOp::Equal, revision);
+            let put = TxnOp::put(self.key.clone(), WRITTEN_VALUE, None);
+            let answer = self.client.txn(Txn::new().when([unchanged]).and_then([put])).await?;
+            let Some(header) = answer.header().filter(|_| answer.succeeded()) else {
+                return Err(PeerError::Answer(format!("{} was changed by another", self.key)));
+            };
+            revision = header.revision();
+            samples.record(asked);
         }
         Ok(samples)
     }

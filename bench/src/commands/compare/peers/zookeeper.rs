@@ -26,7 +26,7 @@ pub(crate) async fn run(
     endpoints: &[String],
     sampler: &Sampler,
 ) -> Result<Measured, PeerError> {
-    if workload.mix == Mix::Renew {
+    if matches!(workload.mix, Mix::Renew | Mix::Write) {
         return Err(PeerError::NoSuchWorkload("ZooKeeper"));
     }
     let root = format!("/{}", fresh_name()?);
@@ -47,7 +47,7 @@ pub(crate) async fn run(
             Mix::Cycle => tasks.spawn(session.cycle(samples)),
             Mix::Contend => tasks.spawn(session.contend(samples)),
             Mix::Read => tasks.spawn(session.read(samples)),
-            Mix::Renew | Mix::Session => tasks.spawn(session.open_and_close(samples)),
+            Mix::Renew | Mix::Write | Mix::Session => tasks.spawn(session.open_and_close(samples)),
         };
     }
     let measured = gather(workload, window, tasks, sampler).await?;

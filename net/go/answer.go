@@ -3,6 +3,7 @@ package palisade
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,11 @@ type stream struct {
 func (ps *proxies) exchange(ctx context.Context, a *attempt) (reply, error) {
 	r := a.request
 	answer, err := ps.send(ctx, a)
+	for i, c := range a.calls {
+		if hadNoEffect(cmp.Or(err, answer.part(i).err())) {
+			c.unheard.Add(-1)
+		}
+	}
 	// A failed check would close the connection of a tie, which releases the locks.
 	isSettled := (answer.refusal == nil && r.path != tiePath) || (answer.refusal != nil && answer.refusal.isFinal())
 	if err == nil && answer.cluster == "" && !answer.isEchoed && isSettled {

@@ -168,6 +168,7 @@ func (f *flight) advance() {
 	ctx, cancel := context.WithCancel(f.ps.routines.ctx)
 	a.cancel = cancel
 	f.tried, f.open, f.awaited, f.due = append(f.tried, route), append(f.open, a), a, a.sent+a.request.interval()
+	countSending(calls)
 	isRunning := f.ps.routines.spawn(func() {
 		answer, err := f.ps.exchange(ctx, a)
 		f.notice(func() { f.take(a, &answer, err) })

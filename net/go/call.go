@@ -21,6 +21,7 @@ type call struct {
 
 	isEnded atomic.Bool
 	flight  atomic.Pointer[flight] // The latest that has carried it.
+	unheard atomic.Int32           // How many attempts may have taken effect without the client hearing of it.
 	tour    *tour                  // Only the flight that carries the call uses it.
 }
 
@@ -51,6 +52,13 @@ func (c *call) abandon(err error) {
 		if f := c.flight.Load(); f != nil {
 			f.notice(f.step)
 		}
+	}
+}
+
+// countSending is for calls that are about to be sent. Each is unheard until an answer shows that it had no effect.
+func countSending(calls []*call) {
+	for _, c := range calls {
+		c.unheard.Add(1)
 	}
 }
 

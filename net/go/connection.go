@@ -152,6 +152,7 @@ func (ps *proxies) post(ctx context.Context, a *attempt) (*http.Response, error)
 		isStale := errors.Is(err, errHungUp) || (err == nil && response.StatusCode == 408 && response.Close)
 		if wasIdle && isStale && ctx.Err() == nil && !slices.ContainsFunc(a.calls, (*call).isOver) {
 			c.close()
+			countSending(a.calls) // The first sending may have arrived.
 			continue
 		}
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"strings"
 )
@@ -162,6 +163,19 @@ func isFinal(err error) bool {
 func isDoubtful(err error) bool {
 	var r *refusal
 	return errors.As(err, &r) && r.isDoubtful()
+}
+
+// hadNoEffect tells whether an attempt that has ended in this way is known to have changed nothing.
+func hadNoEffect(err error) bool {
+	if err == nil {
+		return false // Before r and op, which are allocated.
+	}
+	var r *refusal
+	if errors.As(err, &r) {
+		return (r.Status < 500 && r.Status != http.StatusGone) || r.Code == "not_yet"
+	}
+	var op *net.OpError
+	return (errors.As(err, &op) && op.Op == "dial") || errors.As(err, new(misfit))
 }
 
 func isPassing(status int) bool {

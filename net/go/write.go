@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 )
@@ -156,7 +157,9 @@ func (s *session) change(ctx context.Context, r request) (revision uint64, mayRe
 		return 0, false, mayBeApplied(ctx, errors.New("the cluster no longer knows its outcome"))
 	}
 	isRefused := errors.As(err, new(*refusal)) && !errors.Is(err, ErrLost)
-	isStray := !isRefused && c.flight.Load() != nil
+	// Only a refusal with status 409 comes after the ticket was looked up. Others say nothing of earlier attempts.
+	isInDoubt := c.unheard.Load() > 0 && !hasStatus(err, http.StatusConflict)
+	isStray := isInDoubt || (!isRefused && c.flight.Load() != nil)
 	release := s.client.start(func() error {
 		_, err := s.client.proxies.ask(context.Background(), s.ctx, s.lane, s.newRelease(r.ticket))
 		return err

@@ -87,6 +87,31 @@ func TestAWriteThatMayHaveBeenAppliedIsNeverSentAgain(t *testing.T) {
 	}
 }
 
+func TestARefusedRetrySaysThatTheWriteMayHaveBeenApplied(t *testing.T) {
+	for code, status := range map[string]int{
+		"unauthenticated": 401, "not_allowed": 403, "no_route": 404, "not_yet": 503, "class_mismatch": 409,
+	} {
+		t.Run(code, func(t *testing.T) {
+			refuse := problem(status, code, "")
+			isInDoubtAfter := func(first http.HandlerFunc) bool {
+				m := newMock(t)
+				m.will(writePath, first, refuse, refuse)
+				_, err := connect(t, Config{URL: m.URL}).Set(background, "a", "x")
+				says(t, err, code)
+				isInDoubt := strings.Contains(err.Error(), "may have been applied")
+				equal(t, errors.Is(err, ErrUnavailable), isInDoubt)
+				equal(t, errors.As(err, new(*Problem)), !isInDoubt)
+				return isInDoubt
+			}
+			equal(t, isInDoubtAfter(refuse), false)
+			equal(t, isInDoubtAfter(problem(429, "too_many_requests", "")), false)
+			for _, unanswered := range []http.HandlerFunc{hangUp, respond(502, ""), problem(503, "unavailable", "")} {
+				equal(t, isInDoubtAfter(unanswered), status != 409)
+			}
+		})
+	}
+}
+
 func TestACancelledWriteCannotUndoTheNext(t *testing.T) {
 	m := newMock(t)
 	client := connect(t, Config{URL: m.URL})

@@ -11,7 +11,7 @@ import { TICKETS_MAX, type Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import { checkOptions, deadlineOf } from "./settings.js";
 import type { ByKey, Item, Revision, SetOptions, UpdateOptions, Updater, Value, WriteOptions } from "./types.js";
-import { pause, pending, throwIfAborted, type Trigger } from "./waiting.js";
+import { abortable, ignore, pause, pending, throwIfAborted, type Trigger } from "./waiting.js";
 
 /** The pause after a conflict is random, below a limit that doubles from the first of these to the second. */
 const CONFLICT_PAUSE_MS = [4, 200] as const;
@@ -117,6 +117,8 @@ export class Keys {
       throwIfAborted(signals);
       const until = now() + OUTAGE_MS;
       const session = sessions.find(key) ?? (await sessions.open(key, signals, () => until));
+      // A write that was given up could arrive late, and undo this one.
+      if (session.strays.size > 0) await abortable(Promise.all(session.strays), signals);
       if (ifHeld instanceof Lock) ifHeld.check();
       try {
         return await send(session, request, signal);
@@ -153,7 +155,11 @@ async function send(session: Session, request: Request, signal?: AbortSignal): P
     if (problem?.code === "ticket_finished") {
       throw problem.outcome === "refused" || problem.outcome === "cancelled" ? error : inDoubt(error);
     }
-    void session.release(ticket);
+    const release = session.release(ticket).catch(ignore);
+    if (problem ? wasUnanswered : wasSent) {
+      session.strays.add(release);
+      void release.then(() => session.strays.delete(release));
+    }
     if (error instanceof TypeError || (signal?.aborted && error === signal.reason)) throw error;
     throw (problem ? wasUnanswered && SHALLOW.includes(problem.status) : wasSent) ? inDoubt(error) : error;
   }

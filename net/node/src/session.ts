@@ -43,6 +43,8 @@ export class Session {
   readonly lost = new Trigger();
   readonly lines = new Lines();
   readonly waits = new Waits(this);
+  /** The releases of guarded writes that were given up, and may still take effect. They never reject. */
+  readonly strays = new Set<Promise<unknown>>();
   /** How many claims have had no answer yet. */
   asking = 0;
 

@@ -6,7 +6,7 @@ import { describe, test } from "node:test";
 
 import { ConflictError } from "palisade-client";
 
-import { ADVISORY, clientOf, CLUSTER, fresh, mock, READ, recorder, silent, times } from "./support.mjs";
+import { ADVISORY, clientOf, CLUSTER, fresh, gate, mock, READ, recorder, silent, times } from "./support.mjs";
 
 const IN_DOUBT = { name: "UnavailableError", message: /may have been applied/ };
 const finished = (outcome) => ({ ticket }) => ({ status: 409, code: "ticket_finished", ticket, outcome });
@@ -135,6 +135,28 @@ describe("a write", { concurrency: true }, () => {
     assert.deepEqual(tickets("release"), [1]);
     proxy.once("keys/write", () => client.close());
     await assert.rejects(client.set("k", "v"), IN_DOUBT);
+  });
+
+  test("waits until an aborted write is released, so that it cannot be undone", async (t) => {
+    const [stop, released] = [new AbortController(), gate()];
+    const proxy = await mock(t, {
+      "keys/write": ({ ticket }) => (ticket === 1 ? stop.abort("enough") : written()),
+      release: () => released,
+    });
+    const client = clientOf(t, proxy.url);
+    await assert.rejects(client.set("k", "1", { signal: stop.signal }), (reason) => reason === "enough");
+    const impatient = new AbortController();
+    const [second, third] = [client.set("k", "2", { signal: impatient.signal }), client.set("k", "3")];
+    const values = () => new Set(proxy.bodies("keys/write").map(({ changes }) => changes[0].value));
+    await proxy.until("release", 1);
+    // Writes that did not wait would arrive before this read is answered.
+    await client.get("k");
+    assert.deepEqual(values(), new Set(["1"]));
+    impatient.abort("too long");
+    await assert.rejects(second, (reason) => reason === "too long");
+    released.open({ outcome: "cancelled" });
+    await third;
+    assert.deepEqual(values(), new Set(["1", "3"]));
   });
 
   test("with a false fence loses its lock, which then sends nothing more", async (t) => {

@@ -3,8 +3,10 @@ package palisade;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.stream.Stream;
 
 /** Keeps the lease on which a client's claims and keys in one shard depend. */
@@ -21,6 +23,8 @@ final class Session {
     final Waits waits = new Waits(this);
     final Map<Long, Claim> claims = new HashMap<>();
     final Map<String, Entry> entries = new HashMap<>();
+    /** One signal for each guarded write that was given up. It is set when the write can no longer take effect. */
+    final Set<Signal> strays = new HashSet<>();
     /** Null until the cluster has opened the session, as is the ID. */
     String handle;
     String id;

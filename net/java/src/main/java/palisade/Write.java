@@ -117,8 +117,13 @@ public final class Write {
 
     /** A {@link Failure} lets the caller send the write again, so it is thrown only if nothing was changed. */
     private long sendOnce(Session session, Call call, Limit limit) throws InterruptedException {
+        // A write that was given up could arrive late, and undo this one.
+        for (var stray : List.copyOf(session.strays)) {
+            limit.await(stray);
+        }
+        var finished = new Signal();
         try {
-            return session.write(call, limit, new Signal()).result();
+            return session.write(call, limit, finished).result();
         } catch (Failure failure) {
             var outcome = failure.problem.get("outcome");
             if (failure.is("guard_failed")) {
@@ -129,6 +134,11 @@ public final class Write {
                         + failure.getMessage());
             }
             throw failure;
+        } finally {
+            if (call.unheard > 0 && !finished.isSet()) {
+                session.strays.add(finished);
+                finished.listen(() -> session.strays.remove(finished));
+            }
         }
     }
 

@@ -65,6 +65,19 @@ final class FaultTests {
         }
     }
 
+    void aWriteWaitsUntilAnInterruptedWriteIsReleased() throws Exception {
+        try (var proxy = new FakeProxy().script(Request.WRITE, "502 <html>"); var client = proxy.builder().build()) {
+            proxy.script(Request.RELEASE, "502 <html>", "502 <html>", "502 <html>", "200 {'outcome':'cancelled'}");
+            var write = new Suite.Aside<>(() -> client.set("k", "1"));
+            until(() -> !proxy.sent(Request.WRITE, "ticket").isEmpty());
+            write.thread.interrupt();
+            write.fails(InterruptedException.class);
+            proxy.script(Request.WRITE, WRITTEN);
+            equal(client.set("k", "2"), 58L);
+            check(proxy.sent(Request.RELEASE, "ticket").size() >= 4, "the write did not wait for the release");
+        }
+    }
+
     void aClusterWithoutLastingKeysIsReportedAsSuch() throws Exception {
         for (String refusal : List.of(problem(503, "not_yet", ""), problem(404, "no_route", ""))) {
             try (var proxy = new FakeProxy().script(Request.WRITE, refusal); var client = proxy.builder().build()) {

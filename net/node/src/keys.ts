@@ -1,5 +1,6 @@
 // Guarded writes. A write that may have been applied is never sent again under another ticket.
 
+import { isUtf8 } from "node:buffer";
 import { types as is } from "node:util";
 
 import { ATTEMPTS_MIN, OUTAGE_MS } from "./attempts.js";
@@ -100,6 +101,13 @@ export class Keys {
       if (ifHeld !== undefined) fenceOf(ifHeld);
       const item = await read();
       const value = await change(item?.value, item);
+      // Decoding has replaced the invalid bytes, so a string that was made from the old value would corrupt it.
+      if (typeof value === "string" && item && !isUtf8(item.bytes)) {
+        throw new TypeError(
+          `cannot update ${key} with a string, because its value is not UTF-8. ` +
+            "Read `bytes` of the function's second argument, and return a Uint8Array",
+        );
+      }
       try {
         await this.set(key, value, { ifRevision: item?.modified ?? 0n, ifHeld, signal });
         return value;

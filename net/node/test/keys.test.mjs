@@ -53,6 +53,14 @@ describe("a cluster", CLUSTER, () => {
     assert.deepEqual(results.sort(), times(12, (n) => "x".repeat(n + 1)));
   });
 
+  test("has a value that is not UTF-8 updated only with bytes", async (t) => {
+    const [client, key] = [clientOf(t), fresh()];
+    await client.set(key, Uint8Array.of(0xff, 0, 0x61));
+    await assert.rejects(client.update(key, (old) => `${old}b`), { name: "TypeError", message: /not UTF-8/ });
+    await client.update(key, (_, { bytes }) => Uint8Array.of(...bytes, 0x62));
+    assert.deepEqual([...(await client.get(key)).bytes], [0xff, 0, 0x61, 0x62]);
+  });
+
   test("takes writes of a lock, a leader and a run only while they are held", async (t) => {
     const [client, other, tag] = [clientOf(t), clientOf(t), `{${fresh()}}`];
     const key = `${tag}value`;

@@ -256,8 +256,13 @@ export class Lock extends Held {
     return { ...options, ifHeld: this };
   }
 
-  /** @internal The cluster has said that the grant is over, perhaps before a renewal could. Throws `LostError`. */
-  refute(): void {
+  /**
+   * @internal The cluster has told this writer that the grant is over, perhaps before a renewal could.
+   * Throws `LostError` if the writer is the lock's own client.
+   */
+  refute(writer: Keys): void {
+    // Another client may be of another cluster, which knows nothing of this grant.
+    if (writer !== this.#keys) return;
     if (this.valid) this.forfeit(new LostError("unknown"));
     this.check();
   }

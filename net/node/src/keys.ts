@@ -134,7 +134,7 @@ export class Keys {
         const problem = problemOf(error);
         if (problem?.code === "guard_failed") {
           if (ifHeld === undefined || problem.guard !== 0) throw new ConflictError(problem.key!, problem.modified!);
-          if (ifHeld instanceof Lock) ifHeld.refute();
+          if (ifHeld instanceof Lock) ifHeld.refute(this);
           throw new LostError("unknown");
         }
         if (error === session.lost.reason) throwIfAborted(signals);

@@ -177,6 +177,13 @@ describe("a write", { concurrency: true }, () => {
     assert.deepEqual(guards, [[{ fence: "k@1/1" }, { key: "a", modified: "3" }]]);
   });
 
+  test("with a false fence leaves the lock of another client alone", async (t) => {
+    const { client } = await writer(t, () => ({ status: 409, code: "guard_failed", guard: 0, key: "k" }));
+    const lock = await clientOf(t, (await mock(t)).url).lock("k", ADVISORY);
+    await assert.rejects(client.set("a", "v", { ifHeld: lock }), { name: "LostError" });
+    assert.equal(lock.valid, true);
+  });
+
   test("of update ends with the conflict at the timeout, and with an error of the function", async (t) => {
     const conflict = () => ({ status: 409, code: "guard_failed", guard: 0, key: "k", modified: "4" });
     const { client } = await writer(t, conflict);

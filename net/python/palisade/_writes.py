@@ -140,7 +140,7 @@ class Write:
             raise self._uncertain(error) from None
         if error.code == "guard_failed":
             ticket.finish()
-            raise self._false_guard(error.problem) from None
+            raise self._false_guard(core, error.problem) from None
         if error.code == "ticket_finished":
             ticket.finish()
             if error.problem.get("outcome") in ("refused", "cancelled"):
@@ -156,7 +156,7 @@ class Write:
     def _uncertain(self, cause: object) -> Unavailable:
         return Unavailable(f"the write of {self._key!r} may have been applied, so read the key to find out: {cause}")
 
-    def _false_guard(self, problem: Json) -> Error:
+    def _false_guard(self, core: Core, problem: Json) -> Error:
         guard, held = self._guards[problem["guard"]], self._held
         if "key" in guard:
             key, modified = guard["key"], int(problem["modified"])
@@ -165,7 +165,10 @@ class Write:
             conflict = Conflict(f"{key!r} {found}, but the write expected {wanted}")
             conflict.key, conflict.modified = key, modified
             return conflict
-        return held.refuted(GUARD_FAILED) if isinstance(held, Claim) else LockLost(f"{held} is no longer held")
+        # The grant of another client may belong to another cluster.
+        if isinstance(held, Claim) and held.core is core:
+            return held.refuted(GUARD_FAILED)
+        return LockLost(f"{guard['fence']} is no longer held")
 
 
 async def _may_be_done(core: Core, io: Io, ticket: Ticket) -> bool:

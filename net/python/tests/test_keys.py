@@ -167,6 +167,12 @@ class Answers(unittest.TestCase):
         self.assertRaises(palisade.LockLost, lock.set, "k", "v")
         self.assertEqual(self.tickets(), [])
 
+    def test_a_false_fence_leaves_the_lock_of_another_client_alone(self):
+        client = self.writing(response({"status": 409, "code": "guard_failed", "guard": 0, "key": "k"}, 409))
+        with self.writing(None).lock("k", advisory=True) as lock:
+            self.assertRaises(palisade.LockLost, client.set, "k", "v", if_held=lock)
+            self.assertFalse(lock.lost.is_set())
+
     def test_a_cancelled_write_is_withdrawn_before_the_next_write_of_its_key(self):
         def answer(path, body):
             if (path, body.get("ticket")) == (WRITE, 1):

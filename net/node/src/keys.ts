@@ -37,13 +37,15 @@ function digitsOf(revision: Revision, key: string): string {
 }
 
 /** Throws `LostError` if the lock is known to be over. */
-function fenceOf(ifHeld: Lock | string): string {
+function fenceOf(ifHeld: Lock | string | undefined): string {
   if (ifHeld instanceof Lock) return ifHeld.fence;
   if (typeof ifHeld === "string") return ifHeld;
-  throw new TypeError("`ifHeld` must be one lock, or the text of its fence");
+  throw new TypeError("`ifHeld` must be one lock, or the text of its fence. To write without that guard, leave it out");
 }
 
-function requestOf({ set = {}, ephemeral = {}, delete: gone = [], ifRevision = {}, ifHeld }: WriteOptions): Request {
+/** An `ifHeld` that is `undefined` is refused. It comes from a variable that is not set, and would leave no guard. */
+function requestOf(options: WriteOptions): Request {
+  const { set = {}, ephemeral = {}, delete: gone = [], ifRevision = {}, ifHeld } = options;
   if (!Array.isArray(gone)) throw new TypeError("`delete` must be an array of keys");
   const changes = [
     ...entriesOf(set, "`set`").map(([key, value]) => ({ key, ...encodeValue(value) })),
@@ -53,7 +55,7 @@ function requestOf({ set = {}, ephemeral = {}, delete: gone = [], ifRevision = {
   if (changes.length === 0) throw new TypeError("the write has no change. Give `set`, `delete` or `ephemeral`");
   const revisions = entriesOf(ifRevision, "`ifRevision`").map(([key, at]) => ({ key, modified: digitsOf(at, key) }));
   // The first false guard is reported. A holder that was replaced must hear of that, and not retry after a conflict.
-  return { guards: ifHeld === undefined ? revisions : [{ fence: fenceOf(ifHeld) }, ...revisions], changes };
+  return { guards: "ifHeld" in options ? [{ fence: fenceOf(ifHeld) }, ...revisions] : revisions, changes };
 }
 
 /** An `ifRevision` that is `undefined` is refused. It comes from `item?.modified`, and would leave no guard. */
@@ -94,11 +96,13 @@ export class Keys {
     key: string,
     read: () => Promise<Item | undefined>,
     change: Updater<V>,
-    { ifHeld, timeoutMs, signal }: UpdateOptions,
+    options: UpdateOptions,
   ): Promise<V> {
+    const { ifHeld, timeoutMs, signal } = options;
+    const guard = "ifHeld" in options ? { ifHeld } : {};
     const deadline = deadlineOf(timeoutMs);
     for (let rounds = 0; ; rounds++) {
-      if (ifHeld !== undefined) fenceOf(ifHeld);
+      if ("ifHeld" in guard) fenceOf(ifHeld);
       const item = await read();
       const value = await change(item?.value, item);
       // Decoding has replaced the invalid bytes, so a string that was made from the old value would corrupt it.
@@ -109,7 +113,7 @@ export class Keys {
         );
       }
       try {
-        await this.set(key, value, { ifRevision: item?.modified ?? 0n, ifHeld, signal });
+        await this.set(key, value, { ifRevision: item?.modified ?? 0n, ...guard, signal });
         return value;
       } catch (error) {
         if (!(error instanceof ConflictError) || now() >= deadline) throw error;

@@ -88,8 +88,11 @@ export type ByKey<T> = Readonly<Record<string, T>> | ReadonlyMap<string, T>;
 export type Revision = bigint | number | string;
 
 export interface GuardOptions extends CallOptions {
-  /** Writes only while this grant is held, and otherwise throws `LostError`. A fence may be that of any client. */
-  ifHeld?: Lock | string | undefined;
+  /**
+   * Writes only while this grant is held, and otherwise throws `LostError`. A fence may be that of any client.
+   * It must not be `undefined`.
+   */
+  ifHeld?: Lock | string;
 }
 
 export interface WriteOptions extends GuardOptions {

@@ -78,7 +78,8 @@ const operations = {
   observed: async ({ name, value }) => void (await until(name, (last) => last === value)),
   async write({ set, delete: gone, if_revision: ifRevision, if_held, if_fence }) {
     const ifHeld = if_held === undefined ? if_fence : held.get(if_held);
-    return { revision: String(await client.write({ set, delete: gone, ifRevision, ifHeld })) };
+    const guard = (if_held ?? if_fence) === undefined ? {} : { ifHeld };
+    return { revision: String(await client.write({ set, delete: gone, ifRevision, ...guard })) };
   },
   async item({ key }) {
     const { value = null, modified = 0, lasting = false } = (await client.get(key)) ?? {};

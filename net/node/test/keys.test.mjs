@@ -206,6 +206,10 @@ describe("a write", { concurrency: true }, () => {
       client.write({ set: { k: "v" }, ifrevision: {} }),
       client.set("k", 7),
       client.set("k", "v", { ifHeld: null }),
+      client.write({ set: { k: "v" }, ifHeld: undefined }),
+      client.set("k", "v", { ifHeld: undefined }),
+      client.delete("k", { ifHeld: undefined }),
+      client.update("k", () => "v", { ifHeld: undefined }),
       ...[undefined, null, -1, 1.5, 2 ** 53, "x"].map((ifRevision) => client.set("k", "v", { ifRevision })),
       client.update("k", {}, () => "v"),
     ].map((call) => call.catch((error) => error))) {

@@ -124,15 +124,18 @@ impl World {
         assert_eq!(self.machine.noted(), self.model.noted(), "note of {:?} at {}", command(), self.index);
         assert_eq!(effects, models, "machine and model disagree on {:?} at {}", command(), self.index);
         assert_eq!(effects, twins, "the hash seed shows at {}", self.index);
-        self.compare_trailers();
+        self.compare_trailers(&effects);
         self.log.push((at, bytes));
         effects
     }
 
-    /// Events carry the name of their session. A key that vanishes does not, because it can outlive the session's record.
-    fn compare_trailers(&self) {
+    /// Events carry the name of their session, or of the one that made a guarded write. A key that vanishes does not,
+    /// because it can outlive the session's record.
+    fn compare_trailers(&self, effects: &[Effect]) {
+        let writer =
+            if let [Effect::Reply(Reply::Written { session, .. })] = effects { Some(*session) } else { None };
         let signed = self.model.news().iter().enumerate().filter_map(|(at, event)| {
-            let owner = self.model.caller_of(event.session);
+            let owner = self.model.caller_of(writer.unwrap_or(event.session));
             let is_signed = !owner.is_anonymous() && !matches!(event.what, Happened::Vanished { .. });
             is_signed.then(|| (at, Actor::of(owner).trailer().into()))
         });

@@ -195,6 +195,10 @@ impl Model {
     }
 }
 
+/// Why a session may not treat this key as an ephemeral key of its own.
 pub(super) fn other(row: &ValueRow) -> Refusal {
+    if row.session == LASTING {
+        return Refusal::other_kind(&row.key, true);
+    }
     Refusal::OwnedByOther { session: row.session, owner: row.owner.clone() }
 }

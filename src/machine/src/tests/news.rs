@@ -12,7 +12,7 @@ pub(crate) struct Watcher {
     sessions: BTreeMap<SessionId, u32>,
     /// What leaders say.
     leaders: BTreeMap<(Key, Epoch), Value>,
-    /// Ephemeral keys: whose, created, modified, value.
+    /// Keys with values: whose, created, modified, value.
     values: BTreeMap<Key, (SessionId, LogIndex, LogIndex, Value)>,
 }
 
@@ -54,7 +54,13 @@ impl Watcher {
                 let key = event.key.clone().unwrap();
                 let now = (event.session, created, event.revision, value);
                 match self.values.insert(key, now) {
-                    Some(before) => assert_eq!((before.0, before.1), (event.session, created)),
+                    // A write may take a key over, but the key keeps its kind.
+                    Some(before) => {
+                        assert_eq!(
+                            (before.0 == SessionId::default(), before.1),
+                            (event.is_lasting(), created)
+                        );
+                    }
                     None => assert_eq!(created, event.revision),
                 }
             }

@@ -2,7 +2,7 @@
 
 use alloc::{format, vec};
 
-use palisade_types::access::{Bounds, Limit, Rule, Verb};
+use palisade_types::access::{Rule, Verb};
 use palisade_types::limits::{OUTCOMES_KEPT, RECEIPTS_KEPT, VALUE_COST};
 use palisade_types::write::{Change, FailedGuard, Guard, Write};
 use palisade_types::{ClusterLimit, Epoch, LimitKind, OperatorAct};
@@ -228,8 +228,7 @@ fn a_write_that_would_pass_a_limit_changes_nothing_and_what_adds_nothing_passes(
 fn a_write_needs_rights_for_its_changes_and_guards_and_counts_under_its_prefix() {
     let (mut w, a, _) = world();
     let rule = |verb, prefix| Rule::new(&["anonymous"], &[verb], &[prefix]);
-    let bounds = Bounds { keys: Some(2), ..Bounds::default() };
-    let limit = Limit { who: vec![], prefix: Some(name("put/")), bounds };
+    let limit = bounds::under("put/", [Some(2), None]);
     w.enact(vec![rule(Verb::Put, "put/"), rule(Verb::Read, "read/"), rule(Verb::Lock, "lock/")], vec![limit]);
     let fence = w.take(a, 1, "lock/k");
     let unheld = |key| Guard::Held { key, epoch: Epoch(1) };

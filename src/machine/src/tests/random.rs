@@ -2,6 +2,7 @@
 
 mod named;
 mod pooled;
+mod written;
 
 use super::*;
 use palisade_types::{ClusterLimit, Epoch, NodeId, OperatorAct, Rng, Term, Value};
@@ -30,6 +31,8 @@ struct Shape {
     pooled: u64,
     /// Of a thousand commands, how many are an earlier one again. With any, the cluster keeps digests of writes.
     repeats: u64,
+    /// Of a thousand commands, how many are guarded writes. With any, the machine restarts from its snapshots.
+    writes: u64,
 }
 
 struct Run {
@@ -285,7 +288,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     if shape.pooled > 0 {
         run.world.apply(&Command::RaiseVersion { version: ClusterVersion::POOLS });
     }
-    if shape.repeats > 0 {
+    if shape.repeats > 0 || shape.writes > 0 {
         run.world.apply(&Command::RaiseVersion { version: ClusterVersion::REPEATS });
     }
     let mut earlier: Vec<Command> = Vec::new();
@@ -302,6 +305,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         let is_kept = shape.kept > 0 && !run.sessions.is_empty() && run.rng.per_mille(shape.kept);
         let command = if is_kept { run.note_or_job_command(shape) } else { run.command(shape) };
         let command = if shape.pooled > 0 { run.pooled(shape, command) } else { command };
+        let command = if shape.writes > 0 { run.written(shape, command) } else { command };
         let command = if shape.named { run.named(command) } else { command };
         let is_repeat = shape.repeats > 0 && run.rng.per_mille(shape.repeats);
         let repeat =
@@ -317,9 +321,10 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
             }
             _ => false,
         };
-        let pools = run.world.model.pools();
+        let (pools, before) = (run.world.model.pools(), run.before_write(&command));
         let effects = run.world.apply(&command);
         run.note_pools(&pools, &command, &effects);
+        run.note_write(before, &command, &effects);
         run.note(&effects);
         run.note_access(&effects);
         let done = match (&command, &effects[..]) {
@@ -354,6 +359,10 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         if is_compared && (n % 16 == 0 || n + 1 == shape.commands) {
             run.world.compare(&run.keys);
             compare_claims(&run);
+        }
+        if is_compared && shape.writes > 0 && n % 200 == 199 {
+            run.restart(shape);
+            run.compare_restored(shape);
         }
     }
     *run.reached.entry("floor".into()).or_insert(0) += run.world.machine.epoch_floor().0;
@@ -408,7 +417,7 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 13] {
+fn shapes() -> [Shape; 16] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     let usual = Shape {
         limits: small(),
@@ -423,6 +432,7 @@ fn shapes() -> [Shape; 13] {
         changing: false,
         pooled: 0,
         repeats: 0,
+        writes: 0,
     };
     [
         Shape { tokens: 30, keys: 7, ends: 30, fresh: false, ..usual },
@@ -438,6 +448,18 @@ fn shapes() -> [Shape; 13] {
         Shape { limits: roomy, keys: 12, commands: 1_500, kept: 450, pooled: 300, ..usual },
         Shape { limits: roomy, keys: 10, commands: 1_500, kept: 150, pooled: 400, named: true, ..usual },
         Shape { tokens: 9, keys: 9, ends: 70, kept: 300, repeats: 200, ..usual },
+        Shape {
+            keys: 12,
+            commands: 1_500,
+            ends: 60,
+            kept: 80,
+            pooled: 80,
+            changing: true,
+            writes: 400,
+            ..usual
+        },
+        Shape { limits: roomy, keys: 12, kept: 150, named: true, writes: 400, ..usual },
+        Shape { limits: roomy, keys: 9, commands: 1_200, ends: 0, writes: 950, ..usual },
     ]
 }
 
@@ -497,18 +519,23 @@ fn random_commands_have_the_same_effects_as_in_the_model() {
         "keys under",
         "waiters of",
         "waiters under",
-        "notes and jobs under",
+        "notes, jobs and lasting keys under",
         "above a limit",
         "lost claim released",
         "repeat of a write",
+        "lasting key restored",
     ]
     .into_iter()
     .chain(pooled::CASES)
+    .chain(written::CASES)
     {
         let count: u64 = reached.get(kind).copied().unwrap_or(0);
         assert!(count >= 60, "{kind} was reached {count} times only: {reached:#?}");
     }
-    for rare in ["claims of a key without a record withdrawn", "offer taken", "token opened again"] {
+    for rare in ["claims of a key without a record withdrawn", "offer taken", "token opened again"]
+        .into_iter()
+        .chain(written::RARE)
+    {
         assert!(reached.get(rare).is_some_and(|count| *count >= 10), "{rare}: {reached:#?}");
     }
 }

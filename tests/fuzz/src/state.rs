@@ -6,6 +6,7 @@ use palisade_machine::{Applied, Command, Deed, Machine, Named, Restore};
 use palisade_types::access::{Document, Rule, Verb};
 use palisade_types::block::Seal;
 use palisade_types::members::MEMBERS_COMMAND;
+use palisade_types::write::{Change, Guard, Write};
 use palisade_types::{
     Block, BlockBuilder, Caller, Cause, Class, ClusterLimit, ClusterLimits, ClusterVersion, Epoch,
     Incarnation, LimitChanges, LogIndex, Members, Mode, Mutants, NodeId, OnDeath, OperatorAct, PoolSize,
@@ -82,6 +83,21 @@ fn encode(command: &Command) -> Vec<u8> {
     bytes
 }
 
+/// A guarded write with every kind of change.
+fn write(session: SessionId, ticket: u64, guards: &[Guard<'_>]) -> Command {
+    let value = b"v";
+    let changes = [
+        Change::Lasting { key: "l", value },
+        Change::Ephemeral { key: "m", value },
+        Change::Delete { key: "v" },
+    ];
+    Command::Write {
+        session,
+        ticket: Ticket(ticket),
+        write: Write::new(guards, &changes).expect("a valid write"),
+    }
+}
+
 /// Every kind of command, for two sessions that the first two commands open.
 fn history(machine: &Machine) -> Vec<Vec<u8>> {
     let [a, b] =
@@ -122,6 +138,9 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
         Command::FinishRun { session: a, ticket: t(8), holds: t(3), status: 1, stopped: true },
         Command::Put { session: a, ticket: t(9), key: name("v"), value: value() },
         Command::Delete { session: a, ticket: t(10), key: name("v") },
+        write(b, 5, &[Guard::Revision { key: "l", modified: LogIndex(0) }]),
+        write(b, 6, &[Guard::Held { key: "e", epoch: Epoch(1) }]),
+        write(b, 5, &[Guard::Revision { key: "l", modified: LogIndex(0) }]),
         Command::Cancel { session: b, ticket: t(2), timeout: false },
         Command::Release { session: b, ticket: t(4) },
         Command::ClaimResource { resource: name("r"), key: name("k") },
@@ -136,7 +155,8 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
     let admins = [name("cn:a")];
     let caller = Caller::new(admins.to_vec(), None).expect("one name").with_admins(&admins);
     let rules = vec![Rule::new(&["cn:{t}"], &[Verb::Lock], &["{t}/"])];
-    let changes = LimitChanges::new([(ClusterLimit::Sessions, 9)]).expect("within bounds");
+    let changes = LimitChanges::new([(ClusterLimit::Sessions, 9), (ClusterLimit::LastingKeys, 2)])
+        .expect("within bounds");
     let deeds = [
         Deed::TakeOver { session: b, token: SessionToken(72) },
         Deed::ResizePool { key: name("p"), from: size, to: size },
@@ -223,4 +243,25 @@ pub(crate) fn snapshot(input: &[u8]) -> bool {
         machine.check();
     }
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_machine::Effect;
+    use palisade_types::Reply;
+
+    use super::*;
+
+    #[test]
+    fn the_last_snapshot_among_the_seeds_has_a_lasting_key_and_receipts() {
+        let mut machine = restore(snapshots().last().unwrap()).unwrap();
+        assert!(machine.get(&name("l")).is_some_and(|row| row.is_lasting()));
+        let session = machine.session_by_token(SessionToken(72)).unwrap().session;
+        let retry = encode(&write(session, 6, &[Guard::Held { key: "e", epoch: Epoch(1) }]));
+        let (at, mut effects) = (Applied { index: machine.applied().next(), clock_ms: 10_000 }, Vec::new());
+        machine.apply(at, &retry, &mut effects).unwrap();
+        assert!(
+            matches!(effects[..], [Effect::Reply(Reply::Written { revision, .. })] if revision < at.index)
+        );
+    }
 }

@@ -153,6 +153,7 @@ impl World {
         c.claims.clear();
         c.calls.clear();
         c.releasing.clear();
+        self.writers.forget(client);
         self.trace.line(|| format!("c{client} dies"));
         self.hang_up_all(client, silent);
     }
@@ -168,6 +169,9 @@ impl World {
         self.trace.line(|| format!("c{client} is paused"));
         if self.options.workload.notes {
             self.note_before_pause(client);
+        }
+        if self.options.workload.writes {
+            self.write_before_pause(client);
         }
         if let Some(length) = length {
             self.queue.push(self.now + length, Event::ResumeClient { client, life });
@@ -189,6 +193,8 @@ impl World {
         }
         if self.options.workload.notes {
             self.note_after_pause(client)?;
+        } else if self.options.workload.writes {
+            self.after_client(client)?;
         }
         let inbox = std::mem::take(&mut self.clients[client].inbox);
         for input in inbox {
@@ -256,6 +262,7 @@ impl World {
     fn told(&mut self, client: usize, event: Told) -> Checked {
         self.trace.line(|| format!("c{client} is told {event:?}"));
         self.tell_host(client, &event)?;
+        self.writers.on_event(&self.watched, client, &event)?;
         let now = self.now;
         let c = &mut self.clients[client];
         match event {
@@ -297,7 +304,8 @@ impl World {
             }
             Told::WriteDone { write, result } => self.write_answered(client, write, result.is_ok()),
             Told::WriteLost { write, .. } => self.write_answered(client, write, false),
-            Told::ClaimQueued { .. }
+            Told::Written { .. }
+            | Told::ClaimQueued { .. }
             | Told::ClaimDelayed { .. }
             | Told::SessionDelayed { .. }
             | Told::ClaimConflict { .. }
@@ -331,6 +339,7 @@ impl World {
         demand(*fence.key() == known.key, "S8", || format!("a claim of {} got {fence}", known.key))?;
         known.fence = Some(fence.clone());
         known.since = now;
+        self.writers.on_grant(fence);
         let (session, mode, leads) = (known.session, known.mode, known.leads);
         // Whom an operator has ousted before the grant arrived cannot know it.
         let ousted = [(Exception::GrantOusted, self.witness.ousted(fence))];

@@ -13,14 +13,20 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{cores, disks, http, kept, pools, proxies, relays, tenants, upgrades, watcher};
+use crate::{cores, disks, http, kept, pools, proxies, relays, tenants, upgrades, watcher, writers};
 
 impl Options {
     /// Draws a run.
     pub fn draw(seed: u64, profile: Profile) -> Options {
-        if profile == Profile::Invitations {
-            return Options::draw(seed, Profile::Leases).with_late_invitations();
+        match profile {
+            Profile::Invitations => Options::draw(seed, Profile::Leases).with_late_invitations(),
+            Profile::Writes => writers::draw(seed),
+            _ => Options::draw_anew(seed, profile),
         }
+    }
+
+    /// Draws a profile that builds on no other.
+    fn draw_anew(seed: u64, profile: Profile) -> Options {
         let mut rng = Rng::new(seed ^ 0x05ee_d0fa_5701);
         let nodes = match rng.below(20) {
             0 => 1,
@@ -162,7 +168,7 @@ impl Options {
             | Profile::Proxies
             | Profile::Stalls
             | Profile::Tokens => {}
-            Profile::Invitations => unreachable!("drawn as leases"),
+            Profile::Invitations | Profile::Writes => unreachable!("drawn as another profile"),
             Profile::SlowDisk => self.aim_at_slow_disks(rng),
             Profile::Elections => {
                 self.nodes = if rng.per_mille(300) { 5 } else { 3 };
@@ -349,6 +355,7 @@ fn draw_workload(rng: &mut Rng) -> WorkloadOptions {
         roughs: 0,
         notes: false,
         pools: false,
+        writes: false,
         schedule: None,
         sessions: rng.between(1, 2) as usize,
         hot_keys: rng.between(1, 4),

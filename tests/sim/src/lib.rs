@@ -43,3 +43,4 @@ pub mod watcher;
 mod ways;
 mod workload;
 pub mod world;
+mod writers;

@@ -409,6 +409,11 @@ impl World {
             let client = c.client;
             self.trace.line(|| format!("n{} -> c{client} {conn}/{id} {reply:?}", node + 1));
             self.reads.on_reply(conn, leads, &asked, &reply)?;
+            if let (Request::Write { write, .. }, Reply::Written { revision, .. }) =
+                (asked.request.inner(), &reply)
+            {
+                self.writers.check.on_acknowledged(&self.watched, write, *revision)?;
+            }
             match self.viewer(conn) {
                 Some(viewer) => self.witness.on_reply_to(&viewer, &asked, &reply)?,
                 None => self.witness.on_reply(&asked, &reply)?,

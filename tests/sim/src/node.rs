@@ -388,7 +388,7 @@ impl World {
             self.raft.on_applied(node, &blocks)?;
             self.look_at_state(node, has_moved, stops)?;
             self.witness.replay(self.now, self.raft.committed_blocks(), &mut self.sessions)?;
-            if !self.watchers.is_empty() {
+            if !self.watchers.is_empty() || self.options.workload.writes {
                 self.watched.replay(self.raft.committed_blocks())?;
             }
         }

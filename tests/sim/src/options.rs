@@ -54,11 +54,13 @@ pub enum Profile {
     Stalls,
     /// As `Notes`, with pools that change their sizes, runs that are stopped, and nodes whose wall clocks differ.
     Pools,
+    /// Guarded writes of lasting keys, beside the work and under the faults of one of the other profiles.
+    Writes,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 19] = [
+    pub const ALL: [Profile; 20] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -78,6 +80,7 @@ impl Profile {
         Profile::Tokens,
         Profile::Stalls,
         Profile::Pools,
+        Profile::Writes,
     ];
 
     /// Its name on the command line.
@@ -102,6 +105,7 @@ impl Profile {
             Profile::Tokens => "tokens",
             Profile::Stalls => "stalls",
             Profile::Pools => "pools",
+            Profile::Writes => "writes",
         }
     }
 
@@ -341,6 +345,8 @@ pub struct WorkloadOptions {
     pub notes: bool,
     /// Clients also use pools and stop runs, and nodes know the date.
     pub pools: bool,
+    /// Clients and callers also make guarded writes.
+    pub writes: bool,
     /// Some of the clients do nothing but run a scheduled job.
     pub schedule: Option<Schedule>,
     /// The mean time between two steps of a client.
@@ -358,7 +364,7 @@ pub struct WorkloadOptions {
 pub struct Options {
     /// The seed all is drawn from.
     pub seed: u64,
-    /// The kind of draw.
+    /// The kind of draw. For [`Profile::Writes`] it is the profile that the writes were added to.
     pub profile: Profile,
     /// Voting nodes.
     pub nodes: usize,

@@ -9,6 +9,7 @@ use crate::admission::AdmissionCounts;
 use crate::check::ledger::Ledger;
 use crate::check::outcomes::Counts;
 use crate::check::tally::{Tally, Totals};
+use crate::check::writes::WriteCounts;
 use crate::http::HttpCounts;
 use crate::kept::NoteCounts;
 use crate::proxies::ProxyCounts;
@@ -84,7 +85,9 @@ pub struct Report {
     pub unreached: u64,
     /// Changes that watchers were told.
     pub told: u64,
-    /// Those of them that stood for others.
+    /// Those of them that were of lasting keys.
+    pub told_lasting: u64,
+    /// Those that stood for others.
     pub coalesced: u64,
     /// How often a watch began anew with the present state.
     pub anew: u64,
@@ -102,6 +105,8 @@ pub struct Report {
     pub rots: u64,
     /// How often a node in repair was made whole.
     pub repairs: u64,
+    /// What happened to guarded writes.
+    pub guarded: WriteCounts,
     /// What happened to notes.
     pub notes: NoteCounts,
     /// What the hosts of the scheduled job did.
@@ -127,7 +132,7 @@ impl Report {
 
 impl World {
     pub(crate) fn report(&self) -> Report {
-        let WatchCounts { told, coalesced, anew, observed, resets } = self.watch_counts;
+        let WatchCounts { told, told_lasting, coalesced, anew, observed, resets } = self.watch_counts;
         let tallies = [
             &self.tally,
             &self.raft.tally,
@@ -184,6 +189,8 @@ impl World {
             lost: self.keeping.lost,
             closest: self.keeping.closest,
             told,
+            told_lasting,
+            guarded: self.writers.check.counts,
             coalesced,
             anew,
             observed,

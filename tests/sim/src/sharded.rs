@@ -21,6 +21,7 @@ use crate::check::{Checked, Violation};
 use crate::report::Report;
 use crate::subscriber::{Subscriber, WatchCounts};
 use crate::trace::{Story, Trace};
+use crate::writers::Writers;
 use apps::{App, Kind};
 use groups::Group;
 use proxies::{PROXIES, Proxies};
@@ -58,6 +59,8 @@ pub(crate) struct Sharded {
     watch_counts: WatchCounts,
     /// The committed log of each shard.
     logs: Vec<Committed>,
+    /// Those of each shard, in the runs that have guarded writes.
+    writers: Vec<Writers>,
     locks: LocksCheck,
     sessions: SessionsCheck,
     trace: Trace,
@@ -77,13 +80,14 @@ fn names(stem: &str, shard: ShardId, shards: u32) -> impl Iterator<Item = Key> {
 impl Sharded {
     pub(crate) fn run(seed: u64, mutants: Mutants, story: Story) -> Result<Report, (Violation, Vec<String>)> {
         let mut world = Sharded::new(seed, mutants, story);
-        world.play().map_err(|violation| (violation, world.trace.story()))?;
-        let WatchCounts { told, anew, resets, .. } = world.watch_counts;
+        world.play(seed).map_err(|violation| (violation, world.trace.story()))?;
+        let WatchCounts { told, told_lasting, anew, resets, .. } = world.watch_counts;
         Ok(Report {
             seed,
             hash: world.trace.hash(),
             events: world.trace.events(),
             told,
+            told_lasting,
             anew,
             resets,
             simulated: world.now.since(Time::ZERO),
@@ -111,6 +115,7 @@ impl Sharded {
             watchers: [vec![Selector::Keys], shared.collect()].map(|all| Subscriber::new(all, rng.fork())),
             watch_counts: WatchCounts::default(),
             logs: Vec::new(),
+            writers: Vec::new(),
             locks: LocksCheck::default(),
             sessions: SessionsCheck::default(),
             trace: Trace::new(story),
@@ -119,9 +124,15 @@ impl Sharded {
         }
     }
 
-    fn play(&mut self) -> Checked {
+    fn play(&mut self, seed: u64) -> Checked {
         let shards = self.rng.between(2, 4) as u32;
         self.form(shards);
+        if seed % 10 >= 5 {
+            let writers = |(shard, keys): (_, &Vec<Key>)| {
+                Writers::new(seed, ShardId(shard), &format!("{{{}}}", keys[0]))
+            };
+            self.writers = (0..).zip(&self.keys).map(writers).collect();
+        }
         if self.spared != ShardId(0) && self.rng.per_mille(400) {
             self.report.probed += 1;
             let until = STORM_BEGINS + Duration::from_millis(self.rng.below(5_000));
@@ -248,6 +259,7 @@ impl Sharded {
 
     fn restart_app(&mut self, at: usize) {
         self.ways.close(self.now, |conn| conn.peer == Peer::App(at));
+        self.writers.iter_mut().for_each(|writers| writers.forget(at));
         self.apps[at] = App::new(self.apps[at].kind, self.mutants, &mut self.rng, self.now);
     }
 

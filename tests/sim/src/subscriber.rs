@@ -32,6 +32,7 @@ struct Subscription {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WatchCounts {
     pub(crate) told: u64,
+    pub(crate) told_lasting: u64,
     pub(crate) coalesced: u64,
     pub(crate) anew: u64,
     pub(crate) observed: u64,
@@ -87,7 +88,8 @@ impl Subscription {
                         None
                     }
                     WatchItem::Row(_) => None,
-                    WatchItem::Change { cursor, coalesced, .. } => {
+                    WatchItem::Change { event, cursor, coalesced } => {
+                        counts.told_lasting += u64::from(event.is_lasting());
                         counts.told += 1;
                         counts.coalesced += u64::from(coalesced);
                         cursor

@@ -183,6 +183,10 @@ impl World {
             self.host_step(client);
             return self.after_client(client);
         }
+        if o.writes && self.writers.rng.per_mille(500) {
+            self.writer_step(client);
+            return self.after_client(client);
+        }
         if o.pools && c.rng.per_mille(500) {
             self.pool_step(client);
             self.release_old(client);

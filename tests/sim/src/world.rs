@@ -40,6 +40,7 @@ use crate::rough::Rough;
 use crate::subscriber::WatchCounts;
 use crate::trace::{Story, Trace};
 use crate::watcher::Watcher;
+use crate::writers::Writers;
 
 /// After the storm, with a quorum or everything healed, clients go on for so long.
 pub(crate) const CALM: Duration = Duration::from_secs(6);
@@ -205,6 +206,7 @@ pub struct World {
     pub(crate) roughs: Vec<Rough>,
     /// Their proxies are the last.
     pub(crate) http: Http,
+    pub(crate) writers: Writers,
     pub(crate) links: Links,
     pub(crate) proxies: Proxies,
     pub(crate) resource: Resource,
@@ -279,6 +281,7 @@ impl World {
             clients,
             watchers,
             roughs,
+            writers: Writers::new(options.seed, SHARD, "value-"),
             links: Links::default(),
             proxies: Proxies::new(&options),
             resource: Resource::default(),
@@ -660,6 +663,7 @@ impl World {
         if let Some((_, digest)) = digest {
             replay::equals(self.raft.committed_blocks(), self.options.limits, self.options.mutants, digest)?;
         }
+        self.finish_writers()?;
         self.all_risen()?;
         self.links.all_answered()?;
         self.finish_proxies()?;

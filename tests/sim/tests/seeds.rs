@@ -7,6 +7,8 @@ mod notes;
 mod pools;
 #[path = "seeds/rights.rs"]
 mod rights;
+#[path = "seeds/writes.rs"]
+mod writes;
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -36,6 +38,8 @@ fn seeds(profile: Profile) -> u64 {
         Profile::Tokens => 30,
         Profile::Stalls => 20,
         Profile::Invitations => 5,
+        // Twice each profile that it builds on.
+        Profile::Writes => 26,
         _ => 40,
     }
 }
@@ -107,6 +111,9 @@ fn clients_of_several_shards_break_no_rule() {
         seen.iter().all(|runs| *runs >= SHARDED / 8),
         "starts without shard 0, and replacements: {seen:?}"
     );
+    let seen = [sum(|r| r.guarded.written), sum(|r| r.guarded.untold), sum(|r| r.told_lasting)];
+    println!("guarded writes that were acknowledged, that were not, and their changes at watchers: {seen:?}");
+    assert!(seen.iter().all(|times| *times >= SHARDED / 2), "too few guarded writes: {seen:?}");
     let anew = sum(|r| r.parts_anew);
     assert!(anew >= SHARDED / 20, "only {anew} sessions have used a shard again that they had given up");
 }
@@ -239,6 +246,7 @@ fn callers_that_carry_their_tokens_break_no_rule() {
 fn raft_alone_breaks_no_rule() {
     let jobs = Profile::ALL
         .into_iter()
+        .filter(|profile| *profile != Profile::Writes)
         .flat_map(|profile| (1_000..1_000 + RAFT_EACH).map(move |seed| Job::raft(profile, seed)));
     let (reports, failed) = play(jobs);
     assert!(failed.is_empty(), "{failed}");

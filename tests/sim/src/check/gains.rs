@@ -4,6 +4,7 @@
 use palisade_machine::model::{Model, allows};
 use palisade_machine::{Applied, Command, Deed, Effect, Machine, Named};
 use palisade_types::access::{Need, Verb};
+use palisade_types::write::Guard;
 use palisade_types::{Caller, Happened, OperatorAct, Reply, SessionId};
 
 use super::{Checked, Violation, demand, unwrapped};
@@ -11,6 +12,12 @@ use super::{Checked, Violation, demand, unwrapped};
 /// The right that an operator's action needs. Simulated tenants change no members.
 pub(super) fn need_of_act(act: &OperatorAct) -> Need<'_> {
     act.key().map_or(Need::All(Verb::Operate), |key| Need::Key(Verb::Operate, key))
+}
+
+/// Whether the guards of a write were looked at. Even a failure tells the client something about their keys.
+fn is_evaluated(reply: &Reply, at: Applied) -> bool {
+    matches!(reply, Reply::GuardFailed { .. })
+        || matches!(reply, Reply::Written { revision, .. } if *revision == at.index)
 }
 
 /// Applies a command to the machine. The model has not applied it yet.
@@ -26,7 +33,8 @@ pub(super) fn judge(machine: &mut Machine, model: &Model, at: Applied, bytes: &[
     for event in machine.news() {
         let verb = match event.what {
             Happened::Granted { .. } | Happened::Elected { .. } | Happened::Proclaimed { .. } => Verb::Lock,
-            Happened::Put { .. } => Verb::Put,
+            // A lasting key names no session. Its write is judged below.
+            Happened::Put { .. } if !event.is_lasting() => Verb::Put,
             _ => continue,
         };
         must(model.caller_of(event.session), Need::Key(verb, event.key.as_deref().unwrap_or_default()))?;
@@ -43,6 +51,17 @@ pub(super) fn judge(machine: &mut Machine, model: &Model, at: Applied, bytes: &[
     let acted = effects.first() == Some(&Effect::Reply(Reply::OperatorDone { action: at.index }));
     match (unwrapped(bytes), &effects[..]) {
         (_, [_, Effect::SessionOpened { .. }]) => must(&caller, Need::Session),
+        (Some(Command::Write { session, write, .. }), [Effect::Reply(reply)]) if is_evaluated(reply, at) => {
+            let caller = model.caller_of(session);
+            write
+                .as_ref()
+                .changes()
+                .try_for_each(|change| must(caller, Need::Key(Verb::Put, change.key())))?;
+            write.as_ref().guards().try_for_each(|guard| match guard {
+                Guard::Held { key, .. } if must(caller, Need::Key(Verb::Lock, key)).is_ok() => Ok(()),
+                guard => must(caller, Need::Key(Verb::Read, guard.key())),
+            })
+        }
         (Some(Command::ClaimResource { key, .. }), [Effect::Reply(Reply::ResourceClaimed { .. })]) => {
             must(&caller, Need::Key(Verb::Lock, &key))
         }

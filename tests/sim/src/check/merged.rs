@@ -3,7 +3,7 @@
 
 use palisade_client_core::{NoteItem, WatchItem};
 use palisade_types::shards::{all_shards, shard_of};
-use palisade_types::{Cursor, Selector, ShardId};
+use palisade_types::{Cursor, Event, Selector, ShardId};
 
 use super::watches::{Committed, Stream};
 use super::{Checked, Violation, demand};
@@ -55,9 +55,9 @@ impl Merged {
                 let is_needed = self.each(logs).any(|(_, stream, log)| stream.may_list(log, *why));
                 demand(is_needed, "W8", || format!("a watch begins anew ({why:?}) without need: {self:?}"))?;
             }
-            WatchItem::Row(event) => return self.on_event(logs, event.session.shard, item, None),
+            WatchItem::Row(event) => return self.on_event(logs, event, item, None),
             WatchItem::Change { event, cursor, .. } => {
-                return self.on_event(logs, event.session.shard, item, cursor.as_ref());
+                return self.on_event(logs, event, item, cursor.as_ref());
             }
             WatchItem::Listed { .. } | WatchItem::Progress { .. } => {}
         }
@@ -68,12 +68,16 @@ impl Merged {
     fn on_event(
         &mut self,
         logs: &[Committed],
-        of: ShardId,
+        event: &Event,
         item: &WatchItem,
         cursor: Option<&Cursor>,
     ) -> Checked {
-        // The row of a free key names no session.
-        let of = if let [(only, _)] = self.streams[..] { only } else { of };
+        // A free key and a lasting key name no session.
+        let of = match (&self.streams[..], &event.key) {
+            ([(only, _)], _) => *only,
+            (_, Some(key)) if event.is_lasting() => shard_of(key, logs.len() as u32),
+            _ => event.session.shard,
+        };
         for (_, stream, log) in self.each(logs).filter(|(shard, ..)| *shard != of) {
             cursor.map_or(Ok(()), |cursor| stream.on_passing_cursor(log, cursor))?;
         }

@@ -29,6 +29,7 @@ pub mod values;
 pub mod view;
 pub mod watches;
 pub mod witness;
+pub mod writes;
 
 /// A rule that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use palisade_types::{AnyEvent, Epoch, Event, Happened, Key, LogIndex, Note, NoteRow, SessionId, Value};
 
-/// Who holds what, what leaders say, the ephemeral keys, the notes, and who lives.
+/// Who holds what, what leaders say, the keys with values, the notes, and who lives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     holders: BTreeMap<(Key, Epoch), SessionId>,
@@ -81,6 +81,11 @@ impl View {
     /// The grants that hold their keys.
     pub fn held(&self) -> impl Iterator<Item = &(Key, Epoch)> {
         self.holders.keys()
+    }
+
+    /// The ephemeral and lasting keys.
+    pub(crate) fn values(&self) -> impl Iterator<Item = (&str, &Value)> + Clone {
+        self.values.iter().map(|(key, (.., value))| (key.as_str(), value))
     }
 
     /// The same without the sessions.

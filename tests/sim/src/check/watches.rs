@@ -13,20 +13,23 @@
 //!   state was not whole when the connection broke, or because more has happened since its cursor than a
 //!   node keeps.
 //!
-//! W9, of observers of elections, is in [`super::observers`].
+//! W9, of observers of elections, is in [`super::observers`], and K4, of half a write, in [`super::writes`].
 
 use palisade_client_core::{Listing, NoteItem, WatchItem};
-use palisade_machine::Applied;
 use palisade_machine::model::Model;
+use palisade_machine::{Applied, Command, Effect};
+use palisade_types::write::Write;
 use palisade_types::{
-    AnyEvent, Block, ClusterLimits, Cursor, Event, Happened, Key, LogIndex, Selector, ShardId, Writer,
+    AnyEvent, Block, ClusterLimits, Cursor, Epoch, Event, Happened, Key, LogIndex, Reply, Selector, ShardId,
+    Writer,
 };
 use palisade_wire::Push;
 
 use super::observers::Observing;
 use super::tally::{Exception, Rule, Tally};
 use super::view::View;
-use super::{Checked, Violation, demand};
+use super::writes::demand_whole;
+use super::{Checked, Violation, demand, unwrapped};
 
 /// The events of the committed log, as the naive machine tells them.
 pub struct Committed {
@@ -37,6 +40,8 @@ pub struct Committed {
     replayed: usize,
     /// In the order of the log.
     events: Vec<AnyEvent>,
+    /// The guarded writes that have succeeded.
+    writes: Vec<(LogIndex, Write)>,
     last: LogIndex,
     /// So many events every node keeps at least.
     kept: usize,
@@ -56,6 +61,7 @@ impl Committed {
             view,
             replayed: 0,
             events,
+            writes: Vec::new(),
             last: LogIndex(0),
             kept: history / 2,
             begun_behind: LogIndex(0),
@@ -91,6 +97,12 @@ impl Committed {
                 self.model
                     .apply(at, command, &mut effects)
                     .map_err(|e| Violation::new("R5", e.to_string()))?;
+                if let [Effect::Reply(Reply::Written { revision, .. })] = effects[..]
+                    && revision == self.last
+                    && let Some(Command::Write { write, .. }) = unwrapped(command)
+                {
+                    self.writes.push((revision, write));
+                }
                 let noted = self.model.noted().cloned().map(AnyEvent::Note);
                 for event in noted.into_iter().chain(self.model.news().iter().cloned().map(AnyEvent::Plain)) {
                     self.view.learn(&event);
@@ -106,6 +118,22 @@ impl Committed {
         demand(known == state, "W4", || {
             format!("at {} the events come to {known:?}, the state is {state:?}", self.last)
         })
+    }
+
+    pub(crate) fn writes(&self) -> &[(LogIndex, Write)] {
+        &self.writes
+    }
+
+    /// The revision of the first grant of a lock that excludes the one with this epoch.
+    pub(crate) fn successor(&self, lock: &str, epoch: Epoch) -> Option<LogIndex> {
+        let excludes = |event: &Event| {
+            event.what.grant().is_some_and(|(_, barrier)| barrier > epoch)
+                && event.key.as_deref() == Some(lock)
+        };
+        self.events
+            .iter()
+            .find(|event| matches!(event, AnyEvent::Plain(event) if excludes(event)))
+            .map(AnyEvent::revision)
     }
 
     /// What is known of one key alone.
@@ -315,7 +343,12 @@ impl Stream {
         cursor: Option<&Cursor>,
     ) -> Checked {
         self.change(committed, event, coalesced)?;
-        cursor.map_or(Ok(()), |cursor| self.move_within(committed, cursor.revision(committed.shard), event))
+        let Some(upto) = cursor.map(|cursor| cursor.revision(committed.shard)) else { return Ok(()) };
+        // Here a proxy gives the event an id, and a follower shows what it knows.
+        if let Some(view) = self.view.as_ref().filter(|_| upto == Some(event.revision())) {
+            demand_whole(view.values())?;
+        }
+        self.move_within(committed, upto, event)
     }
 
     fn learn(&mut self, event: &AnyEvent) {

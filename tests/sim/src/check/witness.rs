@@ -606,6 +606,7 @@ fn subject_of_command(command: Command) -> Option<Subject> {
         | Command::Campaign { session, ticket, .. }
         | Command::Proclaim { session, ticket, .. }
         | Command::Put { session, ticket, .. }
+        | Command::Write { session, ticket, .. }
         | Command::SetNote { session, ticket, .. }
         | Command::Once { session, ticket, .. }
         | Command::FinishRun { session, ticket, .. }
@@ -640,6 +641,7 @@ fn subject_of_request(request: &Request) -> Option<Subject> {
         | Request::Campaign { session, ticket, .. }
         | Request::Proclaim { session, ticket, .. }
         | Request::Put { session, ticket, .. }
+        | Request::Write { session, ticket, .. }
         | Request::SetNote { session, ticket, .. }
         | Request::AcquirePlace { session, ticket, .. }
         | Request::Once { session, ticket, .. }

@@ -3,11 +3,11 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use palisade_client_core::upstream::{Awaited, Failure, Renewal};
+use palisade_client_core::upstream::{Answer, Awaited, Failure, Renewal};
 use palisade_client_core::{CallRequest, margin};
 use palisade_types::{
-    Cause, Class, Fence, Key, Mode, Name, OnDeath, OperatorAct, Refusal, Reply, Rng, SessionId, SessionToken,
-    Ticket, Time,
+    Cause, Class, Fence, Key, Mode, Name, OnDeath, OperatorAct, Outcome, Refusal, Reply, Rng, SessionId,
+    SessionToken, Ticket, Time,
 };
 use palisade_wire::{Request, Wait};
 
@@ -16,6 +16,7 @@ use crate::check::keeping::Way;
 use crate::check::locks::Believer;
 use crate::check::tally::{Exception, Rule};
 use crate::check::witness::Grant;
+use crate::check::writes::End;
 use crate::check::{Checked, demand};
 use crate::clock::{Clock, HolderClock};
 use crate::options::{Options, WorkloadOptions};
@@ -187,6 +188,26 @@ fn draw_request(rng: &mut Rng, o: &WorkloadOptions, session: SessionId, ticket: 
     }
 }
 
+/// How a write has ended, unless it is to be sent again or may have been applied.
+fn end_of_write(response: &Response) -> Option<End> {
+    match response {
+        Response::Answered(Answer { reply: Reply::Written { revision, .. }, .. }) => {
+            Some(End::Written(*revision))
+        }
+        Response::Answered(Answer { reply: Reply::GuardFailed { failed, .. }, .. }) => {
+            Some(End::GuardFailed(*failed))
+        }
+        Response::Failed(Failure::Refused(refusal)) => match refusal {
+            Refusal::Busy { .. }
+            | Refusal::NotYet { .. }
+            | Refusal::SessionEnded { .. }
+            | Refusal::TicketFinished { outcome: Outcome::Unknown, .. } => None,
+            _ => Some(End::Refused),
+        },
+        _ => None,
+    }
+}
+
 impl World {
     /// The number by which the checkers of locks know a caller.
     fn client_of_caller(&self, caller: usize) -> usize {
@@ -271,6 +292,11 @@ impl World {
             }
             (400..420, ..) => self.open_stray(caller),
             (420..460, ..) => self.reuse_ticket(caller),
+            (460..800, _, held) if o.writes && session.tickets.len() <= TICKETS_MAX => {
+                session.last_ticket.0 += 1;
+                let (ticket, write) = (session.last_ticket, self.writers.begin(held.as_ref()));
+                session.tickets.insert(ticket, Stage::Asking(Request::Write { session: id, ticket, write }));
+            }
             _ => {}
         }
     }
@@ -382,6 +408,13 @@ impl World {
         let Some((need, asked)) = awaited else { return Ok(()) };
         self.trace.event(self.now, 31, &[caller as u64, to.number]);
         self.trace.line(|| format!("h{caller} is answered {}: {response:?}", to.number));
+        if let Need::Ticket(ticket) = need
+            && let Some(Stage::Asking(Request::Write { write, .. })) = session.tickets.get(&ticket)
+            && let Some(end) = end_of_write(&response)
+        {
+            self.writers.check.counts.by_callers += u64::from(matches!(end, End::Written(_)));
+            self.writers.end(&self.watched, write, end)?;
+        }
         match (need, response) {
             (_, Response::Renewed(renewal)) => return self.renewed(caller, &asked, &renewal),
             (_, Response::Failed(Failure::Refused(Refusal::SessionEnded { cause, .. }))) => {
@@ -496,6 +529,7 @@ impl World {
             self.locks.on_holding(self.client_of_caller(caller), grant.fence, mode, leads, &others)?;
         }
         self.http.counts.grants += 1;
+        self.writers.on_grant(grant.fence);
         if let Some(session) = &mut self.http.callers[caller].session {
             session.tickets.insert(ticket, Stage::Holding(grant.fence.clone(), mode, self.now));
         }

@@ -127,10 +127,27 @@ impl Sharded {
         } else if !(REST_BEGINS..=END).contains(&now) && self.rng.per_mille(40) {
             self.act(at);
         }
+        self.write(at);
         let app = &self.apps[at];
         let is_late = |claim: &&Claim| claim.grant.is_none() && now.since(claim.since) > PROMPT;
         let late = app.claims.values().filter(|_| app.kind == Kind::Loyal).find(is_late);
         demand(late.is_none(), "L10", || format!("a claim in the spared shard {} waits", self.spared))
+    }
+
+    /// Now and then a roving client makes a guarded write in some shard, or reads its keys.
+    fn write(&mut self, at: usize) {
+        let (now, app) = (self.now, &mut self.apps[at]);
+        for (shard, writers) in (0..).zip(&mut self.writers) {
+            if app.kind == Kind::Roving
+                && now < REST_BEGINS
+                && writers.rng.per_mille(5)
+                && let Some(session) = one_of(&app.live(), &mut writers.rng)
+            {
+                let held =
+                    app.at_work(now).find(|(part, _)| part.shard == ShardId(shard)).map(|it| it.1.clone());
+                writers.step(at, &mut app.router, now, session, held.as_ref());
+            }
+        }
     }
 
     fn act(&mut self, at: usize) {
@@ -194,6 +211,10 @@ impl Sharded {
     fn told(&mut self, at: usize, event: Event) -> Checked {
         self.trace.line(|| format!("c{at} is told {event:?}"));
         self.trace.event(self.now, 2, &[at as u64]);
+        self.writers
+            .iter_mut()
+            .zip(&self.logs)
+            .try_for_each(|(writers, log)| writers.on_event(log, at, &event))?;
         let app = &mut self.apps[at];
         match event {
             Event::SessionOpened { handle, .. } | Event::Renewed { handle, .. } => self.show(at, handle)?,
@@ -267,6 +288,9 @@ impl Sharded {
         ticket: Ticket,
         fence: &Fence,
     ) -> Checked {
+        if let Some(writers) = self.writers.get_mut(part.shard.0 as usize) {
+            writers.on_grant(fence);
+        }
         // Whom an operator has evicted cannot know it at once: that is what the fence is for.
         let is_evicted = |part: SessionId| {
             matches!(self.groups[part.shard.0 as usize].machine().ended(part), Some(Cause::Evicted { .. }))

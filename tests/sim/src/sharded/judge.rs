@@ -107,6 +107,11 @@ impl Sharded {
         let busy = self.apps.iter().position(|app| !app.router.is_idle());
         demand(busy.is_none(), "L6", || format!("client {busy:?} has work without end"))?;
         demand(self.proxies.is_idle(), "L4", || "a call at a proxy never ends".into())?;
+        for ((mut writers, log), group) in self.writers.drain(..).zip(&self.logs).zip(&self.groups) {
+            writers.finish(log, group.machine())?;
+            self.report.guarded.written += writers.check.counts.written;
+            self.report.guarded.untold += writers.check.counts.untold;
+        }
         self.watchers.iter().try_for_each(|watcher| watcher.finish(&self.logs))
     }
 

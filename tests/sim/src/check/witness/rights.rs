@@ -14,6 +14,7 @@ use palisade_machine::model::{Model, allows};
 use palisade_shard::REVOKED_WITHIN;
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::reply::Consistency;
+use palisade_types::write::Guard;
 use palisade_types::{AnyEvent, Caller, Key, LogIndex, Mutants, Refusal, Reply, Selector};
 use palisade_wire::{Push, Query, Request};
 
@@ -187,6 +188,14 @@ impl Witness {
             Request::Attach { session, .. } => {
                 let owner = self.model.caller_of(*session);
                 !owner.is_anonymous() && !viewer.caller.holds(owner.name())
+            }
+            Request::Write { write, .. } => {
+                let lacks = |verb, key| self.rights.ever(viewer, Need::Key(verb, key), false);
+                write.as_ref().changes().any(|change| lacks(Verb::Put, change.key()))
+                    || write.as_ref().guards().any(|guard| match guard {
+                        Guard::Revision { key, .. } => lacks(Verb::Read, key),
+                        Guard::Held { key, .. } => lacks(Verb::Read, key) && lacks(Verb::Lock, key),
+                    })
             }
             _ => self.need(request).is_some_and(|need| self.rights.ever(viewer, need, false)),
         }

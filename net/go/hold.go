@@ -97,6 +97,9 @@ func (h *Hold) release(ctx context.Context) error {
 	if err := context.Cause(h.ctx); !errors.Is(err, ErrReleased) {
 		return err
 	}
+	if h.outer != nil {
+		return nil
+	}
 	return h.session.client.proxies.await(ctx, told)
 }
 

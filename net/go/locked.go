@@ -33,8 +33,8 @@ func Locked[A, R any](
 		defer func() {
 			cancel()
 			// If only ctx has ended, the work was done under the lock, and the release goes on in the background.
-			_ = lock.Unlock(ctx)
-			if ended := lock.Err(); !errors.Is(ended, ErrReleased) && !errors.Is(err, ended) {
+			ended := lock.Unlock(ctx)
+			if (errors.Is(ended, ErrLost) || errors.Is(ended, ErrClosed)) && !errors.Is(err, ended) {
 				err = errors.Join(err, ended)
 			}
 		}()

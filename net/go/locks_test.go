@@ -183,7 +183,7 @@ func TestALockIsReenteredOnlyUnderItsContext(t *testing.T) {
 	says(t, err, "other options")
 
 	for range 2 {
-		check(t, inner.Unlock(background))
+		check(t, inner.Unlock(cancelled()))
 	}
 	is(t, inner.Err(), ErrReleased)
 	equal(t, client.Holds(ctx, key) && isLocked(t, client, key), true)
@@ -255,4 +255,13 @@ func TestAWrappedFunctionRunsUnderTheLockOfItsArgument(t *testing.T) {
 		_, _ = call(background, "panic")
 	}()
 	equal(t, isLocked(t, client, prefix+"outer") || isLocked(t, client, prefix+"panic"), false)
+}
+
+func TestAWrappedFunctionReportsALossThatOnlyItsReleaseShows(t *testing.T) {
+	m := newMock(t)
+	m.will(releasePath, respond(200, `{"outcome":"forced"}`))
+	locking := Locking[int]{Key: func(int) (string, LockOptions) { return "k", advisory }}
+	work := func(context.Context, *Lock, int) (int, error) { return 0, nil }
+	_, err := Locked(connect(t, Config{URL: m.URL}), locking, work)(background, 0)
+	is(t, err, ErrLost)
 }

@@ -56,9 +56,7 @@ func (c *Client) reenter(ctx context.Context, key string, options LockOptions) (
 
 // inner returns a copy of the grant that ends with it, and whose release frees nothing.
 func (g *Grant) inner(ctx context.Context) *Grant {
-	nothing := &task{done: make(chan struct{})}
-	close(nothing.done)
-	h := &Hold{session: g.session, key: g.key, writing: g.writing, outer: g.Hold, giveUp: func() *task { return nothing }}
+	h := &Hold{session: g.session, key: g.key, writing: g.writing, outer: g.Hold, giveUp: func() *task { return nil }}
 	h.ctx, h.end = context.WithCancelCause(g.ctx)
 	h.limit.Store(g.limit.Load())
 	inner := *g

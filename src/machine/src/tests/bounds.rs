@@ -79,7 +79,7 @@ fn a_bound_on_waiters_refuses_only_claims_that_would_wait() {
 #[test]
 fn a_prefix_that_is_full_of_notes_and_jobs_still_lets_a_note_be_removed() {
     let (mut w, [a]) = world(["cn:a"]);
-    let full = over("notes and jobs under", "a/", 2);
+    let full = over("notes, jobs and lasting keys under", "a/", 2);
     limit(&mut w, vec![under("a/", [Some(2), None])]);
     w.take(a, 1, "a/k");
     w.does(&notes::set(a, 2, 1, b"v", true));

@@ -199,7 +199,10 @@ impl Run {
     /// Sets one limit to about what the small worlds have, now and then from a revision that is past.
     fn change_a_limit(&mut self, rng: &mut Rng) {
         self.world.apply(&Command::RaiseVersion { version: ClusterVersion::LIMITS });
-        let limit = ClusterLimit::ALL[rng.below(ClusterLimit::ALL.len() as u64) as usize];
+        // No leader proposes a limit that the cluster's version lacks.
+        let known: Vec<_> =
+            ClusterLimit::ALL.iter().filter(|it| it.min_version() == ClusterVersion::LIMITS).collect();
+        let limit = *known[rng.below(known.len() as u64) as usize];
         let value = limit.bounds().start() + rng.below(2 * small().get(limit));
         let revision = self.world.machine.limits().revision.0 / rng.between(1, 2);
         self.world.apply(&set_limits::set(&rights::admin(), &[(limit, value)], revision));

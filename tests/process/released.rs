@@ -80,6 +80,9 @@ fn is_upgraded_node_by_node(commit: &str) {
             cluster.prints(&format!("palisade transfer --to {leader}"));
             both_command_lines_work(&cluster, commit);
         }
+        if node < 3 {
+            cluster.ends("palisade set mode safe", 1, "needs cluster version 7");
+        }
         if node < 3 && commit == THIRD {
             run(all_at(&cluster, ClusterVersion::LIMITS));
             a_reused_ticket_is_answered(&cluster, 200);
@@ -96,6 +99,7 @@ fn is_upgraded_node_by_node(commit: &str) {
         a_reused_ticket_is_answered(&cluster, 409);
     }
     cluster.prints("palisade limits set sessions=1M");
+    old_commands_read_lasting_keys(&cluster, commit);
     let class = if commit == THIRD { "class     pool" } else { "advisory" };
     has(&cluster.prints("palisade lock --advisory --of 2 pool -- ./old describe pool"), class);
     if commit != FIRST {
@@ -104,6 +108,23 @@ fn is_upgraded_node_by_node(commit: &str) {
     both_command_lines_work(&cluster, commit);
     holder.signal(Signal::TERM);
     assert_eq!(holder.wait().code(), Some(0), "{}", holder.stderr());
+}
+
+fn old_commands_read_lasting_keys(cluster: &Cluster, commit: &str) {
+    let mut watch = cluster.spawn("./old watch mode");
+    line_with(&mut watch, "changes:");
+    cluster.prints("palisade set mode safe; palisade limits set lasting-keys=7");
+    has(&watch.line(), "mode");
+    assert_eq!(cluster.prints("./old get mode"), "safe");
+    has(&cluster.prints("./old ls"), "mode");
+    if commit != FIRST {
+        cluster.prints("./old audit; ./old acts");
+    }
+    if commit == THIRD {
+        has(&cluster.prints("./old limits"), "sessions");
+    }
+    cluster.prints("palisade delete mode");
+    has(&watch.line(), "mode");
 }
 
 /// By the proxies of both builds. A node must answer as the released ones do, for as long as any is left.

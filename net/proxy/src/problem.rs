@@ -293,6 +293,7 @@ fn remedy(refusal: &Refusal) -> &'static str {
             _,
             Some(LimitKind::Sessions | LimitKind::Claims | LimitKind::StateBytes | LimitKind::LastingKeys),
         ) => "; an operator can raise it with `palisade limits`",
+        (_, Some(LimitKind::LastingBytes)) => "; an operator can raise `state-bytes` with `palisade limits`",
         (Refusal::ClassMismatch { .. }, _) => {
             "; use another key, or have this one retired with `palisade retire`"
         }

@@ -19,8 +19,10 @@ use palisade_wal::{BackupError, BackupHeader, BackupPart, BackupReader, snapshot
 /// Who is on record for a restore: the same on every node, whoever typed the command.
 const BY: &str = "palisade restore";
 
-/// The highest floor of revisions. The revisions of all shards can still be added up.
-const REVISION_FLOOR_MAX: u64 = 1 << 56;
+/// The highest floor of revisions, so that they stay exact in a double, and the names of snapshots keep their 16 digits.
+const REVISION_FLOOR_MAX: u64 = 1 << 52;
+/// More commands than a cluster applies between a backup and its restore: 12 days at a million a second.
+const REVISION_GAP: u64 = 1 << 40;
 
 /// Why no state can be made of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -212,9 +214,10 @@ impl OldShard {
 }
 
 /// The revision of a restore. The old cluster has used the revisions after the backup's, and a guard that names one of
-/// them must not match another value. So revisions jump to the same floor as epochs.
+/// them must not match another value. So revisions jump to the same floor as epochs, or by a gap if they are above it.
 fn first_revision(end: Edge, floor: Epoch) -> LogIndex {
-    end.index.next().max(LogIndex(floor.0.min(REVISION_FLOOR_MAX)))
+    let floor = LogIndex(floor.0.min(REVISION_FLOOR_MAX));
+    if floor > end.index { floor } else { LogIndex(end.index.0.saturating_add(REVISION_GAP)) }
 }
 
 /// Whether a backup of `old` shards can be restored into `new` ones: only then has each new shard one old one.

@@ -7,6 +7,7 @@ use palisade_client::blocking::Client;
 use palisade_client::{ClientConfig, Epoch, Standing};
 use palisade_types::shards::{all_shards, shard_of};
 
+use super::http::until_newest;
 use crate::backup::now;
 use crate::shell::has;
 use crate::support::{Cluster, PATIENCE, one_cluster, until};
@@ -114,6 +115,26 @@ fn from_one_shard_to_two_and_four_every_fence_rises_no_slot_runs_again_and_quara
     cluster.prints(&format!("palisade report-dead --session {part} --evidence test"));
     for key in keys("closed") {
         cluster.prints(&format!("palisade lock -n --advisory {key} -- true"));
+    }
+}
+
+#[test]
+fn no_revision_repeats_after_a_restore_whatever_the_floor_of_epochs() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start();
+    let set = |cluster: &Cluster, value: &str| -> u64 {
+        cluster.prints(&format!("palisade --timeout 1m set kept {value}")).parse().expect("a revision")
+    };
+    until_newest(&cluster, 1);
+    // After the second restore, the revisions are above every floor.
+    for floor in [0, 1_u64 << 60, 0] {
+        set(&cluster, "saved");
+        cluster.prints("palisade backup --force file");
+        let last = (0..20).map(|_| set(&cluster, "lost")).max();
+        cluster.kill_all();
+        restore(&mut cluster, &format!("file --epoch-floor {floor}"));
+        assert_eq!(cluster.prints("palisade --timeout 1m get kept"), "saved");
+        assert!(Some(set(&cluster, "new")) > last, "{floor}");
     }
 }
 

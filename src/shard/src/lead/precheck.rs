@@ -1,5 +1,7 @@
 //! What a leader refuses for lack of a right before it costs a log entry. The state machine has the last word.
 
+use alloc::vec::Vec;
+
 use palisade_machine::Ask;
 use palisade_types::access::{Need, Verb};
 use palisade_types::{ConnId, Refusal, Reply, SessionId, Ticket};
@@ -58,7 +60,9 @@ impl Lead {
             Request::Put { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Put(key))?,
             Request::Delete { session, ticket, ref key } => of_session(session, ticket, Ask::Delete(key))?,
             Request::Write { session, ticket, ref write } => {
-                of_session(session, ticket, Ask::Write(write.as_ref()))?
+                let is_new = of_session(session, ticket, Ask::Write(write.as_ref()))?.is_some();
+                let keys: Vec<_> = write.as_ref().changes().filter(|_| is_new).map(|it| it.key()).collect();
+                return replica.count_request(conn, &keys);
             }
             Request::Downgrade { session, ticket, holds }
             | Request::Proclaim { session, ticket, leads: holds, .. }
@@ -106,7 +110,7 @@ impl Lead {
                 return Ok(());
             }
         };
-        replica.count_request(conn, key)
+        replica.count_request(conn, key.as_slice())
     }
 
     /// Judges a command by the names of its session. Returns the key that it was allowed.

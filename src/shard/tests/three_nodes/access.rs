@@ -320,3 +320,21 @@ fn a_rate_slows_its_own_tenant_and_never_its_renewals_or_releases() {
         assert_eq!(burst(&mut c), 2);
     }
 }
+
+#[test]
+fn a_write_counts_once_for_the_rate_of_a_prefix_whichever_of_its_keys_are_there() {
+    use palisade_types::write::{Change, Write};
+
+    for keys in [["k1", "x"], ["x", "k1"], ["k1", "k2"]] {
+        let (mut c, mut limit) = (Cluster::with_names(), Limit::default());
+        (limit.prefix, limit.bounds.requests_per_second) = (Some("k".to_owned()), Some(4));
+        c.connect(&["cn:a"]);
+        let (leader, session) = (c.leader().unwrap(), c.open());
+        c.apply(vec![all_for("cn:a")], vec![limit]);
+        let write = Write::new(&[], &keys.map(|key| Change::Delete { key })).unwrap();
+        let request = |ticket| Request::Write { session, ticket: Ticket(ticket), write: write.clone() };
+        let ids: Vec<RequestId> = (1..10).map(|ticket| c.send(leader, request(ticket))).collect();
+        let is_busy = |reply| matches!(reply, Some(Reply::Refused(Refusal::Busy { .. })));
+        assert_eq!(ids.into_iter().filter(|id| is_busy(c.take(leader, *id))).count(), 5, "{keys:?}");
+    }
+}

@@ -51,15 +51,15 @@ impl Replica {
         match need {
             _ if !self.limits_rates() => Ok(()),
             Need::Key(_, key) | Need::Some(_, key) if self.may(conn, need) => {
-                self.count_request(conn, Some(key))
+                self.count_request(conn, &[key])
             }
-            _ => self.count_request(conn, None),
+            _ => self.count_request(conn, &[]),
         }
     }
 
-    /// Counts a request, or says when to repeat it. The key is given only if the caller has a right to it, so that no
-    /// stranger uses up the rate of a prefix.
-    pub(crate) fn count_request(&mut self, conn: ConnId, key: Option<&str>) -> Result<(), Refusal> {
+    /// Counts a request, or says when to repeat it. Keys are given only if the caller has a right to them, so that no
+    /// stranger uses up the rate of a prefix. A prefix counts the request once, however many of the keys it has.
+    pub(crate) fn count_request(&mut self, conn: ConnId, keys: &[&str]) -> Result<(), Refusal> {
         let Some(in_force) = self.machine.access() else { return Ok(()) };
         let (now, Rates { by_name, by_prefix, names_max, .. }) = (self.seen, &mut self.rates);
         let party = &mut self.clients.get(conn).party;
@@ -67,7 +67,11 @@ impl Replica {
         let name = party.caller().name();
         let of_name = rate.map(|rate| one_more(now, by_name.get(name), rate));
         let prefixes = || {
-            let limits = key.into_iter().flat_map(|key| in_force.document.limits_over(key));
+            let limits = keys.iter().enumerate().flat_map(|(n, key)| {
+                let is_counted =
+                    move |prefix| keys[..n].iter().any(|earlier| earlier.starts_with::<&str>(prefix));
+                in_force.document.limits_over(key).filter(move |(_, prefix, _)| !is_counted(prefix))
+            });
             limits.filter_map(|(at, _, bounds)| Some((at, bounds.requests_per_second?)))
         };
         let latest =

@@ -72,7 +72,7 @@ fn a_replaced_holder_changes_nothing_and_no_revision_comes_again_after_a_restore
     }
 
     cluster.prints("palisade backup saved");
-    let lost = (0..20).map(|_| session.write().set("{job}/at", "3").commit().expect("a write")).last();
+    let lost = (0..20).map(|_| session.write().set("{job}/at", "3").commit().expect("a write")).max();
     restore_all(&mut cluster, "saved");
     let (session, client) = open(&cluster);
     let row = client.get("{job}/at").expect("a read").value.expect("the key");

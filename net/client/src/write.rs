@@ -21,7 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 #[non_exhaustive]
 pub enum WriteError {
     /// A key does not have the revision that was named. Nothing was changed.
-    #[error("nothing was written, because {key} {}", has_revision(*modified))]
+    #[error("nothing was written, because {key} {}: read the key again", has_revision(*modified))]
     Conflict {
         /// The key of the guard.
         key: String,

@@ -53,7 +53,7 @@ final class ManualTests {
                     "the leader is 10.0.0.7:9000", "{api/host-1=10.0.0.7:80}", "ran here: true", "excluded: true")) {
                 has(output, line);
             }
-            equal(client.list("").stream().map(Item::value).toList(), List.of("1", "part 3"));
+            equal(client.list("").stream().map(Item::value).toList(), List.of("1", "3"));
         } finally {
             shell(folder, "", "rm -r \"$PWD\"");
         }

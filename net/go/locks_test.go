@@ -94,11 +94,10 @@ func TestLockAllKeepsNothingIfItFails(t *testing.T) {
 
 func TestLockAllBeginsAgainIfAnEarlierKeyIsLost(t *testing.T) {
 	m := newMock(t)
-	client := connect(t, Config{URL: m.URL, TTL: time.Hour})
-	suspend := suspender(client)
-	m.will(renewPath, respond(200, `{"lost_tickets":[1]}`))
+	client := connect(t, Config{URL: m.URL})
 	m.will("/v1/locks/acquire", usual, func(w http.ResponseWriter, r *http.Request) {
-		suspend(20 * time.Minute)
+		s, _ := client.session(background, "a", false)
+		s.lose(1)
 		silence(w, r)
 	})
 	locks, err := client.LockAll(background, LockSet{Advisory: []string{"a", "b"}})

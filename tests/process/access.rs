@@ -104,7 +104,7 @@ fn a_limit_of_the_document_refuses_commands_that_would_wait_and_they_leave_no_se
         refused(&format!("put {command}"), "sessions of");
     }
     refused("lock lock --advisory queue/1 -- palisade lock --advisory queue/1", "waiters under");
-    refused("lock once jobs/2 --slot s", "notes and jobs under");
+    refused("lock once jobs/2 --slot s", "notes, jobs and lasting keys under");
     assert_eq!(cluster.prints("./as read --json sessions"), "");
     let counted =
         || (1..=3).map(|node| cluster.metric(node, "palisade_requests_turned_away_total")).sum::<u64>();

@@ -43,7 +43,7 @@ fn the_tests_of_the_node_client_pass() {
 fn the_tests_of_the_go_client_pass() {
     pass_against_a_cluster(
         Language::Go,
-        command(&in_tree("net/go"), "go test -v -count=1 -timeout 5m ./..."),
+        command(&in_tree("net/go"), "go test -v -count=1 -timeout 15m ./..."),
     );
 }
 

@@ -125,10 +125,7 @@ impl<'a> CommandRef<'a> {
                 put_cause(&mut w, cause);
                 w.u32(release_now);
             }
-            CommandRef::Sweep { releases } => {
-                w.u8(SWEEP);
-                w.u32(releases);
-            }
+            CommandRef::Sweep { releases } => put_number(&mut w, SWEEP, &releases.to_le_bytes()),
             CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
                 put_claim(&mut w, ACQUIRE, session, ticket);
                 w.u8(flags_of_acquire(class, mode, wait, on_death));
@@ -179,8 +176,7 @@ impl<'a> CommandRef<'a> {
                 w.name(key);
             }
             CommandRef::RaiseVersion { version } => {
-                w.u8(RAISE_VERSION);
-                w.u16(version.0);
+                put_number(&mut w, RAISE_VERSION, &version.0.to_le_bytes())
             }
             CommandRef::SetNote { session, ticket, holds, value, release } => {
                 put_claim(&mut w, SET_NOTE, session, ticket);
@@ -209,7 +205,7 @@ impl<'a> CommandRef<'a> {
                 put_claim(&mut w, WRITE, session, ticket);
                 w.0.extend_from_slice(write.bytes());
             }
-            CommandRef::Date { ms } => w.0.extend([DATE].into_iter().chain(ms.to_le_bytes())),
+            CommandRef::Date { ms } => put_number(&mut w, DATE, &ms.to_le_bytes()),
             CommandRef::Named { bytes } => w.0.extend([NAMED].iter().chain(bytes)),
             CommandRef::Heard { sessions } => put_list(&mut w, HEARD, sessions),
             CommandRef::Leaderships { began } => put_list(&mut w, LEADERSHIPS, began),
@@ -453,4 +449,9 @@ fn get_acquire(bytes: &[u8]) -> Result<CommandRef<'_>, DecodeError> {
 fn get_name(bytes: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
     let (&len, rest) = bytes.split_first_chunk().ok_or(DecodeError::Short)?;
     rest.split_at_checked(usize::from(u16::from_le_bytes(len))).ok_or(DecodeError::Short)
+}
+
+fn put_number(w: &mut Writer<'_>, kind: u8, number: &[u8]) {
+    w.u8(kind);
+    w.0.extend_from_slice(number);
 }

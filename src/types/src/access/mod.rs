@@ -115,7 +115,8 @@ impl Rule {
 pub struct Bounds {
     /// Live sessions.
     pub sessions: Option<u32>,
-    /// Keys that are held, awaited or put. Under a prefix, notes and jobs have the same bound, counted apart.
+    /// Keys that are held, awaited or put. Under a prefix, notes, jobs and lasting keys have the same bound, counted
+    /// apart.
     pub keys: Option<u32>,
     /// Claims that stand in queues.
     pub waiters: Option<u32>,

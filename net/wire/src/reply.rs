@@ -179,11 +179,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
             put_claim(w, *session, *ticket);
             w.u64(revision.0);
         }
-        Reply::GuardFailed { session, ticket, failed } => {
-            put_claim(w, *session, *ticket);
-            w.u8(failed.guard);
-            w.u64(failed.modified.0);
-        }
+        Reply::GuardFailed { session, ticket, failed } => put_failed_guard(w, *session, *ticket, *failed),
         Reply::Deleted { session, ticket, existed } => {
             put_claim(w, *session, *ticket);
             w.bool(*existed);
@@ -238,6 +234,12 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Access { read, report } => report.encode(after_read(w, *read)),
         Reply::Actors { read, rows } => put_actors(after_read(w, *read), rows),
     }
+}
+
+fn put_failed_guard(w: &mut Writer<'_>, session: SessionId, ticket: Ticket, failed: FailedGuard) {
+    put_claim(w, session, ticket);
+    w.u8(failed.guard);
+    w.u64(failed.modified.0);
 }
 
 /// A client refuses a report with a limit that it does not know.

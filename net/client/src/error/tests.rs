@@ -85,6 +85,7 @@ fn reasons() -> Vec<LostReason> {
         LostReason::ShuttingDown,
         LostReason::Finished(Outcome::Forced),
         LostReason::Stopped,
+        LostReason::MaxHold,
         LostReason::ClusterReset,
     ];
     refused.chain(others).collect()
@@ -99,6 +100,7 @@ fn side_of_reason(reason: &LostReason) -> bool {
         | LostReason::Refused(_)
         | LostReason::Finished(_)
         | LostReason::Stopped
+        | LostReason::MaxHold
         | LostReason::ClusterReset => FINAL,
     }
 }

@@ -1,6 +1,8 @@
 //! Who has not shown the token of a session can do nothing to it or in its name: the numbers of sessions and tickets are
 //! small, and anybody can guess them.
 
+use palisade_types::write::{Change, Write};
+
 use super::*;
 
 /// The session in whose name a request acts. Without a rest: a new request does not compile before it has its place here
@@ -23,6 +25,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::StopRun { session, .. }
         | Request::AcquirePlace { session, .. }
         | Request::Put { session, .. }
+        | Request::Write { session, .. }
         | Request::Delete { session, .. } => Some(*session),
         // The token itself; what belongs to no session; and operators, who act on those of others and are put on record.
         Request::OpenSession { .. }
@@ -50,6 +53,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
 pub(crate) fn all(session: SessionId) -> Vec<Request> {
     let key = |text| Key::new(text).expect("a valid test value");
     let value = || b"another".to_vec().into();
+    let write = Write::new(&[], &[Change::Delete { key: "put" }]).expect("a valid test value");
     vec![
         acquire(session, 4, "free", Wait::No),
         Request::Campaign { session, ticket: Ticket(5), key: key("new"), value: value(), wait: Wait::No },
@@ -62,6 +66,7 @@ pub(crate) fn all(session: SessionId) -> Vec<Request> {
         pools::on_offer(session, 14, "tue"),
         pools::stop(session, 15, 14),
         pools::place(session, 16, Class::Advisory, Wait::No),
+        Request::Write { session, ticket: Ticket(17), write },
         Request::Downgrade { session, ticket: Ticket(9), holds: Ticket(1) },
         Request::Cancel { session, ticket: Ticket(10) },
         Request::Release { session, ticket: Ticket(2) },

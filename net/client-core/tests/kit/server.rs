@@ -117,6 +117,7 @@ impl Server {
                 unreachable!("nobody calls here")
             }
             Request::Put { .. }
+            | Request::Write { .. }
             | Request::Delete { .. }
             | Request::Downgrade { .. }
             | Request::Campaign { .. }

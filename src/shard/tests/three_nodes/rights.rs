@@ -4,6 +4,7 @@ use std::num::NonZeroU16;
 
 use palisade_types::access::{Rule, Verb};
 use palisade_types::findings::LockState;
+use palisade_types::write::{Change, Write};
 use palisade_types::{Epoch, PoolSize, Selector, SnapshotId, Value};
 use palisade_wire::{Group, Kind};
 
@@ -66,6 +67,10 @@ fn request(what: &str, session: SessionId) -> Request {
         "ClaimResource" => Request::ClaimResource { resource: name("r"), key },
         "Put" => Request::Put { session, ticket, key, value },
         "Delete" => Request::Delete { session, ticket, key },
+        "Write" => {
+            let write = Write::new(&[], &[Change::Delete { key: &key }]).expect("a write");
+            Request::Write { session, ticket, write }
+        }
         "Watch key" => watch(Selector::Key(key)),
         "Watch prefix" => watch(Selector::Prefix(key)),
         "Watch keys" => watch(Selector::Keys),

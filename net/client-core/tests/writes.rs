@@ -220,7 +220,8 @@ fn guarded_request(w: &mut World) -> (RequestId, Ticket) {
 
 #[test]
 fn a_guarded_write_gets_a_new_ticket_only_if_it_is_known_to_have_failed() {
-    let mut w = World { version: 8, ..World::new() };
+    let mut w = World::new();
+    w.version = 8;
     let (handle, session) = w.open(TTL);
     let write = guarded(&mut w, handle);
     let (id, first) = guarded_request(&mut w);
@@ -236,7 +237,8 @@ fn a_guarded_write_gets_a_new_ticket_only_if_it_is_known_to_have_failed() {
 
 #[test]
 fn a_full_disk_does_not_end_a_guarded_write_that_an_earlier_attempt_may_have_applied() {
-    let mut w = World { version: 8, ..World::new() };
+    let mut w = World::new();
+    w.version = 8;
     let (handle, session) = w.open(TTL);
     let write = guarded(&mut w, handle);
     let (id, ticket) = guarded_request(&mut w);

@@ -5,8 +5,8 @@ use palisade_types::{LimitKind, Refusal, Reply, RequestId};
 use super::Message;
 
 pub(crate) fn all() -> Vec<(String, Message)> {
-    let limits =
-        LimitKind::ALL.iter().map(|kind| (format!("limit {kind:?}"), Reply::Refused(kind.exceeded(1000u32))));
+    let kinds = LimitKind::ALL.iter().filter(|kind| !super::writes::LIMITS.contains(kind));
+    let limits = kinds.map(|kind| (format!("limit {kind:?}"), Reply::Refused(kind.exceeded(1000u32))));
     let refused = vec![Refusal::not_allowed("why"), LimitKind::Log.exceeded(1000u32)];
     let others = [
         ("missing right".to_owned(), Reply::Refused(Refusal::not_allowed("why"))),

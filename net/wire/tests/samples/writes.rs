@@ -1,9 +1,11 @@
 //! What version 8 adds: guarded writes, and the limit of lasting keys.
 
 use palisade_types::write::{Change, FailedGuard, Guard, Write};
-use palisade_types::{ClusterLimits, LimitsReport};
+use palisade_types::{ClusterLimits, LimitKind, LimitsReport};
 
 use super::*;
+
+pub(super) const LIMITS: [LimitKind; 2] = [LimitKind::LastingKeys, LimitKind::LastingBytes];
 
 pub(crate) fn all() -> Vec<(String, Message)> {
     let (id, session, ticket, revision) = (RequestId(0xa1b2), session(), Ticket(7), LogIndex(0x0a0b));
@@ -23,5 +25,8 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         ("reply guard failed", Message::Reply(id, Reply::GuardFailed { session, ticket, failed })),
         ("reply limits, with lasting keys", Message::Reply(id, Reply::Limits { read: read(), report })),
     ];
-    all.map(|(name, message)| (name.to_owned(), message)).into()
+    let limit = |kind: LimitKind| {
+        (format!("reply limit {kind:?}"), Message::Reply(id, Reply::Refused(kind.exceeded(1000u32))))
+    };
+    all.map(|(name, message)| (name.to_owned(), message)).into_iter().chain(LIMITS.map(limit)).collect()
 }

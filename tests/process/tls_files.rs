@@ -221,8 +221,8 @@ fn a_cluster_runs_on_whatever_its_authorities_hold_and_a_leaf_among_them_signs_n
     let script = r#"
         self() {
             mkdir -p $1; echo "$2" > extensions
-            openssl req -newkey $EC -nodes -subj /CN=$1 -keyout $1/tls.key |
-                openssl x509 -req -key $1/tls.key -days 30 -extfile extensions -out $1/tls.crt
+            openssl req -newkey $EC -nodes -subj /CN=$1 -keyout $1/tls.key -out $1/request
+            openssl x509 -req -in $1/request -key $1/tls.key -days 30 -extfile extensions -out $1/tls.crt
         }
         self ca keyUsage=digitalSignature; self pinned basicConstraints=CA:FALSE; self peer keyUsage=digitalSignature
         self late basicConstraints=CA:FALSE

@@ -61,6 +61,13 @@ groups:
           summary: "Somebody has waited for a lock for {{ $value | humanizeDuration }}."
           runbook: docs/on-call.md#a-job-or-a-lock-is-stuck
 
+      - alert: PalisadeDeadlock
+        expr: max by (job) (max_over_time(palisade_deadlocks[1m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Lock holders wait for each other. `palisade status` shows who, and how to end it."
+          runbook: docs/on-call.md#holders-wait-for-each-other
+
       - alert: PalisadeQuarantine
         expr: sum by (job) (max by (job, core) (palisade_locks_quarantined)) > 0
         for: 1m

@@ -15,6 +15,7 @@ mod containers;
 mod cores;
 mod cut_from_leader;
 mod cut_off;
+mod deadlocks;
 mod demo;
 mod deploy;
 mod dev;

@@ -225,6 +225,8 @@ pub enum CallRequest {
         reason: Name,
         act: OperatorAct,
     },
+    /// Says what the caller of a queued claim holds. [`crate::Router::explain_wait`] makes it.
+    ExplainWait { session: SessionId, ticket: Ticket, holding: palisade_types::waits::HeldGrants },
     /// Replaces the access document.
     SetAccess {
         /// The new one.
@@ -255,6 +257,9 @@ impl From<CallRequest> for Request {
             CallRequest::Read { query, .. } => read(Consistency::Linearizable, query),
             CallRequest::ReadByLease { query } => read(Consistency::Lease, query),
             CallRequest::ReadStale { query } => read(Consistency::Stale, query),
+            CallRequest::ExplainWait { session, ticket, holding } => {
+                Request::ExplainWait { session, ticket, holding }
+            }
             CallRequest::Status => Request::Status,
             CallRequest::Operate { by, reason, act } => Request::Operate { by, reason, act },
             CallRequest::ResizePool { key, from, to } => Request::ResizePool { key, from, to },

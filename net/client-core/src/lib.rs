@@ -28,6 +28,7 @@ pub mod scatter;
 mod timeouts;
 mod timers;
 pub mod upstream;
+pub mod waits;
 mod watch;
 
 pub use api::{

@@ -17,6 +17,7 @@ mod registry;
 mod sessions;
 mod writes;
 
+use palisade_types::waits::HeldGrants;
 use palisade_types::{
     Class, Mutants, NodeId, Note, PoolSize, Rng, SessionId, SessionToken, ShardId, Signature, Ticket, Time,
     Value,
@@ -216,6 +217,13 @@ impl Router {
     pub fn downgrade(&mut self, now: Time, claim: ClaimId) {
         self.enter(now);
         self.sessions.claims.downgrade(&mut self.out, claim);
+    }
+
+    /// Tells the cluster which grants the caller of a queued claim holds. It ends as any call does. Drop the call when the
+    /// claim is over.
+    pub fn explain_wait(&mut self, now: Time, claim: ClaimId, holding: HeldGrants) -> Option<CallId> {
+        let (session, ticket) = (self.holder(claim)?, self.ticket(claim)?);
+        Some(self.call_at(now, Some(session.shard), CallRequest::ExplainWait { session, ticket, holding }))
     }
 
     /// The ticket of a claim that has been sent.

@@ -63,6 +63,7 @@ pub fn split(query: &Query, shards: u32) -> Option<Vec<(ShardId, Query)>> {
         Query::ListOperatorActs { .. }
         | Query::Audit { .. }
         | Query::PartByToken { .. }
+        | Query::ListWaits { .. }
         | Query::PlanBackup
         | Query::ReadSnapshot { .. }
         | Query::ReadBlocks { .. } => return None,

@@ -24,5 +24,6 @@ mod signed;
 mod standbys;
 mod survival;
 mod upstream;
+mod waits;
 mod watches;
 mod writes;

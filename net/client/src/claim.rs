@@ -62,8 +62,15 @@ impl State {
     }
 }
 
-#[derive(Default)]
+/// The task that has made a claim, or outside of tasks the thread.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum CallerId {
+    Task(tokio::task::Id),
+    Thread(std::thread::ThreadId),
+}
+
 pub(crate) struct Report {
+    pub(crate) caller: CallerId,
     /// Set when the driver has given the claim to the core.
     pub(crate) id: OnceLock<ClaimId>,
     /// The part of its session that it was granted to.
@@ -73,6 +80,14 @@ pub(crate) struct Report {
 }
 
 impl Report {
+    /// A new report, for a claim of the task or thread that calls this.
+    pub(crate) fn of_caller() -> Report {
+        let caller = tokio::task::try_id()
+            .map_or_else(|| CallerId::Thread(std::thread::current().id()), CallerId::Task);
+        let (id, holder, state, changed) = Default::default();
+        Report { caller, id, holder, state, changed }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

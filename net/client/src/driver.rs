@@ -2,6 +2,7 @@
 
 mod claims;
 mod drain;
+mod explain;
 mod notices;
 mod sessions;
 
@@ -24,6 +25,7 @@ use crate::config::ClientConfig;
 use crate::error::{CallError, ConnectError, LostReason};
 use crate::links::{Links, Notice};
 use claims::ClaimEntry;
+use explain::Explanations;
 use notices::Notices;
 use sessions::SessionEntry;
 
@@ -54,6 +56,7 @@ pub(crate) struct Driver {
     claims: Map<ClaimId, ClaimEntry>,
     /// When claims with a limit on their wait end, unless a leader is at work on them; and when longest holds end.
     limits: BTreeSet<(Time, ClaimId)>,
+    explanations: Explanations,
     call_timeout: Duration,
     /// The router's number for each read or write that somebody waits for. Calls and writes never share one.
     work_tags: Map<Tag, u64>,
@@ -82,6 +85,7 @@ impl Driver {
             drains: Map::default(),
             claims: Map::default(),
             limits: BTreeSet::new(),
+            explanations: Explanations::new(),
             call_timeout: config.call_timeout,
             work_tags: Map::default(),
             replies: Map::default(),
@@ -104,8 +108,8 @@ impl Driver {
 
     /// Waits for a socket, the alarm or an order, takes what else is there, and does what the router says.
     async fn turn(&mut self) -> io::Result<()> {
-        let (limit, expiry) =
-            (self.limits.first().map_or(Time::FAR, |(at, _)| *at), self.router.next_expiry());
+        let limit = self.limits.first().map_or(Time::FAR, |(at, _)| *at).min(self.explanations.next());
+        let expiry = self.router.next_expiry();
         let first = tokio::select! {
             biased;
             woken = self.links.wait(&mut self.router, limit, expiry) => woken.map(|()| None)?,
@@ -124,7 +128,7 @@ impl Driver {
         }
         // Answers that have come go before the limits.
         self.poll(now);
-        if self.end_unserved_claims(now) {
+        if self.end_unserved_claims(now) | self.explain_waits(now) {
             self.poll(now);
         }
         self.notices.follow_leaders(&self.router);
@@ -229,14 +233,14 @@ impl Driver {
     fn poll(&mut self, now: Time) {
         while let Some(notice) = self.links.poll(&mut self.router, now) {
             match notice {
-                Notice::Event(event) => self.event(event),
+                Notice::Event(event) => self.event(now, event),
                 Notice::Rejected(_, error) => self.links.diagnosis.reject(error),
                 Notice::Up(..) => {}
             }
         }
     }
 
-    fn event(&mut self, event: Event) {
+    fn event(&mut self, now: Time, event: Event) {
         match event {
             Event::SessionOpened { handle, session, ttl, gone_within, short_ttl } => {
                 self.session_opened(Opened { handle, session, ttl, gone_within, short_ttl });
@@ -280,11 +284,7 @@ impl Driver {
             }
             // Only the released form of polling has these.
             Event::LinkUp { .. } | Event::LinkDown { .. } => {}
-            Event::ClaimQueued { claim, place, holder } => {
-                if let Some(entry) = self.claims.get(&claim) {
-                    entry.reporter.queue(place, holder);
-                }
-            }
+            Event::ClaimQueued { claim, place, holder } => self.claim_queued(now, claim, place, holder),
             Event::ClaimGranted { claim, fence } => self.claim_granted(claim, fence),
             Event::ClaimConflict { claim, conflict } => {
                 if let Some(entry) = self.claims.get(&claim) {

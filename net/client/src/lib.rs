@@ -80,6 +80,7 @@ pub mod testing;
 #[doc(hidden)]
 pub mod upstream;
 mod values;
+mod waits;
 mod watch;
 mod write;
 
@@ -102,6 +103,9 @@ pub use observe::{NotAnElection, ObserveError, ObserveRequest, Observed, Observe
 pub use once::{JobRequest, Once, OnceError, Run, Turn};
 pub use operator::{HandedOver, Operator, OwnerReport};
 pub use palisade_client_core::Conflict;
+pub use palisade_client_core::waits::{
+    Deadlock, DeadlockLink, Grant, Wait, WaitGraph, Why, WhyHolder, WhyStep,
+};
 pub use palisade_types::access::{
     AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, Verb,
 };
@@ -132,3 +136,7 @@ pub use set::{SetError, SetGuard, SetRequest};
 pub use shutdown::Termination;
 pub use watch::{Listing, NoteItem, Watch, WatchError, WatchItem, WatchRequest, Watched};
 pub use write::{WriteError, WriteRequest};
+
+/// The environment variable with the fences of the `palisade` commands that run this process, one on each line. A client
+/// reports them with its long waits, so that deadlocks through nested commands are found.
+pub const HOLDING_VARIABLE: &str = "PALISADE_HOLDING";

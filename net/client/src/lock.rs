@@ -108,7 +108,7 @@ impl Request {
         let (names_resource, is_place) = (self.resource.is_some(), matches!(spec, ClaimSpec::Place(..)));
         // The spec has copies, and the wait may be long.
         (self.key, self.resource, self.value) = Default::default();
-        let report = Arc::new(Report::default());
+        let report = Arc::new(Report::of_caller());
         let reporter = Reporter::of(report.clone());
         handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, reporter })?;
         // Dropping the future from here on abandons the claim, also one that is granted meanwhile.

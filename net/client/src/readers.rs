@@ -9,6 +9,8 @@ macro_rules! with_reads {
     ($forward:ident) => {
         $forward! {
             fn describe(key: &str) -> $crate::Answer<$crate::Description>;
+            fn why(key: &str) -> $crate::Answer<$crate::Why>;
+            fn waits() -> $crate::Answer<$crate::WaitGraph>;
             fn locks(after: Option<&str>, rows: u32) -> $crate::Page<$crate::LockRow>;
             fn whoami() -> $crate::Answer<$crate::AccessReport>;
             fn limits() -> $crate::Answer<$crate::LimitsReport>;

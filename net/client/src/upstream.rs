@@ -23,6 +23,7 @@ pub use crate::credentials::Identity;
 use crate::diagnosis::Diagnosis;
 use crate::error::ConnectError;
 pub use crate::pin::ClusterPin;
+pub use crate::waits::read_waits;
 pub use failure::{Failure, NEEDS_TLS};
 pub use known::KnownLayout;
 pub use task::Counters;

@@ -1,10 +1,12 @@
 //! Where the answer to a read comes from: the cluster behind a proxy, or the node whose administration port was asked.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 
 use futures_util::future::try_join_all;
 use palisade_client::upstream::scatter;
 use palisade_types::reply::Consistency;
+use palisade_types::shards::all_shards;
 use palisade_types::{NodeId, Reply, ShardId};
 use palisade_wire::{Query, Request};
 
@@ -40,7 +42,28 @@ pub(crate) enum Reader {
     Node(Host, Box<dyn Fn(ShardId, Query) -> Answering + Send + Sync>),
 }
 
+fn unfit(why: &str) -> Problem {
+    Problem::new(Code::OtherShard, format!("field `shards`: {why}"))
+}
+
+/// The shards of a request's field `shards`, each once.
+pub(crate) fn named(only: &[Shard], shards: u32) -> Result<Vec<ShardId>, Problem> {
+    let only: BTreeSet<ShardId> = only.iter().map(|shard| ShardId(shard.0 as u32)).collect();
+    match only.iter().find(|shard| shard.0 >= shards) {
+        Some(unknown) => Err(unfit(&format!("there is no shard {unknown}: the last is {}", shards - 1))),
+        None => Ok(only.into_iter().collect()),
+    }
+}
+
 impl Reader {
+    /// All shards of the cluster, or those that the node has.
+    pub(crate) fn reachable(&self, shards: u32) -> Vec<ShardId> {
+        match self {
+            Reader::Cluster(_) => all_shards(shards).collect(),
+            Reader::Node(host, _) => host.own.clone(),
+        }
+    }
+
     pub(crate) async fn shards(&self) -> Result<u32, Problem> {
         match self {
             Reader::Cluster(call) => call.entry.shards().await.map_err(Problem::of_read),
@@ -64,13 +87,7 @@ impl Reader {
         query: Query,
     ) -> Result<Reply, Problem> {
         let shards = self.shards().await?;
-        let unfit = |why: &str| Problem::new(Code::OtherShard, format!("field `shards`: {why}"));
-        let only: Option<Vec<_>> =
-            only.map(|only| only.iter().map(|shard| ShardId(shard.0 as u32)).collect());
-        if let Some(unknown) = only.iter().flatten().find(|shard| shard.0 >= shards) {
-            let why = format!("there is no shard {unknown}: the last is {}", shards - 1);
-            return Err(unfit(&why));
-        }
+        let only = only.map(|only| named(&only, shards)).transpose()?;
         let mut questions = match (scatter::split(&query, shards), only.as_deref()) {
             (Some(questions), _) => questions,
             (None, Some(&[shard])) => vec![(shard, query.clone())],

@@ -3,6 +3,7 @@
 mod batch;
 mod claims;
 mod cluster;
+mod deadlocks;
 mod findings;
 mod guarded;
 mod health;
@@ -49,6 +50,7 @@ fn table() -> Vec<Operation> {
         overview::operations(),
         cluster::operations(),
         findings::operations(),
+        deadlocks::operations(),
         batch::operations(find),
         crate::watch::operations(),
         health::operations(),

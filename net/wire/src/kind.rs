@@ -169,6 +169,10 @@ kinds! {
     RenewWithTokens = 0x01c1, Request, since 7;
     /// [`crate::Request::Await`].
     Await = 0x01c2, Request, since 8;
+    /// [`crate::Query::ListWaits`].
+    ListWaits = 0x01c8, Request, since 8;
+    /// [`crate::Request::ExplainWait`].
+    ExplainWait = 0x01c9, Request, since 8;
     /// [`crate::Request::SetLimits`].
     SetLimits = 0x01d0, Request, since 7;
     /// [`crate::Query::Limits`].
@@ -284,6 +288,10 @@ kinds! {
     RenewedWithTokens = 0x02c0, Reply, since 7;
     /// `Reply::Awaiting`.
     Awaiting = 0x02c1, Reply, since 8;
+    /// `Reply::Waits`.
+    Waits = 0x02c8, Reply, since 8;
+    /// `Reply::WaitExplained`.
+    WaitExplained = 0x02c9, Reply, since 8;
     /// `Reply::Limits`.
     LimitsAre = 0x02d0, Reply, since 7;
     /// `Reply::Leader`.
@@ -350,6 +358,7 @@ impl Kind {
                 | Kind::OpenSessionFor
                 | Kind::CloseSession
                 | Kind::Await
+                | Kind::ExplainWait
                 | Kind::Acquire
                 | Kind::Release
                 | Kind::Cancel

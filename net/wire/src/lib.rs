@@ -24,6 +24,7 @@ mod request;
 mod route;
 mod rows;
 mod signed;
+mod waits;
 
 pub use findings::{overview, put_overview};
 pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};

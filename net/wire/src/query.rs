@@ -120,6 +120,13 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
+    /// A page of the claims that wait, and of the holders of their keys.
+    ListWaits {
+        /// The holders of this key are listed even if nobody waits for it.
+        also: Option<Key>,
+        /// 0, or the `next` of the page before.
+        from: u32,
+    },
     /// A session and its keys.
     DescribeSession { session: SessionId },
     /// The token of a session that lives, has keys in quarantine, or whose end is remembered.
@@ -180,6 +187,7 @@ impl Query {
             | Query::GetNote { .. }
             | Query::Pool { .. }
             | Query::Overview
+            | Query::ListWaits { .. }
             | Query::DescribeSession { .. }
             | Query::PartById { .. }
             | Query::PartByToken { .. }
@@ -228,6 +236,7 @@ impl Query {
             Query::Overview => Kind::Overview,
             Query::FindLocks { .. } => Kind::FindLocks,
             Query::ListJobResults { .. } => Kind::ListJobResults,
+            Query::ListWaits { .. } => Kind::ListWaits,
             Query::DescribeSession { .. } => Kind::DescribeSession,
             Query::PartById { .. } => Kind::PartById,
             Query::PartByToken { .. } => Kind::PartByToken,
@@ -276,6 +285,10 @@ impl Query {
                 w.opt_name(prefix.as_deref());
                 w.opt_name(after.as_deref());
                 w.u32(*rows);
+            }
+            Query::ListWaits { also, from } => {
+                w.opt_name(also.as_deref());
+                w.u32(*from);
             }
             Query::DescribeSession { session } | Query::PartById { session } => w.session(*session),
             Query::PartByToken { token } => w.u128(token.0),
@@ -360,6 +373,7 @@ impl Query {
                 let failed = r.bool("failed")?;
                 Query::ListJobResults { failed, prefix: r.opt_name()?, after: r.opt_name()?, rows: r.u32()? }
             }
+            Kind::ListWaits => Query::ListWaits { also: r.opt_name()?, from: r.u32()? },
             Kind::DescribeSession => Query::DescribeSession { session: r.session()? },
             Kind::PartById => Query::PartById { session: r.session()? },
             Kind::PartByToken => Query::PartByToken { token: SessionToken(r.u128()?) },

@@ -32,6 +32,7 @@ use crate::rows::{
     resource_row, session_row, status, value_row,
 };
 use crate::signed::{put_signature, signature};
+use crate::waits::{put_waits, waits};
 use crate::{Group, Kind, MessageError, VERSION_MAX, VERSION_NOTES, VERSION_SIGNED};
 
 fn kind_of(version: u16, reply: &Reply) -> Kind {
@@ -83,6 +84,8 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::Overview(_) => Kind::OverviewIs,
         Reply::FoundLocks { .. } => Kind::FoundLocks,
         Reply::JobResults { .. } => Kind::JobResults,
+        Reply::Waits { .. } => Kind::Waits,
+        Reply::WaitExplained => Kind::WaitExplained,
         Reply::SessionKeys { .. } => Kind::SessionKeys,
         Reply::Part { .. } => Kind::PartIs,
         Reply::Leader { .. } => Kind::LeaderIs,
@@ -223,6 +226,8 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Pools { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
         Reply::FoundLocks { read, rows, more } => put_rows(w, *read, rows, *more, put_found_lock),
         Reply::JobResults { read, rows, more } => put_rows(w, *read, rows, *more, put_job_result),
+        Reply::Waits { read, rows, next } => put_waits(after_read(w, *read), rows, *next),
+        Reply::WaitExplained => {}
         Reply::SessionKeys { read, keys } => put_session_keys(after_read(w, *read), keys),
         Reply::Part { read, part } => after_read(w, *read).optional(part.as_deref(), put_part),
         Reply::Overview(overview) => put_overview(w, overview),
@@ -362,6 +367,8 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
         Kind::SessionKeys => {
             Reply::SessionKeys { read: read(&mut r)?, keys: Box::new(session_keys(&mut r)?) }
         }
+        Kind::Waits => waits(read(&mut r)?, &mut r)?,
+        Kind::WaitExplained => Reply::WaitExplained,
         Kind::PartIs => Reply::Part { read: read(&mut r)?, part: r.optional(part)?.map(Box::new) },
         Kind::HostIs => Reply::Host(Box::new(host(&mut r)?)),
         Kind::StatusIs => Reply::Status(Box::new(status(&mut r)?)),

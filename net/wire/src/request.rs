@@ -290,6 +290,8 @@ pub enum Request {
         from: PoolSize,
         to: PoolSize,
     },
+    /// Says which grants the caller of a queued claim holds. It finishes no ticket. The answer is `WaitExplained`.
+    ExplainWait { session: SessionId, ticket: Ticket, holding: palisade_types::waits::HeldGrants },
     /// Changes keys of one shard together, if all guards are true. The answer is `Written` or `GuardFailed`.
     Write { session: SessionId, ticket: Ticket, write: Write },
 }
@@ -326,6 +328,7 @@ impl Request {
             Request::WithToken { .. } => Kind::WithToken,
             Request::RenewWithTokens { .. } => Kind::RenewWithTokens,
             Request::Write { .. } => Kind::Write,
+            Request::ExplainWait { .. } => Kind::ExplainWait,
             Request::Await { .. } => Kind::Await,
             Request::StandBy => Kind::StandBy,
             Request::Unreached { .. } => Kind::Unreached,
@@ -367,6 +370,7 @@ impl Request {
     pub fn session(&self) -> Option<SessionId> {
         match *self.inner() {
             Request::CloseSession { session }
+            | Request::ExplainWait { session, .. }
             | Request::Await { session, .. }
             | Request::Acquire { session, .. }
             | Request::Release { session, .. }

@@ -46,6 +46,7 @@ impl Request {
             | Request::RenewWithTokens { .. }
             | Request::CloseSession { .. }
             | Request::Await { .. }
+            | Request::ExplainWait { .. }
             | Request::Release { .. }
             | Request::Cancel { .. }
             | Request::Downgrade { .. }
@@ -84,6 +85,7 @@ impl Query {
             | Query::ListJobResults { .. }
             | Query::FindLocks { .. }
             | Query::DescribeSession { .. }
+            | Query::ListWaits { .. }
             | Query::PartById { .. }
             | Query::PartByToken { .. }
             | Query::SessionActors { .. }

@@ -182,6 +182,10 @@ pub(crate) enum Verb {
     Ls(LsArgs),
     /// Show the state, holders, queue, note and slots of a key.
     Describe(DescribeArgs),
+    /// Show who holds a key, what that holder waits for, and any deadlock.
+    ///
+    /// The chain is followed across shards and nested `lock` commands, down to a holder that waits for nothing.
+    Why(DescribeArgs),
     /// List locks.
     ///
     /// A free lock is listed too while the cluster keeps its record.

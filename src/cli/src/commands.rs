@@ -29,4 +29,5 @@ pub(crate) mod status;
 pub(crate) mod transfer;
 mod value;
 pub(crate) mod watch;
+pub(crate) mod why;
 pub(crate) mod write;

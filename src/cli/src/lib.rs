@@ -106,6 +106,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Delete(args) => write::delete(&global, args).await,
                     Verb::Get(args) => reads::get(&global, &args).await,
                     Verb::Ls(args) => reads::ls(&global, &args).await,
+                    Verb::Why(args) => commands::why::run(&global, &args).await,
                     Verb::Describe(args) => reads::describe(&global, &args).await,
                     Verb::Locks(args) => reads::locks(&global, &args).await,
                     Verb::Jobs(args) => reads::jobs(&global, &args).await,

@@ -8,11 +8,13 @@
 
 use alloc::collections::BTreeSet;
 
+use palisade_types::waits::HeldGrants;
 use palisade_types::{Class, LogIndex, Mode, Name, Ticket};
 
 use crate::garbage::Garbage;
 use crate::locks::{When, bytes_of};
 use crate::slab::{NONE, Record, Slab, Slot};
+use crate::snapshot::frozen::FreezableMap;
 use crate::steps::StepBudget;
 
 /// The most waiters of one chunk; two neighbours that together fill half of it are merged.
@@ -167,18 +169,22 @@ pub(crate) struct Claims {
     /// The first waiter of each queue, by when it came. Like the counts it is only read, and not archived.
     heads: BTreeSet<(LogIndex, Slot)>,
     counts: ClaimCounts,
+    /// What the callers of some waiting claims hold.
+    pub(crate) explained: FreezableMap<Slot, HeldGrants>,
 }
 
 impl Claims {
     pub(crate) fn new() -> Claims {
         let (records, chunks, heads) = (Slab::new(), Slab::new(), BTreeSet::new());
-        Claims { records, chunks, resource_bytes: 0, heads, counts: ClaimCounts::default() }
+        let (counts, explained) = Default::default();
+        Claims { records, chunks, resource_bytes: 0, heads, counts, explained }
     }
 
     pub(crate) fn discard(self, garbage: &mut Garbage) {
         self.records.discard(garbage);
         self.chunks.discard(garbage);
         garbage.add(self.heads);
+        self.explained.discard(garbage);
     }
 
     /// Puts a record from a snapshot in its place, if that is free; its queue is still without chunks.
@@ -262,9 +268,22 @@ impl Claims {
         self.heads.iter().map(|(_, claim)| *claim)
     }
 
+    /// The first claim of a queue, unless it is a candidate of an election.
+    pub(crate) fn first_waiter(&self, queue: &List) -> Option<&Claim> {
+        (queue.head != NONE).then(|| &self.records[queue.head]).filter(|head| !head.stands_by)
+    }
+
     fn head_of(&self, queue: &List) -> Option<(LogIndex, Slot)> {
-        let head = (queue.head != NONE).then(|| &self.records[queue.head])?;
-        (!head.stands_by).then_some((head.since.revision, queue.head))
+        Some((self.first_waiter(queue)?.since.revision, queue.head))
+    }
+
+    /// Records what the caller of a claim holds. Returns false if the claim does not wait.
+    pub(crate) fn explain(&mut self, claim: Slot, holding: HeldGrants) -> bool {
+        let waits = self.records.get(claim).is_some_and(|claim| claim.state == State::Queued);
+        if waits {
+            self.explained.insert(claim, holding);
+        }
+        waits
     }
 
     /// Puts a claim at the end of a list.
@@ -336,6 +355,9 @@ impl Claims {
         let since = record.since.revision;
         *self.counts.queued(record.stands_by) -= 1;
         self.unlink(queue, claim);
+        if self.explained.contains_key(&claim) {
+            self.explained.remove(&claim);
+        }
         if before == NONE {
             self.heads.remove(&(since, claim));
             self.heads.extend(self.head_of(queue));
@@ -445,6 +467,7 @@ impl Claims {
         let heads =
             self.records.iter().filter(|(_, c)| c.state == State::Queued && c.prev == NONE && !c.stands_by);
         assert_eq!(self.heads, heads.map(|(slot, claim)| (claim.since.revision, slot)).collect());
+        assert!(self.explained.keys().all(|claim| self.records[*claim].state == State::Queued));
         let resources = self.records.iter().map(|(_, claim)| bytes_of(claim.resource.as_ref()));
         assert_eq!(self.resource_bytes, resources.sum::<u64>());
     }

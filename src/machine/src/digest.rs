@@ -305,6 +305,10 @@ impl Machine {
         d.name(session.owner.as_ref());
         d.u64(claim.ticket.0);
         d.u64(claim.since.clock_ms);
+        if let Some(holding) = self.claims.explained.get(&slot) {
+            d.u64(holding.ids().len() as u64);
+            holding.ids().iter().for_each(|grant| d.u64(grant.0));
+        }
         d.u64(u64::from(claim.flags));
         d.u64(match claim.state {
             State::Queued => 0,

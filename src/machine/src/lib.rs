@@ -125,6 +125,7 @@ mod steps;
 mod tests;
 mod tickets;
 mod values;
+mod waits;
 mod write;
 
 pub use access::{Ask, Deed, InForce, Named, Party, Tie};

@@ -37,6 +37,7 @@ mod resources;
 mod rights;
 mod roll;
 mod values;
+mod waits;
 mod writes;
 
 #[derive(Clone, Debug)]
@@ -82,6 +83,8 @@ struct Claim {
     barrier: u64,
     /// Once its session is dead and it is not yet released: in quarantine, or about to be released.
     standing: Standing,
+    /// What its caller has said that it holds. It counts only in a queue.
+    holding: Option<palisade_types::waits::HeldGrants>,
 }
 
 #[derive(Clone, Debug)]
@@ -442,6 +445,7 @@ impl Model {
         let tags = self.live(session).map(|s| (s.owner.clone(), s.incarnation.clone()));
         let (owner, incarnation) = tags.unwrap_or_default();
         Claim {
+            holding: None,
             session,
             owner,
             incarnation,

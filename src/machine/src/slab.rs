@@ -266,6 +266,11 @@ impl<T: Record> Slab<T> {
         garbage.add(self.segments.into_iter().flat_map(|segment| (segment as Box<[Option<T>]>).into_vec()));
     }
 
+    /// All records have lower slots.
+    pub(crate) fn end(&self) -> Slot {
+        self.used
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.used as usize - self.free.len()
     }

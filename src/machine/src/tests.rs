@@ -39,6 +39,7 @@ mod snapshot;
 mod snapshot_damage;
 mod tickets;
 mod values;
+mod waits;
 mod writes;
 
 const SHARD: ShardId = ShardId(4);
@@ -172,6 +173,7 @@ impl World {
         }
         self.watcher.compare(&self.model, &self.machine);
         self.compare_notes_and_jobs(keys);
+        self.compare_waits();
         let pools = self.model.pools();
         assert_pages(&pools, |last| self.machine.list_pools("", last.map(|row| row.key.as_str()), 1));
         for key in keys {

@@ -146,6 +146,7 @@ impl Echo {
             | Request::WithToken { .. }
             | Request::RenewWithTokens { .. }
             | Request::Await { .. }
+            | Request::ExplainWait { .. }
             | Request::SetAccess { .. }
             | Request::SetLimits { .. }
             | Request::StandBy

@@ -36,6 +36,7 @@ fn find_session(request: &Request, is_meant: &dyn Fn(&SessionId) -> bool) -> Opt
         Request::Attach { session, .. }
         | Request::CloseSession { session }
         | Request::Await { session, .. }
+        | Request::ExplainWait { session, .. }
         | Request::Acquire { session, .. }
         | Request::AcquirePlace { session, .. }
         | Request::Release { session, .. }

@@ -44,6 +44,7 @@ mod status;
 pub mod time;
 pub mod value;
 pub mod version;
+pub mod waits;
 pub mod watch;
 pub mod write;
 

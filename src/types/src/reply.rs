@@ -608,6 +608,16 @@ pub enum Reply {
         /// More rows follow.
         more: bool,
     },
+    /// A page of waits, and of the holders of awaited keys.
+    Waits {
+        /// How new the answer is.
+        read: ReadMark,
+        rows: Vec<crate::waits::WaitRow>,
+        /// Where the next page starts.
+        next: Option<u32>,
+    },
+    /// The explanation of a wait is on record, or the claim no longer waits.
+    WaitExplained,
     /// A session and its keys.
     SessionKeys {
         /// How new the answer is.

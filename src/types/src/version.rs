@@ -41,6 +41,8 @@ impl ClusterVersion {
     pub const REPEATS: ClusterVersion = ClusterVersion(7);
     /// From here on there are lasting keys and guarded writes.
     pub const WRITES: ClusterVersion = ClusterVersion::REPEATS;
+    /// From here on a client can say what the caller of a waiting claim holds.
+    pub const EXPLAINED_WAITS: ClusterVersion = ClusterVersion::REPEATS;
     /// The highest that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::REPEATS;
 }

@@ -6,6 +6,7 @@ use palisade_machine::{Applied, Command, Deed, Machine, Named, Restore};
 use palisade_types::access::{Document, Rule, Verb};
 use palisade_types::block::Seal;
 use palisade_types::members::MEMBERS_COMMAND;
+use palisade_types::waits::{GrantId, HeldGrants};
 use palisade_types::write::{Change, Guard, Write};
 use palisade_types::{
     Block, BlockBuilder, Caller, Cause, Class, ClusterLimit, ClusterLimits, ClusterVersion, Epoch,
@@ -159,6 +160,7 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
         .expect("within bounds");
     let deeds = [
         Deed::TakeOver { session: b, token: SessionToken(72) },
+        Deed::ExplainWait { session: b, ticket: Ticket(1), holding: HeldGrants::new([GrantId(1)]) },
         Deed::ResizePool { key: name("p"), from: size, to: size },
         Deed::SetLimits { changes, if_revision: LogIndex(0) },
         Deed::SetAccess { document: Document::new(rules, vec![]).expect("valid").into(), if_revision: None },

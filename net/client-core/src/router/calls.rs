@@ -85,6 +85,7 @@ impl Call {
                 | Query::FindLocks { .. }
                 | Query::ListJobResults { .. }
                 | Query::DescribeSession { .. }
+                | Query::ListWaits { .. }
                 | Query::ListPools { .. }
                 | Query::ListValues { .. }
                 | Query::Describe { .. }
@@ -216,6 +217,7 @@ impl Calls {
                 Ok(reply)
             }
             (Request::Status, reply @ Reply::Status(_)) => Ok(reply),
+            (Request::ExplainWait { .. }, reply @ Reply::WaitExplained) => Ok(reply),
             (Request::Read { .. } | Request::Status, _) => return Err(LinkError::wrong_answer()),
             (_, reply @ Reply::OperatorDone { .. }) => Ok(reply),
             _ => return Err(LinkError::wrong_answer()),
@@ -242,6 +244,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::FindLocks { .. }, Reply::FoundLocks { read, .. })
         | (Query::ListJobResults { .. }, Reply::JobResults { read, .. })
         | (Query::DescribeSession { .. }, Reply::SessionKeys { read, .. })
+        | (Query::ListWaits { .. }, Reply::Waits { read, .. })
         | (Query::PartById { .. } | Query::PartByToken { .. }, Reply::Part { read, .. })
         | (Query::Access | Query::WhoAmI, Reply::Access { read, .. })
         | (Query::KeyActors { .. } | Query::SessionActors { .. }, Reply::Actors { read, .. })

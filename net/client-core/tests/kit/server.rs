@@ -135,6 +135,7 @@ impl Server {
             | Request::WithToken { .. }
             | Request::RenewWithTokens { .. }
             | Request::Await { .. }
+            | Request::ExplainWait { .. }
             | Request::SetAccess { .. }
             | Request::SetLimits { .. }
             | Request::StandBy

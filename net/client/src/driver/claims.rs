@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use palisade_client_core::{ClaimId, ClaimResult, SessionHandle};
-use palisade_types::{Fence, Refusal, Time};
+use palisade_client_core::{CallId, ClaimId, ClaimResult, SessionHandle};
+use palisade_types::{Class, Fence, HolderInfo, Refusal, Time};
 use palisade_wire::Wait;
 use tokio::sync::oneshot;
 
@@ -21,8 +21,12 @@ type Downgraded = oneshot::Sender<Result<Shown, Refusal>>;
 pub(super) struct ClaimEntry {
     pub(super) session: SessionHandle,
     pub(super) reporter: Reporter,
-    pub(super) is_granted: bool,
+    /// Its fence, once it is granted.
+    pub(super) fence: Option<Fence>,
+    /// The call that explains its wait.
+    pub(super) explaining: Option<CallId>,
     is_job: bool,
+    is_campaign: bool,
     since: Time,
     /// Its place in [`Driver::limits`], or `FAR`: the end of its wait, and after the grant that of its longest hold.
     limit: Time,
@@ -30,6 +34,10 @@ pub(super) struct ClaimEntry {
 }
 
 impl ClaimEntry {
+    pub(super) fn is_granted(&self) -> bool {
+        self.fence.is_some()
+    }
+
     /// Whether its guard has been told that it is lost.
     pub(super) fn is_lost(&self) -> bool {
         self.reporter.lost_now().is_some()
@@ -42,6 +50,7 @@ impl Driver {
             return reporter.end(End::failed(refused));
         }
         let is_job = matches!(spec, ClaimSpec::Once(_));
+        let is_campaign = matches!(&spec, ClaimSpec::Acquire(spec) if spec.class == Class::Election);
         let wait = match &spec {
             ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait,
             ClaimSpec::Once(spec) => spec.wait,
@@ -56,8 +65,18 @@ impl Driver {
             ClaimSpec::Place(spec, size) => self.router.acquire_place(now, session, spec, size),
             ClaimSpec::Once(spec) => self.router.once(now, session, spec),
         });
-        let entry =
-            ClaimEntry { session, reporter, is_granted: false, is_job, since: now, limit, downgrading: None };
+        let (fence, explaining, downgrading) = (None, None, None);
+        let entry = ClaimEntry {
+            session,
+            reporter,
+            fence,
+            explaining,
+            is_job,
+            is_campaign,
+            since: now,
+            limit,
+            downgrading,
+        };
         self.claims.insert(claim, entry);
         if limit != Time::FAR {
             self.limits.insert((limit, claim));
@@ -71,7 +90,7 @@ impl Driver {
         while let Some(&(_, claim)) = self.limits.first().filter(|(at, _)| *at <= now) {
             self.limits.pop_first();
             let Some(entry) = self.claims.get_mut(&claim) else { continue };
-            if entry.is_granted {
+            if entry.is_granted() {
                 entry.reporter.lose(LostReason::MaxHold);
                 self.router.abandon(now, claim);
                 self.end_claim(claim, End::failed(CallError::SessionLost(LostReason::MaxHold)));
@@ -128,9 +147,19 @@ impl Driver {
         }
     }
 
+    pub(super) fn claim_queued(&mut self, now: Time, claim: ClaimId, place: u32, holder: Box<HolderInfo>) {
+        if let Some(entry) = self.claims.get(&claim) {
+            entry.reporter.queue(place, holder);
+            if !entry.is_campaign {
+                self.explanations.add(now, claim);
+            }
+        }
+    }
+
     pub(super) fn claim_granted(&mut self, claim: ClaimId, fence: Fence) {
         if let Some(entry) = self.claims.get_mut(&claim) {
-            entry.is_granted = true;
+            entry.fence = Some(fence.clone());
+            entry.explaining.take().inspect(|call| self.router.drop_call(*call));
             self.limits.remove(&(std::mem::replace(&mut entry.limit, Time::FAR), claim));
             if let Some(part) = self.router.holder(claim) {
                 let _ = entry.reporter.holder.set(part);
@@ -143,14 +172,16 @@ impl Driver {
     /// The cluster is full. A job does not wait for room: the end of its wait would say that it runs elsewhere.
     pub(super) fn claim_delayed(&mut self, claim: ClaimId, refusal: Refusal) {
         self.links.diagnosis.note(None, refusal.to_string());
-        if self.claims.get(&claim).is_some_and(|entry| entry.is_job && !entry.is_granted) {
+        if self.claims.get(&claim).is_some_and(|entry| entry.is_job && !entry.is_granted()) {
             self.router.abandon(clock::now(), claim);
             self.end_claim(claim, End::failed(CallError::Refused(refusal)));
         }
     }
 
     pub(super) fn claim_converted(&mut self, claim: ClaimId, result: Result<Fence, Refusal>) {
-        if let Some(reply) = self.claims.get_mut(&claim).and_then(|entry| entry.downgrading.take()) {
+        let Some(entry) = self.claims.get_mut(&claim) else { return };
+        entry.fence = result.clone().ok().or(entry.fence.take());
+        if let Some(reply) = entry.downgrading.take() {
             let _ = reply.send(result.map(|fence| (fence, self.router.signature(claim))));
         }
     }
@@ -186,8 +217,9 @@ impl Driver {
     pub(super) fn end_claim(&mut self, claim: ClaimId, end: End) {
         if let Some(entry) = self.claims.remove(&claim) {
             self.limits.remove(&(entry.limit, claim));
+            entry.explaining.inspect(|call| self.router.drop_call(*call));
             entry.reporter.end(end);
-            if entry.is_granted {
+            if entry.fence.is_some() {
                 self.note_guard_gone(entry.session);
             }
         }

@@ -32,7 +32,7 @@ impl Driver {
         self.router.stop_renewing(now, handle);
         let (mut left, mut waiting) = (0, Vec::new());
         for (id, claim) in self.claims.iter().filter(|(_, claim)| claim.session == handle) {
-            if claim.is_granted {
+            if claim.is_granted() {
                 claim.reporter.lose(LostReason::ShuttingDown);
                 left += 1;
             } else {

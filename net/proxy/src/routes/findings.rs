@@ -6,6 +6,7 @@ use palisade_wire::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::deadlocks::{HoldersWait, wait_graph};
 use super::reads::{Found, Limit, Lock, Page, SessionInfo, found, page, rows};
 use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, cause_word};
 use crate::operation::Operation;
@@ -129,6 +130,8 @@ async fn job_results(reader: Reader, request: ListResults) -> Found<Page<Job>> {
 #[serde(deny_unknown_fields)]
 struct OfSession {
     session_id: SessionName,
+    /// Also give `nested_waits`. This reads all waits of the cluster.
+    nested: Option<bool>,
     consistency: Option<Consistency>,
 }
 
@@ -148,6 +151,9 @@ struct SessionKeys {
     claims: Vec<Claim>,
     /// Its ephemeral keys.
     keys: Vec<Name>,
+    /// The waits of other sessions that run under its locks, such as nested commands.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nested_waits: Option<Vec<HoldersWait>>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -165,6 +171,13 @@ async fn describe_session(reader: Reader, request: OfSession) -> Found<SessionKe
     let Reply::SessionKeys { read, keys } = reader.read(request.consistency, query).await? else {
         return Err(Problem::unexpected());
     };
+    let nested_waits = match request.nested {
+        Some(true) => {
+            let graph = wait_graph(&reader, None, request.consistency, None).await?.value;
+            Some(graph.nested_waits(&keys).into_iter().map(Into::into).collect())
+        }
+        _ => None,
+    };
     let claim = |SessionClaim { key, epoch, for_ms }| Claim {
         key: Name(key),
         epoch: epoch.map(|it| Digits(it.0)),
@@ -177,6 +190,7 @@ async fn describe_session(reader: Reader, request: OfSession) -> Found<SessionKe
         cause: keys.cause.map(cause_word),
         claims: keys.claims.into_iter().map(claim).collect(),
         keys: keys.values.into_iter().map(Name).collect(),
+        nested_waits,
     };
     found(read, described)
 }

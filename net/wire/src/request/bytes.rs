@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use palisade_types::access::Document;
+use palisade_types::waits::HeldGrants;
 use palisade_types::write::WriteRef;
 use palisade_types::{
     Class, Cursor, DecodeError, LimitChanges, LogIndex, Name, NodeId, OperatorAct, PoolSize, Reader,
@@ -151,6 +152,10 @@ impl Request {
                 w.u16(to.get());
                 w.name(key);
             }
+            Request::ExplainWait { session, ticket, holding } => {
+                put_claim(w, *session, *ticket);
+                holding.encode(w);
+            }
             Request::Write { session, ticket, write } => {
                 put_claim(w, *session, *ticket);
                 w.0.extend_from_slice(write.as_ref().bytes());
@@ -244,6 +249,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
         | Kind::FinishRun
         | Kind::StopRun
         | Kind::AcquirePlace
+        | Kind::ExplainWait
         | Kind::Write => decode_rare(kind, &mut r)?,
         Kind::ResizePool => Request::ResizePool {
             from: PoolSize::decode(&mut r)?,
@@ -281,7 +287,7 @@ fn class_of_acquire(r: &mut Reader<'_>) -> Result<Class, DecodeError> {
     }
 }
 
-/// Requests about jobs and pools, and writes.
+/// Requests about jobs, pools and waits, and writes.
 fn decode_rare(kind: Kind, r: &mut Reader<'_>) -> Result<Request, DecodeError> {
     let (session, ticket) = claim(r)?;
     Ok(match kind {
@@ -295,6 +301,7 @@ fn decode_rare(kind: Kind, r: &mut Reader<'_>) -> Result<Request, DecodeError> {
         }
         Kind::FinishRun => Request::FinishRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? },
         Kind::Write => Request::Write { session, ticket, write: WriteRef::decode(r)?.to_write() },
+        Kind::ExplainWait => Request::ExplainWait { session, ticket, holding: HeldGrants::decode(r)? },
         Kind::StopRun => Request::StopRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? },
         _ => {
             let (class, on_death, wait, size) =

@@ -16,6 +16,7 @@ mod set_limits;
 mod shards;
 mod standbys;
 mod tokens;
+mod waits;
 mod writes;
 
 use palisade_types::reply::{Consistency, NodeStatus, ReadMark};
@@ -671,5 +672,5 @@ pub(crate) fn version_8() -> Vec<(String, Message)> {
         ("reply awaiting", Message::Reply(id, Reply::Awaiting { ask_again: vec![Ticket(9)] })),
         ("push awaited elsewhere", Message::Push(Push::AwaitedElsewhere { session })),
     ];
-    [samples.map(|(name, message)| (name.to_owned(), message)).into(), writes::all()].concat()
+    [samples.map(|(name, message)| (name.to_owned(), message)).into(), writes::all(), waits::all()].concat()
 }

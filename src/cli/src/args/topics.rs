@@ -162,6 +162,7 @@ const INSPECT: &[Topic] = &[
     ),
     topic("jobs", ALL, &["palisade jobs", "palisade jobs reports/ --json"]),
     topic("pool", ALL, &["palisade pool list", "palisade pool resize gpus 12"]),
+    topic("why", ALL, &["palisade why nightly", "palisade why accounts/eur --json"]),
     topic("describe", ALL, &["palisade describe report"]),
     topic("sessions", ALL, &["palisade sessions --limit 20", "palisade sessions 0-27"]),
     topic("resources", ALL, &["palisade resources --conflicts"]),

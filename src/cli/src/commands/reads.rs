@@ -2,7 +2,7 @@
 
 use palisade_client::{
     Answer, CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionClaim,
-    SessionId, SessionKeys, SessionRow, SlotRun, shard_of,
+    SessionId, SessionKeys, SessionRow, SlotRun, Wait, shard_of,
 };
 use palisade_os::stdio;
 use serde_json::json;
@@ -350,10 +350,12 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
             .map_or("is not known, or has long ended".to_owned(), |cause| format!("has ended: {cause}"));
         return Err(Failure::new(exit::REFUSED, format!("session {session}{} {why}", of_owner(keys))));
     }
+    // Older nodes have no list of waits, and a shard that is down must not hide the session.
+    let waits = ask!(how, client, waits()).map(|answer| answer.value).unwrap_or_default();
     let mut out = Output::new(global.json);
     for Answer { value: keys, read } in &parts {
         match (&keys.row, keys.cause) {
-            (Some(row), _) => show_part(&mut out, keys, row, *read)?,
+            (Some(row), _) => show_part(&mut out, (keys, row), &waits.nested_waits(keys), *read)?,
             (None, Some(cause)) => remark(&format!("its part {} has ended: {cause}", keys.session)),
             (None, None) => {}
         }
@@ -366,7 +368,12 @@ fn of_owner(keys: &SessionKeys) -> String {
     keys.owner.as_deref().map(|owner| format!(" of {owner}")).unwrap_or_default()
 }
 
-fn show_part(out: &mut Output, keys: &SessionKeys, row: &SessionRow, read: ReadMark) -> Result<(), Failure> {
+fn show_part(
+    out: &mut Output,
+    (keys, row): (&SessionKeys, &SessionRow),
+    nested: &[Wait],
+    read: ReadMark,
+) -> Result<(), Failure> {
     let (session, owner) = (keys.session, of_owner(keys));
     say_how(out, read, &mut None)?;
     let object = || {
@@ -374,6 +381,7 @@ fn show_part(out: &mut Output, keys: &SessionKeys, row: &SessionRow, read: ReadM
         let mut object = output::session_json(row);
         object["claims"] = keys.claims.iter().map(claim).collect();
         object["keys"] = keys.values.iter().map(|key| key.as_str()).collect();
+        object["nested_waits"] = nested.iter().map(super::why::wait_json).collect();
         object
     };
     let text = || {
@@ -381,7 +389,12 @@ fn show_part(out: &mut Output, keys: &SessionKeys, row: &SessionRow, read: ReadM
         let put = keys.values.iter().map(|key| vec![key.to_string(), "put".to_owned(), String::new()]);
         let table = Table::new(columns::SESSION_KEYS)
             .lines(keys.claims.iter().map(columns::claim).chain(put).collect());
-        table.iter().fold(format!("session {session}{owner} {life}"), |text, line| text + "\n" + line)
+        let nested = nested.iter().map(|wait| {
+            let (key, time) = (output::word(&wait.key), output::span(wait.waited_ms));
+            format!("a command under its lock, session {}, has waited {time} for {key}", wait.session)
+        });
+        let lines = table.into_iter().chain(nested);
+        lines.fold(format!("session {session}{owner} {life}"), |text, line| text + "\n" + &line)
     };
     out.line(object, text)
 }

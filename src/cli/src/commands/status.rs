@@ -66,6 +66,9 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
             None => serving.push(survey.shard),
         }
     }
+    if !serving.is_empty() {
+        super::why::deadlock_reports(&client, &serving).await.iter().for_each(|text| remark(text));
+    }
     if serving.len() > 1 {
         differences(&client, serving).await?.iter().for_each(|text| remark(text));
     }

@@ -476,6 +476,7 @@ fn environment(global: &Global, guard: &Guard) -> Vec<(&'static str, String)> {
         ("PALISADE_FENCE", fence.to_ascii()),
         ("PALISADE_SESSION", guard.session().to_string()),
         (nesting::VARIABLE, nesting::and(guard.session())),
+        nesting::holding(fence),
         ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
     ];
     always.into_iter().chain(signature).chain(place).chain(global.credentials.environment()).collect()

@@ -1,4 +1,4 @@
-//! Commands that belong to no session, and so name their caller.
+//! Commands that name their caller. Most of them belong to no session.
 //!
 //! ```text
 //! caller, deed u8, then  1: a command that opens a session, is an operator's, or claims a resource
@@ -6,6 +6,7 @@
 //!                        3 set access: optional revision u64, document
 //!                        4 set limits: revision u64, changes
 //!                        5 resize pool: from u16, to u16, key name
+//!                        9 explain wait: session, ticket u64, how many u8, so many grants u64
 //! ```
 
 use alloc::format;
@@ -13,9 +14,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_types::access::{Document, Need, Verb};
+use palisade_types::waits::HeldGrants;
 use palisade_types::{
     Actor, Caller, DecodeError, Key, LimitChanges, LogIndex, PoolSize, Reader, Refusal, Reply, SessionId,
-    SessionToken, Writer,
+    SessionToken, Ticket, Writer,
 };
 
 use super::InForce;
@@ -39,6 +41,8 @@ pub enum Deed<'a> {
     Plain(CommandRef<'a>),
     /// Attaches a session whose tie is [`super::Tie::Changed`].
     TakeOver { session: SessionId, token: SessionToken },
+    /// Says what the caller of a waiting claim holds.
+    ExplainWait { session: SessionId, ticket: Ticket, holding: HeldGrants },
     /// Replaces the access document.
     SetAccess {
         /// The new one.
@@ -78,6 +82,12 @@ impl<'a> Named<'a> {
                 w.session(*session);
                 w.u128(token.0);
             }
+            Deed::ExplainWait { session, ticket, holding } => {
+                w.u8(9);
+                w.session(*session);
+                w.u64(ticket.0);
+                holding.encode(w);
+            }
             Deed::SetAccess { document, if_revision } => {
                 w.u8(3);
                 w.optional(*if_revision, |w, revision| w.u64(revision.0));
@@ -113,6 +123,11 @@ impl<'a> Named<'a> {
                 _ => return Err(DecodeError::Unknown { what: "command of deed", value: 1 }),
             },
             2 => Deed::TakeOver { session: r.session()?, token: SessionToken(r.u128()?) },
+            9 => Deed::ExplainWait {
+                session: r.session()?,
+                ticket: Ticket(r.u64()?),
+                holding: HeldGrants::decode(&mut r)?,
+            },
             3 => Deed::SetAccess {
                 if_revision: r.optional(Reader::u64)?.map(LogIndex),
                 document: Arc::new(Document::decode(&mut r)?),
@@ -153,6 +168,7 @@ impl Machine {
             }
             Deed::Plain(_) => unreachable!("no other command is decoded as a deed"),
             Deed::TakeOver { session, token } => self.attach(&caller, session, token),
+            Deed::ExplainWait { session, ticket, holding } => self.explain_wait(session, ticket, holding),
             Deed::SetAccess { document, if_revision } => self
                 .set_access(at, &caller, document, if_revision)
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),

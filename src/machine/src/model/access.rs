@@ -163,6 +163,7 @@ impl Model {
             Deed::TakeOver { session, token } => self
                 .attach(&caller, session, token)
                 .map_or_else(|no| no, |ttl_ms| Reply::Attached { session, ttl_ms }),
+            Deed::ExplainWait { session, ticket, holding } => self.explain_wait(session, ticket, holding),
             Deed::SetAccess { document, if_revision } => self.set_access(&caller, document, if_revision),
             Deed::SetLimits { changes, if_revision } => self.set_limits(&caller, &changes, if_revision),
             Deed::ResizePool { key, from, to } => self.resize(at, &caller, &key, [from, to], effects),

@@ -69,6 +69,7 @@ impl Machine {
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
         self.claims.records.freeze(is_leaky);
+        self.claims.explained.freeze();
         self.holders.freeze(is_leaky);
         self.candidates.freeze();
         self.ended.freeze();
@@ -96,6 +97,7 @@ impl Machine {
         self.sessions.records.thaw(garbage);
         self.locks.thaw(garbage);
         self.claims.records.thaw(garbage);
+        self.claims.explained.thaw(garbage);
         self.holders.thaw(garbage);
         self.candidates.thaw(garbage);
         self.ended.thaw(garbage);
@@ -225,6 +227,7 @@ impl Machine {
             section::LONGEST_TTL => freeze.longest_ttl_ms.take().map(|ms| chunk(at, &Vec::from([ms]))),
             section::WRITES => freeze.writes.take().map(|writes| chunk(at, &Vec::from([writes]))),
             section::RECEIPTS => self.receipt_chunk(BYTES),
+            section::EXPLAINED => self.explained_chunk(BYTES),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

@@ -14,6 +14,7 @@ use rkyv::util::AlignedVec;
 
 mod archive;
 pub(crate) mod code;
+mod explained;
 pub(crate) mod frozen;
 mod links;
 mod records;
@@ -78,7 +79,8 @@ pub(crate) mod section {
     pub(crate) const LONGEST_TTL: u16 = 31;
     pub(crate) const WRITES: u16 = 32;
     pub(crate) const RECEIPTS: u16 = 33;
-    pub(crate) const LAST: u16 = RECEIPTS;
+    pub(crate) const EXPLAINED: u16 = 34;
+    pub(crate) const LAST: u16 = EXPLAINED;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }

@@ -14,7 +14,7 @@ use rkyv::rancor;
 use rkyv::string::ArchivedString;
 use rkyv::vec::ArchivedVec;
 
-use super::{SnapshotFault, code, format_at, roll, section, unframe, v1, v2, v3, v4, v5};
+use super::{SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5};
 use crate::TICKET_MAX;
 use crate::claims::{Claim, List, flag};
 use crate::ended::EndedSession;
@@ -316,11 +316,15 @@ fn take_uncounted(
             m.longest_ttl_opened_ms = ms;
             true
         }),
-        section::WRITES => to.all(FIELD, v5::writes, |(lasting_keys_max, receipts)| {
-            missing[usize::from(section::RECEIPTS)] = receipts;
+        section::WRITES => to.all(FIELD, v5::writes, |(lasting_keys_max, counts)| {
+            missing[usize::from(section::RECEIPTS)..=usize::from(section::EXPLAINED)]
+                .copy_from_slice(&counts);
             m.lasting_keys_max = lasting_keys_max;
             true
         }),
+        section::EXPLAINED => {
+            to.all("an explained claim does not wait", explained::record, |it| m.restore_explained(it))
+        }
         section::RECEIPTS => {
             to.all("receipts do not fit their session", v5::receipts, |it| m.restore_receipts(it))
         }

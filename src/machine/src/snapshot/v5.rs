@@ -34,6 +34,8 @@ pub(crate) struct Writes {
     lasting_keys_max: u64,
     /// How many records [`section::RECEIPTS`] has.
     receipts: u64,
+    /// How many records [`section::EXPLAINED`] has.
+    explained: u64,
 }
 
 #[derive(Archive, Serialize)]
@@ -46,7 +48,11 @@ pub(crate) struct Receipts {
 
 impl Machine {
     pub(super) fn writes_record(&self) -> Writes {
-        Writes { lasting_keys_max: self.lasting_keys_max, receipts: self.receipts.len() as u64 }
+        Writes {
+            lasting_keys_max: self.lasting_keys_max,
+            receipts: self.receipts.len() as u64,
+            explained: self.claims.explained.len() as u64,
+        }
     }
 
     pub(super) fn receipt_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
@@ -66,9 +72,12 @@ impl Machine {
     }
 }
 
-pub(super) fn writes(w: &ArchivedWrites) -> Option<(u64, u64)> {
+pub(super) fn writes(w: &ArchivedWrites) -> Option<(u64, [u64; 2])> {
     let limit = w.lasting_keys_max.to_native();
-    ClusterLimit::LastingKeys.bounds().contains(&limit).then_some((limit, w.receipts.to_native()))
+    ClusterLimit::LastingKeys
+        .bounds()
+        .contains(&limit)
+        .then_some((limit, [w.receipts.to_native(), w.explained.to_native()]))
 }
 
 pub(super) fn receipts(r: &ArchivedReceipts) -> Option<(LogIndex, receipts::Receipts)> {

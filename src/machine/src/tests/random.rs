@@ -284,6 +284,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     let (sessions, offers, reached) = Default::default();
     let mut run = Run { world, rng: Rng::new(seed), keys, sessions, offers, reached };
     let mut leaders = Rng::new(seed ^ 0x1ead);
+    let mut explainer = Rng::new(seed ^ 0xe8);
     if shape.kept > 0 {
         let version = if shape.named { ClusterVersion::ACCESS } else { ClusterVersion::NOTES };
         run.world.apply(&Command::RaiseVersion { version });
@@ -304,6 +305,9 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         }
         if shape.changing && leaders.per_mille(60) {
             run.lose_a_claim(&mut leaders);
+        }
+        if shape.writes > 0 && explainer.per_mille(100) {
+            waits::explain_at_random(&mut run.world, &run.sessions, &mut explainer);
         }
         let is_kept = shape.kept > 0 && !run.sessions.is_empty() && run.rng.per_mille(shape.kept);
         let command = if is_kept { run.note_or_job_command(shape) } else { run.command(shape) };

@@ -1,5 +1,5 @@
-//! What the administration port reads of the state, always with the rights of its caller: the live page, and the series
-//! of each job.
+//! What the administration port reads of the state, always with the rights of its caller: the live page, the number
+//! of deadlocks, and the series of each job.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -8,10 +8,11 @@ use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use palisade_client::upstream::read_waits;
 use palisade_os::clock;
 use palisade_proxy::page::{self, Access, Host, Unanswered};
 use palisade_types::findings::JobResult;
-use palisade_types::{Caller, Reply, RunState};
+use palisade_types::{Caller, Reply, RunState, ShardId};
 use palisade_wire::Query;
 
 use super::port::Origin;
@@ -57,6 +58,21 @@ pub(super) async fn page(
     page::answer_within(access, request, host, ask)
         .await
         .unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
+}
+
+/// Appends the number of deadlocks among the keys that the caller may read, in these shards.
+pub(super) async fn render_deadlocks(cores: &[&CoreView], caller: &Arc<Caller>, out: &mut String) {
+    let Some(first) = cores.first() else { return };
+    let shards: Vec<ShardId> = cores.iter().map(|core| core.shard).collect();
+    let ask = |shard, query| async move {
+        let core = cores.iter().find(|core| core.shard == shard).ok_or(())?;
+        read(core, Arc::clone(caller), query).await.map_err(drop)
+    };
+    if let Ok(graph) = read_waits((&shards, first.shards), None, ask, |_| ()).await {
+        metrics::header(out, "palisade_deadlocks", "gauge", "Cycles of holders that wait for each other.");
+        // Writing to a String cannot fail.
+        let _ = writeln!(out, "palisade_deadlocks {}", graph.value.deadlocks().len());
+    }
 }
 
 /// The jobs of one shard that the caller may read.

@@ -87,7 +87,7 @@ impl Lead {
             Request::OpenSession { .. } | Request::OpenSessionFor { .. } | Request::Operate { .. } => {
                 precheck_deed(replica, conn, request).map(|()| None)?
             }
-            Request::Await { .. } => None,
+            Request::Await { .. } | Request::ExplainWait { .. } => None,
             // No rate may keep an administrator from lifting it.
             Request::SetAccess { .. } | Request::SetLimits { .. } => {
                 return precheck_deed(replica, conn, request);

@@ -113,6 +113,16 @@ impl Lead {
                 self.rounds.join(Item::Await { conn, id, session, tickets });
                 Ok(())
             }
+            Request::ExplainWait { session, ticket, holding } => {
+                self.requires(replica, ClusterVersion::EXPLAINED_WAITS)?;
+                self.submit_deed(
+                    replica,
+                    conn,
+                    Deed::ExplainWait { session, ticket, holding },
+                    origin,
+                    Priority::Growth,
+                )
+            }
             request if request.session().is_some() => {
                 self.take_kept(replica, now, (conn, id), proof, &request)
             }

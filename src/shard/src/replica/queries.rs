@@ -131,6 +131,11 @@ impl Replica {
                 });
                 Reply::JobResults { read, rows, more }
             }
+            Query::ListWaits { also, from } => {
+                let is_shown = |key: &str| readable.is_none_or(|readable| readable.covers(key));
+                let (rows, next) = self.machine.list_waits(also.as_deref(), is_shown, *from, clock_ms);
+                Reply::Waits { read, rows, next }
+            }
             Query::Access | Query::WhoAmI => {
                 Reply::Access { read, report: self.access_report(conn, *query == Query::Access) }
             }

@@ -15,6 +15,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::Release { session, .. }
         | Request::Cancel { session, .. }
         | Request::Await { session, .. }
+        | Request::ExplainWait { session, .. }
         | Request::Downgrade { session, .. }
         | Request::Campaign { session, .. }
         | Request::Proclaim { session, .. }
@@ -71,6 +72,7 @@ pub(crate) fn all(session: SessionId) -> Vec<Request> {
         Request::Cancel { session, ticket: Ticket(10) },
         Request::Release { session, ticket: Ticket(2) },
         Request::Await { session, tickets: vec![Ticket(3)] },
+        Request::ExplainWait { session, ticket: Ticket(3), holding: Default::default() },
         Request::Renew { sessions: vec![session] },
         Request::CloseSession { session },
     ]

@@ -4,6 +4,7 @@
 
 mod copies;
 mod cut_from_leader;
+mod deadlocks;
 mod determinism;
 mod elections;
 mod mutant_table;

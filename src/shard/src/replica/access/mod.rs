@@ -132,7 +132,7 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
         | Query::Pool { key }
         | Query::ListRuns { key, .. }
         | Query::KeyActors { key } => Need::Key(Verb::Read, key),
-        Query::ListLocks { .. } => Need::Some(Verb::Read, ""),
+        Query::ListLocks { .. } | Query::ListWaits { .. } => Need::Some(Verb::Read, ""),
         Query::ListValues { prefix, .. }
         | Query::ListNotes { prefix, .. }
         | Query::ListPools { prefix, .. }

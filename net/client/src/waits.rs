@@ -1,0 +1,88 @@
+//! Reads the waits of all shards, to say why a key is not free and to find deadlocks.
+
+use futures_util::future::try_join_all;
+use palisade_client_core::Query;
+use palisade_client_core::scatter::joined;
+use palisade_client_core::waits::{WaitGraph, Why};
+use palisade_types::reply::ReadMark;
+use palisade_types::waits::WaitRow;
+use palisade_types::{Key, Reply, ShardId};
+
+use crate::client::{Client, unexpected};
+use crate::error::{CallError, name};
+use crate::reads::Answer;
+
+/// One search reads at most this many waits and holders of each shard.
+const SHARD_ROWS_MAX: usize = 250_000;
+
+/// Reads the waits of these shards, of so many in all, and the holders of the key `also`. The revision of the answer is
+/// the sum of theirs.
+///
+/// # Errors
+/// The first error of `ask`, or what `unexpected` makes of an answer that is not a page of waits.
+pub async fn read_waits<E, F: Future<Output = Result<Reply, E>>>(
+    (asked, shards): (&[ShardId], u32),
+    also: Option<&Key>,
+    ask: impl Fn(ShardId, Query) -> F,
+    unexpected: impl Fn(&Reply) -> E,
+) -> Result<Answer<WaitGraph>, E> {
+    let (ask, unexpected) = (&ask, &unexpected);
+    let of_shard = |shard: ShardId| async move {
+        let (mut all, mut from): (Vec<WaitRow>, u32) = (Vec::new(), 0);
+        loop {
+            let reply = ask(shard, Query::ListWaits { also: also.cloned(), from }).await?;
+            let Reply::Waits { read, rows, next } = reply else { return Err(unexpected(&reply)) };
+            all.extend(rows);
+            match next.filter(|next| *next > from && all.len() < SHARD_ROWS_MAX) {
+                Some(next) => from = next,
+                None => return Ok((read, all, next.is_some())),
+            }
+        }
+    };
+    let (mut all, mut is_partial) = (Vec::new(), asked.len() < shards as usize);
+    let mut marks: Vec<ReadMark> = Vec::new();
+    for (read, rows, is_cut) in try_join_all(asked.iter().copied().map(of_shard)).await? {
+        marks.push(read);
+        all.extend(rows);
+        is_partial |= is_cut;
+    }
+    Ok(Answer { value: WaitGraph::new(all, is_partial), read: joined(marks) })
+}
+
+impl Client {
+    /// Finds out why a key is not free: who holds it, what that holder waits for, and so on. It follows waits across
+    /// shards and nested commands, but only through keys that you may read.
+    ///
+    /// # Errors
+    /// As [`Client::note`]. With several shards, all must answer.
+    pub async fn why(&self, key: &str) -> Result<Answer<Why>, CallError> {
+        let key = name("key", key)?;
+        let Answer { value, read } = self.read_waits(&self.reach().await?, Some(&key)).await?;
+        Ok(Answer { value: value.why(&key), read })
+    }
+
+    /// Reads all waits for keys that you may read. [`WaitGraph::deadlocks`] finds the deadlocks among them.
+    ///
+    /// # Errors
+    /// As [`Client::why`].
+    pub async fn waits(&self) -> Result<Answer<WaitGraph>, CallError> {
+        self.read_waits(&self.reach().await?, None).await
+    }
+
+    /// Like [`Client::waits`], but asks only these shards. Use it while other shards are down.
+    ///
+    /// # Errors
+    /// As [`Client::note`].
+    pub async fn waits_in(&self, shards: &[ShardId]) -> Result<Answer<WaitGraph>, CallError> {
+        self.read_waits(shards, None).await
+    }
+
+    async fn read_waits(
+        &self,
+        asked: &[ShardId],
+        also: Option<&Key>,
+    ) -> Result<Answer<WaitGraph>, CallError> {
+        let ask = |shard, query| async move { self.shard(shard).query(query).await };
+        read_waits((asked, self.shards().await?), also, ask, unexpected).await
+    }
+}

@@ -1,0 +1,200 @@
+//! `palisade why`: who holds a key, what that holder waits for, and so on. Also how other commands report deadlocks.
+
+use std::collections::BTreeSet;
+
+use palisade_client::{
+    Client, Deadlock, DeadlockLink, Grant, Mode, ShardId, Standing, Wait, Why, WhyHolder, WhyStep,
+};
+use serde_json::{Value, json};
+
+use super::reads::{ask, say_how};
+use crate::args::{DescribeArgs, Global};
+use crate::connect;
+use crate::exit::Failure;
+use crate::output::{Output, span, word};
+
+/// `status` shows at most this many deadlocks.
+const SHOWN_MAX: usize = 10;
+/// Keys that are deeper in the chain are indented no further.
+const DEPTH_MAX: usize = 8;
+
+pub(crate) async fn run(global: &Global, args: &DescribeArgs) -> Result<u8, Failure> {
+    let client = connect::client(global)?;
+    let answer = ask!(args.how, client, why(&args.key)).map_err(|e| connect::failure(&e))?;
+    let mut out = Output::new(global.json);
+    say_how(&mut out, answer.read, &mut None)?;
+    out.line(|| why_json(&answer.value), || why_text(&answer.value))?;
+    out.flush().map(|()| 0)
+}
+
+/// The reports of the deadlocks in these shards. There are none if the nodes are too old, or the client may read no key.
+pub(crate) async fn deadlock_reports(client: &Client, shards: &[ShardId]) -> Vec<String> {
+    let deadlocks = match client.waits_in(shards).await {
+        Ok(graph) => graph.value.deadlocks(),
+        Err(palisade_client::CallError::Refused(_)) => return Vec::new(),
+        Err(error) => return vec![format!("warning: could not look for deadlocks: {error}")],
+    };
+    let others = deadlocks.len().checked_sub(SHOWN_MAX).filter(|others| *others > 0);
+    let shown = deadlocks.iter().take(SHOWN_MAX).map(deadlock_text);
+    shown.chain(others.map(|others| format!("and {others} more deadlocks"))).collect()
+}
+
+fn who(owner: Option<&str>, session: palisade_client::SessionId) -> String {
+    owner.map_or_else(|| format!("session {session}"), |owner| format!("{owner} (session {session})"))
+}
+
+fn deadlock_text(deadlock: &Deadlock) -> String {
+    let link = |DeadlockLink { grant, wait, .. }: &DeadlockLink| {
+        let holder = who(grant.owner.as_deref(), grant.session);
+        format!("\n  {holder} holds {} and waits for {}", word(&grant.key), word(&wait.key))
+    };
+    let links: String = deadlock.links.iter().map(link).collect();
+    format!("deadlock for {}:{links}\nhint: to end it, run: {}", span(deadlock.for_ms()), deadlock.command())
+}
+
+/// The chain as a tree, and what follows from it.
+fn why_text(why: &Why) -> String {
+    let mut tree =
+        Tree { why, lines: Vec::new(), path: Vec::new(), shown: BTreeSet::new(), has_cycle: false };
+    why.steps.first().into_iter().for_each(|step| tree.step(step));
+    let Tree { mut lines, has_cycle, .. } = tree;
+    if why.more {
+        lines.push("Some holders or waits are not shown.".to_owned());
+    }
+    let holders = || why.steps.iter().flat_map(|step| &step.holders);
+    let verdict = if let Some(deadlock) = &why.deadlock {
+        deadlock_text(deadlock)
+    } else if has_cycle {
+        "These waits form a cycle. It is a deadlock unless one of the holders can go on, for example in another thread."
+            .to_owned()
+    } else if let Some(dead) = holders().find(|holder| holder.grant.standing == Standing::Quarantined) {
+        let session = dead.grant.session;
+        format!(
+            "hint: once that process is dead, run: palisade report-dead --session {session} --evidence TEXT"
+        )
+    } else if let Some(last) = holders().find(|holder| !holder.waits.iter().any(|wait| wait.blocks)) {
+        let holder = who(last.grant.owner.as_deref(), last.grant.session);
+        format!("hint: {holder} is not blocked by a lock; if it takes too long, look at that process")
+    } else {
+        return lines.join("\n");
+    };
+    format!("{}\n\n{verdict}", lines.join("\n"))
+}
+
+struct Tree<'a> {
+    why: &'a Why,
+    lines: Vec<String>,
+    /// The keys from the root to the present step.
+    path: Vec<&'a str>,
+    shown: BTreeSet<&'a str>,
+    has_cycle: bool,
+}
+
+impl<'a> Tree<'a> {
+    fn say(&mut self, extra: usize, text: &str) {
+        let indent = 4 * self.path.len().saturating_sub(1).min(DEPTH_MAX) + extra;
+        self.lines.push(format!("{:indent$}{text}", ""));
+    }
+
+    fn step(&mut self, step: &'a WhyStep) {
+        self.path.push(&step.key);
+        self.shown.insert(&step.key);
+        let waiting = match step.waiting {
+            0 => String::new(),
+            waiting => format!("; {waiting} waiting"),
+        };
+        if step.holders.is_empty() && step.waiting == 0 {
+            self.say(0, &format!("{} is not held", word(&step.key)));
+        } else if step.holders.is_empty() {
+            self.say(
+                0,
+                &format!(
+                    "{} is not held{waiting}; `palisade describe` shows what is out of service",
+                    word(&step.key)
+                ),
+            );
+        }
+        for WhyHolder { grant, waits, .. } in &step.holders {
+            self.say(0, &format!("{}{waiting}", grant_text(grant)));
+            if waits.is_empty() && grant.standing == Standing::Live {
+                self.say(2, "the holder waits for nothing");
+            }
+            waits.iter().for_each(|wait| self.wait(grant, wait));
+        }
+        self.path.pop();
+    }
+
+    fn wait(&mut self, grant: &Grant, wait: &'a Wait) {
+        let waiter = match (wait.blocks, wait.owner == grant.owner) {
+            (false, _) => "the same session, perhaps in another thread,".to_owned(),
+            (true, true) => "the holder".to_owned(),
+            (true, false) => format!("a command under it, {},", who(wait.owner.as_deref(), wait.session)),
+        };
+        let above = if self.shown.contains(wait.key.as_str()) { " (see above)" } else { "" };
+        self.say(2, &format!("{waiter} has waited {} for {}{above}", span(wait.waited_ms), word(&wait.key)));
+        // Threads that take turns at one key are no cycle.
+        let is_same_key = self.path.last() == Some(&wait.key.as_str());
+        self.has_cycle |= self.path.contains(&wait.key.as_str()) && (wait.blocks || !is_same_key);
+        let why = self.why;
+        if let Some(next) = why.steps.iter().find(|step| step.key == wait.key && above.is_empty()) {
+            self.step(next);
+        }
+    }
+}
+
+fn grant_text(grant: &Grant) -> String {
+    let how = if grant.mode == Mode::Shared { "shared" } else { "held" };
+    let standing = match grant.standing {
+        Standing::Live => "",
+        Standing::Ending => ", whose session has ended",
+        Standing::Quarantined => ", in quarantine",
+    };
+    let holder = who(grant.owner.as_deref(), grant.session);
+    format!(
+        "{} is {how} by {holder} for {}, epoch {}{standing}",
+        word(&grant.key),
+        span(grant.held_ms),
+        grant.epoch
+    )
+}
+
+fn grant_json(grant: &Grant) -> Value {
+    json!({
+        "key": grant.key.as_str(),
+        "epoch": grant.epoch.0,
+        "mode": grant.mode.to_string(),
+        "session": grant.session.to_string(),
+        "owner": grant.owner.as_deref(),
+        "held_ms": grant.held_ms,
+        "standing": grant.standing.to_string(),
+    })
+}
+
+pub(crate) fn wait_json(wait: &Wait) -> Value {
+    json!({
+        "key": wait.key.as_str(),
+        "session": wait.session.to_string(),
+        "owner": wait.owner.as_deref(),
+        "waited_ms": wait.waited_ms,
+        "blocks": wait.blocks,
+    })
+}
+
+fn why_json(why: &Why) -> Value {
+    let holder = |grant: &Grant, waits: &[Wait]| {
+        let mut object = grant_json(grant);
+        object["waits"] = waits.iter().map(wait_json).collect();
+        object
+    };
+    let step = |step: &WhyStep| {
+        let holders: Value = step.holders.iter().map(|it| holder(&it.grant, &it.waits)).collect();
+        json!({ "key": step.key.as_str(), "waiting": step.waiting, "holders": holders })
+    };
+    let deadlock = |deadlock: &Deadlock| {
+        let links: Value =
+            deadlock.links.iter().map(|it| holder(&it.grant, std::slice::from_ref(&it.wait))).collect();
+        json!({ "for_ms": deadlock.for_ms(), "command": deadlock.command(), "links": links })
+    };
+    let steps: Value = why.steps.iter().map(step).collect();
+    json!({ "steps": steps, "deadlock": why.deadlock.as_ref().map(deadlock), "more": why.more })
+}

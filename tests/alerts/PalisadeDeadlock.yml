@@ -1,0 +1,21 @@
+rule_files: [../../packaging/monitoring/alerts.yml]
+tests:
+  - name: fires when any node sees a deadlock
+    interval: 30s
+    input_series:
+      - {series: 'palisade_deadlocks{job="palisade", instance="1"}', values: 0 0 1x4}
+      - {series: 'palisade_deadlocks{job="palisade", instance="2"}', values: 0x6}
+    alert_rule_test:
+      - alertname: PalisadeDeadlock
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {job: palisade, severity: warning}
+            exp_annotations:
+              summary: Lock holders wait for each other. `palisade status` shows who, and how to end it.
+              runbook: docs/on-call.md#holders-wait-for-each-other
+  - name: is silent once the deadlock has ended
+    interval: 30s
+    input_series:
+      - {series: 'palisade_deadlocks{job="palisade", instance="1"}', values: 1 1 0x8}
+    alert_rule_test:
+      - {alertname: PalisadeDeadlock, eval_time: 3m, exp_alerts: []}

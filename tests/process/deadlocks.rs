@@ -1,0 +1,128 @@
+//! `palisade why`, and deadlocks in `status`, the metrics and the HTTP API, on four shards.
+
+use palisade_client::{Client, ClientConfig, Session};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::shell::has;
+use crate::snapshots::run;
+use crate::support::{Cluster, half_the_host, one_cluster, until};
+
+fn read(cluster: &Cluster, path: &str, mut body: Value) -> Value {
+    body["consistency"] = "stale".into();
+    let url = format!("127.0.0.1:{}/v1/{path}", cluster.base() + 101);
+    serde_json::from_str(&cluster.prints(&format!("curl -s --noproxy '*' {url} -d '{body}'"))).expect("JSON")
+}
+
+#[test]
+fn a_deadlock_of_nested_commands_is_shown_everywhere_and_ends_by_the_printed_command() {
+    let _one = one_cluster();
+    let cluster = Cluster::start_sharded(4);
+    let mut scripts = [("eur", "usd"), ("usd", "eur")].map(|(first, second)| {
+        let [mine, other] = [first, second].map(|name| cluster.path(name).display().to_string());
+        let inner = format!("touch {mine}; until [ -e {other} ]; do sleep 0.1; done; palisade lock --advisory {second} -- true");
+        cluster.spawn(&format!("palisade lock --advisory --owner takes-{first} {first} -- sh -c '{inner}'"))
+    });
+    let deadlock = until("the deadlock", || {
+        Some(cluster.object("why eur")["deadlock"].clone()).filter(Value::is_object)
+    });
+    let links = &deadlock["links"];
+    assert_eq!(
+        json!([links[0]["owner"], links[0]["waits"][0]["key"], links[1]["key"]]),
+        json!(["takes-eur", "usd", "usd"])
+    );
+    let why = cluster.prints("palisade why eur");
+    for words in
+        ["eur is held by takes-eur", "a command under it", "for eur (see above)", "hint: to end it, run"]
+    {
+        has(&why, words);
+    }
+    has(&cluster.prints("palisade status 2>&1"), "holds usd and waits for eur");
+    has(&cluster.prints(&format!("palisade sessions {}", links[0]["session"])), " for usd");
+    until("the metric", || (cluster.metric(1, "palisade_deadlocks") == 1).then_some(()));
+    assert_eq!(read(&cluster, "deadlocks/list", json!({}))["items"][0]["command"], deadlock["command"]);
+    assert_eq!(read(&cluster, "locks/why", json!({ "key": "usd" }))["steps"][1]["key"], "eur");
+    let session =
+        read(&cluster, "sessions/describe", json!({ "session_id": links[0]["session"], "nested": true }));
+    assert_eq!(session["nested_waits"][0]["key"], "usd");
+
+    cluster.prints(deadlock["command"].as_str().expect("a command"));
+    let mut codes = scripts.each_mut().map(|script| script.wait().code());
+    codes.sort_unstable();
+    assert_eq!(codes, [Some(0), Some(84)]);
+    assert_eq!(cluster.prints("palisade why eur"), "eur is not held");
+    until("the metric", || (cluster.metric(1, "palisade_deadlocks") == 0).then_some(()));
+}
+
+/// Each session takes its key, and then waits for that of the next. With `apart`, it waits in another task.
+async fn cycle(client: &Client, name: &str, size: usize, apart: bool, tasks: &mut JoinSet<()>) {
+    let all_hold = std::sync::Arc::new(tokio::sync::Barrier::new(size));
+    for n in 0..size {
+        let session = open(client).await;
+        let (own, next, all_hold) =
+            (format!("{name}-{n}"), format!("{name}-{}", (n + 1) % size), all_hold.clone());
+        tasks.spawn(async move {
+            let _held = session.advisory(own).acquire().await.expect("a grant");
+            all_hold.wait().await;
+            // A second wait, so that only the client's explanation can show the deadlock.
+            let _other = (!apart).then(|| tokio::spawn(session.advisory("slow-0").acquire()));
+            let waiting = session.advisory(next).acquire();
+            if apart { drop(tokio::spawn(waiting).await) } else { drop(waiting.await) }
+        });
+    }
+}
+
+async fn open(client: &Client) -> Session {
+    client.session().ttl(std::time::Duration::from_secs(120)).open().await.expect("a session")
+}
+
+fn deadlocks_are_found_among(waits: usize) {
+    let cluster = Cluster::start_sharded(4);
+    run(async {
+        let client = Client::connect(ClientConfig::new(cluster.endpoints())).expect("a client");
+        let (mut tasks, mut guards) = (JoinSet::new(), Vec::new());
+        for first in (0..waits).step_by(500) {
+            let (holder, waiter) = (open(&client).await, open(&client).await);
+            let keys = || (first..waits.min(first + 500)).map(|n| format!("slow-{n}"));
+            let taken: JoinSet<_> = keys().map(|key| holder.advisory(key).acquire()).collect();
+            guards.extend(taken.join_all().await.into_iter().map(|guard| guard.expect("a grant")));
+            for waiting in keys().map(|key| waiter.advisory(key).acquire()) {
+                tasks.spawn(async { drop(waiting.await) });
+            }
+        }
+        cycle(&client, "threads", 2, true, &mut tasks).await;
+        cycle(&client, "two", 2, false, &mut tasks).await;
+        cycle(&client, "five", 5, false, &mut tasks).await;
+        let found = async {
+            let mut looks = tokio::time::interval(std::time::Duration::from_millis(500));
+            loop {
+                looks.tick().await;
+                let deadlocks = client.waits().await.expect("the waits").value.deadlocks();
+                if deadlocks.iter().any(|deadlock| deadlock.links.len() == 5) && deadlocks.len() > 1 {
+                    return deadlocks;
+                }
+            }
+        };
+        let found =
+            tokio::time::timeout(std::time::Duration::from_secs(60), found).await.expect("the deadlocks");
+        let mut keys: Vec<_> = found.iter().map(|deadlock| deadlock.links[0].grant.key.as_str()).collect();
+        keys.sort_unstable();
+        assert_eq!(keys, ["five-0", "two-0"]);
+        let why = client.why("threads-0").await.expect("the chain").value;
+        let wait = &why.steps[0].holders[0].waits[0];
+        assert_eq!((wait.key.as_str(), wait.blocks, why.deadlock), ("threads-1", false, None));
+    });
+}
+
+#[test]
+fn deadlocks_of_two_and_five_sessions_are_found_and_tasks_that_share_a_session_are_not_one() {
+    let _one = one_cluster();
+    deadlocks_are_found_among(100);
+}
+
+#[test]
+#[ignore = "slow: .ci/long asks for it"]
+fn they_are_found_among_ten_thousand_waits() {
+    let _half = half_the_host();
+    deadlocks_are_found_among(10_000);
+}

@@ -396,6 +396,7 @@ impl Segment {
             header,
             limit: u64::MAX,
             file_len: 0,
+            first_seq: None,
             used: DATA_START,
             stray: Stray::default(),
             marks: Vec::new(),
@@ -453,11 +454,18 @@ fn check_opening(
     }
 }
 
-/// Where batch `seq`, which could not be read, lies or should lie.
+/// Where batch `seq`, which could not be read, lies or should lie. Its own mark may be gone, because a segment keeps only
+/// the marks of its last batches.
 fn site(segments: &[Segment], seq: u64) -> (String, u64) {
-    let marked = |s: &&Segment| s.marks.iter().any(|m| m.seq == seq);
-    let started = |s: &&Segment| s.used > DATA_START || s.junk > 0 || s.header.opening.is_some();
-    let found = segments.iter().rev().find(marked).or_else(|| segments.iter().rev().find(started));
+    // It is neither before the segment that the log has reached, nor in one that begins with a later batch.
+    let reached = segments.iter().rposition(|s| s.used > DATA_START || s.header.opening.is_some());
+    let rest = &segments[reached.unwrap_or(0)..];
+    let beyond = rest.iter().position(|s| s.first_seq.is_some_and(|first| first > seq)).filter(|at| *at > 0);
+    let rest = &rest[..beyond.unwrap_or(rest.len())];
+    let has_trace = |s: &&Segment| s.stray.seq >= seq || s.marks.iter().any(|m| m.seq >= seq);
+    let is_harmed = |s: &&Segment| s.junk > 0 || s.file_len < DATA_START;
+    let found = rest.iter().find(has_trace).or_else(|| rest.iter().rfind(is_harmed));
+    let found = found.or(if beyond.is_some() { rest.last() } else { rest.first() });
     found.map_or_else(|| (String::new(), 0), |s| (s.file.clone(), s.used))
 }
 

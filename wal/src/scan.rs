@@ -54,6 +54,8 @@ pub(crate) struct Segment {
     /// Batches with this number and above are void: a segment opened later says so.
     pub(crate) limit: u64,
     pub(crate) file_len: u64,
+    /// The number of its first batch, if the header of that batch is whole.
+    pub(crate) first_seq: Option<u64>,
     /// Where the batches that were taken end.
     pub(crate) used: u64,
     pub(crate) stray: Stray,
@@ -136,6 +138,7 @@ impl Log {
             return Err(RecoverError::Newer { file: segment.file.clone(), format });
         }
         segment.file_len = bytes.len() as u64;
+        segment.first_seq = header.batch(bytes, owner, DATA_START).map(|(first, _)| first.seq);
         segment.used = offset;
         if let Some(begin) = self.begins.last_mut() {
             begin.used = offset;

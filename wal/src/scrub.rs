@@ -30,8 +30,15 @@ pub enum ScrubFile {
 #[derive(Debug)]
 pub struct Scrub {
     owner: Owner,
-    /// The segment looked through last: its number, where it ends, and the last batch with its chain hash.
-    before: Option<(u64, u64, u64, u128)>,
+    /// The number and the last batch of the segment that was checked last, if it was whole.
+    before: Option<(u64, Link)>,
+}
+
+/// A batch, as the next batch refers to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Link {
+    seq: u64,
+    chain: u128,
 }
 
 /// What is to be looked through, in this order: segments from the oldest on, but not those that may be
@@ -62,22 +69,20 @@ impl Scrub {
     /// Looks through one file.
     ///
     /// # Errors
-    /// What cannot be read of it. A file that is gone was removed meanwhile and is no damage.
+    /// What cannot be read of this file, never of another. A file that is gone was removed meanwhile and is no damage.
     pub fn look(&mut self, source: &dyn Source, file: &ScrubFile) -> Result<(), RecoverError> {
         let looked = match file {
             ScrubFile::Segment(number) => self.segment(source, *number),
             ScrubFile::Snapshot(last, _) => self.snapshot(source, *last),
         };
         match looked {
-            Err(RecoverError::Source(SourceError::NotFound { .. })) => {
-                self.before = None;
-                Ok(())
-            }
+            Err(RecoverError::Source(SourceError::NotFound { .. })) => Ok(()),
             other => other,
         }
     }
 
     fn segment(&mut self, source: &dyn Source, number: u64) -> Result<(), RecoverError> {
+        let before = self.before.take().filter(|(before, _)| before + 1 == number).map(|(_, end)| end);
         let file = segment_file(self.owner.shard, number);
         let damaged = |offset, what: &str| RecoverError::Damaged {
             file: segment_file(self.owner.shard, number),
@@ -85,6 +90,7 @@ impl Scrub {
             what: what.to_string(),
         };
         let bytes = source.read(&file)?;
+        let sequel = self.sequel(source, number);
         // A file that has lost its name meanwhile may have been written anew under the reader.
         source.read_start(&file, 0)?;
         let header = match SegmentHeader::read(&bytes) {
@@ -98,43 +104,61 @@ impl Scrub {
         if header.number != number {
             return Err(damaged(0, "it holds another segment"));
         }
-        let first = header.batch(&bytes, self.owner, DATA_START).map(|(h, _)| h);
-        let marks = || header.marks(&bytes, self.owner).count();
-        let begins = match (header.opening, &first) {
-            (Some(opening), _) => (opening.first_seq - 1, opening.prev_chain),
-            (None, Some(first)) => (first.seq.saturating_sub(1), first.prev_chain),
-            // A crash has torn its first batch, and a start has cut that off. The next segment goes on with the one before.
-            (None, None) if bytes.len() as u64 == DATA_START && marks() <= 1 => {
-                self.before =
-                    self.before.filter(|b| b.0 + 1 == number).map(|b| (number, DATA_START, b.2, b.3));
-                return Ok(());
-            }
-            (None, None) => return Err(damaged(DATA_START, "its first batch is unreadable")),
+        let marked: Vec<u64> = header.marks(&bytes, self.owner).map(|mark| mark.seq).collect();
+        // A crash may have torn the last batch that was begun here. No other batch may be missing.
+        let was_durable = |seq: u64| match sequel {
+            Some((_, next)) => seq <= next.seq,
+            None => marked.iter().any(|later| *later > seq),
         };
-        let anew = header.opening.is_some_and(|o| o.anew);
-        if let Some((before, end, seq, chain)) = self.before.take()
-            && before + 1 == number
-            && !anew
-            && begins != (seq, chain)
-        {
-            let what = format!("batch {} is unreadable, and segment {number} goes on after it", seq + 1);
-            return Err(RecoverError::Damaged {
-                file: segment_file(self.owner.shard, before),
-                offset: end,
-                what,
-            });
-        }
-        let (mut seq, mut chain) = begins;
+        let has_lost_marks = (bytes.len() as u64) < DATA_START;
+        let Some(mut end) = self.beginning(&header, &bytes).or(before) else {
+            let is_lost = has_lost_marks || marked.iter().copied().any(was_durable);
+            return if is_lost { Err(damaged(DATA_START, "its first batch is unreadable")) } else { Ok(()) };
+        };
         let mut offset = DATA_START;
-        while let Some((batch, hash)) = header.batch(&bytes, self.owner, offset)
-            && (batch.seq, batch.prev_chain) == (seq + 1, chain)
+        while let Some((batch, chain)) = header.batch(&bytes, self.owner, offset)
+            && (batch.seq, batch.prev_chain) == (end.seq + 1, end.chain)
             && batch.body(&bytes).is_some()
         {
-            (seq, chain) = (batch.seq, hash);
+            end = Link { seq: batch.seq, chain };
             offset += batch.span();
         }
-        self.before = Some((number, offset, seq, chain));
+        // A gap may also be the fault of a segment in between.
+        let leaves_gap = sequel.is_some_and(|(at, next)| {
+            (at == number + 1 || has_lost_marks) && next != end && next.seq >= end.seq
+        });
+        if leaves_gap || marked.iter().any(|seq| *seq > end.seq && was_durable(*seq)) {
+            let what = format!("batch {} is unreadable, and the log continues after it", end.seq + 1);
+            return Err(damaged(offset, &what));
+        }
+        self.before = Some((number, end));
         Ok(())
+    }
+
+    /// The batch that comes before the first one of a segment, if the segment says so.
+    fn beginning(&self, header: &SegmentHeader, bytes: &[u8]) -> Option<Link> {
+        if let Some(opening) = header.opening {
+            return Some(Link { seq: opening.first_seq - 1, chain: opening.prev_chain });
+        }
+        let (first, _) = header.batch(bytes, self.owner, DATA_START)?;
+        Some(Link { seq: first.seq.saturating_sub(1), chain: first.prev_chain })
+    }
+
+    /// The next segment that says after which batch it begins, and that batch. The segment may be in use, because its
+    /// header and its first batch are written only once. A fault of that segment is not reported here.
+    fn sequel(&self, source: &dyn Source, mut number: u64) -> Option<(u64, Link)> {
+        loop {
+            number = number.checked_add(1)?;
+            let file = segment_file(self.owner.shard, number);
+            let bytes = source.read_start(&file, DATA_START as usize + PAGE).ok()?;
+            let (owner, header) = SegmentHeader::read(&bytes).ok()?;
+            if owner != self.owner || header.number != number || header.opening.is_some_and(|o| o.anew) {
+                return None;
+            }
+            if let Some(link) = self.beginning(&header, &bytes) {
+                return Some((number, link));
+            }
+        }
     }
 
     fn snapshot(&self, source: &dyn Source, last: LogIndex) -> Result<(), RecoverError> {

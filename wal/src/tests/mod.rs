@@ -11,6 +11,7 @@ mod ordering;
 mod repair;
 mod reuse;
 mod rot;
+mod scrub;
 mod slots;
 mod snapshots;
 mod space;

@@ -15,7 +15,7 @@ use crate::*;
 const BATCHES: usize = 4;
 
 /// A log whose first seven segments have gone, and whose tenth is full.
-fn compacted(reuses: bool) -> Run {
+pub(super) fn compacted(reuses: bool) -> Run {
     let mut run = Run::fresh();
     for segments in [8, 1] {
         run.grow(1, segments * BATCHES);

@@ -30,6 +30,11 @@ impl Shard {
         });
         health
     }
+
+    /// Whether a write has lately been slow, or is now. The health status may show something else first.
+    pub fn is_disk_slow(&self) -> bool {
+        self.replica.is_disk_slow()
+    }
 }
 
 impl Replica {
@@ -93,7 +98,8 @@ impl Replica {
             let is_stuck = self.raft.leader_commit() < self.overdue_index().min(raft.last);
             return (is_stuck && !self.is_left_behind()).then(|| {
                 Reason::NoQuorum.because(format!(
-                    "no quorum has made an entry durable within {LAG_MAX_S} s: `palisade status` shows which nodes fail"
+                    "no quorum has made an entry durable within {} s: `palisade status` shows which nodes fail",
+                    self.commit_patience().as_secs()
                 ))
             });
         }
@@ -116,13 +122,14 @@ impl Replica {
         if !self.raft.leads() {
             return Vec::new();
         }
+        let seconds = self.commit_patience().as_secs();
         let why = |node: NodeId| {
             let peer = raft.peers.iter().find(|peer| peer.node == node);
             match peer {
                 Some(_) if self.misses_peer(node) => Some(format!("node {node} does not answer")),
                 Some(peer) if peer.in_repair => Some(format!("node {node} is in repair")),
                 _ => (peer.map_or(raft.durable, |peer| peer.match_index) < self.overdue_index())
-                    .then(|| format!("the disk of node {node} is more than {LAG_MAX_S} s behind")),
+                    .then(|| format!("the disk of node {node} is more than {seconds} s behind")),
             }
         };
         self.raft.membership().voters().into_iter().filter_map(|node| Some((node, why(node)?))).collect()

@@ -2,6 +2,8 @@
 //!
 //! Behind means old, not many. The node notes now and then where the log and the commit index stand, and compares with
 //! what it noted [`LAG_MAX`] ago.
+//!
+//! Slow is not stuck. Once a write or a commit has been slow, the next ones get more time: see [`Patience`].
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
@@ -10,9 +12,13 @@ use palisade_types::{LogIndex, NodeId, Term, Time};
 
 use crate::replica::Replica;
 
-/// A disk that takes longer for a write is stalled, and a node that takes longer to apply what is committed is behind.
-/// With syncs of 1.2 s a write takes half of it.
+/// A node that takes longer to apply what is committed is behind. A write or a commit that takes longer is stuck, unless
+/// earlier ones were slow too.
 pub const LAG_MAX: Duration = Duration::from_secs(5);
+/// No write and no commit gets more time. A proxy waits as long for its leader.
+const PATIENCE_MAX: Duration = Duration::from_secs(30);
+/// For how long a slow write or commit is remembered while quick ones follow.
+const SLOW_REMEMBERED: Duration = Duration::from_secs(60);
 /// A leader or a member is missed after so long. A failover is over by then.
 pub(crate) const MISSED_AFTER: Duration = Duration::from_secs(2);
 /// A write that takes so long is worth a warning, which stands for a while: writes may be rare.
@@ -28,13 +34,52 @@ struct Sample {
     commit: LogIndex,
 }
 
+/// How long an entry may wait for the disk, or for its commit, before that counts as stuck.
+///
+/// An entry waits for the sync that is under way and then for its own, so on a slow disk the wait of the oldest entry rises
+/// and falls with every sync. A fixed limit within that range would make the node ready and unready by turns.
+#[derive(Default)]
+struct Patience {
+    /// Up to here the waits are over.
+    done: LogIndex,
+    /// How long the oldest entry had waited at the last sample.
+    wait: Duration,
+    /// The longest recent wait that has ended, and when one like it last did.
+    slowest: (Duration, Time),
+}
+
+impl Patience {
+    fn note(&mut self, now: Time, done: LogIndex, wait: Duration) {
+        let took = core::mem::replace(&mut self.wait, wait);
+        // Only a wait that has ended says anything, so an idle node forgets nothing.
+        if core::mem::replace(&mut self.done, done) == done {
+            return;
+        }
+        let (slowest, at) = self.slowest;
+        if at + SLOW_REMEMBERED <= now {
+            self.slowest = (took, now);
+        } else if took * 2 >= slowest.min(PATIENCE_MAX) {
+            self.slowest = (took.max(slowest), now);
+        }
+    }
+
+    /// The last wait may have been for one sync, and the next may be for two.
+    fn limit(&self) -> Duration {
+        (self.slowest.0 * 3).clamp(LAG_MAX, PATIENCE_MAX)
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Lag {
-    /// At most one is older than [`LAG_MAX`].
+    /// At most one is older than [`PATIENCE_MAX`].
     samples: VecDeque<Sample>,
     /// The term of the newest sample, and since when it is known.
     term: (Term, Time),
+    for_disk: Patience,
+    for_commit: Patience,
     is_behind: bool,
+    /// When it last ceased to be behind.
+    caught_up_at: Option<Time>,
     /// When a leader was last known and not suspected. This node counts as one only while it serves.
     led_at: Option<Time>,
     /// It served in the last turn.
@@ -55,7 +100,27 @@ impl Lag {
 
     /// The newest sample that has this age.
     fn aged(&self, now: Time, age: Duration) -> Sample {
-        self.samples.iter().take_while(|sample| sample.at + age <= now).last().copied().unwrap_or_default()
+        let old = self.samples.partition_point(|sample| sample.at + age <= now);
+        old.checked_sub(1).map(|newest| self.samples[newest]).unwrap_or_default()
+    }
+
+    /// How long the oldest entry of this term has waited for its commit.
+    fn commit_wait(&self, now: Time, commit: LogIndex) -> Duration {
+        let first = self.samples.get(self.samples.partition_point(|sample| sample.last <= commit));
+        first.map_or(Duration::ZERO, |sample| now.since(sample.at))
+    }
+
+    fn note_applied(&mut self, now: Time, applied: LogIndex) {
+        // It must get well below the bound, or a node that hovers there would call and chase its watchers by turns.
+        let bound = if self.is_behind { LAG_MAX / 2 } else { LAG_MAX };
+        // A very slow disk lets a follower catch up with each sync, and fall behind before the next.
+        let has_relapsed = self.caught_up_at.is_some_and(|at| now < at + SLOW_REMEMBERED);
+        if applied < self.aged(now, bound).commit {
+            self.is_behind = true;
+        } else if self.is_behind {
+            self.is_behind = has_relapsed && now < self.slow_until;
+            self.caught_up_at = Some(now);
+        }
     }
 }
 
@@ -78,19 +143,20 @@ impl Replica {
             return;
         }
         lag.samples.push_back(Sample { at: now, last: raft.status().last, commit: raft.leader_commit() });
-        while lag.samples.get(1).is_some_and(|next| next.at + LAG_MAX <= now) {
+        while lag.samples.get(1).is_some_and(|next| next.at + PATIENCE_MAX <= now) {
             lag.samples.pop_front();
         }
-        // It must get well below the bound, or a node that hovers there would call and chase its watchers by turns.
-        let bound = if lag.is_behind { LAG_MAX / 2 } else { LAG_MAX };
-        lag.is_behind = self.applied < lag.aged(now, bound).commit;
+        let commit_wait = lag.commit_wait(now, raft.leader_commit());
+        lag.for_commit.note(now, raft.leader_commit(), commit_wait);
+        lag.for_disk.note(now, raft.durable(), raft.disk_wait());
+        lag.note_applied(now, self.applied);
         if raft.disk_wait() >= SLOW_WRITE {
             lag.slow_until = now + SLOW_STANDS;
         }
     }
 
     pub(crate) fn is_disk_stalled(&self) -> bool {
-        self.raft.disk_wait() >= LAG_MAX
+        self.raft.disk_wait() >= self.lag.for_disk.limit()
     }
 
     pub(crate) fn is_disk_slow(&self) -> bool {
@@ -101,8 +167,9 @@ impl Replica {
     pub(crate) fn is_left_behind(&self) -> bool {
         // A released leader does not tell what it commits to a follower that cannot record its term.
         let misses_term = || self.raft.leader().is_some() && self.applied_term != self.raft.term();
-        let is_passed = || self.raft.durable() < self.raft.leader_commit() || misses_term();
-        !self.raft.leads() && (self.lag.is_behind || (self.is_disk_stalled() && is_passed()))
+        let is_passed = || self.is_disk_stalled() && self.raft.durable() < self.raft.leader_commit();
+        let waits_for_disk = || self.raft.disk_wait() >= LAG_MAX && (is_passed() || misses_term());
+        !self.raft.leads() && (self.lag.is_behind || waits_for_disk())
     }
 
     /// Whether there is no leader, and not merely for the moment of a failover.
@@ -121,8 +188,13 @@ impl Replica {
         self.lag.term.1 + MISSED_AFTER <= self.seen
     }
 
+    /// How long an entry may wait for its commit.
+    pub(crate) fn commit_patience(&self) -> Duration {
+        self.lag.for_commit.limit()
+    }
+
     /// Up to here the log should long be on every disk, and committed.
     pub(crate) fn overdue_index(&self) -> LogIndex {
-        self.lag.aged(self.seen, LAG_MAX).last
+        self.lag.aged(self.seen, self.commit_patience()).last
     }
 }

@@ -43,6 +43,36 @@ impl Cluster {
         }
     }
 
+    /// The disks of these nodes take so long for each sync, and finish at different times. A block is written every
+    /// `gap`. Returns for each node whether it was ready at each step, with repetitions removed.
+    fn readiness_on(&mut self, slow: &[usize], sync: Duration, gap: Duration, syncs: u32) -> [Vec<bool>; 3] {
+        const STEP: Duration = Duration::from_millis(50);
+        slow.iter()
+            .for_each(|&at| self.nodes[at].hung = Some(self.nodes[at].hung.take().unwrap_or_default()));
+        let (end, mut next_write, mut ends) = (self.now + sync * syncs, self.now, [None; 3]);
+        let mut seen: [Vec<bool>; 3] = Default::default();
+        while self.now < end {
+            if self.now >= next_write {
+                next_write = self.now + gap;
+                self.write(1);
+            }
+            self.now = self.now + STEP;
+            for at in 0..3 {
+                self.turn(at, None);
+                if ends[at].take_if(|end| *end <= self.now).is_some() {
+                    self.finish_writes(at, true);
+                }
+                if self.nodes[at].hung.as_ref().is_some_and(|work| !work.is_empty()) {
+                    ends[at].get_or_insert(self.now + sync + STEP * at as u32);
+                }
+                seen[at].push(self.nodes[at].shard.health().trouble().is_none());
+                seen[at].dedup();
+            }
+            self.settle();
+        }
+        seen
+    }
+
     fn begin_watch(&mut self, at: usize) {
         assert!(matches!(self.ask(at, watch(Selector::Keys)), Reply::Watching { .. }));
     }
@@ -168,6 +198,53 @@ fn slow_disks_under_load_are_a_warning() {
         }
         assert!(slow.iter().all(|&at| c.reasons(at)[2] == Some(Reason::DiskSlow)));
     }
+}
+
+#[test]
+fn nodes_stay_ready_on_slow_disks_that_still_commit() {
+    // Under load, and with writes so rare that the disks are idle in between.
+    for (slow, gap) in [(1, SECOND / 2), (2, SECOND / 2), (3, SECOND / 2), (3, 8 * SECOND)] {
+        let mut c = Cluster::new(|_| ());
+        let (leader, before) = (c.leader().expect("a leader"), c.nodes[0].shard.applied());
+        let slow: Vec<usize> = (1..=slow).map(|n| (leader + n) % 3).collect();
+        let seen = c.readiness_on(&slow, SECOND * 7 / 2, gap, 10);
+        assert_eq!(seen, [[true]; 3], "{slow:?}, {gap:?}");
+        assert!(c.nodes[0].shard.applied().0 >= before.0 + 3);
+        assert!(slow.iter().all(|&at| c.reasons(at)[2] == Some(Reason::DiskSlow)));
+    }
+}
+
+#[test]
+fn only_the_first_of_many_very_slow_commits_looks_like_an_outage() {
+    let mut c = Cluster::new(|_| ());
+    assert_eq!(c.readiness_on(&[0, 1, 2], 8 * SECOND, SECOND, 12), [[true, false, true]; 3]);
+}
+
+#[test]
+fn slow_disks_that_then_hang_are_noticed_within_half_a_minute_and_quick_ones_soon_again() {
+    let mut c = Cluster::new(|_| ());
+    let is_stuck = |c: &Cluster| (0..3).all(|at| c.reasons(at)[1] == Some(Reason::NoQuorum));
+    c.readiness_on(&[0, 1, 2], 8 * SECOND, SECOND, 3);
+    c.pass(30 * SECOND);
+    assert!(is_stuck(&c));
+    (0..3).for_each(|at| c.finish_writes(at, false));
+    c.readiness_on(&[], SECOND, SECOND, 65);
+    (0..3).for_each(|at| c.hang(at));
+    c.write(1);
+    c.pass(LAG_MAX + SECOND);
+    assert!(is_stuck(&c));
+}
+
+#[test]
+fn a_follower_that_falls_behind_before_each_sync_stays_out_until_its_disk_is_quick() {
+    let mut c = Cluster::new(|config| config.raft.inflight_messages_max = 4);
+    let (leader, slow) = (c.leader().expect("a leader"), c.follower());
+    let seen = c.readiness_on(&[slow], 8 * SECOND, SECOND / 5, 12);
+    assert_eq!(seen[leader], [true]);
+    assert_eq!(seen[slow], [true, false, true, false]);
+    c.finish_writes(slow, false);
+    c.pass(31 * SECOND);
+    assert_eq!(c.reasons(slow), WELL);
 }
 
 #[test]
